@@ -26,6 +26,9 @@ python3 -B scripts/check/sentences.py
 # Links, commands and options in the documents must exist.
 python3 -B scripts/check/docs.py
 
+# The tests of one crate must not compile libraries again.
+python3 -B scripts/check/features.py
+
 # The fuzz targets are a separate workspace, which no other step here builds.
 cargo metadata --locked --format-version 1 --manifest-path api/fuzz/Cargo.toml >/dev/null
 
