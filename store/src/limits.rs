@@ -37,6 +37,10 @@ pub const OPEN_SEGMENT_FILES_MAX: usize = 64;
 pub const INDEX_ENTRIES_READ_MAX: u64 = 4096;
 /// Bytes read at once when the headers of a segment are scanned.
 pub const SCAN_WINDOW_BYTES: u64 = 256 << 10;
+/// Changes of the tables that may wait for their write to RocksDB. Apply pauses for that write, so it must be short.
+pub const PENDING_CHANGES_MAX: usize = 512;
+/// Bytes of such changes.
+pub const PENDING_BYTES_MAX: usize = 256 << 10;
 
 const _: () = assert!(FRAME_BYTES_MAX <= SEGMENT_BYTES_MIN / 4);
 const _: () = assert!(SEGMENT_BYTES_FLOOR > SEGMENT_DATA_START + SEGMENT_FOOTER_BYTES);

@@ -59,6 +59,24 @@ impl Batch {
         self.push(Kind::DeleteRange, from, to);
     }
 
+    /// Adds the changes of a later batch.
+    pub(crate) fn append(&mut self, later: &Batch) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(&later.bytes);
+        let moved = |range: &Range<usize>| start + range.start..start + range.end;
+        let moved = |entry: &Entry| Entry {
+            kind: entry.kind,
+            first: moved(&entry.first),
+            second: moved(&entry.second),
+        };
+        self.entries.extend(later.entries.iter().map(moved));
+    }
+
+    /// The number of changes.
+    pub(crate) fn count(&self) -> usize {
+        self.entries.len()
+    }
+
     /// Removes the changes, but keeps the memory.
     pub fn clear(&mut self) {
         self.bytes.clear();

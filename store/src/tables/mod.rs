@@ -119,10 +119,10 @@ pub trait TableStore: Clone + Send + Sync + 'static {
     /// The disk fails.
     fn scan(&self, from: &[u8], to: Option<&[u8]>, visit: &mut Visitor<'_>) -> Result<(), TableError>;
 
-    /// Writes a batch: all of it or nothing, and never before an earlier batch.
+    /// Writes a batch: all of it or nothing, and never before an earlier batch. Every later call sees it.
     ///
     /// # Errors
-    /// The disk fails.
+    /// The disk fails. A later call may be the one that reports it.
     fn write(&self, batch: &Batch) -> Result<(), TableError>;
 
     /// Makes all batches durable that were written before the call.

@@ -2,4 +2,5 @@
 
 pub(crate) mod file;
 pub(crate) mod memory;
+mod pending;
 pub(crate) mod rocks;

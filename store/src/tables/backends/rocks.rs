@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
@@ -10,6 +10,7 @@ use rocksdb::{
     ReadOptions, WriteBatch, WriteOptions,
 };
 
+use super::pending::PendingChanges;
 use crate::tables::{Batch, OnDiskFault, Operation, Row, TableError, TableStore, Visitor};
 
 /// The smallest memtable, for any memory budget.
@@ -43,6 +44,41 @@ struct Shared {
     directory: Directory,
     unlogged: WriteOptions,
     on_disk_fault: OnceLock<OnDiskFault>,
+    /// Written before anything else uses the database: see [`RocksTables::current`]. A mutex, because any thread may read.
+    pending: Mutex<PendingChanges>,
+}
+
+impl Shared {
+    fn pending(&self) -> MutexGuard<'_, PendingChanges> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes the changes as one batch. After an error they stay, so that no reader and no flush misses them.
+    fn write(&self, pending: &mut PendingChanges) -> Result<(), rocksdb::Error> {
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let mut changes = WriteBatch::with_capacity_bytes(pending.size_bytes() + 1024);
+        for operation in pending.merged() {
+            match operation {
+                Operation::Put(key, value) => changes.put(key, value),
+                Operation::Delete(key) => changes.delete(key),
+                Operation::DeleteRange(from, to) => changes.delete_range(from, to),
+            }
+        }
+        self.db.write_opt(changes, &self.unlogged)?;
+        pending.clear();
+        Ok(())
+    }
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        if let Err(error) = self.write(&mut self.pending()) {
+            // The next start applies these entries again.
+            tracing::warn!(path = %self.directory.path.display(), %error, "cannot write the last changes of the tables");
+        }
+    }
 }
 
 /// The directory of the tables.
@@ -95,7 +131,14 @@ impl RocksTables {
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
         let directory = Directory { path: path.to_path_buf(), retired: AtomicBool::new(false) };
-        RocksTables { shared: Arc::new(Shared { db, directory, unlogged, on_disk_fault: OnceLock::new() }) }
+        let (on_disk_fault, pending) = (OnceLock::new(), Mutex::default());
+        RocksTables { shared: Arc::new(Shared { db, directory, unlogged, on_disk_fault, pending }) }
+    }
+
+    /// The database, with all batches so far.
+    fn current(&self) -> Result<&DB, TableError> {
+        let written = self.shared.write(&mut self.shared.pending());
+        written.map(|()| &self.shared.db).map_err(|source| self.error(source))
     }
 
     /// Other tables have replaced these: their files are removed when the last handle is dropped.
@@ -158,13 +201,13 @@ fn database_options(table: TableOptions) -> Options {
 
 impl TableStore for RocksTables {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TableError> {
-        self.shared.db.get(key).map_err(|source| self.error(source))
+        self.current()?.get(key).map_err(|source| self.error(source))
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, TableError> {
         let mut read = ReadOptions::default();
         read.set_iterate_lower_bound(from);
-        let mut rows = self.shared.db.raw_iterator_opt(read);
+        let mut rows = self.current()?.raw_iterator_opt(read);
         rows.seek_for_prev(to);
         rows.status().map_err(|source| self.error(source))?;
         Ok(rows.item().map(|(key, value)| (key.to_vec(), value.to_vec())))
@@ -177,7 +220,7 @@ impl TableStore for RocksTables {
         }
         read.fill_cache(false);
         let mode = IteratorMode::From(from, Direction::Forward);
-        for row in self.shared.db.iterator_opt(mode, read) {
+        for row in self.current()?.iterator_opt(mode, read) {
             let (key, value) = row.map_err(|source| self.error(source))?;
             if visit(&key, &value).is_break() {
                 break;
@@ -190,7 +233,7 @@ impl TableStore for RocksTables {
         let mut read = ReadOptions::default();
         read.fill_cache(false);
         // An iterator sees the rows as they were when it was created.
-        let rows = self.shared.db.iterator_opt(IteratorMode::Start, read);
+        let rows = self.current()?.iterator_opt(IteratorMode::Start, read);
         begun();
         for row in rows {
             let (key, value) = row.map_err(|source| self.error(source))?;
@@ -205,33 +248,29 @@ impl TableStore for RocksTables {
         let mut read = ReadOptions::default();
         read.fill_cache(false);
         read.set_readahead_size(CHECK_AHEAD_BYTES);
-        for row in self.shared.db.iterator_opt(IteratorMode::Start, read) {
+        for row in self.current()?.iterator_opt(IteratorMode::Start, read) {
             row.map_err(|source| self.error(source))?;
         }
         Ok(())
     }
 
     fn write(&self, batch: &Batch) -> Result<(), TableError> {
-        let mut changes = WriteBatch::with_capacity_bytes(batch.size_bytes() + 1024);
-        for operation in batch.operations() {
-            match operation {
-                Operation::Put(key, value) => changes.put(key, value),
-                Operation::Delete(key) => changes.delete(key),
-                Operation::DeleteRange(from, to) => changes.delete_range(from, to),
-            }
-        }
-        self.shared.db.write_opt(changes, &self.shared.unlogged).map_err(|source| self.error(source))
+        let mut pending = self.shared.pending();
+        pending.add(batch);
+        let written = if pending.is_full() { self.shared.write(&mut pending) } else { Ok(()) };
+        drop(pending);
+        written.map_err(|source| self.error(source))
     }
 
     fn flush(&self) -> Result<(), TableError> {
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        self.shared.db.flush_opt(&options).map_err(|source| self.error(source))
+        self.current()?.flush_opt(&options).map_err(|source| self.error(source))
     }
 
     fn checkpoint(&self, to: &Path) -> Result<(), TableError> {
         self.flush()?;
-        let checkpoint = Checkpoint::new(&self.shared.db).map_err(|source| self.error(source))?;
+        let checkpoint = Checkpoint::new(self.current()?).map_err(|source| self.error(source))?;
         checkpoint.create_checkpoint(to).map_err(|source| self.error(source))
     }
 }
@@ -323,6 +362,14 @@ mod tests {
         let digest = tables.digest_while(&mut write, &mut || true).unwrap().unwrap();
         assert_eq!((digest.checksum, digest.rows), (before, 1));
         assert_ne!(tables.digest().unwrap(), before);
+    }
+
+    #[test]
+    fn closed_tables_have_their_last_batch() {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || RocksTables::open(&directory.path().join("t"), TableOptions::default()).unwrap();
+        apply(&open(), &Change::Put(b"a".to_vec(), b"1".to_vec()));
+        assert_eq!(rows(&open()), vec![(b"a".to_vec(), b"1".to_vec())]);
     }
 
     #[test]
