@@ -333,7 +333,8 @@ async fn run_ceiling(
             };
             receive::skip_backlog(&receives).await?;
             let sent = measure_sends("broker", &load).await?;
-            let received = measure_receives(&receives).await?;
+            // Receives are faster than sends. The time after the last message must not count.
+            let received = measure_receives(&Load { messages: Some(sent.messages), ..receives }).await?;
             let load = Load { size: BATCHED_SIZE, batch: BATCH, in_flight: BATCHES_IN_FLIGHT, ..load };
             let batched_echo = measure_sends("echo, batches", &to_echo(&load)).await?;
             let batched = measure_sends("broker, batches", &load).await?;

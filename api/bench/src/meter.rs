@@ -121,7 +121,8 @@ impl Meter {
 
     fn report_at(&self, now_ns: u64, drained: bool) -> Report {
         let last_ns = self.last_success_ns.load(Ordering::Relaxed);
-        let until_ns = if drained { last_ns } else { self.until_ns.min(now_ns) };
+        let has_enough = self.all.load(Ordering::Relaxed) >= self.enough;
+        let until_ns = if drained || has_enough { last_ns } else { self.until_ns.min(now_ns) };
         let measured_ns = until_ns.saturating_sub(self.from_ns);
         let mut gap_ns = self.longest_gap_ns.load(Ordering::Relaxed);
         // If the broker did not recover, the gap lasts until the end of the run.
@@ -177,6 +178,14 @@ mod tests {
         let drained = meter.report_at(11_500 * MS, true);
         assert!((drained.seconds - 3.5).abs() < 1e-6, "{}", drained.seconds);
         assert!((drained.longest_gap_ms - 3000.0).abs() < 1.0, "{}", drained.longest_gap_ms);
+    }
+
+    #[test]
+    fn a_run_with_a_number_of_messages_ends_with_the_last_one() {
+        let meter = Meter::begin(&Load { messages: Some(2), ..load(1024, 1, 0) });
+        meter.success_at(100_000_000, 0, 2, 0);
+        let report = meter.report_at(900_000_000, false);
+        assert!((report.messages_per_second - 20.0).abs() < 1e-6, "{report:?}");
     }
 
     #[test]
