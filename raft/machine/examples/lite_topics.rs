@@ -38,7 +38,7 @@ struct Feed {
 impl Feed {
     fn apply(&mut self, commands: &[Bytes]) -> AppliedFrame {
         let mut builder = FrameBuilder::default();
-        commands.iter().for_each(|command| builder.push(command).expect("a frame has room"));
+        commands.iter().for_each(|command| _ = builder.push(command).expect("a frame has room"));
         let (body, _) = builder.finish();
         self.index += 1;
         // A million messages take about ten minutes of log time.

@@ -11,7 +11,7 @@ pub const COMMAND_BYTES_MAX: usize = 6 * 1024 * 1024;
 /// The commands of a request go to the log together, in pieces of at most this size. A longer command is alone in its
 /// piece.
 pub const PIECE_BYTES_MAX: usize = 128 * 1024;
-/// With fewer frames in flight than this, a frame is proposed at once, however small it is.
+/// Maximum frames in flight before a frame must be full to be proposed.
 pub const FRAMES_IN_FLIGHT_EAGER: usize = 2;
 /// Maximum frames of a Raft group in flight.
 pub const FRAMES_IN_FLIGHT_MAX: usize = 32;

@@ -235,11 +235,21 @@ impl NodeInner {
         let (due, room, has_packs, unread) = {
             let replica = group.replica();
             let machine = replica.broker();
-            let due = machine.would_deliver(receive, now_ms);
-            // Without a filter, only a receive that is due claims messages.
-            let may_claim = due || filter.is_some();
-            let unread = may_claim.then(|| machine.only_unread(receive, now_ms)).flatten();
-            (due, machine.has_room(receive, now_ms), machine.has_packs(), unread)
+            let (is_there, room) =
+                (machine.would_deliver(receive, now_ms), machine.has_room(receive, now_ms));
+            // A SQL filter must read a message before the receive is proposed.
+            let coming = |queue| match room && filter.is_none() && machine.would_take_next(receive, queue) {
+                true => group.wakers.coming.count(queue, &receive.filter),
+                false => 0,
+            };
+            let mut unread = machine.only_unread(receive, now_ms);
+            for (queue, count) in unread.iter_mut().flatten() {
+                // Otherwise the receive wants none of the unread messages.
+                let wanted = if is_there || filter.is_some() { *count } else { 0 };
+                *count = wanted + coming(*queue);
+            }
+            let is_coming = filter.is_none() && unread.iter().flatten().any(|(_, count)| *count > 0);
+            (is_there || is_coming, room, machine.has_packs(), unread)
         };
         let scan = match filter {
             Some(filter) if room => filter.scan(self, group, receive).await.map_err(unknown)?,

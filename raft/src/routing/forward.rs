@@ -110,7 +110,7 @@ impl ForwardQueue {
         let mut calls: Calls = FuturesUnordered::new();
         let mut commands: Vec<Bytes> = Vec::new();
         let mut replies: Vec<Waiting> = Vec::new();
-        let mut bytes = 0usize;
+        let (mut bytes, mut has_yielded) = (0usize, false);
         loop {
             while !is_full(commands.len(), bytes) {
                 let Ok(forward) = self.queue.try_recv() else { break };
@@ -121,7 +121,12 @@ impl ForwardQueue {
             let full = is_full(commands.len(), bytes);
             let bound = if full { FORWARDS_IN_FLIGHT_MAX } else { FORWARDS_EAGER };
             if !commands.is_empty() && calls.len() < bound {
-                bytes = 0;
+                if !full && !std::mem::replace(&mut has_yielded, true) {
+                    // The first caller wakes this task, which then runs before all others. They have commands, too.
+                    tokio::task::yield_now().await;
+                    continue;
+                }
+                (bytes, has_yielded) = (0, false);
                 let (commands, replies) =
                     still_wanted(std::mem::take(&mut commands), std::mem::take(&mut replies));
                 if !commands.is_empty() {

@@ -27,10 +27,11 @@ static NO_OPTIONS: PublishOptions = PublishOptions {
     compacted: None,
 };
 
-/// Whether the bytes are exactly one command that stores a message without options.
-pub(super) fn is_plain_publish(bytes: &Bytes) -> bool {
+/// The message, if the bytes are exactly one command that stores a message without options.
+pub(super) fn plain_publish(bytes: &Bytes) -> Option<NewMessage<'static>> {
     let mut commands = Commands::new(bytes);
-    commands.next_plain_publish().is_some() && commands.at == bytes.len()
+    let (_, message) = commands.next_plain_publish()?;
+    (commands.at == bytes.len()).then_some(message)
 }
 
 /// Decodes one command with its length, as written by the `encode_*` functions.

@@ -2,8 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::decode::is_plain_publish;
-use super::{CommandError, decode};
+use super::decode::plain_publish;
+use super::{Command, CommandError, QueuedMessage, decode};
 use crate::limits::FRAME_BODY_BYTES_MAX;
 
 /// Builds the body of a frame from encoded commands.
@@ -22,14 +22,18 @@ impl FrameBuilder {
     }
 
     /// Copies a command of one of the `encode_*` functions. Commands from other nodes are checked here, so that
-    /// everything in the log can be applied.
+    /// everything in the log can be applied. Returns the message that the command adds to a queue, if it adds one.
     ///
     /// # Errors
     /// It is not a command, or the frame has no space for it. The body is unchanged.
-    pub fn push(&mut self, command: &Bytes) -> Result<(), CommandError> {
-        if !is_plain_publish(command) {
-            decode(command)?;
-        }
+    pub fn push(&mut self, command: &Bytes) -> Result<Option<QueuedMessage>, CommandError> {
+        let queued = match plain_publish(command) {
+            Some(message) => message.queued(),
+            None => match decode(command)? {
+                Command::Publish(publish) => publish.message().queued(),
+                _ => None,
+            },
+        };
         if self.body.len() + command.len() > FRAME_BODY_BYTES_MAX {
             return Err(CommandError::TooLarge { bytes: command.len() });
         }
@@ -38,7 +42,7 @@ impl FrameBuilder {
         }
         self.body.extend_from_slice(command);
         self.count += 1;
-        Ok(())
+        Ok(queued)
     }
 
     /// Length of the body in bytes.
@@ -169,6 +173,20 @@ mod tests {
         for end in 0..command.len() {
             assert_eq!(Commands::new(&command.slice(..end)).next_plain_publish(), None);
         }
+    }
+
+    #[test]
+    fn only_a_message_that_enters_its_queue_at_once_is_reported() {
+        let pushed =
+            |options| FrameBuilder::default().push(&encode_publish(&Publish { options, ..publish() }));
+        let none = PublishOptions::default;
+        for options in [none(), PublishOptions { key_hashes: vec![1], ..none() }] {
+            assert_eq!(pushed(options), Ok(Some(super::QueuedMessage { queue: QUEUE, tag_hash: 4 })));
+        }
+        assert_eq!(pushed(PublishOptions { due_ms: Some(1), ..none() }), Ok(None));
+        assert_eq!(pushed(PublishOptions { check_after_ms: Some(1), ..none() }), Ok(None));
+        assert_eq!(pushed(PublishOptions { lite_hash: Some(1), ..none() }), Ok(None));
+        assert_eq!(FrameBuilder::default().push(&encode_receive(&receive(Filter::All))), Ok(None));
     }
 
     #[test]

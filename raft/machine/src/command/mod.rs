@@ -32,7 +32,7 @@ pub use mirror::{
     MirrorAppend, MirroredMessage, encode_mirror_append, encode_mirror_cursor, encode_seal_mirrored,
 };
 pub(crate) use publish::NewMessage;
-pub use publish::PublishCommand;
+pub use publish::{PublishCommand, QueuedMessage};
 pub use spread::{encode_clear_spread, encode_fence_queues};
 pub use tier::{
     BeginPack, PackEnd, encode_begin_pack, encode_end_pack, encode_finish_pack, encode_pin_in_pack,

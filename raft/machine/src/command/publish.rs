@@ -38,6 +38,24 @@ impl PublishCommand {
     }
 }
 
+/// A message that enters a queue of its topic as soon as it is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueuedMessage {
+    /// Its queue.
+    pub queue: QueueKey,
+    /// Hash of the tag, 0 for none.
+    pub tag_hash: u64,
+}
+
+impl NewMessage<'_> {
+    /// `None` if the message waits, or belongs to a lite topic.
+    pub(crate) fn queued(&self) -> Option<QueuedMessage> {
+        let PublishOptions { due_ms, check_after_ms, lite_hash, .. } = self.options;
+        let is_queued = due_ms.is_none() && check_after_ms.is_none() && lite_hash.is_none();
+        is_queued.then_some(QueuedMessage { queue: self.queue, tag_hash: self.tag_hash })
+    }
+}
+
 /// The fields of a [`PublishCommand`] that the state machine needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NewMessage<'a> {

@@ -93,6 +93,14 @@ impl<T: TableStore> Machine<T> {
         receive.queues.iter().map(unread).collect()
     }
 
+    /// Whether a receive would lease the next message of a queue, if its filter accepts it. It says no for FIFO consumer groups,
+    /// where that depends on the message.
+    pub fn would_take_next(&self, receive: &Receive, queue: QueueKey) -> bool {
+        let cursor = self.cursors.get(&CursorKey { consumer: receive.consumer, queue });
+        let has_room = |cursor: &Cursor| cursor.unacked.len() < UNACKED_MAX;
+        !receive.fifo && cursor.map_or(receive.start == StartFrom::First, has_room)
+    }
+
     /// The unread messages of a consumer group in a queue. `None` if the group has no cursor there, or too many unacked
     /// messages.
     pub fn unread_range(&self, receive: &Receive, queue: QueueKey) -> Option<UnreadRange> {

@@ -10,6 +10,7 @@ use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{Notify, oneshot};
 
+use crate::group::coming::Announced;
 use crate::group::consensus::types::{Callback, TypeConfig};
 use crate::group::propose::{Answers, ProposeError, Proposed};
 use crate::group::traced::TracedFrame;
@@ -51,6 +52,8 @@ type Waiting = (Vec<Caller>, Option<Box<TracedFrame>>);
 pub(crate) struct InFlight {
     /// None after the answer. A mutex, because apply or a stall answers.
     waiting: Mutex<Option<Waiting>>,
+    /// Its messages that polls know of.
+    announced: Mutex<Vec<Announced>>,
     /// Notified when the frame has ended.
     ended: Arc<Notify>,
 }
@@ -67,7 +70,16 @@ impl InFlight {
         traced: Option<Box<TracedFrame>>,
         ended: Arc<Notify>,
     ) -> Arc<InFlight> {
-        Arc::new(InFlight { waiting: Mutex::new(Some((callers, traced))), ended })
+        Arc::new(InFlight {
+            waiting: Mutex::new(Some((callers, traced))),
+            announced: Mutex::default(),
+            ended,
+        })
+    }
+
+    /// Lets messages count as coming until the frame is answered.
+    pub(crate) fn keep(&self, announced: Vec<Announced>) {
+        *self.announced.lock().unwrap_or_else(PoisonError::into_inner) = announced;
     }
 
     /// The responder for openraft.
@@ -77,6 +89,8 @@ impl InFlight {
     }
 
     fn take(&self) -> Option<Waiting> {
+        // First, because a poll looks again when its receive is answered.
+        self.keep(Vec::new());
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 

@@ -1,6 +1,7 @@
 //! A replica of one Raft group on this node: its log, its tables and its part in Raft.
 
 mod answers;
+pub mod coming;
 pub(crate) mod confirm;
 pub(crate) mod consensus;
 pub mod counters;
@@ -257,7 +258,8 @@ impl Group {
         let stall = Arc::<Stall>::default();
         let frame_bytes_max = store.log().frame_bytes_max();
         let to = (id, raft.clone(), counters.clone());
-        let proposer = Proposer::start(to, stall.clone(), last_log_time_ms, frame_bytes_max);
+        let proposer =
+            Proposer::start(to, (stall.clone(), wakers.clone()), last_log_time_ms, frame_bytes_max);
         Ok(Group {
             id,
             dir,

@@ -1,7 +1,7 @@
 //! Packs commands into frames, and appends the frames to the log.
 //!
-//! With few frames in flight, a frame is proposed at once. Otherwise it waits until one of them is done or it is
-//! full. There is no fixed delay: under load the frames grow by themselves.
+//! Without a frame in flight, a frame is proposed at once. Otherwise it may wait until one of them is done or it has
+//! grown: see [`in_flight_max`]. There is no fixed delay: under load the frames grow by themselves.
 //!
 //! The commands of one request stay together in a [`Piece`] until they are answered. So a request waits once, however
 //! many commands it has.
@@ -9,7 +9,7 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use machine::command::{CommandError, FrameBuilder};
+use machine::command::{CommandError, FrameBuilder, QueuedMessage};
 use machine::names::{NodeId, RaftGroupId};
 use machine::outcome::Outcome;
 use machine::request::Rejection;
@@ -18,12 +18,14 @@ use store::limits::FRAME_HEADER_BYTES;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::clock;
+use crate::group::coming::Announced;
 use crate::group::consensus::applier::Applier;
 use crate::group::consensus::types::{CommandFrame, TypeConfig};
 use crate::group::counters::Counters;
 use crate::group::in_flight::{Caller, InFlight, fail};
 use crate::group::stall::Stall;
 use crate::group::traced::{Traced, TracedFrame};
+use crate::group::wakers::Wakers;
 use crate::limits::{
     COMMAND_BYTES_MAX, FRAME_BYTES_TARGET, FRAMES_IN_FLIGHT_EAGER, FRAMES_IN_FLIGHT_MAX, PIECE_BYTES_MAX,
     PROPOSALS_QUEUED_MAX,
@@ -79,7 +81,7 @@ impl Proposer {
     /// here. `frame_bytes_max` is the size limit of the log.
     pub(crate) fn start(
         (group, raft, counters): (RaftGroupId, Raft<TypeConfig, Applier>, Arc<Counters>),
-        stall: Arc<Stall>,
+        (stall, wakers): (Arc<Stall>, Arc<Wakers>),
         last_log_time_ms: u64,
         frame_bytes_max: u64,
     ) -> Proposer {
@@ -93,6 +95,7 @@ impl Proposer {
             raft,
             counters,
             stall,
+            wakers,
             receiver,
             last_log_time_ms,
             command_bytes_max,
@@ -132,6 +135,7 @@ struct Packer {
     raft: Raft<TypeConfig, Applier>,
     counters: Arc<Counters>,
     stall: Arc<Stall>,
+    wakers: Arc<Wakers>,
     receiver: mpsc::Receiver<Proposal>,
     last_log_time_ms: u64,
     command_bytes_max: usize,
@@ -148,6 +152,10 @@ struct Replies {
     callers: Vec<Caller>,
     /// The traced pieces among them.
     traced: Vec<Traced>,
+    /// The messages that polls do not know of yet.
+    queued: Vec<QueuedMessage>,
+    /// The others.
+    announced: Vec<Announced>,
 }
 
 impl Replies {
@@ -162,6 +170,16 @@ impl Replies {
     }
 }
 
+/// A frame with `callers` is proposed if fewer frames than this are in flight. A frame costs every replica a sync, however small
+/// it is. So one that has fewer callers than the one before it waits for more until that one is done.
+fn in_flight_max(is_full: bool, callers: usize, last_callers: usize) -> usize {
+    match is_full {
+        true => FRAMES_IN_FLIGHT_MAX,
+        false if callers >= last_callers => FRAMES_IN_FLIGHT_EAGER,
+        false => 1,
+    }
+}
+
 impl Packer {
     async fn run(mut self) {
         clock::synchronized().await;
@@ -169,7 +187,9 @@ impl Packer {
         let mut stalls = Box::pin(stall.begins());
         let mut frame = FrameBuilder::default();
         let mut replies = Replies::default();
-        let mut open = true;
+        let (mut open, mut has_yielded) = (true, false);
+        // The number of callers in the newest proposed frame.
+        let mut last_callers = 0;
         loop {
             while frame.len() < FRAME_BYTES_TARGET {
                 match self.receiver.try_recv() {
@@ -182,12 +202,20 @@ impl Packer {
                 }
             }
             let full = frame.len() >= FRAME_BYTES_TARGET;
-            let bound = if full { FRAMES_IN_FLIGHT_MAX } else { FRAMES_IN_FLIGHT_EAGER };
+            let bound = in_flight_max(full, replies.callers.len(), last_callers);
             self.in_flight.retain(|frame| frame.strong_count() > 0);
             if !open && replies.is_empty() && self.in_flight.is_empty() {
                 return;
             }
             if !replies.is_empty() && self.in_flight.len() < bound {
+                replies.announced.extend(self.wakers.announce(replies.queued.drain(..)));
+                if !full && !std::mem::replace(&mut has_yielded, true) {
+                    // The first caller wakes this task, which then runs before all others. They have commands, too, and so
+                    // have the polls that were woken just now.
+                    tokio::task::yield_now().await;
+                    continue;
+                }
+                (has_yielded, last_callers) = (false, replies.callers.len());
                 self.propose(frame.finish(), std::mem::take(&mut replies)).await;
                 continue;
             }
@@ -219,7 +247,10 @@ impl Packer {
                 false => frame.push(command),
             };
             match pushed {
-                Ok(()) => caller.commands += 1,
+                Ok(queued) => {
+                    caller.commands += 1;
+                    replies.queued.extend(queued);
+                }
                 Err(error) => {
                     caller.refused.push((at, Outcome::Rejected(Rejection::Invalid(error.to_string()))));
                 }
@@ -237,12 +268,13 @@ impl Packer {
             return replies.refuse(ProposeError::NotLeader(Some(successor)));
         }
         self.last_log_time_ms = self.last_log_time_ms.max(clock::now_ms());
-        let Replies { callers, traced } = replies;
+        let Replies { callers, traced, announced, .. } = replies;
         let awaited = callers.iter().map(|caller| caller.commands).sum::<usize>();
         assert_eq!(count as usize, awaited, "a frame has a caller for each command");
         let traced = TracedFrame::begin(traced, self.group, (count, body.len()), &self.counters);
         let frame = CommandFrame::new(self.last_log_time_ms, count, body);
         let in_flight = InFlight::new(callers, traced, self.ended.clone());
+        in_flight.keep(announced);
         if let Err(fatal) = self.raft.client_write_ff(frame, Some(in_flight.responder())).await {
             tracing::debug!(%fatal, "the Raft group has stopped");
             return in_flight.not_proposed();

@@ -1,10 +1,13 @@
 //! Wakes long polls that wait for messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use machine::command::QueuedMessage;
 use machine::names::{ConsumerGroupId, TopicId};
 use tokio::sync::Notify;
+
+use crate::group::coming::{Announced, Coming};
 
 /// The waiting polls of a broker group, by topic. In memory only.
 #[derive(Default)]
@@ -18,6 +21,8 @@ pub struct Wakers {
     /// Polls of consumer groups that have reached their in-flight limit.
     consumers: Mutex<BTreeMap<ConsumerGroupId, Arc<Notify>>>,
     waiting: Notify,
+    /// Messages that are about to become visible.
+    pub coming: Arc<Coming>,
 }
 
 type LiteKey = (TopicId, u64);
@@ -85,6 +90,20 @@ impl Wakers {
                 topics.remove(&topic);
             }
         }
+    }
+
+    /// Messages are on their way into the log. Wakes the polls of their topics. Returns `None` if no poll waits for them.
+    pub(crate) fn announce(&self, messages: impl Iterator<Item = QueuedMessage>) -> Option<Announced> {
+        let topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_polled = |topic| topics.get(&topic).is_some_and(|notify| Arc::strong_count(notify) > 1);
+        let messages: Vec<_> = messages.filter(|message| is_polled(message.queue.topic)).collect();
+        if messages.is_empty() {
+            return None;
+        }
+        let polled: BTreeSet<TopicId> = messages.iter().map(|message| message.queue.topic).collect();
+        let announced = self.coming.announce(messages);
+        polled.iter().for_each(|topic| topics[topic].notify_waiters());
+        Some(announced)
     }
 
     /// The notification for polls of a consumer group with an in-flight limit.
