@@ -45,8 +45,10 @@ impl FeatureLevel {
     /// A restored cluster forgets the removed nodes and the placements of the original
     /// ([`crate::MetaAction::Restored`]).
     pub const FRESH_RESTORE: FeatureLevel = FeatureLevel(7);
+    /// The index has the ids of one producer side by side ([`crate::hash::id_hash`]).
+    pub const ID_HASH: FeatureLevel = FeatureLevel(8);
     /// The highest level that this build can read.
-    pub const NEWEST: FeatureLevel = FeatureLevel(7);
+    pub const NEWEST: FeatureLevel = FeatureLevel(8);
 
     /// Whether it is the first level.
     pub fn is_first(&self) -> bool {

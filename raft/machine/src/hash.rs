@@ -13,6 +13,19 @@ pub fn hash64(bytes: &[u8]) -> u64 {
     }
 }
 
+/// The hash of a message id in the index of keys. The ids of a producer end with a counter in hex digits, and the hash ends with
+/// the same six digits. So their rows lie side by side, where RocksDB adds them several times faster than scattered ones.
+pub fn id_hash(id: &str) -> u64 {
+    const DIGITS: usize = 6;
+    let (head, tail) = id.as_bytes().split_at(id.len().saturating_sub(DIGITS));
+    let add = |counter: u64, digit: &u8| Some(counter << 4 | u64::from(char::from(*digit).to_digit(16)?));
+    match tail.iter().try_fold(0, add) {
+        Some(counter) => mix(hash64(head)) << (4 * DIGITS) | counter,
+        // Mixed once more, so that a key with the same text has another hash.
+        None => mix(hash64(id.as_bytes())),
+    }
+}
+
 /// A 128-bit hash (FNV-1a, both halves mixed), never 0. For message ids that do not have 128 bits themselves.
 pub fn hash128(bytes: &[u8]) -> u128 {
     let mut state: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
@@ -35,7 +48,17 @@ pub fn mix(mut state: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{hash64, hash128};
+    use super::{hash64, hash128, id_hash};
+
+    #[test]
+    fn the_ids_of_a_producer_have_neighbouring_hashes() {
+        let first = id_hash("7F0000012A1C18B4AAC21F3E5D7700FF");
+        assert_eq!(first, 0xfd1301334f7700ff);
+        assert_eq!(id_hash("7F0000012A1C18B4AAC21F3E5D770100"), first + 1);
+        assert_ne!(id_hash("7F0000022A1C18B4AAC21F3E5D7700FF") >> 24, first >> 24);
+        let others = ["", "7", "order-7", "order-8", "Bestellung-ä12345", "+00001"].map(id_hash);
+        assert_eq!(std::collections::BTreeSet::from(others).len(), others.len());
+    }
 
     #[test]
     fn the_hash_is_part_of_the_format() {

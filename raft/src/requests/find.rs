@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use machine::Keyed;
 use machine::catalog::{DEAD_LETTERS_PREFIX, Topic};
-use machine::hash::hash64;
+use machine::hash::{hash64, id_hash};
 use machine::limits::{FIND_RECORDS_MAX, LITE_QUEUES_FROM};
 use machine::names::{QueueKey, RaftGroupId};
 use machine::query::{Answer, By, Found, FoundPlace, FrameFacts, Mark, Query, Search};
@@ -219,7 +219,12 @@ pub(crate) fn find(group: &Group, search: &Search) -> Result<Found, AskError> {
             let recent = topic.map(|topic| group.replica().broker().find_recent(topic, *dedup));
             found.places.extend(recent.transpose().map_err(failed)?.flatten());
             if found.places.is_empty() {
-                (found.places, found.cut) = by_key(group, search, *hash, room)?;
+                // A cluster has rows with `hash` from before its feature level had the other one.
+                for hash in [id_hash(id), *hash] {
+                    let (places, cut) = by_key(group, search, hash, room)?;
+                    found.places.extend(places);
+                    found.cut |= cut;
+                }
             }
             if search.dead_letters && found.places.is_empty() {
                 (found.places, found.cut) = super::find_dead::by_id(group, &search.queues, id, *born_ms)?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use machine::catalog::TopicType;
+use machine::hash::id_hash;
 use machine::names::{NodeId, QueueKey, RaftGroupId};
 use machine::query::{By, Pull};
 use machine::request::{Filter, Publish, PublishOptions, Published, Receive, RequestError};
@@ -71,6 +72,56 @@ async fn a_poll_that_waits_is_woken_by_the_commit() {
         seen.extend(batch.iter().map(id_of));
     }
     assert_eq!(seen.len(), 3, "a message went to two polls");
+}
+
+/// With one thread, the order of the tasks is known.
+#[tokio::test]
+async fn a_waiting_poll_joins_the_frame_of_its_message() {
+    let cluster = Cluster::start(1, 1).await;
+    let topic = cluster.topic("orders", TopicType::Normal, 1).await;
+    let (workers, others) =
+        (cluster.consumer("workers", false).await, cluster.consumer("others", false).await);
+    let node = cluster.any();
+    let poll = async |request| node.messages().receive(request, test_deadline(), test_deadline()).await;
+    let of = |consumer, attempt| receive(&topic, consumer, RaftGroupId(1), attempt);
+    publish(node, &topic, "first", test_deadline()).await.expect("committed");
+    for consumer in [&workers, &others] {
+        poll(of(consumer, 1)).await.expect("the first message");
+    }
+    let polls =
+        [of(&workers, 2), of(&workers, 3), Receive { filter: Filter::AnyOf(vec![99]), ..of(&others, 4) }];
+    let polls = futures::future::select_all(polls.map(|request| Box::pin(poll(request))));
+    let ((batch, ..), sent) = tokio::join!(biased; polls, publish(node, &topic, "m", test_deadline()));
+    assert_eq!(sent, Ok(1));
+    assert_eq!(batch.expect("a batch").iter().map(id_of).collect::<Vec<_>>(), ["m"]);
+
+    publish(node, &topic, "next", test_deadline()).await.expect("committed");
+    let by = By::Offset { queue: 0, offset: 1 };
+    let query = MessageQuery { topic: topic.clone(), by, after: None, limit: 2, from_replica: false };
+    let mut indexes = Vec::new();
+    for found in node.search().messages(query, test_deadline()).await.expect("found").messages {
+        let frame = node.search().frame_of(found.group, found.place.position, test_deadline()).await;
+        indexes.push(frame.expect("answered").expect("in the log").index);
+    }
+    assert_eq!(indexes[1], indexes[0] + 1, "a receive had a frame of its own");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_id_is_found_by_its_hash_of_any_feature_level() {
+    const EARLIER_HASH: u64 = 77;
+    let cluster = Cluster::start(1, 1).await;
+    let topic = cluster.topic("orders", TopicType::Normal, 1).await;
+    for (id, hash) in [("A00001", EARLIER_HASH), ("A00002", id_hash("A00002"))] {
+        let options = PublishOptions { key_hashes: vec![hash], ..PublishOptions::default() };
+        let send = Publish { dedup: 0, options, ..message(&topic, 0, id, None) };
+        cluster.any().messages().publish_to(vec![send], test_deadline()).await.remove(0).expect("committed");
+        let by = By::Id { id: id.to_owned(), dedup: 1, hash: EARLIER_HASH, born_ms: None };
+        let query = MessageQuery { topic: topic.clone(), by, after: None, limit: 10, from_replica: false };
+        let page = cluster.any().search().messages(query, test_deadline()).await.expect("answered");
+        let found: Vec<_> =
+            page.messages.iter().map(|message| MessageRecord::peek_id(&message.record)).collect();
+        assert_eq!(found, [Some(id)]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

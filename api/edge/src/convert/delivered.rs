@@ -131,8 +131,8 @@ mod tests {
     use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
     use machine::request::Receipt;
 
-    use super::super::message::publish;
     use super::super::message::tests::{resource, sent, topic};
+    use super::super::message::{Accepting, publish};
     use super::*;
 
     fn lease(record: Bytes) -> Delivered {
@@ -154,7 +154,12 @@ mod tests {
 
     #[test]
     fn a_message_comes_back_as_it_was_sent_with_what_clients_need() {
-        let published = publish(sent(), None, &topic(), "10.0.0.1:8081", Duration::ZERO);
+        let published = publish(
+            sent(),
+            None,
+            &topic(),
+            Accepting { store_host: "10.0.0.1:8081", ..Accepting::default() },
+        );
         let asked = AskedTopic { resource: resource("orders"), full_name: "shop%orders".into() };
         let back = delivered(&lease(published.record), &asked, Duration::from_secs(30)).unwrap();
         let (was, is) = (sent().system_properties.unwrap(), back.system_properties.unwrap());
@@ -176,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_dead_letter_says_where_it_came_from() {
-        let published = publish(sent(), None, &topic(), "", Duration::ZERO);
+        let published = publish(sent(), None, &topic(), Accepting::default());
         let asked = AskedTopic { resource: resource("%DLQ%g"), full_name: "%DLQ%shop%g".into() };
         let back = delivered(&lease(published.record), &asked, Duration::ZERO).unwrap();
         let origin = back.system_properties.unwrap().dead_letter_queue.unwrap();

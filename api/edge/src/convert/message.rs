@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use machine::catalog::{Topic, TopicType};
+use machine::features::FeatureLevel;
 use machine::hash::{hash64, hash128};
 use machine::names::{QueueKey, RaftGroupId};
 use machine::request::{CompactedKey, Publish, PublishOptions};
@@ -33,15 +34,20 @@ pub struct Chosen {
     pub properties: Vec<(String, String)>,
 }
 
+/// The facts of a node that go into the messages that it accepts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Accepting<'a> {
+    /// Its address for clients.
+    pub store_host: &'a str,
+    /// The time until the first transaction check, unless the message sets one.
+    pub check_after: Duration,
+    /// The feature level of its cluster.
+    pub level: FeatureLevel,
+}
+
 /// Converts a checked message for publishing to `topic`. Its queue depends on the message alone, not on which nodes live. So
 /// order survives a failover, and a repeated send reaches the broker group with the same deduplication window.
-pub fn publish(
-    message: Message,
-    chosen: Option<Chosen>,
-    topic: &Topic,
-    store_host: &str,
-    check_after: Duration,
-) -> Publish {
+pub fn publish(message: Message, chosen: Option<Chosen>, topic: &Topic, node: Accepting<'_>) -> Publish {
     let system = message.system_properties.unwrap_or_default();
     // A FIFO consumer group reads a lite topic in order, as it does a message group.
     let order = system.lite_topic.as_ref().or(system.message_group.as_ref());
@@ -69,7 +75,7 @@ pub fn publish(
             _ => (identity.place % u64::from(queues)) as u32,
         },
     };
-    let mut options = options(&system, check_after);
+    let mut options = options(&system, node);
     options.dedup_window_ms = identity.window_ms;
     if system.message_group.is_some() {
         options.generation = topic.mapping.generation;
@@ -103,7 +109,7 @@ pub fn publish(
         lite_topic: system.lite_topic,
         born_host: system.born_host,
         born_ms: system.born_timestamp.as_ref().map_or_else(clock::now_ms, time::unix_ms),
-        store_host: store_host.to_owned(),
+        store_host: node.store_host.to_owned(),
         body_encoding,
         body: message.body,
     };
@@ -181,12 +187,11 @@ fn priority(system: &SystemProperties) -> Option<u32> {
     system.priority.and_then(|priority| u32::try_from(priority).ok())
 }
 
-/// The publish options of a message, apart from its queue. The message type marks a half message. Its first transaction check
-/// comes after the time that the message sets, or else after `check_after`.
-fn options(system: &SystemProperties, check_after: Duration) -> PublishOptions {
+/// The publish options of a message, apart from its queue. The message type marks a half message.
+fn options(system: &SystemProperties, node: Accepting<'_>) -> PublishOptions {
     let half = system.message_type() == MessageType::Transaction;
     let named = system.orphaned_transaction_recovery_duration.as_ref().and_then(time::duration);
-    let check_after = named.filter(|named| !named.is_zero()).unwrap_or(check_after);
+    let check_after = named.filter(|named| !named.is_zero()).unwrap_or(node.check_after);
     let due_ms = system.delivery_timestamp.as_ref().map(time::unix_ms);
     let keys = system.keys.iter().take(KEYS_INDEXED_MAX);
     let mut key_hashes: Vec<u64> = keys.map(|key| hash64(key.as_bytes())).collect();
@@ -194,7 +199,7 @@ fn options(system: &SystemProperties, check_after: Duration) -> PublishOptions {
     // so do those of lite topics, which are too many to search.
     let lite = system.lite_topic.is_some();
     if half || lite || due_ms.is_some() || !tells_when_it_came(&system.message_id, clock::now_ms()) {
-        key_hashes.push(index_hash(&system.message_id));
+        key_hashes.push(index_hash(&system.message_id, node.level));
     }
     PublishOptions {
         dedup_window_ms: None,
@@ -262,13 +267,13 @@ pub(super) mod tests {
             let mut ordered = sent();
             let system = ordered.system_properties.as_mut().unwrap();
             system.message_group = Some(format!("customer-{number}"));
-            let place = |topic: &Topic| publish(ordered.clone(), None, topic, "h:1", Duration::ZERO).queue;
+            let place = |topic: &Topic| publish(ordered.clone(), None, topic, Accepting::default()).queue;
             assert_eq!(place(&wide), place(&narrow), "customer-{number}");
             of_groups.push(place(&wide).number);
             let mut plain = sent();
             let system = plain.system_properties.as_mut().unwrap();
             (system.message_group, system.message_id) = (None, format!("id-{number}"));
-            of_others.push(publish(plain, None, &wide, "h:1", Duration::ZERO).queue.number);
+            of_others.push(publish(plain, None, &wide, Accepting::default()).queue.number);
             let lite = machine::hash::hash64(format!("lite-{number}").as_bytes());
             assert_eq!(lite_group(&wide, lite), lite_group(&narrow, lite), "lite-{number}");
         }
@@ -285,7 +290,7 @@ pub(super) mod tests {
             let system = message.system_properties.as_mut().unwrap();
             (system.keys, system.message_group) = (vec![key.into(), "other".into()], None);
             system.message_id = id.into();
-            publish(Message { body: body.into(), ..message }, None, &topic, "", Duration::ZERO)
+            publish(Message { body: body.into(), ..message }, None, &topic, Accepting::default())
         };
         let queues: std::collections::BTreeSet<_> =
             (0..32).map(|id| sent("eur", &id.to_string(), b"1").queue.number).collect();
@@ -303,7 +308,7 @@ pub(super) mod tests {
             let mut message = sent();
             let system = message.system_properties.as_mut().unwrap();
             (system.priority, system.message_group) = (priority, None);
-            let published = publish(message, None, &topic, "", Duration::ZERO);
+            let published = publish(message, None, &topic, Accepting::default());
             assert_eq!(published.queue.number, number, "{priority:?}");
             let record = MessageRecord::decode(&published.record).unwrap();
             let system = wire_message(record, resource("orders")).system_properties.unwrap();
@@ -319,7 +324,7 @@ pub(super) mod tests {
             let system = message.system_properties.as_mut().unwrap();
             system.message_group = group.map(str::to_owned);
             system.message_id = id.into();
-            publish(message, None, &topic(), "", Duration::ZERO)
+            publish(message, None, &topic(), Accepting::default())
         };
         assert_eq!(with(Some("g"), "1").queue, with(Some("g"), "2").queue);
         assert_eq!(with(Some("g"), "1").queue.number, (hash64(b"g") % 4) as u32);
@@ -342,11 +347,11 @@ pub(super) mod tests {
         };
         let mut plain = sent();
         plain.system_properties.as_mut().unwrap().message_group = None;
-        let published = publish(plain.clone(), Some(chosen(2)), &topic(), "", Duration::ZERO);
+        let published = publish(plain.clone(), Some(chosen(2)), &topic(), Accepting::default());
         assert_eq!((published.queue.number, published.dedup), (2, 9));
-        let stale_route = publish(plain, Some(chosen(7)), &topic(), "", Duration::ZERO);
+        let stale_route = publish(plain, Some(chosen(7)), &topic(), Accepting::default());
         assert_eq!(stale_route.queue.number, 3);
-        let ordered = publish(sent(), Some(chosen(2)), &topic(), "", Duration::ZERO);
+        let ordered = publish(sent(), Some(chosen(2)), &topic(), Accepting::default());
         assert_eq!(
             ordered.queue.number,
             (hash64(b"customer-7") % 4) as u32,

@@ -1,6 +1,7 @@
 //! Message ids as keys: for deduplication, for the index and for searches.
 
-use machine::hash::{hash64, hash128};
+use machine::features::FeatureLevel;
+use machine::hash::{hash64, hash128, id_hash};
 use machine::query::By;
 use raft::limits::{FIND_AFTER_BIRTH_MS, FIND_BEFORE_BIRTH_MS};
 use wire::hex::unhex_exact;
@@ -39,10 +40,13 @@ pub fn born_ms(message_id: &str) -> Option<u64> {
     Some(ID_EPOCH_MS + u64::from(seconds) * 1_000)
 }
 
-/// The hash that finds a message by its id, if the time in the id does not help. It differs from the hashes of all message
-/// keys: keys have no control characters.
-pub fn index_hash(message_id: &str) -> u64 {
-    hash64(&[b"\0id\0", message_id.as_bytes()].concat())
+/// The hash that finds a message by its id, if the time in the id does not help. It differs from the hash of a message key with
+/// the same text. A search finds the hashes of all levels up to the cluster's.
+pub fn index_hash(message_id: &str, level: FeatureLevel) -> u64 {
+    match level >= FeatureLevel::ID_HASH {
+        true => id_hash(message_id),
+        false => hash64(&[b"\0id\0", message_id.as_bytes()].concat()),
+    }
 }
 
 /// Whether the birth second in the id is enough to find a message that arrives at `now_ms` in log time.
@@ -56,7 +60,7 @@ pub fn by_id(message_id: &str) -> By {
     By::Id {
         id: message_id.to_owned(),
         dedup: dedup_key(message_id),
-        hash: index_hash(message_id),
+        hash: index_hash(message_id, FeatureLevel::FIRST),
         born_ms: born_ms(message_id),
     }
 }
@@ -93,11 +97,13 @@ mod tests {
             assert_eq!(tells_when_it_came(id, ID_EPOCH_MS + came_ms), tells, "at {came_ms}");
         }
         assert_eq!(born_ms("order-7"), None);
-        assert_ne!(
-            index_hash("order-7"),
-            hash64(b"order-7"),
-            "a message key with the same text has another hash"
-        );
+        for level in [FeatureLevel::FIRST, FeatureLevel::ID_HASH] {
+            assert_ne!(
+                index_hash("order-7", level),
+                hash64(b"order-7"),
+                "the hash of a message key with the same text"
+            );
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use machine::command::MirroredMessage;
+use machine::features::FeatureLevel;
 use machine::hash::{hash64, hash128};
 use machine::request::CompactedKey;
 use machine::settings::TopicSettings;
@@ -38,7 +39,7 @@ pub fn mirrored(
     let keys = message.keys.iter().take(KEYS_INDEXED_MAX);
     let mut key_hashes: Vec<u64> = keys.map(|key| hash64(key.as_bytes())).collect();
     if !tells_when_it_came(&message.message_id, now_ms) {
-        key_hashes.push(index_hash(&message.message_id));
+        key_hashes.push(index_hash(&message.message_id, FeatureLevel::FIRST));
     }
     if compacted.is_some() {
         key_hashes.clear();
@@ -56,15 +57,13 @@ pub fn mirrored(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use machine::catalog::{Topic, TopicType};
     use machine::names::{RaftGroupId, TopicId};
     use proto::v2::{Message, SystemProperties};
     use raft::clock;
 
     use super::*;
-    use crate::convert::message::publish;
+    use crate::convert::message::{Accepting, publish};
 
     #[test]
     fn a_copy_is_found_as_the_original_is() {
@@ -95,7 +94,8 @@ mod tests {
                 system_properties: Some(system),
                 ..Message::default()
             };
-            let sent = publish(message, None, &topic, "here", Duration::ZERO);
+            let sent =
+                publish(message, None, &topic, Accepting { store_host: "here", ..Accepting::default() });
             let copied = mirrored(9, sent.record.clone(), &settings, clock::now_ms()).unwrap();
             let expected = MirroredMessage {
                 offset: 9,

@@ -13,7 +13,7 @@ use crate::caller::Caller;
 use crate::check;
 use crate::check::message::MessageLimits;
 use crate::convert;
-use crate::convert::message::Chosen;
+use crate::convert::message::{Accepting, Chosen};
 use crate::convert::name::full_name;
 use crate::convert::status::{ClientLanguage, Fault, of_entries, ok};
 use crate::convert::waiting::{recall_handle, transaction_id};
@@ -140,9 +140,13 @@ pub async fn store(
     let ids: Vec<String> = messages.iter().map(message_id).collect();
     let remark = remark::about_priority(caller, topic, &messages);
     let bodies: Vec<usize> = messages.iter().map(|message| message.body.len()).collect();
-    let (store_host, check_after) = (edge.store_host(), edge.options.transaction_check_after);
+    let node = Accepting {
+        store_host: edge.store_host(),
+        check_after: edge.options.transaction_check_after,
+        level: catalog.feature_level,
+    };
     let mut chosen = chosen.into_iter();
-    let publish = |message| convert::message::publish(message, chosen.next(), topic, store_host, check_after);
+    let publish = |message| convert::message::publish(message, chosen.next(), topic, node);
     let mut publishes: Vec<Publish> = messages.into_iter().map(publish).collect();
     let results = edge.node.messages().publish(topic, &mut publishes, deadline).await;
     assert_eq!(results.len(), publishes.len(), "publish answers each message");

@@ -9,6 +9,7 @@ use edge::convert::status::Fault;
 use edge::messaging::resolve;
 use machine::access::Action::Subscribe;
 use machine::catalog::Topic;
+use machine::features::FeatureLevel;
 use machine::hash::hash64;
 use machine::names::QueueKey;
 use machine::query::Pull;
@@ -121,7 +122,7 @@ fn publish(record: MessageRecord, topic: &Topic) -> Publish {
         order_hash: 0,
         options: PublishOptions {
             due_ms: record.due_ms,
-            key_hashes: vec![index_hash(&record.message_id)],
+            key_hashes: vec![index_hash(&record.message_id, FeatureLevel::FIRST)],
             ..PublishOptions::default()
         },
         record: record.encode(),

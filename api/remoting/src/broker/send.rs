@@ -1,6 +1,7 @@
 //! Stores messages. The answer comes when they are fsynced on a quorum.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use edge::caller::Caller;
 use edge::convert::message::Chosen;
@@ -169,12 +170,15 @@ fn make_plain(message: &mut Message, reserved: &mut Vec<(String, String)>) {
 /// Identifies this send: see [`Chosen::send_id`]. The producer of a half message names its transaction by the message id and the
 /// upper half of this number.
 fn send_id(message: &Message) -> u128 {
-    let upper = rand::random::<u64>() >> 1;
-    let lower = match &message.system_properties {
-        Some(system) if is_half(system) => hash64(system.message_id.as_bytes()),
-        _ => rand::random::<u64>().max(1),
-    };
-    (u128::from(upper) << 64) | u128::from(lower)
+    // Consecutive ids share a block of the deduplication window, which then needs less time and memory.
+    static START: LazyLock<u128> = LazyLock::new(|| (rand::random::<u128>() >> 1).max(1));
+    static COUNT: AtomicU64 = AtomicU64::new(0);
+    match &message.system_properties {
+        Some(system) if is_half(system) => {
+            u128::from(rand::random::<u64>() >> 1) << 64 | u128::from(hash64(system.message_id.as_bytes()))
+        }
+        _ => *START + u128::from(COUNT.fetch_add(1, Ordering::Relaxed)),
+    }
 }
 
 /// `keys`: the message ids of the client; `waiting`: the offset of a message that is not in its queue yet.

@@ -1,10 +1,9 @@
 //! Messages as brokers of RocketMQ return them: see [`crate::message::stored`].
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use bytes::Bytes;
-use edge::convert::message::{Chosen, publish};
+use edge::convert::message::{Accepting, Chosen, publish};
 use edge::convert::mirrored::mirrored;
 use machine::catalog::Topic;
 use machine::command::MirroredMessage;
@@ -162,7 +161,8 @@ impl StoredMessage {
             )?;
         // The queue and the number for repeated sends are the mirror's.
         let chosen = Chosen { queue: 0, send_id: 1, queues_of_new: 1, properties };
-        let sent = publish(message, Some(chosen), topic, &self.store_host.to_string(), Duration::ZERO);
+        let node = Accepting { store_host: &self.store_host.to_string(), ..Accepting::default() };
+        let sent = publish(message, Some(chosen), topic, node);
         mirrored(self.offset, sent.record, &topic.settings, now_ms).map_err(|error| error.to_string())
     }
 }
