@@ -8,12 +8,13 @@ import shutil
 import socket
 import string
 import struct
+import sys
 import urllib.request
 from pathlib import Path
 
 from install import CACHE, HERE, version
 from processes import BrokerError, Command, Processes, listens, run
-from works import LATENCY, TOPIC, Report, ReportError, Work
+from works import LATENCY, PRODUCER, TOPIC, Report, ReportError, Work
 
 NODES = (1, 2, 3)
 START_SECONDS = 180
@@ -92,11 +93,17 @@ class Cluster(abc.ABC):
             raise BrokerError(f"the load program of {self.name}: {error}") from error
 
 
-def bench(binary: Path, port: int, work: Work, warm_up: int, seconds: int) -> Command:
-    """The load program for RocketMQ's protocol, which LedgerMQ speaks too."""
+def bench(binary: Path, ports: tuple[int, int], work: Work, warm_up: int, seconds: int) -> Command:
+    """The load program for RocketMQ's protocols, which LedgerMQ speaks too. `ports`: for gRPC, and of the name server."""
+    port = ports[work.remoting]
+    if work == PRODUCER:
+        producer = ["java", f"-Duser.home={CACHE}/logs/producer", "-cp", f"{CACHE}/rocketmq/lib/*",
+                    "org.apache.rocketmq.example.benchmark.Producer", "-n", f"127.0.0.1:{port}", "-t", TOPIC, "-w", str(work.calls),
+                    "-s", str(work.size), "-ri", "1000"]
+        return [sys.executable, "-B", HERE / "rocketmq_producer.py", f"--warm-up={warm_up}", f"--seconds={seconds}", "--", *producer]
     options = {"endpoint": f"127.0.0.1:{port}", "topic": TOPIC, "size": work.size, "batch": work.batch, "in-flight": work.calls,
                "rate": work.rate, "warm-up": warm_up, "seconds": seconds, "output": "json"}
-    return [binary, "bench", "send", *(f"--{name}={value}" for name, value in options.items())]
+    return [binary, "bench", "send", *["--remoting"] * work.remoting, *(f"--{name}={value}" for name, value in options.items())]
 
 
 class LedgerMQ(Cluster):
@@ -127,7 +134,7 @@ class LedgerMQ(Cluster):
             return False
 
     def load(self, work: Work, warm_up: int, seconds: int) -> Command:
-        return bench(self.binary, self.PORT, work, warm_up, seconds)
+        return bench(self.binary, (self.PORT, self.PORT + 3), work, warm_up, seconds)
 
 
 class Kafka(Cluster):
@@ -219,7 +226,7 @@ class RocketMQ(Cluster):
                 return b'"brokerAddrs":{0:' in stream.read(length).replace(b'"0"', b"0")
 
     def load(self, work: Work, warm_up: int, seconds: int) -> Command:
-        return bench(self.binary, self.PROXY, work, warm_up, seconds)
+        return bench(self.binary, (self.PROXY, self.NAME_SERVER), work, warm_up, seconds)
 
 
 PEERS = ("kafka", "nats", "rocketmq")

@@ -14,6 +14,11 @@ HEADER = ("Work", "Broker", "Messages/s", "p50", "p99", "LedgerMQ / this broker 
 RIGHT = (2, 3, 4)
 
 
+def milliseconds(latency: float) -> str:
+    """A latency for people. A load program without percentiles reports 0."""
+    return f"{latency:.1f} ms" if latency else "-"
+
+
 @dataclasses.dataclass(frozen=True)
 class Result:
     """A report, and its place in the run. LedgerMQ is measured once in the turn of each peer, next to that peer."""
@@ -61,8 +66,8 @@ class Line:
         return (
             self.broker + failed,
             f"{self.medians['messages_per_second']:,.0f}",
-            f"{self.medians['p50_ms']:.1f} ms",
-            f"{self.medians['p99_ms']:.1f} ms",
+            milliseconds(self.medians["p50_ms"]),
+            milliseconds(self.medians["p99_ms"]),
             ", ".join(ratios),
         )
 

@@ -25,11 +25,13 @@ from pathlib import Path
 from clusters import PEERS, Cluster, LedgerMQ, peer
 from install import CACHE, install
 from processes import BrokerError, enable_loopback, private_network
-from results import Result, compare, document, table
-from works import BATCH, SINGLE, WORKS, Report, Work
+from results import Result, compare, document, milliseconds, table
+from works import BATCH, PRODUCER, REMOTING, SINGLE, WORKS, Report, Work
 
 WARM_UP_SECONDS = 5
 JVM_WARM_UP_SECONDS = 15
+# RocketMQ's producer shares the cores with the compiler of its JVM.
+PRODUCER_WARM_UP_SECONDS = 40
 START_SECONDS = 15
 # The fastest brokers write less than this to the disk, for all replicas.
 BYTES_PER_SECOND_MAX = 1 << 30
@@ -81,16 +83,25 @@ def turns(options: argparse.Namespace) -> Iterator[tuple[int, str, Cluster]]:
                 yield number, name, cluster
 
 
-def warm_up_seconds(cluster: Cluster) -> int:
+def works(name: str) -> list[Work]:
+    """The work in the turn of a peer. LedgerMQ's older protocol is compared with RocketMQ, and with the fastest single sends."""
+    left_out = {"kafka": (REMOTING, PRODUCER), "nats": (PRODUCER,), "rocketmq": ()}[name]
+    return [work for work in WORKS if work not in left_out]
+
+
+def warm_up_seconds(cluster: Cluster, work: Work) -> int:
     """The unmeasured seconds at the start of each measurement. The load program for Kafka runs on the JVM, too."""
+    if work == PRODUCER:
+        return PRODUCER_WARM_UP_SECONDS
     return JVM_WARM_UP_SECONDS if cluster.jvm else WARM_UP_SECONDS
 
 
 def minutes(options: argparse.Namespace) -> float:
     """The expected time of the whole run."""
     seconds = 0
-    for _, _, cluster in turns(options):
-        seconds += START_SECONDS + cluster.jvm * options.jvm_warm_up + len(WORKS) * (warm_up_seconds(cluster) + options.seconds)
+    for _, name, cluster in turns(options):
+        seconds += START_SECONDS + cluster.jvm * options.jvm_warm_up
+        seconds += sum(warm_up_seconds(cluster, work) + options.seconds for work in works(name))
     return seconds / 60
 
 
@@ -105,9 +116,9 @@ def measure(cluster: Cluster, work: Work, options: argparse.Namespace) -> Report
     """Measures one work, and reports it as progress."""
     # Otherwise the disk would still write the messages of the work before.
     os.sync()
-    report = cluster.measure(work, warm_up_seconds(cluster), options.seconds)
-    say(f"  {cluster.name}: {work.title}: {report.messages_per_second:,.0f}/s, p50 {report.p50_ms:.1f} ms, "
-        f"p99 {report.p99_ms:.1f} ms")
+    report = cluster.measure(work, warm_up_seconds(cluster, work), options.seconds)
+    say(f"  {cluster.name}: {work.title}: {report.messages_per_second:,.0f}/s, p50 {milliseconds(report.p50_ms)}, "
+        f"p99 {milliseconds(report.p99_ms)}")
     if report.errors:
         say(f"  {cluster.name}: {report.errors:,} sends failed: {report.last_error}")
     return report
@@ -123,7 +134,7 @@ def run(options: argparse.Namespace) -> int:
             try:
                 with cluster:
                     warm_jvm(cluster, options)
-                    for work in WORKS:
+                    for work in works(name):
                         report = measure(cluster, work, options)
                         found.append(Result(number, name, cluster.name, work.name, report))
             except BrokerError as error:

@@ -8,9 +8,10 @@ import unittest
 
 import clusters
 import install
+import rocketmq_producer
 import run
 from results import Result, compare, document, table
-from works import WORKS, Report, ReportError
+from works import LATENCY, PRODUCER, SINGLE, WORKS, Report, ReportError
 
 OUTPUT = {"messages": 30, "seconds": 3.0, "messages_per_second": 10.0, "errors": 2, "latency_ms": {"p50": 1.5, "p99": 9.0},
           "last_error": "timeout"}
@@ -23,6 +24,13 @@ def result(number: int, peer: str, broker: str, rate: float, work: str = "single
 
 class ReportTest(unittest.TestCase):
     """The output of load programs."""
+
+    def test_the_warm_up_of_the_producer_of_rocketmq_does_not_count(self) -> None:
+        lines = [f"Current Time: 12:00 | Send TPS: {rate} | Max RT(ms): 9 | Average RT(ms):   1.500 | Send Failed: {failed} | "
+                 "Response Failed: 0" for rate, failed in ((10, 5), (100, 5), (200, 7), (9, 9))]
+        report = Report.parse(json.dumps(rocketmq_producer.report(["topic: bench", *lines], warm_up=1, seconds=2)))
+        self.assertEqual((report.messages_per_second, report.errors), (150, 2))
+        self.assertIsNone(rocketmq_producer.report(lines, warm_up=1, seconds=4))
 
     def test_the_last_line_is_the_report(self) -> None:
         report = Report.parse(f"a warning\n{json.dumps(OUTPUT)}\n")
@@ -66,9 +74,9 @@ class ComparisonTest(unittest.TestCase):
         ]
         rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in table(compare(found, "LedgerMQ")).splitlines()]
         self.assertEqual(rows[2:], [
-            [WORKS[0].title, "LedgerMQ", "24,691", "1.0 ms", "2.0 ms", ""],
+            [SINGLE.title, "LedgerMQ", "24,691", "1.0 ms", "2.0 ms", ""],
             ["", "NATS (1,234 sends failed)", "12,346", "1.0 ms", "2.0 ms", "messages/s 2.00 (2.00 to 2.00)"],
-            [WORKS[2].title, "LedgerMQ", "1,000", "1.0 ms", "6.0 ms", ""],
+            [LATENCY.title, "LedgerMQ", "1,000", "1.0 ms", "6.0 ms", ""],
             ["", "NATS", "1,000", "1.0 ms", "4.0 ms", "p50 1.00 (1.00 to 1.00), p99 1.50 (1.50 to 1.50)"],
         ])
 
@@ -93,7 +101,7 @@ class RunTest(unittest.TestCase):
     def test_every_load_program_gets_the_same_work(self) -> None:
         for name in clusters.PEERS:
             cluster = clusters.peer(name, False, pathlib.Path("ledgermq"))
-            for work in WORKS:
+            for work in set(WORKS) - {PRODUCER}:
                 options = dict(re.findall(r" -+([a-z][a-z-]*)=(\d+)(?= |$)", " ".join(map(str, cluster.load(work, 5, 10)))))
                 in_flight = int(options["in-flight"]) * int(options.get("batch", 1))
                 found = (in_flight, int(options["size"]), int(options["rate"]))

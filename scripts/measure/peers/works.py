@@ -19,6 +19,8 @@ class Work:
     calls: int
     batch: int = 1
     rate: int = 0
+    # Whether brokers with the protocol of RocketMQ 4 get the messages by that one.
+    remoting: bool = False
 
     @property
     def in_flight(self) -> int:
@@ -29,7 +31,9 @@ class Work:
 SINGLE = Work("single", "single sends of 256 B, 256 in flight", size=256, calls=256)
 BATCH = Work("batch", "1 KiB, 2,048 in flight", size=1024, calls=64, batch=32)
 LATENCY = Work("latency", "256 B, 1,000 messages/s", size=256, calls=256, rate=1000)
-WORKS = (SINGLE, BATCH, LATENCY)
+REMOTING = Work("remoting", "the same, protocol of RocketMQ 4", size=256, calls=256, remoting=True)
+PRODUCER = Work("producer", "RocketMQ's benchmark producer", size=128, calls=64, remoting=True)
+WORKS = (SINGLE, REMOTING, PRODUCER, BATCH, LATENCY)
 
 
 class ReportError(Exception):

@@ -25,6 +25,18 @@
       <artifactId>rocketmq-proxy</artifactId>
       <version>${peer.version}</version>
     </dependency>
+    <!-- The benchmark producer. Maven's repository has no other version 5 of it; it uses the client above. -->
+    <dependency>
+      <groupId>org.apache.rocketmq</groupId>
+      <artifactId>rocketmq-example</artifactId>
+      <version>5.5.0</version>
+      <exclusions>
+        <exclusion>
+          <groupId>*</groupId>
+          <artifactId>*</artifactId>
+        </exclusion>
+      </exclusions>
+    </dependency>
   </dependencies>
   <build>
     <directory>${peer.build}</directory>
