@@ -5,6 +5,8 @@ mod admin;
 mod client;
 mod compacted;
 mod consuming;
+#[path = "../../../raft/tests/data_dir/mod.rs"]
+mod data_dir;
 mod http_api;
 mod limits;
 mod lookup;

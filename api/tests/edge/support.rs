@@ -9,12 +9,12 @@ use machine::features::FeatureLevel;
 use machine::names::NodeId;
 use machine::request::NewTopic;
 use raft::node::{DiskMarks, Node, NodeOptions, Retention, TransactionChecks, Tuning};
-use tempfile::TempDir;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
 pub use crate::client::*;
+use crate::data_dir::DataDir;
 use crate::ports::free_base_port;
 
 /// Timeout of the tests. It is long enough for a slow machine, and only reached after an error.
@@ -41,7 +41,7 @@ fn member(id: u64) -> NodeInfo {
 pub struct Server {
     pub node: Node,
     pub address: SocketAddr,
-    pub data: TempDir,
+    pub data: DataDir,
     pub edge: Option<Edge>,
     pub stop: Option<oneshot::Sender<()>>,
 }
@@ -75,7 +75,7 @@ impl Server {
         broker_groups: u32,
         change: impl FnOnce(&mut EdgeOptions),
     ) -> Server {
-        let data = tempfile::tempdir().expect("a directory");
+        let data = DataDir::create();
         let node_options = NodeOptions {
             cluster: "test".into(),
             id: NodeId(id),

@@ -15,9 +15,9 @@ use machine::request::{
 use raft::node::{DiskMarks, Node, NodeOptions, Tuning};
 use raft::tls::PeerTls;
 use store::record::MessageRecord;
-use tempfile::TempDir;
 use tokio::time::Instant;
 
+use crate::data_dir::DataDir;
 use crate::own_address::members;
 
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ pub fn test_deadline() -> Instant {
 }
 
 pub struct Cluster {
-    pub dir: TempDir,
+    pub dir: DataDir,
     members: Vec<NodeInfo>,
     pub nodes: Vec<Option<Node>>,
     broker_groups: u32,
@@ -56,7 +56,7 @@ impl Cluster {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
         let members = members(size);
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = DataDir::create();
         let balance_leaders_after = Tuning::default().balance_leaders_after;
         let nodes = vec![None; size as usize];
         Cluster { dir, members, nodes, broker_groups, tls: Vec::new(), balance_leaders_after }

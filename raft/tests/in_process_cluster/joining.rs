@@ -11,15 +11,15 @@ use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::{NewConsumerGroup, NewTopic, Rejection, RequestError};
 use raft::node::{ClusterStatus, DiskMarks, Node, NodeOptions, Tuning};
-use tempfile::TempDir;
 use tokio::time::Instant;
 
 use crate::cluster::{MostVoters, drain, message, test_deadline};
+use crate::data_dir::DataDir;
 use crate::own_address::members;
 
 /// Nodes named `a` to `f`. The first three are the seeds.
 struct Crowd {
-    dir: TempDir,
+    dir: DataDir,
     places: Vec<NodeInfo>,
     zones: [&'static str; 6],
 }
@@ -28,7 +28,7 @@ impl Crowd {
     fn new() -> Crowd {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
-        Crowd { dir: tempfile::tempdir().expect("a directory"), places: members(6), zones: [""; 6] }
+        Crowd { dir: DataDir::create(), places: members(6), zones: [""; 6] }
     }
 
     fn options(&self, place: usize) -> NodeOptions {

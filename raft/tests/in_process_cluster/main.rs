@@ -1,6 +1,8 @@
 //! Tests a cluster of nodes in one process, with real sockets and real disks.
 
 mod cluster;
+#[path = "../data_dir/mod.rs"]
+mod data_dir;
 mod joining;
 mod leaders;
 mod messages;

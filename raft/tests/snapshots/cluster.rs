@@ -13,9 +13,9 @@ use machine::request::{
 };
 use raft::node::{DiskMarks, Node, NodeOptions, ReplicaStatus, Tuning};
 use store::record::MessageRecord;
-use tempfile::TempDir;
 use tokio::time::Instant;
 
+use crate::data_dir::DataDir;
 use crate::own_address::members;
 
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,7 +29,7 @@ pub fn test_deadline() -> Instant {
 }
 
 pub struct Cluster {
-    dir: TempDir,
+    dir: DataDir,
     members: Vec<NodeInfo>,
     nodes: Vec<Option<Node>>,
     tuning: Tuning,
@@ -62,7 +62,7 @@ impl Cluster {
 
     /// A cluster whose nodes have not been started.
     pub fn unstarted(size: u64, tuning: Tuning) -> Cluster {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = DataDir::create();
         Cluster { dir, members: members(size), nodes: vec![None; size as usize], tuning }
     }
 

@@ -4,6 +4,8 @@ mod backup;
 mod catch_up;
 mod cluster;
 mod compaction;
+#[path = "../data_dir/mod.rs"]
+mod data_dir;
 mod divergence;
 mod lookups;
 #[path = "../own_address/mod.rs"]
