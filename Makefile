@@ -145,16 +145,9 @@ install: ## Install the build tools (Debian)
 	@scripts/install/build-tools.sh
 	@$(if $(READY_ROCKSDB),echo "RocksDB is linked from $(READY_ROCKSDB)")
 
-# A release always compiles RocksDB itself. It contains the C++ library, because other distributions have older versions, and
-# minimal ones have none.
-RELEASED := $(CARGO_TARGET_DIR)/dist/ledgermq
-$(RELEASED): install
-	@env -u ROCKSDB_LIB_DIR -u ROCKSDB_STATIC CXXSTDLIB_STATIC=1 \
-	  $(CARGO) build --profile dist --locked --package ledgermq --bin ledgermq
-.PHONY: $(RELEASED)
-
-release: $(RELEASED) ## Create a tarball, a Debian package, a bill of materials, checksums and a signature in dist/ (RELEASE_KEY=FILE signs)
-	@scripts/release/release.sh --binary $(RELEASED) $(ARGS)
+release: install ## Create a tarball, a Debian package, a bill of materials, checksums and a signature in dist/ (RELEASE_KEY=FILE signs)
+	@echo "A release compiles RocksDB, and LedgerMQ twice. That takes about an hour and a half on two cores."
+	@binary=$$(scripts/release/build.sh) && scripts/release/release.sh --binary "$$binary" $(ARGS)
 
 check-release: build ## Test a release with a temporary key: it must verify, and changed files must be refused
 	@scripts/check/release.sh $(LEDGERMQ)

@@ -61,6 +61,13 @@ class Cluster:
     binary: Path
     endpoint: str
     pids: tuple[int, ...]
+    data: Path
+
+    @property
+    def name_server(self) -> str:
+        """The first node's address for clients of RocketMQ 4."""
+        host, port = self.endpoint.split(":")
+        return f"{host}:{int(port) + 3}"
 
     def cpu_seconds(self) -> float:
         """The processor time that all nodes have used."""
@@ -128,15 +135,16 @@ def first_line(*command: str | Path) -> Iterator[tuple[int, str]]:
 
 
 @contextmanager
-def cluster(binary: Path, nodes: int = 3, groups: int = 1, data: Path | None = None) -> Iterator[Cluster]:
+def cluster(binary: Path, nodes: int = 3, groups: int = 1, data: Path | None = None, access: bool = False) -> Iterator[Cluster]:
     """Starts a cluster on free ports, and stops it at the end. Its data is deleted."""
     with tempfile.TemporaryDirectory(prefix="ledgermq-measure-", dir=data) as directory:
         port = free_base_port(nodes)
         # A measurement must not depend on the free space of the disk.
         os.environ.setdefault("LEDGERMQ_DISK__BOUNDS", "false")
         options = (f"--nodes={nodes}", f"--groups={groups}", f"--base-port={port}", f"--data={directory}/cluster", "--output=json")
-        with first_line(binary, "local", "start", *options) as (_, status):
-            yield Cluster(binary, f"127.0.0.1:{port}", tuple(node["pid"] for node in json.loads(status)["nodes"]))
+        with first_line(binary, "local", "start", *options, *["--access"] * access) as (_, status):
+            pids = tuple(node["pid"] for node in json.loads(status)["nodes"])
+            yield Cluster(binary, f"127.0.0.1:{port}", pids, Path(directory, "cluster"))
 
 
 def echo_server(binary: Path) -> AbstractContextManager[tuple[int, str]]:
