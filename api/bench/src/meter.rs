@@ -31,6 +31,8 @@ pub struct Meter {
     shards: Vec<Mutex<Histogram<u64>>>,
     last_error: Mutex<Option<String>>,
     size: usize,
+    /// The number of received bodies, and their bytes. Their sizes are not those of the load.
+    bodies: (AtomicU64, AtomicU64),
 }
 
 impl Meter {
@@ -54,6 +56,7 @@ impl Meter {
             shards: (0..SHARDS).map(|_| histogram()).collect(),
             last_error: Mutex::new(None),
             size: load.size,
+            bodies: Default::default(),
         }
     }
 
@@ -75,6 +78,20 @@ impl Meter {
     /// Counts `messages` that succeeded now. Their call was planned to start at `intended_ns`.
     pub fn success(&self, worker: usize, messages: u64, intended_ns: u64) {
         self.success_at(self.now_ns(), worker, messages, intended_ns);
+    }
+
+    /// Notes the sizes of received bodies.
+    pub fn received(&self, bodies: u64, bytes: u64) {
+        self.bodies.0.fetch_add(bodies, Ordering::Relaxed);
+        self.bodies.1.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// The mean size of a body.
+    fn body_bytes(&self) -> f64 {
+        match self.bodies.0.load(Ordering::Relaxed) {
+            0 => self.size as f64,
+            bodies => self.bodies.1.load(Ordering::Relaxed) as f64 / bodies as f64,
+        }
     }
 
     fn success_at(&self, now_ns: u64, worker: usize, messages: u64, intended_ns: u64) {
@@ -140,7 +157,7 @@ impl Meter {
             messages,
             seconds,
             messages_per_second: rate,
-            mib_per_second: rate * self.size as f64 / f64::from(1 << 20),
+            mib_per_second: rate * self.body_bytes() / f64::from(1 << 20),
             errors,
             latency_ms: Latency {
                 p50: at(0.5),
@@ -186,6 +203,15 @@ mod tests {
         meter.success_at(100_000_000, 0, 2, 0);
         let report = meter.report_at(900_000_000, false);
         assert!((report.messages_per_second - 20.0).abs() < 1e-6, "{report:?}");
+    }
+
+    #[test]
+    fn received_bodies_count_with_their_own_sizes() {
+        let meter = Meter::begin(&load(256, 1, 0));
+        meter.received(2, 3 << 20);
+        meter.success_at(500_000_000, 0, 2, 0);
+        let report = meter.report_at(1_000_000_000, false);
+        assert!((report.mib_per_second - 3.0).abs() < 1e-6, "{report:?}");
     }
 
     #[test]

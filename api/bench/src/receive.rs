@@ -177,6 +177,8 @@ impl Worker {
                 (None, None) => {}
             }
         }
+        let bytes = messages.iter().map(|message| message.body.len() as u64).sum();
+        self.meter.received(messages.len() as u64, bytes);
         Ok(messages)
     }
 
