@@ -41,9 +41,12 @@ class Dashboard:
         self.address = f"http://127.0.0.1:{port}"
         self.log = work / "dashboard.log"
         servers = name_servers(cluster)
+        # Version 1 knows no types of topics, and has no page for dead letters. It uses private parts of Java 8.
+        self.is_old = "dashboard-1." in jar.name
+        opened = [f"--add-opens=java.base/{it}=ALL-UNNAMED" for it in ("java.nio", "java.lang", "sun.nio.ch") if self.is_old]
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
-                ["java", "-XX:+UseSerialGC", "-Xmx256m", f"-Duser.home={work}", "-jar", str(jar), "--server.address=127.0.0.1",
+                ["java", "-XX:+UseSerialGC", "-Xmx256m", *opened, f"-Duser.home={work}", "-jar", str(jar), "--server.address=127.0.0.1",
                  f"--server.port={port}", f"--rocketmq.config.namesrvAddr={servers}", f"--rocketmq.config.namesrvAddrs={servers}",
                  f"--rocketmq.config.dataPath={work}/dashboard"],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=work,
@@ -96,14 +99,15 @@ def create(pages, clusters):
     pages.page("/topic/createOrUpdate.do", settings)
     # Once for each broker of the route.
     shown = pages.page("/topic/examineTopicConfig.query", topic=TOPIC)
-    settings = {(each["writeQueueNums"], each["messageType"]) for each in shown}
-    require(settings == {(4, "MIXED")}, f"the settings of the topic: {shown}")
+    settings = {(each["writeQueueNums"], each.get("messageType")) for each in shown}
+    require(settings == {(4, None if pages.is_old else "MIXED")}, f"the settings of the topic: {shown}")
 
 
 def topic_pages(pages):
     require(TOPIC in pages.page("/topic/list.query")["topicList"], "the page of topics lacks one")
-    types = pages.page("/topic/list.queryTopicType")
-    require(dict(zip(types["topicNameList"], types["messageTypeList"])).get(TOPIC) == "MIXED", f"types of topics: {types}")
+    if not pages.is_old:
+        types = pages.page("/topic/list.queryTopicType")
+        require(dict(zip(types["topicNameList"], types["messageTypeList"])).get(TOPIC) == "MIXED", f"types of topics: {types}")
     offsets = pages.page("/topic/stats.query", topic=TOPIC)["offsetTable"]
     require(sum(each["maxOffset"] for each in offsets.values()) == MESSAGES, f"the status of the topic: {offsets}")
     require(pages.page("/topic/route.query", topic=TOPIC)["queueDatas"], "the route")
@@ -138,10 +142,12 @@ def message_pages(pages, program, client_id):
     require(len(found) == MESSAGES, f"{len(found)} messages of the topic")
     listed = pages.page("/message/queryMessagePageByTopic.query",
                         {"topic": TOPIC, "pageNum": 1, "pageSize": 10, "taskId": "", **span})["page"]
-    require((listed["totalElements"], len(listed["content"])) == (MESSAGES, 10), f"a page of messages: {listed}")
-    dead = pages.page("/dlqMessage/queryDlqMessageByConsumerGroup.query",
-                      {"topic": f"%DLQ%{GROUP}", "pageNum": 1, "pageSize": 10, "taskId": "", **span})["page"]
-    require(dead["totalElements"] == 0, f"the page of dead letters: {dead}")
+    # Before version 2.1.0 the Dashboard counts one message too many in each queue.
+    require(listed["totalElements"] in (MESSAGES, MESSAGES + 4) and len(listed["content"]) == 10, f"a page of messages: {listed}")
+    if not pages.is_old:
+        dead = pages.page("/dlqMessage/queryDlqMessageByConsumerGroup.query",
+                          {"topic": f"%DLQ%{GROUP}", "pageNum": 1, "pageSize": 10, "taskId": "", **span})["page"]
+        require(dead["totalElements"] == 0, f"the page of dead letters: {dead}")
     by_key = pages.page("/message/queryMessageByTopicAndKey.query", topic=TOPIC, key=key)
     require([each["msgId"] for each in by_key] == [unique], f"messages by key: {by_key}")
     # The page may be opened again at once.
@@ -194,7 +200,8 @@ def charts(tool, pages):
     tool.until("the chart of a topic",
                lambda: pages.page("/dashboard/topic.query", date=today, topicName=TOPIC), seconds=CHART_SECONDS)
     # A topic, and its messages today.
-    current = dict(each.rsplit(",", 1) for each in pages.page("/dashboard/topicCurrent.query"))
+    counts = pages.page("/dashboard/topicCurrent" if pages.is_old else "/dashboard/topicCurrent.query")
+    current = dict(each.rsplit(",", 1) for each in counts)
     require(int(current[TOPIC]) >= MESSAGES, f"the messages of today: {current}")
 
 
