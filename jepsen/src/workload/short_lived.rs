@@ -65,9 +65,11 @@ async fn delete(process: &mut Process, topic: &str, group: &str) {
     }
 }
 
+/// Ends with the other producers. Sends to a deleted topic are refused, and on their own they would look like a cluster that
+/// acknowledges nothing.
 async fn send(arena: &Arena, topic: &str) {
     let mut producer = Producer::new(arena, topic);
-    for number in 0..MESSAGES {
+    for number in (0..MESSAGES).take_while(|_| arena.goes_on()) {
         let mut message = producer.message();
         match number % 4 {
             0 => {}
@@ -94,5 +96,21 @@ async fn receive(arena: &Arena, topic: &str, group: &str) {
         for message in messages.iter().step_by(2) {
             let _ = consumer.acknowledge(message).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workload::Load;
+
+    #[tokio::test]
+    async fn nothing_is_sent_after_the_end_of_the_load() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let arena = Arena::new(vec![silent.local_addr().unwrap().to_string()], 1, 1, Load::default());
+        arena.end();
+        let sent = tokio::time::timeout(Duration::from_secs(1), send(&arena, "deleted")).await;
+        assert!(sent.is_ok(), "the producer waits for an answer");
+        assert_eq!(arena.recorder.count(), 0);
     }
 }
