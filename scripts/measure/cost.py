@@ -25,7 +25,8 @@ from pathlib import Path
 from nodes import Cluster, cluster, prefer
 
 # The usual ratios. A change that makes messages cheaper lowers them here; the program prints the new ones.
-USUAL = {"single": 2.6, "receive": 4.8, "batch": 5.2}
+# That of batches varies most: a virtual machine can take long to provide the new pages of the logs.
+USUAL = {"single": 2.6, "receive": 4.8, "batch": 6.0}
 # The check fails above this many times the usual ratio.
 TOLERANCE = 1.5
 # A ratio this far below the usual one is a reason to lower it.
