@@ -26,7 +26,7 @@ from nodes import Cluster, cluster, prefer
 
 # The usual ratios. A change that makes messages cheaper lowers them here; the program prints the new ones.
 # That of batches varies most: a virtual machine can take long to provide the new pages of the logs.
-USUAL = {"single": 2.6, "receive": 4.8, "batch": 6.0}
+USUAL = {"single": 2.4, "receive": 4.5, "batch": 6.0}
 # The check fails above this many times the usual ratio.
 TOLERANCE = 1.5
 # A ratio this far below the usual one is a reason to lower it.
@@ -34,7 +34,7 @@ CHEAPER = 0.8
 
 NODES = 3
 # With this many nodes a message costs at least twice as much.
-NODES_FOR_PROOF = 8
+NODES_FOR_PROOF = 9
 MEMORY = Path("/dev/shm")
 # All nodes need less than this.
 MEMORY_BYTES = 6 << 30
