@@ -43,7 +43,6 @@ mkdir -p "$tree/deploy"
 strip --strip-debug -o "$tree/ledgermq" "$binary"
 cp LICENSE SECURITY.md CHANGELOG.md scripts/release/README.md "$tree/"
 cp -r docs "$tree/"
-rm -r "$tree/docs/images"
 cp -r deploy/{docker,grafana,helm,k8s,prometheus,systemd} "$tree/deploy/"
 # Links to what only the repository has.
 commit=$(git rev-parse HEAD 2>/dev/null || echo main)
