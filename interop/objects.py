@@ -1,15 +1,19 @@
-"""The object stores of `tier.py`: a directory, a directory in a small file system with compression, and a server for S3."""
+"""The object stores of `tier.py`: a directory, a directory in a small file system with compression, and two servers for S3."""
 
+import json
 import os
 import pathlib
 import shutil
 import subprocess
 import sys
 import time
+import urllib.request
+from xml.etree import ElementTree
 
 SCRIPTS = pathlib.Path(__file__).resolve().parent.parent / "scripts"
 sys.path.append(str(SCRIPTS / "check"))
 import backup  # pylint: disable=wrong-import-position
+from free_ports import free_base_port  # pylint: disable=wrong-import-position
 
 GIB = 1 << 30
 READ_BYTES = 4 << 20
@@ -17,6 +21,7 @@ READ_BYTES = 4 << 20
 COMPRESSED_SHARE = 16
 COMPRESSED_BYTES_MIN = GIB // 4
 UNMOUNT_SECONDS = 60
+START_SECONDS = 60
 # Commands for administrators may be missing in the PATH.
 PATH = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
 
@@ -118,6 +123,66 @@ class Bucket:
 
     def stop(self):
         self.server.stop()
+
+
+class Seaweed:
+    """The objects are in the S3 server of SeaweedFS. Unlike moto, it reads only the requested range of an object. `rate`
+    limits the answers of each connection, in bytes per second."""
+
+    def __init__(self, program, path, rate=None):
+        path.mkdir()
+        self.path, base = path, free_base_port(4)
+        command_line = [program, "server", f"-dir={path}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false",
+                        "-volume.max=0", "-master.volumeSizeLimitMB=1024", "-s3", "-s3.port.iceberg=0"]
+        for number, part in enumerate(("s3", "master", "volume", "filer")):
+            command_line += [f"-{part}.port={base + 10 * number}", f"-{part}.port.grpc={base + 10 * number + 1}"]
+        # The nodes sign their requests, this program does not.
+        users = [{"name": "nodes", "credentials": [{"accessKey": "check", "secretKey": "check"}], "actions": ["Admin"]},
+                 {"name": "anonymous", "actions": ["Admin"]}]
+        (path / "users.json").write_text(json.dumps({"identities": users}), encoding="utf-8")
+        with open(path / "log", "wb") as log:
+            self.process = subprocess.Popen([*command_line, f"-s3.config={path}/users.json"], cwd=path, stdout=log, stderr=log)
+        port = base
+        if rate:
+            line = backup.SlowLine(base, None, rate)
+            line.start()
+            port = line.port
+        endpoint = f"http://127.0.0.1:{port}"
+        self.bucket, self.url = f"{endpoint}/{backup.BUCKET}", f"s3://{backup.BUCKET}/tier"
+        self.environment = {"AWS_ENDPOINT_URL": endpoint, "AWS_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": "check",
+                            "AWS_SECRET_ACCESS_KEY": "check"}
+        create = urllib.request.Request(f"http://127.0.0.1:{base}/{backup.BUCKET}", method="PUT")
+        deadline = time.monotonic() + START_SECONDS
+        while True:
+            try:
+                urllib.request.urlopen(create, timeout=START_SECONDS).close()
+                return
+            except OSError as error:
+                if self.process.poll() is not None or time.monotonic() > deadline:
+                    self.stop()
+                    raise StoreError(f"SeaweedFS creates no bucket: {error}. With --keep its log is {path}/log") from error
+                time.sleep(0.2)
+
+    def forget(self):
+        """Makes the system forget the server's files, so that the next read comes from the disk."""
+        os.sync()
+        for path in self.path.glob("*.dat"):
+            forget(path)
+
+    def read(self):
+        """Reads the objects of the first page of the bucket's list, one after the other. Returns their bytes, and the seconds."""
+        with urllib.request.urlopen(f"{self.bucket}?list-type=2") as answer:
+            keys = [key.text for key in ElementTree.parse(answer).iterfind(".//{*}Key")]
+        began, total = time.monotonic(), 0
+        for key in keys:
+            with urllib.request.urlopen(f"{self.bucket}/{key}") as answer:
+                while part := answer.read(READ_BYTES):
+                    total += len(part)
+        return total, time.monotonic() - began
+
+    def stop(self):
+        self.process.kill()
+        self.process.wait()
 
 
 def available_memory():

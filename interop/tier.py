@@ -1,13 +1,14 @@
 """Writes a tiered topic that is far larger than the disks of its nodes, and reads it back with the official Python client.
 
-    python3 tier.py [--binary PATH] [--gib N] [--nodes N] [--kills N] [--compress | --s3 DIR] [--recent-rate N] [--work DIR]
-                    [--keep] [-o json]
+    python3 tier.py [--binary PATH] [--gib N] [--nodes N] [--kills N] [--compress | --s3 DIR | --seaweedfs FILE [--line MB]]
+                    [--recent-rate N] [--work DIR] [--keep] [-o json]
 
 The leader is killed while messages are written and uploaded, before they are read, and while they are read. Every byte is
 compared. With `--gib 50`, the disk quota of a node is 10 GiB. If the objects do not fit on the disk, they are in a file system
-with compression. The last lines have the rate of the consumer and that of reading all objects directly, the highest disk use of
-each node, and the rate and latency of recent messages, alone and while old ones are read. Exit codes: 0: everything held. 1: a
-check found a violation. 2: the run could not start or finish.
+with compression. The last lines have the rates of the consumer, of `ledgermq bench` and of reading all objects directly, the highest
+disk use of each node, and the rate and latency of recent messages, alone and while old ones are read.
+
+Exit codes: 0: everything held. 1: a check found a violation. 2: the run could not start or finish.
 """
 
 import argparse
@@ -36,8 +37,8 @@ MESSAGE_BYTES = 1 << 20
 GIB = 1 << 30
 # The topic is this many times as large as the disk of a node.
 QUOTA_SHARE = 5
-# Each Raft group has some files of 64 MiB.
-QUOTA_BYTES_MIN = GIB
+# Nodes refuse messages at 90 % of the quota. The rest must hold the messages that arrive before all nodes know that.
+QUOTA_BYTES_MIN = 3 * GIB
 # Only whole files leave the disk. This much of the log may still wait for its upload.
 BEHIND_BYTES_MAX = 256 << 20
 DOWN_SECONDS = 1.5
@@ -52,6 +53,7 @@ DISKS_EVERY_SECONDS = 3
 SHOWN_EVERY_SECONDS = 10
 SHOWN = 5
 ENDS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+SEQUENTIAL_GROUP, SEQUENTIAL_CALLS, SEQUENTIAL_SECONDS_MAX = "old-bench", 3, 30
 RECENT_SECONDS, RECENT_TRIES = 10, 3
 # While old messages are read: of the rate without that, and of the latency. Programs share the processors, so a median below a
 # second is no violation.
@@ -226,6 +228,15 @@ class Run:
         return {"messages_per_second": round(measured["messages_per_second"], 1), "errors": measured["errors"],
                 "latency_ms": {name: round(latency[name], 1) for name in ("p50", "p99", "max")}}
 
+    def sequential(self):
+        """The rate of one reader that costs little itself: official clients are slower than the broker."""
+        self.cluster.create_group(SEQUENTIAL_GROUP, False)
+        output = self.cluster.run("bench", "receive", "--topic", TOPIC, "--group", SEQUENTIAL_GROUP, "--in-flight", SEQUENTIAL_CALLS,
+                                  "--messages", self.count, "--seconds", SEQUENTIAL_SECONDS_MAX, "--warm-up", 0,
+                                  "--endpoint", self.cluster.endpoint, "-o", "json", timeout=2 * SEQUENTIAL_SECONDS_MAX)
+        measured = json.loads(output.splitlines()[-1])
+        return {"seconds": round(measured["seconds"], 1), "bytes_per_second": round(measured["mib_per_second"] * (1 << 20))}
+
     def run(self):
         self.status = self.cluster.start(self.options.nodes)
         self.cluster.run("topic", "create", TOPIC, "--tier", "--retention", "365d", "--endpoint", self.cluster.endpoint)
@@ -240,6 +251,9 @@ class Run:
         self.store.forget()
         directly, seconds = self.store.read()
         self.results["direct"] = {"bytes": directly, "seconds": round(seconds, 1), "bytes_per_second": round(directly / seconds)}
+        say("reading with the load generator")
+        self.store.forget()
+        self.results["sequential"] = self.sequential()
         say("measuring recent messages alone")
         recent = self.results["recent"] = {"alone": self.recent()}
         self.store.forget()
@@ -267,7 +281,8 @@ class Run:
 
 def summary(results):
     """The measured values as text. A run that failed has only some of them."""
-    titles = {"write": "the producers wrote", "direct": "the store was read directly", "read": "the consumers read"}
+    titles = {"write": "the producers wrote", "direct": "the store was read directly", "sequential": "the load generator read",
+              "read": "the consumers read"}
     for name, title in titles.items():
         if measured := results.get(name):
             yield f"{title}: {measured['bytes_per_second'] / 1e6:.0f} MB/s, {measured['seconds']:.0f} s"
@@ -281,15 +296,15 @@ def summary(results):
             yield (f"recent messages {title}: {measured['messages_per_second']:.0f} a second, latency {latency['p50']} ms "
                    f"(median), {latency['p99']} ms (99 %), {measured['errors']} errors")
     if "read" in results:
-        ratio = results["read"]["bytes_per_second"] / results["direct"]["bytes_per_second"]
+        own, official = (results[name]["bytes_per_second"] / results["direct"]["bytes_per_second"] for name in ("sequential", "read"))
         yield (f"tier: all {results['messages']} messages are equal, after {results['kills']} kills of the leader; "
-               f"consumers reach {ratio:.2f} of the rate of the store")
+               f"the load generator reaches {own:.2f} of the rate of the store, the consumers {official:.2f}")
 
 
 def parse():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", type=pathlib.Path, help="the ledgermq binary (default: the release build)")
-    parser.add_argument("--gib", type=float, default=3, help="size of the topic (default: 3)")
+    parser.add_argument("--gib", type=float, default=6, help="size of the topic (default: 6)")
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--kills", type=int, default=2,
                         help="kills of the leader while messages are written, and again while they are read (default: 2)")
@@ -298,6 +313,10 @@ def parse():
                        help="keep the objects in a file system with compression, also if they would fit without it (needs root)")
     place.add_argument("--s3", type=pathlib.Path, metavar="DIR",
                        help="use moto's S3 server, installed in DIR, instead of a shared directory")
+    place.add_argument("--seaweedfs", type=pathlib.Path, metavar="FILE",
+                       help="use the S3 server of SeaweedFS, whose program `weed` this is: for measurements")
+    parser.add_argument("--line", type=float, default=0, metavar="MB",
+                        help="with --seaweedfs: each connection reads at most this many MB a second, as from a store far away")
     parser.add_argument("--recent-rate", type=int, default=100, metavar="N",
                         help="recent messages a second, alone and while old ones are read (default: 100)")
     parser.add_argument("--work", type=pathlib.Path, help="create all files in a directory below this one")
@@ -307,6 +326,8 @@ def parse():
     options = parser.parse_args()
     if options.gib * GIB < MESSAGE_BYTES:
         parser.error("--gib: expected at least one message of 1 MiB")
+    if options.line and not options.seaweedfs:
+        parser.error("--line needs --seaweedfs")
     if options.recent_rate < 1:
         parser.error("--recent-rate: expected at least one message a second")
     return options
@@ -319,6 +340,9 @@ def open_store(options, work, quota):
     if options.s3:
         objects.must_compress(free, nodes, 0)
         return objects.Bucket(options.s3.absolute(), size)
+    if options.seaweedfs:
+        objects.must_compress(free, nodes + size, 0)
+        return objects.Seaweed(options.seaweedfs.absolute(), work / "objects", options.line * 1e6)
     if not objects.must_compress(free, nodes, size, options.compress):
         return objects.Directory(work / "objects")
     say(f"the objects go to a file system with compression, because {free / GIB:.1f} GiB of disk space are free"

@@ -188,10 +188,11 @@ class S3Server:
 
 
 class SlowLine(threading.Thread):
-    """A proxy for a port that limits the rate of each connection, in bytes per second."""
+    """A proxy for a port that limits the rate of each connection, in bytes per second: to the port, and back."""
 
-    def __init__(self, port, rate):
+    def __init__(self, port, rate, rate_back=None):
         super().__init__(daemon=True)
+        self.rate_back = rate_back
         self.to, self.rate, self.listener = port, rate, socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
 
@@ -203,12 +204,13 @@ class SlowLine(threading.Thread):
                 return
             far = socket.create_connection(("127.0.0.1", self.to))
             threading.Thread(target=self.pass_on, args=(near, far, self.rate), daemon=True).start()
-            threading.Thread(target=self.pass_on, args=(far, near, None), daemon=True).start()
+            threading.Thread(target=self.pass_on, args=(far, near, self.rate_back), daemon=True).start()
 
     @staticmethod
     def pass_on(one, other, rate):
         try:
-            while came := one.recv(16384):
+            # The bytes of a hundredth of a second.
+            while came := one.recv(max(16384, int(rate) // 100) if rate else 1 << 20):
                 other.sendall(came)
                 time.sleep(len(came) / rate if rate else 0)
             other.shutdown(socket.SHUT_WR)
