@@ -179,6 +179,7 @@ test("what a client says of itself is text wherever it is listed", async ({ page
 });
 
 const BIG = 4 * 1024 * 1024;
+const SLOW = Number(process.env["LEDGERMQ_SLOW"] ?? 1);
 
 for (const [kind, make] of [
   ["text", () => Buffer.from("<b class=pwned>0123456789 </b>\n".repeat(BIG / 31)).subarray(0, BIG)],
@@ -193,7 +194,7 @@ for (const [kind, make] of [
     await page.goto(`${cluster.http()}/console/messages/${id}?topic=${topic}`);
     await expect(page.locator("pre.body")).toBeVisible();
     // Seconds, on a machine that others work on too.
-    expect(Date.now() - begun).toBeLessThan(10_000);
+    expect(Date.now() - begun).toBeLessThan(10_000 * SLOW);
     if (kind === "one line of JSON") await expect.poll(() => page.locator("pre.body").textContent()).toMatch(/^\[\n  1,\n  1,/);
     await expect(page.getByText(/^The first .+ of .+ are shown\./)).toBeVisible();
     for (const view of ["Hex", "Text"]) {
@@ -202,7 +203,7 @@ for (const [kind, make] of [
       await expect(page.getByRole("button", { name: view, exact: true })).toHaveAttribute("aria-pressed", "true");
       // Two frames were painted with it.
       await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
-      expect(Date.now() - clicked, `${view} is there`).toBeLessThan(3_000);
+      expect(Date.now() - clicked, `${view} is there`).toBeLessThan(3_000 * SLOW);
     }
     await page.getByRole("button", { name: "Show more" }).click();
     await expect(page.getByText(/^The first 256 KiB of .+ are shown\./)).toBeVisible();
