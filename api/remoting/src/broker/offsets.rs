@@ -95,6 +95,23 @@ pub async fn committed(broker: &Broker, caller: &Caller, fields: &Fields) -> Res
     }
 }
 
+/// The committed offset of a consumer group in a queue. Without one it is the first offset of the queue, so no message is missed.
+///
+/// # Errors
+/// If there is no leader. Clients repeat their request then.
+pub async fn first_unconsumed(broker: &Broker, topic: &Topic, key: &Key) -> Result<u64, Refusal> {
+    if let Some(offset) = broker.commits.waiting(key) {
+        return Ok(offset);
+    }
+    let (group, _, queue) = key;
+    let node = &broker.edge.node;
+    let deadline = Instant::now() + OFFSET_WAIT;
+    let consumer = resolve::known_consumer(node, group, deadline).await.ok();
+    let place = node.offsets().cursor(topic, *queue, consumer.map(|it| it.id), deadline).await;
+    let QueuePlace { state, begun } = place.map_err(Fault::from)?;
+    Ok(if begun { committed_offset(&state) } else { state.first })
+}
+
 /// Where a consumer group continues. Without a cursor it reads a young queue from its start, as users know it from RocketMQ.
 /// `None`: the client decides.
 pub fn start(place: &QueuePlace) -> Option<u64> {

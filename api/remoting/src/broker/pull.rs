@@ -45,10 +45,15 @@ pub async fn pull(
     let topic = resolve::known_topic(&edge.node, &header.topic, caller.deadline()).await?;
     offsets::queue_within(&topic, header.queue)?;
     offsets::check_protocol(broker, &header.group)?;
+    let key = || (header.group.clone(), header.topic.clone(), header.queue);
     if let Some(offset) = header.committed {
-        let key = (header.group.clone(), header.topic.clone(), header.queue);
-        broker.commits.note(key, offset, false);
+        broker.commits.note(key(), offset, false);
     }
+    let offset = match header.offset {
+        Some(offset) => offset,
+        // An ordered consumer of 4.4.0 asks for -1 after a failed lookup, and never looks again.
+        None => offsets::first_unconsumed(broker, &topic, &key()).await?,
+    };
     let expression = match &header.filter {
         Some(filter) => filter.clone(),
         None => {
@@ -66,7 +71,7 @@ pub async fn pull(
     let wanted = Wanted {
         topic: &topic,
         number: header.queue,
-        offset: header.offset,
+        offset,
         max: header.max,
         filter: filter::parse(Some(&expression))?,
         consumer: consumer.map(|consumer| consumer.id),
@@ -83,10 +88,10 @@ pub async fn pull(
         read = reading => read,
         () = client.gone.cancelled() => return Err(Refusal::Silence),
     };
-    let nothing = PullOffsets { next: header.offset, first: 0, end: header.offset };
+    let nothing = PullOffsets { next: offset, first: 0, end: offset };
     match read {
         Ok(Some((pulled, unread))) => {
-            let (code, offsets) = judge(header.offset, &pulled.found);
+            let (code, offsets) = judge(offset, &pulled.found);
             let bytes = pulled.records.iter().map(|record| record.len()).sum();
             edge.traffic.delivered(pulled.records.len(), bytes);
             let body = encode(broker, client, &topic, header.queue, pulled);

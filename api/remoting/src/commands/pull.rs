@@ -26,8 +26,8 @@ pub struct PullHeader {
     pub topic: String,
     /// The queue.
     pub queue: u32,
-    /// The first offset.
-    pub offset: u64,
+    /// The first offset. `None`: a negative one, from a client that could not look its offset up.
+    pub offset: Option<u64>,
     /// Maximum number of messages.
     pub max: i32,
     /// The offset that the consumer group has reached, if the request commits it.
@@ -56,7 +56,10 @@ impl PullHeader {
             group: name(fields, "consumerGroup")?.to_owned(),
             topic: name(fields, "topic")?.to_owned(),
             queue: number(fields, "queueId")?,
-            offset: offset(fields, "queueOffset")?,
+            offset: match number::<i64>(fields, "queueOffset") {
+                Ok(..0) => None,
+                _ => Some(offset(fields, "queueOffset")?),
+            },
             max: number(fields, "maxMsgNums")?,
             committed: u64::try_from(committed).ok().filter(|_| flags & COMMITS != 0),
             wait_ms: if flags & WAITS != 0 { number(fields, "suspendTimeoutMillis")? } else { 0 },
@@ -125,6 +128,6 @@ mod tests {
         let lite = read(4 | 16);
         assert_eq!((lite.committed, lite.wait_ms), (None, 0));
         assert_eq!(lite.filter, Some(filter("TAG", "a || b")));
-        assert_eq!((lite.queue, lite.offset, lite.max, lite.subscription_version), (1, 7, 32, 3));
+        assert_eq!((lite.queue, lite.offset, lite.max, lite.subscription_version), (1, Some(7), 32, 3));
     }
 }

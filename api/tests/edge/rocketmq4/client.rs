@@ -256,7 +256,7 @@ impl Older {
     }
 
     /// Asks for messages of queue 0 from an offset on, as a push consumer does. Returns the number of the answer.
-    pub async fn asks_for(&mut self, group: &str, topic: &str, offset: u64) -> i64 {
+    pub async fn asks_for(&mut self, group: &str, topic: &str, offset: impl ToString) -> i64 {
         let offset = offset.to_string();
         let fields = [
             ("consumerGroup", group),
@@ -274,7 +274,7 @@ impl Older {
     }
 
     /// Waits for messages of queue 0.
-    pub async fn pulls(&mut self, group: &str, topic: &str, offset: u64) -> Vec<Pulled> {
+    pub async fn pulls(&mut self, group: &str, topic: &str, offset: impl ToString) -> Vec<Pulled> {
         let asked = self.asks_for(group, topic, offset).await;
         messages(self.answer(asked).await.ok().body)
     }

@@ -172,6 +172,27 @@ async fn a_committed_offset_is_the_cursor_of_the_consumer_group() {
 }
 
 #[tokio::test]
+async fn a_pull_from_a_negative_offset_continues_where_the_consumer_group_is() {
+    let server = Server::start().await;
+    let (_remoting, mut client) = with_three_messages(&server).await;
+    client.joins("g", "orders", "*").await.ok();
+    let offsets = |pulled: Vec<Pulled>| pulled.iter().map(|message| message.offset).collect::<Vec<_>>();
+    assert_eq!(offsets(client.pulls("g", "orders", -1).await), [0, 1, 2], "nothing is committed");
+
+    let commit =
+        |offset| [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0"), ("commitOffset", offset)];
+    client.call(code::COMMIT, &commit("1"), b"").await.ok();
+    assert_eq!(offsets(client.pulls("g", "orders", -1).await), [1, 2]);
+    client.tell(code::COMMIT, &commit("2"), b"").await;
+    assert_eq!(offsets(client.pulls("g", "orders", i64::MIN).await), [2], "a commit that is not written yet");
+
+    client.call(code::COMMIT, &commit("3"), b"").await.ok();
+    let fields = [("queueOffset", "-1"), ("maxMsgNums", "32"), ("sysFlag", "0")];
+    let nothing = client.call(code::PULL, &[&commit("0")[..], &fields].concat(), b"").await;
+    assert_eq!((nothing.code, nothing.field("nextBeginOffset")), (19, "3"), "the client learns its offset");
+}
+
+#[tokio::test]
 async fn a_time_has_a_lower_and_an_upper_offset() {
     let server = Server::start().await;
     let (_remoting, mut client) = with_three_messages(&server).await;

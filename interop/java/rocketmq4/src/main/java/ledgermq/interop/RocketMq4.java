@@ -76,7 +76,8 @@ public final class RocketMq4 {
                     break;
                 default:
                     runAll(new OlderFeatures(clients).scenarios(), new OlderConsumers(clients).scenarios(),
-                            new OlderRetries(clients).scenarios(), since46(clients));
+                            new OlderRetries(clients).scenarios(), new OlderLookups(clients).scenarios(),
+                            since46(clients));
             }
         } catch (Exception | AssertionError failure) {
             failure.printStackTrace();
