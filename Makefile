@@ -51,7 +51,7 @@ proof-push:
 	@$(JEPSEN) run --nodes 5 --nemesis kill-zone --seconds 20 --seed 1 --binary $(LEDGERMQ) --out $(CARGO_TARGET_DIR)/jepsen
 
 proof-planted:
-	@$(JEPSEN) planted --push --binary $(LEDGERMQ)-planted --out $(CARGO_TARGET_DIR)/jepsen
+	@$(JEPSEN) planted --push --jobs 2 --binary $(LEDGERMQ)-planted --out $(CARGO_TARGET_DIR)/jepsen
 
 # Uses a build of tokio with simulated time and with random numbers from the seed, which is never part of the shipped binary.
 # These flags would compile RocksDB again, so the library of an earlier build is linked.

@@ -65,7 +65,7 @@ STEPS = [
     Step("clients4", f"python3 -B interop/rocketmq4.py --quick --binary {BINARY}", 120),
     # It exits with 3 if a developer's broker uses the ports of the documents. That is reported, and no fault of the commit.
     Step("readme", f"python3 -B scripts/check/readme.py --binary {BINARY} || [ $? -eq 3 ]", 130),
-    Step("planted", f"{JEPSEN} planted --push --binary {BINARY}-planted --out {TARGET}/jepsen", 500),
+    Step("planted", f"{JEPSEN} planted --push --jobs 3 --binary {BINARY}-planted --out {TARGET}/jepsen", 400),
     Step("console", f"scripts/check/console.sh {BINARY}", 500),
     Step("deploy", f"LEDGERMQ_BINARY={BINARY} scripts/check/deploy.sh", 300),
     Step("simulation", "make simulate", 1240, computes=True),

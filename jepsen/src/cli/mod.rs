@@ -9,6 +9,7 @@ mod suite;
 
 use std::process::ExitCode;
 
+use anyhow::Context;
 use clap::{Parser, Subcommand, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::LocalSet;
@@ -58,30 +59,28 @@ pub fn main() -> ExitCode {
     let filter = tracing_subscriber::EnvFilter::try_from_env("JEPSEN_LOG")
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("jepsen=warn"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            eprintln!("jepsen: cannot start a runtime: {error}");
-            return ExitCode::from(2);
-        }
-    };
-    // All clients share one thread: their operations have one clock, and the tested processes get the other cores.
-    let ended = LocalSet::new().block_on(&runtime, async {
-        tokio::select! {
-            ended = cli.command.run() => ended,
-            told = told_to_stop() => Err(match told {
-                Ok(()) => anyhow::anyhow!("interrupted: the cluster is removed"),
-                Err(error) => anyhow::Error::new(error).context("cannot wait for signals"),
-            }),
-        }
-    });
-    match ended {
+    match on_this_thread(cli.command.run()) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("jepsen: {error:#}");
             ExitCode::from(2)
         }
     }
+}
+
+/// Runs `work` until it ends, or until Ctrl-C or SIGTERM. All its clients share this thread: their operations have one clock, and
+/// the tested processes get the other cores.
+fn on_this_thread<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    LocalSet::new().block_on(&runtime.context("cannot start a runtime")?, async {
+        tokio::select! {
+            ended = work => ended,
+            told = told_to_stop() => Err(match told {
+                Ok(()) => anyhow::anyhow!("interrupted: the cluster is removed"),
+                Err(error) => anyhow::Error::new(error).context("cannot wait for signals"),
+            }),
+        }
+    })
 }
 
 /// Resolves on Ctrl-C or SIGTERM.
@@ -98,7 +97,7 @@ impl Command {
         match self {
             Command::Run(arguments) => arguments.run().await,
             Command::Suite(arguments) => arguments.run().await,
-            Command::Planted(arguments) => arguments.run().await,
+            Command::Planted(arguments) => arguments.run(),
             Command::Availability(arguments) => arguments.run().await,
             Command::Check(arguments) => arguments.run(),
         }

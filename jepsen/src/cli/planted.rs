@@ -2,14 +2,15 @@
 
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use indicatif::MultiProgress;
 use serde_json::json;
 
-use super::Format;
-use super::print;
 use super::run::{CommonArgs, commit};
+use super::{Format, on_this_thread, print};
 use crate::cluster::Binary;
 use crate::planted::{Catch, CaughtBy, Hunt, VARIABLE, hunts};
 use crate::run::{Report, RunOptions, run};
@@ -34,6 +35,9 @@ pub struct PlantedArgs {
     /// Seed of the first run
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Number of bugs to look for at the same time, each in its own cluster
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    jobs: u8,
     #[command(flatten)]
     common: CommonArgs,
     /// Output format
@@ -42,7 +46,7 @@ pub struct PlantedArgs {
 }
 
 impl PlantedArgs {
-    pub async fn run(self) -> anyhow::Result<ExitCode> {
+    pub fn run(self) -> anyhow::Result<ExitCode> {
         let binary = Binary::find(self.common.binary.as_deref())?;
         let chosen: Vec<Hunt> = hunts()
             .into_iter()
@@ -51,12 +55,7 @@ impl PlantedArgs {
             .collect();
         anyhow::ensure!(!chosen.is_empty(), "unknown bug: --bug accepts {}", names());
         let directory = std::path::absolute(self.common.out.join("planted"))?;
-        let mut catches = Vec::new();
-        for hunt in &chosen {
-            let catch = self.hunt(hunt, &directory, &binary).await;
-            eprintln!("{}", row(&catch));
-            catches.push(catch);
-        }
+        let catches = self.hunt_all(&chosen, &directory, &binary)?;
         match self.output {
             Format::Json => println!("{}", json!({ "bugs": catches })),
             Format::Text => table(&chosen, &catches),
@@ -66,7 +65,34 @@ impl PlantedArgs {
         Ok(ExitCode::from(u8::from(!catches.iter().all(Catch::is_good))))
     }
 
-    async fn hunt(&self, hunt: &Hunt, directory: &Path, binary: &Binary) -> Catch {
+    /// Returns the results in the order of `hunts`. Each job has a thread: the checkers of one run must not stall the clients of
+    /// another, which would count as a violation there.
+    fn hunt_all(&self, hunts: &[Hunt], directory: &Path, binary: &Binary) -> anyhow::Result<Vec<Catch>> {
+        let (next, bars) = (AtomicUsize::new(0), MultiProgress::new());
+        let job = || {
+            on_this_thread(async {
+                let mut catches = Vec::new();
+                loop {
+                    let number = next.fetch_add(1, Ordering::Relaxed);
+                    let Some(hunt) = hunts.get(number) else { return Ok(catches) };
+                    let catch = self.hunt(hunt, directory, binary, &bars).await;
+                    bars.suspend(|| eprintln!("{}", row(&catch)));
+                    catches.push((number, catch));
+                }
+            })
+        };
+        let ended: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
+            let jobs: Vec<_> = (0..self.jobs).map(|_| scope.spawn(job)).collect();
+            jobs.into_iter()
+                .map(|job| job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+                .collect()
+        });
+        let mut catches: Vec<_> = ended?.into_iter().flatten().collect();
+        catches.sort_by_key(|(number, _)| *number);
+        Ok(catches.into_iter().map(|(_, catch)| catch).collect())
+    }
+
+    async fn hunt(&self, hunt: &Hunt, directory: &Path, binary: &Binary, bars: &MultiProgress) -> Catch {
         let begun = Instant::now();
         let mut catch = Catch {
             bug: hunt.bug.to_owned(),
@@ -82,7 +108,7 @@ impl PlantedArgs {
             let options = self.options(hunt, directory, self.seed + u64::from(catch.tries));
             catch.tries += 1;
             catch.command = options.command();
-            let bar = print::spinner();
+            let bar = bars.add(print::spinner());
             match run(&options, binary, &bar).await {
                 Ok(report) => note(&mut catch, hunt, &report),
                 // A cluster that does not start may have the bug too, but the reason is unknown.
