@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import checks
 import clients
@@ -32,6 +33,8 @@ KILLS_PER_LANGUAGE = 6
 ROLLING_RESTARTS_PER_LANGUAGE = 1
 DOWN_SECONDS = 1.5
 BETWEEN_KILLS_SECONDS = 1.5
+# The programs for the features mostly wait for delays and for the checks of transactions.
+FEATURES_AT_ONCE = 3
 SHOWN_PER_CHECK = 5
 SHOWN_CHARACTERS = 300
 
@@ -214,15 +217,17 @@ def run_all(languages, cluster, work, options, slow):
 
 def run_open(languages, cluster, work, slow):
     """Tests the features again without access control, with clients that have no credentials. Returns the errors."""
-    failures = []
     cluster.start(NODES)
-    for language in languages:
+
+    def problems(language):
         directory = work / f"{language.name}-open"
         directory.mkdir()
         say(f"{language.name}: features, without access control")
         lacking = features.problems(language, cluster, directory, slow, {})
-        failures += [f"{language.name} without access control: {sentence[:SHOWN_CHARACTERS]}" for sentence in lacking]
-    return failures
+        return [f"{language.name} without access control: {sentence[:SHOWN_CHARACTERS]}" for sentence in lacking]
+
+    with ThreadPoolExecutor(FEATURES_AT_ONCE) as threads:
+        return [failure for failures in threads.map(problems, languages) for failure in failures]
 
 
 def parse():
