@@ -210,6 +210,15 @@ def program(block: Block, directory: Path) -> tuple[list[str], dict[str, str]] |
             shutil.copy(ROOT / "interop/go" / name, directory)
         subprocess.run(["go", "build", "-o", "send-go", "."], cwd=directory, check=True)
         return [str(directory / "send-go")], {}
+    built = clients.CACHE / "interop-rust"
+    if block.language == "rust" and shutil.which("cargo") and (built / "release/interop").exists():
+        # As an example of the project that has compiled the client already.
+        project = shutil.copytree(ROOT / "interop/rust", directory / "project")
+        (project / "examples").mkdir()
+        shutil.copy(file, project / "examples/send.rs")
+        build = ["cargo", "build", "--release", "--locked", "--quiet", "--example", "send", "--target-dir", str(built)]
+        subprocess.run(build, cwd=project, check=True)
+        return [str(built / "release/examples/send")], {}
     return None
 
 
@@ -218,6 +227,8 @@ def check_programs(reader: Reader) -> None:
     reader.read_block(Block(PROGRAMS, "sh", "forever", "ledgermq dev"))
     sent = 0
     for block in blocks(PROGRAMS):
+        if block.language == "toml":
+            continue
         directory = reader.directory / block.language
         directory.mkdir()
         try:
