@@ -153,6 +153,10 @@ final class OlderLoad {
     private void asynchronous() throws Exception {
         String topic = "older-asynchronous";
         DefaultMQProducer producer = clients.started(new DefaultMQProducer(topic));
+        if (!hasNamespaces()) {
+            // The oldest client gives a repeated send the number of its next request, and then loses a callback.
+            producer.setRetryTimesWhenSendAsyncFailed(0);
+        }
         Set<String> stored = ConcurrentHashMap.newKeySet();
         Set<String> arrived = ConcurrentHashMap.newKeySet();
         AtomicInteger lost = new AtomicInteger();
@@ -182,7 +186,7 @@ final class OlderLoad {
                 }
             });
         }
-        inFlight.acquire(IN_FLIGHT);
+        await("the callbacks of all sends", () -> inFlight.availablePermits() == IN_FLIGHT);
         System.out.println(stored.size() + " messages stored asynchronously, " + lost + " lost with their connection");
         require(refused.get() == 0, refused + " asynchronous sends were refused");
         // The oldest client does not try another node when it cannot connect to the one that is down.
