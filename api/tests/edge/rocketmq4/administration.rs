@@ -18,6 +18,7 @@ const VIEW: i32 = 33;
 const UPDATE_ACCOUNT: i32 = 50;
 const DELETE_ACCOUNT: i32 = 51;
 const ACCOUNTS: i32 = 54;
+const DELETE_KEY: i32 = 102;
 const BROKERS: i32 = 106;
 const UPDATE_GROUP: i32 = 200;
 const TOPIC_OFFSETS: i32 = 202;
@@ -76,6 +77,7 @@ async fn tools_create_change_and_delete_topics_and_groups() {
     for _ in 0..2 {
         tool.call(DELETE_TOPIC, &orders, b"").await.ok();
         tool.call(DELETE_TOPIC_FROM_NAMES, &orders, b"").await.ok();
+        tool.call(DELETE_KEY, &[("namespace", "ORDER_TOPIC_CONFIG"), ("key", "orders")], b"").await.ok();
     }
     assert!(!server.node.catalog().topics.contains_key("orders"));
     let unknown = tool.call(999, &[], b"").await;

@@ -24,6 +24,8 @@ pub const GET_ACCOUNTS_VERSION: i32 = 52;
 pub const SET_UNSIGNED_ADDRESSES: i32 = 53;
 /// All accounts.
 pub const GET_ALL_ACCOUNTS: i32 = 54;
+/// Deletes a key of the name server. `mqadmin` 5 sends it for the retry topic of a consumer group that it deletes.
+pub const DELETE_KEY_FROM_NAMES: i32 = 102;
 /// The brokers of the cluster.
 pub const GET_BROKER_CLUSTER_INFO: i32 = 106;
 /// Creates or changes a consumer group.

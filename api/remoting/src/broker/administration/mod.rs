@@ -187,6 +187,8 @@ pub async fn answer(
         codes::UPDATE_TOPIC => topics::update(call).await,
         codes::DELETE_TOPIC => topics::delete(call).await,
         codes::DELETE_TOPIC_FROM_NAMES => topics::forget(call).await,
+        // The cluster stores no such keys, and a key that does not exist counts as deleted.
+        codes::DELETE_KEY_FROM_NAMES => Ok(Reply::done()),
         codes::GET_TOPIC_STATS_INFO => offsets::of_topic(call).await,
         codes::GET_EARLIEST_MSG_STORETIME => offsets::first_time(call).await,
         codes::QUERY_TOPIC_CONSUME_BY_WHO => topics::readers(call).await,
