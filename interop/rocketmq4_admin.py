@@ -286,7 +286,8 @@ def accounts(tool, nodes):
         known = resources(nodes)
         require(known.get("shop") == {"topic:orders"}, f"the rules after updateAclConfig: {known}")
         versions = tool.rows("clusterAclConfigVersion", "-c", cluster)
-        require(len([row for row in versions if row[0] == cluster]) == NODES, f"clusterAclConfigVersion: {versions}")
+        # This command asks only the first address of each broker, and the cluster is one broker.
+        require(len([row for row in versions if row[0] == cluster]) == 1, f"clusterAclConfigVersion: {versions}")
         tool.lines("deleteAclConfig", "-c", cluster, "-a", "shop")
         require("shop" not in resources(nodes), "deleteAclConfig has not deleted the account")
         return
