@@ -33,13 +33,16 @@ pub(super) async fn send(
     request: SendMessageRequest,
 ) -> Result<SendMessageResponse, Fault> {
     let text = |text: String| (!text.is_empty()).then_some(text);
-    let due_ms = (request.delay_ms > 0).then(|| clock::now_ms().saturating_add(request.delay_ms));
+    // One reading of the clock gives both times, so that they differ by exactly the delay.
+    let born_ms = clock::now_ms();
+    let due_ms = (request.delay_ms > 0).then(|| born_ms.saturating_add(request.delay_ms));
     let system = SystemProperties {
         tag: text(request.tag),
         keys: request.keys,
         message_group: text(request.message_group),
         lite_topic: text(request.lite_topic),
         priority: request.priority,
+        born_timestamp: Some(wire_timestamp(born_ms)),
         delivery_timestamp: due_ms.map(wire_timestamp),
         ..SystemProperties::default()
     };
@@ -78,6 +81,7 @@ pub(super) async fn resend(
         lite_topic: record.lite_topic,
         priority: record.priority.and_then(|priority| i32::try_from(priority).ok()),
         body_encoding: body_encoding as i32,
+        born_timestamp: Some(wire_timestamp(clock::now_ms())),
         ..SystemProperties::default()
     };
     publish(edge, caller, &record.topic, system, record.properties.into_iter().collect(), record.body).await
@@ -97,12 +101,8 @@ async fn publish(
         )));
     }
     let message_id = MessageIds::new().next();
-    let system = SystemProperties {
-        message_id: message_id.clone(),
-        born_host: BORN_HOST.to_owned(),
-        born_timestamp: Some(wire_timestamp(clock::now_ms())),
-        ..system
-    };
+    let system =
+        SystemProperties { message_id: message_id.clone(), born_host: BORN_HOST.to_owned(), ..system };
     let message = v2::Message {
         topic: Some(resource_of(topic)),
         user_properties,

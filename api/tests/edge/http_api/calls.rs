@@ -297,6 +297,26 @@ async fn what_waits_is_listed_by_its_time_and_recalled() {
 }
 
 #[tokio::test]
+async fn a_delay_counts_from_the_birth_of_its_message() {
+    // So many that a new millisecond begins during some of the sends.
+    const MESSAGES: usize = 500;
+    const DELAY_MS: u64 = 3_600_000;
+    let (server, port) = started().await;
+    server.topic("later", TopicType::Delay, 1).await;
+    let message = json!({ "body": "eA==", "delay_ms": DELAY_MS });
+    for _ in 0..MESSAGES {
+        port.done("POST", "/topics/later/messages", &message).await;
+    }
+    let listed = port.get(&format!("/timers?limit={MESSAGES}")).await;
+    let timers = listed["timers"].as_array().unwrap();
+    assert_eq!(timers.len(), MESSAGES);
+    for timer in timers {
+        let unix_ms = |field: &str| timer[field].as_u64().unwrap();
+        assert_eq!(unix_ms("due_unix_ms") - unix_ms("born_unix_ms"), DELAY_MS, "{timer}");
+    }
+}
+
+#[tokio::test]
 async fn clients_lags_and_rates_are_those_of_the_whole_cluster() {
     let servers = Server::cluster(3).await;
     let port = Port::of(&servers[0], AccessControl::Off).await;
