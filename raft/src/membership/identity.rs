@@ -39,7 +39,7 @@ pub(crate) struct Identity {
     pub node: NodeId,
     /// A random number, created once with the data.
     pub incarnation: u64,
-    /// Distinguishes clusters of the same name: a hash of the options that the cluster was founded with.
+    /// Distinguishes clusters of the same name: see [`NodeOptions::founding_tag`].
     pub tag: u64,
     /// Whether this node is a founder of the cluster.
     pub founder: bool,
@@ -175,7 +175,7 @@ pub(crate) async fn establish(options: &mut NodeOptions) -> Result<Identity, Sta
         None => {
             let incarnation = platform::random() as u64;
             let assigned = match options.seeds.is_empty() {
-                true => configured(options),
+                true => configured(options, incarnation),
                 false => {
                     refuse_data_without_identity(&data)?;
                     bootstrap::identify(options, incarnation).await?
@@ -200,10 +200,10 @@ pub(crate) async fn establish(options: &mut NodeOptions) -> Result<Identity, Sta
 }
 
 /// The identity of a node whose configuration lists all members with their ids.
-fn configured(options: &NodeOptions) -> AssignedIdentity {
+fn configured(options: &NodeOptions, incarnation: u64) -> AssignedIdentity {
     AssignedIdentity {
         node: options.id,
-        tag: options.fingerprint(),
+        tag: options.founding_tag(incarnation),
         founder: true,
         broker_groups: options.broker_groups,
         remote_groups: BTreeSet::new(),
@@ -346,6 +346,19 @@ mod tests {
         let mut other = NodeOptions { cluster: "d".into(), ..options(data.path()) };
         let refusal = establish(&mut other).await.unwrap_err().to_string();
         assert!(refusal.contains("belongs to cluster \"c\""), "{refusal}");
+    }
+
+    #[tokio::test]
+    async fn only_founders_of_the_same_cluster_have_the_same_tag() {
+        let tag = async |id, members: &[NodeInfo]| {
+            let data = tempfile::tempdir().unwrap();
+            let mut options =
+                NodeOptions { id: NodeId(id), members: members.to_vec(), ..options(data.path()) };
+            establish(&mut options).await.unwrap().tag
+        };
+        let members = [info(1, "a:1"), info(2, "b:1")];
+        assert_eq!(tag(1, &members).await, tag(2, &members).await);
+        assert_ne!(tag(1, &members[..1]).await, tag(1, &members[..1]).await, "it founded two clusters");
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use machine::catalog::Catalog;
 use machine::names::RaftGroupId;
 use machine::request::RequestError;
-use proto::peer::HelloRequest;
+use proto::peer::{HelloRequest, IntroduceRequest};
 use store::disk::Disk;
 use thiserror::Error;
 use tokio::sync::{SetOnce, mpsc, watch};
@@ -160,7 +160,14 @@ impl NodeInner {
             node: self.id.0,
             format_version: FORMAT_VERSION,
         };
-        let watch = PeerWatch::new(&self.peers, hello, events, &self.clocks, self.stop.subscribe());
+        let introduction = IntroduceRequest {
+            cluster: self.options.cluster.clone(),
+            format_version: FORMAT_VERSION,
+            from: Some(crate::membership::bootstrap::to_member(&self.own())),
+            ..IntroduceRequest::default()
+        };
+        let watch =
+            PeerWatch::new(&self.peers, hello, introduction, events, &self.clocks, self.stop.subscribe());
         self.spawn(self.clone().follow_peers(receiver));
         self.spawn(self.clone().follow_catalog(watch));
         for group in self.groups.values() {

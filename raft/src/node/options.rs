@@ -63,6 +63,18 @@ impl NodeOptions {
         }
         hash64(text.as_bytes())
     }
+
+    /// The tag of the cluster that the members found. `incarnation` is that of this node.
+    ///
+    /// A node that founds a cluster alone does so again if it loses its data. The nodes that joined the first cluster must
+    /// reject it then: they would take it for their old voter, and overwrite messages that it has acknowledged. Several
+    /// founders need the same tag, so their incarnations are no part of it.
+    pub(crate) fn founding_tag(&self, incarnation: u64) -> u64 {
+        match self.members.len() {
+            1 => hash64(format!("{} {incarnation}", self.fingerprint()).as_bytes()),
+            _ => self.fingerprint(),
+        }
+    }
 }
 
 /// Timing and sizes. The defaults are for a healthy local network.

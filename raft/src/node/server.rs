@@ -85,8 +85,8 @@ impl PeerService {
             );
         }
         if hello.options_fingerprint != self.node.members.tag() {
-            return "this is another cluster of the same name, or its nodes were first started with other options: \
-                    compare cluster.broker_groups, and cluster.members or cluster.seeds"
+            return "this is another cluster of the same name: a node founded it again after it lost its data, or the \
+                    nodes were first started with other cluster.broker_groups, cluster.members or cluster.seeds"
                 .to_owned();
         }
         String::new()

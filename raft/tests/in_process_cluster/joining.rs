@@ -18,20 +18,20 @@ use crate::data_dir::DataDir;
 use crate::own_address::members;
 
 /// Nodes named `a` to `f`. The first three are the seeds.
-struct Crowd {
+pub struct Crowd {
     dir: DataDir,
     places: Vec<NodeInfo>,
     zones: [&'static str; 6],
 }
 
 impl Crowd {
-    fn new() -> Crowd {
+    pub fn new() -> Crowd {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
         Crowd { dir: DataDir::create(), places: members(6), zones: [""; 6] }
     }
 
-    fn options(&self, place: usize) -> NodeOptions {
+    pub fn options(&self, place: usize) -> NodeOptions {
         let at = &self.places[place];
         let name = ["a", "b", "c", "d", "e", "f"][place];
         NodeOptions {
@@ -54,12 +54,12 @@ impl Crowd {
         }
     }
 
-    async fn start(&self, place: usize) -> Node {
+    pub async fn start(&self, place: usize) -> Node {
         Node::start(self.options(place)).await.expect("the node starts")
     }
 
     /// Starts the three seeds at the same time.
-    async fn found(&self) -> Vec<Node> {
+    pub async fn found(&self) -> Vec<Node> {
         let nodes = join_all((0..3).map(|place| self.start(place))).await;
         for node in &nodes {
             node.ready(test_deadline()).await.expect("a leader for each group");
@@ -67,12 +67,12 @@ impl Crowd {
         nodes
     }
 
-    fn forget(&self, place: usize) {
+    pub fn forget(&self, place: usize) {
         std::fs::remove_dir_all(self.options(place).data).expect("its data");
     }
 }
 
-async fn topic(node: &Node) -> (Topic, ConsumerGroup) {
+pub async fn topic(node: &Node) -> (Topic, ConsumerGroup) {
     let topic = NewTopic {
         name: "orders".into(),
         kind: TopicType::Fifo,
@@ -93,13 +93,13 @@ async fn topic(node: &Node) -> (Topic, ConsumerGroup) {
 }
 
 /// Sends messages until it is stopped, and returns their ids in order. Every send must succeed.
-struct Load {
+pub struct Load {
     ended: Arc<AtomicBool>,
     task: tokio::task::JoinHandle<Vec<String>>,
 }
 
 impl Load {
-    fn start(node: &Node, topic: &Topic) -> Load {
+    pub fn start(node: &Node, topic: &Topic) -> Load {
         let ended = Arc::new(AtomicBool::new(false));
         let (node, topic, ended_) = (node.clone(), topic.clone(), ended.clone());
         let task = tokio::spawn(async move {
@@ -118,7 +118,7 @@ impl Load {
         Load { ended, task }
     }
 
-    async fn end(self) -> Vec<String> {
+    pub async fn end(self) -> Vec<String> {
         self.ended.store(true, Ordering::Relaxed);
         self.task.await.expect("no panic")
     }
@@ -134,7 +134,7 @@ fn voters(status: &ClusterStatus) -> Vec<(RaftGroupId, Vec<u64>)> {
 }
 
 /// Waits until the nodes have joined and every Raft group has these voters.
-async fn settled(nodes: &[&Node], wanted: &[u64]) {
+pub async fn settled(nodes: &[&Node], wanted: &[u64]) {
     let deadline = test_deadline();
     loop {
         let status = nodes[0].reports().status().await;
@@ -151,7 +151,7 @@ async fn settled(nodes: &[&Node], wanted: &[u64]) {
     }
 }
 
-async fn stop(node: Node) {
+pub async fn stop(node: Node) {
     node.drain(test_deadline()).await;
 }
 

@@ -5,6 +5,7 @@ mod cluster;
 mod data_dir;
 mod joining;
 mod leaders;
+mod lost_seeds;
 mod messages;
 #[path = "../own_address/mod.rs"]
 mod own_address;

@@ -8,8 +8,9 @@ use std::time::Duration;
 use machine::catalog::NodeInfo;
 use machine::names::NodeId;
 use proto::appends::{self, Append};
+use proto::peer::entrance_client::EntranceClient;
 use proto::peer::peer_client::PeerClient;
-use proto::peer::{AppendRequest, AppendResponse, HelloRequest};
+use proto::peer::{AppendRequest, AppendResponse, HelloRequest, IntroduceRequest};
 use tokio::sync::{mpsc, watch};
 use tonic::body::Body;
 use tonic::codegen::http;
@@ -250,6 +251,8 @@ fn is_refused(error: &(dyn std::error::Error + 'static)) -> bool {
 pub struct PeerWatch {
     pool: PeerPool,
     hello: HelloRequest,
+    /// For a node without an id at the address of a peer.
+    introduction: IntroduceRequest,
     events: mpsc::Sender<PeerEvent>,
     clocks: PeerClocks,
     stop: watch::Receiver<bool>,
@@ -260,11 +263,12 @@ impl PeerWatch {
     pub fn new(
         pool: &PeerPool,
         hello: HelloRequest,
+        introduction: IntroduceRequest,
         events: mpsc::Sender<PeerEvent>,
         clocks: &PeerClocks,
         stop: watch::Receiver<bool>,
     ) -> PeerWatch {
-        PeerWatch { pool: pool.clone(), hello, events, clocks: clocks.clone(), stop }
+        PeerWatch { pool: pool.clone(), hello, introduction, events, clocks: clocks.clone(), stop }
     }
 
     /// Starts a task for each of these peers. It ends when the peer leaves the cluster.
@@ -331,10 +335,16 @@ impl PeerWatch {
         };
         // A process that is being killed accepts connections until its sockets are closed. Only an answer proves that
         // it is alive.
-        let Ok(answers) = self.pool.over(channel).watch(self.hello.clone()).await else {
-            return SessionEnd::Unreachable;
+        let mut answers = match self.pool.over(channel.clone()).watch(self.hello.clone()).await {
+            Ok(answers) => answers.into_inner(),
+            Err(status) => {
+                // Only a node without an id lacks this call. It must learn of this cluster, or it may found a second one.
+                if status.code() == tonic::Code::Unimplemented {
+                    let _ = EntranceClient::new(channel).introduce(self.introduction.clone()).await;
+                }
+                return SessionEnd::Unreachable;
+            }
         };
-        let mut answers = answers.into_inner();
         let Ok(Some(first)) = answers.message().await else { return SessionEnd::Unreachable };
         if first.removed {
             return SessionEnd::Removed;

@@ -5,6 +5,9 @@
 //! none knows the cluster, they found it: each of them numbers the seeds in the same order. A majority of answers is
 //! not enough for that, because the others may have the data (R10).
 //!
+//! Seeds that have all lost their data look like new ones. So they first listen for the other nodes of their old cluster
+//! ([`survivors`]).
+//!
 //! The cluster starts later, when all of its founders run ([`crate::membership::rejoin`]).
 //!
 //! Seeds that were restored from a backup found their cluster in the same way ([`restored`]).
@@ -12,6 +15,7 @@
 mod newcomer;
 pub(crate) mod restored;
 mod service;
+mod survivors;
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -31,6 +35,7 @@ use crate::node::options::NodeOptions;
 use crate::peers::pool::FORMAT_VERSION;
 use crate::tls::PeerTls;
 use newcomer::JoiningNode;
+use survivors::Survivors;
 
 /// How often the seeds are asked.
 const ASK_EVERY: Duration = Duration::from_millis(200);
@@ -82,17 +87,26 @@ pub(crate) async fn identify(
 ) -> Result<AssignedIdentity, StartError> {
     let own = NodeInfo { id: NodeId(0), incarnation, ..options.own() };
     let newcomer = JoiningNode::start(options, own.clone(), NO_DATA).await?;
-    let found = ask_until_clear(options, &own).await;
+    let found = ask_until_clear(options, &own, &newcomer).await;
     newcomer.end().await;
     found
 }
 
-async fn ask_until_clear(options: &NodeOptions, own: &NodeInfo) -> Result<AssignedIdentity, StartError> {
+async fn ask_until_clear(
+    options: &NodeOptions,
+    own: &NodeInfo,
+    newcomer: &JoiningNode,
+) -> Result<AssignedIdentity, StartError> {
+    let mut survivors = Survivors::new(options, own, newcomer);
     let mut logged = Instant::now();
     let mut waits_for = String::new();
     tracing::info!(seeds = ?options.seeds, "no data: asking the seeds whether they know the cluster");
     loop {
-        match decide(&options.seeds, own, &ask_all(options, own, NO_DATA).await) {
+        let mut decision = decide(&options.seeds, own, &ask_all(options, own, NO_DATA).await);
+        if matches!(decision, BootstrapDecision::New(_)) {
+            decision = survivors.objection().await.unwrap_or(decision);
+        }
+        match decision {
             BootstrapDecision::Wrong(why) => return Err(StartError::Options(why)),
             BootstrapDecision::New(founders) => return Ok(founder(options, own, founders)),
             BootstrapDecision::Wait(what) => waits_for = what,
@@ -121,7 +135,7 @@ fn founder(options: &NodeOptions, own: &NodeInfo, founders: Vec<NodeInfo>) -> As
     let node = node.expect("this node is among the founders");
     tracing::info!(%node, founders = founders.len(), "founding a new cluster with the other seeds");
     // The same on all founders, because it uses the addresses in `cluster.seeds`.
-    let tag = NodeOptions { members: founders.clone(), ..options.clone() }.fingerprint();
+    let tag = NodeOptions { members: founders.clone(), ..options.clone() }.founding_tag(own.incarnation);
     let (broker_groups, remote_groups) = (options.broker_groups, BTreeSet::new());
     AssignedIdentity { node, tag, founder: true, broker_groups, remote_groups, members: founders }
 }
@@ -341,12 +355,12 @@ mod tests {
         }
     }
 
-    fn said(name: &str, incarnation: u64, begun: bool) -> Answer {
+    pub(super) fn said(name: &str, incarnation: u64, begun: bool) -> Answer {
         let member = info(name, incarnation);
         Answer { seed: member.peer.clone(), said: Ok(SeedReply { member, begun, founders: Vec::new() }) }
     }
 
-    fn silent(name: &str) -> Answer {
+    pub(super) fn silent(name: &str) -> Answer {
         Answer { seed: format!("{name}:8083"), said: Err("refused".into()) }
     }
 

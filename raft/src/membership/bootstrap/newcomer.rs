@@ -1,9 +1,12 @@
 //! Answers other nodes while this node has no id.
 
+use std::collections::BTreeSet;
+
 use machine::catalog::NodeInfo;
+use machine::limits::NODES_MAX;
 use proto::peer::entrance_server::{Entrance, EntranceServer};
 use proto::peer::{IntroduceRequest, IntroduceResponse, JoinRequest, JoinResponse};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
@@ -18,6 +21,7 @@ use crate::platform::{self, TcpListener};
 pub(crate) struct JoiningNode {
     end: oneshot::Sender<()>,
     task: JoinHandle<()>,
+    callers: watch::Receiver<BTreeSet<String>>,
 }
 
 impl JoiningNode {
@@ -30,14 +34,20 @@ impl JoiningNode {
         let address = options.peer_bind;
         let listener =
             TcpListener::bind(address).await.map_err(|source| StartError::PeerPort { address, source })?;
-        let answers = Answers { cluster: options.cluster.clone(), own, restored_tag };
+        let (heard, callers) = watch::channel(BTreeSet::new());
+        let answers = Answers { cluster: options.cluster.clone(), own, restored_tag, callers: heard };
         let (end, ended) = oneshot::channel::<()>();
         let services = Routes::new(platform::dated(EntranceServer::new(answers)));
         let stopped = Box::pin(async move {
             let _ = ended.await;
         });
         let task = tokio::spawn(port::serve(listener, &options.tls, services, stopped));
-        Ok(JoiningNode { end, task })
+        Ok(JoiningNode { end, task, callers })
+    }
+
+    /// The peer addresses of the callers that have an id. They expect a member of their cluster at this node's address.
+    pub(super) fn callers(&self) -> BTreeSet<String> {
+        self.callers.borrow().clone()
     }
 
     /// Stops, and closes the port.
@@ -53,6 +63,7 @@ struct Answers {
     cluster: String,
     own: NodeInfo,
     restored_tag: u64,
+    callers: watch::Sender<BTreeSet<String>>,
 }
 
 #[tonic::async_trait]
@@ -65,6 +76,9 @@ impl Entrance for Answers {
         let refusal = stranger(&self.cluster, &request.cluster, request.format_version)
             .or_else(|| other_data(self.restored_tag, request.restored_tag))
             .unwrap_or_default();
+        if let Some(caller) = request.from.filter(|from| refusal.is_empty() && from.id != 0) {
+            self.callers.send_if_modified(|callers| callers.len() < NODES_MAX && callers.insert(caller.peer));
+        }
         let member = refusal.is_empty().then(|| to_member(&self.own));
         let restored_tag = self.restored_tag;
         Ok(Response::new(IntroduceResponse { refusal, member, restored_tag, ..Default::default() }))
