@@ -51,7 +51,10 @@ export { expect };
 
 /** What axe finds that hinders somebody: nothing may be left. */
 export async function isAccessible(page: Page): Promise<void> {
-  const found = await new AxeBuilder({ page }).analyze();
+  // Outside its legacy mode axe opens a second page for each look. Only frames of other origins need that, and there are none.
+  const axe = new AxeBuilder({ page }).setLegacyMode();
+  // All rules run, but axe describes only the elements that break one.
+  const found = await axe.options({ resultTypes: ["violations"] }).analyze();
   const serious = found.violations.filter((it) => it.impact === "serious" || it.impact === "critical");
   expect(serious.map((it) => `${it.id}: ${it.nodes.map((node) => node.target).join(", ")}`)).toEqual([]);
 }
