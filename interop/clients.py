@@ -139,9 +139,12 @@ class Program:
         lines = self.history.read_text(encoding="utf-8").split("\n")[:-1]
         return [json.loads(line) for line in lines]
 
+    def ask_to_end(self):
+        self.process.stdin.close()
+
     def close(self, timeout):
         """Asks the program to end, and kills it after the timeout. Returns its events."""
-        self.process.stdin.close()
+        self.ask_to_end()
         try:
             self.process.wait(timeout)
         except subprocess.TimeoutExpired:

@@ -1,5 +1,5 @@
 """Runs the five official clients against three nodes with access control, while the leader is killed repeatedly. Then tests their
-other features without access control, too.
+other features, with access control and without it.
 
     python3 run.py [--binary PATH] [--language NAME]... [--kills N] [--rolling-restarts N] [--keep]
 
@@ -34,7 +34,7 @@ ROLLING_RESTARTS_PER_LANGUAGE = 1
 DOWN_SECONDS = 1.5
 BETWEEN_KILLS_SECONDS = 1.5
 # The programs for the features mostly wait for delays and for the checks of transactions.
-FEATURES_AT_ONCE = 3
+FEATURES_AT_ONCE = 5
 SHOWN_PER_CHECK = 5
 SHOWN_CHARACTERS = 300
 
@@ -134,6 +134,8 @@ def run_language(language, cluster, work, options, slow, user):
             return any(checks.acked_is_delivered(sent + consumers.events() + auditors.events()))
 
         wait_until(lambda: not missing(), 60 * slow)
+        # Both wait for their last polls, at the same time.
+        auditors.ask_to_end()
         events = sent + consumers.close(60 * slow) + auditors.close(60 * slow)
     finally:
         for program in programs:
@@ -181,23 +183,19 @@ def compare_descriptors():
     return subprocess.run([clients.PYTHON, here / "descriptors.py", "--check", facts], check=False).returncode == 0
 
 
-def run_all(languages, cluster, work, options, slow):
+def run_faults(languages, cluster, users, work, options, slow):
     """Runs the languages one after the other. Returns the number that passed, and a sentence for each failure."""
     passed, failures, gaps = 0, [], []
-    cluster.start(NODES)
     for language in languages:
         directory = work / language.name
         directory.mkdir()
-        user = cluster.client_environment(language.name)
-        lacking = features.problems(language, cluster, directory, slow, user)
-        for sentence in lacking:
-            print(f"VIOLATED: {sentence}")
+        user = users[language.name]
         events, kills, restarts, expected = run_language(language, cluster, directory, options, slow, user)
         found = checks.violations(events, kills, restarts, expected, language.never_retries, options.kills)
         report(language, events, kills, found)
         gaps += checks.gaps_ms(events, kills)
-        if found or lacking:
-            sentences = lacking + [f"{name}: {each[0]}" for name, each in found.items()]
+        if found:
+            sentences = [f"{name}: {each[0]}" for name, each in found.items()]
             failures.append(f"{language.name}: {'; '.join(sentence[:SHOWN_CHARACTERS] for sentence in sentences)}")
         else:
             passed += 1
@@ -215,19 +213,23 @@ def run_all(languages, cluster, work, options, slow):
     return passed, failures
 
 
-def run_open(languages, cluster, work, slow):
-    """Tests the features again without access control, with clients that have no credentials. Returns the errors."""
-    cluster.start(NODES)
+def run_features(languages, clusters, users, work, slow):
+    """Tests the features of all languages on all clusters, several at the same time. Returns a sentence for each failure."""
 
-    def problems(language):
-        directory = work / f"{language.name}-open"
+    def problems(language, cluster):
+        name = f"{language.name} {'with' if cluster.access else 'without'} access control"
+        directory = work / name.replace(" ", "-")
         directory.mkdir()
-        say(f"{language.name}: features, without access control")
-        lacking = features.problems(language, cluster, directory, slow, {})
-        return [f"{language.name} without access control: {sentence[:SHOWN_CHARACTERS]}" for sentence in lacking]
+        began = time.monotonic()
+        lacking = features.problems(language, cluster, directory, slow, users[language.name] if cluster.access else {})
+        say(f"{name}: the features took {time.monotonic() - began:.0f} s")
+        for sentence in lacking:
+            print(f"VIOLATED: {sentence}")
+        return [f"{name}: {sentence[:SHOWN_CHARACTERS]}" for sentence in lacking]
 
     with ThreadPoolExecutor(FEATURES_AT_ONCE) as threads:
-        return [failure for failures in threads.map(problems, languages) for failure in failures]
+        runs = [threads.submit(problems, language, cluster) for language in languages for cluster in clusters]
+        return [failure for run in runs for failure in run.result()]
 
 
 def parse():
@@ -264,14 +266,17 @@ def main():
         print(f"{binary} does not exist: run `make build` first", file=sys.stderr)
         return 2
     work = pathlib.Path(tempfile.mkdtemp(prefix="ledgermq-interop-"))
-    cluster = Cluster(binary, work / "data", free_base_port(NODES), slow, access=True)
+    guarded = Cluster(binary, work / "data", free_base_port(NODES), slow, access=True)
+    clusters = [guarded]
     failures = ["not run to its end"]
     try:
-        passed, failures = run_all(languages, cluster, work, options, slow)
-        cluster.stop()
-        cluster = Cluster(binary, work / "open", free_base_port(NODES), slow)
-        lacking = run_open(languages, cluster, work, slow)
-        passed, failures = passed + (not lacking), failures + lacking
+        guarded.start(NODES)
+        users = {language.name: guarded.client_environment(language.name) for language in languages}
+        passed, violated = run_faults(languages, guarded, users, work, options, slow)
+        clusters.append(Cluster(binary, work / "open", free_base_port(NODES), slow))
+        clusters[-1].start(NODES)
+        lacking = run_features(languages, clusters, users, work, slow)
+        passed, failures = passed + (not lacking), violated + lacking
         # Repeated at the end, so that the last lines of a log show the failures.
         for failure in failures:
             print(f"FAILED: {failure}")
@@ -281,7 +286,8 @@ def main():
         print(f"cannot finish the run: {error}", file=sys.stderr)
         return 2
     finally:
-        cluster.stop()
+        for cluster in clusters:
+            cluster.stop()
         if failures or options.keep:
             print(f"histories and data are in {work}")
         else:
