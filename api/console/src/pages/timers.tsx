@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { timers } from "../api/calls";
 import { useLoad } from "../api/load";
 import type { Timer } from "../api/types";
@@ -68,7 +68,7 @@ function Waiting(props: { listed: Listed; from: string; onChanged: () => void })
   const [keys, setKeys] = useState<ReadonlySet<string>>(new Set());
   const [asked, ask] = useState<Timer[]>([]);
   const steps = useSteps();
-  useEffect(() => setKeys(new Set()), [listed]);
+  useLayoutEffect(() => setKeys(new Set()), [listed]);
   const chosen = useMemo(() => listed.timers.filter((timer) => keys.has(timer.recall_handle)), [listed, keys]);
   const recall = (all: Timer[]) => async () => {
     const ended = steps.start((control) => runSteps(control, all, recallOne, (timer) => timer.message_id));

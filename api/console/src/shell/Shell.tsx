@@ -1,5 +1,5 @@
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { useText } from "../i18n";
 import { usePlace } from "../router";
 import { Toasts } from "../ui/Toast";
@@ -15,7 +15,7 @@ export function Shell(props: { children: ComponentChildren }): VNode {
   const t = useText();
   const { path } = usePlace();
   const [open, setOpen] = useState(false);
-  useEffect(() => setOpen(false), [path]);
+  useLayoutEffect(() => setOpen(false), [path]);
   return (
     <div class="shell">
       <a class="skip" href={`#${MAIN}`}>{t.shell.skip}</a>

@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { bytes as showBytes } from "../format";
 import { useText } from "../i18n";
 import { decodeBase64, hexLines, jsonOf, layOutJson, textOf, unpack, visibleLines, type Unpacked } from "./bytes";
@@ -19,7 +19,7 @@ export function Body(props: { base64: string; gzip?: boolean; name?: string }): 
   const json = useMemo(() => (plain === null ? null : jsonOf(plain)), [plain]);
   const [chosen, choose] = useState<View | null>(null);
   const [limit, setLimit] = useState(STEP);
-  useEffect(() => setLimit(STEP), [body, chosen]);
+  useLayoutEffect(() => setLimit(STEP), [body, chosen]);
   const view = chosen ?? (json !== null ? "json" : plain !== null ? "text" : "hex");
   const text = useMemo(() => (body && view === "text" ? (plain ?? new TextDecoder().decode(body.bytes)) : ""), [body, plain, view]);
   const part = useMemo(() => (body ? partOf(view, body.bytes, text, json ?? "", limit) : null), [body, view, text, json, limit]);

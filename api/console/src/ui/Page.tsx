@@ -1,5 +1,5 @@
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useRef } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef } from "preact/hooks";
 import { usePlace } from "../router";
 import { useSession } from "../session";
 import { Link } from "./Link";
@@ -34,7 +34,7 @@ export function Page(props: PageFrameProps): VNode {
   useEffect(() => {
     document.title = [props.title, cluster, "LedgerMQ"].filter(Boolean).join(" · ");
   }, [props.title, cluster]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     firstPath ??= path;
     moved ||= firstPath !== path;
     if (!moved) return;

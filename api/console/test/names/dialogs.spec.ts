@@ -79,6 +79,17 @@ test("a late answer does not leave the page that was opened after its dialog", a
   await expect(page).toHaveURL(`${cluster.http()}/console/timers`);
 });
 
+test("a dialog has the focus before the next key can arrive", async ({ page, cluster }) => {
+  await page.goto(`${cluster.http()}/console/topics`);
+  const focused = await page.getByRole("button", { name: "Create topic" }).first().evaluate(async (button: HTMLElement) => {
+    button.click();
+    // A key is handled in a later task. Promises end before that, and the page is rendered in one of them.
+    for (let turn = 0; turn < 100; turn++) await Promise.resolve();
+    return document.activeElement?.matches("dialog[open] input");
+  });
+  expect(focused).toBe(true);
+});
+
 test("names are also separated by the commas of a Chinese keyboard", async ({ page, cluster }) => {
   // The node is not asked: there is no source.
   await page.route("**/api/v1/mirrors", (route) => (route.request().method() === "POST" ? route.abort() : route.continue()));

@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { deadLetters } from "../../api/calls";
 import { useLoad } from "../../api/load";
 import type { DeadLetter } from "../../api/types";
@@ -45,7 +45,7 @@ function GroupLetters(props: { group: string }): VNode {
   const deps = [group, resent, at, filter.from_unix_ms, filter.to_unix_ms];
   const page = useLoad((signal) => deadLetters.list(group, { ...filter, resent, cursor: at, limit: PAGE }, signal), deps);
   // The selection belongs to the shown page.
-  useEffect(() => setKeys(new Set()), deps);
+  useLayoutEffect(() => setKeys(new Set()), deps);
   const letters = useMemo(() => page.data?.dead_letters ?? [], [page.data]);
   const chosen = letters.filter((letter) => keys.has(placeKey(letter)));
 

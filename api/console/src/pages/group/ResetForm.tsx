@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { ResetOffsetRequest } from "../../api/types";
 import { useText } from "../../i18n";
 import { useQueryState } from "../../router";
@@ -32,12 +32,12 @@ export function ResetForm(props: {
   const place: Place = props.skip ? "last" : (PLACES.find((one) => one === to) ?? "first");
   const [queue, offset, time] = [numberOf(queueText), numberOf(offsetText), numberOf(timeText)];
 
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (!topic && props.topics.length === 1) setTopic(props.topics[0] ?? "");
   }, []);
 
   const first = useRef(true);
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (!first.current) props.onChange();
     first.current = false;
   }, [topic, place, queueText, offsetText, timeText]);

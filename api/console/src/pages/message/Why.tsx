@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { messages, observe } from "../../api/calls";
 import { useLoad } from "../../api/load";
 import type { ExplainDeliveryResponse, FoundMessage } from "../../api/types";
@@ -33,7 +33,7 @@ function GroupForm(props: { group: string; readers: readonly string[] }): VNode 
   const t = useText();
   const [typed, setTyped] = useState(props.group);
   const [tried, setTried] = useState(false);
-  useEffect(() => setTyped(props.group), [props.group]);
+  useLayoutEffect(() => setTyped(props.group), [props.group]);
   const choose = (group: string) => setQuery({ group }, { push: true });
   const submit = async () => {
     setTried(true);

@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { nodeTime } from "../../api/clock";
 import { useText } from "../../i18n";
 import { href, navigate } from "../../router";
@@ -17,7 +17,7 @@ export function SearchForm(props: { search: Search; limit: string; onAgain: () =
   const [tried, setTried] = useState(false);
   const address = JSON.stringify(props.search);
   // The address changed, by the back button or by a link.
-  useEffect(() => setTyped(withTimes(props.search)), [address]);
+  useLayoutEffect(() => setTyped(withTimes(props.search)), [address]);
   const change = (part: Partial<Search>) => setTyped((s) => ({ ...s, ...part }));
   const wrong = tried ? wrongIn(typed) : {};
 

@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { useRef } from "preact/hooks";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { useText } from "../../i18n";
 import { Button, Icon, TextField } from "../../ui";
 import type { Property } from "./draft";
@@ -10,19 +10,21 @@ export function PropertyFields(props: { properties: Property[]; onChange: (prope
   const box = useRef<HTMLFieldSetElement>(null);
   const { properties, onChange } = props;
   const change = (at: number, part: Partial<Property>) => onChange(properties.map((one, i) => (i === at ? { ...one, ...part } : one)));
-  const focusLater = (which: (inputs: NodeListOf<HTMLElement>) => HTMLElement | undefined) =>
-    requestAnimationFrame(() => {
-      const inputs = box.current?.querySelectorAll<HTMLElement>("li input, .add button");
-      if (inputs) which(inputs)?.focus();
-    });
+  // The control that gets the focus when a row has come or gone, counted from the end.
+  const focusFromEnd = useRef(0);
+  useLayoutEffect(() => {
+    const inputs = box.current?.querySelectorAll<HTMLElement>("li input, .add button");
+    if (inputs && focusFromEnd.current > 0) inputs[inputs.length - focusFromEnd.current]?.focus();
+    focusFromEnd.current = 0;
+  }, [properties.length]);
   const add = () => {
     onChange([...properties, { row: (properties.at(-1)?.row ?? 0) + 1, name: "", value: "" }]);
     // Focus the name field of the new row. The value field and the button follow it.
-    focusLater((inputs) => inputs[inputs.length - 3]);
+    focusFromEnd.current = 3;
   };
   const drop = (at: number) => {
     onChange(properties.filter((_, i) => i !== at));
-    focusLater((inputs) => inputs[inputs.length - 1]);
+    focusFromEnd.current = 1;
   };
   return (
     <fieldset class="fields" ref={box}>

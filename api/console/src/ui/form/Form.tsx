@@ -1,5 +1,5 @@
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Role } from "../../api/types";
 import { useText } from "../../i18n";
 import { Button } from "../Button";
@@ -30,16 +30,18 @@ export function Form(props: FormProps): VNode {
   const [error, setError] = useState<unknown>(null);
   const isOpen = useRef(true);
   useEffect(() => () => { isOpen.current = false; }, []);
+  const [refusals, setRefusals] = useState(0);
+  useLayoutEffect(() => {
+    if (refusals > 0) form.current?.querySelector<HTMLElement>("[aria-invalid=true]")?.focus();
+  }, [refusals]);
   const send = async (event: Event) => {
     event.preventDefault();
     if (busy) return;
     setBusy(true);
     setError(null);
     try {
-      // The fields show their errors in the next frame.
-      if ((await props.onSubmit()) === false) {
-        requestAnimationFrame(() => form.current?.querySelector<HTMLElement>("[aria-invalid=true]")?.focus());
-      } else if (isOpen.current) props.onDone?.();
+      if ((await props.onSubmit()) === false) setRefusals((count) => count + 1);
+      else if (isOpen.current) props.onDone?.();
     } catch (failure) {
       setError(failure);
     } finally {

@@ -1,5 +1,5 @@
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Role } from "../../api/types";
 import { useText } from "../../i18n";
 import { Button } from "../Button";
@@ -38,7 +38,7 @@ export function StepsDialog(props: StepsDialogProps): VNode {
   const shown = useRef<HTMLDivElement>(null);
   const { state } = steps.now;
   // The form that had the focus is removed.
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (state !== "idle") shown.current?.focus();
   }, [state === "idle"]);
   const wrong = props.name !== undefined && typed !== props.name;

@@ -1,5 +1,5 @@
 import type { RefObject, VNode } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useText } from "../../i18n";
 import { Button } from "../Button";
 
@@ -8,7 +8,7 @@ export function FilterBox(props: { value: string; onChange: (value: string) => v
   const t = useText();
   const [typed, setTyped] = useState(props.value);
   const told = useRef(props.value);
-  useEffect(() => {
+  useLayoutEffect(() => {
     // The address changed in another way: by the back button, or because the filter was cleared.
     if (props.value !== told.current) setTyped(props.value);
     told.current = props.value;

@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { useText } from "../../../i18n";
 import { setQuery } from "../../../router";
 import { Button, TextField } from "../../../ui";
@@ -11,7 +11,7 @@ export function FilterForm(props: { filter: Filter }): VNode {
   const { filter } = props;
   const [typed, setTyped] = useState(filter);
   // The address changed, by the back button or by a link.
-  useEffect(() => setTyped(filter), [filter.key, filter.tag, filter.contains]);
+  useLayoutEffect(() => setTyped(filter), [filter.key, filter.tag, filter.contains]);
   const change = (part: Partial<Filter>) => setTyped((all) => ({ ...all, ...part }));
   const submit = (event: Event) => {
     event.preventDefault();
