@@ -298,7 +298,7 @@ async fn what_waits_is_listed_by_its_time_and_recalled() {
 
 #[tokio::test]
 async fn a_delay_counts_from_the_birth_of_its_message() {
-    // So many that a new millisecond begins during some of the sends.
+    // With this number of sends, the clock reaches its next millisecond during some of them.
     const MESSAGES: usize = 500;
     const DELAY_MS: u64 = 3_600_000;
     let (server, port) = started().await;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::{Answer, BootstrapDecision, JoiningNode, NO_DATA, introduce};
 use crate::node::options::NodeOptions;
 
-/// How long a seed listens before it founds a cluster. A survivor calls ten times a second, and gives up a call after 500 ms.
+/// How long a seed listens before it founds a cluster. A survivor tries to connect every 100 ms, with a timeout of 500 ms.
 const LISTEN: Duration = Duration::from_secs(2);
 /// How long the only seed waits for its address to lead to it. The DNS of Kubernetes may keep a pod's old address that long.
 const OWN_ADDRESS_WITHIN: Duration = Duration::from_secs(30);
