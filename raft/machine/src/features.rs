@@ -47,8 +47,10 @@ impl FeatureLevel {
     pub const FRESH_RESTORE: FeatureLevel = FeatureLevel(7);
     /// The index has the ids of one producer side by side ([`crate::hash::id_hash`]).
     pub const ID_HASH: FeatureLevel = FeatureLevel(8);
+    /// The commands that end a failure for good: giving up a broker group, continuing from one node, correcting the log time.
+    pub const LIFE_CYCLE: FeatureLevel = FeatureLevel(9);
     /// The highest level that this build can read.
-    pub const NEWEST: FeatureLevel = FeatureLevel(8);
+    pub const NEWEST: FeatureLevel = FeatureLevel(9);
 
     /// Whether it is the first level.
     pub fn is_first(&self) -> bool {
