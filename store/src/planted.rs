@@ -63,6 +63,8 @@ bugs! {
     CorruptFrameSkipped = "corrupt-frame-skipped",
     /// Messages of a topic are deleted if the catalog does not have the topic, or does not have it yet (rule R6).
     MetadataLossDeletesData = "metadata-loss-deletes-data",
+    /// Retention deletes by the settings in its node's catalog, which no quorum has confirmed.
+    RetentionFromStaleCatalog = "retention-from-stale-catalog",
     /// A broker group appends what a mirror brings, even if its queue does not end at the expected offset.
     MirrorIgnoresExpectedOffset = "mirror-ignores-expected-offset",
     /// A promoted topic takes sends, and still takes what its mirror brings.

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::catalog::Catalog;
+use machine::catalog::{Catalog, Topic};
 use machine::command::{CompactCommand, Outdated, encode_compact};
 use machine::features::FeatureLevel;
 use machine::names::{QueueKey, RaftGroupId};
 use machine::outcome::Outcome;
 use machine::request::RequestError;
-use machine::settings::{DELETES_KEPT_MS, TopicSettings};
+use machine::settings::DELETES_KEPT_MS;
 use machine::{CompactionPlan, OutdatedSearch};
 use thiserror::Error;
 use tokio::time::Instant;
@@ -42,6 +42,8 @@ enum PassError {
     NotLeader,
     #[error("cannot read the tables: {0}")]
     Tables(String),
+    #[error("meta does not confirm the settings of the topic: {0}")]
+    Unconfirmed(RequestError),
     #[error(transparent)]
     Request(#[from] RequestError),
 }
@@ -98,16 +100,16 @@ pub(crate) async fn keep_compacting(node: Arc<NodeInner>, group: Group) {
             counters.rests(None);
             continue;
         }
-        let Some(catalog) = node.present_catalog() else { continue };
+        let catalog = node.catalog.borrow().clone();
         let queues = compacted_queues(&catalog, group.id);
         cleaned.retain(|queue, _| queues.contains_key(queue));
         counters.rests(failing_since_ms(&cleaned));
-        for (queue, settings) in queues {
+        for (queue, topic) in queues {
             let of_queue = cleaned.entry(queue).or_default();
             if of_queue.failing.is_some_and(|(_, at)| at.elapsed() < REST_MIN) {
                 continue;
             }
-            let passed = node.unless_stopped(clean(&node, &group, queue, &settings, of_queue.last.as_ref()));
+            let passed = node.unless_stopped(clean(&node, &group, queue, topic, of_queue.last.as_ref()));
             let Some(passed) = passed.await else { return };
             match passed {
                 Ok(None) => continue,
@@ -138,10 +140,10 @@ fn failing_since_ms(cleaned: &BTreeMap<QueueKey, Cleaned>) -> Option<u64> {
     cleaned.values().filter_map(|of_queue| Some(of_queue.failing?.0)).min()
 }
 
-/// The queues of compacted topics in a broker group, with the settings of their topics.
-fn compacted_queues(catalog: &Catalog, group: RaftGroupId) -> BTreeMap<QueueKey, TopicSettings> {
+/// The queues of compacted topics in a broker group, with their topics.
+fn compacted_queues(catalog: &Catalog, group: RaftGroupId) -> BTreeMap<QueueKey, &Topic> {
     let compacted = catalog.topics.values().filter(|topic| topic.settings.is_compacted());
-    compacted.flat_map(|topic| topic.queues_of(group).map(|queue| (queue, topic.settings.clone()))).collect()
+    compacted.flat_map(|topic| topic.queues_of(group).map(move |queue| (queue, topic))).collect()
 }
 
 /// Compacts a queue, if it needs that.
@@ -149,10 +151,10 @@ async fn clean(
     node: &NodeInner,
     group: &Group,
     queue: QueueKey,
-    settings: &TopicSettings,
+    topic: &Topic,
     last: Option<&Pass>,
 ) -> Result<Option<Pass>, PassError> {
-    let now_ms = clock::now_ms();
+    let (settings, now_ms) = (&topic.settings, clock::now_ms());
     let young_ms = settings.compact_after_ms.unwrap_or(0);
     let (first, before) = match young_ms {
         0 => group.replica().broker().bounds(queue),
@@ -182,11 +184,17 @@ async fn clean(
     let Ok(_alone) = node.compacting.acquire().await else { return Ok(None) };
     let deletes_kept_ms = settings.deletes_kept_ms.unwrap_or(DELETES_KEPT_MS);
     let search = OutdatedSearch::new(queue, (first, before), deletes_kept_ms, now_ms);
-    pass(node, group, search).await.map(Some)
+    pass(node, group, search, (topic, now_ms)).await
 }
 
-/// Searches a queue for outdated messages, and removes them.
-async fn pass(node: &NodeInner, group: &Group, mut search: OutdatedSearch) -> Result<Pass, PassError> {
+/// Searches a queue for outdated messages, and removes them. The search follows the settings of `topic` at `now_ms`. `None` if
+/// they have changed: the next pass follows the new ones.
+async fn pass(
+    node: &NodeInner,
+    group: &Group,
+    mut search: OutdatedSearch,
+    (topic, now_ms): (&Topic, u64),
+) -> Result<Option<Pass>, PassError> {
     let (begun, queue, to) = (Instant::now(), search.queue, search.before);
     group.counters.compaction.progressed(0);
     let mut removed = 0;
@@ -194,6 +202,12 @@ async fn pass(node: &NodeInner, group: &Group, mut search: OutdatedSearch) -> Re
         check_leads(node, group)?;
         let found;
         (search, found) = find(group, search).await?;
+        if !found.is_empty() {
+            let confirmed = node.catalog_for_deletion().await.map_err(PassError::Unconfirmed)?;
+            if !confirmed.allows(topic, now_ms) {
+                return Ok(None);
+            }
+        }
         // Until the search has ended, only what it has found is removed. What stays is pinned at the end, once.
         let next = match search.is_over() {
             true => group.replica().broker().compacted_to(queue),
@@ -215,7 +229,7 @@ async fn pass(node: &NodeInner, group: &Group, mut search: OutdatedSearch) -> Re
     }
     let left = group.replica().broker().count_from(queue, 0);
     let next_marker_ms = search.next_marker_ms;
-    Ok(Pass { to, left, ended: Instant::now(), took: begun.elapsed(), next_marker_ms })
+    Ok(Some(Pass { to, left, ended: Instant::now(), took: begun.elapsed(), next_marker_ms }))
 }
 
 /// A leader that was replaced ends its pass: two passes at a time would only be more work.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use machine::catalog::Catalog;
 use machine::command::{LeaseRef, encode_late_dead_letter};
 use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
@@ -44,12 +45,25 @@ async fn dead_letter_exhausted(
     group: &Group,
     after: Option<(ConsumerGroupId, QueueKey)>,
 ) -> Option<(ConsumerGroupId, QueueKey)> {
-    let rules = rules(node, group.id);
+    let catalog = node.catalog.borrow().clone();
+    let rules = rules_of(&catalog, group.id);
     let max_attempts = |consumer| rules.get(&consumer).map(|(max_attempts, _)| *max_attempts);
     let (exhausted, scanned_to) =
         group.replica().broker().exhausted(after, EXHAUSTED_SCAN_MAX, max_attempts, clock::now_ms());
+    if exhausted.is_empty() {
+        return scanned_to;
+    }
+    // By now a consumer group may allow more attempts.
+    let confirmed = match node.catalog_for_deletion().await {
+        Ok(confirmed) => rules_of(&confirmed.catalog, group.id),
+        Err(error) => {
+            tracing::debug!(group = %group.id, %error, "attempt limits not confirmed yet: trying again");
+            return after;
+        }
+    };
+    let is_confirmed = |lease: &&LeaseRef| confirmed.get(&lease.consumer) == rules.get(&lease.consumer);
     let deadline = Instant::now() + DECISION_WAIT_MAX;
-    let moves = exhausted.iter().map(|lease| {
+    let moves = exhausted.iter().filter(is_confirmed).map(|lease| {
         let command = encode_late_dead_letter(&receipt(group.id, lease), rules[&lease.consumer].1);
         node.submit_done(group.id, command, deadline)
     });
@@ -62,8 +76,7 @@ async fn dead_letter_exhausted(
 }
 
 /// The attempt limit of each consumer group, and the queue for its dead letters in this broker group.
-fn rules(node: &NodeInner, group: RaftGroupId) -> BTreeMap<ConsumerGroupId, (u16, QueueKey)> {
-    let catalog = node.catalog.borrow().clone();
+fn rules_of(catalog: &Catalog, group: RaftGroupId) -> BTreeMap<ConsumerGroupId, (u16, QueueKey)> {
     let topics: BTreeMap<_, _> = catalog.topics.values().map(|topic| (topic.id, topic)).collect();
     let rule = |consumer: &machine::catalog::ConsumerGroup| {
         let dead_letters = topics.get(&consumer.dead_letters)?.queues_of(group).next()?;

@@ -72,6 +72,11 @@ impl Search {
         }
         // There may be more of them in this part, and a command may fail.
         *self = Search { started: None, reached: from };
+        // Ids are never reused, so no later entry revokes a deletion. But only a quorum shows that this `meta` is the cluster's.
+        if let Err(error) = node.catalog_for_deletion().await {
+            tracing::warn!(group = %group.id, %error, "cannot complete interrupted deletions yet");
+            return;
+        }
         let deletions = commands.len();
         let results = node.submit_all(group.id, commands, Instant::now() + DECISION_WAIT_MAX).await;
         let failed = results.into_iter().find_map(|result| match result {

@@ -42,7 +42,7 @@ pub(crate) async fn keep_expiring(node: Arc<NodeInner>, group: Group) {
 
 /// Checks some lite topics after `after`, and proposes to delete the idle ones. Returns the last one checked.
 async fn look(node: &NodeInner, group: &Group, after: Option<(TopicId, u64)>) -> Option<(TopicId, u64)> {
-    let catalog = node.present_catalog()?;
+    let (catalog, now_ms) = (node.catalog.borrow().clone(), clock::now_ms());
     let idle_ms: BTreeMap<TopicId, u64> = catalog
         .topics
         .values()
@@ -51,18 +51,28 @@ async fn look(node: &NodeInner, group: &Group, after: Option<(TopicId, u64)>) ->
     let look = {
         let replica = group.replica();
         let idle_of = |topic| idle_ms.get(&topic).copied();
-        replica.broker().idle_lite_topics(after, LITE_LOOKS_AT_ONCE, idle_of, clock::now_ms())
+        replica.broker().idle_lite_topics(after, LITE_LOOKS_AT_ONCE, idle_of, now_ms)
     };
     let mut by_topic: BTreeMap<TopicId, Vec<u64>> = BTreeMap::new();
     for (topic, name_hash) in look.idle {
         by_topic.entry(topic).or_default().push(name_hash);
     }
     for (topic, name_hashes) in by_topic {
+        let Some(known) = catalog.topic_by_id(topic) else { continue };
+        // The state machine decides by the log time of the command. So the command follows its confirmation at once, or never.
+        let deadline = Instant::now() + DECISION_WAIT_MAX;
+        match node.catalog_for_deletion().await {
+            Ok(confirmed) if confirmed.allows(known, now_ms) && Instant::now() < deadline => {}
+            Ok(_) => continue,
+            Err(error) => {
+                tracing::warn!(group = %group.id, %error, "idle lite topics are kept until meta confirms their settings");
+                return None;
+            }
+        }
         let command = encode_expire_lite(topic, idle_ms[&topic], &name_hashes);
-        match node.submit(group.id, command, Instant::now() + DECISION_WAIT_MAX).await {
+        match node.submit(group.id, command, deadline).await {
             Ok(Outcome::LiteGone { lite_topics, unread }) => {
-                let name = catalog.topics.values().find(|it| it.id == topic).map_or("?", |it| &it.name);
-                tracing::info!(topic = name, lite_topics, unacked = unread, "idle lite topics deleted");
+                tracing::info!(topic = known.name, lite_topics, unacked = unread, "idle lite topics deleted");
                 node.messages_skipped.fetch_add(unread, Ordering::Relaxed);
             }
             Ok(other) => tracing::debug!(?topic, ?other, "idle lite topics not deleted"),

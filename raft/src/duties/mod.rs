@@ -12,6 +12,7 @@ pub(crate) mod mirrors;
 pub(crate) mod pinned;
 pub(crate) mod queue_bytes;
 pub(crate) mod retention;
+mod segments;
 pub(crate) mod space;
 pub(crate) mod spread_barrier;
 pub(crate) mod spread_driver;

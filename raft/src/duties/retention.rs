@@ -7,13 +7,16 @@
 //!
 //! Tiered topics keep their messages for their whole time, however full a log or a disk is. The floor rises over those that
 //! are in packs (`tiered.rs`).
+//!
+//! No message is trimmed before a quorum of `meta` has confirmed the settings of its topic (`requests/confirmed_catalog.rs`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use machine::catalog::Topic;
 use machine::command::{encode_raise_floor, encode_trim};
 use machine::names::{QueueKey, TopicId};
 use machine::outcome::Outcome;
@@ -29,20 +32,16 @@ use crate::clock;
 use crate::duties::condition_log::ConditionLog;
 use crate::duties::pinned::{paying_ends, pinned_page, relocate_commands};
 use crate::duties::queue_bytes::Sizes;
+use crate::duties::segments::{DELETE_LOOK_EVERY, keep_deleting};
 use crate::duties::space::DiskLevel;
 use crate::group::Group;
 use crate::limits::{PINNED_REST_FACTOR, QUEUES_AT_ONCE, RELOCATE_BYTES_AT_ONCE, RELOCATE_PAUSE};
 use crate::node::NodeInner;
-use crate::node::options::Retention;
+use crate::requests::confirmed_catalog::ConfirmedCatalog;
 use crate::routing::route::Leader;
 
-/// How often a node looks for segments to delete.
-const DELETE_LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Timeout for a proposed command.
 const DECISION_WAIT_MAX: Duration = Duration::from_secs(10);
-const MINUTES_A_DAY: u64 = 24 * 60;
-/// Duration of the daily time for deleting files, in minutes.
-const CLEANING_MINUTES: u64 = 60;
 
 /// The reason why a retention pass ended early. The next one tries again.
 #[derive(Debug, Error)]
@@ -53,6 +52,8 @@ pub(crate) enum RetentionError {
     Log(#[from] ReadError),
     #[error(transparent)]
     Request(#[from] RequestError),
+    #[error("old messages are kept until meta confirms the settings of their topics: {0}")]
+    Unconfirmed(RequestError),
     #[error("the node is stopping")]
     Stopping,
 }
@@ -106,6 +107,22 @@ async fn keep_trimming(node: Arc<NodeInner>, group: Group) {
     }
 }
 
+/// Confirms the settings for all trims that were decided at one time. Asks `meta` once, when the first one needs it.
+struct Confirmation {
+    /// That log time.
+    found_ms: u64,
+    confirmed: Option<ConfirmedCatalog>,
+}
+
+impl Confirmation {
+    async fn allows(&mut self, node: &NodeInner, topic: &Topic) -> Result<bool, RetentionError> {
+        if self.confirmed.is_none() {
+            self.confirmed = Some(node.catalog_for_deletion().await.map_err(RetentionError::Unconfirmed)?);
+        }
+        Ok(self.confirmed.as_ref().is_some_and(|confirmed| confirmed.allows(topic, self.found_ms)))
+    }
+}
+
 pub(super) struct RetentionPass {
     pub(super) node: Arc<NodeInner>,
     pub(super) group: Group,
@@ -123,9 +140,13 @@ impl RetentionPass {
         let log = self.group.store.log().clone();
         let bytes = retention.log_bytes;
         let by_bytes = self.blocking(move |_| Ok(log_time_beyond(&log, bytes)?)).await?;
-        self.trim(by_bytes.unwrap_or(0)).await?;
-        self.trim_topics_by_bytes().await?;
+        let trimmed = match self.trim(by_bytes.unwrap_or(0)).await {
+            Ok(()) => self.trim_topics_by_bytes().await,
+            failed => failed,
+        };
+        // What earlier passes have trimmed can go without `meta`.
         self.raise_floor().await?;
+        trimmed?;
         if pressed {
             self.make_room().await?;
         }
@@ -159,7 +180,7 @@ impl RetentionPass {
     /// Trims messages that are too old for their topic, and all that were stored before `at_least_ms`. Compacted topics
     /// keep theirs, unless they have a retention of their own. Tiered topics keep theirs for their whole retention.
     async fn trim(&self, at_least_ms: u64) -> Result<(), RetentionError> {
-        let Some(catalog) = self.node.present_catalog() else { return Ok(()) };
+        let catalog = self.node.catalog.borrow().clone();
         let default_ms = self.node.options.tuning.retention.keep.as_millis() as u64;
         let now_ms = clock::now_ms();
         let (topics, tiered) = {
@@ -167,12 +188,13 @@ impl RetentionPass {
             let machine = replica.broker();
             (machine.topics(), machine.tiered_topics().keys().copied().collect::<BTreeSet<_>>())
         };
+        let mut confirmation = Confirmation { found_ms: now_ms, confirmed: None };
         for topic in topics {
             let Some(known) = catalog.topic_by_id(topic) else {
                 // Its retention is not known, and can be a year (rule R6). `leftovers.rs` deletes the messages of deleted
                 // topics.
                 if planted(PlantedBug::MetadataLossDeletesData) {
-                    self.trim_topic(topic, now_ms).await?;
+                    self.trim_topic(topic, now_ms, None).await?;
                 }
                 continue;
             };
@@ -186,13 +208,19 @@ impl RetentionPass {
                     now_ms.saturating_sub(kept_ms).max(if is_tiered { 0 } else { at_least_ms })
                 }
             };
-            self.trim_topic(topic, before_ms).await?;
+            self.trim_topic(topic, before_ms, Some((known, &mut confirmation))).await?;
         }
         Ok(())
     }
 
-    /// Trims the messages of a topic that were stored before `before_ms`.
-    async fn trim_topic(&self, topic: TopicId, before_ms: u64) -> Result<(), RetentionError> {
+    /// Trims the messages of a topic that were stored before `before_ms`, if the settings that this time follows from are
+    /// confirmed.
+    async fn trim_topic(
+        &self,
+        topic: TopicId,
+        before_ms: u64,
+        mut by: Option<(&Topic, &mut Confirmation)>,
+    ) -> Result<(), RetentionError> {
         let mut after = None;
         loop {
             // Each step locks the state machine anew, so that others can use it between two steps.
@@ -202,6 +230,11 @@ impl RetentionPass {
             };
             let ExpiredScan { queues: found, next } = self.blocking(look).await?;
             if !found.is_empty() {
+                if let Some((known, confirmation)) = &mut by
+                    && !confirmation.allows(&self.node, known).await?
+                {
+                    return Ok(());
+                }
                 let commands = found.iter().map(|(queue, first)| encode_trim(*queue, *first));
                 let outcomes = self.submit(commands.collect()).await?;
                 for ((queue, _), outcome) in found.iter().zip(outcomes) {
@@ -217,21 +250,26 @@ impl RetentionPass {
 
     /// Trims the queues of topics that exceed their size limit.
     async fn trim_topics_by_bytes(&self) -> Result<(), RetentionError> {
-        let Some(catalog) = self.node.present_catalog() else { return Ok(()) };
+        let catalog = self.node.catalog.borrow().clone();
         let bounded = catalog.topics.values().filter_map(|topic| {
-            let bytes = topic.settings.retention_bytes?;
-            Some(topic.queues_of(self.group.id).map(move |queue| (queue, bytes / topic.queues.len() as u64)))
+            let bytes = topic.settings.retention_bytes? / topic.queues.len() as u64;
+            Some(topic.queues_of(self.group.id).map(move |queue| (topic, queue, bytes)))
         });
-        let budgets = bounded.flatten().collect::<BTreeMap<_, _>>();
-        self.sizes.forget_others(&budgets);
-        for (queue, bytes) in budgets {
+        let bounded: Vec<_> = bounded.flatten().collect();
+        self.sizes.forget_others(&bounded.iter().map(|(_, queue, bytes)| (*queue, *bytes)).collect());
+        // All queues are measured first: a message that is sent after the confirmation must not push out older ones.
+        let mut found = Vec::new();
+        for (topic, queue, bytes) in bounded {
             let sizes = self.sizes.clone();
-            let Some(first) = self.blocking(move |group| Ok(sizes.beyond(group, queue, bytes)?)).await?
-            else {
-                continue;
-            };
-            let outcomes = self.submit(vec![encode_trim(queue, first)]).await?;
-            self.report(queue, &outcomes[0]);
+            let first = self.blocking(move |group| Ok(sizes.beyond(group, queue, bytes)?)).await?;
+            found.extend(first.map(|first| (topic, queue, first)));
+        }
+        let mut confirmation = Confirmation { found_ms: clock::now_ms(), confirmed: None };
+        for (topic, queue, first) in found {
+            if confirmation.allows(&self.node, topic).await? {
+                let outcomes = self.submit(vec![encode_trim(queue, first)]).await?;
+                self.report(queue, &outcomes[0]);
+            }
         }
         Ok(())
     }
@@ -419,69 +457,4 @@ pub(super) fn log_time_of(log: &CommitLog, index: u64) -> Result<Option<u64>, Re
         }
     }
     Ok(None)
-}
-
-impl Retention {
-    /// Whether files may be deleted at this time, in milliseconds since 1970.
-    fn cleans_at(&self, now_ms: u64) -> bool {
-        let Some(from) = self.clean_at_minute else { return true };
-        let minute = now_ms / 60_000 % MINUTES_A_DAY;
-        (minute + MINUTES_A_DAY - u64::from(from)) % MINUTES_A_DAY < CLEANING_MINUTES
-    }
-}
-
-/// Deletes the segments of this node's log below the floor once Raft has purged them, and makes Raft purge them.
-async fn keep_deleting(node: Arc<NodeInner>, group: Group) {
-    let mut ticks = node.ticks(DELETE_LOOK_EVERY);
-    while ticks.next().await {
-        let tuning = &node.options.tuning;
-        let pressed = node.space.own().level >= DiskLevel::Clean;
-        if !pressed && !tuning.retention.cleans_at(clock::now_ms()) {
-            continue;
-        }
-        let floor = group.replica().broker().floor();
-        let log = group.store.log();
-        log.set_read_floor(floor);
-        let below = log.segments().into_iter().filter(|it| it.end.is_some_and(|end| end <= floor));
-        let Some(last) = below.filter_map(|segment| segment.last_index).next_back() else { continue };
-        let kept = if pressed { 0 } else { tuning.snapshot_entries_kept };
-        let reach = group.purge_limit(kept);
-        let applied = group.replica().applied().map_or(0, |applied| applied.index);
-        // A snapshot at this moment allows Raft to purge them.
-        if reach.is_none_or(|reach| reach < last)
-            && applied.saturating_sub(kept) >= last
-            && group.start_snapshot().await.is_err()
-        {
-            return;
-        }
-        if let Some(reach) = reach.filter(|_| pressed)
-            && group.purge_log(reach).await.is_err()
-        {
-            return;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn files_go_at_their_hour() {
-        let at = |clean_at_minute, hour: u64, minute: u64| {
-            let retention = Retention { clean_at_minute, ..Retention::default() };
-            retention.cleans_at(((24 * 20_000 + hour) * 60 + minute) * 60_000)
-        };
-        assert!(at(None, 12, 0));
-        let four = Some(4 * 60);
-        assert_eq!(
-            [at(four, 3, 59), at(four, 4, 0), at(four, 4, 59), at(four, 5, 0)],
-            [false, true, true, false]
-        );
-        let late = Some(23 * 60 + 30);
-        assert_eq!(
-            [at(late, 23, 29), at(late, 23, 30), at(late, 0, 29), at(late, 0, 30)],
-            [false, true, true, false]
-        );
-    }
 }

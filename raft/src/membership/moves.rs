@@ -11,6 +11,7 @@
 //! larger, and the failure of the new node would stop the broker group.
 
 use machine::MetaAction;
+use machine::catalog::Catalog;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
 use tokio::time::Instant;
@@ -19,11 +20,13 @@ use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
 use crate::membership::join::CAUGHT_UP_WITHIN;
 use crate::membership::nodes::refused;
-use crate::node::{ClusterStatus, GroupStatus, NodeInner};
+use crate::node::{GroupStatus, NodeInner};
 use crate::routing::route::{Leader, invalid};
 
 /// Timeout of one step of a move.
 const STEP_WITHIN: std::time::Duration = std::time::Duration::from_secs(4);
+/// Maximum wait for `meta` to confirm a placement. The callers ask again, and have other work meanwhile.
+const PLACEMENT_WITHIN: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Progress of a move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -125,44 +128,37 @@ impl NodeInner {
     }
 
     /// The broker groups with a replica on this node that `meta` has placed on other nodes.
-    fn moved_elsewhere(&self) -> Vec<RaftGroupId> {
-        let catalog = self.catalog.borrow().clone();
+    fn moved_elsewhere(&self, catalog: &Catalog) -> Vec<RaftGroupId> {
         let moved =
             |group: &RaftGroupId| catalog.groups.contains(group) && !catalog.is_in_placement(self.id, *group);
         self.groups.ids().filter(moved).collect()
     }
 
-    /// Whether this node's catalog has everything that `meta` had committed when the status was taken.
-    fn has_newest_catalog(&self, status: &ClusterStatus) -> bool {
-        let meta = status.groups.iter().find(|status| status.group == RaftGroupId::META);
-        meta.is_some_and(|meta| {
-            let own = meta.replicas.iter().find(|replica| replica.node == self.id);
-            own.is_some_and(|own| own.applied_index >= meta.committed)
-        })
-    }
-
-    /// Whether a Raft group has a replica on this node. `None` while this node's catalog is too old to know.
+    /// Whether a Raft group has a replica on this node. `None` while `meta` does not confirm the placement.
     pub(crate) async fn is_placed_here(&self, group: RaftGroupId) -> Option<bool> {
         if !self.catalog.borrow().placements.contains_key(&group) {
             return Some(true);
         }
-        let status = self.cluster_status().await;
-        self.has_newest_catalog(&status).then(|| self.catalog.borrow().is_in_placement(self.id, group))
+        let confirmed = self.confirmed_catalog(Instant::now() + PLACEMENT_WITHIN).await.ok()?;
+        Some(confirmed.catalog.is_in_placement(self.id, group))
     }
 
     /// Marks replicas that have moved to other nodes for deletion at the next start, in `node.json`. Two conditions
-    /// must hold: `meta` has placed the replica on other nodes, and the broker group has another leader and counts no
+    /// must hold: a quorum of `meta` confirms that the replica is placed on other nodes, and the broker group has another leader and counts no
     /// vote of this node. `meta` alone is not enough: it may come from a backup of another cluster, and this replica
     /// may be the one that is needed. Returns whether some replicas must be checked again.
     pub(crate) async fn mark_moved_replicas(&self) -> bool {
-        if self.moved_elsewhere().is_empty() {
+        let own = self.catalog.borrow().clone();
+        if self.moved_elsewhere(&own).is_empty() {
             return false;
         }
         let status = self.cluster_status().await;
         // An old catalog may lack a replica that this node has just got.
-        let moved = if self.has_newest_catalog(&status) { self.moved_elsewhere() } else { return true };
+        let Ok(confirmed) = self.confirmed_catalog(Instant::now() + PLACEMENT_WITHIN).await else {
+            return true;
+        };
         let mut check_again = false;
-        for id in moved {
+        for id in self.moved_elsewhere(&confirmed.catalog) {
             let known = status.groups.iter().find(|status| status.group == id);
             let is_out = known.is_some_and(|known| {
                 known.leader.is_some_and(|leader| leader != self.id) && !known.voters.contains(&self.id)

@@ -68,7 +68,6 @@ use machine::catalog::{Catalog, NodeInfo};
 use machine::names::{ClusterId, NodeId, RaftGroupId};
 use machine::outcome::Outcome;
 use machine::request::{Rejection, RequestError};
-use store::planted::{PlantedBug, planted};
 
 use crate::duties::mirrors::reports::MirrorState;
 use crate::duties::space::Space;
@@ -146,16 +145,6 @@ impl NodeInner {
     /// This node's replica of a Raft group.
     pub(crate) fn group(&self, id: RaftGroupId) -> Result<&Group, RequestError> {
         self.groups.get(id).ok_or_else(|| no_such_group(id))
-    }
-
-    /// The catalog, for deletions by its settings. `None` while this node copies `meta` from its peers: the settings of long ago
-    /// come first, and by now a topic may keep its messages for a year (rule R6).
-    pub(crate) fn present_catalog(&self) -> Option<Arc<Catalog>> {
-        let meta = self.groups.get(RaftGroupId::META)?;
-        let state = meta.raft_state();
-        let is_present = !meta.recovery.bars_votes() && state.applied >= state.committed;
-        let ignores_loss = planted(PlantedBug::MetadataLossDeletesData);
-        (is_present || ignores_loss).then(|| self.catalog.borrow().clone())
     }
 
     /// Starts a task that ends when the node stops; [`Node::drain`] waits for it.

@@ -181,7 +181,7 @@ impl NodeInner {
         if leads { Ok(read) } else { Err(AskError::NotLeader) }
     }
 
-    async fn ask_peer(
+    pub(crate) async fn ask_peer(
         &self,
         leader: NodeId,
         group: RaftGroupId,

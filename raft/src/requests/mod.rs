@@ -6,6 +6,7 @@ pub(crate) mod access;
 pub(crate) mod ask;
 pub(crate) mod catalog;
 pub(crate) mod claims;
+pub(crate) mod confirmed_catalog;
 pub(crate) mod cursors;
 pub(crate) mod dead_letters;
 pub(crate) mod delivery_journal;
