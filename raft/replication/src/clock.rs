@@ -18,8 +18,12 @@
 //! - A node that starts with a wrong wall clock writes no frame with it, even if it leads at once. The first frame
 //!   waits until the clocks of the peers are known, for at most [`SYNCHRONIZED_WITHIN`]. Until then the node sets its
 //!   clock to the median if it differs by more than [`SKEW_AT_START_MAX_MS`].
-//! - A node without peers cannot distinguish a sleep from a wall clock that was set forward. It follows both, as it
-//!   would at its next start. A pair of nodes follows if both wall clocks agree.
+//! - A node without peers cannot distinguish a sleep from a wall clock that was set forward. It follows both. A pair of
+//!   nodes follows if both wall clocks agree.
+//! - A start is like a sleep (`start.rs`), and a long step forward stays in doubt for a while (`jump.rs`).
+
+mod jump;
+mod start;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -27,7 +31,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::limits::{CLOCK_COMPARED_WITHIN, CLOCK_RETURNED_FOR, CLOCK_SET_ALONE_FOR};
 use crate::platform;
+
+pub use jump::Jump;
+pub use start::{Remembered, Started, remembered, resume};
 
 /// Greater differences between clocks are not followed slowly. One of the clocks is corrected.
 pub const SKEW_MAX_MS: u64 = 1_000;
@@ -66,6 +74,8 @@ pub enum ClockUpdate {
     Waking,
     /// The machine slept for this many milliseconds, and the clock was set forward.
     Woke(i64),
+    /// The wall clocks have taken back a jump, and the clock was changed by this many milliseconds.
+    Returned(i64),
 }
 
 /// The readings of a peer's clocks, and the moment when they arrived.
@@ -117,11 +127,27 @@ struct LogClock {
     since: Instant,
     /// The moment since when the machine seems to have slept, and the length of the sleep.
     waking: Option<(Instant, i64)>,
+    /// The last long step forward.
+    jump: Option<Jump>,
+    /// Whether it has started with a remembered time, and nothing has confirmed or corrected that yet.
+    is_held: bool,
+    /// When it took back a jump.
+    returned_at: Option<Instant>,
+    /// When it was set along with all other clocks. For a moment, the readings of the peers may be from before that.
+    set_at: Option<Instant>,
 }
 
 impl LogClock {
     fn at(wall_ms: u64, now: Instant) -> LogClock {
-        LogClock { anchor_ms: wall_ms, since: now, waking: None }
+        LogClock {
+            anchor_ms: wall_ms,
+            since: now,
+            waking: None,
+            jump: None,
+            is_held: false,
+            returned_at: None,
+            set_at: None,
+        }
     }
 
     fn now_ms(&self, now: Instant) -> u64 {
@@ -130,6 +156,40 @@ impl LogClock {
 
     fn shift(&mut self, by_ms: i64) {
         self.anchor_ms = self.anchor_ms.saturating_add_signed(by_ms);
+    }
+
+    /// The jump that is still in doubt.
+    fn doubted(&self, now: Instant) -> Option<Jump> {
+        self.jump.filter(|jump| jump.is_doubted_at(self.now_ms(now)))
+    }
+
+    /// Sets the clock at once.
+    fn step(&mut self, now: Instant, by_ms: i64) {
+        let (from_ms, jump) = (self.now_ms(now), self.doubted(now));
+        let to_ms = from_ms.saturating_add_signed(by_ms);
+        (self.anchor_ms, self.since) = (to_ms, now);
+        self.returned_at = match jump.is_some_and(|jump| jump.skipped(to_ms)) {
+            true => Some(now),
+            false => self.returned_at.filter(|_| by_ms <= SKEW_MAX_MS as i64),
+        };
+        self.jump = Jump::after_step(jump, from_ms, to_ms);
+        (self.waking, self.is_held) = (None, false);
+    }
+
+    /// How far the only peer's clock is ahead of this one, if it knows better: its two clocks agree, and it contradicts a jump
+    /// of this clock, or confirms the wall clock that this one did not trust at its start.
+    fn witness_ms(&self, now: Instant, wall_ms: u64, peers: &PeerReadings) -> Option<i64> {
+        let [only] = peers.readings.as_slice() else { return None };
+        let (log_ms, peer_wall_ms) = only.shown(now);
+        let knows = self.doubted(now).is_some_and(|jump| jump.skipped(log_ms))
+            || (self.is_held && log_ms.abs_diff(wall_ms) <= SKEW_MAX_MS);
+        (knows && log_ms.abs_diff(peer_wall_ms) <= SKEW_MAX_MS).then(|| ahead_ms(log_ms, self.now_ms(now)))
+    }
+
+    /// See [`stored_before_ms`].
+    fn stored_before_ms(&self, now: Instant, wall_ms: u64, age_ms: u64) -> u64 {
+        let before_ms = self.now_ms(now).min(wall_ms.saturating_add(SKEW_MAX_MS)).saturating_sub(age_ms);
+        self.doubted(now).map_or(before_ms, |jump| jump.discounted(before_ms))
     }
 
     /// Updates the clock. `bound_ms`: the greatest allowed difference from the median of all clocks.
@@ -141,7 +201,9 @@ impl LogClock {
         let showing = |time_ms: u64| walls.iter().filter(|wall_ms| is_near(**wall_ms, time_ms)).count();
         let off_ms = ahead_ms(wall_ms, log_ms);
 
-        if let Some(middle_ms) = middle_ms(log_ms, logs).filter(|middle| middle.unsigned_abs() > bound_ms) {
+        let was_set = self.set_at.is_some_and(|at| now.saturating_duration_since(at) < CLOCK_SET_ALONE_FOR);
+        let others_ms = middle_ms(log_ms, logs).or_else(|| self.witness_ms(now, wall_ms, peers));
+        if let Some(middle_ms) = others_ms.filter(|middle| !was_set && middle.unsigned_abs() > bound_ms) {
             // Peers that slept are behind, and about to be set. Then most wall clocks show this clock's time, and
             // none shows theirs.
             let is_right = 2 * (showing(log_ms) + usize::from(is_near(wall_ms, log_ms))) > walls.len() + 1;
@@ -149,17 +211,17 @@ impl LogClock {
                 && is_right
                 && showing(log_ms.saturating_add_signed(middle_ms)) == 0;
             if !peers_slept {
-                self.waking = None;
-                self.shift(middle_ms);
+                self.step(now, middle_ms);
                 return ClockUpdate::Corrected(middle_ms);
             }
         }
         if is_near(wall_ms, log_ms) {
-            self.waking = None;
+            (self.waking, self.is_held) = (None, false);
             self.shift(off_ms.clamp(-(SLEW_MS as i64), SLEW_MS as i64));
             return ClockUpdate::Agrees;
         }
-        let slept = (0..=SLEEP_MAX_MS as i64).contains(&off_ms)
+        let returns = self.doubted(now).is_some_and(|jump| jump.skipped(wall_ms));
+        let slept = (returns || (0..=SLEEP_MAX_MS as i64).contains(&off_ms))
             && peers.are_all
             && 2 * (showing(wall_ms) + 1) > peers.nodes
             && showing(log_ms) == 0;
@@ -172,8 +234,11 @@ impl LogClock {
                 if now.saturating_duration_since(since) < AWAKE_FOR {
                     return ClockUpdate::Waking;
                 }
-                self.waking = None;
-                self.shift(off_ms);
+                self.step(now, off_ms);
+                if returns {
+                    self.set_at = Some(now);
+                    return ClockUpdate::Returned(off_ms);
+                }
                 ClockUpdate::Woke(off_ms)
             }
             _ => {
@@ -202,6 +267,8 @@ pub(crate) struct ProcessClock {
     clock: Mutex<LogClock>,
     /// Whether the clock was compared with enough peers since the process started, or the cluster has too few.
     synchronized: watch::Sender<bool>,
+    /// False from a start with a doubtful time until the clock was compared with that of a peer.
+    compared: watch::Sender<bool>,
 }
 
 impl ProcessClock {
@@ -215,6 +282,7 @@ impl ProcessClock {
         ProcessClock {
             clock: Mutex::new(LogClock::at(wall_ms, now)),
             synchronized: watch::Sender::new(false),
+            compared: watch::Sender::new(true),
         }
     }
 
@@ -237,7 +305,56 @@ pub fn lead(peers: &PeerReadings) -> ClockUpdate {
         return ClockUpdate::Unread;
     }
     let bound_ms = if is_synchronized() { SKEW_MAX_MS } else { SKEW_AT_START_MAX_MS };
-    platform::process_clock().lock().lead(now, wall_ms, peers, bound_ms)
+    let process = platform::process_clock();
+    let update = process.lock().lead(now, wall_ms, peers, bound_ms);
+    if !peers.readings.is_empty() {
+        process.compared.send_if_modified(|compared| !std::mem::replace(compared, true));
+    }
+    update
+}
+
+/// What was stored before this log time is surely `age_ms` old, and may be deleted for its age. A jump that is in doubt does
+/// not count, nor does time that the wall clock has not reached.
+pub fn stored_before_ms(age_ms: u64) -> u64 {
+    platform::process_clock().lock().stored_before_ms(platform::monotonic(), platform::wall_ms(), age_ms)
+}
+
+/// A log time that has surely come: [`now_ms`] without a jump that is in doubt.
+pub fn sure_ms() -> u64 {
+    let jumped_ms = remembered().jump.map_or(0, Jump::length_ms);
+    stored_before_ms(0).min(now_ms().saturating_sub(jumped_ms))
+}
+
+/// Sets the clock to the wall clock, as all other nodes do at this moment. Returns the change in milliseconds.
+pub fn take_wall() -> i64 {
+    let (process, now) = (platform::process_clock(), platform::monotonic());
+    let mut clock = process.lock();
+    let by_ms = ahead_ms(platform::wall_ms(), clock.now_ms(now));
+    clock.set_at = Some(now);
+    // A small difference goes away by itself, and a step would shorten leases.
+    if by_ms.unsigned_abs() <= SKEW_MAX_MS {
+        return 0;
+    }
+    clock.step(now, by_ms);
+    by_ms
+}
+
+/// Whether the clock has recently taken back a jump. Logs that have the jump should follow.
+pub fn has_returned() -> bool {
+    let returned_at = platform::process_clock().lock().returned_at;
+    returned_at.is_some_and(|at| platform::monotonic().saturating_duration_since(at) < CLOCK_RETURNED_FOR)
+}
+
+/// Whether the clock has started with a doubtful time, and waits for that of a peer.
+pub fn awaits_peer() -> bool {
+    !*platform::process_clock().compared.borrow()
+}
+
+/// Waits until a doubtful time was compared with that of a peer. A leader has a quorum, so it soon hears of one.
+pub(crate) async fn compared() {
+    let mut compared = platform::process_clock().compared.subscribe();
+    // A timeout is no error: the peers may have no vote, and be down.
+    let _ = timeout(CLOCK_COMPARED_WITHIN, compared.wait_for(|compared| *compared)).await;
 }
 
 /// Marks the clock as ready for the first frame.
@@ -262,105 +379,4 @@ pub(crate) async fn synchronized() {
 mod machines_test;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    pub(super) const START_MS: u64 = 1_700_000_000_000;
-    pub(super) const HOUR_MS: u64 = 3_600_000;
-
-    /// A clock that has run for ten seconds, and the current moment.
-    fn after_ten_seconds() -> (LogClock, Instant) {
-        let start = Instant::now();
-        (LogClock::at(START_MS, start), start + Duration::from_secs(10))
-    }
-
-    /// Peers whose clocks are ahead of the right time by these differences at the moment `now`.
-    fn peers(now: Instant, ahead_ms: &[i64]) -> PeerReadings {
-        let reading = |ahead_ms: &i64| {
-            let shown_ms = (START_MS + 10_000).saturating_add_signed(*ahead_ms);
-            Reading { at: now, log_ms: shown_ms, wall_ms: shown_ms }
-        };
-        let readings = ahead_ms.iter().map(reading).collect();
-        PeerReadings { readings, are_all: true, nodes: ahead_ms.len() + 1 }
-    }
-
-    #[test]
-    fn a_wall_clock_that_jumps_alone_is_not_followed() {
-        for jump_ms in [3_600_000i64, -3_600_000, 1_001, -1_001] {
-            let (mut clock, now) = after_ten_seconds();
-            let wall_ms = (START_MS + 10_000).saturating_add_signed(jump_ms);
-            assert_eq!(
-                clock.lead(now, wall_ms, &peers(now, &[0, 0]), SKEW_MAX_MS),
-                ClockUpdate::WallJumped(jump_ms)
-            );
-            assert_eq!(clock.now_ms(now), START_MS + 10_000, "a jump of {jump_ms} ms was followed");
-        }
-    }
-
-    #[test]
-    fn a_small_difference_is_made_up_for_slowly() {
-        for (off_ms, moved_ms) in [(1_000i64, 5i64), (3, 3), (0, 0), (-2, -2), (-900, -5)] {
-            let (mut clock, now) = after_ten_seconds();
-            let wall_ms = (START_MS + 10_000).saturating_add_signed(off_ms);
-            assert_eq!(clock.lead(now, wall_ms, &peers(now, &[]), SKEW_MAX_MS), ClockUpdate::Agrees);
-            assert_eq!(clock.now_ms(now) as i64 - (START_MS + 10_000) as i64, moved_ms, "off by {off_ms} ms");
-        }
-    }
-
-    #[test]
-    fn a_clock_that_the_others_contradict_is_set_right() {
-        let (mut clock, now) = after_ten_seconds();
-        let others = peers(now, &[-60_000, -60_010]);
-        assert_eq!(clock.lead(now, START_MS + 10_000, &others, SKEW_MAX_MS), ClockUpdate::Corrected(-60_000));
-        assert_eq!(clock.now_ms(now), START_MS - 50_000);
-        // Its own wall clock is the wrong one, and has no influence.
-        assert_eq!(clock.lead(now, START_MS + 10_000, &others, SKEW_MAX_MS), ClockUpdate::WallJumped(60_000));
-        assert_eq!(clock.now_ms(now), START_MS - 50_000);
-    }
-
-    #[test]
-    fn one_wrong_peer_moves_nobody_and_a_pair_cannot_tell() {
-        for ahead_ms in [vec![3_600_000, 2], vec![-3_600_000, 2], vec![3_600_000]] {
-            let (mut clock, now) = after_ten_seconds();
-            let led = clock.lead(now, START_MS + 10_000, &peers(now, &ahead_ms), SKEW_MAX_MS);
-            assert_eq!(led, ClockUpdate::Agrees, "{ahead_ms:?}");
-        }
-    }
-
-    #[test]
-    fn before_its_first_stamp_a_clock_is_held_to_the_middle_more_strictly() {
-        let wall_ms = START_MS + 10_000;
-        for (ahead_ms, led) in [
-            ([-640, -650], ClockUpdate::Corrected(-640)),
-            ([640, 650], ClockUpdate::Corrected(640)),
-            ([-90, -95], ClockUpdate::Agrees),
-            // A single wrong peer has no influence.
-            ([640, 0], ClockUpdate::Agrees),
-        ] {
-            let (mut clock, now) = after_ten_seconds();
-            let others = peers(now, &ahead_ms);
-            assert_eq!(clock.lead(now, wall_ms, &others, SKEW_AT_START_MAX_MS), led, "{ahead_ms:?}");
-            let (mut clock, now) = after_ten_seconds();
-            assert_eq!(
-                clock.lead(now, wall_ms, &peers(now, &ahead_ms), SKEW_MAX_MS),
-                ClockUpdate::Agrees,
-                "{ahead_ms:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_clock_without_its_peers_does_not_follow_a_jump() {
-        // Disconnected from the two others.
-        let (mut clock, now) = after_ten_seconds();
-        let nobody = PeerReadings { readings: Vec::new(), are_all: true, nodes: 3 };
-        for seconds in 0..10 {
-            let now = now + Duration::from_secs(seconds);
-            let wall_ms = START_MS + HOUR_MS + 10_000 + seconds * 1_000;
-            assert_eq!(
-                clock.lead(now, wall_ms, &nobody, SKEW_MAX_MS),
-                ClockUpdate::WallJumped(HOUR_MS as i64)
-            );
-        }
-    }
-}
+mod tests;

@@ -99,6 +99,19 @@ pub const PEER_ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Minimum time between two log lines about rejected peers.
 pub const PEER_REFUSAL_TOLD_EVERY: Duration = Duration::from_secs(5);
 
+/// How often a node saves the time of its clock.
+pub const CLOCK_SAVED_EVERY: Duration = Duration::from_secs(30);
+/// A step of the clock into the future is doubted from this length on.
+pub const JUMP_MIN_MS: u64 = 10 * 60_000;
+/// How long it is doubted: time to correct the wall clocks, or to read the messages that waited.
+pub const JUMP_DOUBTED_MS: u64 = 24 * 3_600_000;
+/// Maximum time that the first frame waits for a peer's clock, after a start with a doubtful time.
+pub const CLOCK_COMPARED_WITHIN: Duration = Duration::from_secs(3);
+/// After all clocks were set, they ignore each other for this time. It is longer than a reading is used.
+pub const CLOCK_SET_ALONE_FOR: Duration = Duration::from_secs(10);
+/// After a clock has taken back a jump, its node takes the jump out of the logs that it leads within this time.
+pub const CLOCK_RETURNED_FOR: Duration = Duration::from_secs(300);
+
 const _: () = assert!(CLIENTS_KEPT_MAX < CLIENTS_MAX);
 const _: () = assert!(PULL_BYTES_MAX + COMMAND_BYTES_MAX < PEER_MESSAGE_BYTES_MAX);
 const _: () = assert!(SQL_SKIPPED_MAX as usize <= RECEIVE_SCAN_MAX);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::time::MissedTickBehavior;
 
 use crate::clock::{self, ClockUpdate, LEAD_EVERY, PEERS_MIN, PeerReadings, SKEW_MAX_MS};
+use crate::duties::log_time;
 use crate::node::NodeInner;
 
 impl NodeInner {
@@ -20,7 +21,7 @@ impl NodeInner {
     }
 
     /// Wakes all polls after the log time has jumped forward: messages may be due.
-    fn wake_all_polls(&self) {
+    pub(super) fn wake_all_polls(&self) {
         self.groups.values().for_each(|group| group.wakers.wake_all());
     }
 }
@@ -31,6 +32,7 @@ pub(crate) async fn keep_time(node: Arc<NodeInner>) {
     let mut ticks = tokio::time::interval(LEAD_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut told = false;
+    node.spawn(log_time::keep_saving(node.clone()));
     if node.members.known().len() <= PEERS_MIN {
         clock::set_synchronized();
     }
@@ -39,7 +41,7 @@ pub(crate) async fn keep_time(node: Arc<NodeInner>) {
             biased;
             _ = stop.wait_for(|stop| *stop) => return,
             _ = ticks.tick() => {}
-            () = node.clocks.news.notified(), if !clock::is_synchronized() => {}
+            () = node.clocks.news.notified(), if !clock::is_synchronized() || clock::awaits_peer() => {}
         }
         let peers = node.peer_readings();
         let led = clock::lead(&peers);
@@ -54,13 +56,19 @@ pub(crate) async fn keep_time(node: Arc<NodeInner>) {
                     tracing::warn!(
                         ahead_ms,
                         "the wall clock of this machine has jumped, or is wrong; the log time does not follow it. If \
-                         the machine slept, it will once the other nodes' clocks agree; else set the clock right"
+                         the machine slept, it will once the other nodes' clocks agree; else set the clock right. See \
+                         `ledgermq cluster log-time`"
                     );
                 }
             }
             ClockUpdate::Woke(slept_ms) => {
                 told = false;
                 tracing::warn!(slept_ms, "this machine slept, or its clock was set; the log time follows");
+                node.wake_all_polls();
+            }
+            ClockUpdate::Returned(by_ms) => {
+                told = false;
+                tracing::warn!(by_ms, "the wall clock was ahead, and is back; the log time follows");
                 node.wake_all_polls();
             }
             ClockUpdate::Corrected(by_ms) if by_ms.unsigned_abs() <= SKEW_MAX_MS => {

@@ -8,6 +8,7 @@ pub(crate) mod exhausted;
 pub(crate) mod keep_time;
 pub(crate) mod leftovers;
 pub(crate) mod lite_idle;
+pub(crate) mod log_time;
 pub(crate) mod mirrors;
 pub(crate) mod pinned;
 pub(crate) mod queue_bytes;

@@ -145,6 +145,7 @@ pub(crate) async fn start(mut options: NodeOptions) -> Result<Node, StartError> 
         _lock: data_lock,
         options,
     });
+    inner.resume_clock();
     inner.clone().run(listener);
     Ok(Node { inner })
 }

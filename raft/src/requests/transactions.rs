@@ -124,12 +124,13 @@ async fn ask_all(node: &NodeInner, group: &Group, due: Vec<HalfRow>, now_ms: u64
     let checks = node.options.transaction_checks;
     let mut notes: BTreeMap<(bool, Duration), Vec<u64>> = BTreeMap::new();
     let mut all_expired = true;
+    let expired_before_ms = clock::stored_before_ms(checks.open_max.as_millis() as u64);
     // If no producer of a topic is connected, all of its transactions together cost only one search.
     let mut silent = BTreeSet::new();
     for half in due {
         let topic = half.message.queue.0;
         let open = Duration::from_millis(now_ms.saturating_sub(half.stored_ms));
-        if half.checks >= checks.limit || open > checks.open_max {
+        if half.checks >= checks.limit || half.stored_ms < expired_before_ms {
             all_expired &= give_up(node, group, &half).await;
         } else if !silent.contains(&topic) && ask(node, group, &half).await {
             notes.entry((true, checks.interval)).or_default().push(half.number);

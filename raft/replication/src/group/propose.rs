@@ -98,6 +98,7 @@ impl Proposer {
             wakers,
             receiver,
             last_log_time_ms,
+            has_proposed: false,
             command_bytes_max,
             in_flight: Vec::new(),
             ended: Arc::default(),
@@ -138,6 +139,7 @@ struct Packer {
     wakers: Arc<Wakers>,
     receiver: mpsc::Receiver<Proposal>,
     last_log_time_ms: u64,
+    has_proposed: bool,
     command_bytes_max: usize,
     /// The proposed frames. Those that have ended are removed before they are counted.
     in_flight: Vec<Weak<InFlight>>,
@@ -264,10 +266,17 @@ impl Packer {
     }
 
     async fn propose(&mut self, (body, count): (Bytes, u32), replies: Replies) {
+        if !std::mem::replace(&mut self.has_proposed, true) && clock::awaits_peer() {
+            clock::compared().await;
+        }
         if let Some(successor) = self.stall.successor() {
             return replies.refuse(ProposeError::NotLeader(Some(successor)));
         }
-        self.last_log_time_ms = self.last_log_time_ms.max(clock::now_ms());
+        // Small corrections of the clock do not show in the log. After a large one, the old time must not come back.
+        let now_ms = clock::now_ms();
+        if !(now_ms..=now_ms + clock::SKEW_MAX_MS).contains(&self.last_log_time_ms) {
+            self.last_log_time_ms = now_ms;
+        }
         let Replies { callers, traced, announced, .. } = replies;
         let awaited = callers.iter().map(|caller| caller.commands).sum::<usize>();
         assert_eq!(count as usize, awaited, "a frame has a caller for each command");
