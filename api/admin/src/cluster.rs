@@ -59,6 +59,7 @@ pub(super) async fn status(edge: &EdgeState) -> ClusterStatusResponse {
         spreading: spreading(edge),
         cluster_id: edge.node.cluster().id().map(|id| id.to_string()).unwrap_or_default(),
         zones,
+        given_up: edge.node.catalog().retired.keys().map(ToString::to_string).collect(),
     }
 }
 
@@ -210,6 +211,9 @@ pub(super) async fn move_replica(
 /// Parses the name of a Raft group, and checks that it exists.
 fn known_group(edge: &EdgeState, name: &str) -> Result<RaftGroupId, Fault> {
     let group = parse_group(name)?;
+    if let Some(successor) = edge.node.catalog().successor_of(group) {
+        return Err(Fault::BadRequest(format!("{group} was given up: its queues are in {successor} now")));
+    }
     match edge.node.groups().contains(&group) {
         true => Ok(group),
         false => Err(Fault::BadRequest(format!("there is no Raft group {name}"))),

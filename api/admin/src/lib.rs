@@ -6,6 +6,7 @@ mod convert;
 mod copy;
 mod digest;
 mod doctor;
+mod give_up;
 mod group;
 mod history;
 mod lags;

@@ -253,6 +253,14 @@ impl Admin for AdminService {
         answer(cluster::move_replica(&self.edge, request, deadline(&caller)).await)
     }
 
+    async fn give_up_broker_group(
+        &self,
+        request: Request<proto::admin::GiveUpBrokerGroupRequest>,
+    ) -> Answer<proto::admin::GiveUpBrokerGroupResponse> {
+        let (caller, request) = self.admitted(request)?;
+        answer(crate::give_up::give_up(&self.edge, request, deadline(&caller)).await)
+    }
+
     async fn digest_replicas(
         &self,
         request: Request<DigestReplicasRequest>,

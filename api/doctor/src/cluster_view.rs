@@ -15,6 +15,9 @@ pub struct ClusterView {
     pub groups: Vec<GroupView>,
     /// The zones, if nodes have any.
     pub zones: Vec<ZoneView>,
+    /// The broker groups that were given up.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub given_up: Vec<String>,
 }
 
 /// A zone: nodes that can fail together.
@@ -147,6 +150,7 @@ impl From<admin::ClusterStatusResponse> for ClusterView {
             nodes: status.nodes.into_iter().map(node).collect(),
             groups: status.groups.into_iter().map(group).collect(),
             zones: status.zones.into_iter().map(zone).collect(),
+            given_up: status.given_up,
         }
     }
 }
@@ -225,6 +229,9 @@ impl ClusterView {
             let rows: Vec<_> = self.zones.iter().map(row).collect();
             text.push('\n');
             text.push_str(&table(["ZONE", "NODES", "ITS LOSS STOPS"], &rows));
+        }
+        if !self.given_up.is_empty() {
+            text.push_str(&format!("\ngiven up: {}\n", self.given_up.join(", ")));
         }
         if let Some(id) = &self.cluster_id {
             text.push_str(&format!("\ncluster id: {id}\n"));

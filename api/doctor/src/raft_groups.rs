@@ -24,10 +24,19 @@ pub(crate) fn findings(status: &ClusterStatusResponse, found: &mut Vec<Finding>)
 fn leader(group: &BrokerGroup, found: &mut Vec<Finding>) {
     match group.leader {
         0 => {
-            let advice = LocalizedText::new(
-                "start_holders",
-                "start the nodes of its replicas: a majority of its voters must run",
-            );
+            let advice = match group.name.as_str() {
+                "meta" => LocalizedText::new(
+                    "start_holders",
+                    "start the nodes of its replicas: a majority of its voters must run",
+                ),
+                name => LocalizedText::new(
+                    "start_or_give_up",
+                    "start the nodes of its replicas: a majority of its voters must run. If they are lost for good, continue \
+                     from a replica that is left with `ledgermq cluster recover --data DIR --group {group}`, or give up its \
+                     messages with `ledgermq cluster give-up {group}`",
+                )
+                .with("group", name),
+            };
             let what = LocalizedText::new("no_leader", "it has no leader");
             found.push(Finding::new(Level::Bad, "leader", &group.name, what, advice));
         }

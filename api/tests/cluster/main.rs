@@ -11,6 +11,7 @@ mod crowd;
 mod damage;
 mod disk;
 mod frozen;
+mod give_up;
 mod kill;
 mod log_level;
 mod marks;

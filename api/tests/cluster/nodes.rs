@@ -18,7 +18,7 @@ use crate::cli_process::{Ended, command, ledgermq};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Nodes `n1`, `n2`, ... on this machine. The first three are the seeds.
-struct Crowd {
+pub(crate) struct Crowd {
     dir: tempfile::TempDir,
     base: u16,
     nodes: Vec<Option<Child>>,
@@ -26,7 +26,7 @@ struct Crowd {
 
 impl Crowd {
     /// Starts the seeds.
-    fn found() -> Crowd {
+    pub(crate) fn found() -> Crowd {
         let dir = tempfile::tempdir().expect("a directory");
         let mut crowd = Crowd { dir, base: free_base_port(6), nodes: (0..6).map(|_| None).collect() };
         for number in 1..=3 {
@@ -42,15 +42,15 @@ impl Crowd {
         self.base + 10 * (number - 1) + offset
     }
 
-    fn data(&self, number: u16) -> PathBuf {
+    pub(crate) fn data(&self, number: u16) -> PathBuf {
         self.dir.path().join(format!("data{number}"))
     }
 
-    fn log(&self, number: u16) -> String {
+    pub(crate) fn log(&self, number: u16) -> String {
         std::fs::read_to_string(self.dir.path().join(format!("log{number}"))).unwrap_or_default()
     }
 
-    fn start(&mut self, number: u16) {
+    pub(crate) fn start(&mut self, number: u16) {
         let at = |offset| format!("127.0.0.1:{}", self.port(number, offset));
         let seeds = [1, 2, 3].map(|seed| format!("\"127.0.0.1:{}\"", self.port(seed, 2))).join(", ");
         let text = format!(
@@ -75,14 +75,14 @@ impl Crowd {
         self.nodes[usize::from(number) - 1] = Some(child);
     }
 
-    fn kill(&mut self, number: u16) {
+    pub(crate) fn kill(&mut self, number: u16) {
         let mut child = self.nodes[usize::from(number) - 1].take().expect("it runs");
         child.kill().expect("it runs");
         child.wait().expect("it was started here");
     }
 
     /// Waits until a node ends on its own. Returns its exit code.
-    fn ended(&mut self, number: u16) -> Option<i32> {
+    pub(crate) fn ended(&mut self, number: u16) -> Option<i32> {
         let mut child = self.nodes[usize::from(number) - 1].take().expect("it runs");
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -103,7 +103,7 @@ impl Crowd {
         Some((answer.starts_with("HTTP/1.1 200"), answer))
     }
 
-    fn until(&self, number: u16, path: &str, good: bool) {
+    pub(crate) fn until(&self, number: u16, path: &str, good: bool) {
         let deadline = Instant::now() + PATIENCE;
         while self.probe(number, path).is_none_or(|(is_good, _)| is_good != good) {
             assert!(Instant::now() < deadline, "{path} of node {number} is not {good}: {}", self.log(number));
@@ -112,15 +112,15 @@ impl Crowd {
     }
 
     /// Runs a client command at a node.
-    fn at(&self, number: u16, args: &[&str]) -> Ended {
+    pub(crate) fn at(&self, number: u16, args: &[&str]) -> Ended {
         ledgermq(&[args, &["--endpoint", &format!("127.0.0.1:{}", self.port(number, 0))]].concat())
     }
 
-    fn status(&self, number: u16) -> Value {
+    pub(crate) fn status(&self, number: u16) -> Value {
         self.at(number, &["cluster", "status", "-o", "json"]).code(0).json()
     }
 
-    fn voters(&self, number: u16) -> Vec<Vec<u64>> {
+    pub(crate) fn voters(&self, number: u16) -> Vec<Vec<u64>> {
         let status = self.status(number);
         let of = |group: &Value| {
             let mut voters: Vec<u64> =

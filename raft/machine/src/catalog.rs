@@ -79,6 +79,10 @@ pub struct Mapping {
     /// The last spread, if it was cancelled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given_up: Option<GivenUp>,
+    /// The broker groups of lite topics, if the successor of a retired one broke their ascending order: see
+    /// [`Topic::lite_groups`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lite: Vec<RaftGroupId>,
 }
 
 /// A spread in progress.
@@ -121,7 +125,7 @@ pub struct GivenUp {
 }
 
 impl Mapping {
-    /// Whether the topic never had a spread.
+    /// Whether the mapping is that of a new topic.
     pub fn is_initial(&self) -> bool {
         *self == Mapping::default()
     }
@@ -172,9 +176,13 @@ impl Topic {
         (order_hash % self.ordered().len() as u64) as u32
     }
 
-    /// The broker groups that lite topics use, ascending, each once.
+    /// The broker groups that lite topics use. The hash of a name chooses one, so their number and order never change: they
+    /// are ascending, but a successor has the place of the group that was given up.
     pub fn lite_groups(&self) -> Vec<RaftGroupId> {
-        distinct(self.first(self.spread))
+        match self.mapping.lite.is_empty() {
+            true => distinct(self.first(self.spread)),
+            false => self.mapping.lite.clone(),
+        }
     }
 }
 
@@ -255,6 +263,15 @@ pub struct NodeInfo {
     pub zone: String,
 }
 
+/// A broker group that was given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetiredGroup {
+    /// The broker group that got its queues.
+    pub successor: RaftGroupId,
+    /// Log time at which it was given up, in milliseconds since 1970.
+    pub at_ms: u64,
+}
+
 /// All data of `meta` as of one applied index. Cheap to share, never changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Catalog {
@@ -269,7 +286,7 @@ pub struct Catalog {
     /// Removed nodes. Their ids are not reused (rule R10).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub removed_nodes: BTreeSet<NodeId>,
-    /// The broker groups, ascending.
+    /// The broker groups, ascending. The numbers of retired ones are missing.
     pub groups: Vec<RaftGroupId>,
     /// The first voters of broker groups that were added to a running cluster.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -289,9 +306,23 @@ pub struct Catalog {
     /// The placement of broker groups on chosen nodes. A group that is not listed has a replica on every node.
     #[serde(rename = "holders", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub placements: BTreeMap<RaftGroupId, BTreeSet<NodeId>>,
+    /// The broker groups that were given up. Each has an empty placement, and its number is not used again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retired: BTreeMap<RaftGroupId, RetiredGroup>,
 }
 
 impl Catalog {
+    /// The highest number that a broker group has or had; 0 for none.
+    pub fn last_group(&self) -> u32 {
+        self.groups.iter().chain(self.retired.keys()).map(|group| group.0).max().unwrap_or(0)
+    }
+
+    /// The broker group that has the queues of a retired one now. `None` if `group` was not given up.
+    pub fn successor_of(&self, group: RaftGroupId) -> Option<RaftGroupId> {
+        let next = |group: &RaftGroupId| self.retired.get(group).map(|retired| retired.successor);
+        std::iter::successors(next(&group), next).last()
+    }
+
     /// Whether a node should have a replica of a Raft group.
     pub fn is_in_placement(&self, node: NodeId, group: RaftGroupId) -> bool {
         self.placements.get(&group).is_none_or(|placement| placement.contains(&node))

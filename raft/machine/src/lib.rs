@@ -64,6 +64,7 @@ pub use messages::retention::ExpiredScan;
 pub use messages::usage::QueueUsage;
 pub use messages::view::{QueueView, Trimmed};
 pub use meta::access::AccessAction;
+pub use meta::give_up::Successor;
 pub use meta::machine::{MetaAction, MetaCommand, MetaMachine};
 pub use meta::mirrors::MirrorAction;
 pub use meta::spread_steps::SpreadAction;

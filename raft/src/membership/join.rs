@@ -6,6 +6,9 @@
 //! number of nodes, up to five. If a zone has so many votes that its loss would stop the Raft group, votes move to other
 //! zones ([`next_vote`]). The replaced node loses its votes and its replicas, and is removed from the cluster.
 //!
+//! A Raft group without a leader does not delay the others. But the node has not joined, and the replaced node stays a member,
+//! until each of their groups has a leader or was given up: the replaced node may have the last copy.
+//!
 //! Several nodes can join at once. Each changes one vote at a time, and only while the voters are those that it decided
 //! from. The last one to get all entries sees the others, and gives them the votes that they did not need before.
 
@@ -22,9 +25,10 @@ use wire::zones::{Located, next_vote};
 
 use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
-use crate::membership::identity;
+use crate::membership::lost::{lost, status_of};
 use crate::membership::members::located;
-use crate::node::{GroupStatus, NodeInner};
+use crate::membership::{former, identity};
+use crate::node::{ClusterStatus, GroupStatus, NodeInner};
 
 /// Timeout of one step. After it the state of the cluster is checked again.
 const STEP_WITHIN: Duration = Duration::from_secs(5);
@@ -68,10 +72,8 @@ impl NodeInner {
             return;
         }
         // Deletes the old data first: a node that has joined does not run this again.
-        let former = identity::former(&self.options.data);
-        if former.exists()
-            && let Err(error) = std::fs::remove_dir_all(&former)
-        {
+        let catalog = self.catalog.borrow().clone();
+        if let Err(error) = former::delete_replaced(&identity::former(&self.options.data), &catalog) {
             tracing::warn!(%error, "cannot delete the data from before this node was removed");
         }
         self.note(|identity| identity.joined = true);
@@ -102,11 +104,14 @@ impl NodeInner {
     /// One round over all Raft groups. Returns whether nothing is left to do.
     async fn join_groups_once(&self) -> Result<bool, RequestError> {
         let predecessors = self.predecessors();
-        if !self.take_over_placements(&predecessors).await? {
-            return Ok(false);
+        let before = self.cluster_status().await;
+        let is_led = |id: RaftGroupId| status_of(&before, id).is_some_and(|group| group.leader.is_some());
+        if !is_led(RaftGroupId::META) {
+            return Err(RequestError::NoLeader { group: RaftGroupId::META });
         }
+        self.take_over_placements(&predecessors, is_led).await?;
         // `meta` comes last: until then its catalog shows which node this one replaces.
-        let mut groups: Vec<&Group> = self.groups.values().collect();
+        let mut groups: Vec<&Group> = self.groups.values().filter(|group| is_led(group.id)).collect();
         groups.rotate_left(1);
         for group in &groups {
             self.change_replica(group.id, self.id, true, Instant::now() + STEP_WITHIN).await?;
@@ -123,10 +128,24 @@ impl NodeInner {
         let predecessors = self.predecessors();
         // Only now: of two nodes that join at once, one must see that the other is complete.
         let status = self.cluster_status().await;
+        // An old catalog lacks placements and retirements.
+        let committed = status_of(&status, RaftGroupId::META).map_or(0, |meta| meta.committed);
+        if self.group(RaftGroupId::META)?.raft_state().applied < committed {
+            return Ok(false);
+        }
+        let catalog = self.catalog.borrow().clone();
+        let is_needed = |group: &RaftGroupId| {
+            predecessors.iter().chain([&self.id]).any(|id| catalog.is_in_placement(*id, *group))
+        };
+        let (led, leaderless): (Vec<RaftGroupId>, Vec<RaftGroupId>) =
+            self.all_groups().into_iter().filter(is_needed).partition(|id| is_led(*id));
+        if !led.iter().all(|id| groups.iter().any(|group| group.id == *id)) {
+            return Ok(false);
+        }
         let mut joined = Vec::with_capacity(groups.len());
         for group in groups {
-            let status = status.groups.iter().find(|status| status.group == group.id);
-            let Some(status) = status.filter(|status| is_caught_up(status, self.id)) else {
+            let Some(status) = status_of(&status, group.id).filter(|status| is_caught_up(status, self.id))
+            else {
                 return Ok(false);
             };
             joined.push(status);
@@ -134,8 +153,11 @@ impl NodeInner {
         for group in joined {
             self.get_votes(group, &predecessors).await?;
         }
+        if let Some(group) = leaderless.first() {
+            return Err(self.without_leader(&status, *group));
+        }
         for predecessor in predecessors {
-            for group in self.all_groups() {
+            for group in led.iter().copied() {
                 self.change_replica(group, predecessor, false, Instant::now() + STEP_WITHIN).await?;
             }
             self.remove_member(predecessor, Instant::now() + STEP_WITHIN).await?;
@@ -144,22 +166,29 @@ impl NodeInner {
         Ok(true)
     }
 
-    /// Takes over the placements of the nodes that this one replaces. Returns whether this node has opened all replicas.
-    async fn take_over_placements(&self, predecessors: &[NodeId]) -> Result<bool, RequestError> {
+    /// The reason why this node waits for a Raft group without a leader.
+    fn without_leader(&self, status: &ClusterStatus, group: RaftGroupId) -> RequestError {
+        match status_of(status, group).is_some_and(|known| self.is_lost(status, known)) {
+            true => lost(group),
+            false => RequestError::NoLeader { group },
+        }
+    }
+
+    /// Takes over the placements of the nodes that this one replaces, in broker groups with a leader. In others it would get an
+    /// empty replica that nothing fills.
+    async fn take_over_placements(
+        &self,
+        predecessors: &[NodeId],
+        is_led: impl Fn(RaftGroupId) -> bool,
+    ) -> Result<(), RequestError> {
         let catalog = self.catalog.borrow().clone();
-        for (group, placement) in &catalog.placements {
+        for (group, placement) in catalog.placements.iter().filter(|(group, _)| is_led(**group)) {
             if !placement.contains(&self.id) && predecessors.iter().any(|id| placement.contains(id)) {
                 let place = MetaAction::Place { group: *group, node: self.id, placed: true };
                 self.change(place, Instant::now() + STEP_WITHIN).await?;
             }
         }
-        let catalog = self.catalog.borrow().clone();
-        let placed = |group: &RaftGroupId| {
-            catalog.placements.contains_key(group) && catalog.is_in_placement(self.id, *group)
-        };
-        let lost = |group: &RaftGroupId| predecessors.iter().any(|id| catalog.is_in_placement(*id, *group));
-        let mut mine = catalog.groups.iter().filter(|group| placed(group) || lost(group));
-        Ok(mine.all(|group| self.groups.get(*group).is_some()))
+        Ok(())
     }
 
     /// The older nodes with the same name that do not answer.

@@ -6,9 +6,13 @@
 pub(crate) mod bootstrap;
 pub(crate) mod cluster_id;
 pub(crate) mod failover;
+pub(crate) mod former;
+pub(crate) mod founders;
+pub(crate) mod give_up;
 pub(crate) mod identity;
 pub(crate) mod join;
 pub(crate) mod leadership;
+pub(crate) mod lost;
 pub(crate) mod members;
 pub(crate) mod moves;
 pub(crate) mod nodes;

@@ -68,6 +68,7 @@ impl NodeInner {
         let Some(placement) = placement else {
             return Err(invalid(format!("{group} is on all nodes: none of its replicas can move")));
         };
+        self.refuse_lost(&[group], deadline).await?;
         let status = self.cluster_status().await;
         let known = status.groups.iter().find(|known| known.group == group);
         let voters = known.map_or(&[][..], |known| known.voters.as_slice());
@@ -148,6 +149,7 @@ impl NodeInner {
     /// vote of this node. `meta` alone is not enough: it may come from a backup of another cluster, and this replica
     /// may be the one that is needed. Returns whether some replicas must be checked again.
     pub(crate) async fn mark_moved_replicas(&self) -> bool {
+        self.retire_replicas();
         let own = self.catalog.borrow().clone();
         if self.moved_elsewhere(&own).is_empty() {
             return false;

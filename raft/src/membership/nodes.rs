@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use wire::zones::{Located, VOTERS_MAX, choose_voters, fatal, spread, survives};
 
 use crate::duties::space::DiskLevel;
+use crate::membership::founders::{can_found, check_founders};
 use crate::membership::members::located;
 use crate::node::{ClusterStatus, NodeInner};
 use crate::routing::route::{Leader, invalid};
@@ -40,6 +41,8 @@ impl NodeInner {
         groups.retain(|group| catalog.is_in_placement(node, *group));
         let mut removal = Removal { groups: groups.len() as u32, ..Removal::default() };
         let until = || deadline.min(Instant::now() + STEP_WITHIN);
+        // The node may have the last copy of a lost group.
+        self.refuse_lost(&groups, deadline).await?;
         // Also if the node is removed already: a learner that was down then may run now.
         if !self.replace_removed(node, deadline).await? {
             return Ok(removal);
@@ -104,18 +107,24 @@ impl NodeInner {
         nodes: Option<Vec<NodeId>>,
         deadline: Instant,
     ) -> Result<Vec<RaftGroupId>, RequestError> {
-        let before = self.catalog.borrow().groups.clone();
+        let before = self.catalog.borrow().last_group();
         let meta = self.group(RaftGroupId::META)?;
         let placed = nodes.is_some();
         if placed {
             self.needs(FeatureLevel::PLACEMENT)?;
         }
-        let founders = match nodes {
+        let wanted = match nodes {
             Some(nodes) => self.check_placement(nodes)?,
-            None => self.first_voters(&meta.voters(), deadline).await,
+            None => {
+                let voters = meta.voters();
+                // Shortly after its start this node is not connected to them yet.
+                join_all(voters.iter().map(|id| self.answers(*id, deadline))).await;
+                voters
+            }
         };
-        self.check_running(&founders)?;
-        let status = self.cluster_status().await;
+        let status = self.status_for_founders(&wanted, deadline).await;
+        let founders = if placed { wanted } else { first_voters(&status, &wanted) };
+        check_founders(&status, &founders)?;
         self.check_space(&status, |node| match !placed || founders.contains(&node) {
             true => count as usize,
             false => 0,
@@ -125,8 +134,7 @@ impl NodeInner {
         let listed = catalog.wait_for(|catalog| founders.iter().all(|id| catalog.nodes.contains_key(id)));
         let _ = tokio::time::timeout_at(deadline.min(Instant::now() + STEP_WITHIN), listed).await;
         self.change(MetaAction::AddGroups { count, founders, placed }, deadline).await.and_then(refused)?;
-        let wanted = before.len() + count as usize;
-        let seen = catalog.wait_for(|catalog| catalog.groups.len() >= wanted);
+        let seen = catalog.wait_for(|catalog| catalog.last_group() >= before + count);
         let groups = match tokio::time::timeout_at(deadline, seen).await {
             Ok(Ok(catalog)) => catalog.groups.clone(),
             _ => {
@@ -135,16 +143,22 @@ impl NodeInner {
                 });
             }
         };
-        let new: Vec<RaftGroupId> = groups.into_iter().filter(|group| !before.contains(group)).collect();
+        let new: Vec<RaftGroupId> = groups.into_iter().filter(|group| group.0 > before).collect();
         for group in &new {
-            while matches!(self.leader(*group), Leader::Unknown) {
-                if Instant::now() >= deadline {
-                    return Err(RequestError::NoLeader { group: *group });
-                }
-                self.wait_for_leader_change(*group, deadline).await;
-            }
+            self.until_led(*group, deadline).await?;
         }
         Ok(new)
+    }
+
+    /// Waits until this node knows a leader of a Raft group.
+    pub(crate) async fn until_led(&self, group: RaftGroupId, deadline: Instant) -> Result<(), RequestError> {
+        while matches!(self.leader(group), Leader::Unknown) {
+            if Instant::now() >= deadline {
+                return Err(RequestError::NoLeader { group });
+            }
+            self.wait_for_leader_change(group, deadline).await;
+        }
+        Ok(())
     }
 
     /// See [`crate::node::Cluster::add_spread_groups`].
@@ -158,7 +172,7 @@ impl NodeInner {
             let why = format!("a broker group has one, three or five replicas, not {replicas}");
             return Err(invalid(why));
         }
-        let last = self.catalog.borrow().groups.iter().map(|group| group.0).max().unwrap_or(0);
+        let last = self.catalog.borrow().last_group();
         let free = BROKER_GROUPS_MAX.saturating_sub(last);
         if !(1..=free).contains(&count) {
             return Err(invalid(format!("the cluster can get 1 to {free} more broker groups, not {count}")));
@@ -196,7 +210,7 @@ impl NodeInner {
             let before = catalog.placements.values().filter(|placement| placement.contains(&id)).count();
             before + chosen.iter().filter(|nodes| nodes.contains(&id)).count()
         };
-        let alive = status.nodes.iter().filter(|node| node.alive && !node.joining && !node.draining);
+        let alive = status.nodes.iter().filter(|node| can_found(status, node.info.id) && !node.draining);
         let mut nodes: Vec<&NodeInfo> = alive.map(|node| &node.info).collect();
         if nodes.len() < replicas {
             let why =
@@ -210,25 +224,6 @@ impl NodeInner {
         Ok(spread(&nodes, replicas).into_iter().map(|node| NodeId(node.node)).collect())
     }
 
-    /// The first voters of a broker group on all nodes: those of `meta`. Other nodes replace voters that do not run, and those
-    /// of a zone whose loss would stop the group.
-    async fn first_voters(&self, of_meta: &[NodeId], deadline: Instant) -> Vec<NodeId> {
-        // Shortly after its start this node is not connected to them yet.
-        join_all(of_meta.iter().map(|id| self.answers(*id, deadline))).await;
-        let members = self.members.known();
-        let mut nodes: Vec<&NodeInfo> = members.iter().filter(|info| self.presence.is_up(info.id)).collect();
-        if nodes.len() < of_meta.len() {
-            return of_meta.to_vec();
-        }
-        nodes.sort_by_key(|info| !of_meta.contains(&info.id));
-        let nodes: Vec<Located<'_>> = nodes.into_iter().map(located).collect();
-        let alike = &nodes[..of_meta.len()];
-        let safe = choose_voters(&nodes, VOTERS_MAX);
-        let is_safer = !fatal(alike, |_| true).is_empty() && survives(&safe);
-        let chosen = if is_safer { &safe[..] } else { alike };
-        chosen.iter().map(|node| NodeId(node.node)).collect()
-    }
-
     /// Checks the nodes for new broker groups. An even number of replicas tolerates no more failures than one fewer.
     fn check_placement(&self, mut nodes: Vec<NodeId>) -> Result<Vec<NodeId>, RequestError> {
         nodes.sort_unstable();
@@ -238,17 +233,6 @@ impl NodeInner {
             count => {
                 Err(invalid(format!("a broker group is on one, three or five nodes; {count} are named")))
             }
-        }
-    }
-
-    /// Fails if one of the first voters of a new broker group does not answer. The group only begins when all of them have
-    /// confirmed that they have no data of it ([`crate::membership::rejoin`]).
-    fn check_running(&self, founders: &[NodeId]) -> Result<(), RequestError> {
-        match founders.iter().find(|id| !self.presence.is_up(**id)) {
-            Some(id) => {
-                Err(invalid(format!("node {id} does not answer: start it first, or name another one")))
-            }
-            None => Ok(()),
         }
     }
 
@@ -273,6 +257,23 @@ impl NodeInner {
         }
         Ok(())
     }
+}
+
+/// The first voters of a broker group on all nodes: those of `meta`. Other nodes replace voters that cannot begin it, and those
+/// of a zone whose loss would stop the group.
+fn first_voters(status: &ClusterStatus, of_meta: &[NodeId]) -> Vec<NodeId> {
+    let all = status.nodes.iter().map(|node| &node.info);
+    let mut nodes: Vec<&NodeInfo> = all.filter(|info| can_found(status, info.id)).collect();
+    if nodes.len() < of_meta.len() {
+        return of_meta.to_vec();
+    }
+    nodes.sort_by_key(|info| !of_meta.contains(&info.id));
+    let nodes: Vec<Located<'_>> = nodes.into_iter().map(located).collect();
+    let alike = &nodes[..of_meta.len()];
+    let safe = choose_voters(&nodes, VOTERS_MAX);
+    let is_safer = !fatal(alike, |_| true).is_empty() && survives(&safe);
+    let chosen = if is_safer { &safe[..] } else { alike };
+    chosen.iter().map(|node| NodeId(node.node)).collect()
 }
 
 /// Turns a rejection by `meta` into the caller's error.

@@ -9,6 +9,7 @@ use machine::names::{ClusterId, NodeId, RaftGroupId};
 use machine::request::RequestError;
 use tokio::time::Instant;
 
+use crate::membership::give_up::Remains;
 use crate::node::{Move, NodeInner, Removal, VoterChange};
 
 /// Nodes, replicas, votes and leaderships. See [`crate::node::Node::cluster`].
@@ -73,7 +74,8 @@ impl<'a> Cluster<'a> {
     /// not done then, repeat the call, through any node.
     ///
     /// # Errors
-    /// [`machine::request::Rejection::Invalid`] if a Raft group would lose its quorum, or this is the only node.
+    /// [`machine::request::Rejection::Invalid`] if a Raft group would lose its quorum, a broker group with a replica on the
+    /// node is lost, or this is the only node.
     #[inline(never)]
     pub fn remove_node(
         self,
@@ -82,6 +84,35 @@ impl<'a> Cluster<'a> {
     ) -> BoxFuture<'a, Result<Removal, RequestError>> {
         self.inner.note_chosen_leaders();
         Box::pin(self.inner.remove_node(node, deadline))
+    }
+
+    /// What is left of a lost broker group. Changes nothing.
+    ///
+    /// # Errors
+    /// As [`Cluster::give_up_group`], and if the group was given up already.
+    #[inline(never)]
+    pub fn remains(
+        self,
+        group: RaftGroupId,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Remains, RequestError>> {
+        Box::pin(self.inner.remains(group, deadline))
+    }
+
+    /// Gives up a lost broker group with all that it stores, and waits until its successor has a leader. Returns the successor,
+    /// which has the same queues, empty. Raises the cluster to [`FeatureLevel::LIFE_CYCLE`] if necessary. May be repeated,
+    /// through any node.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if the group has a leader, a quorum of its voters runs, no node can begin its
+    /// successor, or a node cannot read the feature level. [`RequestError::NoLeader`] if `meta` or the successor has none.
+    #[inline(never)]
+    pub fn give_up_group(
+        self,
+        group: RaftGroupId,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<RaftGroupId, RequestError>> {
+        Box::pin(self.inner.give_up_group(group, deadline))
     }
 
     /// Transfers all leaderships of this node, which is then not elected for a minute. Returns the Raft groups that it led.
@@ -98,7 +129,7 @@ impl<'a> Cluster<'a> {
     ///
     /// # Errors
     /// [`machine::request::Rejection::Invalid`] if there would be too many broker groups, the nodes are not one,
-    /// three or five that answer, or the cluster is below the feature level [`FeatureLevel::PLACEMENT`].
+    /// three or five that have joined and answer, or the cluster is below the feature level [`FeatureLevel::PLACEMENT`].
     #[inline(never)]
     pub fn add_groups(
         self,
@@ -158,7 +189,10 @@ impl<'a> Cluster<'a> {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<VoterChange, RequestError>> {
         self.inner.note_chosen_leaders();
-        Box::pin(self.inner.change_voters(group, node, votes, deadline))
+        Box::pin(async move {
+            self.inner.refuse_lost(&[group], deadline).await?;
+            self.inner.change_voters(group, node, votes, deadline).await
+        })
     }
 
     /// Transfers the leadership of a Raft group, wherever its leader is. Waits until the target has all entries, then for the

@@ -31,6 +31,7 @@ use tokio::time::Instant;
 pub use crate::duties::mirrors::reports::{CopyReport, LinkReport, MirrorReports};
 pub use crate::duties::mirrors::source::{MirrorClient, QueueRead, SourceCursor, SourceFacts, SourceQueue};
 pub use crate::duties::space::{DiskLevel, DiskStatus};
+pub use crate::membership::give_up::Remains;
 pub(crate) use crate::membership::identity::Identity;
 pub use crate::membership::moves::Move;
 pub use crate::membership::nodes::Removal;

@@ -7,7 +7,6 @@ use machine::MetaAction;
 use machine::catalog::{ConsumerGroup, Topic, TopicType};
 use machine::command;
 use machine::features::FeatureLevel;
-use machine::names::RaftGroupId;
 use machine::outcome::Outcome;
 use machine::request::{NewConsumerGroup, NewTopic, Rejection, RequestError};
 use machine::settings::{GroupChange, TopicSettings};
@@ -23,9 +22,9 @@ impl NodeInner {
     /// Waits until the catalog lists every broker group. Otherwise a topic created in the first moments of a cluster
     /// would have queues in some of them only.
     async fn until_begun(&self, deadline: Instant) {
-        let brokers = self.groups.ids().filter(|group| *group != RaftGroupId::META).count();
+        let last = self.groups.ids().map(|group| group.0).max().unwrap_or(0);
         let mut catalog = self.catalog.clone();
-        let begun = catalog.wait_for(|catalog| catalog.groups.len() >= brokers);
+        let begun = catalog.wait_for(|catalog| catalog.last_group() >= last);
         // After the deadline the topic is rejected, or gets queues in the broker groups that are listed.
         let _ = tokio::time::timeout_at(deadline, begun).await;
     }

@@ -1,10 +1,12 @@
 //! This node's replicas, and the leaders of the other Raft groups. A replica can be added while the node runs. A
 //! replica that moved to another node cannot be found, but it stays open until the node stops, and can be moved back.
+//! The replica of a retired broker group counts as moved.
 
 use std::sync::OnceLock;
 
 use machine::limits::BROKER_GROUPS_MAX;
 use machine::names::RaftGroupId;
+use tokio::sync::SetOnce;
 
 use crate::group::Group;
 use crate::routing::remote_leaders::RemoteLeaders;
@@ -13,6 +15,8 @@ use crate::routing::remote_leaders::RemoteLeaders;
 pub(crate) struct Groups {
     replicas: Box<[OnceLock<Group>]>,
     pub remote_leaders: RemoteLeaders,
+    /// Set once this node has looked for broker groups that were given up while it was down.
+    pub checked: SetOnce<()>,
 }
 
 impl Groups {
@@ -21,6 +25,7 @@ impl Groups {
         Groups {
             replicas: (0..=BROKER_GROUPS_MAX).map(|_| OnceLock::new()).collect(),
             remote_leaders: RemoteLeaders::default(),
+            checked: SetOnce::new(),
         }
     }
 

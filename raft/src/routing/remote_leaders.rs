@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::node::{NodeInner, no_such_group};
 use crate::peers::pool::Lane;
+use crate::routing::route::invalid;
 
 /// Time between two rounds of asking the peers while no request waits.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -79,6 +80,7 @@ impl NodeInner {
         let mut all: Vec<RaftGroupId> = self.groups.ids().collect();
         all.extend(self.catalog.borrow().groups.iter().copied());
         all.extend(self.members.identity().remote_groups);
+        all.retain(|group| !self.is_retired(*group));
         all.sort_unstable();
         all.dedup();
         all
@@ -88,7 +90,10 @@ impl NodeInner {
     pub(crate) fn must_exist(&self, id: RaftGroupId) -> Result<(), RequestError> {
         match self.groups.get(id).is_some() || self.all_groups().contains(&id) {
             true => Ok(()),
-            false => Err(no_such_group(id)),
+            false => Err(match self.catalog.borrow().successor_of(id) {
+                Some(successor) => invalid(format!("{id} was given up: its queues are in {successor} now")),
+                None => no_such_group(id),
+            }),
         }
     }
 
@@ -120,6 +125,7 @@ impl NodeInner {
 
     /// Updates the known leaders of Raft groups without a replica on this node, until the node stops.
     pub(crate) async fn follow_remote_leaders(self: Arc<Self>) {
+        self.catch_up_with_retirements().await;
         while !self.is_stopping() {
             if self.all_groups().iter().any(|id| self.groups.get(*id).is_none()) {
                 let _one = self.groups.remote_leaders.asking.lock().await;

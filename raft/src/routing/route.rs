@@ -184,6 +184,12 @@ impl NodeInner {
         let deadline = limits.deadline;
         let mut pending: Vec<Pending> =
             commands.into_iter().map(|command| Pending { command, result: None, doubt: None }).collect();
+        if group != RaftGroupId::META
+            && !self.groups.checked.initialized()
+            && timeout_at(deadline, self.groups.checked.wait()).await.is_err()
+        {
+            return pending.iter().map(|_| Err(RequestError::NoLeader { group })).collect();
+        }
         let (mut waited, mut repeat_until) = (None, None);
         loop {
             let begun = Instant::now();
@@ -195,7 +201,8 @@ impl NodeInner {
             if pending.iter().all(|pending| pending.result.is_some()) {
                 break;
             }
-            if Instant::now() >= deadline || self.is_stopping() {
+            // A retired group never gets a leader. The client's next attempt goes to its successor.
+            if Instant::now() >= deadline || self.is_stopping() || self.is_retired(group) {
                 for pending in pending.iter_mut().filter(|pending| pending.result.is_none()) {
                     pending.result = Some(Err(self.error_without_outcome(group, pending.doubt.take())));
                 }

@@ -1,14 +1,30 @@
 //! Submits commands to one or several Raft groups, and changes of the catalog to `meta`.
 
 use bytes::Bytes;
+use machine::catalog::Catalog;
+use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
 use machine::outcome::Outcome;
 use machine::request::RequestError;
-use machine::{MetaAction, MetaCommand};
+use machine::{MetaAction, MetaCommand, MirrorAction};
 use tokio::time::Instant;
 
 use crate::node::{NodeInner, unexpected};
 use crate::routing::route::SubmitLimits;
+
+/// Whether an action adds queues, and there are several broker groups for them.
+fn has_choice(action: &MetaAction, catalog: &Catalog) -> bool {
+    let queues_of = |name: &str| catalog.topics.get(name).map_or(0, |topic| topic.queues.len() as u32);
+    let adds = match action {
+        MetaAction::CreateTopic(new) => queues_of(&new.name) == 0,
+        MetaAction::UpdateTopic { name, queues, .. } => queues.is_some_and(|queues| queues > queues_of(name)),
+        MetaAction::Mirror(MirrorAction::Copy { original, .. }) => {
+            original.queues > queues_of(&original.name)
+        }
+        _ => false,
+    };
+    adds && catalog.groups.len() > 1
+}
 
 impl NodeInner {
     /// Executes a change of the catalog. Its request id identifies a repeat after an election.
@@ -18,10 +34,22 @@ impl NodeInner {
         deadline: Instant,
     ) -> Result<Outcome, RequestError> {
         let removes = matches!(action, MetaAction::DeleteTopic { .. } | MetaAction::DeleteConsumer { .. });
+        let action = self.avoiding_leaderless(action, deadline).await;
         let command = MetaCommand { request: crate::platform::random(), action }.encode();
         let outcome = self.submit(RaftGroupId::META, command, deadline).await?;
         self.until_seen(&outcome, removes, deadline).await;
         Ok(outcome)
+    }
+
+    /// The action, with the broker groups that its new queues must avoid. Sends to such a queue would fail, maybe for good.
+    async fn avoiding_leaderless(&self, action: MetaAction, deadline: Instant) -> MetaAction {
+        if !self.knows(FeatureLevel::LIFE_CYCLE) || !has_choice(&action, &self.catalog.borrow()) {
+            return action;
+        }
+        match self.leaderless_groups(deadline).await {
+            groups if groups.is_empty() => action,
+            groups => MetaAction::Avoiding { groups, action: Box::new(action) },
+        }
     }
 
     /// Waits until this node's replica shows the change, so that the caller can use it on this node. Something

@@ -48,5 +48,6 @@ pub fn cluster(nodes: u64, leaders: &[u64]) -> ClusterView {
         nodes: all.iter().map(|id| node(*id)).collect(),
         groups: std::iter::once(group(0, 1, &all)).chain(brokers).collect(),
         zones: Vec::new(),
+        given_up: Vec::new(),
     }
 }

@@ -13,6 +13,7 @@ use super::backup::{BackupArgs, RestoreArgs};
 use super::digest::DigestArgs;
 use super::doctor::DoctorArgs;
 use super::feature_level::FeatureLevelArgs;
+use super::give_up::GiveUpArgs;
 use super::move_replica::MoveArgs;
 use super::nodes::{self, WaitArgs};
 use super::rebalance::RebalanceArgs;
@@ -205,6 +206,17 @@ Examples:
   ledgermq cluster move-replica g2 --from 1 --to 4 --yes --wait 1h"
     )]
     MoveReplica(MoveArgs),
+    /// Give up a broker group that is lost for good, with its messages
+    #[command(
+        after_help = "Lists what is lost, and asks. A new broker group gets the same queues, empty. The command is refused while \
+the group has a leader, or enough of its voters run to elect one. If a replica is left, `ledgermq cluster recover` keeps its \
+messages instead.
+
+Examples:
+  ledgermq cluster give-up g2 --dry-run
+  ledgermq cluster give-up g2 --yes -o json"
+    )]
+    GiveUp(GiveUpArgs),
     /// Move replicas and votes so that the loss of one zone stops no group
     #[command(
         after_help = "Shows the moves, and does them with --yes, one at a time, while clients work. Nodes get their zones from \
@@ -275,6 +287,7 @@ impl ClusterCommand {
                 nodes::add_groups(count, nodes, replicas, args).await
             }
             ClusterCommand::MoveReplica(args) => args.run().await,
+            ClusterCommand::GiveUp(args) => args.run().await,
             ClusterCommand::Rebalance(args) => args.run().await,
             ClusterCommand::SpreadZones(args) => args.run().await,
             ClusterCommand::Drain { args } => nodes::drain(args).await,

@@ -6,6 +6,7 @@ pub mod debug;
 pub mod digest;
 pub mod doctor;
 pub mod feature_level;
+pub mod give_up;
 pub mod local;
 pub mod log;
 pub mod log_messages;

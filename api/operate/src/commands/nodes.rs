@@ -22,6 +22,8 @@ use super::voters::change_voter;
 
 /// Time between two checks of the progress.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
+/// A broker group that has no leader for this time ends the wait for a node that needs it.
+const LEADERLESS_MAX: Duration = Duration::from_secs(30);
 
 /// The timeout and the broker.
 #[derive(Debug, Args)]
@@ -58,6 +60,7 @@ pub async fn add(node: &str, args: WaitArgs) -> Result<(), Failure> {
     let until = args.until();
     let begun = Instant::now();
     let bar = progress(1, &format!("node {node} is joining"));
+    let mut led_at = Instant::now();
     let joined = loop {
         let view = view(&broker).await?;
         let found = find(&view, node).cloned();
@@ -73,9 +76,12 @@ pub async fn add(node: &str, args: WaitArgs) -> Result<(), Failure> {
                 .count() as u64;
             bar.set_position(level);
         }
+        if found.as_ref().and_then(|found| blocking_group(&view, found)).is_none() {
+            led_at = Instant::now();
+        }
         match found {
             Some(found) if found.alive && !found.joining => break found,
-            found if Instant::now() >= until => {
+            found if Instant::now() >= until || led_at.elapsed() >= LEADERLESS_MAX => {
                 bar.abandon();
                 return Err(not_joined(node, &view, found.as_ref(), level));
             }
@@ -104,7 +110,28 @@ pub async fn add(node: &str, args: WaitArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+/// A broker group without a leader that a joining node waits for: one of its own, or of the node that it replaces.
+fn blocking_group<'v>(view: &'v ClusterView, node: &NodeView) -> Option<&'v str> {
+    let is_needed =
+        |group: &GroupView| view.nodes.iter().any(|of| of.name == node.name && group.is_on(of.id));
+    let (meta, brokers) = view.groups.split_first()?;
+    let blocking = brokers.iter().find(|group| group.leader.is_none() && is_needed(group))?;
+    (node.alive && node.joining && meta.leader.is_some()).then_some(blocking.name.as_str())
+}
+
+/// The error for a node that waits for a broker group without a leader.
+fn blocked(view: &ClusterView, node: &NodeView) -> Option<Failure> {
+    let (group, id, name) = (blocking_group(view, node)?, node.id, &node.name);
+    Some(Failure::Failed(format!("node {id} ({name}) cannot finish joining, because {group} has no leader.")).advise(format!(
+        "Start the voters of {group}. If they are lost for good, continue from a replica that is left with `ledgermq cluster \
+         recover --data DIR --group {group}`, or give up its messages with `ledgermq cluster give-up {group}`"
+    )))
+}
+
 fn not_joined(node: &str, view: &ClusterView, found: Option<&NodeView>, level: u64) -> Failure {
+    if let Some(failure) = found.and_then(|found| blocked(view, found)) {
+        return failure;
+    }
     let seeds: Vec<String> = view.nodes.iter().map(|node| format!("\"{}\"", node.peer)).collect();
     let (text, next) = match found {
         None => (
@@ -156,7 +183,16 @@ pub async fn remove(node: &str, args: WaitArgs, confirm: ConfirmArgs) -> Result<
     // The node is removed, even if there is no answer: the broker may be that node.
     let groups = voters_after(&before, &view(&broker).await.unwrap_or_default());
     args.common.output.print(&json!({ "node": node, "removed": true, "groups": groups }), || {
-        format!("node {shown} was removed from the cluster; its data can be deleted{}", votes_text(&groups))
+        let kept = match before.given_up.is_empty() {
+            true => String::new(),
+            false => {
+                format!(", except a replica of {} that you want to salvage", before.given_up.join(" or "))
+            }
+        };
+        format!(
+            "node {shown} was removed from the cluster; its data can be deleted{kept}{}",
+            votes_text(&groups)
+        )
     });
     Ok(())
 }
@@ -258,6 +294,9 @@ pub async fn replace(old: &str, new: &str, args: WaitArgs, confirm: ConfirmArgs)
     let (old, new) = (replaced(&before, old)?, find(&before, new).ok_or_else(|| unknown(new))?);
     if old.id == new.id {
         return Err(Failure::Usage("a node cannot replace itself".to_owned()));
+    }
+    if let Some(failure) = blocked(&before, new) {
+        return Err(failure);
     }
     if !new.alive || new.joining {
         return Err(Failure::Failed(format!("node {} ({}) has not joined yet", new.id, new.name))

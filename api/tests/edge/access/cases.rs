@@ -427,6 +427,11 @@ fn cluster() -> Vec<Case> {
             admin::MoveReplicaRequest { group: none.clone(), ..Default::default() },
             &[&[UPDATE_CLUSTER]],
         ),
+        case(
+            path!(own "GiveUpBrokerGroup"),
+            admin::GiveUpBrokerGroupRequest { group: none.clone(), dry_run: true },
+            &[&[UPDATE_CLUSTER]],
+        ),
         case(path!(own "ListMirrors"), admin::ListMirrorsRequest::default(), &[&[GET_CLUSTER]]),
         case(path!(own "GetTier"), admin::GetTierRequest {}, &[&[GET_CLUSTER]]),
         case(path!(own "CompareTier"), admin::CompareTierRequest::default(), &[&[GET_CLUSTER]]),

@@ -130,6 +130,7 @@ pub const CALLS: &[Call] = calls! {
     Post "/cluster/groups/{group}/transfer" => "TransferLeader" transfer_leader;
     Post "/cluster/groups/{group}/voters" => "ChangeVoters" change_voters;
     Post "/cluster/groups/{group}/move" => "MoveReplica" move_replica;
+    Post "/cluster/groups/{group}/give-up" => "GiveUpBrokerGroup" give_up_broker_group;
     Delete "/cluster/nodes/{node}" => "RemoveNode" remove_node;
     Post "/cluster/feature-level" => "RaiseFeatureLevel" raise_feature_level;
     Get "/traffic" => "Traffic" traffic;

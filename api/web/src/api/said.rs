@@ -196,6 +196,16 @@ const KNOWN: &[(&str, &str)] = &[
         "replica_moves",
         "{group} is on nodes {nodes}: a replica of it is moving already. Finish that first, with the same command",
     ),
+    (
+        "group_lost",
+        "{group} has no leader, and too few of its voters run to elect one: start them. If they are lost for good, continue \
+         from a replica that is left with `ledgermq cluster recover`, or give up the messages of the group with `ledgermq \
+         cluster give-up`",
+    ),
+    ("group_given_up", "{group} was given up: its queues are in {successor} now"),
+    ("group_is_led", "{group} is not lost: node {leader} leads it"),
+    ("group_can_elect", "{group} is not lost: enough of its voters run to elect a leader"),
+    ("founder_joins", "node {node} is still joining, or being rebuilt: wait for it, or name another one"),
     ("holders_odd", "a broker group is on one, three or five nodes; {count} are named"),
     (
         "broker_groups_many",

@@ -13,10 +13,11 @@ use store::tables::catalog::CatalogKey;
 use store::tables::{RowKind, TableStore};
 
 use super::access::AccessAction;
+use super::give_up::Successor;
 use super::mirrors::MirrorAction;
 use super::spread_steps::SpreadAction;
 use crate::broker::each_row;
-use crate::catalog::{Catalog, ConsumerGroup, NodeInfo, Topic, TopicType};
+use crate::catalog::{Catalog, ConsumerGroup, NodeInfo, RetiredGroup, Topic, TopicType};
 use crate::command::{Command, CommandError, Commands, encode_meta};
 use crate::features::FeatureLevel;
 use crate::limits::META_REQUESTS_MAX;
@@ -109,6 +110,20 @@ pub enum MetaAction {
         #[serde(rename = "holds")]
         placed: bool,
     },
+    /// Gives up a lost broker group with all that it stores. Its successor gets its queues, empty.
+    GiveUpGroup {
+        /// The broker group.
+        group: RaftGroupId,
+        /// Its successor.
+        successor: Successor,
+    },
+    /// Executes an action whose new queues avoid some broker groups, unless there are no others.
+    Avoiding {
+        /// The broker groups without a leader.
+        groups: Vec<RaftGroupId>,
+        /// The action.
+        action: Box<MetaAction>,
+    },
     /// Sets the broker groups. All existing ones must be in the list.
     SetGroups(Vec<RaftGroupId>),
     /// Raises the feature level: from then on the logs may contain formats of this level. It never falls.
@@ -157,6 +172,9 @@ pub(crate) struct Counters {
     /// See [`Catalog`].
     #[serde(rename = "holders", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) placements: BTreeMap<RaftGroupId, BTreeSet<NodeId>>,
+    /// See [`Catalog`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) retired: BTreeMap<RaftGroupId, RetiredGroup>,
 }
 
 /// The deterministic state machine of `meta`.
@@ -164,6 +182,8 @@ pub struct MetaMachine<T> {
     pub(crate) progress: Progress<T>,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) counters: Counters,
+    /// The broker groups that new queues avoid. Empty, except during [`MetaAction::Avoiding`].
+    pub(crate) avoided: Vec<RaftGroupId>,
     /// The numbers and ids of recent requests, the oldest first.
     requests: VecDeque<(u64, u128)>,
     outcomes: BTreeMap<u128, Outcome>,
@@ -214,8 +234,16 @@ impl<T: TableStore> MetaMachine<T> {
         catalog.feature_level = counters.feature_level;
         catalog.cluster_id = counters.cluster_id;
         catalog.placements.clone_from(&counters.placements);
+        catalog.retired.clone_from(&counters.retired);
         let progress = Progress::open(tables)?;
-        Ok(MetaMachine { progress, catalog: Arc::new(catalog), counters, requests, outcomes })
+        Ok(MetaMachine {
+            progress,
+            catalog: Arc::new(catalog),
+            counters,
+            avoided: Vec::new(),
+            requests,
+            outcomes,
+        })
     }
 
     /// The current catalog.
@@ -259,6 +287,13 @@ impl<T: TableStore> MetaMachine<T> {
             MetaAction::RemoveNode { node } => self.remove_node(node),
             MetaAction::AddGroups { count, founders, placed } => self.add_groups(count, founders, placed),
             MetaAction::Place { group, node, placed } => self.place(group, node, placed),
+            MetaAction::GiveUpGroup { group, successor } => self.give_up_group(group, successor),
+            MetaAction::Avoiding { groups, action } => {
+                self.avoided = groups;
+                let outcome = self.act(*action);
+                self.avoided.clear();
+                outcome
+            }
             MetaAction::SetGroups(groups) => self.set_groups(groups),
             MetaAction::RaiseFeatureLevel(level) => Ok(self.raise_feature_level(level)),
             MetaAction::SetClusterId(id) => Ok(self.set_cluster_id(id)),

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod compacted;
 pub(crate) mod consumers;
+pub(crate) mod give_up;
 pub(crate) mod machine;
 pub(crate) mod mirrors;
 pub(crate) mod nodes;

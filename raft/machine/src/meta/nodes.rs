@@ -54,8 +54,7 @@ impl<T: TableStore> MetaMachine<T> {
         }
         let mut placements = self.catalog.placements.clone();
         for (group, placement) in &mut placements {
-            placement.remove(&node);
-            if placement.is_empty() {
+            if placement.remove(&node) && placement.is_empty() {
                 return Err(only_replica(*group, node));
             }
         }
@@ -76,7 +75,9 @@ impl<T: TableStore> MetaMachine<T> {
         node: NodeId,
         placed: bool,
     ) -> Result<Outcome, Rejection> {
-        let Some(mut placement) = self.catalog.placements.get(&group).cloned() else {
+        let placement =
+            self.catalog.placements.get(&group).filter(|_| !self.catalog.retired.contains_key(&group));
+        let Some(mut placement) = placement.cloned() else {
             return Err(Rejection::Invalid(format!("{group} is on all nodes, or not there")));
         };
         match placed {
@@ -122,11 +123,12 @@ impl<T: TableStore> MetaMachine<T> {
         self.change().cluster_id = None;
         if self.catalog.feature_level >= FeatureLevel::FRESH_RESTORE {
             self.counters.removed_nodes.clear();
-            self.counters.placements.clear();
+            // Those of retired groups stay: no node must create a replica.
+            self.counters.placements.retain(|_, placement| placement.is_empty());
             self.counters.founders.clear();
             let catalog = self.change();
             catalog.removed_nodes.clear();
-            catalog.placements.clear();
+            catalog.placements.retain(|_, placement| placement.is_empty());
             catalog.founders.clear();
         }
         self.pause_mirrors();
@@ -140,8 +142,18 @@ impl<T: TableStore> MetaMachine<T> {
         founders: Vec<NodeId>,
         placed: bool,
     ) -> Result<Outcome, Rejection> {
-        let mut groups = self.catalog.groups.clone();
-        let last = groups.iter().map(|group| group.0).max().unwrap_or(0);
+        let new = self.number_groups(count, founders, placed)?;
+        self.set_groups([self.catalog.groups.clone(), new].concat())
+    }
+
+    /// Takes the next free numbers for new broker groups, and stores their founders and placements.
+    pub(crate) fn number_groups(
+        &mut self,
+        count: u32,
+        founders: Vec<NodeId>,
+        placed: bool,
+    ) -> Result<Vec<RaftGroupId>, Rejection> {
+        let last = self.catalog.last_group();
         if count == 0 || count > BROKER_GROUPS_MAX.saturating_sub(last) {
             return Err(Rejection::Invalid(format!(
                 "a cluster has at most {BROKER_GROUPS_MAX} broker groups; there are {last}, and {count} were to come"
@@ -155,7 +167,7 @@ impl<T: TableStore> MetaMachine<T> {
         }
         let new: BTreeMap<RaftGroupId, Vec<NodeId>> =
             (last + 1..=last + count).map(|number| (RaftGroupId(number), founders.clone())).collect();
-        groups.extend(new.keys());
+        let groups = new.keys().copied().collect();
         if placed {
             let placements =
                 new.keys().map(|group| (*group, founders.iter().copied().collect::<BTreeSet<_>>()));
@@ -165,13 +177,14 @@ impl<T: TableStore> MetaMachine<T> {
         }
         self.counters.founders.extend(new.clone());
         self.change().founders.extend(new);
-        self.set_groups(groups)
+        Ok(groups)
     }
 
     /// Sets the broker groups. All existing ones must be in the list.
     pub(crate) fn set_groups(&mut self, mut groups: Vec<RaftGroupId>) -> Result<Outcome, Rejection> {
         groups.sort_unstable();
         groups.dedup();
+        groups.retain(|group| !self.catalog.retired.contains_key(group));
         if groups == self.catalog.groups {
             return Ok(Outcome::Done);
         }

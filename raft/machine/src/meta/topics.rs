@@ -7,6 +7,7 @@ use store::tables::catalog::CatalogKey;
 
 use super::{compacted, tiered};
 use crate::catalog::{Mapping, Topic, TopicType};
+use crate::features::FeatureLevel;
 use crate::limits::QUEUES_MAX;
 use crate::meta::machine::MetaMachine;
 use crate::names::{RaftGroupId, TopicId};
@@ -132,7 +133,16 @@ impl<T: TableStore> MetaMachine<T> {
         kind: TopicType,
         numbers: Range<u32>,
     ) -> Vec<RaftGroupId> {
-        let groups = &self.catalog.groups;
+        if kind == TopicType::Priority
+            && self.catalog.feature_level >= FeatureLevel::LIFE_CYCLE
+            && let Some(known) = self.catalog.topic_by_id(topic)
+        {
+            return vec![known.queues[0]; numbers.len()];
+        }
+        let mut groups = self.catalog.groups.clone();
+        if groups.iter().any(|group| !self.avoided.contains(group)) {
+            groups.retain(|group| !self.avoided.contains(group));
+        }
         let group_of = |number: u32| {
             let apart = if kind == TopicType::Priority { 0 } else { number as usize };
             groups[(topic.0 as usize + apart) % groups.len()]

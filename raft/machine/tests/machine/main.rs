@@ -3,6 +3,7 @@
 mod access;
 mod cluster;
 mod compaction;
+mod give_up;
 mod leftovers;
 mod limits;
 mod lite;

@@ -54,6 +54,7 @@ permissions! {
     RaiseFeatureLevelRequest => |_, _| [RequiredPermission::Cluster(Update)];
     AddBrokerGroupsRequest => |_, _| [RequiredPermission::Cluster(Update)];
     MoveReplicaRequest => |_, _| [RequiredPermission::Cluster(Update)];
+    proto::admin::GiveUpBrokerGroupRequest => |_, _| [RequiredPermission::Cluster(Update)];
 
     TrafficRequest => |_, _| [RequiredPermission::Cluster(Get)];
     DoctorRequest => |_, _| [RequiredPermission::Cluster(Get)];

@@ -1,0 +1,175 @@
+//! `ledgermq cluster give-up`
+
+use std::time::Instant;
+
+use clap::Args;
+use client::access::Broker;
+use doctor::cluster_view::ClusterView;
+use proto::admin::{GiveUpBrokerGroupRequest, GiveUpBrokerGroupResponse, LostQueues};
+use serde_json::{Value, json};
+use terminal::exit::Failure;
+use terminal::output::ConfirmArgs;
+use terminal::target::ADMIN_TIMEOUT;
+use wire::table::table;
+
+use super::nodes::{WaitArgs, view};
+use super::steps::Steps;
+
+/// Arguments of `cluster give-up`.
+#[derive(Debug, Args)]
+pub struct GiveUpArgs {
+    /// The broker group: g1, g2, ...
+    #[arg(value_name = "BROKER_GROUP")]
+    group: String,
+    /// Only list what would be lost
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+    #[command(flatten)]
+    args: WaitArgs,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+}
+
+impl GiveUpArgs {
+    /// Lists what is lost, asks for confirmation, and gives up the broker group.
+    pub async fn run(self) -> Result<(), Failure> {
+        let (group, output) = (&self.group, self.args.common.output);
+        let broker = self.args.common.target.connect().await?;
+        let loss = self.call(&broker, true, self.args.until()).await?;
+        if !loss.successor.is_empty() {
+            let successor = &loss.successor;
+            output.print(&value(group, &loss, successor), || {
+                format!("{group} was given up before: its queues are in {successor}")
+            });
+            return Ok(());
+        }
+        let list = list(group, &loss, &view(&broker).await?);
+        if self.dry_run {
+            output.print(&value(group, &loss, ""), || format!("{list}\nNothing was changed."));
+            return Ok(());
+        }
+        self.confirm.confirm(&format!("{list}\nThis gives up {group} for good."))?;
+        let done = self.call(&broker, false, self.args.until()).await?;
+        let successor = &done.successor;
+        output.print(&value(group, &loss, successor), || {
+            // Without --yes the question had the list.
+            let list = if self.confirm.yes { format!("{list}\n") } else { String::new() };
+            format!(
+                "{list}{group} was given up. Its queues are in {successor} now, empty, and start at offset 0. No node deletes a \
+                 replica of {group}: `ledgermq log salvage DIR` reads its messages"
+            )
+        });
+        Ok(())
+    }
+
+    /// Repeats the call until it has an answer.
+    async fn call(
+        &self,
+        broker: &Broker,
+        dry_run: bool,
+        until: Instant,
+    ) -> Result<GiveUpBrokerGroupResponse, Failure> {
+        let doing = if dry_run { "checking whether it is lost" } else { "starting its successor" };
+        let mut steps = Steps::begin(&format!("{}: {doing}", self.group), until);
+        loop {
+            let request = GiveUpBrokerGroupRequest { group: self.group.clone(), dry_run };
+            let request = broker.headers.request(request, ADMIN_TIMEOUT);
+            let answer = broker.answer(broker.admin().give_up_broker_group(request).await);
+            if let Some(answer) = steps.answer(answer).await? {
+                steps.finish();
+                return Ok(answer);
+            }
+        }
+    }
+}
+
+/// The result for programs. `successor` is empty if the group is not given up.
+fn value(group: &str, loss: &GiveUpBrokerGroupResponse, successor: &str) -> Value {
+    let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let topics = loss.topics.iter().map(|it| {
+        json!({
+            "topic": it.topic, "queues": it.queues, "all_queues": it.all_queues, "tiered": it.tiered,
+            "compacted": it.compacted, "mirror": text(&it.mirror),
+        })
+    });
+    let survivors = loss.survivors.iter().map(|it| json!({ "node": it.node, "last_index": it.last_index }));
+    json!({
+        "group": group, "given_up": !successor.is_empty(), "successor": text(successor),
+        "topics": topics.collect::<Vec<_>>(), "consumer_groups": loss.consumer_groups,
+        "dead_letters": loss.dead_letters, "packs": text(&loss.packs),
+        "survivors": survivors.collect::<Vec<_>>(), "silent_nodes": loss.silent_nodes,
+        "raises_feature_level": Some(loss.raises_feature_level).filter(|level| *level > 0),
+    })
+}
+
+/// The better ways, then what is lost, for people.
+fn list(group: &str, loss: &GiveUpBrokerGroupResponse, view: &ClusterView) -> String {
+    let node = |id: u64| match view.nodes.iter().find(|node| node.id == id) {
+        Some(node) => format!("node {id} ({})", node.name),
+        None => format!("node {id}"),
+    };
+    let mut lines = Vec::new();
+    for replica in &loss.survivors {
+        lines.push(format!(
+            "{} still has a replica of {group}, up to entry {}.",
+            node(replica.node),
+            replica.last_index
+        ));
+    }
+    if let Some(best) = loss.survivors.first() {
+        lines.push(format!(
+            "To keep its messages, do not give up {group}. Stop {}, and run there: ledgermq cluster recover --data DIR --group \
+             {group}",
+            node(best.node)
+        ));
+    }
+    if !loss.silent_nodes.is_empty() {
+        let nodes: Vec<String> = loss.silent_nodes.iter().map(|id| node(*id)).collect();
+        lines.push(format!(
+            "No answer from {}. If a disk with {group} is left, start its node, or run `ledgermq cluster recover --data DIR \
+             --group {group}` on it. Otherwise make sure that they are stopped: messages that they still accept are lost.",
+            nodes.join(", ")
+        ));
+    }
+    if loss.topics.is_empty() {
+        lines.push(format!("No topic has a queue in {group}."));
+    } else {
+        let rows: Vec<[String; 3]> = loss.topics.iter().map(row).collect();
+        lines.push(format!(
+            "Lost with {group}: all messages of these queues, also delayed ones and open transactions."
+        ));
+        lines.push(table(["TOPIC", "QUEUES", "NOTE"], &rows).trim_end().to_owned());
+    }
+    if !loss.consumer_groups.is_empty() {
+        let names = loss.consumer_groups.join(", ");
+        lines.push(format!("The progress in these queues, of each consumer group that reads them: {names}"));
+    }
+    if !loss.dead_letters.is_empty() {
+        lines.push(format!("The dead letters in {group} of: {}", loss.dead_letters.join(", ")));
+    }
+    if !loss.packs.is_empty() {
+        lines.push(format!(
+            "The packs below {} in the object store: they stay, but no client reads them",
+            loss.packs
+        ));
+    }
+    if loss.raises_feature_level > 0 {
+        lines.push(format!(
+            "The feature level is raised to {}. Versions that do not support it can then no longer be started.",
+            loss.raises_feature_level
+        ));
+    }
+    lines.join("\n")
+}
+
+fn row(lost: &LostQueues) -> [String; 3] {
+    let numbers: Vec<String> = lost.queues.iter().map(u32::to_string).collect();
+    let notes = [
+        lost.compacted.then(|| "compacted: the values of their keys are lost".to_owned()),
+        lost.tiered.then(|| "tiered".to_owned()),
+        (!lost.mirror.is_empty())
+            .then(|| format!("mirror {} copies again what its source still has", lost.mirror)),
+    ];
+    let notes: Vec<String> = notes.into_iter().flatten().collect();
+    [lost.topic.clone(), format!("{} (of {})", numbers.join(", "), lost.all_queues), notes.join("; ")]
+}

@@ -1,0 +1,224 @@
+//! Gives up a lost broker group, and takes its replicas out of service.
+//!
+//! One entry of `meta` retires the group and gives its queues to a successor. A replica of a retired group may be the last copy
+//! of acknowledged messages: it answers nothing any more, but no node deletes it (rule R6).
+
+use std::time::Duration;
+
+use machine::catalog::{Catalog, NodeInfo};
+use machine::features::FeatureLevel;
+use machine::limits::BROKER_GROUPS_MAX;
+use machine::names::{NodeId, RaftGroupId};
+use machine::request::RequestError;
+use machine::{MetaAction, Successor};
+use tokio::time::{Instant, sleep, timeout_at};
+use wire::zones::{Located, VOTERS_MAX, choose_voters, spread};
+
+use crate::membership::founders::can_found;
+use crate::membership::lost::status_of;
+use crate::membership::members::located;
+use crate::membership::nodes::refused;
+use crate::node::{ClusterStatus, GroupStatus, NodeInner, NodeStatus, no_such_group};
+use crate::routing::route::invalid;
+
+/// Maximum time after a start for which commands wait until the catalog has caught up.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
+/// Pause between two checks of that.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// What is left of a lost broker group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Remains {
+    /// The running nodes whose replica has entries, each with its last index. The most recent replica comes first.
+    pub survivors: Vec<(NodeId, u64)>,
+    /// The nodes with a replica that do not answer. Their data may still exist.
+    pub silent: Vec<NodeId>,
+    /// The feature level to which the cluster must be raised to give up the group, if it is below it.
+    pub raises_level: Option<FeatureLevel>,
+}
+
+impl NodeInner {
+    /// See [`crate::node::Cluster::remains`].
+    pub(crate) async fn remains(
+        &self,
+        group: RaftGroupId,
+        deadline: Instant,
+    ) -> Result<Remains, RequestError> {
+        let (status, lost) = self.check_lost(group, deadline).await?;
+        let mut replicas = lost.replicas.clone();
+        // The first leader writes the entries up to 1.
+        replicas.retain(|replica| replica.last_index > 1);
+        replicas.sort_by_key(|replica| std::cmp::Reverse((replica.applied_index, replica.last_index)));
+        let placement = self.placement(group);
+        let silent = status.nodes.iter().filter(|node| !node.alive).map(|node| node.info.id);
+        Ok(Remains {
+            survivors: replicas.iter().map(|replica| (replica.node, replica.last_index)).collect(),
+            silent: silent.filter(|id| placement.contains(id)).collect(),
+            raises_level: self.missing_level(&status, group)?,
+        })
+    }
+
+    /// See [`crate::node::Cluster::give_up_group`].
+    pub(crate) async fn give_up_group(
+        &self,
+        group: RaftGroupId,
+        deadline: Instant,
+    ) -> Result<RaftGroupId, RequestError> {
+        if !self.is_retired(group) {
+            let (status, lost) = self.check_lost(group, deadline).await?;
+            let successor = self.choose_successor(&status, &lost)?;
+            if let Some(level) = self.missing_level(&status, group)? {
+                self.change(MetaAction::RaiseFeatureLevel(level), deadline).await.and_then(refused)?;
+            }
+            self.change(MetaAction::GiveUpGroup { group, successor }, deadline).await.and_then(refused)?;
+        }
+        let mut catalog = self.catalog.clone();
+        let seen =
+            timeout_at(deadline, catalog.wait_for(|catalog| catalog.retired.contains_key(&group))).await;
+        let successor = seen.ok().and_then(Result::ok).and_then(|catalog| catalog.successor_of(group));
+        let reason = "this node does not know the new broker groups yet";
+        let successor = successor.ok_or_else(|| RequestError::Unknown { reason: reason.to_owned() })?;
+        self.until_led(successor, deadline).await?;
+        Ok(successor)
+    }
+
+    /// Fails unless a broker group is lost, and stays so for a while. Returns the last status of the cluster and of the group.
+    async fn check_lost(
+        &self,
+        group: RaftGroupId,
+        deadline: Instant,
+    ) -> Result<(ClusterStatus, GroupStatus), RequestError> {
+        if group == RaftGroupId::META {
+            let why = "meta cannot be given up: continue from a replica that is left with `ledgermq cluster recover`";
+            return Err(invalid(why.to_owned()));
+        }
+        self.must_exist(group)?;
+        let (status, found) = self.watch_for_loss(vec![group], deadline).await;
+        let known = status_of(&status, group).cloned().ok_or_else(|| no_such_group(group))?;
+        if found.is_none() {
+            return Err(invalid(match known.leader {
+                Some(leader) => format!("{group} is not lost: node {leader} leads it"),
+                None => format!("{group} is not lost: enough of its voters run to elect a leader"),
+            }));
+        }
+        // A node that is disconnected sees every group as lost.
+        if status_of(&status, RaftGroupId::META).is_none_or(|meta| meta.leader.is_none()) {
+            return Err(RequestError::NoLeader { group: RaftGroupId::META });
+        }
+        Ok((status, known))
+    }
+
+    /// The feature level that the cluster still needs to give up a group. The usual way to raise it needs an answer of every
+    /// node, and the nodes of a lost group can neither answer nor be removed. If one returns with an older version, it stops.
+    fn missing_level(
+        &self,
+        status: &ClusterStatus,
+        group: RaftGroupId,
+    ) -> Result<Option<FeatureLevel>, RequestError> {
+        let level = FeatureLevel::LIFE_CYCLE;
+        let Err(refusal) = self.needs(level) else { return Ok(None) };
+        let placement = self.placement(group);
+        let allows = |node: &NodeStatus| match status.programs.iter().find(|(id, _)| *id == node.info.id) {
+            Some((_, program)) => program.reads_up_to >= level,
+            None => placement.contains(&node.info.id) && !self.presence.is_up(node.info.id),
+        };
+        if status.nodes.iter().all(allows) { Ok(Some(level)) } else { Err(refusal) }
+    }
+
+    /// A new broker group with the same kind of placement as the lost one, on nodes that run.
+    fn choose_successor(
+        &self,
+        status: &ClusterStatus,
+        lost: &GroupStatus,
+    ) -> Result<Successor, RequestError> {
+        let catalog = self.catalog.borrow().clone();
+        if catalog.last_group() >= BROKER_GROUPS_MAX {
+            return least_used(&catalog, status).ok_or(RequestError::NoLeader { group: lost.group });
+        }
+        let placed = |id: NodeId| catalog.placements.values().filter(|nodes| nodes.contains(&id)).count();
+        let mut running: Vec<&NodeInfo> =
+            status.nodes.iter().filter(|node| node.alive).map(|node| &node.info).collect();
+        let has_space = |id: NodeId| self.check_space(status, |node| usize::from(node == id)).is_ok();
+        running.sort_by_key(|info| (!has_space(info.id), placed(info.id), info.id));
+        let (able, joining): (Vec<&NodeInfo>, Vec<&NodeInfo>) =
+            running.into_iter().partition(|info| can_found(status, info.id));
+        let able: Vec<Located<'_>> = able.into_iter().map(located).collect();
+        // A replica that was moving made the number even.
+        let replicas = lost.placed.as_ref().map(|placed| placed.len().saturating_sub(1) / 2 * 2 + 1);
+        let chosen = match replicas {
+            Some(replicas) => spread(&able, replicas.max(lost.voters.len().min(VOTERS_MAX))),
+            // Two voters have two copies, and a node that joins becomes the third.
+            None if able.len() == 2 => able,
+            None => choose_voters(&able, VOTERS_MAX),
+        };
+        let founders: Vec<NodeId> = chosen.iter().map(|node| NodeId(node.node)).collect();
+        if founders.is_empty() {
+            return Err(invalid(
+                "no node can begin a broker group: all that answer are still joining".to_owned(),
+            ));
+        }
+        // A node that replaces a lost one cannot finish joining before this. It gets its replica and its vote afterwards.
+        let others: Option<Vec<NodeId>> = replicas.map(|replicas| {
+            joining.iter().map(|info| info.id).take(replicas.saturating_sub(founders.len())).collect()
+        });
+        let gets =
+            |id: NodeId| founders.contains(&id) || others.as_ref().is_none_or(|others| others.contains(&id));
+        self.check_space(status, |node| usize::from(gets(node)))?;
+        Ok(Successor::New { founders, others })
+    }
+
+    /// Whether a broker group was given up.
+    pub(crate) fn is_retired(&self, group: RaftGroupId) -> bool {
+        self.catalog.borrow().retired.contains_key(&group)
+    }
+
+    /// Takes this node's replicas of retired broker groups out of service. Their data stays.
+    pub(crate) fn retire_replicas(&self) {
+        for group in self.groups.open().filter(|group| self.is_retired(group.id)) {
+            if self.members.identity().leaving.contains(&group.id) {
+                self.note(|identity| {
+                    identity.leaving.remove(&group.id);
+                });
+            }
+            if !group.has_moved() {
+                group.set_moved(true);
+                tracing::warn!(
+                    group = %group.id, data = %group.dir.display(),
+                    "this broker group was given up: its replica is kept for `ledgermq log salvage`"
+                );
+            }
+        }
+    }
+
+    /// Lets commands pass once the catalog has what its peers had committed at this node's start. A broker group may have been
+    /// given up while this node was down. Its replica here would acknowledge messages that no consumer ever gets.
+    pub(crate) async fn catch_up_with_retirements(&self) {
+        let caught_up = async {
+            let status = self.cluster_status().await;
+            let known = status_of(&status, RaftGroupId::META).filter(|meta| meta.leader.is_some());
+            let (Some(known), Some(meta)) = (known, self.groups.get(RaftGroupId::META)) else { return };
+            while meta.raft_state().applied < known.committed {
+                sleep(LOOK_EVERY).await;
+            }
+        };
+        // A group with the voters of `meta` has no quorum without a node that knows of its retirement.
+        let of_meta = self.groups.get(RaftGroupId::META).map(|meta| meta.voters());
+        let is_alike = |group: &crate::group::Group| {
+            !self.catalog.borrow().placements.contains_key(&group.id) && Some(group.voters()) == of_meta
+        };
+        if !self.groups.values().all(is_alike) {
+            self.unless_stopped(tokio::time::timeout(CATCH_UP_WITHIN, caught_up)).await;
+        }
+        self.retire_replicas();
+        let _ = self.groups.checked.set(());
+    }
+}
+
+/// The broker group with a leader that has the fewest queues.
+fn least_used(catalog: &Catalog, status: &ClusterStatus) -> Option<Successor> {
+    let led = status.groups.iter().filter(|group| group.group != RaftGroupId::META && group.leader.is_some());
+    let queues = |group: &RaftGroupId| -> usize {
+        catalog.topics.values().map(|topic| topic.queues_of(*group).count()).sum()
+    };
+    led.map(|group| group.group).min_by_key(queues).map(Successor::Existing)
+}
