@@ -133,6 +133,7 @@ mod tests {
             overdue_ms: 9,
             uploaded_ms: None,
             fault: Some(TierFault { since_ms: 10, text: "the bucket is away".into() }),
+            shared_notice: None,
             topics: vec![topic(4), topic(6)],
         };
         let mut catalog = Catalog::default();

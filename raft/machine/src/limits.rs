@@ -95,6 +95,8 @@ pub const DELETE_MARKER_WAIT_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
 pub const TIERED_TOPICS_MAX: usize = 1024;
 /// Packs of a broker group, with those whose objects are being deleted.
 pub const PACKS_MAX: usize = 1 << 20;
+/// The number of a pack is at most this much greater than the last one. Random steps give two copies of a log different numbers.
+pub const PACK_NUMBER_STEP_MAX: u64 = 1 << 33;
 /// Longest range of the log that a pack covers. The packs with a position start at most this far before it.
 pub const PACK_RANGE_BYTES_MAX: u64 = 1 << 30;
 /// Records that one command pins in a pack.

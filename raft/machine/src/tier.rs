@@ -30,6 +30,9 @@ pub struct TierGroup {
     pub uploaded_ms: Option<u64>,
     /// The failure that delays the uploads at this moment.
     pub fault: Option<TierFault>,
+    /// The address of the notice that two clusters may share the place, while it keeps objects from being deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_notice: Option<String>,
     /// The tiered topics with queues in the broker group, by number.
     pub topics: Vec<TierTopic>,
 }

@@ -48,6 +48,7 @@ pub(crate) fn packs_of(group: &Group, node: NodeId) -> Option<TierGroup> {
         overdue_ms: 0,
         uploaded_ms: None,
         fault: None,
+        shared_notice: None,
         topics,
     })
 }
@@ -172,21 +173,18 @@ impl NodeInner {
             return Err(RequestError::NoLeader { group: RaftGroupId::META });
         };
         let mut found = TierComparison::default();
-        let (mut objects, mut after) = (Objects::new(tier, own.clone()), 0);
-        let mut has_own = false;
+        // Own packs and others can alternate. The own objects are listed once, or those of earlier packs would seem unknown.
+        let (mut of_own, mut of_other) = (Objects::new(tier, own.clone()), Objects::new(tier, own.clone()));
+        let mut after = 0;
         loop {
-            let query = Query::Packs { after, max: PACKS_LISTED_AT_ONCE };
-            let packs = match self.ask(group, query, Source::Leader, deadline, deadline).await?.0 {
-                Answer::Packs(packs) => packs,
-                other => return Err(unexpected_answer(&other)),
-            };
+            let packs = self.packs_after(group, after, deadline).await?;
             for pack in &packs {
                 let prefix = pack.name.get(..own.len()).unwrap_or_default();
-                if objects.prefix != prefix {
-                    objects = Objects::new(tier, prefix.to_owned());
-                }
                 let is_own = prefix == own;
-                has_own |= is_own;
+                if !is_own && of_other.prefix != prefix {
+                    of_other = Objects::new(tier, prefix.to_owned());
+                }
+                let objects = if is_own { &mut of_own } else { &mut of_other };
                 let others = objects.before(Some(&pack.name), deadline).await?;
                 if is_own {
                     // Other objects of the original of a restored cluster do not matter.
@@ -208,11 +206,26 @@ impl NodeInner {
                 break;
             }
         }
-        // Later objects belong to packs that were begun meanwhile.
-        if !has_own {
-            found.unknown.extend(Objects::new(tier, own).before(None, deadline).await?);
-        }
+        // Later objects belong to packs that were begun meanwhile, or a copy of this cluster has written them.
+        let mut later = of_own.before(None, deadline).await?;
+        let begun = self.packs_after(group, after, deadline).await?;
+        later.retain(|object| begun.iter().all(|pack| pack.name != object.name));
+        found.unknown.extend(later);
         Ok(found)
+    }
+
+    /// The next packs of a broker group after a number, as its leader knows them.
+    async fn packs_after(
+        &self,
+        group: RaftGroupId,
+        after: u64,
+        deadline: Instant,
+    ) -> Result<Vec<PackObject>, RequestError> {
+        let query = Query::Packs { after, max: PACKS_LISTED_AT_ONCE };
+        match self.ask(group, query, Source::Leader, deadline, deadline).await?.0 {
+            Answer::Packs(packs) => Ok(packs),
+            other => Err(unexpected_answer(&other)),
+        }
     }
 }
 

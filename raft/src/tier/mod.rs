@@ -7,4 +7,5 @@ mod marker;
 pub(crate) mod options;
 pub(crate) mod reader;
 mod requests;
+pub(crate) mod stamp;
 pub(crate) mod store;

@@ -29,6 +29,12 @@ impl TierOptions {
         within(time, self.store.get_range(name, range)).await
     }
 
+    /// The name of the first object with a prefix after the name `after`.
+    pub(crate) async fn first_after(&self, prefix: &str, after: &str) -> Result<Option<String>, TierError> {
+        let listed = within(self.request_timeout, self.store.list(prefix, Some(after), 1)).await?;
+        Ok(listed.into_iter().next().map(|object| object.name))
+    }
+
     /// See [`TierStore::delete`](crate::node::TierStore::delete).
     pub(crate) async fn delete(&self, name: &str) -> Result<(), TierError> {
         within(self.request_timeout, self.store.delete(name)).await

@@ -33,6 +33,10 @@ pub struct Cluster {
     members: Vec<NodeInfo>,
     nodes: Vec<Option<Node>>,
     tuning: Tuning,
+    /// The feature level of the nodes that start from now on.
+    pub reads_up_to: FeatureLevel,
+    /// Whether they use the copies of their data directories.
+    pub uses_copies: bool,
 }
 
 impl Cluster {
@@ -63,7 +67,14 @@ impl Cluster {
     /// A cluster whose nodes have not been started.
     pub fn unstarted(size: u64, tuning: Tuning) -> Cluster {
         let dir = DataDir::create();
-        Cluster { dir, members: members(size), nodes: vec![None; size as usize], tuning }
+        Cluster {
+            dir,
+            members: members(size),
+            nodes: vec![None; size as usize],
+            tuning,
+            reads_up_to: FeatureLevel::NEWEST,
+            uses_copies: false,
+        }
     }
 
     pub async fn start_all(&mut self) {
@@ -90,10 +101,14 @@ impl Cluster {
             members: self.members.clone(),
             seeds: Vec::new(),
             peer_bind: self.members[id as usize - 1].peer.parse().expect("an address"),
-            data: self.dir.path().join(id.to_string()),
+            data: self.dir.path().join(if self.uses_copies {
+                format!("copy-of-{id}")
+            } else {
+                id.to_string()
+            }),
             broker_groups: 1,
             transaction_checks: Default::default(),
-            reads_up_to: FeatureLevel::NEWEST,
+            reads_up_to: self.reads_up_to,
             tls: Default::default(),
             tuning: self.tuning.clone(),
         }
@@ -114,7 +129,7 @@ impl Cluster {
     }
 
     pub fn group_dir(&self, id: u64, group: RaftGroupId) -> PathBuf {
-        self.dir.path().join(id.to_string()).join("groups").join(group.to_string())
+        self.options(id).data.join("groups").join(group.to_string())
     }
 
     /// The leader of a Raft group. Waits through an election, which can happen at any time on a busy machine.

@@ -13,5 +13,7 @@ mod own_address;
 mod refusals;
 mod restarts;
 mod retention;
+mod shared_place;
+mod stale_catalog;
 mod tier;
 mod waiting;

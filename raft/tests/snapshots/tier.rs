@@ -23,11 +23,13 @@ use crate::retention::{eager, let_go, number_of, until_deleted};
 
 /// An object store in memory, which can be away.
 #[derive(Debug, Default)]
-struct Bucket {
-    objects: Mutex<BTreeMap<String, Bytes>>,
+pub struct Bucket {
+    pub objects: Mutex<BTreeMap<String, Bytes>>,
     is_away: AtomicBool,
     /// Whether it never answers a read of a pack.
     hangs: AtomicBool,
+    /// While it is set, the upload of a pack has its effect, and no answer.
+    pub holds_uploads: AtomicBool,
     /// Notified of each read of a pack while it is away.
     refused: Notify,
 }
@@ -47,9 +49,15 @@ impl Bucket {
 
 impl TierStore for Bucket {
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), TierError>> {
-        self.answer(|objects| {
+        let answer = self.answer(|objects| {
             objects.insert(name.to_owned(), bytes);
             Ok(())
+        });
+        Box::pin(async move {
+            while self.holds_uploads.load(Ordering::Relaxed) && !name.ends_with("/place") {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+            answer.await
         })
     }
 
@@ -91,7 +99,7 @@ impl TierStore for Bucket {
 }
 
 /// Messages leave the disks at once.
-fn tiered(bucket: &Arc<Bucket>) -> impl FnOnce(&mut Tuning) {
+pub fn tiered(bucket: &Arc<Bucket>) -> impl FnOnce(&mut Tuning) {
     let options = TierOptions::new(bucket.clone(), "a bucket in memory".to_owned());
     move |tuning: &mut Tuning| {
         eager(tuning);
@@ -99,7 +107,7 @@ fn tiered(bucket: &Arc<Bucket>) -> impl FnOnce(&mut Tuning) {
     }
 }
 
-async fn tiered_topic(cluster: &Cluster, queues: u32) -> Topic {
+pub async fn tiered_topic(cluster: &Cluster, queues: u32) -> Topic {
     let topic = NewTopic {
         name: "orders".to_owned(),
         kind: TopicType::Normal,
@@ -111,7 +119,7 @@ async fn tiered_topic(cluster: &Cluster, queues: u32) -> Topic {
 }
 
 /// Waits until tiered storage has the expected state.
-async fn until(cluster: &Cluster, what: &str, fits: impl Fn(&TierGroup) -> bool) -> TierGroup {
+pub async fn until(cluster: &Cluster, what: &str, fits: impl Fn(&TierGroup) -> bool) -> TierGroup {
     let deadline = test_deadline();
     loop {
         let status = cluster.node(1).tier().status(test_deadline()).await.expect("the state");

@@ -14,7 +14,9 @@ use store::tables::{Batch, RowKind, TableStore};
 
 use crate::broker::each_row;
 use crate::command::{BeginPack, PackEnd};
-use crate::limits::{LITE_QUEUES_FROM, PACK_RANGE_BYTES_MAX, PACKS_MAX, TIERED_TOPICS_MAX};
+use crate::limits::{
+    LITE_QUEUES_FROM, PACK_NUMBER_STEP_MAX, PACK_RANGE_BYTES_MAX, PACKS_MAX, TIERED_TOPICS_MAX,
+};
 use crate::names::{ClusterId, QueueKey, TopicId};
 use crate::outcome::Outcome;
 use crate::request::Rejection;
@@ -216,10 +218,10 @@ impl<T: TableStore> Machine<T> {
         Ok(Outcome::Done)
     }
 
-    /// Starts a pack.
+    /// Starts a pack. A leader skips numbers only at [`crate::features::FeatureLevel::LIFE_CYCLE`].
     pub(crate) fn begin_pack(&mut self, frame: &FrameContext, pack: &BeginPack) -> Outcome {
         let BeginPack { number, cluster, from, to, ref topics } = *pack;
-        if number != self.packs.last + 1 {
+        if !(1..=PACK_NUMBER_STEP_MAX).contains(&number.saturating_sub(self.packs.last)) {
             return refused(format!("the next pack has the number {}, not {number}", self.packs.last + 1));
         }
         if from >= to || to > frame.position || to.bytes_since(from) > PACK_RANGE_BYTES_MAX {
@@ -388,7 +390,7 @@ impl<T: TableStore> Machine<T> {
         &self.packs.topics
     }
 
-    /// The number of the next pack.
+    /// The lowest number that the next pack can have.
     pub fn next_pack(&self) -> u64 {
         self.packs.last + 1
     }

@@ -10,7 +10,7 @@ use machine::command::{
     encode_end_pack, encode_finish_pack, encode_pin_in_pack, encode_publish, encode_raise_floor,
     encode_receive, encode_release_due, encode_relocate, encode_tier_topic, encode_trim,
 };
-use machine::limits::PINNED_BLOCKS_AT_ONCE;
+use machine::limits::{PACK_NUMBER_STEP_MAX, PINNED_BLOCKS_AT_ONCE};
 use machine::names::{ClusterId, ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use machine::outcome::Outcome;
 use machine::request::{Filter, NewTopic, Publish, PublishOptions, Receipt, Receive, Rejection, TopicRules};
@@ -439,6 +439,18 @@ fn a_pack_is_not_kept_for_the_messages_of_other_topics() {
     let [other, own] = numbers.map(|number| world.one(encode_end_pack(number, PackEnd::Drop)));
     assert_eq!(other, Outcome::Done);
     assert!(matches!(own, Outcome::Rejected(_)), "the delayed message was deleted");
+}
+
+#[test]
+fn the_numbers_of_packs_rise_in_bounded_steps() {
+    let mut world = World::new(MemoryTables::new());
+    world.one(encode_tier_topic(TIERED.topic, LogPosition(0)));
+    let (from, to) = (LogPosition(0), world.rig.end());
+    let is_begun = [0, 500, 500, 499, 501 + PACK_NUMBER_STEP_MAX, 500 + PACK_NUMBER_STEP_MAX].map(|number| {
+        let pack = BeginPack { number, cluster: ClusterId(5), from, to, topics: vec![TIERED.topic] };
+        world.one(encode_begin_pack(&pack)) == Outcome::Done
+    });
+    assert_eq!(is_begun, [false, true, false, false, false, true]);
 }
 
 #[test]

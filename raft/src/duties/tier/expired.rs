@@ -42,7 +42,8 @@ impl Pass<'_> {
         }
         let number = self.group.replica().broker().next_pack();
         let topic_bytes = vec![0; topics.len()];
-        let begin = BeginPack { number, cluster: self.cluster, from, to, topics };
+        // If it is cancelled, its name is deleted. That must not be the name of a pack that a copy of this cluster has written.
+        let begin = BeginPack { number, cluster: self.alias(), from, to, topics };
         self.submit(encode_begin_pack(&begin)).await?;
         self.submit(encode_finish_pack(number, 0, &topic_bytes)).await?;
         tracing::debug!(group = %self.group.id, %from, %to, "no message is left to upload");

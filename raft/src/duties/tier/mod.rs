@@ -10,6 +10,7 @@ mod objects;
 mod place;
 mod ranges;
 mod scan;
+mod shared;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use tokio::time::Instant;
 use self::objects::Objects;
 use self::ranges::{Range, ranges, retention_class};
 use self::scan::PackScan;
+use self::shared::Origin;
 use crate::clock;
 use crate::duties::condition_log::ConditionLog;
 use crate::duties::space::DiskLevel;
@@ -54,6 +56,8 @@ const REST_MAX: Duration = Duration::from_secs(60);
 const LATE_AFTER: Duration = Duration::from_secs(10 * 60);
 /// After a failed upload, the next one waits for this time, or until the object store answers again.
 const UPLOAD_AGAIN_AFTER: Duration = Duration::from_secs(10 * 60);
+/// Pause before the place is asked or told again that two clusters share it.
+const SHARED_LOOK_EVERY: Duration = Duration::from_secs(10);
 /// The clocks of two leaders differ by less.
 const CLOCKS_DIFFER_MAX: Duration = Duration::from_secs(60 * 60);
 /// Packs of each class that one pass writes. Others also need the leader's attention: objects to delete, reports.
@@ -132,6 +136,7 @@ struct Pass<'a> {
     group: &'a Group,
     tier: &'a Arc<TierReader>,
     cluster: ClusterId,
+    origin: &'a Origin,
 }
 
 /// Moves old messages to the object store until the node stops.
@@ -139,15 +144,23 @@ pub(crate) async fn keep_packing(node: Arc<NodeInner>, group: Group) {
     let Some(tier) = node.tier.clone() else { return };
     let mut ticks = node.ticks(LOOK_EVERY);
     let mut work = Work::default();
+    let (origin, mut announce_at) = (Origin::of(&group).await, Instant::now());
     while ticks.next().await {
-        let leads = matches!(node.leader(group.id), Leader::Here) && group.serves(node.id);
         let cluster = node.cluster_id.get().copied();
-        let Some(cluster) = cluster.filter(|_| leads && node.knows(FeatureLevel::TIER)) else {
+        let Some(cluster) = cluster.filter(|_| node.knows(FeatureLevel::TIER)) else { continue };
+        let pass = Pass { node: &node, group: &group, tier: &tier, cluster, origin: &origin };
+        if origin.is_unannounced() && Instant::now() >= announce_at {
+            let Some(announced) = node.unless_stopped(pass.announce_copy()).await else { return };
+            if let Err(error) = announced {
+                tracing::debug!(group = %group.id, %error, "cannot tell the object store of this copy yet");
+                announce_at = Instant::now() + SHARED_LOOK_EVERY;
+            }
+        }
+        if !matches!(node.leader(group.id), Leader::Here) || !group.serves(node.id) {
             work = Work::default();
             tier.report(group.id, None);
             continue;
-        };
-        let pass = Pass { node: &node, group: &group, tier: &tier, cluster };
+        }
         if work.rests_until.is_none_or(|until| Instant::now() >= until) {
             match node.unless_stopped(pass.run(&mut work)).await {
                 None => return,
@@ -364,9 +377,9 @@ impl Pass<'_> {
 
     /// Writes a pack: first its number to the log, then its object, then that the object is complete.
     async fn write(&self, range: &Range, scan: PackScan) -> Result<(), PassError> {
-        let number = self.group.replica().broker().next_pack();
+        let (cluster, number) = self.next_name().await?;
         let (from, to, topics) = (range.from, scan.to(), range.topics.clone());
-        let begin = BeginPack { number, cluster: self.cluster, from, to, topics };
+        let begin = BeginPack { number, cluster, from, to, topics };
         self.submit(encode_begin_pack(&begin)).await?;
         let topic_bytes: Vec<u64> = range.topics.iter().map(|topic| scan.builder.bytes_of(topic.0)).collect();
         let records = scan.builder.records();
@@ -374,7 +387,7 @@ impl Pass<'_> {
         if records > 0 {
             let object = blocking(move || Ok(Bytes::from(scan.builder.finish()))).await?;
             length = object.len() as u64;
-            let name = object_name(self.cluster, self.group.id, number);
+            let name = object_name(cluster, self.group.id, number);
             self.tier.pace.take(length).await;
             if !self.group.serves(self.node.id) {
                 // The new leader cancels the pack.
@@ -403,6 +416,7 @@ impl Pass<'_> {
             overdue_ms: waited_ms.saturating_sub(LATE_AFTER.as_millis() as u64),
             uploaded_ms: work.uploaded_ms,
             fault: work.fault.clone(),
+            shared_notice: work.objects.are_kept().then(|| self.notice_address()),
             ..packs_of(self.group, self.node.id)?
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! An object is deleted only because the row of its pack says so, and never because a row is missing (rule R6). It is deleted
 //! twice, with a day between: the upload of an earlier leader can end late, and bring it back. Objects of another cluster are
-//! never touched: this one was restored from a backup.
+//! never touched: this one was restored from a backup. Nothing is deleted while a copy of this cluster may need it (`shared.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use store::tables::packs::PackState;
 use store::tables::pinned::{PinKey, PinOwner};
 use tokio::time::{Instant, timeout_at};
 
-use super::{DECISION_WAIT_MAX, Pass, PassError};
+use super::{DECISION_WAIT_MAX, Pass, PassError, SHARED_LOOK_EVERY};
 use crate::clock;
 use crate::duties::space::DiskLevel;
 use crate::limits::{
@@ -39,6 +39,15 @@ pub(super) struct Objects {
     deleted: BTreeSet<u64>,
     /// The last stored pack that was checked for being needed.
     checked_to: u64,
+    /// When a deletion last found that the place is shared.
+    kept_at: Option<Instant>,
+}
+
+impl Objects {
+    /// Whether objects wait for their deletion, because the place is shared.
+    pub(super) fn are_kept(&self) -> bool {
+        self.kept_at.is_some()
+    }
 }
 
 impl Pass<'_> {
@@ -52,17 +61,34 @@ impl Pass<'_> {
             // This leader writes one pack at a time, and waits for its end.
             self.submit(encode_end_pack(pack.number, PackEnd::Cancel)).await?;
         }
+        if objects.kept_at.is_some_and(|at| at.elapsed() < SHARED_LOOK_EVERY) {
+            return Ok(());
+        }
+        let (were_kept, mut alone_at) = (objects.kept_at.take().is_some(), None::<Instant>);
         for pack in ended {
             let first = match pack.state {
                 PackState::Dropped => PACK_DELETE_AFTER,
                 _ => Duration::ZERO,
             };
             let age = Duration::from_millis(clock::now_ms().saturating_sub(pack.changed_ms));
-            let is_foreign = pack.cluster != self.cluster;
+            let is_foreign = !self.is_own(pack.cluster);
             let forgets_early =
                 planted(PlantedBug::CancelledPackForgottenAtOnce) && pack.state == PackState::Cancelled;
             let is_last = is_foreign || forgets_early || age >= first + PACK_FORGET_AFTER;
             if !is_foreign && (is_last || (age >= first && !objects.deleted.contains(&pack.number))) {
+                // An object that seems to be missing would be forgotten, and stay for ever.
+                self.check_place().await?;
+                if alone_at.is_none_or(|at| at.elapsed() >= SHARED_LOOK_EVERY) {
+                    alone_at = Some(Instant::now());
+                    if self.is_shared().await? {
+                        if !were_kept {
+                            tracing::warn!(group = %self.group.id, notice = self.notice_address(),
+                                "expired objects are kept for a copy of this cluster: delete the notice when only one uses the place");
+                        }
+                        objects.kept_at = Some(Instant::now());
+                        return Ok(());
+                    }
+                }
                 self.delete(&pack).await?;
                 objects.deleted.insert(pack.number);
             }
@@ -74,8 +100,6 @@ impl Pass<'_> {
     }
 
     async fn delete(&self, pack: &PackHead) -> Result<(), PassError> {
-        // An object that seems to be missing would be forgotten, and stay for ever.
-        self.check_place().await?;
         let name = object_name(pack.cluster, self.group.id, pack.number);
         self.tier.options.delete(&name).await?;
         self.tier.cache.forget(&name);

@@ -1,0 +1,70 @@
+//! A leader whose catalog is out of date deletes nothing by its settings.
+
+use std::time::Duration;
+
+use machine::catalog::Topic;
+use machine::names::NodeId;
+use machine::settings::TopicSettings;
+use tokio::time::Instant;
+
+use crate::cluster::{Cluster, GROUP, LOOK_EVERY, test_deadline};
+use crate::retention::eager;
+
+async fn change(cluster: &Cluster, id: u64, topic: &Topic, settings: TopicSettings) {
+    let changed = cluster.node(id).topics().update(&topic.name, None, None, settings, test_deadline()).await;
+    changed.expect("changed");
+}
+
+/// The first offset that the queue of a topic still has.
+async fn first(cluster: &Cluster, topic: &Topic) -> u64 {
+    cluster.node(1).offsets().cursors(topic, None, test_deadline()).await.expect("the states")[0].state.first
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn limits_that_were_raised_while_the_leader_was_away_delete_nothing() {
+    let mut cluster = Cluster::start_with(3, eager).await;
+    // The broker group needs only node 1. `meta` needs two nodes.
+    for node in [2, 3].map(NodeId) {
+        let deadline = test_deadline();
+        while !cluster
+            .node(1)
+            .cluster()
+            .change_voters(GROUP, node, false, deadline)
+            .await
+            .is_ok_and(|it| it.done)
+        {
+            assert!(Instant::now() < deadline, "node {node} keeps its vote");
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+    let age = |ms| TopicSettings { retention_ms: Some(ms), ..TopicSettings::default() };
+    let size = |bytes| TopicSettings { retention_bytes: Some(bytes), ..TopicSettings::default() };
+    let mut topics = Vec::new();
+    for (name, settings) in [("by-age", age(1)), ("by-size", size(1)), ("unchanged", age(1))] {
+        let topic = cluster.topic(1, name).await;
+        change(&cluster, 1, &topic, settings).await;
+        topics.push(topic);
+    }
+    cluster.stop(1).await;
+    change(&cluster, 2, &topics[0], age(30 * 24 * 3_600_000)).await;
+    change(&cluster, 2, &topics[1], size(1 << 30)).await;
+    cluster.stop(2).await;
+    cluster.stop(3).await;
+
+    cluster.start_node(1).await;
+    for topic in &topics {
+        cluster.send(1, topic, 0..20).await;
+    }
+    assert_eq!(cluster.node(1).catalog().topics["by-age"].settings, age(1));
+    // No event shows that nothing happens. This is the time of five passes.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+
+    cluster.start_node(2).await;
+    cluster.start_node(3).await;
+    let deadline = test_deadline();
+    while first(&cluster, &topics[2]).await < 20 {
+        assert!(Instant::now() < deadline, "retention does not continue");
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    assert_eq!((first(&cluster, &topics[0]).await, first(&cluster, &topics[1]).await), (0, 0));
+}
