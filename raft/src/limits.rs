@@ -225,3 +225,6 @@ pub const RELOCATE_PAUSE: Duration = Duration::from_millis(20);
 
 /// Leases that the leader scans each second for messages whose last attempt has failed.
 pub const EXHAUSTED_SCAN_MAX: usize = 16 * 1024;
+
+/// A node with more committed entries that it has not applied is not ready.
+pub const READY_LAG_ENTRIES_MAX: u64 = 10_000;

@@ -81,6 +81,20 @@ bugs! {
     PackDroppedWhilePinned = "pack-dropped-while-pinned",
     /// The row of a pack whose upload was cancelled is deleted at once, and its object can still appear.
     CancelledPackForgottenAtOnce = "cancelled-pack-forgotten-at-once",
+    /// An empty replica of a founder founds its broker group again, if no replica that answers has entries.
+    EmptyReplicaFounds = "empty-replica-founds",
+    /// Nodes recognize their cluster by its configuration alone.
+    TagFromConfiguration = "tag-from-configuration",
+    /// The only seed founds a cluster before its peers can have learned the new address of its name.
+    SeedFoundsEarly = "seed-founds-early",
+    /// A copy or an earlier image of a data directory votes like the original.
+    CopyIsTrusted = "copy-is-trusted",
+    /// A replica replaces committed entries by those of a leader (rule R11).
+    CommittedIsTruncated = "committed-is-truncated",
+    /// A node is ready as soon as it knows of leaders, without its data and its vote.
+    ReadyWithoutVote = "ready-without-vote",
+    /// Nodes learn the new address of a peer only from `meta`.
+    AddressNotLearned = "address-not-learned",
 }
 
 /// Whether this process has the bug.

@@ -102,6 +102,28 @@ fn frames_are_there_after_a_restart_over_many_segments() {
 }
 
 #[test]
+fn r11_a_committed_entry_is_never_removed() {
+    let committed = EntryId { term: 4, leader: 1, index: 6 };
+    let other = EntryId { term: 5, leader: 2, index: 5 };
+    for is_snapshot in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let log = open(dir.path());
+        append(&log, (0..10).map(|index| frame(index, 4, 100)).collect());
+        log.save_committed(committed);
+        wait(|done| log.truncate_after(Some(committed.index), done));
+        let (done, waiting) = waiter();
+        match is_snapshot {
+            true => log.reset_to(other, log.pointers().next_position, done),
+            false => log.truncate_after(Some(other.index), done),
+        }
+        let refusal = waiting.recv().unwrap().unwrap_err().to_string();
+        assert!(refusal.contains("the entries up to 6 are committed"), "{refusal}");
+        log.close();
+        assert_eq!(open(dir.path()).pointers().last, Some(committed));
+    }
+}
+
+#[test]
 fn a_truncation_is_seen_at_once_and_over_segments() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path());

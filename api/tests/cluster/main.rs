@@ -13,6 +13,7 @@ mod disk;
 mod frozen;
 mod give_up;
 mod kill;
+mod life_cycle;
 mod log_level;
 mod marks;
 mod mirrors;

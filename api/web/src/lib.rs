@@ -40,11 +40,8 @@ use crate::limits::{HTTP_CONNECTIONS_MAX, HTTP_HEADER_WAIT_MAX};
 use crate::metrics::Exporter;
 use guard::Guard;
 
-/// How long `/readyz` waits until the Raft groups of the node have a leader.
+/// How long `/readyz` waits for the node to become ready.
 const READY_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// A node with more committed entries that it has not applied is not ready.
-const READY_LAG_ENTRIES_MAX: u64 = 10_000;
 
 /// Serves connections that have sent their first bytes. Dropping the future closes them all.
 async fn serve_all(mut connections: mpsc::Receiver<io::Result<Connection>>, routes: Router) {
@@ -159,17 +156,10 @@ async fn started(State(node): State<Node>) -> (StatusCode, String) {
     }
 }
 
-/// Answers `/readyz`: whether every Raft group with a replica on this node has a leader, and this node has applied nearly all
-/// committed entries.
+/// Answers `/readyz`: see [`Node::ready`].
 async fn ready(State(node): State<Node>) -> (StatusCode, String) {
-    let refused = |why: String| (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n"));
-    if let Err(error) = node.ready(Instant::now() + READY_TIMEOUT).await {
-        return refused(error.to_string());
-    }
-    match node.reports().lag() {
-        (group, entries) if entries > READY_LAG_ENTRIES_MAX => {
-            refused(format!("{entries} committed entries of {group} are not applied yet"))
-        }
-        _ => (StatusCode::OK, "ready\n".to_owned()),
+    match node.ready(Instant::now() + READY_TIMEOUT).await {
+        Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
+        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! The leader of `meta` creates the id as soon as the feature level allows it. A cluster that was restored from a backup
 //! starts with the tables of the original, and so with its id, until `meta` applies [`MetaAction::Restored`]. So a node
-//! trusts the id in its catalog only after it has applied an entry of the current term.
+//! trusts the id in its catalog only after it has applied an entry of the current term. Then it stores the id, and from its next
+//! start on rejects nodes with another one before it has heard from any.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +12,11 @@ use machine::MetaAction;
 use machine::features::FeatureLevel;
 use machine::names::{ClusterId, RaftGroupId};
 use machine::request::RequestError;
+use store::commit_log::FrameKind;
 use tokio::time::{Instant, timeout_at};
 
+use crate::group::Group;
+use crate::group::rejoin::Loss;
 use crate::node::NodeInner;
 use crate::platform;
 
@@ -20,6 +24,18 @@ use crate::platform;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Timeout of an attempt to create the id.
 const CREATE_WITHIN: Duration = Duration::from_secs(5);
+
+/// The id in the tables of `meta`, for a directory of an older version, which did not store it in `node.json`. `None` if it may be
+/// that of the original of a restored cluster: a restore ends with a membership, which this replica has not applied yet.
+pub(crate) fn in_tables(meta: &Group) -> Option<ClusterId> {
+    let (applied, id) = {
+        let replica = meta.replica();
+        (replica.applied()?.index, replica.catalog().cluster_id?)
+    };
+    let rest = meta.store.log().frames(applied + 1..u64::MAX, usize::MAX).ok()?;
+    let is_complete = matches!(meta.recovery.loss(), None | Some(Loss::InDoubt));
+    (is_complete && rest.iter().all(|frame| frame.kind != FrameKind::Membership)).then_some(id)
+}
 
 impl NodeInner {
     /// Sets this node's `cluster_id`. Creates the id if this node leads `meta`.
@@ -34,6 +50,10 @@ impl NodeInner {
         let mut ticks = self.ticks(LOOK_EVERY);
         while ticks.next().await {
             if let Some(id) = self.current_cluster_id() {
+                self.peers.runs().set_cluster(id);
+                if self.members.identity().cluster_id != Some(id) {
+                    self.note(|identity| identity.cluster_id = Some(id));
+                }
                 let _ = self.cluster_id.set(id);
                 return;
             }

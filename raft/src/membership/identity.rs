@@ -5,13 +5,13 @@
 //! peers are down knows which peers to look for. If the file is missing but the configuration has an id, the data
 //! belongs to the node with this id: earlier versions wrote no such file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use machine::catalog::NodeInfo;
-use machine::names::{NodeId, RaftGroupId};
+use machine::names::{ClusterId, NodeId, RaftGroupId};
 use serde::{Deserialize, Serialize};
 
 use crate::membership::bootstrap;
@@ -27,7 +27,7 @@ const VERSION: u32 = 1;
 /// The old data of a node that was removed from the cluster, until its replacement is complete.
 pub(crate) const FORMER: &str = "former";
 /// The directory of all Raft groups, below the data directory.
-const GROUPS: &str = "groups";
+pub(crate) const GROUPS: &str = "groups";
 
 /// The identity of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,16 +39,29 @@ pub(crate) struct Identity {
     pub node: NodeId,
     /// A random number, created once with the data.
     pub incarnation: u64,
-    /// Distinguishes clusters of the same name: see [`NodeOptions::founding_tag`].
+    /// Distinguishes clusters of the same name: a random number from the founding. Until then, and in clusters that older
+    /// versions founded, it is [`NodeOptions::fingerprint`].
     pub tag: u64,
-    /// Whether this node is a founder of the cluster.
+    /// The cluster's id, once this node knows it for certain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<ClusterId>,
+    /// Whether the node has its id from the configuration, not from `meta`.
     pub founder: bool,
+    /// Whether the node belongs to no cluster yet: see [`bootstrap::founding`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unfounded: bool,
+    /// The incarnations of the founders that `meta` does not list yet. They may not have their tickets yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unregistered: Vec<u64>,
+    /// The Raft groups that this node may found, with their first voters: see [`crate::membership::replica_start`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tickets: BTreeMap<RaftGroupId, Vec<NodeId>>,
     /// Whether it has finished joining: it has its replicas and votes.
     #[serde(rename = "settled")]
     pub joined: bool,
     /// Whether the cluster has removed it.
     pub removed: bool,
-    /// Number of broker groups when this was written.
+    /// The highest number of a broker group that this node has known.
     pub broker_groups: u32,
     /// The broker groups without a replica on this node.
     #[serde(rename = "not_held", default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -75,6 +88,20 @@ pub(crate) struct AssignedIdentity {
     pub members: Vec<NodeInfo>,
 }
 
+impl AssignedIdentity {
+    /// The identity of one of the members in the options.
+    pub(crate) fn of_founder(options: &NodeOptions) -> AssignedIdentity {
+        AssignedIdentity {
+            node: options.id,
+            tag: options.fingerprint(),
+            founder: true,
+            broker_groups: options.broker_groups,
+            remote_groups: BTreeSet::new(),
+            members: options.members.clone(),
+        }
+    }
+}
+
 impl Identity {
     pub(crate) fn new(options: &NodeOptions, incarnation: u64, assigned: AssignedIdentity) -> Identity {
         Identity {
@@ -83,7 +110,11 @@ impl Identity {
             node: assigned.node,
             incarnation,
             tag: assigned.tag,
+            cluster_id: None,
             founder: assigned.founder,
+            unfounded: false,
+            unregistered: Vec::new(),
+            tickets: BTreeMap::new(),
             joined: assigned.founder,
             removed: false,
             broker_groups: assigned.broker_groups,
@@ -175,13 +206,14 @@ pub(crate) async fn establish(options: &mut NodeOptions) -> Result<Identity, Sta
         None => {
             let incarnation = platform::random() as u64;
             let assigned = match options.seeds.is_empty() {
-                true => configured(options, incarnation),
+                true => AssignedIdentity::of_founder(options),
                 false => {
                     refuse_data_without_identity(&data)?;
                     bootstrap::identify(options, incarnation).await?
                 }
             };
-            let identity = Identity::new(options, incarnation, assigned);
+            let unfounded = assigned.founder && !data.join(GROUPS).exists();
+            let identity = Identity { unfounded, ..Identity::new(options, incarnation, assigned) };
             identity.write(&data).map_err(failed)?;
             identity
         }
@@ -197,18 +229,6 @@ pub(crate) async fn establish(options: &mut NodeOptions) -> Result<Identity, Sta
     }
     apply_to_options(options, &identity);
     Ok(identity)
-}
-
-/// The identity of a node whose configuration lists all members with their ids.
-fn configured(options: &NodeOptions, incarnation: u64) -> AssignedIdentity {
-    AssignedIdentity {
-        node: options.id,
-        tag: options.founding_tag(incarnation),
-        founder: true,
-        broker_groups: options.broker_groups,
-        remote_groups: BTreeSet::new(),
-        members: options.members.clone(),
-    }
 }
 
 /// Rule R6: data without an identity may be the last copy of an acknowledged message.
@@ -277,6 +297,7 @@ pub(crate) fn delete_moved_replicas(
             _ => tracing::info!(%group, "deleted a replica that had moved to another node"),
         }
         identity.remote_groups.insert(group);
+        identity.tickets.remove(&group);
         identity.write(&options.data).map_err(failed)?;
     }
     Ok(identity)
@@ -330,7 +351,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let mut first = options(data.path());
         let made = establish(&mut first).await.unwrap();
-        assert_eq!((made.node, made.founder, made.joined), (NodeId(2), true, true));
+        assert_eq!((made.node, made.unfounded, made.joined), (NodeId(2), true, true));
         let mut again = options(data.path());
         again.members[0] = info(1, "moved:1");
         let read = establish(&mut again).await.unwrap();
@@ -346,19 +367,6 @@ mod tests {
         let mut other = NodeOptions { cluster: "d".into(), ..options(data.path()) };
         let refusal = establish(&mut other).await.unwrap_err().to_string();
         assert!(refusal.contains("belongs to cluster \"c\""), "{refusal}");
-    }
-
-    #[tokio::test]
-    async fn only_founders_of_the_same_cluster_have_the_same_tag() {
-        let tag = async |id, members: &[NodeInfo]| {
-            let data = tempfile::tempdir().unwrap();
-            let mut options =
-                NodeOptions { id: NodeId(id), members: members.to_vec(), ..options(data.path()) };
-            establish(&mut options).await.unwrap().tag
-        };
-        let members = [info(1, "a:1"), info(2, "b:1")];
-        assert_eq!(tag(1, &members).await, tag(2, &members).await);
-        assert_ne!(tag(1, &members[..1]).await, tag(1, &members[..1]).await, "it founded two clusters");
     }
 
     #[tokio::test]

@@ -1,4 +1,4 @@
-//! The nodes of the cluster, as far as this node knows: from its start, and later from `meta`.
+//! The nodes of the cluster, as far as this node knows: from its start, from `meta`, and from their calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -6,19 +6,27 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use decisions::new_tickets;
 use machine::catalog::{Catalog, NodeInfo};
 use machine::features::FeatureLevel;
+use machine::limits::NODES_MAX;
 use machine::names::{NodeId, RaftGroupId};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use wire::zones::Located;
 
 use crate::group::{Group, GroupSetup};
 use crate::membership::identity::Identity;
 use crate::node::NodeInner;
-use crate::peers::pool::PeerWatch;
+use crate::peers::watch::PeerWatch;
 
 /// How often to check whether a moved replica may be deleted.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// A rival counts for this long after its last call. It calls several times a second.
+const RIVAL_FOR: Duration = Duration::from_secs(5);
+
+/// Peers as they introduced themselves, each with the address that the catalog had for it at that time.
+type Callers = BTreeMap<NodeId, (NodeInfo, Option<String>)>;
 
 /// The nodes of the cluster.
 pub(crate) struct Members {
@@ -30,6 +38,12 @@ pub(crate) struct Members {
     /// The members with ids in the configuration, or the founders of a cluster that was restored with seeds. Their addresses
     /// replace those in `meta`: after a restore from a backup, `meta` has the addresses of the old cluster.
     configured: Vec<NodeInfo>,
+    /// A peer with a new address cannot tell `meta` before the leader reaches it.
+    callers: Mutex<Callers>,
+    /// Notified when a peer has called.
+    called: Notify,
+    /// The address of a node of another cluster that expects this node as its member, and when it last called.
+    rival: Mutex<Option<(String, Instant)>>,
 }
 
 impl Members {
@@ -39,17 +53,50 @@ impl Members {
             known: RwLock::new(Arc::new(members)),
             writing: Mutex::default(),
             configured,
+            callers: Mutex::default(),
+            called: Notify::new(),
+            rival: Mutex::default(),
         }
+    }
+
+    /// Records the hello of an admitted peer.
+    pub(crate) fn heard_from(&self, caller: NodeInfo, catalog: &Catalog) {
+        let listed = catalog.nodes.get(&caller.id).map(|info| info.peer.clone());
+        let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        if callers.len() < NODES_MAX || callers.contains_key(&caller.id) {
+            callers.insert(caller.id, (caller, listed));
+            self.called.notify_one();
+        }
+    }
+
+    /// The peers whose calls are newer than their addresses in the catalog.
+    fn callers(&self, catalog: &Catalog) -> Vec<NodeInfo> {
+        let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        callers.retain(|id, (_, listed)| {
+            catalog.nodes.get(id).map(|info| &info.peer) == listed.as_ref()
+                && !catalog.removed_nodes.contains(id)
+        });
+        callers.values().map(|(caller, _)| caller.clone()).collect()
+    }
+
+    /// Records the call of a running cluster of the same name that expects this node as its member. One of the two clusters was
+    /// founded while the nodes of the other one were down, or this node has the volume of an earlier installation.
+    pub(crate) fn heard_from_rival(&self, address: String) {
+        if self.rival().is_none() {
+            tracing::error!("{}", crate::node::NotReady::Rival(address.clone()));
+        }
+        *self.rival.lock().unwrap_or_else(PoisonError::into_inner) = Some((address, Instant::now()));
+    }
+
+    /// The address of such a cluster, while it calls.
+    pub(crate) fn rival(&self) -> Option<String> {
+        let rival = self.rival.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        rival.filter(|(_, called)| called.elapsed() < RIVAL_FOR).map(|(address, _)| address)
     }
 
     /// All nodes, including this one, in ascending order of their ids.
     pub(crate) fn known(&self) -> Arc<Vec<NodeInfo>> {
         self.known.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// Distinguishes clusters of the same name.
-    pub(crate) fn tag(&self) -> u64 {
-        self.identity().tag
     }
 
     pub(crate) fn identity(&self) -> Identity {
@@ -73,6 +120,19 @@ impl Members {
         };
         changed.write(data)
     }
+
+    /// Changes the identity only if the change can be written.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub(crate) fn note_durably(&self, data: &Path, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
+        let _one = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changed = self.identity();
+        change(&mut changed);
+        changed.write(data)?;
+        *self.identity.write().unwrap_or_else(PoisonError::into_inner) = changed;
+        Ok(())
+    }
 }
 
 /// The removed nodes. A cluster that was restored from a backup starts with those of the original, and its own nodes can have
@@ -82,9 +142,11 @@ fn removed_nodes(has_id: bool, catalog: &Catalog) -> Option<&BTreeSet<NodeId>> {
     (has_id || catalog.feature_level < FeatureLevel::CLUSTER_ID).then_some(&catalog.removed_nodes)
 }
 
-/// Merges the known members. `meta` replaces older data, and the configuration replaces both. Removed nodes are left out.
+/// Merges the known members. `meta` replaces older data, the address of a caller replaces that in `meta`, and the configuration
+/// replaces all. Removed nodes are left out.
 fn merged(
     known: &[NodeInfo],
+    callers: &[NodeInfo],
     configured: &[NodeInfo],
     own: &NodeInfo,
     catalog: &Catalog,
@@ -92,6 +154,9 @@ fn merged(
 ) -> Vec<NodeInfo> {
     let mut members: BTreeMap<NodeId, NodeInfo> = known.iter().map(|info| (info.id, info.clone())).collect();
     members.extend(catalog.nodes.iter().map(|(id, info)| (*id, info.clone())));
+    for caller in callers {
+        members.entry(caller.id).or_insert_with(|| caller.clone()).peer.clone_from(&caller.peer);
+    }
     for info in configured {
         let is_there = |known: &NodeInfo| match info.incarnation {
             0 => (&known.peer, &known.grpc) == (&info.peer, &info.grpc),
@@ -117,6 +182,9 @@ impl NodeInner {
     /// Follows the nodes and Raft groups in the catalog until the node stops.
     pub(crate) async fn follow_catalog(self: Arc<Self>, watch: PeerWatch) {
         let mut catalog = self.catalog.clone();
+        if self.unless_stopped(self.until_founded()).await.is_none() {
+            return;
+        }
         watch.begin(self.peers.ids());
         loop {
             let has_id = self.cluster_id.get().is_some();
@@ -128,6 +196,7 @@ impl NodeInner {
             tokio::select! {
                 () = self.stopped() => return,
                 () = tokio::time::sleep(ASK_AGAIN), if again => {}
+                () = self.members.called.notified() => {}
                 changed = catalog.changed() => if changed.is_err() { return },
             }
         }
@@ -143,36 +212,46 @@ impl NodeInner {
     fn follow(&self, catalog: &Catalog, removed: Option<&BTreeSet<NodeId>>, watch: &PeerWatch) {
         let known = self.members.known();
         let own = self.for_catalog(self.own());
-        let members = merged(&known, &self.members.configured, &own, catalog, removed);
+        let members =
+            merged(&known, &self.members.callers(catalog), &self.members.configured, &own, catalog, removed);
         if *known != members {
             watch.begin(self.peers.set(self.id, &members));
             self.presence.set_members(members.clone());
             self.members.set(members.clone());
         }
-        let groups = catalog.groups.iter().map(|group| group.0).max().unwrap_or(0);
         let identity = self.members.identity();
-        let remote_groups: BTreeSet<RaftGroupId> = catalog
-            .groups
-            .iter()
-            .copied()
-            .filter(|group| !catalog.is_in_placement(self.id, *group))
-            .collect();
-        // A catalog that does not list all broker groups yet does not have their placements either.
-        let is_old = catalog.groups.len() < identity.broker_groups as usize;
-        let remote_groups = if is_old { identity.remote_groups.clone() } else { remote_groups };
-        if identity.members != members
-            || identity.broker_groups < groups
-            || identity.remote_groups != remote_groups
-        {
-            self.note(move |identity| {
+        let is_registered =
+            |incarnation: &u64| catalog.nodes.values().any(|info| info.incarnation == *incarnation);
+        if identity.members != members || identity.unregistered.iter().any(is_registered) {
+            self.note(|identity| {
                 identity.members = members;
-                identity.remote_groups = remote_groups;
-                identity.broker_groups = identity.broker_groups.max(groups);
+                identity.unregistered.retain(|incarnation| !is_registered(incarnation));
             });
         }
+        self.follow_groups(catalog);
         if removed.is_some_and(|removed| removed.contains(&self.id)) {
             self.was_removed();
         }
+    }
+
+    /// Stores which broker groups exist and which have no replica here, together with the tickets for new ones.
+    pub(super) fn follow_groups(&self, catalog: &Catalog) {
+        let newest = catalog.groups.iter().map(|group| group.0).max().unwrap_or(0);
+        // The number of a broker group that was given up is not in the list, and has an empty placement.
+        let is_remote = |group: &RaftGroupId| !catalog.is_in_placement(self.id, *group);
+        let remote_groups: BTreeSet<RaftGroupId> = (1..=newest).map(RaftGroupId).filter(is_remote).collect();
+        let identity = self.members.identity();
+        // A catalog that does not list all broker groups yet does not have their placements either.
+        let is_old = newest < identity.broker_groups;
+        if is_old || (newest == identity.broker_groups && remote_groups == identity.remote_groups) {
+            return;
+        }
+        let is_catching_up = self.groups.get(RaftGroupId::META).is_none_or(|meta| meta.recovery.vote_lost());
+        self.note(|identity| {
+            identity.tickets.extend(new_tickets(self.id, identity.broker_groups, is_catching_up, catalog));
+            identity.broker_groups = identity.broker_groups.max(newest);
+            identity.remote_groups = remote_groups;
+        });
     }
 
     /// Handles the removal of this node by the cluster: records it, and stops the node. It never returns with the same id.
@@ -215,7 +294,6 @@ impl NodeInner {
         GroupSetup {
             id,
             node: self.id,
-            alone: self.members.known().len() == 1,
             cluster: self.options.cluster.clone(),
             data: self.options.data.clone(),
             disk: crate::platform::disk(),
@@ -273,12 +351,12 @@ mod tests {
         };
         let removed = removed_nodes(true, &catalog);
         assert_eq!(
-            merged(&known, &[], &info(1, "a"), &catalog, removed),
+            merged(&known, &[], &[], &info(1, "a"), &catalog, removed),
             [info(1, "a"), info(2, "moved"), info(4, "d")]
         );
         // In a restored cluster, `meta` has the nodes of the old one.
         let configured = [info(1, "a"), info(2, "here")].map(|info| NodeInfo { incarnation: 0, ..info });
-        let members = merged(&known, &configured, &info(1, "a"), &catalog, removed);
+        let members = merged(&known, &[], &configured, &info(1, "a"), &catalog, removed);
         assert_eq!(members[1], configured[1]);
     }
 
@@ -288,7 +366,7 @@ mod tests {
         let second = |catalog_info: NodeInfo| {
             let catalog =
                 Catalog { nodes: BTreeMap::from([(NodeId(2), catalog_info)]), ..Catalog::default() };
-            merged(&founders, &founders, &info(1, "a"), &catalog, None)[1].peer.clone()
+            merged(&founders, &[], &founders, &info(1, "a"), &catalog, None)[1].peer.clone()
         };
         assert_eq!(second(NodeInfo { incarnation: 7, ..info(2, "of the original") }), "b");
         assert_eq!(second(info(2, "moved")), "moved");
@@ -304,16 +382,33 @@ mod tests {
         };
         let members = |has_id| {
             let removed = removed_nodes(has_id, &catalog);
-            merged(&[], &configured, &info(1, "a"), &catalog, removed)
+            merged(&[], &[], &configured, &info(1, "a"), &catalog, removed)
         };
         assert_eq!(members(false), configured, "the new cluster has no id yet");
         assert_eq!(members(true), configured[..1]);
     }
 
     #[test]
+    fn the_address_of_a_caller_counts_until_the_catalog_has_a_newer_one() {
+        let known = [info(1, "a"), info(2, "b")];
+        let with =
+            |peer| Catalog { nodes: BTreeMap::from([(NodeId(2), info(2, peer))]), ..Catalog::default() };
+        let identity = serde_json::json!({
+            "version": 1, "cluster": "c", "node": 1, "incarnation": 1, "tag": 1, "founder": true, "settled": true,
+            "removed": false, "broker_groups": 1, "members": [],
+        });
+        let members = Members::new(serde_json::from_value(identity).unwrap(), known.to_vec(), Vec::new());
+        members.heard_from(info(2, "called"), &with("b"));
+        let second =
+            |catalog| merged(&known, &members.callers(&catalog), &[], &known[0], &catalog, None).remove(1);
+        assert_eq!(second(with("b")).peer, "called");
+        assert_eq!(second(with("later")).peer, "later");
+    }
+
+    #[test]
     fn who_has_not_told_meta_yet_is_there_all_the_same() {
         let known = [info(1, "a"), info(2, "b"), info(3, "c")];
         let catalog = Catalog { nodes: BTreeMap::from([(NodeId(1), info(1, "a"))]), ..Catalog::default() };
-        assert_eq!(merged(&known, &[], &info(1, "a"), &catalog, None), known);
+        assert_eq!(merged(&known, &[], &[], &info(1, "a"), &catalog, None), known);
     }
 }

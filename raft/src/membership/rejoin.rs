@@ -1,274 +1,207 @@
-//! Finds out when a replica without a vote may vote again: see [`crate::group::rejoin`].
+//! Gets a replica its vote back: see [`crate::group::rejoin`].
 //!
-//! An empty replica first asks the other members. If no founder has any data, the Raft group is new. Every other
-//! founder must confirm that, because a single one may have the only copy of acknowledged entries. Otherwise the
-//! replica joined later, or lost its disk. Then it forgot its vote, too, and thus which leaders it had followed. So
-//! it accepts only the newest leader that enough other members know, or a newer one. Enough means that
-//! one member of every quorum this replica was ever part of is among them: that member knows the leader of all that the
-//! quorum committed. This ends as soon as the other voters have a leader and answer.
-//!
-//! Until then it also accepts no entries: an older leader, which does not know that it was replaced, would count it as a
-//! member of its quorum. Only if each other voter answers, and too many of them are empty as well, does it accept entries
-//! without a vote: nobody then has entries of a newer leader that could be lost.
+//! A replica that may have lost its vote first asks the other replicas which leaders it may follow
+//! ([`decisions::permit`]). Until then it accepts no entries: an older leader, which does not know that it was
+//! replaced, would count it as a member of its quorum. It votes again when it has applied all that such a leader had.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use decisions::{ReplicaView, listen_time, permit};
 use futures::future::join_all;
+use machine::catalog::Catalog;
 use machine::names::{NodeId, RaftGroupId};
 use proto::peer;
+use store::commit_log::EntryId;
+use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::group::Group;
-use crate::group::rejoin::{Leadership, ROLE_REJOINING};
+use crate::group::rejoin::{Leadership, Loss, ROLE_REJOINING};
+use crate::membership::bootstrap::Reminder;
 use crate::node::NodeInner;
 use crate::peers::pool::Lane;
 
-/// How often the replica checks whether it is complete.
+/// How often the replica asks the other replicas, and checks whether it is complete.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How often an empty replica asks the other members.
-const ASK_EVERY: Duration = Duration::from_millis(50);
-/// How often it logs that it is waiting.
-const LOG_EVERY: Duration = Duration::from_secs(10);
-/// Timeout for a member's answer.
+/// Timeout for the answer of a peer, or of the leader of `meta`.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-
-/// The end of a leader's log when this replica first asked for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct CatchUpTarget {
-    leader: Leadership,
-    index: u64,
-}
-
-/// The origin of an empty replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
-    /// The cluster is new.
-    New,
-    /// The cluster is not new, but this replica's disk is. The replica may have followed leaders up to this one.
-    Late { newest: Leadership },
-}
-
-/// Waits until this replica may vote. Returns whether the Raft group may still need its first leader to initialize
-/// it. That is so if the replica had a vote from the start, or if no founder has data.
-pub(crate) async fn wait_to_vote(node: &Arc<NodeInner>, group: &Group) -> bool {
-    if !group.recovery.bars_votes() {
-        return true;
-    }
-    let mut oldest = Leadership::default();
-    if group.recovery.vote_lost() {
-        match node.unless_stopped(origin(node, group)).await {
-            None => return false,
-            Some(Origin::New) => {
-                group.recovery.follow_from(Leadership::default());
-                allow_votes(node, group);
-                return true;
-            }
-            Some(Origin::Late { newest }) => oldest = newest,
-        }
-        // The leader sends no entries to a replica that it does not know. Such a replica missed the start of its Raft group:
-        // the node was down when the group was added.
-        if node.unless_stopped(node.become_replica(group)).await.is_none() {
-            return false;
-        }
-    }
-    wait_until_complete(node, group, oldest).await;
-    false
-}
-
-/// Waits until enough members may vote to elect a leader.
-pub(crate) async fn wait_for_voting_quorum(node: &NodeInner, group: &Group) {
-    let members = node.founders(group.id).len();
-    loop {
-        let replicas = replicas(node, group.id).await;
-        let voices = replicas.iter().filter(|(_, replica)| replica.role != ROLE_REJOINING).count();
-        if voices + 1 > members / 2 {
-            return;
-        }
-        sleep(ASK_EVERY).await;
-    }
-}
 
 /// The leader of a Raft group according to the other members: the one with the newest term.
 pub(crate) async fn leader_elsewhere(node: &NodeInner, group: RaftGroupId) -> Option<NodeId> {
-    let replicas = replicas(node, group).await;
-    let led = replicas.iter().map(|(_, replica)| replica).filter(|replica| replica.leader != 0);
-    led.max_by_key(|replica| replica.term).map(|replica| NodeId(replica.leader))
+    let followed = node.other_replicas(group).await.into_iter().map(|view| view.followed);
+    followed.filter(|leader| leader.node != NodeId(0)).max().map(|leader| leader.node)
 }
 
-/// Asks the other members until the origin of this replica is clear.
-async fn origin(node: &NodeInner, group: &Group) -> Origin {
-    let mut logged = Instant::now();
-    loop {
-        let mut others = replicas(node, group.id).await;
-        let begun = others.iter().any(|(_, replica)| has_begun(replica));
-        let founders = node.founders(group.id);
-        let has_answered = |id: &NodeId| *id == node.id || others.iter().any(|(of, _)| of == id);
-        if !begun && founders.iter().all(|info| has_answered(&info.id)) {
-            return Origin::New;
-        }
-        let answer = others.len();
-        let newest = newest_leader(&others);
-        if begun && nobody_is_silent(node.id, &others) {
-            group.recovery.follow_from(newest);
-        }
-        // Members that are empty, too, know nothing.
-        others.retain(|(_, replica)| replica.role != ROLE_REJOINING);
-        if begun && know_all_terms(&others) {
-            group.recovery.follow_from(newest);
-            return Origin::Late { newest };
-        }
-        if logged.elapsed() >= LOG_EVERY {
-            logged = Instant::now();
-            let group = group.id;
-            tracing::warn!(%group, answer, begun, "empty replica: asking the other members whether the group is new");
-        }
-        sleep(ASK_EVERY).await;
+fn view(node: NodeId, replica: &peer::ReplicaStatus) -> ReplicaView {
+    let last = replica.last.map(|id| EntryId { term: id.term, leader: id.leader, index: id.index });
+    // Older versions report only the index. The entry is of their term at most.
+    let at_most = EntryId { term: replica.term, leader: replica.leader, index: replica.last_index };
+    ReplicaView {
+        node,
+        votes: replica.role != ROLE_REJOINING,
+        in_doubt: replica.in_doubt,
+        followed: Leadership { term: replica.term, node: NodeId(replica.leader) },
+        last: last.or((replica.last_index > 0).then_some(at_most)),
+        voters: replica.voters.iter().copied().map(NodeId).collect(),
     }
 }
 
-/// Whether every quorum has a member among these. Only voters count: learners do not know all leaders that the voters have
-/// followed. If the others can elect a leader, there are enough of them.
-fn know_all_terms(others: &[(NodeId, peer::ReplicaStatus)]) -> bool {
-    let voters = newest_voters(others);
-    // This replica is among the silent ones, if it is a voter.
-    let silent = voters.iter().filter(|id| !others.iter().any(|(of, _)| of.0 == **id)).count();
-    !voters.is_empty() && silent <= voters.len() / 2
-}
-
-/// Whether each voter except this one is among these.
-fn nobody_is_silent(own: NodeId, others: &[(NodeId, peer::ReplicaStatus)]) -> bool {
-    let voters = newest_voters(others);
-    let answered = |id: &u64| *id == own.0 || others.iter().any(|(of, _)| of.0 == *id);
-    !voters.is_empty() && voters.iter().all(answered)
-}
-
-/// The newest leader that one of these members followed.
-fn newest_leader(others: &[(NodeId, peer::ReplicaStatus)]) -> Leadership {
-    let followed = others.iter().map(|(_, replica)| leadership(replica));
-    followed.max().unwrap_or_default()
-}
-
-/// The leader that a replica follows.
-fn leadership(replica: &peer::ReplicaStatus) -> Leadership {
-    Leadership { term: replica.term, node: NodeId(replica.leader) }
-}
-
-/// The voters, according to the member with the newest entries.
-fn newest_voters(others: &[(NodeId, peer::ReplicaStatus)]) -> &[u64] {
-    let replicas = others.iter().map(|(_, replica)| replica);
-    let newest = replicas.max_by_key(|replica| (replica.term, replica.last_index));
-    newest.map_or(&[][..], |newest| newest.voters.as_slice())
-}
-
-/// Whether the replica has more than the entries that the first leader writes at the start.
-fn has_begun(replica: &peer::ReplicaStatus) -> bool {
-    replica.last_index.max(replica.committed_index).max(replica.applied_index).max(replica.snapshot_index) > 1
-}
-
-/// The status of the other members' replicas.
-async fn replicas(node: &NodeInner, group: RaftGroupId) -> Vec<(NodeId, peer::ReplicaStatus)> {
-    let members = node.members.known();
-    let others = members.iter().map(|info| info.id).filter(|id| *id != node.id);
-    let asked = others.map(|id| async move { Some((id, status_of(node, group, id).await?)) });
-    join_all(asked).await.into_iter().flatten().collect()
-}
-
-async fn status_of(node: &NodeInner, group: RaftGroupId, id: NodeId) -> Option<peer::ReplicaStatus> {
-    let mut client = node.peers.client(id, Lane::Control).ok()?;
-    let answer = timeout(ANSWER_WITHIN, client.status(peer::StatusRequest {})).await.ok()?.ok()?.into_inner();
-    // The node that replaces it at the same address does not know what it knew.
-    let is_it = answer.node == id.0;
-    answer.replicas.into_iter().find(|replica| is_it && replica.group == group.0)
-}
-
-/// Allows the replica to vote.
-fn allow_votes(node: &NodeInner, group: &Group) {
-    match group.recovery.end(&group.dir) {
-        Ok(()) => group.campaign_if_allowed(),
-        Err(error) => {
-            node.failure.tell(format!("{} is complete, but that cannot be recorded: {error}", group.id));
-        }
-    }
-}
-
-/// Returns when the replica may vote again, or when the node stops.
-async fn wait_until_complete(node: &NodeInner, group: &Group, oldest: Leadership) {
-    tracing::warn!(group = %group.id, "rebuilding this replica from its peers: it cannot vote until it is complete");
-    let mut goal: Option<CatchUpTarget> = None;
-    while node.unless_stopped(sleep(LOOK_EVERY)).await.is_some() {
-        let Some(leader) = group.followed().filter(|leader| *leader >= oldest) else { continue };
-        if goal.is_none_or(|goal| goal.leader != leader) {
-            goal = ask(node, group, leader).await;
-            if let Some(goal) = goal {
-                tracing::info!(group = %group.id, ?goal, "this replica must reach this entry before it votes again");
+impl NodeInner {
+    /// Returns when the replica may vote again.
+    pub(super) async fn regain_vote(&self, group: &Group) {
+        let oldest = SetOnce::new();
+        let catch_up = async {
+            let mut from = Leadership::default();
+            if group.recovery.vote_lost() {
+                from = *oldest.wait().await;
+                // The leader sends no entries to a replica that it does not know.
+                self.become_replica(group).await;
             }
-            continue;
-        }
-        let durable = group.store.log().pointers().durable_index;
-        let reached = goal.is_some_and(|goal| durable.is_some_and(|durable| durable >= goal.index));
-        // With a gap in its log the replica is not complete, however far the log reaches.
-        if !reached || group.store.is_rebuilding() {
-            continue;
-        }
-        allow_votes(node, group);
-        tracing::info!(group = %group.id, ?durable, "this replica is complete again");
-        return;
-    }
-}
-
-/// The end of the leader's log, if it still leads in that term.
-async fn ask(node: &NodeInner, group: &Group, leader: Leadership) -> Option<CatchUpTarget> {
-    let replica = status_of(node, group.id, leader.node).await?;
-    (leadership(&replica) == leader).then_some(CatchUpTarget { leader, index: replica.last_index })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Whether the members `heard` know enough about a group with these voters.
-    fn is_enough(voters: &[u64], heard: &[u64]) -> bool {
-        let status = |id: &u64| {
-            let replica = peer::ReplicaStatus { term: 1, voters: voters.to_vec(), ..Default::default() };
-            (NodeId(*id), replica)
+            self.until_complete(group, from).await;
         };
-        know_all_terms(&heard.iter().map(status).collect::<Vec<_>>())
+        tokio::select! {
+            biased;
+            () = self.ask_for_permit(group, &oldest), if group.recovery.vote_lost() => {}
+            () = catch_up => {}
+        }
+        self.allow_votes(group);
+        tracing::info!(group = %group.id, "this replica is complete");
     }
 
-    #[test]
-    fn a_member_of_every_quorum_must_have_answered() {
-        // Node 1 asks. With two silent voters it was a quorum.
-        assert!(!is_enough(&[1, 2, 3, 4, 5], &[2, 3]));
-        assert!(is_enough(&[1, 2, 3, 4, 5], &[2, 3, 4]));
-        assert!(is_enough(&[1, 2], &[2]));
-        // Three of five nodes are voters: what the learners 2 and 3 know does not matter.
-        assert!(!is_enough(&[1, 4, 5], &[2, 3, 4]));
-        assert!(is_enough(&[1, 4, 5], &[4, 5]), "it waits for learners");
-        // Node 1 has no vote, as far as one member knows. That one may have missed a lot.
-        assert!(!is_enough(&[2, 3, 4], &[2]));
-        assert!(is_enough(&[2, 3, 4], &[2, 3]));
-        assert!(!is_enough(&[], &[2, 3]) && !is_enough(&[1], &[2]));
+    /// Asks the other replicas until this one has all that they can permit. Sets the first leader that it may follow. Never returns.
+    async fn ask_for_permit(&self, group: &Group, oldest: &SetOnce<Leadership>) {
+        let in_doubt = group.recovery.loss() == Some(Loss::InDoubt);
+        if in_doubt {
+            self.learn_present_members(group).await;
+        }
+        let mut reminder = Reminder::new();
+        loop {
+            let others = self.other_replicas(group.id).await;
+            let own = view(self.id, &self.replica_status(group));
+            let placement = self.catalog.borrow().placements.get(&group.id).cloned();
+            match permit(&own, &others, placement.as_ref()) {
+                Ok(permit) => {
+                    group.recovery.follow_from(permit.oldest);
+                    let _ = oldest.set(permit.oldest);
+                    if let Some(longest) = permit.longest {
+                        tracing::info!(group = %group.id, ?longest, "all voters have answered: the longest log may be elected");
+                        group.recovery.elect_from(longest);
+                        group.campaign_if_allowed();
+                        if group.recovery.may_elect(own.last) {
+                            group.campaign_if_only_voter(self.id).await;
+                        }
+                    }
+                    if permit.longest.is_some() || !in_doubt {
+                        return pending().await;
+                    }
+                }
+                Err(silent) => reminder.waits_for(&self.missing_answers(group.id, in_doubt, &silent)),
+            }
+            sleep(LOOK_EVERY).await;
+        }
     }
 
-    #[test]
-    fn a_silent_voter_may_have_followed_a_newer_leader() {
-        let of =
-            |id| (NodeId(id), peer::ReplicaStatus { term: 1, voters: vec![1, 2, 3], ..Default::default() });
-        assert!(nobody_is_silent(NodeId(1), &[of(2), of(3)]));
-        assert!(!nobody_is_silent(NodeId(1), &[of(2)]));
-        assert!(!nobody_is_silent(NodeId(1), &[]));
+    /// An earlier image names the voters of its time, and this node may have been the only one. So a replica in doubt first
+    /// listens for calls of nodes that joined later, or reads the present placement. Never returns if the replica has moved since.
+    async fn learn_present_members(&self, group: &Group) {
+        if group.id == RaftGroupId::META {
+            group.until_initialized().await;
+            if group.voters() == [self.id] {
+                sleep(listen_time(&self.own().peer, !self.options.seeds.is_empty(), false)).await;
+            }
+            return;
+        }
+        while !self.until_confirmed_catalog().await.is_in_placement(self.id, group.id) {
+            let _ = self.catalog.clone().wait_for(|catalog| catalog.is_in_placement(self.id, group.id)).await;
+        }
     }
 
-    #[test]
-    fn the_newest_member_knows_the_voters() {
-        let of = |id, term, last_index, voters: &[u64]| {
-            let voters = voters.to_vec();
-            (NodeId(id), peer::ReplicaStatus { term, last_index, voters, ..Default::default() })
-        };
-        let old = of(2, 3, 90, &[2]);
-        assert!(know_all_terms(std::slice::from_ref(&old)));
-        assert!(!know_all_terms(&[old.clone(), of(3, 3, 91, &[1, 2, 3, 4, 5])]));
-        assert!(!know_all_terms(&[of(3, 4, 10, &[1, 2, 3, 4, 5]), old]));
+    /// The catalog with all that `meta` has committed. Waits for a quorum of `meta` as long as it takes.
+    pub(super) async fn until_confirmed_catalog(&self) -> Arc<Catalog> {
+        loop {
+            match self.confirmed_catalog(Instant::now() + ANSWER_WITHIN).await {
+                Ok(confirmed) => return confirmed.catalog,
+                Err(_) => sleep(LOOK_EVERY).await,
+            }
+        }
+    }
+
+    /// What a replica waits for, with the way out.
+    fn missing_answers(&self, group: RaftGroupId, in_doubt: bool, silent: &[NodeId]) -> String {
+        let (node, data) = (self.id, self.options.data.display());
+        let names: Vec<String> = silent.iter().map(|id| format!("node {id}")).collect();
+        let names = if names.is_empty() { "a node with the data".to_owned() } else { names.join(" and ") };
+        match in_doubt {
+            true => format!(
+                "{names}: its replica of {group} may be older than what it has acknowledged, so it does not vote. If that node \
+                 is lost for good, and this is the newest copy of this node's data, stop this node and run `ledgermq cluster \
+                 repair {node} --data {data} --trust`"
+            ),
+            false => format!(
+                "{names}: its replica of {group} is empty. If a majority of the replicas is lost, run `ledgermq cluster recover` \
+                 on a node that has the data. If all replicas of a broker group are lost, run `ledgermq cluster give-up`"
+            ),
+        }
+    }
+
+    /// The replicas of the other members that answer.
+    pub(super) async fn other_replicas(&self, group: RaftGroupId) -> Vec<ReplicaView> {
+        let members = self.members.known();
+        let others = members.iter().map(|info| info.id).filter(|id| *id != self.id);
+        let asked = others.map(|id| async move { Some(view(id, &self.replica_of(group, id).await?)) });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    async fn replica_of(&self, group: RaftGroupId, id: NodeId) -> Option<peer::ReplicaStatus> {
+        let mut client = self.peers.client(id, Lane::Control).ok()?;
+        let answer =
+            timeout(ANSWER_WITHIN, client.status(peer::StatusRequest {})).await.ok()?.ok()?.into_inner();
+        // The node that replaces it at the same address does not know what it knew.
+        let is_it = answer.node == id.0;
+        answer.replicas.into_iter().find(|replica| is_it && replica.group == group.0)
+    }
+
+    /// Allows the replica to vote.
+    pub(super) fn allow_votes(&self, group: &Group) {
+        if group.id == RaftGroupId::META {
+            // From now on the catalog gives tickets, but none for the broker groups that it has already.
+            let newest = group.replica().catalog().groups.iter().map(|group| group.0).max().unwrap_or(0);
+            if newest > self.members.identity().broker_groups {
+                self.follow_groups(&group.replica().catalog());
+            }
+        }
+        match group.recovery.end(&group.dir) {
+            Ok(()) => group.campaign_if_allowed(),
+            Err(error) => {
+                self.failure.tell(format!("{} is complete, but that cannot be recorded: {error}", group.id));
+            }
+        }
+    }
+
+    /// Returns when the replica has applied the whole log that a leader had when the replica first asked it. Its own log proves
+    /// nothing: that of a replica in doubt may end with entries that were never committed.
+    async fn until_complete(&self, group: &Group, oldest: Leadership) {
+        tracing::warn!(group = %group.id, "this replica catches up with its peers: it cannot vote until it is complete");
+        let mut goal: Option<(Leadership, u64)> = None;
+        loop {
+            sleep(LOOK_EVERY).await;
+            let Some(leader) = group.followed().filter(|leader| *leader >= oldest) else { continue };
+            if group.serves(self.id) {
+                return;
+            }
+            if goal.is_none_or(|(asked, _)| asked != leader) {
+                let replica = self.replica_of(group.id, leader.node).await;
+                let leads =
+                    |replica: &peer::ReplicaStatus| replica.role == "leader" && replica.term == leader.term;
+                goal = replica.filter(leads).map(|replica| (leader, replica.last_index));
+            }
+            // With a gap in its log the replica is not complete, however far the log reaches.
+            let applied = group.raft_state().applied;
+            if goal.is_some_and(|(_, index)| applied >= index) && !group.store.is_rebuilding() {
+                return;
+            }
+        }
     }
 }

@@ -1,19 +1,28 @@
-//! Starts a replica: in a new Raft group, which needs its first voters, or in one that exists.
+//! Starts a replica. It founds its Raft group if its node has a *ticket* for that. Any other empty replica only joins.
+//!
+//! A node gets the tickets of the first Raft groups when the cluster is founded, and that of a later broker group from the entry
+//! of `meta` that adds it ([`decisions::new_tickets`]). A ticket is stored in `node.json`, and removed when the
+//! Raft group has its first entry here. It proves that the replica has never voted.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use decisions::may_found;
 use machine::catalog::NodeInfo;
 use machine::names::{NodeId, RaftGroupId};
+use store::planted::{PlantedBug, planted};
+use tokio::time::{sleep, timeout};
 use wire::zones::{Located, alternate};
 
 use crate::group::Group;
+use crate::group::rejoin::Loss;
 use crate::membership::members::located;
-use crate::membership::rejoin;
 use crate::node::NodeInner;
 
-/// If the first leader of a Raft group has not initialized it after this time, another member does.
-const BOOTSTRAP_PATIENCE: Duration = Duration::from_secs(2);
+/// If the first leader of a Raft group has not initialized it after this time, another founder does.
+const FIRST_LEADER_WITHIN: Duration = Duration::from_secs(2);
+/// How often the first leader asks whether the other founders can vote.
+const ASK_EVERY: Duration = Duration::from_millis(20);
 
 /// The founder that initializes a Raft group and becomes its first leader. The leaderships of several groups are spread
 /// over the founders, and over their zones.
@@ -24,42 +33,83 @@ fn first_leader(group: RaftGroupId, founders: &[NodeInfo]) -> NodeId {
 }
 
 impl NodeInner {
-    /// Starts a replica: waits until it may vote. Then it joins its Raft group, or initializes a new one. Each new group
-    /// has a founder that initializes it and becomes its first leader: see [`first_leader`]. Another founder initializes
-    /// the group only if that does not happen in time.
+    /// Runs until the node stops: founds the Raft group, and gets the replica its vote whenever it has lost that.
     pub(crate) async fn start_replica(self: Arc<Self>, group: Group) {
-        // A replica that rejoins belongs to a Raft group that was initialized long ago.
-        if !rejoin::wait_to_vote(&self, &group).await {
-            return;
-        }
-        // If `meta` names the founders, all nodes start with the same voters, whichever peers they know.
-        let founders = self.founders(group.id);
-        // A node that joined the cluster does not know which members founded it.
-        let is_sure =
-            self.members.identity().founder || self.catalog.borrow().founders.contains_key(&group.id);
-        if !is_sure || !founders.iter().any(|info| info.id == self.id) {
-            return self.become_replica(&group).await;
-        }
-        let first = first_leader(group.id, &founders);
-        if first != self.id {
-            if tokio::time::timeout(BOOTSTRAP_PATIENCE, group.until_initialized()).await.is_ok() {
-                return;
+        let work = async {
+            self.until_founded().await;
+            match self.ticket(&group).await {
+                Some(founders) => self.found_group(&group, &founders).await,
+                None if !group.recovery.bars_votes() => group.campaign_if_only_voter(self.id).await,
+                None => {}
             }
-        } else {
-            // The other founders refuse to vote until they know that the cluster is new.
-            let _ =
-                tokio::time::timeout(BOOTSTRAP_PATIENCE, rejoin::wait_for_voting_quorum(&self, &group)).await;
-        }
-        group.initialize(&founders).await;
+            if self.members.identity().tickets.contains_key(&group.id) {
+                self.note(|identity| drop(identity.tickets.remove(&group.id)));
+            }
+            let mut losses = group.recovery.changes();
+            while losses.wait_for(Option::is_some).await.is_ok() {
+                // After a new doubt the answers of the peers no longer count.
+                tokio::select! {
+                    biased;
+                    _ = losses.changed() => {}
+                    () = self.regain_vote(&group) => {}
+                }
+            }
+        };
+        self.unless_stopped(Box::pin(work)).await;
     }
 
-    /// The first voters of a Raft group: the nodes that `meta` names, else all first members of the cluster.
-    pub(crate) fn founders(&self, group: RaftGroupId) -> Vec<NodeInfo> {
-        let mut founders = self.members.known().to_vec();
-        match self.catalog.borrow().founders.get(&group) {
-            Some(named) => founders.retain(|info| named.contains(&info.id)),
-            None => founders.retain(|info| self.options.members.iter().any(|member| member.id == info.id)),
+    /// The first voters of a Raft group, if this node may found it.
+    async fn ticket(&self, group: &Group) -> Option<Vec<NodeInfo>> {
+        let voters = match self.members.identity().tickets.remove(&group.id) {
+            None if planted(PlantedBug::EmptyReplicaFounds) => return self.inferred_founders(group).await,
+            ticket => ticket?,
+        };
+        let is_placed = self.catalog.borrow().placements.contains_key(&group.id);
+        if is_placed && !may_found(&voters, self.until_confirmed_catalog().await.placements.get(&group.id)) {
+            return None;
         }
-        founders
+        let is_unused = matches!(group.recovery.loss(), None | Some(Loss::Everything));
+        let mut founders = self.members.known().to_vec();
+        founders.retain(|info| voters.contains(&info.id));
+        // All founders must write the same first entry.
+        (is_unused && founders.len() == voters.len()).then_some(founders)
+    }
+
+    /// A planted bug: an empty founder takes its group for new if no replica that answers has entries.
+    async fn inferred_founders(&self, group: &Group) -> Option<Vec<NodeInfo>> {
+        let named = self.catalog.borrow().founders.get(&group.id).cloned()?;
+        let is_empty = group.recovery.loss() == Some(Loss::Everything);
+        let is_silent = self.other_replicas(group.id).await.iter().all(|view| view.last.is_none());
+        (is_empty && is_silent && named == [self.id]).then(|| vec![self.own()])
+    }
+
+    /// Lets the replica vote, and returns when the Raft group has its first entry here. Each group has one founder that writes it
+    /// and becomes the first leader: see [`first_leader`]. Another founder writes it only if that does not happen in time.
+    async fn found_group(&self, group: &Group, founders: &[NodeInfo]) {
+        self.allow_votes(group);
+        if first_leader(group.id, founders) == self.id {
+            // An election that begins before the others can vote fails, and the next one takes a second.
+            let can_win = async {
+                while 2 * self.voting_founders(group, founders).await <= founders.len() {
+                    sleep(ASK_EVERY).await;
+                }
+            };
+            let _ = timeout(FIRST_LEADER_WITHIN, can_win).await;
+        } else if timeout(FIRST_LEADER_WITHIN, group.until_initialized()).await.is_ok() {
+            return;
+        }
+        group.initialize(founders).await;
+    }
+
+    /// Number of founders that can vote, including this node.
+    async fn voting_founders(&self, group: &Group, founders: &[NodeInfo]) -> usize {
+        if founders.len() == 1 {
+            return 1;
+        }
+        let others = self.other_replicas(group.id).await;
+        1 + others
+            .iter()
+            .filter(|view| view.votes && founders.iter().any(|info| info.id == view.node))
+            .count()
     }
 }

@@ -6,8 +6,6 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use machine::catalog::Catalog;
 use machine::names::RaftGroupId;
-use machine::request::RequestError;
-use proto::peer::{HelloRequest, IntroduceRequest};
 use store::disk::Disk;
 use thiserror::Error;
 use tokio::sync::{SetOnce, mpsc, watch};
@@ -19,18 +17,19 @@ use crate::failure::Failure;
 use crate::group::snapshot::pace::Pace;
 use crate::group::{Group, GroupOpenError, GroupSetup};
 use crate::limits::{PEER_EVENTS_QUEUED_MAX, READING_KIB_MAX};
-use crate::membership::identity;
 use crate::membership::members::Members;
+use crate::membership::{cluster_id, hello, identity, runs};
 use crate::node::data_lock;
 use crate::node::options::NodeOptions;
 use crate::node::{Node, NodeInner, server};
 use crate::peers::clocks::PeerClocks;
 use crate::peers::liveness::Presence;
-use crate::peers::pool::{FORMAT_VERSION, PeerEvent, PeerPool, PeerWatch};
+use crate::peers::pool::PeerPool;
+use crate::peers::runs::Runs;
+use crate::peers::watch::{PeerEvent, PeerWatch};
 use crate::platform::{self, TcpListener};
 use crate::routing::forward::Forwarder;
 use crate::routing::groups::Groups;
-use crate::routing::route::Leader;
 use crate::tier::reader::TierReader;
 
 /// The reason why a node does not start.
@@ -78,12 +77,13 @@ pub(crate) async fn start(mut options: NodeOptions) -> Result<Node, StartError> 
     }
     let data_lock = data_lock::lock(&options.data)?;
     let configured = options.seeds.is_empty().then(|| options.members.clone());
-    let identity = identity::establish(&mut options).await?;
+    let mut identity = identity::establish(&mut options).await?;
+    let (known_runs, is_trusted) = runs::begin(&options, &mut identity)?;
     let configured = configured.unwrap_or_else(|| identity.restored.clone());
     let listener = TcpListener::bind(options.peer_bind)
         .await
         .map_err(|source| StartError::PeerPort { address: options.peer_bind, source })?;
-    let peers = PeerPool::new(options.id, &options.members, identity.tag, options.tls.clone())
+    let peers = PeerPool::new(Runs::new(options.id, known_runs), &options.members, options.tls.clone())
         .map_err(StartError::Options)?;
     let failure = Failure::new();
     let (catalog_sender, catalog) = watch::channel(Arc::new(Catalog::default()));
@@ -95,7 +95,6 @@ pub(crate) async fn start(mut options: NodeOptions) -> Result<Node, StartError> 
         let setup = GroupSetup {
             id,
             node: options.id,
-            alone: options.members.len() == 1,
             cluster: options.cluster.clone(),
             data: options.data.clone(),
             disk: disk.clone(),
@@ -111,6 +110,9 @@ pub(crate) async fn start(mut options: NodeOptions) -> Result<Node, StartError> 
     let level = catalog.borrow().feature_level;
     if let Some(why) = options.reads_up_to.falls_short_of(level) {
         return Err(StartError::Options(why));
+    }
+    if let Some(id) = identity.cluster_id.or_else(|| cluster_id::in_tables(groups.get(RaftGroupId::META)?)) {
+        peers.runs().set_cluster(id);
     }
     let inner = Arc::new(NodeInner {
         reading: tokio::sync::Semaphore::new(READING_KIB_MAX as usize),
@@ -146,30 +148,22 @@ pub(crate) async fn start(mut options: NodeOptions) -> Result<Node, StartError> 
         options,
     });
     inner.resume_clock();
-    inner.clone().run(listener);
+    inner.clone().run(listener, is_trusted);
     Ok(Node { inner })
 }
 
 impl NodeInner {
-    /// Starts the node's background tasks.
-    fn run(self: Arc<Self>, listener: TcpListener) {
+    /// Starts the node's background tasks. `is_trusted`: an operator has vouched for the data directory.
+    fn run(self: Arc<Self>, listener: TcpListener, is_trusted: bool) {
         self.spawn(server::serve(self.clone(), listener));
         let (events, receiver) = mpsc::channel(PEER_EVENTS_QUEUED_MAX);
-        let hello = HelloRequest {
-            cluster: self.options.cluster.clone(),
-            options_fingerprint: self.members.tag(),
-            node: self.id.0,
-            format_version: FORMAT_VERSION,
-        };
-        let introduction = IntroduceRequest {
-            cluster: self.options.cluster.clone(),
-            format_version: FORMAT_VERSION,
-            from: Some(crate::membership::bootstrap::to_member(&self.own())),
-            ..IntroduceRequest::default()
-        };
-        let watch =
-            PeerWatch::new(&self.peers, hello, introduction, events, &self.clocks, self.stop.subscribe());
+        let hello = hello::of(Arc::downgrade(&self));
+        let watch = PeerWatch::new(&self.peers, hello, events, &self.clocks, self.stop.subscribe());
+        let node = self.clone();
+        self.spawn(async move { node.unless_stopped(node.found_cluster()).await.unwrap_or_default() });
+        self.spawn(self.clone().follow_runs(is_trusted));
         self.spawn(self.clone().follow_peers(receiver));
+        self.spawn(self.clone().greet_seeds(watch.clone()));
         self.spawn(self.clone().follow_catalog(watch));
         for group in self.groups.values() {
             self.run_group(group);
@@ -202,6 +196,7 @@ impl NodeInner {
                     self.shorten_undelivered(id);
                 }
                 PeerEvent::Removed => self.was_removed(),
+                PeerEvent::Beside(peer) => self.runs_beside_another(peer),
                 PeerEvent::Crashed(id) => {
                     tracing::warn!(node = %id, "peer process exited");
                     self.presence.down(id, true);
@@ -216,29 +211,6 @@ impl NodeInner {
         let stopped = group.follow_leaders().await;
         if let Some(fatal) = stopped.filter(|_| !self.is_stopping()) {
             self.failure.tell(format!("{} stopped: {fatal}", group.id));
-        }
-    }
-
-    /// See [`Node::ready`].
-    pub(crate) async fn until_ready_to_serve(&self, deadline: Instant) -> Result<(), RequestError> {
-        // Not the groups that are only on other nodes: load balancers leave out a node that is not ready, and the loss of one
-        // of these groups would take away every node of the cluster.
-        let held: Vec<RaftGroupId> = self.groups.ids().collect();
-        for id in held {
-            loop {
-                match self.leader(id) {
-                    Leader::Here if self.group(id)?.serves(self.id) => break,
-                    Leader::At(id) if self.presence.is_up(id) => break,
-                    _ if Instant::now() >= deadline => return Err(RequestError::NoLeader { group: id }),
-                    _ => self.wait_for_leader_change(id, deadline).await,
-                }
-            }
-        }
-        let mut catalog = self.catalog.clone();
-        let known = catalog.wait_for(|catalog| !catalog.groups.is_empty());
-        match timeout_at(deadline, known).await {
-            Ok(_) => Ok(()),
-            Err(_) => Err(RequestError::NoLeader { group: RaftGroupId::META }),
         }
     }
 

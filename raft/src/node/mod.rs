@@ -35,6 +35,7 @@ pub use crate::membership::give_up::Remains;
 pub(crate) use crate::membership::identity::Identity;
 pub use crate::membership::moves::Move;
 pub use crate::membership::nodes::Removal;
+pub use crate::membership::readiness::NotReady;
 pub use crate::membership::voters::VoterChange;
 pub use crate::reports::backup::{CopyError, LogRange, ReplicaCopy};
 pub use crate::reports::digest::{NodeDigest, ReplicaDigest};
@@ -257,13 +258,14 @@ impl Node {
         }
     }
 
-    /// Waits until this node knows a serving leader for every Raft group that it has a replica of.
+    /// Waits until this node is ready: in each of its Raft groups the present leader has reached this process, and the replica
+    /// has its data and its vote.
     ///
     /// # Errors
-    /// [`RequestError::NoLeader`] names the first Raft group without a leader at the deadline.
+    /// The first reason why it is not ready at the deadline.
     #[inline(never)]
-    pub fn ready(&self, deadline: Instant) -> BoxFuture<'_, Result<(), RequestError>> {
-        Box::pin(self.inner.until_ready_to_serve(deadline))
+    pub fn ready(&self, deadline: Instant) -> BoxFuture<'_, Result<(), NotReady>> {
+        Box::pin(self.inner.until_node_is_ready(deadline))
     }
 
     /// Sets the handler for requests from the client edges of other nodes.

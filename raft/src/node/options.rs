@@ -53,7 +53,7 @@ impl NodeOptions {
         own.cloned().expect("a node is among its members")
     }
 
-    /// A hash of everything that all nodes of a cluster must agree on. Peers with different hashes reject each other.
+    /// A hash of everything that the founders of a cluster must agree on.
     pub fn fingerprint(&self) -> u64 {
         let mut text = format!("{}\n{}\n{}", FORMAT_VERSION, self.cluster, self.broker_groups);
         let mut members: Vec<_> = self.members.iter().collect();
@@ -62,18 +62,6 @@ impl NodeOptions {
             text.push_str(&format!("\n{} {}", member.id, member.peer));
         }
         hash64(text.as_bytes())
-    }
-
-    /// The tag of the cluster that the members found. `incarnation` is that of this node.
-    ///
-    /// A node that founds a cluster alone does so again if it loses its data. The nodes that joined the first cluster must
-    /// reject it then: they would take it for their old voter, and overwrite messages that it has acknowledged. Several
-    /// founders need the same tag, so their incarnations are no part of it.
-    pub(crate) fn founding_tag(&self, incarnation: u64) -> u64 {
-        match self.members.len() {
-            1 => hash64(format!("{} {incarnation}", self.fingerprint()).as_bytes()),
-            _ => self.fingerprint(),
-        }
     }
 }
 

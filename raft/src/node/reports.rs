@@ -114,9 +114,4 @@ impl<'a> Reports<'a> {
     pub fn forget_counts(self, gone: impl Fn(TopicId) -> bool) {
         self.inner.forget_counts(gone)
     }
-
-    /// The Raft group with the greatest lag on this node, and the lag: committed entries that this node has not applied.
-    pub fn lag(self) -> (RaftGroupId, u64) {
-        self.inner.lag()
-    }
 }

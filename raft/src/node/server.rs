@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use machine::names::{NodeId, RaftGroupId};
 use proto::appends::Append;
@@ -29,11 +30,13 @@ use crate::group::propose::{ProposeError, piece_len};
 use crate::group::snapshot::receive;
 use crate::group::snapshot::receive::ReceiveError;
 use crate::membership::bootstrap;
+use crate::membership::hello::Refusal;
 use crate::membership::voters::VoterChange;
 use crate::node::NodeInner;
 use crate::node::direct::DirectPeer;
-use crate::peers::pool::{CLUSTER_HEADER, FORMAT_VERSION, cluster_tag};
+use crate::peers::pool::{CLUSTER_HEADER, PASS_HEADER};
 use crate::peers::port;
+use crate::peers::runs::{Pass, Rejection};
 use crate::platform::{self, TcpListener};
 use crate::routing::forward::outcomes_out;
 use crate::routing::route::LeaderError;
@@ -42,16 +45,14 @@ pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send
 
 pub(super) struct PeerService {
     node: Arc<NodeInner>,
-    tag: String,
 }
 
 /// Serves the peer port until the node stops.
 pub(crate) async fn serve(node: Arc<NodeInner>, listener: TcpListener) {
     let stopped = node.stopped();
     let tls = node.options.tls.clone();
-    let tag = cluster_tag(node.members.tag());
     let entrance = bootstrap::serve(node.clone());
-    let service = DirectPeer::new(PeerService { node, tag });
+    let service = DirectPeer::new(PeerService { node });
     let services = Routes::new(platform::dated(service)).add_service(platform::dated(entrance));
     port::serve(listener, &tls, services, Box::pin(stopped)).await;
 }
@@ -60,37 +61,45 @@ pub(crate) async fn serve(node: Arc<NodeInner>, listener: TcpListener) {
 const NO_VOTE: &str = "this replica is being rebuilt: it cannot vote until it is complete";
 
 impl PeerService {
-    /// Every call except the hello names its cluster. The hello exists to explain a mismatch.
+    /// Checks the cluster and the process of the caller. Every call except the hello does, which exists to explain a mismatch.
     fn member<T>(&self, request: Request<T>) -> Result<T, Status> {
-        let tag = request.metadata().get(CLUSTER_HEADER).and_then(|value| value.to_str().ok());
-        match tag == Some(self.tag.as_str()) {
-            true => Ok(request.into_inner()),
-            false => Err(Status::failed_precondition("this node is of another cluster or has other options")),
-        }
+        let runs = self.node.peers.runs();
+        let tag = header(&request, CLUSTER_HEADER).and_then(|tag| u64::from_str_radix(tag, 16).ok());
+        let checked = match tag.is_some() && tag == runs.tag() {
+            true => pass(&request).map_or(Ok(()), |pass| runs.check(pass)),
+            false => Err(Rejection::OtherCluster),
+        };
+        checked
+            .map(|()| request.into_inner())
+            .map_err(|rejection| Status::failed_precondition(rejection.to_string()))
+    }
+
+    /// Resolves when the streams of a caller must end: this node stops, or has admitted another process in the caller's place.
+    fn ended(&self, pass: Option<Pass>) -> BoxFuture<'static, ()> {
+        let stopped = self.node.stopped();
+        let Some(pass) = pass else { return Box::pin(stopped) };
+        let replaced = self.node.peers.runs().replaced(pass.from);
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = stopped => {}
+                () = replaced => {}
+            }
+        })
     }
 
     fn group(&self, group: u32, target: u64) -> Result<&Group, String> {
         group_of(&self.node, group, target)
     }
+}
 
-    fn refusal(&self, hello: &HelloRequest) -> String {
-        let options = &self.node.options;
-        if hello.cluster != options.cluster {
-            return format!("this node is of cluster {:?}, not {:?}", options.cluster, hello.cluster);
-        }
-        if hello.format_version != FORMAT_VERSION {
-            return format!(
-                "this node speaks version {FORMAT_VERSION} of the peer protocol, not {}",
-                hello.format_version
-            );
-        }
-        if hello.options_fingerprint != self.node.members.tag() {
-            return "this is another cluster of the same name: a node founded it again after it lost its data, or the \
-                    nodes were first started with other cluster.broker_groups, cluster.members or cluster.seeds"
-                .to_owned();
-        }
-        String::new()
-    }
+fn header<'a, T>(request: &'a Request<T>, name: &'static str) -> Option<&'a str> {
+    request.metadata().get(name)?.to_str().ok()
+}
+
+/// The pass of a call. Older versions send none.
+fn pass<T>(request: &Request<T>) -> Option<Pass> {
+    header(request, PASS_HEADER)?.parse().ok()
 }
 
 /// Passes a leader's appends to the Raft group that the first one names.
@@ -133,25 +142,44 @@ impl Peer for PeerService {
     type AppendStream = Answers<AppendResponse>;
 
     async fn watch(&self, request: Request<HelloRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let refusal = self.refusal(request.get_ref());
-        let (caller, node) = (NodeId(request.get_ref().node), self.node.clone());
+        let (pass, caller, node) = (pass(&request), NodeId(request.get_ref().node), self.node.clone());
+        let mut first = HelloResponse::default();
+        let rejection = match node.take_hello(request.get_ref(), pass) {
+            Ok(()) => None,
+            Err(Refusal::Stranger(refusal)) => {
+                first.refusal = refusal;
+                Some(Rejection::OtherCluster)
+            }
+            Err(_) if node.peers.runs().tag().is_none() => {
+                return Err(Status::unavailable("this node has no data yet"));
+            }
+            Err(Refusal::Rejected(rejection)) => {
+                first.refusal = rejection.to_string();
+                Some(rejection)
+            }
+        };
+        first.beside = matches!(rejection, Some(Rejection::Beside(_)));
+        // A process whose place is taken must not renew its run: the other one would be outdated by it.
+        if matches!(rejection, None | Some(Rejection::Outdated(_))) {
+            first.pass = node.peers.runs().pass(caller).to_string();
+        }
         // This node knows nothing about a node of another cluster, whatever its id.
-        let is_ours = refusal.is_empty();
-        let news = move |refusal| HelloResponse {
+        let is_ours = rejection != Some(Rejection::OtherCluster);
+        let news = move |said| HelloResponse {
             node: node.id.0,
-            refusal,
             clock_ms: clock::now_ms(),
             wall_clock_ms: platform::wall_ms(),
             removed: is_ours && node.has_removed(caller),
+            ..said
         };
-        let first = news(refusal);
+        let first = news(first);
         let first = futures::stream::once(async move { Ok(first) });
         let clock = futures::stream::unfold(news, move |news| async move {
             tokio::time::sleep(clock::LEAD_EVERY).await;
-            Some((Ok(news(String::new())), news))
+            Some((Ok(news(HelloResponse::default())), news))
         });
         // Open as long as this process lives.
-        let open = first.chain(clock).take_until(self.node.stopped());
+        let open = first.chain(clock.take_until(self.ended(pass))).take_until(self.node.stopped());
         Ok(Response::new(Box::pin(open)))
     }
 
@@ -364,15 +392,16 @@ impl PeerService {
         &self,
         request: Request<impl Stream<Item = Result<Append, Status>> + Send + Unpin + 'static>,
     ) -> Result<Answers<AppendResponse>, Status> {
+        let ended = self.ended(pass(&request));
         let requests = self.member(request)?;
         // The headers go out at once: the leader sends nothing before it has them.
         let answers = futures::stream::once(appends(self.node.clone(), requests)).flatten();
-        Ok(Box::pin(answers.take_until(self.node.stopped())))
+        Ok(Box::pin(answers.take_until(ended)))
     }
 
     async fn ask_vote(&self, request: VoteRequest, pre: bool) -> Result<Response<VoteResponse>, Status> {
         let group = match self.group(request.group, request.target) {
-            Ok(group) if group.recovery.bars_votes() => Err(NO_VOTE.to_owned()),
+            Ok(group) if !group.may_vote(&request) => Err(NO_VOTE.to_owned()),
             other => other,
         };
         let group = match group {

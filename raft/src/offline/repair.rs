@@ -15,9 +15,10 @@ use store::tables::GroupTables;
 use thiserror::Error;
 
 use crate::group::damage::damage;
-use crate::group::rejoin;
 use crate::group::snapshot::rebuild;
 use crate::group::sole_voter::SoleVoter;
+use crate::group::{history, rejoin};
+use crate::membership::runs;
 use crate::node::{Identity, StartError, lock_data};
 
 /// The reason why a replica is not repaired. Nothing was changed.
@@ -166,7 +167,10 @@ impl Repair {
         let rejoins = matches!(rebuilding, Ok(Some(_)));
         let damage = match rebuilding {
             Ok(Some(_)) => None,
-            Ok(None) => damage(Arc::new(RealDisk), group, &dir, progress),
+            Ok(None) => match history::noted(&dir) {
+                Some(difference) => Some(format!("two histories: {difference}")),
+                None => damage(Arc::new(RealDisk), group, &dir, progress),
+            },
             Err(error) => Some(error.to_string()),
         };
         Found { group, damage, rejoins, is_only: self.only_here.contains(&group) }
@@ -211,6 +215,15 @@ impl Repair {
             changed.push(group);
         }
         Ok(changed)
+    }
+
+    /// Records that this directory has the newest data of its node, and that no other process uses a copy of it. Its next start
+    /// may have another name or address. Returns the replicas that were in doubt, and now vote again.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn trust(&self) -> Result<Vec<RaftGroupId>, RepairError> {
+        runs::trust(&self.data).map_err(|source| RepairError::Io { path: self.data.clone(), source })
     }
 
     /// Makes these replicas start again at the node's next start, with nothing but their votes.

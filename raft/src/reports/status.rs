@@ -9,7 +9,7 @@ use proto::peer;
 
 use crate::duties::space::{DiskLevel, DiskStatus};
 use crate::group::Group;
-use crate::group::rejoin::ROLE_REJOINING;
+use crate::group::rejoin::{Loss, ROLE_REJOINING};
 use crate::group::state::{RaftState, Role};
 use crate::node::NodeInner;
 use crate::peers::pool::Lane;
@@ -144,16 +144,6 @@ fn disk_in(status: &peer::DiskStatus) -> DiskStatus {
 }
 
 impl NodeInner {
-    /// See [`crate::node::Reports::lag`].
-    pub(crate) fn lag(&self) -> (RaftGroupId, u64) {
-        let lag = |group: &Group| {
-            let state = group.raft_state();
-            state.committed.saturating_sub(state.applied)
-        };
-        let all = self.groups.values().map(|group| (group.id, lag(group)));
-        all.max_by_key(|(_, lag)| *lag).unwrap_or((RaftGroupId::META, 0))
-    }
-
     /// A leader that no quorum has answered for this long does not count as one. It continues until it hears of
     /// another leader.
     fn quorum_silence_max(&self) -> Duration {
@@ -167,7 +157,7 @@ impl NodeInner {
     }
 
     /// The status of this node's replica of a Raft group.
-    fn replica_status(&self, group: &Group) -> peer::ReplicaStatus {
+    pub(crate) fn replica_status(&self, group: &Group) -> peer::ReplicaStatus {
         let state = group.raft_state();
         let pointers = group.store.log().pointers();
         let role = if group.recovery.bars_votes() { ROLE_REJOINING } else { name_of(state.role) };
@@ -184,6 +174,8 @@ impl NodeInner {
             unheard: state.leads() && !self.hears_a_quorum(&state),
             voters: state.voters.iter().map(|id| id.0).collect(),
             first_index: pointers.first_index,
+            last: pointers.last.map(|id| peer::LogId { term: id.term, leader: id.leader, index: id.index }),
+            in_doubt: group.recovery.loss() == Some(Loss::InDoubt),
             snapshot_index: group.dirs.current().map_or(0, |snapshot| snapshot.meta().last.index),
         }
     }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use machine::names::NodeId;
-use raft::node::{Node, NodeOptions};
+use raft::node::{Node, NodeOptions, NotReady};
+use tokio::time::Instant;
 
 use crate::cluster::{drain, message, test_deadline};
 use crate::joining::{Crowd, settled, stop, topic};
@@ -72,6 +73,11 @@ async fn two_clusters_of_one_seed_keep_their_messages() {
     let live: Vec<NodeId> = second.live_nodes().borrow().iter().map(|info| info.id).collect();
     assert!(!live.contains(&NodeId(1)), "the first cluster takes the seed for its member");
     assert_eq!(first_message(&again).await, "new");
+    let deadline = test_deadline();
+    while !matches!(again.ready(Instant::now()).await, Err(NotReady::Rival(_))) {
+        assert!(Instant::now() < deadline, "clients are still sent to the second cluster");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use tonic::Request;
 
 use crate::cluster::{Cluster, GROUP, LOOK_EVERY, test_deadline};
+use crate::refusals::tag_of;
 
 /// Entries without content, for a log that continues at `position`.
 fn blanks(indexes: std::ops::Range<u64>, saved_vote: Ballot, position: LogPosition) -> Vec<Bytes> {
@@ -69,7 +70,7 @@ async fn an_uncommitted_tail_gives_way_to_the_frames_of_a_snapshot() {
     };
     cluster.start_node(1).await;
     let options = cluster.options(1);
-    let tag = format!("{:016x}", options.fingerprint());
+    let tag = tag_of(&options);
     let mut client =
         PeerClient::connect(format!("http://{}", options.members[0].peer)).await.expect("connected");
     let first = last.index + 1;

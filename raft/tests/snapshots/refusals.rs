@@ -40,7 +40,7 @@ impl Forger {
         let last = group.replicas[0].last_index + 10;
         Forger {
             client: client.expect("connected"),
-            tag: format!("{:016x}", options.fingerprint()),
+            tag: tag_of(&options),
             target,
             header: SnapshotHeader {
                 group: GROUP.0,
@@ -209,7 +209,7 @@ async fn the_next_leader_completes_a_replica_whose_log_has_a_gap() {
     };
     let forger = Forger {
         client: PeerClient::connect(peer).await.expect("connected"),
-        tag: format!("{:016x}", options.fingerprint()),
+        tag: tag_of(&options),
         target: lagging,
         header: header.clone(),
     };
@@ -225,4 +225,11 @@ async fn the_next_leader_completes_a_replica_whose_log_has_a_gap() {
 
 fn frames(bytes: &'static [u8]) -> Part {
     Part::Frames(SnapshotFrames { frames: vec![bytes.into()] })
+}
+
+/// The cluster's tag, as the calls between nodes carry it.
+pub fn tag_of(options: &raft::node::NodeOptions) -> String {
+    let text = std::fs::read(options.data.join("node.json")).expect("the node has started");
+    let identity: serde_json::Value = serde_json::from_slice(&text).expect("JSON");
+    format!("{:016x}", identity["tag"].as_u64().expect("a tag"))
 }

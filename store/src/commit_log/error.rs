@@ -151,6 +151,19 @@ pub enum ReadError {
     },
 }
 
+/// Why entries cannot be removed from the end of the log.
+#[derive(Debug, Error)]
+pub(crate) enum TruncationError {
+    /// The entries up to this index are committed.
+    #[error(
+        "the entries up to {0} are committed, and may be the only copy of acknowledged messages. Nothing was removed"
+    )]
+    Committed(u64),
+    /// The place of the cut cannot be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
 /// Temporary errors of the process, not of the disk: too many open files, no memory, an interrupted call.
 const PASSING: [rustix::io::Errno; 5] = [
     rustix::io::Errno::MFILE,

@@ -56,8 +56,10 @@ pub use recovery::TornTail;
 pub use stepper::Stepper;
 pub use sync_meter::SyncMeter;
 
+use crate::commit_log::error::TruncationError;
 use crate::disk::Disk;
 use crate::limits::frame_bytes_max;
+use crate::planted::{PlantedBug, planted};
 use crate::position::LogPosition;
 use pointers::later;
 use prepare::{PrepareState, Preparer};
@@ -249,10 +251,8 @@ impl CommitLog {
     }
 
     /// Removes the entries after `index`, or all entries if there is no `index`. Readers see the change at once. Reads
-    /// the disk if the frame after `index` is not in memory.
-    ///
-    /// # Panics
-    /// If an entry after `index` was purged.
+    /// the disk if the frame after `index` is not in memory. If one of the entries is known to be committed, nothing is
+    /// removed, and the log fails.
     pub fn truncate_after(&self, index: Option<u64>, done: Completion) {
         let next = index.map_or(0, |index| index + 1);
         match self.truncation_to(next) {
@@ -300,7 +300,8 @@ impl CommitLog {
 
     /// Continues the log after `entry`, when a snapshot was installed. The next frame gets the position
     /// `next_position`. If the log already has the entry, it keeps everything. Otherwise it removes the entries after
-    /// the last one known to be committed; the rest can still be read.
+    /// the last one known to be committed; the rest can still be read. If another entry is committed in its place,
+    /// nothing is removed, and the log fails.
     ///
     /// # Panics
     /// If the entries known to be committed reach beyond `next_position`.
@@ -323,7 +324,7 @@ impl CommitLog {
             Ok(keep) => keep,
             Err(error) => {
                 self.inner.shared.poison(format!("cannot continue the log after {entry:?}: {error}"));
-                None
+                return self.enqueue(Task::Collect, done, |_| {});
             }
         };
         let end = keep.map_or(self.pointers().next_position, |truncation| truncation.end);
@@ -341,11 +342,11 @@ impl CommitLog {
         });
     }
 
-    /// Notes the last committed entry. The note becomes durable with a later write.
+    /// Notes the last committed entry, unless a later one is noted. The note becomes durable with a later write.
     pub fn save_committed(&self, entry: EntryId) {
         let mut state = self.inner.shared.lock();
         if entry.index < state.next_index() {
-            state.committed = Some(entry);
+            state.committed = later(state.committed, Some(entry));
         }
     }
 
@@ -411,14 +412,17 @@ impl CommitLog {
         self.inner.close();
     }
 
-    /// The truncation that makes `next` the index of the next frame; none if it already is.
-    fn truncation_to(&self, next: u64) -> Result<Option<Truncation>, ReadError> {
-        let (purged, end) = {
+    /// The truncation that makes `next` the index of the next frame; none if it already is. Every removal from the log's
+    /// end asks here, so no committed entry is ever removed (rule R11).
+    fn truncation_to(&self, next: u64) -> Result<Option<Truncation>, TruncationError> {
+        let (kept, end) = {
             let state = self.inner.shared.lock();
-            (state.purged, state.next_index())
+            let committed = state.committed.filter(|_| !planted(PlantedBug::CommittedIsTruncated));
+            (later(committed, state.purged), state.next_index())
         };
-        let first = purged.map_or(0, |purged| purged.index + 1);
-        assert!(next >= first, "cannot truncate to {next}: entries before {first} are purged");
+        if let Some(kept) = kept.filter(|kept| kept.index >= next) {
+            return Err(TruncationError::Committed(kept.index));
+        }
         if next >= end {
             return Ok(None);
         }

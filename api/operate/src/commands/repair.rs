@@ -26,6 +26,10 @@ pub struct RepairArgs {
     /// Continue without this node, by id: it was the only other voter, and its data is lost
     #[arg(long, value_name = "NODE_ID", conflicts_with = "groups")]
     without: Option<u64>,
+    /// Confirm that this directory is the newest copy of the node's data, and that its original never runs again. The node
+    /// then votes without waiting for its peers, and may start under another name
+    #[arg(long, conflicts_with_all = ["groups", "without"])]
+    trust: bool,
     #[command(flatten)]
     confirm: ConfirmArgs,
     #[command(flatten)]
@@ -43,6 +47,9 @@ impl RepairArgs {
         let repair = Repair::begin(&data, node).map_err(failure)?;
         if let Some(lost) = self.without {
             return self.continue_without(&repair, node, NodeId(lost));
+        }
+        if self.trust {
+            return self.trust(&repair, node);
         }
         let held = repair.groups().map_err(failure)?;
         if let Some(unknown) = self.groups.iter().find(|group| !held.contains(group)) {
@@ -82,6 +89,19 @@ impl RepairArgs {
         });
         let value = json!({ "node": node.0, "data": data, "groups": value.collect::<Vec<_>>() });
         self.output.print(&value, || text(node, &found, rebuilt));
+        Ok(())
+    }
+
+    /// Lets a copied or moved directory vote without the answers of its peers.
+    fn trust(&self, repair: &Repair, node: NodeId) -> Result<(), Failure> {
+        self.confirm.confirm(&format!(
+            "Is this the newest data of node {node}, and will no other copy of it ever run? An older copy that votes can lose \
+             acknowledged messages."
+        ))?;
+        let names: Vec<String> = repair.trust().map_err(failure)?.iter().map(ToString::to_string).collect();
+        let value = json!({ "node": node.0, "trusted": true, "groups": names });
+        self.output
+            .print(&value, || format!("node {node} will use its votes at its next start. Start it now."));
         Ok(())
     }
 

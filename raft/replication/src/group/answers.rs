@@ -6,6 +6,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use machine::names::NodeId;
+use openraft::entry::RaftEntry;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, TransferLeaderRequest as Transfer,
 };
@@ -20,7 +21,7 @@ use crate::group::Group;
 use crate::group::consensus::convert::{
     append_in, append_result_out, log_id_in, vote_in, vote_request_in, vote_response_out,
 };
-use crate::group::consensus::types::TypeConfig;
+use crate::group::consensus::types::{TypeConfig, entry_id_of};
 use crate::group::rejoin::Leadership;
 
 /// The leader that sent a request, as it names itself there.
@@ -37,6 +38,7 @@ impl Group {
         stopped: BoxFuture<'static, ()>,
     ) -> BoxStream<'static, Result<AppendResponse, Status>> {
         let (id, store, recovery) = (self.id, self.store.clone(), self.recovery.clone());
+        let group = self.clone();
         let before_snapshot = Arc::new(OnceLock::<AppendRequest>::new());
         let noted = before_snapshot.clone();
         // A damaged frame ends the stream here. The leader opens a new one and sends it again.
@@ -48,7 +50,8 @@ impl Group {
                 Err(())
             }
             Ok(request) => append_in(request)
-                .map_err(|error| tracing::error!(group = %id, %error, "append from a peer rejected")),
+                .map_err(|error| tracing::error!(group = %id, %error, "append from a peer rejected"))
+                .and_then(|request| group.take_append(request).ok_or(())),
             Err(status) => {
                 tracing::debug!(group = %id, %status, "append stream of a peer ended");
                 Err(())
@@ -58,13 +61,32 @@ impl Group {
         let accepted = accepted.filter_map(|request| futures::future::ready(request.ok()));
         // openraft uses this side of the stream until it ends.
         let accepted = accepted.take_until(stopped);
-        let answers = self.raft.stream_append(accepted).map(|answer| match answer {
-            Ok(result) => Ok(append_result_out(&result)),
+        let recovery = self.recovery.clone();
+        let answers = self.raft.stream_append(accepted).map(move |answer| match answer {
+            Ok(result) => Ok(AppendResponse {
+                intact: result.is_err() && recovery.is_intact(),
+                ..append_result_out(&result)
+            }),
             Err(fatal) => Err(Status::internal(fatal.to_string())),
         });
         let group = self.clone();
         let last = async move { group.ask_for_snapshot(before_snapshot.get()?).await };
         Box::pin(answers.chain(futures::stream::once(last).filter_map(futures::future::ready)))
+    }
+
+    /// The append, unless it contradicts a committed entry of this replica.
+    fn take_append(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Option<AppendEntriesRequest<TypeConfig>> {
+        let leader =
+            Leadership { term: request.vote.leader_id.term, node: NodeId(request.vote.leader_id.node_id) };
+        let entries = request.prev_log_id.into_iter().chain(request.entries.iter().map(RaftEntry::log_id));
+        if !self.shares_history(leader, entries.map(|id| entry_id_of(&id))) {
+            return None;
+        }
+        self.contact.record(leader, request.leader_commit.map_or(0, |id| id.index));
+        Some(request)
     }
 
     /// Answers an append while the log has a gap, of which openraft does not know: the leader's entries do not continue this
@@ -86,6 +108,11 @@ impl Group {
             Ok(_) => Ok(append_result_out(&Err(StreamAppendError::Conflict(previous)))),
             Err(error) => Err(Status::internal(error.to_string())),
         })
+    }
+
+    /// Whether this replica may vote for this candidate: see [`crate::group::rejoin`].
+    pub fn may_vote(&self, request: &VoteRequest) -> bool {
+        self.recovery.may_elect(request.last_log_id.as_ref().map(|id| entry_id_of(&log_id_in(id))))
     }
 
     /// Answers a candidate. `pre`: it only asks whether it would get the vote.

@@ -6,7 +6,7 @@
 //! group, and a node that finds this record at its start reads everything first.
 
 use std::fmt::Display;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -41,17 +41,21 @@ impl Faults {
         tables.on_disk_fault(Box::new(move |error| faults.tell(&error)));
     }
 
+    /// The advice for this replica.
+    pub(crate) fn remedy(&self) -> Remedy {
+        Remedy { group: self.group, node: self.node, data: self.data.clone(), is_sole: (self.is_sole)() }
+    }
+
     /// Reports that the replica cannot read its data: the node must stop.
     pub(crate) fn tell(&self, what: &dyn Display) {
         if self.met.set(what.to_string()).is_err() {
             return;
         }
-        let Faults { group, node, data, .. } = self;
-        let is_sole = (self.is_sole)();
+        let remedy = self.remedy();
+        let Remedy { group, is_sole, .. } = remedy;
         if !is_sole && let Err(error) = note(&self.dir, what) {
             tracing::warn!(%group, %error, "cannot record the fault for the next start");
         }
-        let remedy = Remedy { group: *group, node: *node, data: data.clone(), is_sole };
         let reason = format!("{group}: {what}. {remedy}");
         match is_sole {
             true => self.failure.tell_loss(reason),
@@ -75,10 +79,7 @@ pub(crate) fn is_noted(dir: &Path) -> bool {
 
 /// Removes the record after a check that found no damage.
 pub(crate) fn clear(dir: &Path) -> io::Result<()> {
-    match fs::remove_file(dir.join(MARKER)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other.and_then(|()| File::open(dir)?.sync_all()),
-    }
+    crate::group::rejoin::remove_marker(dir, MARKER)
 }
 
 #[cfg(test)]

@@ -110,23 +110,27 @@ impl Group {
         })
     }
 
-    /// Initializes a new Raft group with these nodes as voters. If it has voters, only a single node has an effect: it
-    /// campaigns, because it waits for no votes.
+    /// Writes the first entry of a new Raft group, with these nodes as voters, and campaigns. Has no effect if the replica
+    /// has an entry or a vote.
     #[inline(never)]
     pub fn initialize(&self, founders: &[NodeInfo]) -> BoxFuture<'_, ()> {
         let nodes: BTreeMap<u64, BasicNode> =
             founders.iter().map(|info| (info.id.0, BasicNode { addr: info.peer.clone() })).collect();
         Box::pin(async move {
-            match self.raft.is_initialized().await {
-                Ok(true) if nodes.len() == 1 => {
-                    let _ = self.raft.trigger().elect(false).await;
-                }
-                Ok(true) | Err(_) => {}
-                Ok(false) => {
-                    if let Err(error) = self.raft.initialize(nodes).await {
-                        tracing::debug!(group = %self.id, %error, "another node has initialized this group");
-                    }
-                }
+            if let Err(error) = self.raft.initialize(nodes).await {
+                tracing::debug!(group = %self.id, %error, "another node has initialized this group");
+            }
+        })
+    }
+
+    /// Campaigns at once if this node `own` is the only voter: it waits for no votes.
+    #[inline(never)]
+    pub fn campaign_if_only_voter(&self, own: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // The answer comes when Raft runs, and has reported its voters.
+            let runs = self.raft.is_initialized().await.is_ok();
+            if runs && self.voters() == [own] && !self.raft_state().leads() {
+                let _ = self.raft.trigger().elect(false).await;
             }
         })
     }

@@ -4,13 +4,16 @@ mod answers;
 pub mod coming;
 pub(crate) mod confirm;
 pub(crate) mod consensus;
+pub mod contact;
 pub mod counters;
 pub mod damage;
 pub(crate) mod fault;
+pub mod history;
 mod in_flight;
 mod leadership;
 pub mod members;
 mod moved;
+mod open_checks;
 mod open_error;
 pub mod propose;
 pub mod rejoin;
@@ -33,7 +36,7 @@ use machine::names::{NodeId, RaftGroupId};
 use machine::{MachineFailure, Replica};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, Raft, SnapshotPolicy};
-use store::commit_log::{CommitLog, LogIdentity, LogOptions};
+use store::commit_log::{CommitLog, EntryId, LogIdentity, LogOptions};
 use store::disk::Disk;
 use store::limits::SEGMENT_BYTES_MIN;
 use store::position::LogPosition;
@@ -43,17 +46,20 @@ use tokio::sync::watch;
 
 use crate::failure::Failure;
 use crate::group::confirm::ReadIndex;
+use crate::group::consensus::acknowledged::Acknowledged;
 use crate::group::consensus::applier::{Applier, SnapshotInstaller};
 use crate::group::consensus::log_store::LogStore;
 use crate::group::consensus::network::NetworkFactory;
 use crate::group::consensus::types::TypeConfig;
+use crate::group::contact::Contact;
 use crate::group::counters::{Counters, SyncClock};
 use crate::group::fault::Faults;
+use crate::group::open_checks::{check_log_has_applied, check_tables_have_purged, is_empty, prepare};
 use crate::group::open_error::{OpenFault, Remedy};
 use crate::group::propose::Proposer;
 use crate::group::rejoin::RecoveryState;
+use crate::group::snapshot::Builder;
 use crate::group::snapshot::pace::Pace;
-use crate::group::snapshot::{Builder, rebuild};
 use crate::group::sql_verdicts::SqlVerdicts;
 use crate::group::stall::Stall;
 use crate::group::wakers::Wakers;
@@ -85,8 +91,6 @@ pub struct GroupSetup {
     pub id: RaftGroupId,
     /// This node.
     pub node: NodeId,
-    /// Whether the cluster has no other node.
-    pub alone: bool,
     /// The cluster's name.
     pub cluster: String,
     /// The data directory of the node.
@@ -152,6 +156,9 @@ pub struct Group {
     sql_verdicts: Arc<SqlVerdicts>,
     /// Whether it lost its data and must not vote yet.
     pub recovery: Arc<RecoveryState>,
+    /// What it has heard from its leader.
+    pub contact: Arc<Contact>,
+    faults: Arc<Faults>,
     /// Whether it moved to another node: see `moved.rs`.
     moved: Arc<AtomicBool>,
     /// Whether its disk is stalled and another node leads.
@@ -187,11 +194,7 @@ impl Group {
     async fn open_replica(setup: GroupSetup) -> Result<Group, OpenFault> {
         let id = setup.id;
         let dir = setup.data.join("groups").join(id.to_string());
-        if let Err(error) = rejoin::remove_outdated(&dir) {
-            tracing::warn!(group = %id, %error, "cannot delete the outdated data of a repaired replica");
-        }
-        start_over_if_rebuilding(&setup, &dir)?;
-        check_after_fault(&setup, &dir)?;
+        let has_started_over = prepare(&setup, &dir)?;
         let log = open_log(&setup, &dir.join("log"))?;
         let snapshots = |source| OpenFault::Snapshots { group: id, source };
         let dirs = SnapshotDirs::open(&dir).map_err(snapshots)?;
@@ -201,7 +204,11 @@ impl Group {
             .map_err(|source| OpenFault::Tables { group: id, source })?;
         check_log_has_applied(id, &log, &replica)?;
         check_tables_have_purged(id, &log, &replica, &dirs)?;
-        if is_empty(&log, &replica, &dirs) && !setup.alone {
+        // After a crash the log may have noted less than the tables have applied. It must refuse to truncate these, too.
+        if let Some(applied) = replica.applied() {
+            log.save_committed(EntryId { term: applied.term, leader: applied.leader, index: applied.index });
+        }
+        if is_empty(&log, &replica, &dirs) {
             rejoin::note_empty(&dir).map_err(|source| OpenFault::Unnoted { group: id, source })?;
         }
         let failure = setup.failure.clone();
@@ -235,6 +242,7 @@ impl Group {
             installer,
         );
         let read_index = Arc::<ReadIndex>::default();
+        let acknowledged = Arc::<Acknowledged>::default();
         let network = NetworkFactory {
             group: id,
             peers: setup.peers,
@@ -242,8 +250,13 @@ impl Group {
             faults: faults.clone(),
             pace: setup.snapshot_pace,
             read_index: read_index.clone(),
+            acknowledged: acknowledged.clone(),
         };
-        let config = raft_config(&setup.cluster, &setup.tuning)
+        let recovery = Arc::new(RecoveryState::noted(&dir));
+        if has_started_over {
+            recovery.note_loss();
+        }
+        let config = raft_config(&setup.cluster, &setup.tuning, !recovery.bars_votes())
             .map_err(|reason| OpenFault::Consensus { group: id, reason })?;
         let raft = Raft::new(setup.node.0, Arc::new(config), network, store.clone(), applier).await.map_err(
             |error| match faults.met.get() {
@@ -253,8 +266,7 @@ impl Group {
         )?;
         let first_term = raft.metrics().borrow_watched().current_term;
         counters.opened(first_term);
-        let recovery = Arc::new(RecoveryState::noted(&dir));
-        raft.runtime_config().elect(!recovery.bars_votes());
+        let _ = acknowledged.raft.set(raft.clone());
         let stall = Arc::<Stall>::default();
         let frame_bytes_max = store.log().frame_bytes_max();
         let to = (id, raft.clone(), counters.clone());
@@ -270,6 +282,8 @@ impl Group {
             counters,
             sql_verdicts: Arc::default(),
             recovery,
+            contact: Arc::default(),
+            faults,
             moved: Arc::default(),
             stall,
             read_index,
@@ -375,34 +389,6 @@ impl Group {
     }
 }
 
-/// A replica that was being rebuilt when its process ended starts again with nothing but its vote.
-fn start_over_if_rebuilding(setup: &GroupSetup, dir: &Path) -> Result<(), OpenFault> {
-    let failed = |source| OpenFault::Rebuilding { group: setup.id, source };
-    let Some(saved_vote) = rebuild::noted(dir).map_err(failed)? else { return Ok(()) };
-    let make = || open_log(setup, &dir.join("log"));
-    rebuild::start_over(setup.disk.clone(), dir, saved_vote, make).map_err(failed)?
-}
-
-/// Whether there is no data: the replica or its disk is new.
-fn is_empty(log: &CommitLog, replica: &Replica, dirs: &SnapshotDirs) -> bool {
-    let pointers = log.pointers();
-    let no_log = log.saved_vote().is_none() && pointers.last.is_none() && pointers.purged.is_none();
-    no_log && replica.applied().is_none() && dirs.current().is_none()
-}
-
-/// Reads all data of a replica that had a disk fault in its last run, before it continues.
-fn check_after_fault(setup: &GroupSetup, dir: &Path) -> Result<(), OpenFault> {
-    if !fault::is_noted(dir) {
-        return Ok(());
-    }
-    tracing::warn!(group = %setup.id, "disk fault in the last run: checking all data of this replica, which takes a while");
-    if let Some(damage) = damage::damage(setup.disk.clone(), setup.id, dir, |_| ()) {
-        return Err(OpenFault::Damaged { group: setup.id, damage });
-    }
-    tracing::warn!(group = %setup.id, "no damage found: the stored data is sound");
-    fault::clear(dir).map_err(|source| OpenFault::Suspect { group: setup.id, source })
-}
-
 fn open_log(setup: &GroupSetup, dir: &Path) -> Result<CommitLog, OpenFault> {
     let identity = LogIdentity { cluster: setup.cluster.clone(), node: setup.node.0, group: setup.id.0 };
     let options = LogOptions {
@@ -418,40 +404,7 @@ fn open_log(setup: &GroupSetup, dir: &Path) -> Result<CommitLog, OpenFault> {
         .map_err(|source| OpenFault::Log { group: setup.id, source })
 }
 
-/// Rule R1: the log has every entry that the tables have applied.
-fn check_log_has_applied(group: RaftGroupId, log: &CommitLog, replica: &Replica) -> Result<(), OpenFault> {
-    let Some(applied) = replica.applied() else { return Ok(()) };
-    let last = log.pointers().last;
-    match last {
-        Some(last) if last.index >= applied.index => Ok(()),
-        _ => Err(OpenFault::LogBehindTables {
-            group,
-            applied: applied.index,
-            last: last.map_or(-1, |entry| entry.index as i64),
-        }),
-    }
-}
-
-/// Rule R2: the tables have applied every purged entry. If they have not, the snapshot has, and openraft starts with it.
-fn check_tables_have_purged(
-    group: RaftGroupId,
-    log: &CommitLog,
-    replica: &Replica,
-    dirs: &SnapshotDirs,
-) -> Result<(), OpenFault> {
-    let Some(purged) = log.pointers().purged.map(|entry| entry.index) else { return Ok(()) };
-    let applied = replica.applied().map(|entry| entry.index);
-    let snapshot = dirs.current().map(|snapshot| snapshot.meta().last.index);
-    match applied.max(snapshot) {
-        Some(reached) if reached >= purged => Ok(()),
-        _ => {
-            let applied = applied.map_or(-1, |index| index as i64);
-            Err(OpenFault::TablesBehindLog { group, applied, purged })
-        }
-    }
-}
-
-fn raft_config(cluster: &str, tuning: &GroupTuning) -> Result<Config, String> {
+fn raft_config(cluster: &str, tuning: &GroupTuning, campaigns: bool) -> Result<Config, String> {
     let election_ms = tuning.election_timeout.as_millis() as u64;
     let election_ms_max = election_ms * ELECTION_SPREAD_PERCENT / 100;
     let config = Config {
@@ -463,9 +416,7 @@ fn raft_config(cluster: &str, tuning: &GroupTuning) -> Result<Config, String> {
         quorum_loss_probe_interval: Some(election_ms * 5),
         // A restarted leader does not know what other nodes did meanwhile, so it asks for votes.
         enable_leader_restore: Some(false),
-        // A follower that lost acknowledged entries gets them again. If the leader stopped instead, the loss of one
-        // disk would cost two nodes.
-        allow_log_reversion: Some(true),
+        enable_elect: campaigns,
         // This node triggers snapshots and purges itself (`raft/src/duties/tick.rs`). A lagging follower gets entries as long
         // as the log has them.
         snapshot_policy: SnapshotPolicy::Never,

@@ -22,7 +22,8 @@ impl Group {
 
     /// Allows the replica to campaign if it may vote and is still on this node.
     pub fn campaign_if_allowed(&self) {
-        self.raft.runtime_config().elect(!self.recovery.bars_votes() && !self.has_moved());
+        let may_win = self.recovery.may_elect(self.store.log().pointers().last);
+        self.raft.runtime_config().elect(may_win && !self.has_moved());
     }
 
     /// Makes the replica stop campaigning, until [`Group::campaign_if_allowed`] is called.

@@ -104,6 +104,9 @@ pub enum OpenFault {
         /// The damaged part, and the position of the damage.
         damage: String,
     },
+    /// The replica has committed other entries than its leader: see [`crate::group::history`].
+    #[error("{0}")]
+    Diverged(String),
     /// The replica had a disk fault in its last run. Its data is sound, but the record of the fault cannot be removed.
     #[error("{group} had a disk fault in its last run, and the record of it cannot be removed: {source}")]
     Suspect {
@@ -158,6 +161,7 @@ impl GroupOpenError {
             OpenFault::Snapshots { source, .. } => !matches!(source, SnapshotError::Io { .. }),
             OpenFault::LogBehindTables { .. }
             | OpenFault::TablesBehindLog { .. }
+            | OpenFault::Diverged(_)
             | OpenFault::Damaged { .. } => true,
             OpenFault::Tables { .. }
             | OpenFault::Suspect { .. }
@@ -192,6 +196,9 @@ impl fmt::Display for GroupOpenError {
                 write!(f, "{fault}. If you cannot: {remedy}")
             }
             OpenFault::Damaged { .. } => write!(f, "{fault}. {remedy}"),
+            OpenFault::Diverged(difference) => {
+                f.write_str(&super::history::two_histories(difference, remedy))
+            }
             OpenFault::Log { .. }
             | OpenFault::Suspect { .. }
             | OpenFault::Rebuilding { .. }

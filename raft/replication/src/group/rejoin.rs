@@ -10,85 +10,163 @@
 //! A file in the Raft group's directory records this state. The damaged data is kept beside it until the replica is
 //! complete.
 //!
-//! A replica without any data may be new, or may have lost its disk together with its vote. It cannot know which. So
-//! it does not vote until it has found out (`raft/src/membership/rejoin.rs`), and the file records that its vote is
-//! lost, too. Without its vote it cannot tell a deposed leader from the current one: with a deposed leader it would
-//! acknowledge other entries at the place of acknowledged ones. So it follows no leader until it knows the oldest one that
-//! it may follow.
+//! An empty replica may have lost its disk together with its vote, so the file records that its vote is lost, too. Without its
+//! vote it cannot tell a deposed leader from the current one: with a deposed leader it would acknowledge other entries at the
+//! place of acknowledged ones. So it follows no leader until it knows the oldest one that it may follow
+//! (`raft/src/membership/rejoin.rs`).
+//!
+//! A replica is *in doubt* if its data may be an earlier image, or a copy that another process uses. It may have forgotten votes
+//! and entries, so the same rules apply. But it has data: if it knows the logs of all voters, it may elect the longest one.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use machine::names::NodeId;
+pub use decisions::Leadership;
+use store::commit_log::EntryId;
 use store::planted::{PlantedBug, planted};
+use tokio::sync::watch;
 
 /// The role of a replica that must not vote, in status reports.
 pub const ROLE_REJOINING: &str = "rejoining";
-/// If this file exists, the replica must not vote.
+/// If this file exists, the replica must not vote. Its content tells what it has lost.
 const MARKER: &str = "rejoining";
-/// Its content if the vote may be lost, too.
-const VOTE_LOST: &[u8] = b"vote lost\n";
+/// The same file until it is complete.
+const NEXT_MARKER: &str = "rejoining.new";
 /// The directory for damaged data until the replica is complete.
 pub const DAMAGED: &str = "damaged";
 /// The same directory after that, while it is deleted.
 const OUTDATED: &str = "damaged.outdated";
 
-/// A leader, in the order of leaders. One term may have several, one after the other: the one with the highest node is the
-/// newest.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Leadership {
-    /// Its term.
-    pub term: u64,
-    /// Its node, or 0 if unknown.
-    pub node: NodeId,
+/// What a replica has lost. Each loss includes the one before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Loss {
+    /// Its entries, but not its vote.
+    Entries,
+    /// Perhaps its newest entries and votes.
+    InDoubt,
+    /// All entries, and its vote.
+    Everything,
+}
+
+impl Loss {
+    /// The content of the file.
+    fn text(self) -> &'static [u8] {
+        match self {
+            Loss::Entries => b"",
+            Loss::InDoubt => b"in doubt\n",
+            Loss::Everything => b"vote lost\n",
+        }
+    }
+
+    /// The loss that the directory records. If the file cannot be read, the replica must not vote.
+    pub fn noted(dir: &Path) -> Option<Loss> {
+        match fs::read(dir.join(MARKER)) {
+            Ok(text) => [Loss::Entries, Loss::InDoubt].into_iter().find(|loss| loss.text() == text),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+            Err(_) => None,
+        }
+        .or(Some(Loss::Everything))
+    }
+}
+
+/// What a replica without its vote has learned from the other replicas.
+#[derive(Clone, Copy, Debug, Default)]
+struct Learned {
+    /// It follows only this leader and newer ones. `None`: it must not follow any leader yet.
+    oldest: Option<Leadership>,
+    /// The last entry of the longest log of all voters.
+    longest: Option<EntryId>,
 }
 
 /// Whether a replica must not vote.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct RecoveryState {
-    bars_votes: AtomicBool,
-    vote_lost: bool,
-    /// A replica without its vote follows only this leader and newer ones. `None`: it must not follow any leader yet.
-    oldest: Mutex<Option<Leadership>>,
+    loss: watch::Sender<Option<Loss>>,
+    /// Whether it may have lost entries since its process started, or before.
+    had_loss: AtomicBool,
+    learned: Mutex<Learned>,
 }
 
 impl RecoveryState {
     /// Reads the state from the directory.
     pub(crate) fn noted(dir: &Path) -> RecoveryState {
-        let vote_lost = match fs::read(dir.join(MARKER)) {
-            Ok(content) => content == VOTE_LOST,
-            Err(error) => error.kind() != io::ErrorKind::NotFound,
-        };
+        let loss = Loss::noted(dir);
         let oldest = planted(PlantedBug::EmptyReplicaFollowsAnyone).then(Leadership::default);
-        RecoveryState { bars_votes: AtomicBool::new(is_noted(dir)), vote_lost, oldest: Mutex::new(oldest) }
+        let learned = Mutex::new(Learned { oldest, longest: None });
+        RecoveryState { loss: watch::Sender::new(loss), had_loss: AtomicBool::new(loss.is_some()), learned }
     }
 
-    /// Whether the replica lost its vote, too.
+    /// What the replica has lost, until it is complete again.
+    pub fn loss(&self) -> Option<Loss> {
+        *self.loss.borrow()
+    }
+
+    /// Notifies whenever a loss begins or ends.
+    pub fn changes(&self) -> watch::Receiver<Option<Loss>> {
+        self.loss.subscribe()
+    }
+
+    /// Whether the replica may have lost its vote, too.
     pub fn vote_lost(&self) -> bool {
-        self.vote_lost
+        self.loss() > Some(Loss::Entries)
     }
 
     /// Whether the replica may follow this leader.
     pub fn may_follow(&self, leader: Leadership) -> bool {
         // With its vote, the replica refuses older leaders anyway.
-        !self.vote_lost || self.oldest().is_some_and(|oldest| leader >= oldest)
+        !self.vote_lost() || self.learned().oldest.is_some_and(|oldest| leader >= oldest)
     }
 
     /// Allows the replica to follow this leader and newer ones. It must never have followed a newer one.
     pub fn follow_from(&self, leader: Leadership) {
-        *self.oldest() = Some(leader);
+        self.learned().oldest = Some(leader);
     }
 
-    fn oldest(&self) -> MutexGuard<'_, Option<Leadership>> {
-        self.oldest.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Allows a replica in doubt to elect a candidate whose log reaches this entry. No voter may have a longer log.
+    pub fn elect_from(&self, longest: EntryId) {
+        self.learned().longest = Some(longest);
     }
 
-    /// Whether the replica must neither vote nor campaign.
+    /// Whether the replica may elect a candidate with this last entry. The candidate may be this replica.
+    pub fn may_elect(&self, last: Option<EntryId>) -> bool {
+        !self.bars_votes() || self.learned().longest.is_some_and(|longest| last >= Some(longest))
+    }
+
+    fn learned(&self) -> MutexGuard<'_, Learned> {
+        self.learned.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the replica must not use its vote as others do.
     pub fn bars_votes(&self) -> bool {
-        self.bars_votes.load(Ordering::Acquire)
+        self.loss().is_some()
+    }
+
+    /// Whether this process knows of no entry that the replica has acknowledged and lost.
+    pub(crate) fn is_intact(&self) -> bool {
+        !self.had_loss.load(Ordering::Acquire)
+    }
+
+    /// Records that the replica may lack entries that it has acknowledged.
+    pub(crate) fn note_loss(&self) {
+        self.had_loss.store(true, Ordering::Release);
+    }
+
+    /// Puts a running replica in doubt. What it has learned before no longer counts. Durable.
+    ///
+    /// # Errors
+    /// If the disk fails. The replica is in doubt all the same.
+    pub fn doubt(&self, dir: &Path) -> io::Result<()> {
+        self.note_loss();
+        let mut noted = Ok(());
+        self.loss.send_modify(|loss| {
+            *loss = Some(doubted(*loss));
+            *self.learned() = Learned::default();
+            noted = note_doubt(dir);
+        });
+        noted
     }
 
     /// Ends the state: the replica is complete. Durable. Deletes the damaged data.
@@ -97,8 +175,16 @@ impl RecoveryState {
     /// If the disk fails.
     pub fn end(&self, dir: &Path) -> io::Result<()> {
         record_end(dir)?;
-        self.bars_votes.store(false, Ordering::Release);
+        self.loss.send_replace(None);
         remove_outdated(dir)
+    }
+}
+
+/// The loss of a replica that comes into doubt. If it has no entries, its vote was all that it had.
+fn doubted(before: Option<Loss>) -> Loss {
+    match before {
+        None | Some(Loss::InDoubt) => Loss::InDoubt,
+        Some(Loss::Entries | Loss::Everything) => Loss::Everything,
     }
 }
 
@@ -111,7 +197,12 @@ fn record_end(dir: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         renamed => renamed.and_then(|()| File::open(dir)?.sync_all())?,
     }
-    match fs::remove_file(dir.join(MARKER)) {
+    remove_marker(dir, MARKER)
+}
+
+/// Removes a file of a replica's directory, durably.
+pub(crate) fn remove_marker(dir: &Path, name: &str) -> io::Result<()> {
+    match fs::remove_file(dir.join(name)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => File::open(dir)?.sync_all(),
     }
@@ -127,27 +218,50 @@ pub(crate) fn remove_outdated(dir: &Path) -> io::Result<()> {
 
 /// Whether the directory records that its replica must not vote.
 pub(crate) fn is_noted(dir: &Path) -> bool {
-    // If the directory cannot be read, the replica must not vote.
-    dir.join(MARKER).try_exists().unwrap_or(true)
+    Loss::noted(dir).is_some()
 }
 
-/// Records durably that a replica with its vote must not use it. If the vote is recorded as lost, that remains.
+/// Records durably that a replica drops its entries, and must not use its vote. If that may be lost, this remains.
 ///
 /// # Errors
 /// If the disk fails.
 pub fn note(dir: &Path) -> io::Result<()> {
-    write(dir, b"")
+    write(dir, if Loss::noted(dir) > Some(Loss::Entries) { Loss::Everything } else { Loss::Entries })
 }
 
 /// Records durably that a replica has lost its data and its vote.
 pub(crate) fn note_empty(dir: &Path) -> io::Result<()> {
-    write(dir, VOTE_LOST)
+    match Loss::noted(dir) {
+        // A node must start on a full disk, too.
+        Some(Loss::Everything) => Ok(()),
+        _ => write(dir, Loss::Everything),
+    }
 }
 
-fn write(dir: &Path, content: &[u8]) -> io::Result<()> {
-    let mut marker = OpenOptions::new().create(true).truncate(false).write(true).open(dir.join(MARKER))?;
-    marker.write_all(content)?;
+/// Records durably that a replica is in doubt.
+///
+/// # Errors
+/// If the disk fails.
+pub fn note_doubt(dir: &Path) -> io::Result<()> {
+    write(dir, doubted(Loss::noted(dir)))
+}
+
+/// Ends the doubt of a replica that is not open, because an operator vouches for its data. Returns whether it was in doubt.
+///
+/// # Errors
+/// If the disk fails.
+pub fn trust(dir: &Path) -> io::Result<bool> {
+    match Loss::noted(dir) {
+        Some(Loss::InDoubt) => remove_marker(dir, MARKER).map(|()| true),
+        _ => Ok(false),
+    }
+}
+
+fn write(dir: &Path, loss: Loss) -> io::Result<()> {
+    let mut marker = File::create(dir.join(NEXT_MARKER))?;
+    marker.write_all(loss.text())?;
     marker.sync_all()?;
+    fs::rename(dir.join(NEXT_MARKER), dir.join(MARKER))?;
     File::open(dir)?.sync_all()
 }
 
@@ -165,6 +279,8 @@ pub(crate) fn set_aside_data(dir: &Path, part: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use machine::names::NodeId;
+
     use super::*;
 
     #[test]
@@ -219,6 +335,21 @@ mod tests {
         assert!(!recovery.may_follow(new));
         recovery.follow_from(old);
         assert!(recovery.may_follow(new) && recovery.may_follow(old) && !recovery.may_follow(older));
+    }
+
+    #[test]
+    fn a_replica_in_doubt_elects_only_the_longest_log() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [shorter, longest] = [8, 9].map(|index| EntryId { term: 2, leader: 1, index });
+        let recovery = RecoveryState::noted(dir.path());
+        assert!(recovery.may_elect(Some(shorter)) && recovery.is_intact());
+        recovery.doubt(dir.path()).expect("noted");
+        assert!(!recovery.may_elect(Some(longest)) && !recovery.is_intact());
+        recovery.elect_from(longest);
+        assert!(recovery.may_elect(Some(longest)) && !recovery.may_elect(Some(shorter)));
+        assert_eq!(Loss::noted(dir.path()), Some(Loss::InDoubt));
+        note(dir.path()).expect("repaired");
+        assert!(!trust(dir.path()).expect("read"), "a replica without its entries got its vote back");
     }
 
     #[test]

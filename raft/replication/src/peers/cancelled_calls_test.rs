@@ -13,6 +13,7 @@ use tonic::service::Routes;
 
 use crate::peers::pool::{Lane, PeerPool};
 use crate::peers::port::serve;
+use crate::peers::runs::{KnownRuns, Run, Runs};
 use crate::tls::PeerTls;
 
 /// The first bytes of a client.
@@ -78,7 +79,8 @@ async fn late_answers_to_cancelled_calls_do_not_end_the_connection() {
         incarnation: 2,
         zone: String::new(),
     };
-    let pool = PeerPool::new(NodeId(1), &[info], 0, PeerTls::off()).expect("a valid address");
+    let runs = Runs::new(NodeId(1), KnownRuns::new(Some(1), Run::default(), Default::default()));
+    let pool = PeerPool::new(runs, &[info], PeerTls::off()).expect("a valid address");
     let mut calls = JoinSet::new();
     for _ in 0..CALLS {
         let mut client = pool.client(NodeId(2), Lane::Requests).expect("a known peer");

@@ -1,4 +1,4 @@
-//! The other nodes: connections to them and from them, whether they are alive, and their clocks.
+//! The other nodes: connections to them and from them, which processes they are, whether they are alive, and their clocks.
 
 #[cfg(all(test, not(feature = "simulation")))]
 mod cancelled_calls_test;
@@ -6,3 +6,5 @@ pub mod clocks;
 pub mod liveness;
 pub mod pool;
 pub mod port;
+pub mod runs;
+pub mod watch;

@@ -1,20 +1,17 @@
-//! Connections to the other nodes, and a watch over each of them.
+//! Connections to the other nodes.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use machine::catalog::NodeInfo;
 use machine::names::NodeId;
 use proto::appends::{self, Append};
-use proto::peer::entrance_client::EntranceClient;
 use proto::peer::peer_client::PeerClient;
-use proto::peer::{AppendRequest, AppendResponse, HelloRequest, IntroduceRequest};
-use tokio::sync::{mpsc, watch};
+use proto::peer::{AppendRequest, AppendResponse};
+use tokio::sync::mpsc;
 use tonic::body::Body;
 use tonic::codegen::http;
-use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
@@ -22,21 +19,20 @@ use tonic::{Status, Streaming};
 use tower::util::MapRequest;
 
 use crate::limits::{PEER_HTTP2_FRAME_BYTES, PEER_MESSAGE_BYTES_MAX};
-use crate::peers::clocks::PeerClocks;
+use crate::peers::runs::Runs;
 use crate::platform;
 use crate::tls::PeerTls;
 
 /// The header that names the cluster in every call.
 pub const CLUSTER_HEADER: &str = "x-ledgermq-cluster";
+/// The header with the caller's [`crate::peers::runs::Pass`].
+pub const PASS_HEADER: &str = "x-ledgermq-pass";
 /// The version of the peer protocol and of the frames in it.
 pub const FORMAT_VERSION: u32 = 1;
 
 const CONNECT_WAIT_MAX: Duration = Duration::from_millis(500);
 const PING_INTERVAL: Duration = Duration::from_millis(1000);
 const PING_WAIT_MAX: Duration = Duration::from_millis(3000);
-const REDIAL_PAUSE: Duration = Duration::from_millis(100);
-/// The first pause after a lost connection. It doubles each time. The sockets of a killed process close one by one.
-const REDIAL_PAUSE_IN_DOUBT: Duration = Duration::from_millis(2);
 const WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
 /// The connection to a node that a call uses. Each kind of call has its own, so that urgent calls never wait behind
@@ -53,19 +49,26 @@ pub enum Lane {
     Bulk,
 }
 
-/// Adds the cluster's tag to every call.
+/// Adds the cluster's tag and the pass of this process to every call.
 #[derive(Clone)]
-pub struct ClusterTag(MetadataValue<Ascii>);
+pub struct Credentials {
+    runs: Runs,
+    target: NodeId,
+}
 
-impl Interceptor for ClusterTag {
-    fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
-        request.metadata_mut().insert(CLUSTER_HEADER, self.0.clone());
+impl Interceptor for Credentials {
+    fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, Status> {
+        let tag = self.runs.tag().ok_or_else(|| Status::unavailable("the cluster is not founded yet"))?;
+        let pass = self.runs.pass(self.target).to_string();
+        for (header, text) in [(CLUSTER_HEADER, cluster_tag(tag)), (PASS_HEADER, pass)] {
+            request.metadata_mut().insert(header, text.try_into().expect("hexadecimal numbers"));
+        }
         Ok(request)
     }
 }
 
 /// A client of a peer.
-pub type Client = PeerClient<InterceptedService<Channel, ClusterTag>>;
+pub type Client = PeerClient<InterceptedService<Channel, Credentials>>;
 
 struct Peer {
     info: NodeInfo,
@@ -77,7 +80,7 @@ struct Peer {
 
 impl Peer {
     fn new(info: &NodeInfo, tls: &PeerTls) -> Result<Peer, String> {
-        let endpoint = endpoint(info)?;
+        let endpoint = endpoint(&info.peer)?;
         Ok(Peer {
             info: info.clone(),
             control: platform::connect_lazy(&endpoint, tls),
@@ -93,7 +96,7 @@ impl Peer {
 pub struct PeerPool {
     // A lock, because nodes join and leave. Never locked across an await.
     peers: Arc<RwLock<BTreeMap<NodeId, Peer>>>,
-    tag: ClusterTag,
+    runs: Runs,
     tls: PeerTls,
 }
 
@@ -102,9 +105,9 @@ pub fn cluster_tag(fingerprint: u64) -> String {
     format!("{fingerprint:016x}")
 }
 
-fn endpoint(info: &NodeInfo) -> Result<Endpoint, String> {
-    Endpoint::from_shared(format!("http://{}", info.peer))
-        .map_err(|error| format!("the peer address {} of node {} is invalid: {error}", info.peer, info.id))
+pub(super) fn endpoint(address: &str) -> Result<Endpoint, String> {
+    Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| format!("the peer address {address} is invalid: {error}"))
         .map(|endpoint| {
             endpoint
                 .connect_timeout(CONNECT_WAIT_MAX)
@@ -122,23 +125,33 @@ fn endpoint(info: &NodeInfo) -> Result<Endpoint, String> {
 }
 
 impl PeerPool {
-    /// Connections to all members except `own`. Each is opened when it is first used.
+    /// Connections to all members except this node. Each is opened when it is first used.
     ///
     /// # Errors
     /// If an address is malformed.
-    pub fn new(own: NodeId, members: &[NodeInfo], tag: u64, tls: PeerTls) -> Result<PeerPool, String> {
+    pub fn new(runs: Runs, members: &[NodeInfo], tls: PeerTls) -> Result<PeerPool, String> {
         let mut peers = BTreeMap::new();
-        for info in members.iter().filter(|info| info.id != own) {
+        for info in members.iter().filter(|info| info.id != runs.node()) {
             peers.insert(info.id, Peer::new(info, &tls)?);
         }
-        let tag = cluster_tag(tag).parse().map_err(|_| "the cluster's tag is not ASCII".to_owned())?;
-        Ok(PeerPool { peers: Arc::new(RwLock::new(peers)), tag: ClusterTag(tag), tls })
+        Ok(PeerPool { peers: Arc::new(RwLock::new(peers)), runs, tls })
+    }
+
+    /// The identity of this process, and the admitted processes of its peers.
+    pub fn runs(&self) -> &Runs {
+        &self.runs
+    }
+
+    pub(super) fn tls(&self) -> &PeerTls {
+        &self.tls
     }
 
     /// Replaces the members. A node with the same address keeps its connections. Returns the new nodes.
     pub fn set(&self, own: NodeId, members: &[NodeInfo]) -> Vec<NodeId> {
         let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
-        peers.retain(|id, _| members.iter().any(|info| info.id == *id));
+        let stays = |id: &NodeId| members.iter().any(|info| info.id == *id);
+        peers.keys().filter(|id| !stays(id)).for_each(|id| self.runs.forget(*id));
+        peers.retain(|id, _| stays(id));
         let mut new = Vec::new();
         for info in members.iter().filter(|info| info.id != own) {
             let known = peers.get(&info.id);
@@ -157,7 +170,7 @@ impl PeerPool {
         new
     }
 
-    fn info(&self, id: NodeId) -> Option<NodeInfo> {
+    pub(super) fn info(&self, id: NodeId) -> Option<NodeInfo> {
         let peers = self.peers.read().unwrap_or_else(PoisonError::into_inner);
         peers.get(&id).map(|peer| peer.info.clone())
     }
@@ -167,7 +180,7 @@ impl PeerPool {
     /// # Errors
     /// If this node does not know `target`.
     pub fn client(&self, target: NodeId, lane: Lane) -> Result<Client, String> {
-        Ok(self.over(self.channel(target, lane)?))
+        Ok(self.over(self.channel(target, lane)?, target))
     }
 
     /// Sends the appends of a channel to `target`. Returns its answers.
@@ -184,7 +197,8 @@ impl PeerPool {
         // The generated client would copy the frames into its body. So it sends none, and gets this body instead.
         let mut body = Some(appends::sent(appends));
         let with_body = move |request: http::Request<Body>| request.map(|_| body.take().unwrap_or_default());
-        let service = MapRequest::new(InterceptedService::new(channel, self.tag.clone()), with_body);
+        let credentials = Credentials { runs: self.runs.clone(), target };
+        let service = MapRequest::new(InterceptedService::new(channel, credentials), with_body);
         let mut client = PeerClient::new(service).max_decoding_message_size(PEER_MESSAGE_BYTES_MAX);
         Ok(client.append(futures::stream::empty::<AppendRequest>()).await?.into_inner())
     }
@@ -201,8 +215,8 @@ impl PeerPool {
         Ok(channel.clone())
     }
 
-    fn over(&self, channel: Channel) -> Client {
-        PeerClient::with_interceptor(channel, self.tag.clone())
+    pub(super) fn over(&self, channel: Channel, target: NodeId) -> Client {
+        PeerClient::with_interceptor(channel, Credentials { runs: self.runs.clone(), target })
             .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
     }
@@ -210,165 +224,5 @@ impl PeerPool {
     /// The ids of all peers.
     pub fn ids(&self) -> Vec<NodeId> {
         self.peers.read().unwrap_or_else(PoisonError::into_inner).keys().copied().collect()
-    }
-}
-
-/// An event from the watch over a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerEvent {
-    /// The peer answered.
-    Up(NodeId),
-    /// The connection ended, for an unknown reason.
-    Lost(NodeId),
-    /// The connection was reset and its port is closed: the process of the peer has exited.
-    Crashed(NodeId),
-    /// The peer reports that the cluster has removed this node.
-    Removed,
-}
-
-/// The end of a watched connection.
-enum SessionEnd {
-    /// The peer answered before, then the connection broke.
-    Lost,
-    /// No process listens at the peer's address.
-    NobodyListens,
-    /// The peer rejects this node, for this reason.
-    Refused(String),
-    /// The peer reports that the cluster has removed this node.
-    Removed,
-    /// The peer does not answer.
-    Unreachable,
-}
-
-fn is_refused(error: &(dyn std::error::Error + 'static)) -> bool {
-    let io = error.downcast_ref::<io::Error>();
-    io.is_some_and(|io| io.kind() == io::ErrorKind::ConnectionRefused)
-        || error.source().is_some_and(is_refused)
-}
-
-/// Keeps an idle call open to every peer, and reports when it ends.
-#[derive(Clone)]
-pub struct PeerWatch {
-    pool: PeerPool,
-    hello: HelloRequest,
-    /// For a node without an id at the address of a peer.
-    introduction: IntroduceRequest,
-    events: mpsc::Sender<PeerEvent>,
-    clocks: PeerClocks,
-    stop: watch::Receiver<bool>,
-}
-
-impl PeerWatch {
-    /// Watches no peer yet.
-    pub fn new(
-        pool: &PeerPool,
-        hello: HelloRequest,
-        introduction: IntroduceRequest,
-        events: mpsc::Sender<PeerEvent>,
-        clocks: &PeerClocks,
-        stop: watch::Receiver<bool>,
-    ) -> PeerWatch {
-        PeerWatch { pool: pool.clone(), hello, introduction, events, clocks: clocks.clone(), stop }
-    }
-
-    /// Starts a task for each of these peers. It ends when the peer leaves the cluster.
-    pub fn begin(&self, peers: impl IntoIterator<Item = NodeId>) {
-        peers.into_iter().for_each(|id| self.watch(id));
-    }
-
-    // Not generic, so that the watch is compiled in this crate.
-    #[inline(never)]
-    fn watch(&self, id: NodeId) {
-        tokio::spawn(self.clone().run(id));
-    }
-
-    async fn run(mut self, id: NodeId) {
-        let mut refusal_told = String::new();
-        // The peer answered once, and it is unknown whether it still runs.
-        let mut in_doubt = false;
-        let mut pause = REDIAL_PAUSE;
-        loop {
-            let mut stop = self.stop.clone();
-            let Some(info) = self.pool.info(id) else {
-                // The peer was removed while it was running.
-                return self.tell(PeerEvent::Lost(id)).await;
-            };
-            let end = tokio::select! {
-                biased;
-                _ = stop.wait_for(|stop| *stop) => return,
-                end = self.session(&info) => end,
-            };
-            match end {
-                SessionEnd::Lost => {
-                    self.tell(PeerEvent::Lost(id)).await;
-                    (in_doubt, pause) = (true, REDIAL_PAUSE_IN_DOUBT);
-                }
-                SessionEnd::NobodyListens if in_doubt => {
-                    self.tell(PeerEvent::Crashed(id)).await;
-                    (in_doubt, pause) = (false, REDIAL_PAUSE);
-                }
-                SessionEnd::Refused(refusal) if refusal != refusal_told => {
-                    tracing::error!(node = %id, %refusal, "a peer rejects this node");
-                    refusal_told = refusal;
-                }
-                SessionEnd::Removed => self.tell(PeerEvent::Removed).await,
-                SessionEnd::NobodyListens | SessionEnd::Refused(_) | SessionEnd::Unreachable => {}
-            }
-            tokio::select! {
-                biased;
-                _ = self.stop.wait_for(|stop| *stop) => return,
-                // There is no signal when a stopped process listens again, so connect at a steady pace.
-                () = tokio::time::sleep(pause) => {}
-            }
-            pause = (pause * 2).min(REDIAL_PAUSE);
-        }
-    }
-
-    /// One connection, from the hello to its end.
-    async fn session(&self, info: &NodeInfo) -> SessionEnd {
-        let id = info.id;
-        let Ok(endpoint) = endpoint(info) else { return SessionEnd::Unreachable };
-        let channel = match platform::connect(&endpoint, &self.pool.tls).await {
-            Ok(channel) => channel,
-            Err(error) if is_refused(&error) => return SessionEnd::NobodyListens,
-            Err(_) => return SessionEnd::Unreachable,
-        };
-        // A process that is being killed accepts connections until its sockets are closed. Only an answer proves that
-        // it is alive.
-        let mut answers = match self.pool.over(channel.clone()).watch(self.hello.clone()).await {
-            Ok(answers) => answers.into_inner(),
-            Err(status) => {
-                // Only a node without an id lacks this call. It must learn of this cluster, or it may found a second one.
-                if status.code() == tonic::Code::Unimplemented {
-                    let _ = EntranceClient::new(channel).introduce(self.introduction.clone()).await;
-                }
-                return SessionEnd::Unreachable;
-            }
-        };
-        let Ok(Some(first)) = answers.message().await else { return SessionEnd::Unreachable };
-        if first.removed {
-            return SessionEnd::Removed;
-        }
-        if !first.refusal.is_empty() {
-            return SessionEnd::Refused(first.refusal);
-        }
-        if first.node != id.0 {
-            let refusal = format!("expected node {id} at its address, got node {}", first.node);
-            return SessionEnd::Refused(refusal);
-        }
-        self.clocks.heard(id, first.clock_ms, first.wall_clock_ms);
-        self.tell(PeerEvent::Up(id)).await;
-        while let Ok(Some(news)) = answers.message().await {
-            if news.removed {
-                return SessionEnd::Removed;
-            }
-            self.clocks.heard(id, news.clock_ms, news.wall_clock_ms);
-        }
-        SessionEnd::Lost
-    }
-
-    async fn tell(&self, event: PeerEvent) {
-        // The receiver ends with the node.
-        let _ = self.events.send(event).await;
     }
 }

@@ -21,7 +21,16 @@ use crate::platform::{self, TcpListener};
 pub(crate) struct JoiningNode {
     end: oneshot::Sender<()>,
     task: JoinHandle<()>,
-    callers: watch::Receiver<BTreeSet<String>>,
+    calls: watch::Receiver<Calls>,
+}
+
+/// The calls that a node without an id has got.
+#[derive(Default)]
+struct Calls {
+    /// The peer addresses of the callers that have an id.
+    members: BTreeSet<String>,
+    /// Whether a caller had no id.
+    has_newcomers: bool,
 }
 
 impl JoiningNode {
@@ -34,20 +43,25 @@ impl JoiningNode {
         let address = options.peer_bind;
         let listener =
             TcpListener::bind(address).await.map_err(|source| StartError::PeerPort { address, source })?;
-        let (heard, callers) = watch::channel(BTreeSet::new());
-        let answers = Answers { cluster: options.cluster.clone(), own, restored_tag, callers: heard };
+        let (heard, calls) = watch::channel(Calls::default());
+        let answers = Answers { cluster: options.cluster.clone(), own, restored_tag, calls: heard };
         let (end, ended) = oneshot::channel::<()>();
         let services = Routes::new(platform::dated(EntranceServer::new(answers)));
         let stopped = Box::pin(async move {
             let _ = ended.await;
         });
         let task = tokio::spawn(port::serve(listener, &options.tls, services, stopped));
-        Ok(JoiningNode { end, task, callers })
+        Ok(JoiningNode { end, task, calls })
     }
 
     /// The peer addresses of the callers that have an id. They expect a member of their cluster at this node's address.
     pub(super) fn callers(&self) -> BTreeSet<String> {
-        self.callers.borrow().clone()
+        self.calls.borrow().members.clone()
+    }
+
+    /// Whether other nodes without data have called.
+    pub(super) fn has_newcomers(&self) -> bool {
+        self.calls.borrow().has_newcomers
     }
 
     /// Stops, and closes the port.
@@ -63,7 +77,7 @@ struct Answers {
     cluster: String,
     own: NodeInfo,
     restored_tag: u64,
-    callers: watch::Sender<BTreeSet<String>>,
+    calls: watch::Sender<Calls>,
 }
 
 #[tonic::async_trait]
@@ -76,8 +90,13 @@ impl Entrance for Answers {
         let refusal = stranger(&self.cluster, &request.cluster, request.format_version)
             .or_else(|| other_data(self.restored_tag, request.restored_tag))
             .unwrap_or_default();
-        if let Some(caller) = request.from.filter(|from| refusal.is_empty() && from.id != 0) {
-            self.callers.send_if_modified(|callers| callers.len() < NODES_MAX && callers.insert(caller.peer));
+        if let Some(caller) = request.from.filter(|_| refusal.is_empty()) {
+            self.calls.send_modify(|calls| {
+                calls.has_newcomers |= caller.id == 0;
+                if caller.id != 0 && calls.members.len() < NODES_MAX {
+                    calls.members.insert(caller.peer);
+                }
+            });
         }
         let member = refusal.is_empty().then(|| to_member(&self.own));
         let restored_tag = self.restored_tag;

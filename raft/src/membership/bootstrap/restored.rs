@@ -12,11 +12,12 @@
 
 use std::time::Duration;
 
+use decisions::{Answer, FirstStart, first_start};
 use machine::catalog::NodeInfo;
 use machine::hash::hash64;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-use super::{ASK_EVERY, Answer, BootstrapDecision, JoiningNode, LOG_EVERY, NO_DATA, ask_all, decide};
+use super::{ASK_EVERY, JoiningNode, NO_DATA, Reminder, ask_seeds};
 use crate::node::lifecycle::StartError;
 use crate::node::options::NodeOptions;
 
@@ -53,21 +54,18 @@ async fn ask_until_all_are_restored(
     own: &NodeInfo,
     tag: u64,
 ) -> Result<Founding, StartError> {
-    let mut logged = Instant::now();
+    let mut reminder = Reminder::new();
     loop {
-        let answers = ask_all(options, own, tag).await;
-        match decide(&options.seeds, own, &answers) {
-            BootstrapDecision::Wrong(why) => return Err(StartError::Options(why)),
-            BootstrapDecision::Exists(_) => return Ok(part_of(answers)),
-            BootstrapDecision::New(founders) => {
+        let answers = ask_seeds(options, own, tag).await;
+        // The operator has asked for a new cluster, so calls of an earlier one do not count.
+        match first_start(own, &answers, &[], true) {
+            FirstStart::Wrong(why) => return Err(StartError::Options(why)),
+            FirstStart::Join(_) => return Ok(part_of(answers)),
+            FirstStart::New(founders) => {
                 sleep(LAST_ANSWERS).await;
                 return Ok(Founding::Founder(founders));
             }
-            BootstrapDecision::Wait(what) if logged.elapsed() >= LOG_EVERY => {
-                logged = Instant::now();
-                tracing::warn!("this node waits for {what}");
-            }
-            BootstrapDecision::Wait(_) => {}
+            FirstStart::Wait(what) => reminder.waits_for(&what),
         }
         sleep(ASK_EVERY).await;
     }
@@ -75,7 +73,7 @@ async fn ask_until_all_are_restored(
 
 /// Asks the seeds once whether the cluster runs. `None`: not as far as they answer.
 pub(crate) async fn find_cluster(options: &NodeOptions, own: &NodeInfo) -> Option<Founding> {
-    let answers = ask_all(options, own, NO_DATA).await;
+    let answers = ask_seeds(options, own, NO_DATA).await;
     let is_begun = answers.iter().any(|answer| answer.said.as_ref().is_ok_and(|said| said.begun));
     is_begun.then(|| part_of(answers))
 }

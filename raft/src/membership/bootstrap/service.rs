@@ -1,4 +1,4 @@
-//! Answers nodes that have no id yet.
+//! Answers nodes that have no id or no cluster yet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use machine::MetaAction;
 use machine::catalog::NodeInfo;
 use machine::features::FeatureLevel;
-use machine::names::{NodeId, RaftGroupId};
+use machine::names::NodeId;
 use proto::peer::entrance_server::{Entrance, EntranceServer};
 use proto::peer::{IntroduceRequest, IntroduceResponse, JoinRequest, JoinResponse, Member};
 use tokio::time::Instant;
@@ -28,14 +28,6 @@ struct JoinService {
 }
 
 impl JoinService {
-    /// Whether the cluster has started, as far as this node knows. A restored node starts only when its cluster does, and knows
-    /// that before Raft has read the voters.
-    fn begun(&self) -> bool {
-        let meta = self.node.groups.get(RaftGroupId::META);
-        meta.is_some_and(|meta| !meta.voters().is_empty())
-            || !self.node.members.identity().restored.is_empty()
-    }
-
     /// The founders of this restored cluster, if the caller is one of them.
     fn founders(&self, caller: Option<&Member>) -> Vec<Member> {
         let founders = self.node.members.identity().restored;
@@ -48,10 +40,8 @@ impl JoinService {
 
     /// Assigns an id, or returns the reason why not.
     async fn admit(&self, from: Member) -> Result<JoinResponse, String> {
-        if !self.begun() {
-            return Err("the cluster has not started yet".to_owned());
-        }
         let node = &self.node;
+        let tag = node.peers.runs().tag().ok_or("the cluster has not started yet")?;
         let newcomer = from_member(from);
         let members = node.members.known();
         let namesake = members.iter().find(|info| {
@@ -80,7 +70,7 @@ impl JoinService {
         Ok(JoinResponse {
             refusal: String::new(),
             node: own.id.0,
-            tag: node.members.tag(),
+            tag,
             members: members.iter().map(to_member).collect(),
             broker_groups: groups.unwrap_or(node.options.broker_groups),
             not_held: node.catalog.borrow().placements.keys().map(|group| group.0).collect(),
@@ -97,10 +87,24 @@ impl Entrance for JoinService {
         let request = request.into_inner();
         let stranger = stranger(&self.node.options.cluster, &request.cluster, request.format_version);
         let refusal = stranger.unwrap_or_default();
-        let member = refusal.is_empty().then(|| to_member(&self.node.own()));
-        let founders = self.founders(request.from.as_ref());
-        let begun = self.begun();
-        Ok(Response::new(IntroduceResponse { refusal, member, begun, founders, restored_tag: NO_DATA }))
+        if !refusal.is_empty() {
+            return Ok(Response::new(IntroduceResponse { refusal, ..IntroduceResponse::default() }));
+        }
+        let identity = self.node.members.identity();
+        let is_caller = |info: &NodeInfo| {
+            request.from.as_ref().is_some_and(|from| from.id == info.id.0 && from.peer == info.peer)
+        };
+        Ok(Response::new(IntroduceResponse {
+            refusal,
+            member: Some(to_member(&self.node.own())),
+            begun: !identity.unfounded,
+            founders: self.founders(request.from.as_ref()),
+            restored_tag: NO_DATA,
+            tag: identity.tag,
+            expects_caller: self.node.members.known().iter().any(is_caller),
+            unregistered: identity.unregistered,
+            broker_groups: identity.broker_groups,
+        }))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {

@@ -1,5 +1,6 @@
 //! The adapters to openraft: they give it the log, the state machine and the connections to the other replicas.
 
+pub(crate) mod acknowledged;
 pub(crate) mod applier;
 pub(crate) mod convert;
 pub(crate) mod entry;
@@ -12,3 +13,4 @@ pub(crate) mod types;
 
 #[cfg(test)]
 mod suite_test;
+mod unanswered;

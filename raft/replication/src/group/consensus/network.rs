@@ -3,7 +3,6 @@
 //! Each follower has one open stream for appends. Many short sessions of openraft share it. Heartbeats and votes use
 //! a connection of their own, so they never wait behind a large append.
 
-use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory};
@@ -29,17 +28,19 @@ use store::snapshot::Snapshot as Stored;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::group::confirm::{ReadIndex, Round};
+use crate::group::confirm::ReadIndex;
+use crate::group::consensus::acknowledged::Acknowledged;
 use crate::group::consensus::convert::{
     append_out, append_result_in, log_id_out, vote_out, vote_request_out, vote_response_in,
 };
 use crate::group::consensus::held::Held;
 use crate::group::consensus::opening::{Opening, leaves_time_for_answer};
 use crate::group::consensus::types::{LogId, Snapshot, TypeConfig, Vote};
+use crate::group::consensus::unanswered::Unanswered;
 use crate::group::fault::Faults;
 use crate::group::snapshot::pace::Pace;
 use crate::group::snapshot::send::{SendError, Sending};
-use crate::limits::{APPEND_ANSWER_WAIT_MAX, APPENDS_IN_FLIGHT_MAX, PEER_RPC_WAIT_MIN, SNAPSHOT_RETRY_PAUSE};
+use crate::limits::{APPENDS_IN_FLIGHT_MAX, PEER_RPC_WAIT_MIN, SNAPSHOT_RETRY_PAUSE};
 use crate::peers::pool::{Lane, PeerPool};
 
 type Rpc = RPCError<TypeConfig>;
@@ -59,6 +60,8 @@ pub(crate) struct NetworkFactory {
     pub pace: Arc<Pace>,
     /// Receives the appends that the peers accept.
     pub read_index: Arc<ReadIndex>,
+    /// Receives the entries that the peers acknowledge.
+    pub acknowledged: Arc<Acknowledged>,
 }
 
 impl NetworkFactory {
@@ -72,6 +75,7 @@ impl NetworkFactory {
             faults: self.faults.clone(),
             pace: self.pace.clone(),
             read_index: self.read_index.clone(),
+            acknowledged: self.acknowledged.clone(),
             live: None,
             opening: Opening::default(),
         }
@@ -106,6 +110,7 @@ pub(crate) struct PeerNetwork {
     faults: Arc<Faults>,
     pace: Arc<Pace>,
     read_index: Arc<ReadIndex>,
+    acknowledged: Arc<Acknowledged>,
     live: Option<LiveStream>,
     opening: Opening<Result<LiveStream, Rpc>>,
 }
@@ -128,6 +133,19 @@ impl PeerNetwork {
         request.entries.is_empty() && self.lane == Lane::Replication && self.group != RaftGroupId::META
     }
 
+    /// Fails if the follower lacks an entry that it has acknowledged, and does not know that: see [`Acknowledged`].
+    async fn take_conflict(&mut self, term: u64, index: u64, is_intact: bool) -> Result<(), Rpc> {
+        let (group, node) = (self.group, self.target);
+        if !is_intact || planted(PlantedBug::CopyIsTrusted) {
+            self.acknowledged.allow_loss(node).await;
+        } else if self.acknowledged.covers(node, term, index) {
+            tracing::warn!(%group, %node, index, "a node lacks an entry that it has acknowledged: its disk is an earlier image");
+            self.peers.runs().outdate(node);
+            return Err(unreachable("the follower has lost entries"));
+        }
+        Ok(())
+    }
+
     async fn open(&mut self) -> Result<LiveStream, Rpc> {
         if let Some(live) = self.live.take() {
             return Ok(live);
@@ -144,29 +162,6 @@ async fn open_stream(peers: PeerPool, target: NodeId, lane: Lane) -> Result<Live
         Ok(Ok(answers)) => Ok(LiveStream { requests, answers }),
         Ok(Err(status)) => Err(unreachable(status.message())),
         Err(_) => Err(unreachable("the peer did not answer the append stream")),
-    }
-}
-
-/// The appends without an answer.
-#[derive(Default)]
-struct Unanswered {
-    /// The rounds in which they were sent. Answers arrive in the same order.
-    rounds: VecDeque<Round>,
-    /// When the next answer must be there. Further requests do not change it.
-    due: Option<Instant>,
-}
-
-impl Unanswered {
-    fn sent(&mut self, round: Round, now: Instant) {
-        self.rounds.push_back(round);
-        self.due.get_or_insert(now + APPEND_ANSWER_WAIT_MAX);
-    }
-
-    /// Returns the round of the answered append.
-    fn answered(&mut self, now: Instant) -> Option<Round> {
-        let round = self.rounds.pop_front();
-        self.due = (!self.rounds.is_empty()).then(|| now + APPEND_ANSWER_WAIT_MAX);
-        round
     }
 }
 
@@ -223,7 +218,7 @@ where
             };
             let next = tokio::select! {
                 biased;
-                answer = answer => return Some(self.answered(answer)),
+                answer = answer => return Some(self.answered(answer).await),
                 request = request => match request {
                     None => {
                         self.input = None;
@@ -257,7 +252,7 @@ where
         self.live.requests.send(message).await.is_ok()
     }
 
-    fn answered(
+    async fn answered(
         mut self,
         answer: Result<Result<Option<peer::AppendResponse>, tonic::Status>, tokio::time::error::Elapsed>,
     ) -> (Result<StreamAppendResult<TypeConfig>, Rpc>, Option<Self>) {
@@ -266,8 +261,16 @@ where
                 Ok(Ok(log_id)) => {
                     if let Some(round) = self.unanswered.answered(Instant::now()) {
                         self.network.read_index.accepted(self.network.target, round);
+                        if let Some(id) = &log_id {
+                            self.network.acknowledged.record(self.network.target, round.term, id.index);
+                        }
                     }
                     (Ok(Ok(log_id)), Some(self))
+                }
+                Ok(Err(StreamAppendError::Conflict(id))) => {
+                    let term = self.unanswered.rounds.front().map_or(0, |round| round.term);
+                    let taken = self.network.take_conflict(term, id.index, response.intact).await;
+                    (taken.map(|()| Err(StreamAppendError::Conflict(id))), None)
                 }
                 // The peer ends its stream after a conflict or a higher vote.
                 Ok(refused) => (Ok(refused), None),
@@ -422,11 +425,17 @@ impl NetSnapshot<TypeConfig> for PeerNetwork {
         let client = self.peers.client(target, Lane::Bulk).map_err(unreachable)?;
         let log = self.log.clone();
         let (faults, stored) = (self.faults.clone(), snapshot.snapshot.clone());
+        let (acknowledged, last) = (self.acknowledged.clone(), snapshot.meta.last_log_id);
         let sending =
             Sending { group, target, vote, log, snapshot: snapshot.snapshot, pace: self.pace.clone() };
         let sent = async {
             let error = match sending.send(client).await {
-                Ok(response) => return Ok(response),
+                Ok(response) => {
+                    if let Some(last) = last.filter(|_| response.vote == vote) {
+                        acknowledged.record(target, vote.leader_id.term, last.index);
+                    }
+                    return Ok(response);
+                }
                 Err(error) => error,
             };
             tracing::warn!(%group, node = %target, %error, "snapshot not sent");
@@ -451,22 +460,3 @@ impl NetSnapshot<TypeConfig> for PeerNetwork {
 
 #[cfg(test)]
 mod late_answers_test;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn further_requests_do_not_give_a_silent_follower_more_time() {
-        let (mut unanswered, begun) = (Unanswered::default(), Instant::now());
-        let second = Duration::from_secs(1);
-        let [first, next] = [1, 2].map(|number| Round { term: 1, number });
-        unanswered.sent(first, begun);
-        unanswered.sent(next, begun + second);
-        assert_eq!(unanswered.due, Some(begun + APPEND_ANSWER_WAIT_MAX));
-        assert_eq!(unanswered.answered(begun + 2 * second), Some(first));
-        assert_eq!(unanswered.due, Some(begun + 2 * second + APPEND_ANSWER_WAIT_MAX));
-        assert_eq!(unanswered.answered(begun + 3 * second), Some(next));
-        assert_eq!(unanswered.due, None, "no answer is missing");
-    }
-}

@@ -140,6 +140,9 @@ async fn take(
     let mut intake =
         Intake { group, vote, meta, staged: Arc::new(staged), files: header.files, file: 0, offset: 0 };
     intake.follow_leader(None, Vec::new()).await?;
+    for id in header.begins_behind.iter().chain(&header.last) {
+        intake.check_history(entry_id_of(&log_id_in(id)))?;
+    }
     if let Some(behind) = &header.begins_behind {
         let begins = LogStart { behind: entry_id_of(&log_id_in(behind)), at: LogPosition(header.begins_at) };
         intake.start_after(begins).await?;
@@ -193,6 +196,15 @@ struct Intake<'a> {
 }
 
 impl Intake<'_> {
+    /// Fails if this replica has committed another entry in the place of one of the sender's.
+    fn check_history(&self, entry: EntryId) -> Result<(), ReceiveError> {
+        let leader = Leadership { term: self.vote.leader_id.term, node: NodeId(self.vote.leader_id.node_id) };
+        match self.group.shares_history(leader, std::iter::once(entry)) {
+            true => Ok(()),
+            false => Err(ReceiveError::Log("this replica has committed other entries".to_owned())),
+        }
+    }
+
     /// Appends like any leader. openraft checks the vote, and truncates entries that differ from the leader's log.
     async fn follow_leader(
         &self,
@@ -226,6 +238,7 @@ impl Intake<'_> {
         let (log, store, dir) =
             (self.group.store.log().clone(), self.group.store.clone(), self.group.dir.clone());
         let (done, durable) = completion();
+        self.group.recovery.note_loss();
         let begun = blocking(move || {
             let held = log.entry_id(behind.index).map_err(failed)?;
             if held == Some(behind) && rebuild::beginning(&log).is_none_or(|own| own.at <= at) {
@@ -271,6 +284,7 @@ impl Intake<'_> {
 
     /// The log has another entry there, which was never committed. openraft has to truncate it.
     async fn replace(&self, frame: Frame) -> Result<(), ReceiveError> {
+        self.check_history(frame.entry_id())?;
         let log = self.group.store.log().clone();
         let before = frame.index.checked_sub(1);
         let previous = blocking(move || match before {

@@ -24,6 +24,7 @@ use crate::group::consensus::applier::{Applier, SnapshotInstaller};
 use crate::group::consensus::convert::{append_in, append_result_out};
 use crate::group::consensus::log_store::LogStore;
 use crate::group::consensus::types::log_id;
+use crate::peers::runs::Runs;
 use crate::tls::PeerTls;
 
 /// An append that a peer has received.
@@ -111,11 +112,12 @@ async fn leader(
     let read_index = Arc::<ReadIndex>::default();
     let factory = NetworkFactory {
         group,
-        peers: PeerPool::new(node, &[], 0, PeerTls::default()).expect("no peers"),
+        peers: PeerPool::new(Runs::new(node, Default::default()), &[], PeerTls::default()).expect("no peers"),
         log,
         faults: Arc::new(faults),
         pace: Arc::new(Pace::new(0)),
         read_index: read_index.clone(),
+        acknowledged: Arc::default(),
     };
     let config = Config {
         heartbeat_interval: 500,

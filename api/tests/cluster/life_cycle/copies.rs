@@ -1,0 +1,137 @@
+//! Data directories that are clones, or earlier images.
+
+use super::machines::{Image, Machines, until};
+use crate::cli_process::ledgermq;
+
+/// Node 1 has the message `late`. Node 2 had it, too, but is back at an image from before. Node 3 never had it. No node runs.
+fn with_one_voter_rolled_back(kind: Image) -> Machines {
+    let mut machines = Machines::three();
+    machines.send(1, "early");
+    machines.kill(3);
+    machines.lead("g1", 1);
+    machines.save(2, "image");
+    machines.send(1, "late");
+    // A clean stop records which entries are committed.
+    machines.signal(1, "TERM");
+    machines.exit_code(1);
+    machines.kill(2);
+    machines.load(2, "image", kind);
+    machines
+}
+
+#[test]
+fn a_clone_does_not_run_beside_its_original() {
+    let mut machines = Machines::three();
+    machines.save(3, "image");
+    machines.load(4, "image", Image::Disk);
+    machines.start(4);
+    assert_eq!(machines.exit_code(4), Some(2));
+    assert!(machines.log(4).contains("If this machine is a clone, empty its data directory"));
+
+    machines.start_as(4, "n3");
+    assert_eq!(machines.exit_code(4), Some(74));
+    assert!(machines.log(4).contains("another process that runs as node 3"), "{}", machines.log(4));
+    machines.kill(1);
+    machines.until_ready(&[2, 3]);
+    machines.send(3, "the original still votes");
+}
+
+#[test]
+fn a_copy_waits_for_the_node_that_may_have_more() {
+    let mut machines = with_one_voter_rolled_back(Image::Files);
+    machines.start(2);
+    machines.start(3);
+    machines.until_logged(2, "this node waits for node 1: its replica of meta may be older");
+    assert!(!machines.is_ready(2) && !machines.is_ready(3));
+    machines.start(1);
+    machines.until_ready(&[1, 2, 3]);
+    machines.has(2, &["early", "late"]);
+}
+
+#[test]
+fn an_operator_can_vouch_for_a_copy() {
+    let mut machines = Machines::three();
+    machines.send(1, "kept");
+    machines.kill(3);
+    machines.save(2, "image");
+    machines.kill(2);
+    machines.load(2, "image", Image::Files);
+    machines.start(2);
+    machines.until_logged(2, "--trust`");
+    machines.kill(2);
+    ledgermq(&["cluster", "repair", "2", "--data", &machines.data(2), "--trust", "--yes"]).code(0);
+    machines.start_all(&[2]);
+    machines.has(2, &["kept"]);
+}
+
+#[test]
+fn copies_of_different_moments_continue_from_the_newest() {
+    let mut machines = Machines::three();
+    machines.send(1, "early");
+    machines.save(2, "2");
+    machines.save(3, "3");
+    machines.send(1, "late");
+    machines.save(1, "1");
+    [1, 2, 3].into_iter().for_each(|machine| machines.kill(machine));
+    [1, 2, 3].into_iter().for_each(|machine| machines.load(machine, &machine.to_string(), Image::Files));
+    machines.start_all(&[2, 3, 1]);
+    machines.has(3, &["early", "late"]);
+}
+
+#[test]
+fn a_leader_notices_a_disk_that_was_rolled_back() {
+    let mut machines = Machines::three();
+    machines.save(2, "image");
+    machines.send(1, "late");
+    until("node 2 has the message", || {
+        let group = machines.group(1, "g1");
+        group["replicas"]
+            .as_array()
+            .expect("replicas")
+            .iter()
+            .all(|it| it["applied_index"] == group["committed"])
+    });
+    machines.kill(2);
+    machines.load(2, "image", Image::Disk);
+    machines.start(2);
+    machines.until_logged(2, "a peer knows a later state of this node");
+    machines.until_ready(&[2]);
+    machines.kill(1);
+    machines.has(2, &["late"]);
+}
+
+/// No node can notice the image of a whole disk while the only one that knows better is down.
+#[test]
+fn r11_a_node_keeps_committed_messages_that_its_leader_lacks() {
+    let mut machines = with_one_voter_rolled_back(Image::Disk);
+    machines.start_all(&[2, 3]);
+    // Terms of its own make this history the newer one.
+    for leader in [2, 3, 2] {
+        machines.lead("g1", leader);
+    }
+    machines.send(2, "since");
+    for _ in 0..2 {
+        machines.start(1);
+        assert_eq!(machines.exit_code(1), Some(74));
+        assert!(machines.log(1).contains("has two histories"), "{}", machines.log(1));
+    }
+
+    let data = machines.data(1);
+    let repair = ["cluster", "repair", "1", "--data", &data, "--group", "meta", "--group", "g1", "--yes"];
+    let salvaged = |dir: &str, name: &str| {
+        let to = machines.path(name);
+        ledgermq(&["log", "salvage", dir, "--to", to.to_str().expect("UTF-8")]).code(0);
+        std::fs::read_to_string(to).expect("UTF-8").lines().count()
+    };
+    assert_eq!(salvaged(&data, "before.jsonl"), 2);
+    ledgermq(&repair).code(0);
+    machines.start_all(&[1]);
+    machines.has(1, &["early", "since"]);
+    let to = machines.path("after.jsonl");
+    ledgermq(&["log", "salvage", &format!("{data}/diverged/1"), "--to", to.to_str().expect("UTF-8")]).code(0);
+    assert_eq!(
+        std::fs::read_to_string(to).expect("UTF-8").lines().count(),
+        2,
+        "the repair deleted the only copy"
+    );
+}

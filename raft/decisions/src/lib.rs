@@ -1,0 +1,14 @@
+//! The decisions of the life cycle: what a node does with the answers of its peers.
+//!
+//! They have no side effects, so that a model can try them in every order of events (`jepsen/model`). No decision takes silence,
+//! or an empty directory, as proof that something is new.
+
+mod first_start;
+mod replica;
+mod run;
+
+pub use first_start::{
+    Answer, FirstStart, Founding, Reply, first_start, founding, listen_time, new_tag, seed_ids,
+};
+pub use replica::{Leadership, Permit, ReplicaView, may_found, new_tickets, permit};
+pub use run::{Admission, Run, admit};

@@ -1,0 +1,102 @@
+//! Keeps a replica whose committed entries differ from those of its leader.
+//!
+//! Raft rules this out as long as no majority forgets anything. But if the disks of a majority come back from earlier images,
+//! they elect a leader that lacks committed entries, and writes others in their place. openraft does not compare entries below
+//! the committed index. So this replica does, and stops its node: its log may be the only copy of acknowledged messages. A file
+//! in the Raft group's directory keeps the node from starting until an operator has chosen one of the two histories.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use machine::names::NodeId;
+use store::commit_log::EntryId;
+use store::planted::{PlantedBug, planted};
+
+use crate::group::Group;
+use crate::group::open_error::Remedy;
+use crate::group::rejoin::{self, Leadership};
+
+/// The file with the difference, in words. The directory of the same name in the data directory has the kept replicas.
+const MARKER: &str = "diverged";
+
+impl Group {
+    /// Whether these entries of a leader's log agree with the committed entries of this replica. If not, the node stops.
+    /// The last one below the committed index decides: logs that share an entry share all before it.
+    pub(crate) fn shares_history(&self, leader: Leadership, entries: impl Iterator<Item = EntryId>) -> bool {
+        let log = self.store.log();
+        let Some(committed) = log.committed() else { return true };
+        let theirs = entries.filter(|entry| entry.index <= committed.index).max_by_key(|entry| entry.index);
+        let Some(theirs) = theirs.filter(|theirs| *theirs != committed) else { return true };
+        // A deposed leader may have entries that were never committed. openraft rejects it by its vote.
+        let followed = log.saved_vote().map(|vote| Leadership { term: vote.term, node: NodeId(vote.node) });
+        if Some(leader) < followed || planted(PlantedBug::CommittedIsTruncated) {
+            return true;
+        }
+        let Ok(Some(own)) = log.entry_id(theirs.index) else { return true };
+        if own != theirs {
+            self.keep_history(&format!(
+                "this replica has committed entries up to {}, and its entry {} is of term {}. The leader, node {}, has \
+                 another entry there, of term {}",
+                committed.index, own.index, own.term, leader.node, theirs.term
+            ));
+        }
+        own == theirs
+    }
+
+    fn keep_history(&self, difference: &str) {
+        let written = fs::write(self.dir.join(MARKER), difference);
+        if let Err(error) = written.and_then(|()| File::open(&self.dir)?.sync_all()) {
+            tracing::warn!(group = %self.id, %error, "cannot record the two histories for the next start");
+        }
+        self.faults.failure.tell_loss(two_histories(difference, &self.faults.remedy()));
+    }
+}
+
+/// The difference, with the ways out.
+pub(crate) fn two_histories(difference: &str, remedy: &Remedy) -> String {
+    let Remedy { group, node, data, .. } = remedy;
+    let data = data.display();
+    format!(
+        "{group} has two histories: {difference}. The disks of a majority came back from earlier images, and elected a leader \
+         without these entries. Nothing was changed: only this copy may have acknowledged messages from before that, and only \
+         the others have those since. To continue from this copy, stop the other nodes and run `ledgermq cluster recover --data \
+         {data}`. To continue from the others, save the messages with `ledgermq log salvage {data} --to messages.jsonl`, then \
+         run `ledgermq cluster repair {node} --data {data} --group {group}`"
+    )
+}
+
+/// The difference, if the replica in `dir` has another history than its leader.
+pub fn noted(dir: &Path) -> Option<String> {
+    match fs::read_to_string(dir.join(MARKER)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        read => {
+            Some(read.ok().filter(|text| !text.is_empty()).unwrap_or_else(|| "its log differs".to_owned()))
+        }
+    }
+}
+
+/// Removes the record: an operator has chosen a history.
+///
+/// # Errors
+/// If the disk fails.
+pub fn clear(dir: &Path) -> io::Result<()> {
+    rejoin::remove_marker(dir, MARKER)
+}
+
+/// Moves the old data of a repaired replica out of the way for good, if it had a history of its own. Damaged data is deleted
+/// when the replica is complete again, but no peer has these entries. Returns a directory that `log salvage` can read.
+pub(crate) fn keep_after_repair(data: &Path, dir: &Path) -> io::Result<Option<PathBuf>> {
+    let (old, Some(group)) = (dir.join(rejoin::DAMAGED), dir.file_name()) else { return Ok(None) };
+    if noted(dir).is_none() || !old.exists() {
+        return Ok(None);
+    }
+    let places = (1u32..).map(|number| data.join(MARKER).join(number.to_string()));
+    let kept = places.into_iter().find(|place| !place.join("groups").join(group).exists());
+    let kept = kept.expect("a free number");
+    let groups = kept.join("groups");
+    fs::create_dir_all(&groups)?;
+    fs::rename(old, groups.join(group))?;
+    groups.ancestors().take(4).try_for_each(|made| File::open(made)?.sync_all())?;
+    clear(dir).map(|()| Some(kept))
+}

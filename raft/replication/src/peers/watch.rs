@@ -1,0 +1,205 @@
+//! Keeps an idle call open to every peer, and reports when it ends.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use machine::catalog::NodeInfo;
+use machine::names::NodeId;
+use proto::peer::entrance_client::EntranceClient;
+use proto::peer::{HelloRequest, IntroduceRequest};
+use tokio::sync::{mpsc, watch};
+
+use crate::peers::clocks::PeerClocks;
+use crate::peers::pool::{PeerPool, endpoint};
+use crate::peers::runs::Pass;
+use crate::platform;
+
+const REDIAL_PAUSE: Duration = Duration::from_millis(100);
+/// The first pause after a lost connection. It doubles each time. The sockets of a killed process close one by one.
+const REDIAL_PAUSE_IN_DOUBT: Duration = Duration::from_millis(2);
+
+/// An event from the watch over a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerEvent {
+    /// The peer answered.
+    Up(NodeId),
+    /// The connection ended, for an unknown reason.
+    Lost(NodeId),
+    /// The connection was reset and its port is closed: the process of the peer has exited.
+    Crashed(NodeId),
+    /// The peer reports that the cluster has removed this node.
+    Removed,
+    /// This peer reports that another process runs as this node.
+    Beside(NodeId),
+}
+
+/// The end of a watched connection.
+enum SessionEnd {
+    /// The peer answered before, then the connection broke.
+    Lost,
+    /// No process listens at the peer's address.
+    NobodyListens,
+    /// The peer rejects this node, for this reason.
+    Refused(String),
+    /// The peer reports that the cluster has removed this node.
+    Removed,
+    /// The peer does not answer.
+    Unreachable,
+}
+
+fn is_refused(error: &(dyn std::error::Error + 'static)) -> bool {
+    let io = error.downcast_ref::<io::Error>();
+    io.is_some_and(|io| io.kind() == io::ErrorKind::ConnectionRefused)
+        || error.source().is_some_and(is_refused)
+}
+
+/// Makes the hello of this node at that moment.
+pub type Hello = Arc<dyn Fn() -> HelloRequest + Send + Sync>;
+
+/// Watches the peers.
+#[derive(Clone)]
+pub struct PeerWatch {
+    pool: PeerPool,
+    hello: Hello,
+    events: mpsc::Sender<PeerEvent>,
+    clocks: PeerClocks,
+    stop: watch::Receiver<bool>,
+}
+
+impl PeerWatch {
+    /// Watches no peer yet.
+    pub fn new(
+        pool: &PeerPool,
+        hello: Hello,
+        events: mpsc::Sender<PeerEvent>,
+        clocks: &PeerClocks,
+        stop: watch::Receiver<bool>,
+    ) -> PeerWatch {
+        PeerWatch { pool: pool.clone(), hello, events, clocks: clocks.clone(), stop }
+    }
+
+    /// Starts a task for each of these peers. It ends when the peer leaves the cluster.
+    pub fn begin(&self, peers: impl IntoIterator<Item = NodeId>) {
+        peers.into_iter().for_each(|id| self.watch(id));
+    }
+
+    // Not generic, so that the watch is compiled in this crate.
+    #[inline(never)]
+    fn watch(&self, id: NodeId) {
+        tokio::spawn(self.clone().run(id));
+    }
+
+    /// Says hello to any node at this address. If it is a peer, it learns this node's address, and calls back.
+    pub async fn greet(&self, address: &str) {
+        let Ok(endpoint) = endpoint(address) else { return };
+        if let Ok(channel) = platform::connect(&endpoint, self.pool.tls()).await {
+            let _ = self.pool.over(channel, NodeId(0)).watch((self.hello)()).await;
+        }
+    }
+
+    async fn run(mut self, id: NodeId) {
+        let mut refusal_told = String::new();
+        // The peer answered once, and it is unknown whether it still runs.
+        let mut in_doubt = false;
+        let mut pause = REDIAL_PAUSE;
+        loop {
+            let mut stop = self.stop.clone();
+            let Some(info) = self.pool.info(id) else {
+                // The peer was removed while it was running.
+                return self.tell(PeerEvent::Lost(id)).await;
+            };
+            let end = tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => return,
+                end = self.session(&info) => end,
+            };
+            self.pool.runs().heard(id, false);
+            match end {
+                SessionEnd::Lost => {
+                    self.tell(PeerEvent::Lost(id)).await;
+                    (in_doubt, pause) = (true, REDIAL_PAUSE_IN_DOUBT);
+                }
+                SessionEnd::NobodyListens if in_doubt => {
+                    self.tell(PeerEvent::Crashed(id)).await;
+                    (in_doubt, pause) = (false, REDIAL_PAUSE);
+                }
+                SessionEnd::Refused(refusal) if refusal != refusal_told => {
+                    tracing::error!(node = %id, %refusal, "a peer rejects this node");
+                    refusal_told = refusal;
+                }
+                SessionEnd::Removed => self.tell(PeerEvent::Removed).await,
+                SessionEnd::NobodyListens | SessionEnd::Refused(_) | SessionEnd::Unreachable => {}
+            }
+            tokio::select! {
+                biased;
+                _ = self.stop.wait_for(|stop| *stop) => return,
+                // There is no signal when a stopped process listens again, so connect at a steady pace.
+                () = tokio::time::sleep(pause) => {}
+            }
+            pause = (pause * 2).min(REDIAL_PAUSE);
+        }
+    }
+
+    /// One connection, from the hello to its end.
+    async fn session(&self, info: &NodeInfo) -> SessionEnd {
+        let id = info.id;
+        let Ok(endpoint) = endpoint(&info.peer) else { return SessionEnd::Unreachable };
+        let channel = match platform::connect(&endpoint, self.pool.tls()).await {
+            Ok(channel) => channel,
+            Err(error) if is_refused(&error) => return SessionEnd::NobodyListens,
+            Err(_) => return SessionEnd::Unreachable,
+        };
+        let hello = HelloRequest { called_name: info.name.clone(), ..(self.hello)() };
+        // A process that is being killed accepts connections until its sockets are closed. Only an answer proves that
+        // it is alive.
+        let mut answers = match self.pool.over(channel.clone(), id).watch(hello.clone()).await {
+            Ok(answers) => answers.into_inner(),
+            Err(status) => {
+                // Only a node without an id lacks this call. It must learn of this cluster, or it may found a second one.
+                if status.code() == tonic::Code::Unimplemented {
+                    let HelloRequest { cluster, format_version, from, .. } = hello;
+                    let introduction = IntroduceRequest { cluster, format_version, from, restored_tag: 0 };
+                    let _ = EntranceClient::new(channel).introduce(introduction).await;
+                }
+                return SessionEnd::Unreachable;
+            }
+        };
+        let Ok(Some(first)) = answers.message().await else { return SessionEnd::Unreachable };
+        if first.removed {
+            return SessionEnd::Removed;
+        }
+        if first.beside {
+            self.tell(PeerEvent::Beside(id)).await;
+        }
+        // Also with a refusal: the pass tells an outdated process which run it must exceed.
+        let pass = first.pass.parse::<Pass>().ok();
+        let checked = pass.filter(|pass| pass.from.0 == id).map(|pass| self.pool.runs().check(pass));
+        if !first.refusal.is_empty() {
+            return SessionEnd::Refused(first.refusal);
+        }
+        if first.node != id.0 {
+            let refusal = format!("expected node {id} at its address, got node {}", first.node);
+            return SessionEnd::Refused(refusal);
+        }
+        if let Some(Err(rejection)) = checked {
+            return SessionEnd::Refused(rejection.to_string());
+        }
+        self.clocks.heard(id, first.clock_ms, first.wall_clock_ms);
+        self.pool.runs().heard(id, pass.is_some());
+        self.tell(PeerEvent::Up(id)).await;
+        while let Ok(Some(news)) = answers.message().await {
+            if news.removed {
+                return SessionEnd::Removed;
+            }
+            self.clocks.heard(id, news.clock_ms, news.wall_clock_ms);
+            self.pool.runs().heard(id, pass.is_some());
+        }
+        SessionEnd::Lost
+    }
+
+    async fn tell(&self, event: PeerEvent) {
+        // The receiver ends with the node.
+        let _ = self.events.send(event).await;
+    }
+}

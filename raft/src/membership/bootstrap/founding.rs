@@ -1,0 +1,68 @@
+//! Founds the cluster, or enters it, once the node has its id.
+//!
+//! The founder with the lowest id waits until all others have answered that they have no cluster. Then it stores a random tag,
+//! with the incarnations of the founders. The others take that from it, or from each other. Each founder stores a ticket for
+//! each of the first Raft groups ([`crate::membership::replica_start`]). A node whose incarnation is not listed has a fixed id and
+//! has lost its disk: it gets no ticket.
+
+use std::time::Duration;
+
+use decisions::{Founding, founding, new_tag};
+use futures::future::join_all;
+use machine::names::RaftGroupId;
+use tokio::time::sleep;
+
+use super::{NO_DATA, Reminder, ask};
+use crate::node::NodeInner;
+use crate::platform;
+
+/// How often the other founders are asked.
+const ASK_EVERY: Duration = Duration::from_millis(50);
+
+impl NodeInner {
+    /// Resolves when this node belongs to a cluster. Until then it serves no call of a peer, and makes none.
+    pub(crate) async fn until_founded(&self) {
+        let _ = self.peers.runs().changes().wait_for(|known| known.tag.is_some()).await;
+    }
+
+    /// Founds the cluster or enters it, unless this node belongs to it already.
+    pub(crate) async fn found_cluster(&self) {
+        let (own, identity) = (self.own(), self.members.identity());
+        if !identity.unfounded {
+            return;
+        }
+        let members = self.members.known();
+        let mut reminder = Reminder::new();
+        let (tag, unregistered) = loop {
+            let others = members.iter().filter(|info| info.id != own.id);
+            let answers = join_all(others.map(|info| ask(&self.options, &own, &info.peer, NO_DATA))).await;
+            match founding(&own, identity.tag, identity.broker_groups, &answers) {
+                Founding::Found(founders) => {
+                    break (new_tag(identity.tag, platform::random() as u64), founders);
+                }
+                Founding::Enter { tag, unregistered } => break (tag, unregistered),
+                Founding::Wait(what) => reminder.waits_for(&what),
+            }
+            sleep(ASK_EVERY).await;
+        };
+        let is_founder = unregistered.contains(&own.incarnation);
+        let founders: Vec<_> = members.iter().map(|info| info.id).collect();
+        let groups = (0..=identity.broker_groups).map(RaftGroupId).filter(|_| is_founder);
+        let tickets = groups.map(|group| (group, founders.clone())).collect();
+        // No other node may hear of a founding that this one could forget.
+        let noted = self.members.note_durably(&self.options.data, |identity| {
+            (identity.unfounded, identity.tag) = (false, tag);
+            (identity.unregistered, identity.tickets) = (unregistered, tickets);
+        });
+        match noted {
+            Ok(()) => self.peers.runs().set_tag(tag),
+            Err(error) => return self.failure.tell(format!("cannot write node.json: {error}")),
+        }
+        match is_founder {
+            true => tracing::info!(node = %own.id, founders = founders.len(), "founding a new cluster"),
+            false => {
+                tracing::warn!(node = %own.id, "the cluster exists, but this node has no data: getting it from the peers")
+            }
+        }
+    }
+}

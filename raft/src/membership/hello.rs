@@ -1,0 +1,88 @@
+//! The hello by which nodes find each other: it tells a peer who calls, and from which address.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::future::join_all;
+use machine::names::{NodeId, RaftGroupId};
+use proto::peer::HelloRequest;
+use store::planted::{PlantedBug, planted};
+use tokio::time::timeout;
+
+use crate::membership::bootstrap::{from_member, stranger, to_member};
+use crate::node::NodeInner;
+use crate::peers::pool::FORMAT_VERSION;
+use crate::peers::runs::{Pass, Rejection};
+use crate::peers::watch::{Hello, PeerWatch};
+
+/// How often the seeds are greeted while a peer does not answer, and the timeout of a greeting.
+const GREET_EVERY: Duration = Duration::from_secs(1);
+
+/// The reason why a hello is refused.
+pub(crate) enum Refusal {
+    /// The caller has another cluster name or protocol version.
+    Stranger(String),
+    /// The caller belongs to another cluster, or is not the admitted process of its node.
+    Rejected(Rejection),
+}
+
+/// Makes the hellos of a node. It does not keep the node alive.
+pub(crate) fn of(node: Weak<NodeInner>) -> Hello {
+    Arc::new(move || node.upgrade().map(|node| node.hello()).unwrap_or_default())
+}
+
+impl NodeInner {
+    fn hello(&self) -> HelloRequest {
+        HelloRequest {
+            cluster: self.options.cluster.clone(),
+            options_fingerprint: self.peers.runs().tag().unwrap_or(0),
+            node: self.id.0,
+            format_version: FORMAT_VERSION,
+            from: Some(to_member(&self.for_catalog(self.own()))),
+            called_name: String::new(),
+            has_leader: self.groups.get(RaftGroupId::META).is_some_and(|meta| self.hears_leader(meta)),
+        }
+    }
+
+    /// Checks the hello of a peer, and learns its address. Older versions send no pass.
+    pub(crate) fn take_hello(&self, hello: &HelloRequest, pass: Option<Pass>) -> Result<(), Refusal> {
+        if let Some(why) = stranger(&self.options.cluster, &hello.cluster, hello.format_version) {
+            return Err(Refusal::Stranger(why));
+        }
+        let runs = self.peers.runs();
+        let checked = match runs.tag() == Some(hello.options_fingerprint) {
+            true => pass.map_or(Ok(()), |pass| runs.check(pass)),
+            false => Err(Rejection::OtherCluster),
+        };
+        match (&checked, hello.from.clone().map(from_member)) {
+            (Ok(()), Some(caller))
+                if caller.id == NodeId(hello.node) && !planted(PlantedBug::AddressNotLearned) =>
+            {
+                self.members.heard_from(caller, &self.catalog.borrow().clone());
+            }
+            // A node that was left over from an earlier cluster has no leader.
+            (Err(Rejection::OtherCluster), Some(caller))
+                if hello.has_leader && hello.called_name == self.own().name =>
+            {
+                self.members.heard_from_rival(caller.peer);
+            }
+            _ => {}
+        }
+        checked.map_err(Refusal::Rejected)
+    }
+
+    /// Greets the seeds that are at no known address, while a peer does not answer. If this node and a peer both have new
+    /// addresses, neither can call the other.
+    pub(crate) async fn greet_seeds(self: Arc<Self>, watch: PeerWatch) {
+        let mut ticks = self.ticks(GREET_EVERY);
+        while ticks.next().await {
+            let members = self.members.known();
+            if members.iter().all(|info| self.presence.is_up(info.id)) {
+                continue;
+            }
+            let unknown =
+                self.options.seeds.iter().filter(|seed| members.iter().all(|info| info.peer != **seed));
+            self.unless_stopped(join_all(unknown.map(|seed| timeout(GREET_EVERY, watch.greet(seed))))).await;
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Finds out whether the data directory is the one that this node last used, and stores the runs ([`crate::peers::runs`]).
+//!
+//! A copy of a directory has the id and the votes of its node, but may lack what the node has promised since, and the original may
+//! still run. So a directory under another name is refused. Its replicas are *in doubt* ([`crate::group::rejoin`]) if
+//!
+//! - `run.json` is not the file that this node wrote: it contains its own time of creation, which a copy does not keep;
+//! - the node has another address; or
+//! - a peer knows a later run, or an entry that the node has acknowledged and lacks. That shows an image of a whole disk.
+//!
+//! The file is separate from `node.json`, because older versions would drop these fields when they write that one.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use machine::names::{NodeId, RaftGroupId};
+use serde::{Deserialize, Serialize};
+use store::planted::{PlantedBug, planted};
+
+use crate::group::{history, rejoin};
+use crate::membership::identity::{GROUPS, Identity};
+use crate::node::{NodeInner, NodeOptions, StartError};
+use crate::peers::runs::{KnownRuns, Run};
+use crate::platform;
+
+const FILE: &str = "run.json";
+/// Its name until it is complete.
+const NEXT_FILE: &str = "run.json.new";
+
+/// The content of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Stored {
+    /// When the file was created, in nanoseconds since 1970. 0 if the file system does not know.
+    birth: u64,
+    /// The number of this node's last run.
+    number: u64,
+    /// The number and the process of the admitted run of each peer.
+    peers: BTreeMap<NodeId, (u64, u64)>,
+    /// An operator vouches for the directory. That holds for the next start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    trusted: bool,
+}
+
+fn birth(file: &File) -> io::Result<u64> {
+    let created = file.metadata()?.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    Ok(created.map_or(0, |since| since.as_nanos() as u64))
+}
+
+impl Stored {
+    fn of(known: &KnownRuns) -> Stored {
+        let peers = known.peers.iter().map(|(id, run)| (*id, (run.number, run.process))).collect();
+        Stored { number: known.own.number, peers, ..Stored::default() }
+    }
+
+    /// The content, and whether the file is a copy. A damaged file counts as one.
+    fn read(data: &Path) -> io::Result<(Stored, bool)> {
+        let file = match File::open(data.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Stored::default(), false)),
+            opened => opened?,
+        };
+        let Ok(stored) = serde_json::from_reader::<_, Stored>(io::BufReader::new(&file)) else {
+            return Ok((Stored::default(), true));
+        };
+        let is_copy = stored.birth != birth(&file)?;
+        Ok((stored, is_copy))
+    }
+
+    /// Writes the whole file durably, or leaves the old one unchanged.
+    fn write(mut self, data: &Path) -> io::Result<()> {
+        let next = data.join(NEXT_FILE);
+        let mut file = File::create(&next)?;
+        self.birth = birth(&file)?;
+        file.write_all(&serde_json::to_vec_pretty(&self).expect("plain numbers"))?;
+        file.sync_all()?;
+        fs::rename(&next, data.join(FILE))?;
+        File::open(data)?.sync_all()
+    }
+}
+
+/// The directories of all replicas.
+fn replicas(data: &Path) -> io::Result<Vec<(RaftGroupId, PathBuf)>> {
+    let entries = match fs::read_dir(data.join(GROUPS)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        read => read?.collect::<io::Result<Vec<_>>>()?,
+    };
+    let replica =
+        |entry: &fs::DirEntry| Some((RaftGroupId::parse(entry.file_name().to_str()?)?, entry.path()));
+    let mut replicas: Vec<_> = entries.iter().filter_map(replica).collect();
+    replicas.sort();
+    Ok(replicas)
+}
+
+/// Begins a run, before the replicas are opened. Also returns whether an operator vouches for the directory.
+///
+/// # Errors
+/// If the directory belongs to a node of another name, or a doubt cannot be recorded.
+pub(crate) fn begin(options: &NodeOptions, identity: &mut Identity) -> Result<(KnownRuns, bool), StartError> {
+    let (data, own) = (&options.data, options.own());
+    let failed = |source| StartError::Data { path: data.clone(), source };
+    let (stored, is_copy) = Stored::read(data).map_err(failed)?;
+    let before = identity.members.iter().find(|info| info.id == own.id).unwrap_or(&own);
+    let is_checked = !stored.trusted && !planted(PlantedBug::CopyIsTrusted);
+    if is_checked && before.name != own.name {
+        let (data, id) = (data.display(), own.id);
+        return Err(StartError::Options(format!(
+            "the data directory {data} belongs to node {id}, which is called {:?}, but this node is called {:?}. Nothing was \
+             changed. If this machine is a clone, empty its data directory: it then joins as a new node. Otherwise correct \
+             node.name. To rename the node, run `ledgermq cluster repair {id} --data {data} --trust`",
+            before.name, own.name
+        )));
+    }
+    let has_moved = before.peer != own.peer;
+    // The replicas of a cluster that is not founded are empty.
+    if is_checked && (is_copy || has_moved) && !identity.unfounded {
+        tracing::warn!(
+            is_copy,
+            has_moved,
+            "this data directory is a copy, or has a new address: its replicas ask their peers before they vote"
+        );
+        replicas(data)
+            .and_then(|all| all.iter().try_for_each(|(_, dir)| rejoin::note_doubt(dir)))
+            .map_err(failed)?;
+        identity.tickets.clear();
+        identity.write(data).map_err(failed)?;
+    }
+    let run = Run { number: stored.number + 1, process: platform::random() as u64 };
+    let peers = stored.peers.into_iter().map(|(id, (number, process))| (id, Run { number, process }));
+    let known = KnownRuns::new((!identity.unfounded).then_some(identity.tag), run, peers.collect());
+    record(data, Stored::of(&known));
+    Ok((known, stored.trusted))
+}
+
+/// A node must run on a full disk, too. Then its next run may seem outdated, which costs no more than a doubt.
+fn record(data: &Path, stored: Stored) {
+    if let Err(error) = stored.write(data) {
+        tracing::warn!(%error, "cannot write {FILE}");
+    }
+}
+
+/// Records that an operator vouches for the directory of a stopped node: it has the newest data of its node, and no other process
+/// uses a copy. Returns the replicas that were in doubt.
+///
+/// # Errors
+/// If the disk fails.
+pub(crate) fn trust(data: &Path) -> io::Result<Vec<RaftGroupId>> {
+    Stored { trusted: true, ..Stored::read(data)?.0 }.write(data)?;
+    let mut doubted = Vec::new();
+    for (group, dir) in replicas(data)? {
+        history::clear(&dir)?;
+        if rejoin::trust(&dir)? {
+            doubted.push(group);
+        }
+    }
+    Ok(doubted)
+}
+
+impl NodeInner {
+    /// Stores the runs whenever they change, and puts the replicas in doubt if this run is outdated.
+    pub(crate) async fn follow_runs(self: Arc<Self>, mut is_trusted: bool) {
+        let runs = self.peers.runs();
+        let mut changes = runs.changes();
+        // Peers may have called before this task began.
+        changes.mark_changed();
+        loop {
+            // Also when the node stops: then an image that was taken while it ran is a copy of an earlier file.
+            let runs_on = self.unless_stopped(changes.changed()).await.is_some();
+            if changes.borrow().outdated_by.is_some() {
+                if !std::mem::take(&mut is_trusted) {
+                    self.doubt_replicas();
+                }
+                runs.renew();
+            }
+            let (data, stored) = (self.options.data.clone(), Stored::of(&changes.borrow_and_update()));
+            let _ = platform::spawn_blocking(move || record(&data, stored)).await;
+            if !runs_on {
+                return;
+            }
+        }
+    }
+
+    fn doubt_replicas(&self) {
+        if self.groups.open().any(|group| !group.recovery.vote_lost()) {
+            tracing::error!(
+                "a peer knows a later state of this node: its disk is an earlier image, or a copy of it has run. Its replicas \
+                 ask their peers before they vote again"
+            );
+        }
+        self.note(|identity| identity.tickets.clear());
+        for group in self.groups.open() {
+            let noted = group.recovery.doubt(&group.dir);
+            group.campaign_if_allowed();
+            if let Err(error) = noted {
+                self.failure
+                    .tell(format!("{} must not vote, but that cannot be recorded: {error}", group.id));
+            }
+        }
+    }
+
+    /// Handles the news that another process runs as this node. The one without a vote stops. The other one is not served by this
+    /// peer, and not ready if it is the copy.
+    pub(crate) fn runs_beside_another(&self, peer: NodeId) {
+        if self.groups.get(RaftGroupId::META).is_some_and(|meta| meta.recovery.bars_votes()) {
+            let (id, data) = (self.id, self.options.data.display());
+            self.failure.tell_loss(format!(
+                "node {peer} is connected to another process that runs as node {id}. Stop that one if {data} is to replace it. \
+                 To add a node instead, give it a name of its own and an empty data directory"
+            ));
+        }
+    }
+}
