@@ -244,7 +244,8 @@ fn compared_text(compared: &[Compared]) -> String {
     }
     if compared.iter().any(|(_, found)| unknown_of(found) > 0) {
         text += "\nAn interrupted upload can leave an object for a day. You may delete such objects once they are older than two \
-                 days: nothing refers to them.";
+                 days: this cluster does not refer to them. But if a copy of its data uses the same place, they may be the messages \
+                 of that copy.";
     }
     text
 }
