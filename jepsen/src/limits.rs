@@ -110,6 +110,16 @@ pub const VOTES_TURN_PATIENCE: Duration = Duration::from_secs(60);
 pub const VOTERS_PATIENCE: Duration = Duration::from_secs(15);
 /// How long a node may take to stop before it is killed.
 pub const STOP_PATIENCE: Duration = Duration::from_secs(20);
+/// Timeout for a command of the operator.
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a node works after an image of its disk was taken, so that the image lacks acknowledged messages.
+pub const IMAGE_AGE_MIN: Duration = Duration::from_millis(500);
+/// How long a clone that does not end must stay not ready, on a machine of usual speed.
+pub const CLONE_WATCHED: Duration = Duration::from_secs(3);
+/// The number of messages that the operator sends before it moves a replica.
+pub const OPERATOR_MESSAGES: usize = 12;
+/// The operator raises a retention to more than this, which is more than the default of the nodes.
+pub const RETENTION_RAISED_HOURS: u64 = 1_000;
 
 /// How many times slower than usual the machine is: `LEDGERMQ_SLOW`, at least 1.
 pub fn slowness() -> f64 {

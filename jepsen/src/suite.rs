@@ -20,7 +20,7 @@ use crate::workload::{Work, Workload};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Tier {
-    /// Eleven runs of 20 s, each with one fault: for every push
+    /// Eleven runs of 20 s, each with one fault, and a shorter one with the operator: for every push
     Push,
     /// Every workload under every fault, alone and in pairs: an hour or more
     Long,
@@ -64,6 +64,8 @@ impl Entry {
 
 /// The length of a run of the push tier, in seconds.
 const PUSH_SECONDS: u64 = 20;
+/// The length of the operator's run in the push tier, in seconds. Its required actions may take longer.
+const PUSH_OPERATOR_SECONDS: u64 = 10;
 /// The length of a run of the long tier, in seconds.
 const LONG_SECONDS: u64 = 30;
 /// The number of pairs of faults in the long tier.
@@ -80,7 +82,7 @@ pub fn entries(tier: Tier, nodes: usize, seed: u64) -> Vec<Entry> {
 }
 
 fn push(seed: u64) -> Vec<Entry> {
-    use Nemesis::{BlackHole, ClockJump, Kill, OneWayOut, Partition, Pause, PowerAll, Terminate};
+    use Nemesis::{BlackHole, ClockJump, Kill, OneWayOut, Operator, Partition, Pause, PowerAll, Terminate};
     let pairs = [
         (Workload::Fifo, Kill),
         (Workload::Queue, PowerAll),
@@ -93,6 +95,7 @@ fn push(seed: u64) -> Vec<Entry> {
         (Workload::Membership, Kill),
         (Workload::Priority, PowerAll),
         (Workload::Mirror, Kill),
+        (Workload::Queue, Operator),
     ];
     let entry = |(number, (workload, nemesis)): (usize, (Workload, Nemesis))| Entry {
         work: workload.into(),
@@ -100,7 +103,7 @@ fn push(seed: u64) -> Vec<Entry> {
         overlap: false,
         // With two broker groups, usually two nodes lead.
         broker_groups: 1 + number % 2,
-        seconds: PUSH_SECONDS,
+        seconds: if nemesis == Operator { PUSH_OPERATOR_SECONDS } else { PUSH_SECONDS },
         seed: seed.wrapping_add(number as u64),
     };
     pairs.into_iter().enumerate().map(entry).collect()
@@ -273,12 +276,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_push_tier_is_eleven_single_faults_with_every_workload() {
+    fn the_push_tier_is_twelve_single_faults_with_every_workload() {
         let entries = entries(Tier::Push, 3, 1);
-        assert_eq!(entries.len(), 11);
+        assert_eq!(entries.len(), 12);
         let works: HashSet<Work> = entries.iter().map(|entry| entry.work.clone()).collect();
         assert_eq!(works.len(), Workload::ALL.len(), "{works:?}");
-        assert!(entries.iter().all(|entry| entry.nemeses.len() == 1 && entry.seconds == PUSH_SECONDS));
+        assert!(entries.iter().all(|entry| entry.nemeses.len() == 1 && entry.seconds <= PUSH_SECONDS));
+        assert!(entries.iter().any(|entry| entry.nemeses == [Nemesis::Operator]));
         assert!(entries.iter().any(|entry| entry.broker_groups == 2));
     }
 

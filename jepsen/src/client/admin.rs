@@ -74,7 +74,7 @@ pub struct GroupSpec {
 pub struct ClusterView {
     /// The nodes that are alive, by id.
     pub alive: Vec<u64>,
-    /// The Raft groups.
+    /// The Raft groups that are on all nodes.
     pub groups: Vec<GroupView>,
 }
 
@@ -148,7 +148,7 @@ impl From<admin::ClusterStatusResponse> for ClusterView {
         };
         ClusterView {
             alive: status.nodes.iter().filter(|node| node.alive).map(|node| node.id).collect(),
-            groups: status.groups.into_iter().map(group).collect(),
+            groups: status.groups.into_iter().filter(|group| group.placement.is_empty()).map(group).collect(),
         }
     }
 }

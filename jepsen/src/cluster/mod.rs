@@ -1,6 +1,7 @@
 //! A cluster of broker processes under `chaos`, and the state that its admin service reports.
 
 mod binary;
+pub(crate) mod machines;
 mod settings;
 
 use std::path::{Path, PathBuf};

@@ -11,6 +11,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
+use super::operator::Notebook;
 use super::votes::Voteless;
 use super::{Move, Nemesis, Script};
 use crate::client::{Client, Ended};
@@ -30,6 +31,8 @@ pub struct Troubles {
     pub deaths: Vec<Death>,
     /// The number of nodes that stopped because of their disk, as intended ([`DISK_EXIT_CODE`]).
     pub stopped_by_disk: u64,
+    /// Defects of the broker that the operator met.
+    pub defects: Vec<String>,
     /// Errors of the healing.
     pub unhealed: Vec<String>,
     /// Clients that ended with a panic.
@@ -47,6 +50,7 @@ pub struct Conductor {
     pub(super) troubles: RefCell<Troubles>,
     /// Locked while processes are stopped or started: a search for ended nodes must not find one that is about to start.
     hands: tokio::sync::Mutex<()>,
+    pub(super) notebook: tokio::sync::Mutex<Notebook>,
     /// Whether a planned fault makes nodes end.
     ends_nodes: bool,
 }
@@ -64,8 +68,13 @@ impl Conductor {
     /// Creates a conductor for a run with these nemeses.
     pub fn new(brokers: Rc<Brokers>, arena: Rc<Arena>, nemeses: &[Nemesis]) -> Rc<Conductor> {
         let ends_nodes = nemeses.iter().any(|nemesis| nemesis.ends_nodes());
-        let (troubles, hands) = Default::default();
-        Rc::new(Conductor { brokers, arena, troubles, hands, ends_nodes })
+        let (troubles, hands, notebook) = Default::default();
+        Rc::new(Conductor { brokers, arena, troubles, hands, notebook, ends_nodes })
+    }
+
+    /// Names the topics whose retention the operator may raise.
+    pub async fn entrust(&self, topics: Vec<String>) {
+        self.notebook.lock().await.topics = topics;
     }
 
     /// Plays nemeses until `until`: one after the other, each at least once. With `overlap` all run at the same time, each on
@@ -124,6 +133,7 @@ impl Conductor {
             match step {
                 Move::Wait(pause) => tokio::time::sleep(*pause).await,
                 Move::Transfer => self.transfer(script.nemesis).await,
+                Move::Operate(action) => self.operate(*action, choices, until).await,
                 Move::Repair => self.repair(script.nemesis, &damaged).await,
                 Move::TakeVotes { slot, target } => {
                     if Instant::now() >= until {

@@ -1,6 +1,7 @@
 //! Nemeses: the faults of a run. Some are single faults, others are sequences that random faults would hardly produce.
 
 mod conductor;
+mod operator;
 mod script;
 mod votes;
 
@@ -8,6 +9,8 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 pub use conductor::{Conductor, Troubles};
+pub use operator::Action;
+pub(crate) use operator::OPERATOR_TOPIC;
 pub use script::{Move, Script, kind_of};
 
 /// A kind of fault, or a sequence of faults.
@@ -87,6 +90,9 @@ pub enum Nemesis {
     LostTail,
     /// Start all nodes without the files of the meta group, and then with them again: no message may be lost
     LostMetadata,
+    /// Do what the documents allow, each when all nodes are ready: replace a disk, bring an earlier copy or image back, start a
+    /// clone, change votes, move a replica, raise a retention, take a backup
+    Operator,
 }
 
 impl Nemesis {
@@ -146,14 +152,14 @@ impl Nemesis {
 
     /// Whether no other fault may happen at the same time: it needs all nodes unchanged, or already causes the maximum loss.
     pub fn stands_alone(self) -> bool {
-        matches!(self, Nemesis::LostTail | Nemesis::LostMetadata)
+        matches!(self, Nemesis::LostTail | Nemesis::LostMetadata | Nemesis::Operator)
     }
 
     /// Whether it destroys a replica, which must be rebuilt from a quorum of the others, or the list of voters. Voters must not
     /// change at the same time: three nodes without one voter and one replica have no quorum for the rebuild.
     pub fn loses_replicas(self) -> bool {
-        use Nemesis::{CorruptLog, CorruptTables, LostMetadata, LostTail};
-        matches!(self, CorruptLog | CorruptTables | LostTail | LostMetadata)
+        use Nemesis::{CorruptLog, CorruptTables, LostMetadata, LostTail, Operator};
+        matches!(self, CorruptLog | CorruptTables | LostTail | LostMetadata | Operator)
     }
 
     /// Whether the two faults must not happen at the same time.
@@ -199,7 +205,7 @@ mod tests {
                                 "{nemesis:?} heals slot {slot}, which is empty: {script:?}"
                             );
                         }
-                        Move::Transfer => installs += 1,
+                        Move::Transfer | Move::Operate(_) => installs += 1,
                         Move::Wait(_) | Move::Repair => {}
                     }
                 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use chaos::{Corruption, Fault, Shape, Target};
 use rand::Rng;
 use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
 
-use super::Nemesis;
+use super::{Action, Nemesis};
 
 /// The name of a membership change among the faults of a history.
 pub(super) const VOTES_TAKEN: &str = "membership";
@@ -50,6 +51,8 @@ pub enum Move {
     },
     /// Rebuilds damaged replicas from the other nodes, and starts their nodes.
     Repair,
+    /// Lets the operator do an action.
+    Operate(Action),
 }
 
 /// The moves of a nemesis, in order.
@@ -117,12 +120,13 @@ impl Script {
         Script { nemesis, moves: author.moves }
     }
 
-    /// The kinds of faults in the script, in the form of [`kind_of`]. They do not depend on random choices.
+    /// The kinds of faults that a run with this script must have, in the form of [`kind_of`]. They do not depend on random choices.
     pub fn kinds(&self) -> BTreeSet<String> {
         let kind = |step: &Move| match step {
             Move::Inject { fault, .. } => Some(kind_of(&fault.to_string()).to_owned()),
             Move::Transfer => Some("transfer".to_owned()),
             Move::TakeVotes { .. } => Some(VOTES_TAKEN.to_owned()),
+            Move::Operate(action) => action.is_required().then(|| action.name().to_owned()),
             Move::Heal { .. } | Move::GiveVotes { .. } | Move::Wait(_) | Move::Repair => None,
         };
         self.moves.iter().filter_map(kind).collect()
@@ -206,6 +210,11 @@ impl Author<'_> {
             | Nemesis::LeaderAlone
             | Nemesis::LostTail
             | Nemesis::LostMetadata => self.choreograph(nemesis, nodes),
+            Nemesis::Operator => {
+                let mut actions = Action::ALL;
+                actions.shuffle(self.choices);
+                self.moves.extend(actions.map(Move::Operate));
+            }
             Nemesis::CorruptLog => self.corrupt("data/groups/g1/log/*.log"),
             Nemesis::CorruptTables => self.corrupt("data/groups/g1/tables/*.sst"),
         }
@@ -268,7 +277,8 @@ impl Author<'_> {
                 self.inject(0, Fault::Kill {}, Target::All);
                 self.inject(1, Fault::Hide { path: "data/groups/meta".to_owned() }, Target::All);
                 self.heal(0);
-                // Long enough for leaders, and for several retention passes.
+                // `meta` stays empty and without a leader. This is long enough for leaders of the broker groups, and for
+                // several retention passes.
                 self.wait_ms(4_000, 6_000);
                 self.inject(2, Fault::Kill {}, Target::All);
                 self.heal(1);

@@ -106,15 +106,19 @@ impl Conductor {
 
     /// Makes every node a voter again after all faults were healed. If the broker rejects that, the final reads show it too.
     pub(super) async fn restore_votes(&self) {
+        if let Err(why) = self.all_vote().await {
+            self.troubles.borrow_mut().unhealed.push(why);
+        }
+    }
+
+    /// Makes every node a voter, or returns why that failed.
+    pub(super) async fn all_vote(&self) -> Result<(), String> {
         let turn = tokio::time::timeout(VOTES_TURN_PATIENCE, self.arena.votes.clone().lock_owned()).await;
         let size = self.brokers.size();
         let patience: Duration = CONVERGENCE_MAX;
-        let restored = match turn {
+        match turn {
             Err(_) => Err("another process is changing voters".to_owned()),
             Ok(_turn) => self.registrar(async |mut of| of.restore(size, patience).await).await,
-        };
-        if let Err(why) = restored {
-            self.troubles.borrow_mut().unhealed.push(why);
         }
     }
 

@@ -9,6 +9,7 @@ use proto::admin;
 use tokio::time::Instant;
 
 use crate::client::{AdminError, Client, Ended};
+use crate::cluster::broker_groups;
 use crate::limits::{
     DRAIN_PATIENCE, POLL_INTERVAL, PULL_WAIT, RECEIVE_PATIENCE, STATES_PATIENCE, VOTERS_PATIENCE,
 };
@@ -125,14 +126,17 @@ impl FinalReads {
 
     /// Reads a digest of every replica's tables, until all replicas of each Raft group were at the same entry. There are no
     /// more sends, but timers may still become due.
-    pub async fn states(&mut self, arena: &Rc<Arena>) {
+    pub async fn states(&mut self, arena: &Rc<Arena>, groups: usize) {
+        // Not the operator's broker group, which has one replica.
+        let compared: Vec<String> = broker_groups(groups).chain(["meta".to_owned()]).collect();
         let mut client = Client::new("jepsen-reader", &arena.addresses, 0);
         let begun = Instant::now();
         loop {
-            let replicas = match client.digests().await {
+            let mut replicas = match client.digests().await {
                 Ok(replicas) => replicas,
                 Err(error) => return self.failures.push(error.to_string()),
             };
+            replicas.retain(|replica| compared.contains(&replica.group));
             let settled = are_level(&replicas, arena.addresses.len());
             let errors = replicas.iter().filter(|replica| !replica.error.is_empty()).map(|replica| {
                 format!("tables of {} on node {}: {}", replica.group, replica.node, replica.error)

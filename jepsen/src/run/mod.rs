@@ -132,7 +132,7 @@ async fn on_cluster(
         }
         reads.dead_letters(&arena, &needs).await;
         bar.set_message("comparing tables");
-        reads.states(&arena).await;
+        reads.states(&arena, options.broker_groups).await;
         reads.voters(&arena).await;
     }
     let deaths = brokers.dead().await;
@@ -210,6 +210,10 @@ async fn load(
     let until = begun + options.lasting;
     let mut processes = options.work.start(arena);
     let conductor = Conductor::new(brokers.clone(), arena.clone(), &options.nemeses);
+    // Not the copy of a mirror, and no topic whose workload depends on its retention.
+    let own = options.work.kinds().iter().filter(|kind| **kind != Workload::Mirror);
+    let lasting = own.flat_map(|kind| kind.needs().topics).filter(|topic| !topic.loses_messages());
+    conductor.entrust(lasting.map(|topic| topic.name).collect()).await;
     let playing = {
         let (conductor, nemeses, overlap) = (conductor.clone(), options.nemeses.clone(), options.overlap);
         tokio::task::spawn_local(async move { conductor.play(&nemeses, overlap, until).await })

@@ -11,6 +11,7 @@ use tokio::process::Command;
 
 use super::final_reads::FinalReads;
 use crate::cluster::{Binary, Brokers, broker_groups};
+use crate::nemesis::OPERATOR_TOPIC;
 
 /// The part of the output of `ledgermq log inspect -o json` that is used here.
 #[derive(Debug, Deserialize)]
@@ -111,7 +112,7 @@ async fn read_group(binary: &Binary, brokers: &Brokers, group: &str, reads: &mut
 /// Records which nodes have which records. Copies within one entry are counted.
 fn share(group: &str, node: u32, said: Vec<SaidRecord>, records: &mut HashMap<Shared, Record>) {
     let mut counts: HashMap<(u64, String, u64, bool), u32> = HashMap::new();
-    for one in said {
+    for one in said.into_iter().filter(|one| one.topic != OPERATOR_TOPIC) {
         let count = counts.entry((one.index, one.message.clone(), one.body, one.relocated)).or_default();
         *count += 1;
         let record = records

@@ -145,7 +145,7 @@ impl Judgement {
     }
 
     fn defects(&self) -> Vec<String> {
-        let mut defects = self.reads.defects.clone();
+        let mut defects = [&self.troubles.defects[..], &self.reads.defects].concat();
         for death in self.troubles.deaths.iter().chain(&self.deaths) {
             defects.push(format!("node {} ended on its own: {}", death.node, death.how));
         }

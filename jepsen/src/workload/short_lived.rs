@@ -1,8 +1,5 @@
 //! Topics and consumer groups that are deleted during use: with leased messages, with delayed ones, with ones that wait for
 //! their message group, and with open transactions.
-//!
-//! Only for workloads whose cluster never loses its catalog: a new catalog may give a topic the number of an older one, and a
-//! deletion would delete both.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
