@@ -11,20 +11,22 @@ use proto::admin::{
 };
 use tokio::time::Instant;
 
-use super::{cluster, lags, stuck, tier};
+use super::{cluster, lags, log_time, stuck, tier};
 
 /// Runs all checks that need no access to a data directory, like `ledgermq cluster doctor` without `--data`.
 pub(super) async fn examine(edge: &EdgeState, deadline: Instant) -> DoctorResponse {
-    let (status, lags, stuck, tier) = tokio::join!(
+    let (status, lags, stuck, tier, times) = tokio::join!(
         cluster::status(edge),
         lags::all(edge, deadline, |_| true),
         stuck::all(edge, deadline),
-        tier::get(edge, deadline)
+        tier::get(edge, deadline),
+        log_time::get(edge, deadline)
     );
     let mut findings = doctor::cluster::findings(&status);
     findings.extend(doctor::consumers::findings(&lags));
     findings.extend(doctor::stuck::findings(&stuck));
     findings.extend(doctor::tier::findings(&tier));
+    findings.extend(doctor::log_time::findings(&times));
     findings.extend(certificates(&status).await);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let worst = findings.first().map_or(Level::Ok, |finding| finding.level);

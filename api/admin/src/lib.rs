@@ -11,6 +11,7 @@ mod group;
 mod history;
 mod lags;
 pub mod limits;
+mod log_time;
 mod lookups;
 pub mod mirror_source;
 pub mod mirrors;

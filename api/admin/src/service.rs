@@ -240,6 +240,22 @@ impl Admin for AdminService {
         answer(cluster::raise_feature_level(&self.edge, request, deadline(&caller)).await)
     }
 
+    async fn get_log_time(
+        &self,
+        request: Request<proto::admin::GetLogTimeRequest>,
+    ) -> Answer<proto::admin::GetLogTimeResponse> {
+        let (caller, _) = self.admitted(request)?;
+        answer(Ok(crate::log_time::get(&self.edge, deadline(&caller)).await))
+    }
+
+    async fn set_log_time(
+        &self,
+        request: Request<proto::admin::SetLogTimeRequest>,
+    ) -> Answer<proto::admin::SetLogTimeResponse> {
+        let (caller, _) = self.admitted(request)?;
+        answer(crate::log_time::set(&self.edge, deadline(&caller)).await)
+    }
+
     async fn add_broker_groups(
         &self,
         request: Request<AddBrokerGroupsRequest>,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use machine::names::{ConsumerGroupId, NodeId, TopicId};
-use raft::node::MirrorReports;
+use raft::node::{ClockReport, MirrorReports};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -70,6 +70,9 @@ enum Question {
     Usage,
     Mirrors,
     Tier,
+    Clocks,
+    /// Not a query: sets the clock of the node.
+    TakeWallClock,
     Command {
         client_id: String,
         command: ClientCommand,
@@ -97,6 +100,8 @@ enum Answer {
     Usage(Vec<(TopicId, TopicTotals)>),
     Mirrors(MirrorReports),
     Tier(TierReport),
+    Clocks(ClockReport),
+    TookWallClock(Result<(), String>),
     Command(Result<Done, ClientCommandError>),
     Remoting(String),
     Noted,
@@ -130,6 +135,8 @@ async fn answer(edge: &EdgeState, question: Question) -> Answer {
         Question::Usage => Answer::Usage(usage::own(edge).await.into_iter().collect()),
         Question::Mirrors => Answer::Mirrors(edge.node.mirrors().reports()),
         Question::Tier => Answer::Tier(own_tier(edge)),
+        Question::Clocks => Answer::Clocks(edge.node.cluster().clocks()),
+        Question::TakeWallClock => Answer::TookWallClock(edge.node.cluster().take_wall_clock().await),
         Question::Command { client_id, command, wait_ms } => {
             let wait = Duration::from_millis(wait_ms).min(CLIENT_ANSWER_WAIT);
             Answer::Command(execute(&edge.clients, &client_id, command, Instant::now() + wait).await)
@@ -254,6 +261,24 @@ pub async fn mirrors(edge: &EdgeState, deadline: Instant) -> Vec<(NodeId, Mirror
 pub async fn tier(edge: &EdgeState, deadline: Instant) -> Vec<(NodeId, TierReport)> {
     ask_all(edge, deadline, Question::Tier, |answer| match answer {
         Answer::Tier(report) => Some(report),
+        _ => None,
+    })
+    .await
+}
+
+/// The clocks of each node. Nodes that do not answer are left out, and those of older versions.
+pub async fn clocks(edge: &EdgeState, deadline: Instant) -> Vec<(NodeId, ClockReport)> {
+    ask_all(edge, deadline, Question::Clocks, |answer| match answer {
+        Answer::Clocks(report) => Some(report),
+        _ => None,
+    })
+    .await
+}
+
+/// Sets the clock of each node to its wall clock. Nodes that do not answer are left out.
+pub async fn take_wall_clocks(edge: &EdgeState, deadline: Instant) -> Vec<(NodeId, Result<(), String>)> {
+    ask_all(edge, deadline, Question::TakeWallClock, |answer| match answer {
+        Answer::TookWallClock(result) => Some(result),
         _ => None,
     })
     .await

@@ -15,6 +15,8 @@ use crate::cli_process::local::Local;
 use crate::cli_process::skipped;
 use crate::client::{Client, body, message, message_with, ok, receive, seconds};
 
+mod starts;
+
 const HOUR: f64 = 3_600.0;
 /// Maximum delay on a busy machine.
 const LATE_MAX: Duration = Duration::from_secs(4);
@@ -50,6 +52,7 @@ impl WallClock {
             ("FAKETIME_NO_CACHE", "1"),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
             ("NO_FAKE_STAT", "1"),
+            ("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "500"),
         ];
         local.restart_with(node, &environment);
         clock

@@ -234,6 +234,8 @@ impl<T: TableStore> Machine<T> {
             Command::DeleteTopic(topic) => self.delete_topic(topic),
             Command::DeleteConsumer(consumer) => Ok(self.delete_consumer(consumer)),
             Command::DeleteSubscription { consumer, topic } => Ok(self.delete_subscription(consumer, topic)),
+            // It took effect at the start of the frame.
+            Command::SetBack => Ok(Outcome::Done),
             Command::Meta { .. } => Ok(Outcome::Rejected(Rejection::Invalid(
                 "a broker group accepts no commands of the meta group".into(),
             ))),
@@ -293,6 +295,9 @@ impl<T: TableStore> StateMachine for Machine<T> {
 
     fn apply(&mut self, frame: FrameContext, body: &Bytes) -> Result<AppliedFrame, MachineFailure> {
         self.progress.begin(&frame)?;
+        if let Some(step) = self.progress.step_back(&frame, body) {
+            self.set_back(step)?;
+        }
         let log_time_ms = self.progress.log_time_ms();
         self.dedup.begin_frame(log_time_ms, self.progress.batch());
         self.acknowledged.begin_frame(log_time_ms, &mut self.cursors, self.progress.batch());

@@ -30,6 +30,7 @@ mod progress;
 pub mod query;
 mod replica;
 pub mod request;
+mod set_back;
 pub mod settings;
 pub mod tier;
 mod waiting;
@@ -71,6 +72,7 @@ pub use meta::spread_steps::SpreadAction;
 pub use progress::{Durability, Progress};
 pub use replica::Replica;
 pub use store::tables::applied::AppliedEntryId;
+pub use store::tables::set_back::SetBacks;
 pub use store::tables::waiting::half::HalfRow;
 pub use store::tables::waiting::resolved::{End, ResolvedRow};
 
@@ -88,7 +90,7 @@ pub struct FrameContext {
     /// Where the frame starts in the log. Its body starts [`FRAME_HEADER_BYTES`] later.
     pub position: LogPosition,
     /// The leader's clock, in milliseconds since 1970. If it is behind an earlier frame, the machine uses the earlier
-    /// time.
+    /// time, unless the frame has a [`command::Command::SetBack`].
     pub log_time_ms: u64,
 }
 
@@ -218,7 +220,7 @@ pub trait StateMachine: Send + 'static {
         self.progress().applied()
     }
 
-    /// The log time: the greatest value so far, in milliseconds since 1970.
+    /// The log time: the greatest value since it was last set back, in milliseconds since 1970.
     fn log_time_ms(&self) -> u64 {
         self.progress().log_time_ms()
     }

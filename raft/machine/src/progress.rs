@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use store::planted::{PlantedBug, planted};
 use store::tables::applied::{Applied, AppliedEntryId, Membership};
+use store::tables::set_back::SetBacks;
 use store::tables::{Batch, TableError, TableStore};
 
 use super::{FrameContext, MachineFailure};
+use crate::set_back::StepBack;
 
 /// Interval of a planted bug, in entries.
 const DIVERGES_EVERY: u64 = 16;
@@ -18,6 +20,7 @@ pub struct Progress<T> {
     pub(crate) durability: Durability<T>,
     applied: Option<AppliedEntryId>,
     log_time_ms: u64,
+    pub(crate) set_backs: SetBacks,
     membership: Option<(AppliedEntryId, Bytes)>,
     pub(crate) batch: Batch,
 }
@@ -62,6 +65,7 @@ impl<T: TableStore> Progress<T> {
         let membership = Membership::get(&tables)?;
         let durable = applied.map_or(0, |applied| applied.entry.index + 1);
         Ok(Progress {
+            set_backs: SetBacks::get(&tables)?,
             durability: Durability { tables, durable: Arc::new(AtomicU64::new(durable)) },
             applied: applied.map(|applied| applied.entry),
             log_time_ms: applied.map_or(0, |applied| applied.log_time_ms),
@@ -105,6 +109,14 @@ impl<T: TableStore> Progress<T> {
         self.batch.clear();
         self.log_time_ms = self.log_time_ms.max(frame.log_time_ms);
         Ok(())
+    }
+
+    /// Sets the log time back, if the frame asks for that. The machine must then move its own times.
+    pub(crate) fn step_back(&mut self, frame: &FrameContext, body: &Bytes) -> Option<StepBack> {
+        let step = StepBack::of(frame, body, self.log_time_ms)?;
+        self.log_time_ms = step.to_ms;
+        self.set_backs.put(frame.index, step.to_ms, &mut self.batch);
+        Some(step)
     }
 
     pub(crate) fn set_membership(&mut self, frame: &FrameContext, bytes: &[u8]) {

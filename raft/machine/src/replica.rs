@@ -12,7 +12,7 @@ use crate::catalog::Catalog;
 use crate::names::RaftGroupId;
 use crate::{
     AppliedEntryId, AppliedFrame, CatalogIds, Durability, FrameContext, Machine, MachineFailure, MetaMachine,
-    StateMachine,
+    SetBacks, StateMachine,
 };
 
 /// The state machine of a replica, with its tables. The crate `replication` has the log and the part in Raft.
@@ -112,6 +112,14 @@ impl Replica {
         match self {
             Replica::Broker(machine) => machine.log_time_ms(),
             Replica::Meta(machine) => machine.log_time_ms(),
+        }
+    }
+
+    /// The entries at which the log time was set back.
+    pub fn set_backs(&self) -> SetBacks {
+        match self {
+            Replica::Broker(machine) => machine.progress().set_backs.clone(),
+            Replica::Meta(machine) => machine.progress().set_backs.clone(),
         }
     }
 

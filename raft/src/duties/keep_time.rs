@@ -33,6 +33,7 @@ pub(crate) async fn keep_time(node: Arc<NodeInner>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut told = false;
     node.spawn(log_time::keep_saving(node.clone()));
+    node.spawn(log_time::keep_returning(node.clone()));
     if node.members.known().len() <= PEERS_MIN {
         clock::set_synchronized();
     }

@@ -42,7 +42,7 @@ pub(crate) async fn keep_expiring(node: Arc<NodeInner>, group: Group) {
 
 /// Checks some lite topics after `after`, and proposes to delete the idle ones. Returns the last one checked.
 async fn look(node: &NodeInner, group: &Group, after: Option<(TopicId, u64)>) -> Option<(TopicId, u64)> {
-    let (catalog, now_ms) = (node.catalog.borrow().clone(), clock::now_ms());
+    let (catalog, now_ms) = (node.catalog.borrow().clone(), clock::sure_ms());
     let idle_ms: BTreeMap<TopicId, u64> = catalog
         .topics
         .values()

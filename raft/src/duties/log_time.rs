@@ -7,17 +7,27 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
+use machine::command::encode_set_back;
+use machine::features::FeatureLevel;
+use machine::names::RaftGroupId;
+use machine::request::RequestError;
 use replication::limits::CLOCK_SAVED_EVERY;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
-use crate::clock::{self, Jump, Remembered, Started};
+use crate::clock::{self, Jump, Remembered, SKEW_MAX_MS, Started};
 use crate::node::NodeInner;
 use crate::platform;
 
 const FILE: &str = "clock.json";
 const NEXT_FILE: &str = "clock.json.next";
 const VERSION: u32 = 1;
+/// How often a node whose clock has returned looks for Raft groups that it leads.
+const RETURNED_LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Timeout of the command that sets a log time back. It is then proposed again, which is safe.
+const SET_BACK_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The contents of the file.
 #[derive(Serialize, Deserialize)]
@@ -26,6 +36,19 @@ struct ClockFile {
     log_ms: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     jump_ms: Option<(u64, u64)>,
+}
+
+/// The clocks of a node, in milliseconds since 1970.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ClockReport {
+    /// The wall clock of its machine.
+    pub wall_ms: u64,
+    /// The time that it writes into the logs that it leads.
+    pub clock_ms: u64,
+    /// The length of a jump that retention does not count yet, and the time from which it does.
+    pub doubted_ms: Option<(u64, u64)>,
+    /// Its replicas: the Raft group, the last applied index, and the log time there.
+    pub replicas: Vec<(RaftGroupId, u64, u64)>,
 }
 
 fn read(data: &Path) -> io::Result<Remembered> {
@@ -87,6 +110,48 @@ impl NodeInner {
         let data = self.options.data.clone();
         platform::spawn_blocking(move || write(&data)).await.ok()?.err()
     }
+
+    /// See [`crate::node::Cluster::clocks`].
+    pub(crate) fn clock_report(&self) -> ClockReport {
+        let replicas = self.groups.values().map(|group| {
+            let replica = group.replica();
+            (group.id, replica.applied().map_or(0, |applied| applied.index), replica.log_time_ms())
+        });
+        let replicas = replicas.collect();
+        let Remembered { log_ms, jump } = clock::remembered();
+        let doubted_ms = jump.map(|jump| (jump.length_ms(), jump.doubted_until_ms()));
+        ClockReport { wall_ms: platform::wall_ms(), clock_ms: log_ms, doubted_ms, replicas }
+    }
+
+    /// See [`crate::node::Cluster::take_wall_clock`].
+    pub(crate) async fn take_wall_clock(&self) -> Result<(), String> {
+        let by_ms = clock::take_wall();
+        tracing::warn!(by_ms, "an operator sets the log time to the wall clock");
+        self.wake_all_polls();
+        self.save_clock().await.map_or(Ok(()), |error| Err(format!("cannot write {FILE}: {error}")))
+    }
+
+    /// See [`crate::node::Cluster::set_log_time_back`].
+    pub(crate) async fn set_back(&self, group: RaftGroupId, deadline: Instant) -> Result<(), RequestError> {
+        self.needs(FeatureLevel::LIFE_CYCLE)?;
+        self.submit_done(group, encode_set_back(), deadline).await
+    }
+
+    /// Sets back the Raft groups that this node leads, and that are ahead of its clock.
+    async fn set_back_led_groups(&self) {
+        // `meta` is first: a consumer group must not look younger than the messages that were sent after its creation.
+        for group in self.groups.values().filter(|group| group.serves(self.id)).collect::<Vec<_>>() {
+            let ahead_ms = group.replica().log_time_ms().saturating_sub(clock::now_ms());
+            if ahead_ms > SKEW_MAX_MS && self.knows(FeatureLevel::LIFE_CYCLE) {
+                match self.set_back(group.id, Instant::now() + SET_BACK_WAIT_MAX).await {
+                    Ok(()) => tracing::warn!(group = %group.id, by_ms = ahead_ms, "log time set back"),
+                    Err(error) => {
+                        tracing::warn!(group = %group.id, %error, "cannot set the log time back yet")
+                    }
+                }
+            }
+        }
+    }
 }
 
 /// Saves the time now and then, after each step of the clock, and when the node stops.
@@ -107,6 +172,22 @@ pub(crate) async fn keep_saving(node: Arc<NodeInner>) {
         }
         has_failed = error.is_some();
         if !runs {
+            return;
+        }
+    }
+}
+
+/// Takes a jump out of the logs after the clock has taken it back.
+pub(crate) async fn keep_returning(node: Arc<NodeInner>) {
+    loop {
+        let work = async {
+            let has_returned = clock::has_returned();
+            if has_returned {
+                node.set_back_led_groups().await;
+            }
+            tokio::time::sleep(if has_returned { RETURNED_LOOK_EVERY } else { clock::LEAD_EVERY }).await;
+        };
+        if node.unless_stopped(work).await.is_none() {
             return;
         }
     }

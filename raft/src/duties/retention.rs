@@ -137,9 +137,8 @@ pub(super) struct RetentionPass {
 impl RetentionPass {
     async fn run(&self, pressed: bool) -> Result<(), RetentionError> {
         let retention = &self.node.options.tuning.retention;
-        let log = self.group.store.log().clone();
         let bytes = retention.log_bytes;
-        let by_bytes = self.blocking(move |_| Ok(log_time_beyond(&log, bytes)?)).await?;
+        let by_bytes = self.blocking(move |group| Ok(log_time_beyond(group, bytes)?)).await?;
         let trimmed = match self.trim(by_bytes.unwrap_or(0)).await {
             Ok(()) => self.trim_topics_by_bytes().await,
             failed => failed,
@@ -188,6 +187,8 @@ impl RetentionPass {
             let machine = replica.broker();
             (machine.topics(), machine.tiered_topics().keys().copied().collect::<BTreeSet<_>>())
         };
+        // The confirmation is for `now_ms`, however long the pass takes.
+        let old_before_ms = |kept_ms| clock::stored_before_ms(kept_ms).min(now_ms.saturating_sub(kept_ms));
         let mut confirmation = Confirmation { found_ms: now_ms, confirmed: None };
         for topic in topics {
             let Some(known) = catalog.topic_by_id(topic) else {
@@ -202,10 +203,10 @@ impl RetentionPass {
             let before_ms = match (known.settings.is_compacted(), known.settings.retention_ms) {
                 // The newest value of a key stays for ever, however full the log is.
                 (true, None) => continue,
-                (true, Some(kept_ms)) => now_ms.saturating_sub(kept_ms),
+                (true, Some(kept_ms)) => old_before_ms(kept_ms),
                 (false, kept_ms) => {
                     let kept_ms = kept_ms.unwrap_or(default_ms);
-                    now_ms.saturating_sub(kept_ms).max(if is_tiered { 0 } else { at_least_ms })
+                    old_before_ms(kept_ms).max(if is_tiered { 0 } else { at_least_ms })
                 }
             };
             self.trim_topic(topic, before_ms, Some((known, &mut confirmation))).await?;
@@ -425,7 +426,7 @@ impl RetentionPass {
         self.is_not_stuck();
         let last = sealed.iter().find(|segment| segment.end == Some(end)).and_then(|it| it.last_index);
         let last = last.unwrap_or(0);
-        let newest_ms = self.blocking(move |_| Ok(log_time_of(&log, last)?)).await?;
+        let newest_ms = self.blocking(move |group| Ok(stored_up_to(group, last)?)).await?;
         let Some(newest_ms) = newest_ms else { return Ok(()) };
         tracing::warn!(group = %self.group.id, up_to = %end,
             "disk too full: deleting the oldest messages early");
@@ -435,14 +436,21 @@ impl RetentionPass {
 }
 
 /// The time before which messages are older than the newest `bytes` of the log. `None` if the log is not longer.
-fn log_time_beyond(log: &CommitLog, bytes: u64) -> Result<Option<u64>, ReadError> {
+fn log_time_beyond(group: &Group, bytes: u64) -> Result<Option<u64>, ReadError> {
+    let log = group.store.log();
     // Messages are trimmed by time, not by position: in each queue log times ascend. Positions do not, once records were
     // relocated.
     let end = log.pointers().next_position.0;
     let beyond = |segment: &SegmentSpan| segment.end.filter(|at| bytes > 0 && at.0 + bytes <= end);
     let last = log.segments().into_iter().rfind(|segment| beyond(segment).is_some());
     let Some(index) = last.and_then(|last| last.last_index) else { return Ok(None) };
-    Ok(log_time_of(log, index)?.map(|log_time_ms| log_time_ms + 1))
+    Ok(stored_up_to(group, index)?.map(|log_time_ms| log_time_ms + 1))
+}
+
+/// The time up to which messages are not newer than an entry. Its header may have a time that was set back since.
+fn stored_up_to(group: &Group, index: u64) -> Result<Option<u64>, ReadError> {
+    let header_ms = log_time_of(group.store.log(), index)?;
+    Ok(header_ms.map(|header_ms| group.replica().set_backs().time_of(index, header_ms)))
 }
 
 /// The log time of an entry. Entries of Raft itself have none; then that of the last entry before it with one.

@@ -10,7 +10,7 @@ use machine::request::RequestError;
 use tokio::time::Instant;
 
 use crate::membership::give_up::Remains;
-use crate::node::{Move, NodeInner, Removal, VoterChange};
+use crate::node::{ClockReport, Move, NodeInner, Removal, VoterChange};
 
 /// Nodes, replicas, votes and leaderships. See [`crate::node::Node::cluster`].
 #[derive(Clone, Copy)]
@@ -167,6 +167,33 @@ impl<'a> Cluster<'a> {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<FeatureLevel, RequestError>> {
         Box::pin(self.inner.raise_feature_level(to, deadline))
+    }
+
+    /// The clocks of this node, and the log times of its replicas.
+    pub fn clocks(self) -> ClockReport {
+        self.inner.clock_report()
+    }
+
+    /// Sets the clock of this node to its wall clock. All other nodes must do the same within seconds, or it follows them again.
+    ///
+    /// # Errors
+    /// The clock is set, but the node cannot save that for its next start.
+    #[inline(never)]
+    pub fn take_wall_clock(self) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(self.inner.take_wall_clock())
+    }
+
+    /// Sets the log time of a Raft group back to the clock of its leader, if it is ahead of that.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] below [`FeatureLevel::LIFE_CYCLE`].
+    #[inline(never)]
+    pub fn set_log_time_back(
+        self,
+        group: RaftGroupId,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<(), RequestError>> {
+        Box::pin(self.inner.set_back(group, deadline))
     }
 
     /// Whether the cluster has reached a feature level that this node cannot read.

@@ -28,6 +28,7 @@ use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+pub use crate::duties::log_time::ClockReport;
 pub use crate::duties::mirrors::reports::{CopyReport, LinkReport, MirrorReports};
 pub use crate::duties::mirrors::source::{MirrorClient, QueueRead, SourceCursor, SourceFacts, SourceQueue};
 pub use crate::duties::space::{DiskLevel, DiskStatus};

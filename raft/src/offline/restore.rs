@@ -328,7 +328,10 @@ impl GroupRestore {
             }
             index += 1;
             position = position + frame.encoded_len();
-            self.log_time_ms = self.log_time_ms.max(frame.log_time_ms);
+            // Not the highest one: the log time may have been set back.
+            if frame.log_time_ms > 0 {
+                self.log_time_ms = frame.log_time_ms;
+            }
         }
         if frames.is_empty() {
             return Ok(());

@@ -278,7 +278,7 @@ fn answer_at_once(group: &Group, question: Query) -> Result<Answer, AskError> {
             super::find::frame_at(group.store.log(), LogPosition(position)).map(Answer::Frame)
         }
         Query::Frame { put: Some((queue, stored_ms)), .. } => {
-            super::find_frame::that_put(group.store.log(), queue, stored_ms).map(Answer::Frame)
+            super::find_frame::that_put(group, queue, stored_ms).map(Answer::Frame)
         }
         Query::Journal { queue, offset, consumer, since_ms } => {
             let journal = group.replica().broker().journal();

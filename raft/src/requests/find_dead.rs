@@ -29,8 +29,8 @@ pub(crate) fn by_id(
     let log = group.store.log();
     let near = match born_ms {
         Some(born_ms) => {
-            let from = position_at(log, born_ms.saturating_sub(FIND_BEFORE_BIRTH_MS))?;
-            from..position_at(log, born_ms + FIND_AFTER_BIRTH_MS)?
+            let from = position_at(group, born_ms.saturating_sub(FIND_BEFORE_BIRTH_MS))?;
+            from..position_at(group, born_ms + FIND_AFTER_BIRTH_MS)?
         }
         None => LogPosition(0)..LogPosition(0),
     };
@@ -81,21 +81,25 @@ fn near_birth(
 }
 
 /// The position of the first frame with this log time or a later one. The log's end if there is none.
-fn position_at(log: &CommitLog, log_time_ms: u64) -> Result<LogPosition, AskError> {
+fn position_at(group: &Group, log_time_ms: u64) -> Result<LogPosition, AskError> {
+    let log = group.store.log();
     let end = log.pointers();
-    let index = index_at(log, log_time_ms)?;
+    let index = index_at(group, log_time_ms)?;
     let first = log.frames(index..index + 1, 0).map_err(failed)?;
     Ok(first.first().and_then(|frame| frame.position()).unwrap_or(end.next_position))
 }
 
 /// The index of the first frame with this log time or a later one. The index after the log's end if there is none.
-pub(crate) fn index_at(log: &CommitLog, log_time_ms: u64) -> Result<u64, AskError> {
+pub(crate) fn index_at(group: &Group, log_time_ms: u64) -> Result<u64, AskError> {
+    let (log, set_backs) = (group.store.log(), group.replica().set_backs());
     let mut low = log.segments().first().map_or(0, |segment| segment.base_index);
     let mut high = log.pointers().next_index();
     while low < high {
         let middle = low + (high - low) / 2;
         match stamped(log, middle..high)? {
-            Some(frame) if frame.log_time_ms < log_time_ms => low = frame.index + 1,
+            Some(frame) if set_backs.time_of(frame.index, frame.log_time_ms) < log_time_ms => {
+                low = frame.index + 1
+            }
             _ => high = middle,
         }
     }

@@ -7,8 +7,9 @@
 use machine::command::{Command, Commands};
 use machine::names::QueueKey;
 use machine::query::FrameFacts;
-use store::commit_log::{CommitLog, Frame, FrameKind};
+use store::commit_log::{Frame, FrameKind};
 
+use crate::group::Group;
 use crate::limits::FIND_FRAMES_MAX;
 use crate::requests::ask::AskError;
 use crate::requests::find::failed;
@@ -17,11 +18,11 @@ use crate::requests::find_dead::index_at;
 /// The frame that put a message into `queue` at the log time `stored_ms`. `None` if the log has deleted it. If
 /// several frames have this log time, prefers one that surely put a message into the queue, then the first.
 pub(crate) fn that_put(
-    log: &CommitLog,
+    group: &Group,
     queue: QueueKey,
     stored_ms: u64,
 ) -> Result<Option<FrameFacts>, AskError> {
-    let from = index_at(log, stored_ms)?;
+    let (log, from) = (group.store.log(), index_at(group, stored_ms)?);
     let mut perhaps = None;
     for index in from..from.saturating_add(FIND_FRAMES_MAX) {
         let Some(frame) = log.frames(index..index + 1, 0).map_err(failed)?.pop() else { break };

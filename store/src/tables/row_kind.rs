@@ -10,6 +10,8 @@ pub enum RowKind {
     Applied = 0x01,
     /// The last applied membership: see [`super::applied`].
     Membership = 0x02,
+    /// An entry at which the log time was set back: see [`super::set_back`].
+    SetBack = 0x03,
     /// A queue: see [`crate::tables::queues::consume_queue`].
     Queue = 0x10,
     /// A block of a consume queue: see [`crate::tables::queues::consume_queue`].
@@ -84,6 +86,7 @@ impl RowKind {
         let kind = match self {
             RowKind::Applied => "applied",
             RowKind::Membership => "membership",
+            RowKind::SetBack => "set back",
             RowKind::Queue => "queue",
             RowKind::Block => "consume queue",
             RowKind::Cursor => "cursor",

@@ -14,6 +14,7 @@ use super::digest::DigestArgs;
 use super::doctor::DoctorArgs;
 use super::feature_level::FeatureLevelArgs;
 use super::give_up::GiveUpArgs;
+use super::log_time::LogTimeArgs;
 use super::move_replica::MoveArgs;
 use super::nodes::{self, WaitArgs};
 use super::rebalance::RebalanceArgs;
@@ -263,6 +264,17 @@ Examples:
   ledgermq cluster feature-level --raise 2 --yes"
     )]
     FeatureLevel(FeatureLevelArgs),
+    /// Show the log time beside the wall clocks, and set it to them
+    #[command(
+        after_help = "Delays, leases and retention follow the log time. It does not follow wall clocks that are behind, or more \
+than 90 days ahead. Set it if the cluster was off for longer, or if it ran ahead. A step back needs feature level 9, and all \
+nodes.
+
+Examples:
+  ledgermq cluster log-time
+  ledgermq cluster log-time --set"
+    )]
+    LogTime(LogTimeArgs),
 }
 
 impl ClusterCommand {
@@ -283,6 +295,7 @@ impl ClusterCommand {
                 nodes::replace(&old, &new, args, confirm).await
             }
             ClusterCommand::FeatureLevel(args) => args.run().await,
+            ClusterCommand::LogTime(args) => args.run().await,
             ClusterCommand::AddGroups { count, nodes, replicas, args } => {
                 nodes::add_groups(count, nodes, replicas, args).await
             }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use client::access::Broker;
 use config::Options;
-use doctor::{Finding, Level, certificate, cluster, consumers, stuck, tier};
+use doctor::{Finding, Level, certificate, cluster, consumers, log_time, stuck, tier};
 use proto::admin::{self, ClusterStatusResponse};
 use serde_json::json;
 use terminal::CommonArgs;
@@ -78,7 +78,7 @@ pub async fn examine(broker: &Broker) -> Result<Vec<Finding>, Failure> {
     findings.extend(consumers::findings(&lags));
     let stuck = broker.headers.request(admin::ListStuckRequest::default(), ADMIN_TIMEOUT);
     match broker.admin().list_stuck(stuck).await {
-        // A node of an older version does not have this call, nor the next one.
+        // A node of an older version does not have this call, nor the next ones.
         Err(status) if status.code() == tonic::Code::Unimplemented => {}
         answer => findings.extend(stuck::findings(&broker.answer(answer)?)),
     }
@@ -86,6 +86,11 @@ pub async fn examine(broker: &Broker) -> Result<Vec<Finding>, Failure> {
     match broker.admin().get_tier(old_messages).await {
         Err(status) if status.code() == tonic::Code::Unimplemented => {}
         answer => findings.extend(tier::findings(&broker.answer(answer)?)),
+    }
+    let times = broker.headers.request(admin::GetLogTimeRequest {}, ADMIN_TIMEOUT);
+    match broker.admin().get_log_time(times).await {
+        Err(status) if status.code() == tonic::Code::Unimplemented => {}
+        answer => findings.extend(log_time::findings(&broker.answer(answer)?)),
     }
     let served = status.nodes.iter().filter(|node| node.alive).map(|node| async move {
         certificate::finding(&format!("{} ({})", node.name, node.id), &node.grpc).await

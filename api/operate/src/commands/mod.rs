@@ -10,6 +10,7 @@ pub mod give_up;
 pub mod local;
 pub mod log;
 pub mod log_messages;
+pub mod log_time;
 pub mod mirror;
 mod mirror_status;
 pub mod move_replica;

@@ -402,6 +402,8 @@ fn cluster() -> Vec<Case> {
         case(path!(own "Doctor"), admin::DoctorRequest {}, &[&[GET_CLUSTER]]),
         case(path!(own "PlanRebalance"), admin::PlanRebalanceRequest::default(), &[&[GET_CLUSTER]]),
         case(path!(own "DigestReplicas"), admin::DigestReplicasRequest::default(), &[&[GET_CLUSTER]]),
+        case(path!(own "GetLogTime"), admin::GetLogTimeRequest {}, &[&[GET_CLUSTER]]),
+        case(path!(own "SetLogTime"), admin::SetLogTimeRequest {}, &[&[UPDATE_CLUSTER]]),
         // The next calls pass access control, and then fail because the node or the group does not exist.
         case(
             path!(own "TransferLeader"),

@@ -214,6 +214,15 @@ const KNOWN: &[(&str, &str)] = &[
     ("only_holder", "node {node} is the only one that holds {group}"),
     ("only_node", "node {node} is the only one"),
     (
+        "wall_clocks_differ",
+        "the wall clock of node {high} is {span} ahead of that of node {low}: set the clocks of the machines first",
+    ),
+    (
+        "log_time_node_silent",
+        "node {id} ({name}) does not answer, and would bring the old time back: start it, or remove it with \
+         `ledgermq cluster remove-node {node}`",
+    ),
+    (
         "needs_level",
         "this needs feature level {level}, but the cluster is at {now}. If no node will run an older version again, \
          run `ledgermq cluster feature-level --raise`",

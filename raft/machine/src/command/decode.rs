@@ -187,6 +187,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
         Kind::ReleaseDue | Kind::Recall | Kind::EndTransaction | Kind::NoteChecks => {
             waiting::payload(kind, &mut reader)?
         }
+        Kind::SetBack => Command::SetBack,
         Kind::DeleteTopic => Command::DeleteTopic(TopicId(reader.varint32()?)),
         Kind::DeleteSubscription => Command::DeleteSubscription {
             consumer: ConsumerGroupId(reader.varint32()?),

@@ -229,6 +229,11 @@ pub fn encode_relocate(from: LogPosition, record: &[u8]) -> Bytes {
     finish(out)
 }
 
+/// The command that sets the log time back to the leader's clock.
+pub fn encode_set_back() -> Bytes {
+    finish(begin(Kind::SetBack, 0))
+}
+
 /// The command that raises the floor: the log is not needed below it.
 pub fn encode_raise_floor(floor: LogPosition) -> Bytes {
     let mut out = begin(Kind::RaiseFloor, 10);

@@ -23,8 +23,8 @@ pub use encode::{
     encode_acknowledge, encode_change_lease, encode_dead_letter, encode_delete_consumer,
     encode_delete_subscription, encode_delete_topic, encode_late_dead_letter, encode_meta, encode_postpone,
     encode_publish, encode_publish_in, encode_raise_floor, encode_receive, encode_receive_with_verdicts,
-    encode_release_client, encode_relocate, encode_renew_leases, encode_resend, encode_set_offset,
-    encode_shorten_leases, encode_trim, publish_bytes,
+    encode_release_client, encode_relocate, encode_renew_leases, encode_resend, encode_set_back,
+    encode_set_offset, encode_shorten_leases, encode_trim, publish_bytes,
 };
 pub use frame::FrameBuilder;
 pub use lite::encode_expire_lite;
@@ -97,6 +97,7 @@ pub(crate) enum Kind {
     FinishPack = 58,
     EndPack = 59,
     PinInPack = 60,
+    SetBack = 62,
     Meta = 64,
 }
 
@@ -140,6 +141,7 @@ impl Kind {
             Kind::FinishPack,
             Kind::EndPack,
             Kind::PinInPack,
+            Kind::SetBack,
             Kind::Meta,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)
@@ -411,6 +413,8 @@ pub enum Command {
         /// The positions of the records, ascending.
         positions: Vec<LogPosition>,
     },
+    /// Sets the log time back to that of this frame, before any of its commands. Also a command of `meta`.
+    SetBack,
     /// A command of `meta`: see [`crate::MetaCommand`].
     Meta {
         /// Identifies repetitions of a request; 0 for none.

@@ -252,6 +252,10 @@ impl<T: TableStore> MetaMachine<T> {
     }
 
     fn apply_command(&mut self, command: Command) -> Result<Outcome, CommandError> {
+        if command == Command::SetBack {
+            // It took effect at the start of the frame.
+            return Ok(Outcome::Done);
+        }
         let Command::Meta { request, json } = command else {
             return Ok(invalid("the meta group takes only its own commands"));
         };
@@ -338,6 +342,9 @@ impl<T: TableStore> StateMachine for MetaMachine<T> {
     fn apply(&mut self, frame: FrameContext, body: &Bytes) -> Result<AppliedFrame, MachineFailure> {
         self.progress.begin(&frame)?;
         let before = self.catalog.clone();
+        if let Some(step) = self.progress.step_back(&frame, body) {
+            self.set_back(step);
+        }
         let mut applied = AppliedFrame::default();
         for command in Commands::new(body) {
             applied.outcomes.push(match command.and_then(|(_, command)| self.apply_command(command)) {

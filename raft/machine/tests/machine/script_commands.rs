@@ -8,7 +8,8 @@ use machine::command::{
     encode_delete_subscription, encode_delete_topic, encode_end_transaction, encode_expire_lite,
     encode_late_dead_letter, encode_note_checks, encode_postpone, encode_publish, encode_recall,
     encode_receive, encode_receive_with_verdicts, encode_release_client, encode_release_due,
-    encode_renew_leases, encode_resend, encode_set_offset, encode_shorten_leases, encode_trim,
+    encode_renew_leases, encode_resend, encode_set_back, encode_set_offset, encode_shorten_leases,
+    encode_trim,
 };
 use machine::hash::{hash64, hash128};
 use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
@@ -114,6 +115,7 @@ pub fn command(line: &str) -> Bytes {
             deletes_kept_ms: words.time_ms("kept", 0),
             outdated: words.plain[1..].iter().map(|word| outdated(word)).collect(),
         }),
+        "set-back" => encode_set_back(),
         "trim" => encode_trim(queue(&words), words.number("first", 0)),
         "delete-topic" => encode_delete_topic(queue(&words).topic),
         "delete-subscription" => encode_delete_subscription(consumer, queue(&words).topic),

@@ -97,3 +97,55 @@ fn a_clock_without_its_peers_does_not_follow_a_jump() {
         assert_eq!(clock.lead(now, wall_ms, &nobody, SKEW_MAX_MS), ClockUpdate::WallJumped(HOUR_MS as i64));
     }
 }
+
+const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// A clock that starts with this wall clock, after it last showed `START_MS`.
+fn resumed(wall_ms: u64, applied_ms: u64) -> (LogClock, Instant, Started) {
+    let now = Instant::now();
+    let mut clock = LogClock::at(wall_ms, now);
+    let started = clock.resume((now, wall_ms), Some(Remembered { log_ms: START_MS, jump: None }), applied_ms);
+    (clock, now, started)
+}
+
+#[test]
+fn a_start_follows_only_a_wall_clock_that_a_running_node_would_follow() {
+    let later = |days: u64| START_MS + days * DAY_MS;
+    for (wall_ms, applied_ms, shown_ms) in [
+        (later(30), START_MS, later(30)),
+        (later(400), START_MS, START_MS),
+        (5, START_MS + 7, START_MS + 7),
+        // An older version has run since.
+        (later(400), later(399), later(400)),
+        // The log time ran ahead.
+        (later(1), later(400), later(1)),
+    ] {
+        let (clock, now, _) = resumed(wall_ms, applied_ms);
+        assert_eq!(clock.now_ms(now), shown_ms, "wall clock {wall_ms}, applied {applied_ms}");
+    }
+}
+
+#[test]
+fn retention_counts_a_jump_after_a_day() {
+    let wall_ms = START_MS + 30 * DAY_MS;
+    let (clock, now, started) = resumed(wall_ms, 0);
+    assert_eq!(started, Started::AfterJump(30 * DAY_MS));
+    let before_ms = |passed_ms, age_ms| {
+        clock.stored_before_ms(now + Duration::from_millis(passed_ms), wall_ms + passed_ms, age_ms)
+    };
+    assert_eq!(before_ms(HOUR_MS, 3 * DAY_MS), START_MS + HOUR_MS - 3 * DAY_MS);
+    assert_eq!(before_ms(2 * HOUR_MS, HOUR_MS), wall_ms + HOUR_MS, "newer messages age as usual");
+    assert_eq!(before_ms(DAY_MS, 3 * DAY_MS), wall_ms - 2 * DAY_MS);
+}
+
+#[test]
+fn one_peer_is_enough_to_correct_a_doubtful_start() {
+    for (wall_ms, right_ms) in
+        [(START_MS + 30 * DAY_MS, START_MS), (START_MS + 400 * DAY_MS, START_MS + 400 * DAY_MS)]
+    {
+        let (mut clock, now, _) = resumed(wall_ms, 0);
+        let readings = vec![Reading { at: now, log_ms: right_ms, wall_ms: right_ms }];
+        clock.lead(now, wall_ms, &PeerReadings { readings, are_all: true, nodes: 3 }, SKEW_MAX_MS);
+        assert_eq!(clock.now_ms(now), right_ms);
+    }
+}

@@ -143,7 +143,7 @@ fn row_key(queue: QueueNumbers, hash: u128, offset: u64) -> Vec<u8> {
     key
 }
 
-fn read(key: &[u8], value: &[u8]) -> Result<KeyedMessage, TableError> {
+pub(in crate::tables) fn read(key: &[u8], value: &[u8]) -> Result<KeyedMessage, TableError> {
     let message = || {
         let hash = (u128::from(key_u64(key, 9)?) << 64) | u128::from(key_u64(key, 17)?);
         let mut reader = Reader::new(value);

@@ -133,6 +133,11 @@ impl KeyRow {
         }
     }
 
+    /// The first key of a topic's rows from `hour` on, and the key after the last one.
+    pub(in crate::tables) fn range_from(topic: u32, hour: u32) -> (Vec<u8>, Vec<u8>) {
+        (hour_key(topic, hour), topic_end(topic))
+    }
+
     /// Removes the rows of a topic from the hours before `hour`.
     pub fn delete_before(topic: u32, hour: u32, batch: &mut Batch) {
         batch.delete_range(&hour_key(topic, 0), &hour_key(topic, hour));

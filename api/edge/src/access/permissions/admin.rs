@@ -52,6 +52,8 @@ permissions! {
     RemoveNodeRequest => |_, _| [RequiredPermission::Cluster(Update)];
     DrainNodeRequest => |_, _| [RequiredPermission::Cluster(Update)];
     RaiseFeatureLevelRequest => |_, _| [RequiredPermission::Cluster(Update)];
+    proto::admin::GetLogTimeRequest => |_, _| [RequiredPermission::Cluster(Get)];
+    proto::admin::SetLogTimeRequest => |_, _| [RequiredPermission::Cluster(Update)];
     AddBrokerGroupsRequest => |_, _| [RequiredPermission::Cluster(Update)];
     MoveReplicaRequest => |_, _| [RequiredPermission::Cluster(Update)];
     proto::admin::GiveUpBrokerGroupRequest => |_, _| [RequiredPermission::Cluster(Update)];
