@@ -219,7 +219,8 @@ impl Pass<'_> {
         let mut result = Ok(());
         for (topic, created_ms) in new {
             // To search the whole log for a new topic could take hours.
-            let before_ms = created_ms.saturating_sub(CLOCKS_DIFFER_MAX.as_millis() as u64);
+            let before_ms =
+                created_ms.min(clock::now_ms()).saturating_sub(CLOCKS_DIFFER_MAX.as_millis() as u64);
             let log = self.group.store.log().clone();
             let from = blocking(move || end_of_old(&log, before_ms, 0).map_err(cannot_read)).await?;
             match self.submit(encode_tier_topic(topic, from)).await {
@@ -319,7 +320,12 @@ impl Pass<'_> {
         };
         let options = &self.tier.options;
         let now_ms = clock::now_ms();
-        let stored_ms = if start.stored_ms == 0 { now_ms } else { start.stored_ms };
+        let stored_ms = match start.stored_ms {
+            0 => now_ms,
+            // The log time was set back since. The message must not wait for that time to come again.
+            stored_ms if stored_ms > now_ms + CLOCKS_DIFFER_MAX.as_millis() as u64 => 0,
+            stored_ms => stored_ms,
+        };
         let waited = Duration::from_millis(now_ms.saturating_sub(stored_ms));
         // Only whole segments leave the disk.
         let segments = self.group.store.log().segments();
