@@ -323,6 +323,14 @@ impl Catalog {
         std::iter::successors(next(&group), next).last()
     }
 
+    /// Whether a consumer group may have lost its cursor in a queue, because the queue's broker group was given up. Offsets from
+    /// before that mean nothing: the queue has started at 0 again.
+    pub fn has_lost_cursor(&self, consumer: &ConsumerGroup, topic: &Topic, queue: u32) -> bool {
+        let since_ms = consumer.created_ms.max(topic.created_ms);
+        let holder = topic.queues.get(queue as usize);
+        self.retired.values().any(|retired| Some(&retired.successor) == holder && retired.at_ms >= since_ms)
+    }
+
     /// Whether a node should have a replica of a Raft group.
     pub fn is_in_placement(&self, node: NodeId, group: RaftGroupId) -> bool {
         self.placements.get(&group).is_none_or(|placement| placement.contains(&node))

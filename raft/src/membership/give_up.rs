@@ -3,6 +3,7 @@
 //! One entry of `meta` retires the group and gives its queues to a successor. A replica of a retired group may be the last copy
 //! of acknowledged messages: it answers nothing any more, but no node deletes it (rule R6).
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use machine::catalog::{Catalog, NodeInfo};
@@ -11,9 +12,10 @@ use machine::limits::BROKER_GROUPS_MAX;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
 use machine::{MetaAction, Successor};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use wire::zones::{Located, VOTERS_MAX, choose_voters, spread};
 
+use crate::group::Group;
 use crate::membership::founders::can_found;
 use crate::membership::lost::status_of;
 use crate::membership::members::located;
@@ -23,13 +25,11 @@ use crate::routing::route::invalid;
 
 /// Maximum time after a start for which commands wait until the catalog has caught up.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
-/// Pause between two checks of that.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// What is left of a lost broker group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Remains {
-    /// The running nodes whose replica has entries, each with its last index. The most recent replica comes first.
+    /// The running nodes whose replica has entries, each with its last index. The longest log comes first.
     pub survivors: Vec<(NodeId, u64)>,
     /// The nodes with a replica that do not answer. Their data may still exist.
     pub silent: Vec<NodeId>,
@@ -48,7 +48,8 @@ impl NodeInner {
         let mut replicas = lost.replicas.clone();
         // The first leader writes the entries up to 1.
         replicas.retain(|replica| replica.last_index > 1);
-        replicas.sort_by_key(|replica| std::cmp::Reverse((replica.applied_index, replica.last_index)));
+        // Not by what is applied: after a restart a replica applies nothing until it has a leader.
+        replicas.sort_by_key(|replica| Reverse((replica.last_index, lost.voters.contains(&replica.node))));
         let placement = self.placement(group);
         let silent = status.nodes.iter().filter(|node| !node.alive).map(|node| node.info.id);
         Ok(Remains {
@@ -195,19 +196,18 @@ impl NodeInner {
     pub(crate) async fn catch_up_with_retirements(&self) {
         let caught_up = async {
             let status = self.cluster_status().await;
-            let known = status_of(&status, RaftGroupId::META).filter(|meta| meta.leader.is_some());
-            let (Some(known), Some(meta)) = (known, self.groups.get(RaftGroupId::META)) else { return };
-            while meta.raft_state().applied < known.committed {
-                sleep(LOOK_EVERY).await;
+            // Broker groups serve without `meta`, so a node that finds no leader of it does not wait.
+            if status_of(&status, RaftGroupId::META).is_some_and(|meta| meta.leader.is_some()) {
+                let _ = self.confirmed_catalog(Instant::now() + CATCH_UP_WITHIN).await;
             }
         };
         // A group with the voters of `meta` has no quorum without a node that knows of its retirement.
         let of_meta = self.groups.get(RaftGroupId::META).map(|meta| meta.voters());
-        let is_alike = |group: &crate::group::Group| {
+        let is_alike = |group: &Group| {
             !self.catalog.borrow().placements.contains_key(&group.id) && Some(group.voters()) == of_meta
         };
         if !self.groups.values().all(is_alike) {
-            self.unless_stopped(tokio::time::timeout(CATCH_UP_WITHIN, caught_up)).await;
+            self.unless_stopped(caught_up).await;
         }
         self.retire_replicas();
         let _ = self.groups.checked.set(());

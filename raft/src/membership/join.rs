@@ -129,11 +129,7 @@ impl NodeInner {
         // Only now: of two nodes that join at once, one must see that the other is complete.
         let status = self.cluster_status().await;
         // An old catalog lacks placements and retirements.
-        let committed = status_of(&status, RaftGroupId::META).map_or(0, |meta| meta.committed);
-        if self.group(RaftGroupId::META)?.raft_state().applied < committed {
-            return Ok(false);
-        }
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.confirmed_catalog(Instant::now() + STEP_WITHIN).await?.catalog;
         let is_needed = |group: &RaftGroupId| {
             predecessors.iter().chain([&self.id]).any(|id| catalog.is_in_placement(*id, *group))
         };

@@ -201,8 +201,10 @@ impl NodeInner {
             if pending.iter().all(|pending| pending.result.is_some()) {
                 break;
             }
-            // A retired group never gets a leader. The client's next attempt goes to its successor.
-            if Instant::now() >= deadline || self.is_stopping() || self.is_retired(group) {
+            // A retired group never gets a leader. The client's next attempt goes to its successor. It waits once, so that
+            // a caller that repeats at once does not spin.
+            let is_retired = waited.is_some() && self.is_retired(group);
+            if Instant::now() >= deadline || self.is_stopping() || is_retired {
                 for pending in pending.iter_mut().filter(|pending| pending.result.is_none()) {
                     pending.result = Some(Err(self.error_without_outcome(group, pending.doubt.take())));
                 }

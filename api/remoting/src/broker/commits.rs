@@ -164,6 +164,12 @@ pub async fn write(
     let topic = catalog.topics.get(topic).ok_or_else(|| Rejection::TopicNotFound { name: topic.clone() })?;
     let consumer =
         catalog.consumers.get(group).ok_or_else(|| Rejection::ConsumerNotFound { name: group.clone() })?;
+    // An offset beyond the end is one of the lost broker group. It would move the cursor to the end, past new messages.
+    if catalog.has_lost_cursor(consumer, topic, *queue)
+        && offset > edge.node.offsets().cursor(topic, *queue, None, deadline).await?.state.end
+    {
+        return Ok(());
+    }
     let to = OffsetTarget::Offset(offset);
     edge.node.offsets().move_to(consumer.id, topic, *queue, to, deadline).await
 }

@@ -83,6 +83,8 @@ pub async fn committed(broker: &Broker, caller: &Caller, fields: &Fields) -> Res
     // A client may ask before its first heartbeat, which creates the consumer group.
     let consumer = resolve::known_consumer(&edge.node, group, deadline).await.ok();
     let topic = resolve::known_topic(&edge.node, topic, deadline).await.map_err(|_| Refusal::Silence)?;
+    let was_lost =
+        consumer.as_ref().is_some_and(|it| edge.node.catalog().has_lost_cursor(it, &topic, *queue));
     let cursor = edge.node.offsets().cursor(&topic, *queue, consumer.map(|it| it.id), deadline).await;
     let place = cursor.map_err(|error| match error {
         RequestError::Rejected(_) => none(),
@@ -90,6 +92,8 @@ pub async fn committed(broker: &Broker, caller: &Caller, fields: &Fields) -> Res
     })?;
     let may_start = fields.get("setZeroIfNotFound").is_none_or(|value| value != "false");
     match start(&place) {
+        // The client would start at the end, and skip what was sent since the broker group was given up.
+        _ if was_lost && !place.begun => Ok(offset_reply(place.state.first)),
         Some(offset) if place.begun || may_start => Ok(offset_reply(offset)),
         _ => Err(none()),
     }

@@ -71,6 +71,8 @@ fn a_successor_takes_the_place_of_a_group_and_nothing_else_moves() {
     assert_eq!(numbers(&topic(&meta, "lite").queues), [2, 5, 6]);
     assert_eq!(numbers(&topic(&meta, "lite").lite_groups()), [6, 2, 5], "lite topics of g2 have moved");
     assert_eq!(numbers(&topic(&meta, "%DLQ%readers").queues), [6, 2, 5]);
+    let lost = |queue| catalog.has_lost_cursor(&catalog.consumers["readers"], &catalog.topics["lite"], queue);
+    assert_eq!([0, 1, 2].map(lost), [false, true, true]);
     let settings = Default::default();
     meta.act(MetaAction::UpdateTopic { name: "levels".into(), kind: None, queues: Some(3), settings });
     assert_eq!(numbers(&topic(&meta, "levels").queues), [5, 5, 5]);
