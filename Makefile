@@ -18,7 +18,7 @@ endif
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help run about-run build test test-tools proof proof-push proof-planted simulate proof-long planted fuzz interop interop-older interop-spring interop-dashboard interop-zones interop-moving interop-tier interop-tools interop-checks peers peers-checks statefulset format lint install check-deploy check-image check-backup check-observability check-readme release check-release console check-console
+.PHONY: help run about-run build test test-tools proof proof-push proof-planted model simulate proof-long planted fuzz interop interop-older interop-spring interop-dashboard interop-zones interop-moving interop-tier interop-tools interop-checks peers peers-checks statefulset format lint install check-deploy check-image check-backup check-observability check-readme release check-release console check-console
 
 help: ## List the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -42,7 +42,7 @@ test: install test-tools interop-checks peers-checks ## Run all tests of the wor
 	@$(CARGO) build --release --locked --workspace $(CHECKED)
 	@scripts/check/tests.py --seconds-file $(CARGO_TARGET_DIR)/test-seconds.json -- --release --locked --workspace $(CHECKED)
 
-proof: simulate build planted test-tools ## Test simulated and real clusters under faults, and that planted bugs are found: half an hour
+proof: model simulate build planted test-tools ## Test simulated and real clusters under faults, and that planted bugs are found: half an hour
 	@$(MAKE) --no-print-directory -j2 proof-push proof-planted
 
 # Both mostly wait for the effects of faults, so they run in parallel.
@@ -52,6 +52,9 @@ proof-push:
 
 proof-planted:
 	@$(JEPSEN) planted --push --jobs 2 --binary $(LEDGERMQ)-planted --out $(CARGO_TARGET_DIR)/jepsen
+
+model: install ## Try the decisions of founding, joining and moving in every order (ARGS=2: two faults in one history)
+	@$(CARGO) run --release --locked --manifest-path jepsen/model/Cargo.toml -- $(ARGS)
 
 # Uses a build of tokio with simulated time and with random numbers from the seed, which is never part of the shipped binary.
 # These flags would compile RocksDB again, so the library of an earlier build is linked.

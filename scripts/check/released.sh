@@ -50,4 +50,8 @@ for commit in "$released"/*/; do
   PORT=$(port) "$commit/compat/config.sh"
   PORT=$(port) "$tools/bin/python" -B "$scratch/http_api.py"
   PORT=$(port) "$tools/bin/python" -B "$commit/compat/client.py"
+  # Replaces the nodes of the released program one by one, while clients send.
+  if [ -x "$commit/upgrade.sh" ]; then
+    PORT=$(port) "$commit/upgrade.sh"
+  fi
 done
