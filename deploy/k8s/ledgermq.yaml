@@ -293,8 +293,8 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Ready: it has joined, knows a leader, and is not far behind. An update waits for this before it replaces the next
-          # pod.
+          # Ready: its leaders reach it, and it has its data and its votes. An update waits for this before it replaces the
+          # next pod.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
