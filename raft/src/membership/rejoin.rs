@@ -88,10 +88,7 @@ impl NodeInner {
                     if let Some(longest) = permit.longest {
                         tracing::info!(group = %group.id, ?longest, "all voters have answered: the longest log may be elected");
                         group.recovery.elect_from(longest);
-                        group.campaign_if_allowed();
-                        if group.recovery.may_elect(own.last) {
-                            group.campaign_if_only_voter(self.id).await;
-                        }
+                        group.start_campaigning(self.id).await;
                     }
                     if permit.longest.is_some() || !in_doubt {
                         return pending().await;

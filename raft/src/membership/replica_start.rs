@@ -37,15 +37,22 @@ impl NodeInner {
     pub(crate) async fn start_replica(self: Arc<Self>, group: Group) {
         let work = async {
             self.until_founded().await;
-            match self.ticket(&group).await {
-                Some(founders) => self.found_group(&group, &founders).await,
-                None if !group.recovery.bars_votes() => group.campaign_if_only_voter(self.id).await,
-                None => {}
+            let founders = self.ticket(&group).await;
+            if let Some(founders) = &founders {
+                self.found_group(&group, founders).await;
             }
             if self.members.identity().tickets.contains_key(&group.id) {
                 self.note(|identity| drop(identity.tickets.remove(&group.id)));
             }
             let mut losses = group.recovery.changes();
+            if founders.is_none() {
+                let is_barred = async { drop(losses.wait_for(Option::is_some).await) };
+                tokio::select! {
+                    biased;
+                    () = is_barred => {}
+                    () = self.resume(&group) => {}
+                }
+            }
             while losses.wait_for(Option::is_some).await.is_ok() {
                 // After a new doubt the answers of the peers no longer count.
                 tokio::select! {
@@ -56,6 +63,18 @@ impl NodeInner {
             }
         };
         self.unless_stopped(Box::pin(work)).await;
+    }
+
+    /// Lets a replica that has its vote campaign. The only voter of a broker group needs no peer to acknowledge messages, so no
+    /// peer would reject it. It first asks `meta`: the group may have moved or been given up, and this process may be a clone.
+    async fn resume(&self, group: &Group) {
+        group.until_initialized().await;
+        let is_alone = group.id != RaftGroupId::META && group.voters() == [self.id];
+        let has_peers = self.members.known().len() > 1;
+        if is_alone && has_peers && !self.until_confirmed_catalog().await.is_in_placement(self.id, group.id) {
+            return self.doubt(group);
+        }
+        group.start_campaigning(self.id).await;
     }
 
     /// The first voters of a Raft group, if this node may found it.

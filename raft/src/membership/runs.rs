@@ -20,7 +20,7 @@ use machine::names::{NodeId, RaftGroupId};
 use serde::{Deserialize, Serialize};
 use store::planted::{PlantedBug, planted};
 
-use crate::group::{history, rejoin};
+use crate::group::{Group, history, rejoin};
 use crate::membership::identity::{GROUPS, Identity};
 use crate::node::{NodeInner, NodeOptions, StartError};
 use crate::peers::runs::{KnownRuns, Run};
@@ -189,20 +189,23 @@ impl NodeInner {
             );
         }
         self.note(|identity| identity.tickets.clear());
-        for group in self.groups.open() {
-            let noted = group.recovery.doubt(&group.dir);
-            group.campaign_if_allowed();
-            if let Err(error) = noted {
-                self.failure
-                    .tell(format!("{} must not vote, but that cannot be recorded: {error}", group.id));
-            }
+        self.groups.open().for_each(|group| self.doubt(group));
+    }
+
+    /// Puts a running replica in doubt.
+    pub(super) fn doubt(&self, group: &Group) {
+        let noted = group.recovery.doubt(&group.dir);
+        group.campaign_if_allowed();
+        if let Err(error) = noted {
+            self.failure.tell(format!("{} must not vote, but that cannot be recorded: {error}", group.id));
         }
     }
 
-    /// Handles the news that another process runs as this node. The one without a vote stops. The other one is not served by this
-    /// peer, and not ready if it is the copy.
+    /// Handles the news that another process runs as this node. Both may get it, from different peers. A process continues only
+    /// if it has its vote and a peer that serves it.
     pub(crate) fn runs_beside_another(&self, peer: NodeId) {
-        if self.groups.get(RaftGroupId::META).is_some_and(|meta| meta.recovery.bars_votes()) {
+        let votes = self.groups.get(RaftGroupId::META).is_some_and(|meta| !meta.recovery.bars_votes());
+        if !votes || !self.peers.ids().into_iter().any(|id| self.presence.is_up(id)) {
             let (id, data) = (self.id, self.options.data.display());
             self.failure.tell_loss(format!(
                 "node {peer} is connected to another process that runs as node {id}. Stop that one if {data} is to replace it. \

@@ -37,6 +37,25 @@ fn a_clone_does_not_run_beside_its_original() {
 }
 
 #[test]
+fn an_image_of_the_only_voter_does_not_lead_a_group_that_has_moved() {
+    let mut machines = Machines::three();
+    machines.lead("meta", 3);
+    machines.cli(3, &["cluster", "add-groups", "--nodes", "n1"]).code(0);
+    machines.cli(3, &["topic", "update", "t", "--queues", "2"]).code(0);
+    machines.save(1, "image");
+    machines.cli(3, &["cluster", "move-replica", "g2", "--yes", "--from", "n1", "--to", "n2"]).code(0);
+    machines.kill(1);
+    // A new leader does not know what the node had acknowledged.
+    machines.lead("meta", 2);
+    machines.lead("g1", 2);
+    machines.load(1, "image", Image::Disk);
+    machines.start_all(&[1]);
+    let bodies: Vec<String> = (10..30).map(|number| format!("message-{number}")).collect();
+    bodies.iter().for_each(|body| machines.send(1, body));
+    machines.has(3, &bodies.iter().map(String::as_str).collect::<Vec<_>>());
+}
+
+#[test]
 fn a_copy_waits_for_the_node_that_may_have_more() {
     let mut machines = with_one_voter_rolled_back(Image::Files);
     machines.start(2);

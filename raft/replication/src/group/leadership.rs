@@ -123,13 +123,12 @@ impl Group {
         })
     }
 
-    /// Campaigns at once if this node `own` is the only voter: it waits for no votes.
+    /// Allows the replica to campaign, if it may. If this node `own` is the only voter, it campaigns at once: it waits for no votes.
     #[inline(never)]
-    pub fn campaign_if_only_voter(&self, own: NodeId) -> BoxFuture<'_, ()> {
+    pub fn start_campaigning(&self, own: NodeId) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // The answer comes when Raft runs, and has reported its voters.
-            let runs = self.raft.is_initialized().await.is_ok();
-            if runs && self.voters() == [own] && !self.raft_state().leads() {
+            self.campaign_if_allowed();
+            if self.may_campaign() && self.voters() == [own] && !self.raft_state().leads() {
                 let _ = self.raft.trigger().elect(false).await;
             }
         })

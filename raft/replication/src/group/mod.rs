@@ -256,7 +256,7 @@ impl Group {
         if has_started_over {
             recovery.note_loss();
         }
-        let config = raft_config(&setup.cluster, &setup.tuning, !recovery.bars_votes())
+        let config = raft_config(&setup.cluster, &setup.tuning)
             .map_err(|reason| OpenFault::Consensus { group: id, reason })?;
         let raft = Raft::new(setup.node.0, Arc::new(config), network, store.clone(), applier).await.map_err(
             |error| match faults.met.get() {
@@ -404,7 +404,7 @@ fn open_log(setup: &GroupSetup, dir: &Path) -> Result<CommitLog, OpenFault> {
         .map_err(|source| OpenFault::Log { group: setup.id, source })
 }
 
-fn raft_config(cluster: &str, tuning: &GroupTuning, campaigns: bool) -> Result<Config, String> {
+fn raft_config(cluster: &str, tuning: &GroupTuning) -> Result<Config, String> {
     let election_ms = tuning.election_timeout.as_millis() as u64;
     let election_ms_max = election_ms * ELECTION_SPREAD_PERCENT / 100;
     let config = Config {
@@ -416,7 +416,8 @@ fn raft_config(cluster: &str, tuning: &GroupTuning, campaigns: bool) -> Result<C
         quorum_loss_probe_interval: Some(election_ms * 5),
         // A restarted leader does not know what other nodes did meanwhile, so it asks for votes.
         enable_leader_restore: Some(false),
-        enable_elect: campaigns,
+        // The node decides when a replica may campaign: see `Group::campaign_if_allowed`.
+        enable_elect: false,
         // This node triggers snapshots and purges itself (`raft/src/duties/tick.rs`). A lagging follower gets entries as long
         // as the log has them.
         snapshot_policy: SnapshotPolicy::Never,

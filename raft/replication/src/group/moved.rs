@@ -22,8 +22,11 @@ impl Group {
 
     /// Allows the replica to campaign if it may vote and is still on this node.
     pub fn campaign_if_allowed(&self) {
-        let may_win = self.recovery.may_elect(self.store.log().pointers().last);
-        self.raft.runtime_config().elect(may_win && !self.has_moved());
+        self.raft.runtime_config().elect(self.may_campaign());
+    }
+
+    pub(super) fn may_campaign(&self) -> bool {
+        self.recovery.may_elect(self.store.log().pointers().last) && !self.has_moved()
     }
 
     /// Makes the replica stop campaigning, until [`Group::campaign_if_allowed`] is called.
