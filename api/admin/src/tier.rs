@@ -56,6 +56,7 @@ fn wire_group(catalog: &Catalog, group: TierGroup) -> admin::TierGroup {
             .fault
             .map(|fault| admin::TierFault { since_unix_ms: fault.since_ms as i64, text: fault.text }),
         topics: topics.collect(),
+        shared_notice: group.shared_notice,
     }
 }
 

@@ -36,6 +36,7 @@ pub fn findings(tier: &GetTierResponse) -> Vec<Finding> {
     }
     let uploads = tier.groups.iter().filter(|group| without.iter().all(|node| node.node != group.node));
     found.extend(uploads.filter_map(late));
+    found.extend(tier.groups.iter().find_map(|group| group.shared_notice.as_deref()).map(shared));
     if found.is_empty() {
         let what = LocalizedText::new("tier_in_time", "the uploads to the object store are in time");
         found.push(Finding::ok(CHECK, "cluster", what));
@@ -48,6 +49,19 @@ fn same_place() -> LocalizedText {
         "set_same_place",
         "set the same `tier.place` on every node, and restart the nodes that had another one",
     )
+}
+
+/// The finding if objects are kept for a copy of the cluster.
+fn shared(notice: &str) -> Finding {
+    let what = LocalizedText::new(
+        "tier_shared",
+        "no object is deleted from the object store, because a copy of this cluster's data may need it",
+    );
+    let advice = LocalizedText::new(
+        "delete_shared_notice",
+        "if the data was only moved, or the copy is gone, delete {notice}",
+    );
+    Finding::new(Level::Warn, CHECK, "cluster", what, advice.with("notice", notice))
 }
 
 /// The finding if the uploads of a broker group fail, or are too slow.
@@ -114,6 +128,14 @@ mod tests {
         assert!(found[0].starts_with("warn g1: its uploads have failed since 1970-01-01"), "{found:?}");
         assert!(found[0].ends_with("bucket old: access denied"), "{found:?}");
         assert_eq!(found[1], "warn g2: its uploads are 2 min late");
+    }
+
+    #[test]
+    fn objects_that_are_kept_for_a_copy_are_found_once() {
+        let kept = |name| TierGroup { shared_notice: Some("s3://old/a/shared".into()), ..group(name, 1) };
+        let found = told(vec![kept("g1"), kept("g2")], vec![node(1, "s3://old")]);
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert!(found[0].starts_with("warn cluster: no object is deleted"), "{found:?}");
     }
 
     #[test]

@@ -93,7 +93,7 @@ fn value(tier: &admin::GetTierResponse) -> Value {
             "waiting_since_unix_ms": group.waiting_since_unix_ms, "overdue_ms": group.overdue_ms,
             "uploaded_unix_ms": group.uploaded_unix_ms,
             "fault": fault.map(|it| json!({ "since_unix_ms": it.since_unix_ms, "text": it.text })),
-            "topics": topics.collect::<Vec<_>>(),
+            "shared_notice": group.shared_notice, "topics": topics.collect::<Vec<_>>(),
         })
     };
     let node = |node: &admin::TierNode| {
@@ -149,6 +149,12 @@ fn text(tier: &admin::GetTierResponse) -> String {
             group.group,
             print_unix_ms(fault.since_unix_ms),
             fault.text
+        );
+    }
+    if let Some(notice) = tier.groups.iter().find_map(|group| group.shared_notice.as_ref()) {
+        text += &format!(
+            "\nno object is deleted, because a copy of this cluster's data may need it. \
+             If the data was only moved, or the copy is gone, delete {notice}\n"
         );
     }
     let mut topics: BTreeMap<&str, (u64, u64)> = BTreeMap::new();

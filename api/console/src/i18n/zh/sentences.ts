@@ -75,6 +75,8 @@ const sentences: Readonly<Record<string, string>> = {
   check_object_store: "请检查对象存储及其凭证。在其恢复之前，旧消息会留在节点磁盘上",
   tier_late: "上传已延迟 {minutes} 分钟",
   upload_faster: "请检查到对象存储的网络；如已设置 `tier.upload_bytes_per_second`，请调高该值",
+  tier_shared: "对象存储中的对象不会被删除，因为本集群数据的拷贝可能仍需要它们",
+  delete_shared_notice: "如果数据只是被迁移，或该拷贝已不存在，请删除 {notice}",
   // What holds up messages.
   stuck_paused: "消费者组 {group} 已暂停。{topic} 有 {messages} 条消息在等待，最早的一条存储于 {since_unix_ms}。",
   stuck_no_consumer: "{group} 没有消费者读取 {topic}。有 {messages} 条消息在等待，最早的一条存储于 {since_unix_ms}。",
