@@ -236,7 +236,7 @@ impl NodeInner {
 
     /// Stores which broker groups exist and which have no replica here, together with the tickets for new ones.
     pub(super) fn follow_groups(&self, catalog: &Catalog) {
-        let newest = catalog.groups.iter().map(|group| group.0).max().unwrap_or(0);
+        let newest = catalog.last_group();
         // The number of a broker group that was given up is not in the list, and has an empty placement.
         let is_remote = |group: &RaftGroupId| !catalog.is_in_placement(self.id, *group);
         let remote_groups: BTreeSet<RaftGroupId> = (1..=newest).map(RaftGroupId).filter(is_remote).collect();

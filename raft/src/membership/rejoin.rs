@@ -78,6 +78,10 @@ impl NodeInner {
         }
         let mut reminder = Reminder::new();
         loop {
+            // The replica has moved away, or its group was given up.
+            while group.has_moved() {
+                sleep(ANSWER_WITHIN).await;
+            }
             let others = self.other_replicas(group.id).await;
             let own = view(self.id, &self.replica_status(group));
             let placement = self.catalog.borrow().placements.get(&group.id).cloned();
@@ -164,10 +168,8 @@ impl NodeInner {
     pub(super) fn allow_votes(&self, group: &Group) {
         if group.id == RaftGroupId::META {
             // From now on the catalog gives tickets, but none for the broker groups that it has already.
-            let newest = group.replica().catalog().groups.iter().map(|group| group.0).max().unwrap_or(0);
-            if newest > self.members.identity().broker_groups {
-                self.follow_groups(&group.replica().catalog());
-            }
+            let catalog = group.replica().catalog();
+            self.follow_groups(&catalog);
         }
         match group.recovery.end(&group.dir) {
             Ok(()) => group.campaign_if_allowed(),

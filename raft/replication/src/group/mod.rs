@@ -360,7 +360,7 @@ impl Group {
 
     /// The term in which this replica serves: see [`Group::serves`].
     pub fn serving_term(&self, node: NodeId) -> Option<u64> {
-        if self.stall.successor().is_some() {
+        if self.stall.successor().is_some() || self.has_moved() {
             return None;
         }
         let metrics = self.raft.server_metrics();

@@ -66,13 +66,13 @@ impl JoinService {
         let mut members = node.members.known().to_vec();
         members.retain(|info| info.id != own.id);
         members.push(own.clone());
-        let groups = node.catalog.borrow().groups.iter().map(|group| group.0).max();
+        let groups = node.catalog.borrow().last_group();
         Ok(JoinResponse {
             refusal: String::new(),
             node: own.id.0,
             tag,
             members: members.iter().map(to_member).collect(),
-            broker_groups: groups.unwrap_or(node.options.broker_groups),
+            broker_groups: groups.max(node.members.identity().broker_groups),
             not_held: node.catalog.borrow().placements.keys().map(|group| group.0).collect(),
         })
     }

@@ -49,7 +49,7 @@ const oldMessages = {
   missing: (objects: number) => `${plural(objects, "object is", "objects are")} missing or damaged`,
   missingHint: "Consumers cannot read the messages in them. Restore these objects, for example from an older version in the bucket.",
   unneeded: (objects: number) => `No message needs ${plural(objects, "object", "objects")}`,
-  unneededHint: "An interrupted upload can leave an object for a day. You may delete those that are older than two days.",
+  unneededHint: "An interrupted upload can leave an object for a day. You may delete those that are older than two days, unless a copy of this cluster's data uses the same place.",
   more: (objects: number) => `and ${number(objects)} more`,
 };
 

@@ -50,7 +50,7 @@ const oldMessages: Like<typeof en> = {
   missing: (objects: number) => `${number(objects)} 个对象缺失或损坏`,
   missingHint: "消费者无法读取其中的消息。请恢复这些对象，例如使用存储桶中的历史版本。",
   unneeded: (objects: number) => `${number(objects)} 个对象不再被任何消息使用`,
-  unneededHint: "中断的上传可能留下对象，最多保留一天。超过两天的对象可以手动删除。",
+  unneededHint: "中断的上传可能留下对象，最多保留一天。超过两天的对象可以手动删除，除非本集群数据的副本也使用同一位置。",
   more: (objects: number) => `另有 ${number(objects)} 个`,
 };
 
