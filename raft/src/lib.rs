@@ -20,7 +20,7 @@ mod routing;
 pub mod simulation;
 mod tier;
 
-pub use offline::{repair, restore, restore_seed, salvage};
+pub use offline::{recover, repair, restore, restore_seed, salvage, stopped};
 #[cfg(fuzzing)]
 pub use replication::fuzzing;
 pub use replication::{clock, measure, spans, tls};

@@ -195,7 +195,7 @@ fn refused(error: CopyError) -> Status {
     let sentence = without_paths(error.to_string());
     match error {
         CopyError::NotHere(_) => Status::not_found(sentence),
-        CopyError::Busy(_) | CopyError::Behind { .. } | CopyError::Empty(_) => {
+        CopyError::Busy(_) | CopyError::Behind { .. } | CopyError::Unconfirmed(_) | CopyError::Empty(_) => {
             Status::failed_precondition(sentence)
         }
         // The entries were purged. The client can start again at a later entry.

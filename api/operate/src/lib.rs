@@ -11,3 +11,4 @@ pub mod commands;
 pub mod data_lock;
 pub mod local;
 pub mod machine;
+mod stopped;

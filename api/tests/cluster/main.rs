@@ -1,6 +1,7 @@
 //! Real processes under faults and load: killed leaders, peers of other clusters, many clients, full disks, clocks that
 //! jump.
 
+mod backup;
 #[path = "../cli_process/mod.rs"]
 mod cli_process;
 #[path = "../edge/client.rs"]
@@ -21,6 +22,7 @@ mod moves;
 mod nodes;
 mod placement;
 mod rebalance;
+mod recover;
 mod repair;
 mod resend;
 mod spread;

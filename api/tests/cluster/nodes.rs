@@ -148,7 +148,7 @@ struct Load {
 }
 
 impl Load {
-    fn start(crowd: &Crowd, number: u16) -> Load {
+    pub(crate) fn start(crowd: &Crowd, number: u16) -> Load {
         let endpoint = format!("127.0.0.1:{}", crowd.port(number, 0));
         let ended = Arc::new(AtomicBool::new(false));
         let until = ended.clone();

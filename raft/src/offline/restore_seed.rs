@@ -7,12 +7,11 @@
 use std::collections::BTreeSet;
 
 use machine::catalog::NodeInfo;
-use machine::hash::hash64;
-use machine::names::NodeId;
+use machine::names::{NodeId, RaftGroupId};
 
 use crate::membership::bootstrap::restored::{self, Founding};
 use crate::membership::bootstrap::seed_ids;
-use crate::membership::identity::{AssignedIdentity, Identity};
+use crate::membership::identity::Identity;
 use crate::node::NodeOptions;
 use crate::offline::restore::{Restore, RestoreError, RestoreTarget};
 use crate::platform;
@@ -75,7 +74,7 @@ impl SeedRestore {
 
     /// Whether an earlier attempt has restored this backup completely. `backup` is the checksum of its manifest.
     pub fn has_restored(&self, backup: &str) -> bool {
-        self.waiting.as_ref().is_some_and(|identity| identity.tag == self.tag(backup))
+        self.waiting.as_ref().is_some_and(|identity| identity.tag == self.restore.tag(backup))
     }
 
     /// Takes the Raft groups of the backup.
@@ -87,16 +86,10 @@ impl SeedRestore {
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn complete(&mut self, backup: &str, broker_groups: u32) -> Result<(), RestoreError> {
+    pub fn complete(&mut self, backup: &str, groups: &BTreeSet<RaftGroupId>) -> Result<(), RestoreError> {
         let (node, incarnation) = (self.restore.target().node, new_incarnation());
-        let assigned = AssignedIdentity {
-            node,
-            tag: self.tag(backup),
-            founder: true,
-            broker_groups,
-            remote_groups: BTreeSet::new(),
-            members: vec![NodeInfo { id: node, ..self.own(incarnation) }],
-        };
+        let assigned =
+            self.restore.assigned(backup, groups, vec![NodeInfo { id: node, ..self.own(incarnation) }]);
         let identity = Identity::new(&self.options, incarnation, assigned);
         self.restore.identify(&identity)?;
         self.waiting = Some(identity);
@@ -133,15 +126,6 @@ impl SeedRestore {
     /// The node as it introduces itself to the seeds.
     fn own(&self, incarnation: u64) -> NodeInfo {
         NodeInfo { id: NodeId(0), incarnation, ..self.options.own() }
-    }
-
-    /// The tag with which the seeds that restore this backup wait for each other. A hash is never 0, which stands for no data.
-    fn tag(&self, backup: &str) -> u64 {
-        let mut text = format!("{}\n{backup}", self.options.cluster);
-        for (id, peer) in &self.restore.target().members {
-            text.push_str(&format!("\n{id} {peer}"));
-        }
-        hash64(text.as_bytes())
     }
 }
 

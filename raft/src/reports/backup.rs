@@ -4,25 +4,38 @@
 //! are already copied, but none that the snapshot needs, because the floor of the log only rises. The frames between
 //! the last copied one and the snapshot's last entry are copied after it. They are new, so retention does not delete
 //! them yet.
+//!
+//! A copy must have all that was acknowledged before it was requested. Neither this replica nor a leader knows that by itself:
+//! both may be cut off. So the members are asked. If a majority of the voters still follows one leader, no newer leader had
+//! acknowledged anything before, and the log of this one has everything. Nodes of all versions answer these calls.
 
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use machine::names::RaftGroupId;
+use proto::peer;
 use store::commit_log::{EntryId, Frame, ReadError};
 use store::position::LogPosition;
 use store::snapshot::{Snapshot, SnapshotError};
 use thiserror::Error;
 use tokio::sync::OwnedMutexGuard;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::group::Group;
+use crate::group::rejoin::ROLE_REJOINING;
 use crate::group::snapshot::rebuild;
 use crate::limits::COPY_PART_BYTES_MAX;
 use crate::node::NodeInner;
+use crate::peers::pool::Lane;
 use crate::platform;
 
 /// How often a replica that is behind is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Pause before the members are asked again.
+const ASK_EVERY: Duration = Duration::from_millis(200);
+/// Timeout of a member's answer.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// The reason why a replica cannot be copied.
 #[derive(Debug, Error)]
@@ -47,6 +60,9 @@ pub enum CopyError {
         /// The reason for the delay.
         why: &'static str,
     },
+    /// It is unknown what the replica must have.
+    #[error("no quorum confirms a leader of {0} to this node, so its replica may lack acknowledged entries")]
+    Unconfirmed(RaftGroupId),
     /// The replica has no entries.
     #[error("{0} has no entry yet: there is nothing to copy")]
     Empty(RaftGroupId),
@@ -103,6 +119,7 @@ impl NodeInner {
     ) -> Result<ReplicaCopy, CopyError> {
         let group = self.groups.get(group).ok_or(CopyError::NotHere(group))?.clone();
         let alone = group.copying.clone().try_lock_owned().map_err(|_| CopyError::Busy(group.id))?;
+        let at_least = at_least.max(self.acknowledged_up_to(group.id, deadline).await?);
         loop {
             let applied = group.replica().applied().map_or(0, |entry| entry.index);
             let why = match group.recovery.bars_votes() || group.store.is_rebuilding() {
@@ -119,6 +136,54 @@ impl NodeInner {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
+
+    /// An index above which the Raft group had acknowledged nothing before this call.
+    async fn acknowledged_up_to(&self, group: RaftGroupId, deadline: Instant) -> Result<u64, CopyError> {
+        loop {
+            let members = self.members.known();
+            let mut asked: FuturesUnordered<_> = members
+                .iter()
+                .map(|info| async move {
+                    if info.id == self.id {
+                        return Some(self.own_status());
+                    }
+                    let mut client = self.peers.client(info.id, Lane::Control).ok()?;
+                    let answer =
+                        timeout(ANSWER_WITHIN, client.status(peer::StatusRequest {})).await.ok()?.ok()?;
+                    // Not the node that replaces it at the same address.
+                    Some(answer.into_inner()).filter(|answer| answer.node == info.id.0)
+                })
+                .collect();
+            let mut replicas = Vec::new();
+            while let Some(answer) = asked.next().await {
+                let Some(peer::StatusResponse { node, replicas: all, .. }) = answer else { continue };
+                replicas.extend(all.into_iter().filter(|it| it.group == group.0).map(|it| (node, it)));
+                if let Some(index) = confirmed_end(&replicas) {
+                    return Ok(index);
+                }
+            }
+            if Instant::now() >= deadline {
+                return Err(CopyError::Unconfirmed(group));
+            }
+            self.unless_stopped(tokio::time::sleep(ASK_EVERY)).await.ok_or(CopyError::Stopping)?;
+        }
+    }
+}
+
+/// The end of the log of the leader that a majority of its voters follows. `replicas` are the answers, each with its node.
+fn confirmed_end(replicas: &[(u64, peer::ReplicaStatus)]) -> Option<u64> {
+    let mut leaders = replicas.iter().filter(|(node, replica)| replica.leader == *node);
+    let (_, leader) = leaders.find(|(_, leader)| {
+        // A replica that lost its data may have forgotten a newer leader.
+        let follows = |(node, replica): &&(u64, peer::ReplicaStatus)| {
+            (replica.term, replica.leader) == (leader.term, leader.leader)
+                && replica.role != ROLE_REJOINING
+                && leader.voters.contains(node)
+        };
+        2 * replicas.iter().filter(follows).count() > leader.voters.len()
+    })?;
+    // Raft reports its indexes a moment late. The log does not, and a leader acknowledges only what it has (rule R1).
+    Some(leader.last_index.max(leader.durable_index))
 }
 
 impl ReplicaCopy {
@@ -194,5 +259,27 @@ impl ReplicaCopy {
     ) -> Result<T, CopyError> {
         let group = self.group.clone();
         platform::spawn_blocking(move || work(&group)).await.map_err(|_| CopyError::Stopping)?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn replica(node: u64, term: u64, leader: u64) -> (u64, peer::ReplicaStatus) {
+        let (voters, last_index) = (vec![1, 2, 3], 10 * node);
+        (node, peer::ReplicaStatus { term, leader, voters, last_index, ..Default::default() })
+    }
+
+    #[test]
+    fn only_a_leader_that_a_majority_of_voters_follows_knows_the_end() {
+        assert_eq!(confirmed_end(&[replica(1, 4, 1), replica(2, 4, 1)]), Some(10));
+        assert_eq!(confirmed_end(&[replica(1, 4, 1), replica(2, 5, 3), replica(3, 5, 3)]), Some(30));
+        assert_eq!(confirmed_end(&[replica(1, 4, 1), replica(2, 4, 3)]), None, "the term has a newer leader");
+        assert_eq!(confirmed_end(&[replica(1, 4, 1), replica(4, 4, 1)]), None, "node 4 is a learner");
+        assert_eq!(confirmed_end(&[replica(2, 4, 1), replica(3, 4, 1)]), None, "the leader is silent");
+        let mut empty = replica(2, 4, 1);
+        empty.1.role = ROLE_REJOINING.to_owned();
+        assert_eq!(confirmed_end(&[replica(1, 4, 1), empty]), None);
     }
 }

@@ -125,7 +125,7 @@ fn with_seeds(cluster: &Cluster, id: u64) -> NodeOptions {
 fn restore_seed(cluster: &Cluster, id: u64, copies: &[Copied]) -> SeedRestore {
     let mut seed = SeedRestore::begin(with_seeds(cluster, id)).expect("begun");
     copies.iter().for_each(|copied| make(seed.data(), copied).expect("made"));
-    seed.complete(CHECKSUM, 1).expect("complete");
+    seed.complete(CHECKSUM, &copies.iter().map(|copied| copied.group).collect()).expect("complete");
     seed
 }
 

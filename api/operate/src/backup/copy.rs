@@ -27,7 +27,7 @@ pub struct GroupCopy {
 }
 
 impl GroupCopy {
-    /// Starts to copy a replica, as soon as it has the entry `at_least`.
+    /// Starts to copy a replica, as soon as it has the entry `at_least` and all that was acknowledged before this call.
     ///
     /// # Errors
     /// The node cannot be reached, or rejects the copy.
@@ -41,14 +41,21 @@ impl GroupCopy {
         let begin = Step::Begin(Begin { group: group.to_owned(), at_least, timeout_ms });
         let first = CopyRequest { step: Some(begin), only_checksum: false };
         let _ = steps.send(first).await;
+        let mut request = broker.headers.request(ReceiverStream::new(receiver), SILENCE_MAX);
         // Without a deadline: a large backup takes long.
-        let answers = broker.admin().copy_replica(ReceiverStream::new(receiver)).await;
+        request.metadata_mut().remove("grpc-timeout");
+        let answers = broker.admin().copy_replica(request).await;
         let answers = broker.answer(answers)?;
         let mut copy = GroupCopy { broker: broker.clone(), steps, answers };
         match copy.next().await? {
             Part::Stretch(stretch) => Ok((copy, stretch)),
             _ => Err(odd()),
         }
+    }
+
+    /// The node with the replica.
+    pub fn broker(&self) -> &Broker {
+        &self.broker
     }
 
     async fn ask(&self, step: Step, only_checksum: bool) {

@@ -101,6 +101,9 @@ pub struct Manifest {
     pub finished_unix_ms: u64,
     /// The Raft groups in the order of copying, `meta` last.
     pub groups: Vec<GroupEntry>,
+    /// What the stopped node that it was taken from lacked, one sentence each.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
 }
 
 /// The content of [`BEGUN`].
@@ -199,6 +202,7 @@ mod tests {
                 meta: file("groups/g1/meta"),
                 tables: vec![file("groups/g1/tables/000007.sst")],
             }],
+            missing: Vec::new(),
         }
     }
 

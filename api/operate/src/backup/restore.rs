@@ -1,5 +1,6 @@
 //! Creates data directories from a backup: see [`raft::restore`].
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use config::Options;
@@ -16,6 +17,7 @@ use terminal::exit::Failure;
 
 use super::Destination;
 use super::manifest::{BEGUN, FileEntry, GroupEntry, MANIFEST, Manifest, Mark, hex};
+use super::restore_seed::node_options;
 
 /// The configuration of a node whose data directory is created.
 pub struct Target<'a>(pub &'a Options);
@@ -39,6 +41,9 @@ pub struct Restored {
     pub files: usize,
     /// Total bytes of these files.
     pub bytes: u64,
+    /// What the backup lacks, one sentence each.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
     /// Duration in milliseconds.
     pub took_ms: u64,
 }
@@ -71,16 +76,20 @@ pub async fn restore(
     bar: &dyn Fn(u64, &str) -> ProgressBar,
 ) -> Result<Restored, Failure> {
     let took = Instant::now();
-    let (manifest, _) = manifest(place).await?;
+    let (manifest, checksum) = manifest(place).await?;
+    let mut nodes = Vec::new();
     for Target(options) in targets {
         fits(&manifest, options)?;
+        nodes.push(node_options(options)?);
     }
     let restores: Vec<Restore> = targets
         .iter()
         .map(|Target(options)| Restore::begin(target_of(options)).map_err(failure))
         .collect::<Result<_, Failure>>()?;
     fill(place, &manifest, &restores, bar).await?;
-    restores.into_iter().try_for_each(Restore::finish).map_err(failure)?;
+    for (restore, node) in restores.into_iter().zip(&nodes) {
+        restore.finish_member(node, &checksum, &group_ids(&manifest)).map_err(failure)?;
+    }
     Ok(report(place, &manifest, targets, took))
 }
 
@@ -124,6 +133,7 @@ pub(super) fn report(
         groups: manifest.groups.iter().map(|group| (group.name.clone(), group.applied.index)).collect(),
         files: manifest.groups.iter().flat_map(GroupEntry::files).count(),
         bytes: manifest.bytes(),
+        missing: manifest.missing.clone(),
         took_ms: took.elapsed().as_millis() as u64,
     }
 }
@@ -137,8 +147,14 @@ pub async fn shape(place: &Destination) -> Result<(u32, u32), Failure> {
     Ok((manifest.nodes, broker_groups(&manifest)))
 }
 
-pub(super) fn broker_groups(manifest: &Manifest) -> u32 {
-    manifest.groups.len() as u32 - 1
+/// The Raft groups of a backup. Those that the cluster gave up leave gaps in the numbers.
+pub(super) fn group_ids(manifest: &Manifest) -> BTreeSet<RaftGroupId> {
+    manifest.groups.iter().filter_map(|group| RaftGroupId::parse(&group.name)).collect()
+}
+
+/// The highest number of a broker group.
+fn broker_groups(manifest: &Manifest) -> u32 {
+    group_ids(manifest).last().map_or(0, |group| group.0)
 }
 
 fn fits(manifest: &Manifest, options: &Options) -> Result<(), Failure> {

@@ -15,7 +15,7 @@ use terminal::exit::Failure;
 use terminal::output::note;
 
 use super::Destination;
-use super::restore::{Restored, Target, broker_groups, failure, fill, manifest, report};
+use super::restore::{Restored, Target, failure, fill, group_ids, manifest, report};
 
 /// The result of a restore with seeds.
 pub enum SeedRestored {
@@ -54,7 +54,7 @@ pub async fn restore_seed(
     let (manifest, checksum) = manifest(&place).await?;
     if !seed.has_restored(&checksum) {
         fill(&place, &manifest, slice::from_ref(seed.data()), bar).await?;
-        seed.complete(&checksum, broker_groups(&manifest)).map_err(failure)?;
+        seed.complete(&checksum, &group_ids(&manifest)).map_err(failure)?;
     }
     note("note: the data is complete. Waiting until all nodes in cluster.seeds have restored this backup");
     match seed.wait_for_seeds().await.map_err(failure)? {
@@ -68,7 +68,7 @@ fn cluster_runs() -> SeedRestored {
 }
 
 /// The options with which the node will start, as far as a restore needs them.
-fn node_options(options: &Options) -> Result<NodeOptions, Failure> {
+pub(super) fn node_options(options: &Options) -> Result<NodeOptions, Failure> {
     let info = |member: Member| member.info(options.node.zone.clone());
     let bind = &options.peer.bind;
     let peer_bind = bind.parse::<SocketAddr>();

@@ -1,7 +1,6 @@
-//! Takes a backup: see [`crate::backup`].
+//! Takes a backup of a running cluster: see [`crate::backup`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use client::access::{Broker, ClientError};
@@ -10,56 +9,19 @@ use indicatif::ProgressBar;
 use proto::admin;
 use proto::admin::CopyMark;
 use proto::admin::copy_response::{End, Snapshot, Stretch};
-use serde::Serialize;
 use terminal::exit::Failure;
 use terminal::target::ADMIN_TIMEOUT;
 
 use super::copy::{GroupCopy, Wanted, failure, is_outrun};
-use super::manifest::{BEGUN, Begun, FORMAT, FileEntry, GroupEntry, MANIFEST, Manifest, Mark, hex};
+use super::manifest::{FileEntry, GroupEntry, Mark, hex};
+use super::unfinished::{LOG_PART_BYTES, Saved, Unfinished, log_part_name};
 use super::{Destination, Pace};
 
-/// Each part of the log ends at the first frame past a multiple of this position. So the parts are the same from every node
-/// and at every time.
-const LOG_PART_BYTES: u64 = 64 << 20;
 /// Maximum rounds of copying the log before the snapshot is created. Each round has less to copy.
 const LOG_ROUNDS: usize = 3;
 /// Maximum attempts to copy a group, if its node stops or retention deletes parts of the log meanwhile.
 const TRIES: usize = 3;
 const META: &str = "meta";
-/// The next step if the destination has other files.
-const USE_ANOTHER: &str = "use an empty directory or prefix";
-
-/// The result of a backup.
-#[derive(Clone, Debug, Serialize)]
-pub struct Saved {
-    /// The location of the backup.
-    pub to: String,
-    /// The cluster's name.
-    pub cluster: String,
-    /// The Raft groups, in the order in which they were copied.
-    pub groups: Vec<SavedGroup>,
-    /// Number of files in the backup.
-    pub files: usize,
-    /// Total bytes of these files.
-    pub bytes: u64,
-    /// The bytes that this command copied.
-    pub sent_bytes: u64,
-    /// The bytes that were there already, from an incomplete backup.
-    pub kept_bytes: u64,
-    /// Duration in milliseconds.
-    pub took_ms: u64,
-}
-
-/// A copied Raft group.
-#[derive(Clone, Debug, Serialize)]
-pub struct SavedGroup {
-    /// `meta`, `g1`, ...
-    pub name: String,
-    /// The node that it was copied from.
-    pub node: u64,
-    /// The index of the last entry in the copy.
-    pub applied: u64,
-}
 
 /// Takes a backup of the cluster of the node `entry`.
 ///
@@ -71,130 +33,99 @@ pub async fn save(
     pace: Pace,
     bar: &ProgressBar,
 ) -> Result<Saved, Failure> {
-    let took = Instant::now();
-    let request = entry.headers.request(admin::ClusterStatusRequest {}, ADMIN_TIMEOUT);
-    let status = entry.answer(entry.admin().cluster_status(request).await)?;
-    let cluster = status.cluster.clone();
-    let view = ClusterView::from(status);
-    let _lock = place.lock()?;
-    let there = begin(&place, &cluster).await?;
-    let begun_unix_ms = there.begun.begun_unix_ms;
-    let mut saving = Saving {
-        entry,
-        view: &view,
-        place: &place,
-        pace,
-        bar,
-        there: there.files,
-        sent_bytes: 0,
-        kept_bytes: 0,
+    let (cluster, view) = status(entry).await?;
+    check_leaders(&view)?;
+    let mut backup = Unfinished::begin(&place, &cluster).await?;
+    let there = &mut backup.files;
+    let mut saving = Saving { entry, view, place: &place, pace, bar, there, sent_bytes: 0, kept_bytes: 0 };
+    let groups = saving.all_groups().await?;
+    let Saving { view, sent_bytes, kept_bytes, .. } = saving;
+    let saved = backup.complete(view.nodes.len(), groups, Vec::new()).await?;
+    Ok(Saved { sent_bytes, kept_bytes, ..saved })
+}
+
+/// The name of the cluster, and its status.
+async fn status(broker: &Broker) -> Result<(String, ClusterView), Failure> {
+    let request = broker.headers.request(admin::ClusterStatusRequest {}, ADMIN_TIMEOUT);
+    let status = broker.answer(broker.admin().cluster_status(request).await)?;
+    Ok((status.cluster.clone(), ClusterView::from(status)))
+}
+
+/// Without a leader, no replica of a group knows whether it has all that was acknowledged.
+fn check_leaders(view: &ClusterView) -> Result<(), Failure> {
+    const STOPPED: &str =
+        "stop an intact node, and back it up with `ledgermq cluster backup DEST --data DIR`";
+    let leaderless = view.groups.iter().filter(|group| group.leader.is_none());
+    let Some(name) = leaderless.map(|group| &group.name).min_by_key(|name| *name != META) else {
+        return Ok(());
     };
-    let mut groups = Vec::new();
-    for group in in_order(&view.groups)? {
-        groups.push(saving.group(group).await?);
-    }
-    let manifest = Manifest {
-        format: FORMAT,
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        cluster: cluster.clone(),
-        nodes: view.nodes.len() as u32,
-        begun_unix_ms,
-        finished_unix_ms: now_ms(),
-        groups,
+    let way_out = match name == META {
+        true => format!(
+            "If a majority is lost for good, {STOPPED}, or continue from it with `ledgermq cluster recover`"
+        ),
+        false => format!(
+            "If a majority of its replicas is lost for good, {STOPPED}. If all are, `ledgermq cluster give-up {name}` lets the \
+             cluster continue without it"
+        ),
     };
-    saving.remove_leftovers(&manifest).await?;
-    place.put(MANIFEST, manifest.encode().into()).await?;
-    let saved = |group: &GroupEntry| SavedGroup {
-        name: group.name.clone(),
-        node: group.node,
-        applied: group.applied.index,
-    };
-    Ok(Saved {
-        to: place.to_string(),
-        cluster,
-        groups: manifest.groups.iter().map(saved).collect(),
-        files: manifest.groups.iter().flat_map(GroupEntry::files).count(),
-        bytes: manifest.bytes(),
-        sent_bytes: saving.sent_bytes,
-        kept_bytes: saving.kept_bytes,
-        took_ms: took.elapsed().as_millis() as u64,
-    })
+    Err(Failure::Failed(format!("{name} has no leader, so its last committed entry is unknown."))
+        .advise(format!("Check `ledgermq cluster status`, and try again. {way_out}")))
 }
 
-fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
-}
-
-/// The files found at the destination: none, or those of an incomplete backup.
-struct There {
-    begun: Begun,
-    files: BTreeMap<String, u64>,
-}
-
-async fn begin(place: &Destination, cluster: &str) -> Result<There, Failure> {
-    if place.get(MANIFEST).await?.is_some() {
-        return Err(Failure::Usage(format!("{place} contains a complete backup already")).advise(USE_ANOTHER));
-    }
-    let files = place.list().await?;
-    if let Some(bytes) = place.get(BEGUN).await? {
-        let begun: Begun = serde_json::from_slice(&bytes)
-            .map_err(|error| Failure::Failed(format!("{place}/{BEGUN} is damaged: {error}")))?;
-        if begun.cluster != cluster || begun.format != FORMAT {
-            let Begun { cluster, format, .. } = begun;
-            let text =
-                format!("{place} contains an incomplete backup of cluster {cluster} in format {format}");
-            return Err(Failure::Usage(text).advise(USE_ANOTHER));
-        }
-        return Ok(There { begun, files });
-    }
-    if let Some(name) = files.keys().next() {
-        let text = format!("{place} is not empty (it contains {name}) and has no backup");
-        return Err(Failure::Usage(text).advise(USE_ANOTHER));
-    }
-    let begun = Begun { format: FORMAT, cluster: cluster.to_owned(), begun_unix_ms: now_ms() };
-    let bytes = serde_json::to_vec(&begun).expect("a plain struct");
-    place.put(BEGUN, bytes.into()).await?;
-    Ok(There { begun, files })
-}
-
-/// The groups in the order of copying, `meta` last: see [`crate::backup`].
-fn in_order(groups: &[GroupView]) -> Result<Vec<&GroupView>, Failure> {
-    if let Some(group) = groups.iter().find(|group| group.leader.is_none()) {
-        let name = &group.name;
-        let text = format!("{name} has no leader, so its last committed entry is unknown");
-        return Err(Failure::Failed(text).advise("check `ledgermq cluster status`, and try again"));
-    }
-    let (last, mut first): (Vec<&GroupView>, Vec<_>) = groups.iter().partition(|group| group.name == META);
-    if last.is_empty() {
-        return Err(Failure::Failed(
-            "the cluster status has no group meta, so there is no catalog to copy".to_owned(),
-        ));
-    }
-    first.extend(last);
-    Ok(first)
+fn broker_groups(view: &ClusterView) -> impl Iterator<Item = &GroupView> {
+    view.groups.iter().filter(|group| group.name != META)
 }
 
 struct Saving<'a> {
     entry: &'a Broker,
-    view: &'a ClusterView,
+    view: ClusterView,
     place: &'a Destination,
     pace: Pace,
     bar: &'a ProgressBar,
     /// Complete files at the destination. The manifest may not need all of them.
-    there: BTreeMap<String, u64>,
+    there: &'a mut BTreeMap<String, u64>,
     sent_bytes: u64,
     kept_bytes: u64,
 }
 
 impl Saving<'_> {
-    async fn group(&mut self, group: &GroupView) -> Result<GroupEntry, Failure> {
+    /// Copies the broker groups, then `meta`, until its catalog has exactly these groups: see [`crate::backup`].
+    async fn all_groups(&mut self) -> Result<Vec<GroupEntry>, Failure> {
+        let mut copied: Vec<GroupEntry> = Vec::new();
+        for _ in 0..TRIES {
+            let mut wanted: Vec<GroupView> = broker_groups(&self.view).cloned().collect();
+            copied.retain(|entry| wanted.iter().any(|group| group.name == entry.name));
+            wanted.retain(|group| copied.iter().all(|entry| entry.name != group.name));
+            for group in &wanted {
+                copied.push(self.group(group).await?.0);
+            }
+            let meta = self.view.groups.iter().find(|group| group.name == META).cloned();
+            let no_meta = "the cluster status has no group meta, so there is no catalog to copy";
+            let meta = meta.ok_or_else(|| Failure::Failed(no_meta.to_owned()))?;
+            let (meta, source) = self.group(&meta).await?;
+            // This node's catalog is at least as new as the copy.
+            self.view = status(&source).await?.1;
+            let listed: BTreeSet<&String> = broker_groups(&self.view).map(|group| &group.name).collect();
+            if listed == copied.iter().map(|entry| &entry.name).collect() {
+                copied.push(meta);
+                return Ok(copied);
+            }
+            tracing::info!("the broker groups have changed: copying the new ones, and meta again");
+        }
+        Err(Failure::Failed("broker groups were added or given up all the time".to_owned())
+            .advise("repeat the command to continue"))
+    }
+
+    /// Copies a group. Also returns the node that it came from.
+    async fn group(&mut self, group: &GroupView) -> Result<(GroupEntry, Broker), Failure> {
         let (mut tries, kept_bytes) = (1, self.kept_bytes);
         loop {
             self.kept_bytes = kept_bytes;
             self.bar.set_message(group.name.clone());
             let (copy, stretch) = self.source(group).await?;
+            let source = copy.broker().clone();
             match self.copy_group(group, copy, stretch).await? {
-                Ok(entry) => return Ok(entry),
+                Ok(entry) => return Ok((entry, source)),
                 Err(error) if (is_outrun(&error) || error.is_connection()) && tries < TRIES => {
                     tracing::info!(group = group.name, %error, "the copy ended early: starting again with what it has");
                     tries += 1;
@@ -211,14 +142,18 @@ impl Saving<'_> {
 
     /// Chooses the node to copy from: a follower if possible, because leaders are busier.
     async fn source(&self, group: &GroupView) -> Result<(GroupCopy, Stretch), Failure> {
+        // The node asks a quorum for the entry that it must have. Older versions do not, so they get the newest known one.
+        let now = status(self.entry).await.ok();
+        let known = now.iter().flat_map(|(_, view)| &view.groups).find(|known| known.name == group.name);
+        let at_least = known.map_or(0, |known| known.committed).max(group.committed);
         let mut last = None;
-        for node in sources(self.view, group) {
+        for node in sources(&self.view, group) {
             let broker = match node.parse() {
                 Ok(endpoint) => Broker::connect(endpoint, self.entry.headers.clone()).await,
                 Err(_) => continue,
             };
             let begun = match broker {
-                Ok(broker) => GroupCopy::begin(&broker, &group.name, group.committed).await,
+                Ok(broker) => GroupCopy::begin(&broker, &group.name, at_least).await,
                 Err(error) => Err(error),
             };
             match begun {
@@ -230,7 +165,7 @@ impl Saving<'_> {
             }
         }
         // The nodes' addresses may be unreachable from here. Then copy from the node that the user named.
-        match GroupCopy::begin(self.entry, &group.name, group.committed).await {
+        match GroupCopy::begin(self.entry, &group.name, at_least).await {
             Ok(begun) => Ok(begun),
             Err(error) => Err(failure(&group.name, last.unwrap_or(error))),
         }
@@ -298,7 +233,7 @@ impl Saving<'_> {
         to: u64,
     ) -> Result<Result<(), ClientError>, Failure> {
         let wanted = Wanted::Frames { from: log.next, to, before: log.boundary() };
-        let name = format!("groups/{}/log/{:020}", log.group, log.position);
+        let name = log_part_name(&log.group, log.position);
         match self.file(copy, &name, wanted).await? {
             Err(error) => Ok(Err(error)),
             Ok((part, end)) => {
@@ -374,18 +309,6 @@ impl Saving<'_> {
         self.pace.spend(length).await;
         self.sent_bytes += length;
         self.bar.inc(length);
-    }
-
-    /// Deletes files of an incomplete backup that this one does not need, such as those of an older snapshot.
-    async fn remove_leftovers(&self, manifest: &Manifest) -> Result<(), Failure> {
-        let needed: BTreeSet<&str> =
-            manifest.groups.iter().flat_map(GroupEntry::files).map(|file| file.name.as_str()).collect();
-        for name in self.there.keys() {
-            if name.starts_with("groups/") && !needed.contains(name.as_str()) {
-                self.place.remove(name).await?;
-            }
-        }
-        Ok(())
     }
 }
 

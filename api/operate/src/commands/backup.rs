@@ -16,7 +16,8 @@ use wire::moment::print_unix_ms;
 use wire::values::{ByteCount, parse_bytes};
 
 use crate::backup::{
-    Destination, Pace, Restored, Saved, SeedRestored, Target, restore, restore_seed, save, shape,
+    Destination, Pace, Restored, Saved, SeedRestored, Target, restore, restore_seed, save, save_stopped,
+    shape,
 };
 use crate::local::state::{BASE_PORT, LocalCluster, LocalDirectory, NODES_MAX, base_port};
 
@@ -31,6 +32,12 @@ pub struct BackupArgs {
     /// Maximum bytes per second, such as 50MiB [default: unlimited]
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     rate: Option<u64>,
+    /// Back up the stopped node with this data directory, instead of a running cluster
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Back up the stopped node even if it lacks broker groups: they are empty after a restore
+    #[arg(long, requires = "data")]
+    allow_missing: bool,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -64,20 +71,31 @@ impl BackupArgs {
     pub async fn run(self) -> Result<(), Failure> {
         // Report an unusable destination before the cluster is asked.
         let place = Destination::at(&self.to, true)?;
-        let broker = self.common.target.connect().await?;
         let mut signals = Signals::listen()?;
         let bar = byte_progress(0, "backup");
+        let saving = async {
+            let (place, pace) = (place.clone(), Pace::new(self.rate));
+            match &self.data {
+                Some(data) => save_stopped(data, self.allow_missing, place, pace, &bar).await,
+                None => save(&self.common.target.connect().await?, place, pace, &bar).await,
+            }
+        };
         let saved = tokio::select! {
-            saved = save(&broker, place.clone(), Pace::new(self.rate), &bar) => saved,
+            saved = saving => saved,
             name = signals.next() => Err(Failure::Failed(format!("{name} interrupted the backup in {place}"))
                 .advise("repeat the command to continue")),
         };
         bar.finish_and_clear();
         clean_up(&place, &mut signals).await;
         let saved = saved?;
+        warn_of(&saved.missing);
         self.common.output.print(&saved, || saved_text(&saved));
         Ok(())
     }
+}
+
+fn warn_of(missing: &[String]) {
+    missing.iter().for_each(|gap| note(&format!("warning: the backup lacks {gap}")));
 }
 
 /// Aborts unfinished uploads, however the backup ended. A second signal interrupts this.
@@ -204,6 +222,7 @@ impl RestoreArgs {
     }
 
     fn print(&self, restored: &Restored, options: &[Options], next: &str) -> Result<(), Failure> {
+        warn_of(&restored.missing);
         if let Some(warning) = outlived(restored, options) {
             note(&format!("warning: {warning}"));
         }

@@ -18,6 +18,7 @@ use super::log_time::LogTimeArgs;
 use super::move_replica::MoveArgs;
 use super::nodes::{self, WaitArgs};
 use super::rebalance::RebalanceArgs;
+use super::recover::RecoverArgs;
 use super::repair::RepairArgs;
 use super::spread_zones::SpreadZonesArgs;
 use super::voters::VoterArgs;
@@ -85,7 +86,7 @@ Examples:
 Exits with 0 if there is nothing to do."
     )]
     Rebalance(RebalanceArgs),
-    /// Back up the whole cluster to a directory or a bucket, while it serves
+    /// Back up the whole cluster to a directory or a bucket, while it serves or from a stopped node
     #[command(
         after_help = "The backup has everything that was acknowledged before the command started. The command copies the \
 data itself, from followers if possible. If it is interrupted, repeat it to continue. For s3://, set AWS_ENDPOINT_URL, \
@@ -93,7 +94,8 @@ AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 
 Examples:
   ledgermq cluster backup /backups/2026-11-29 --rate 50MiB
-  ledgermq cluster backup s3://backups/orders/2026-11-29 -o json"
+  ledgermq cluster backup s3://backups/orders/2026-11-29 -o json
+  ledgermq cluster backup /backups/last-node --data /var/lib/ledgermq"
     )]
     Backup(BackupArgs),
     /// Create the data directories of a new cluster from a backup
@@ -253,6 +255,18 @@ Examples:
 
 With --without the node keeps its data and becomes the only voter. Exits with 3 if there is nothing to do.")]
     Repair(RepairArgs),
+    /// Continue from one stopped node, after a majority was lost for good
+    #[command(
+        after_help = "The node keeps its whole log, and becomes the only voter of a new cluster with the same topics, offsets \
+and users. What only other nodes have is lost. Stop all survivors, compare them with --dry-run, and recover one of them. The \
+others then join with empty data directories. If the command is interrupted, repeat it.
+
+Examples:
+  ledgermq cluster recover --data /var/lib/ledgermq --dry-run
+  ledgermq cluster recover --data /var/lib/ledgermq
+  ledgermq cluster recover --data /var/lib/ledgermq --group g2 --yes"
+    )]
+    Recover(RecoverArgs),
     /// Show the newest data format that the cluster may write, and raise it after an upgrade
     #[command(
         after_help = "Until the feature level is raised, nodes write only data that the older version can read, so you can \
@@ -288,6 +302,7 @@ impl ClusterCommand {
         match self {
             // The command only reads and locks files, and nothing else runs meanwhile.
             ClusterCommand::Repair(args) => args.run(),
+            ClusterCommand::Recover(args) => args.run(),
             ClusterCommand::Digest(args) => args.run().await,
             ClusterCommand::AddNode { node, args } => nodes::add(&node, args).await,
             ClusterCommand::RemoveNode { node, args, confirm } => nodes::remove(&node, args, confirm).await,

@@ -16,6 +16,7 @@ mod mirror_status;
 pub mod move_replica;
 pub mod nodes;
 pub mod rebalance;
+pub mod recover;
 pub mod repair;
 pub mod salvage;
 mod salvage_send;

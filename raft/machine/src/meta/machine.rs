@@ -133,6 +133,14 @@ pub enum MetaAction {
     /// A restore appends this to the log of a backup. It deletes what is only true of the original cluster: its id, and from
     /// [`FeatureLevel::FRESH_RESTORE`] on its removed nodes, and the placements of its broker groups.
     Restored,
+    /// The log continues from one replica, which may lack the last entries. Deletes the cluster's id, and skips the ids of topics
+    /// and consumer groups that these entries may have allocated (rule R10).
+    Recovered {
+        /// The highest id of a topic that a broker group is known to use.
+        topic: u32,
+        /// The same for consumer groups.
+        consumer: u32,
+    },
     /// Users and their rules.
     Access(AccessAction),
     /// Mirrors of other clusters.
@@ -302,6 +310,7 @@ impl<T: TableStore> MetaMachine<T> {
             MetaAction::RaiseFeatureLevel(level) => Ok(self.raise_feature_level(level)),
             MetaAction::SetClusterId(id) => Ok(self.set_cluster_id(id)),
             MetaAction::Restored => Ok(self.forget_original()),
+            MetaAction::Recovered { topic, consumer } => Ok(self.recover(topic, consumer)),
             MetaAction::Access(action) => self.change_access(action),
             MetaAction::Mirror(action) => self.change_mirror(action),
         }

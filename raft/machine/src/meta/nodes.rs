@@ -13,6 +13,10 @@ use crate::names::{ClusterId, NodeId, RaftGroupId};
 use crate::outcome::Outcome;
 use crate::request::Rejection;
 
+/// Ids of topics, and of consumer groups, that a recovery skips above the highest known one: a broker group does not list a topic
+/// that has only delayed messages. This is part of the meaning of a log, so it never changes.
+const RECOVERY_SKIPS_IDS: u32 = 10_000;
+
 impl<T: TableStore> MetaMachine<T> {
     /// Stores the name and addresses of a node.
     pub(crate) fn register_node(&mut self, node: NodeInfo) -> Result<Outcome, Rejection> {
@@ -132,6 +136,16 @@ impl<T: TableStore> MetaMachine<T> {
             catalog.founders.clear();
         }
         self.pause_mirrors();
+        Outcome::Done
+    }
+
+    /// See [`crate::MetaAction::Recovered`]. The leader creates a new id.
+    pub(crate) fn recover(&mut self, topic: u32, consumer: u32) -> Outcome {
+        let skip = |last: u32, used: u32| last.max(used).saturating_add(RECOVERY_SKIPS_IDS);
+        self.counters.last_topic = skip(self.counters.last_topic, topic);
+        self.counters.last_consumer = skip(self.counters.last_consumer, consumer);
+        self.counters.cluster_id = None;
+        self.change().cluster_id = None;
         Outcome::Done
     }
 

@@ -1,21 +1,23 @@
-//! Lets the last one of two voters continue alone, after the data of the other one was lost for good.
+//! Makes a stopped replica the only voter of its Raft group, after the data of the other voters was lost for good.
 //!
-//! Both of two voters are needed for a quorum. So each of them has every committed entry, but neither is elected without the
-//! other, and a replica that lost its data has no vote until a leader has given it everything. The operator ends that while the
-//! node is not running: its log gets a membership in which only this node has a vote, as a leader of a new term would have
-//! written it. The other node stays a learner. It can get its vote back.
+//! Its log gets a membership in which only this node has a vote, as a leader of a new term would have written it. All earlier
+//! entries stay, and are committed with it. The other nodes stay learners. They can get their votes back.
 //!
-//! With more voters this is never right: another node may have entries that this one lacks. The same is true if the other one
-//! took this node's vote away while this node did not run. This log cannot tell, so the command asks the operator.
+//! [`SoleVoter::prepare`] loses nothing. Both of two voters are needed for a quorum, so each of them has every committed entry.
+//! That is wrong only if the other one took this node's vote away while this node did not run. This log cannot tell, so the command
+//! asks the operator.
+//!
+//! [`SoleVoter::by_force`] is for more voters. Another one may have had committed entries that this one lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use machine::Replica;
 use machine::names::{NodeId, RaftGroupId};
 use store::commit_log::{CommitLog, Frame, FrameKind, LogFailure, LogOptions, SavedVote, read_vote};
-use store::disk::RealDisk;
+use store::disk::{Disk, RealDisk};
 use store::limits::SEGMENT_BYTES_MIN;
 use store::snapshot::SnapshotDirs;
 
@@ -27,12 +29,34 @@ use crate::limits::READ_BYTES_MAX;
 
 /// Memory for reading tables.
 const LOOK_MEMORY_BYTES: usize = 16 << 20;
+/// Terms that a forced voter skips. The former voters may have elected leaders that it never heard of. If they return, their terms
+/// must be older than its own: then they cannot replace its entries, and none of their entries has the id of one of its own.
+const TERMS_SKIPPED: u64 = 100_000;
 
 /// A replica whose node can become the only voter.
 pub struct SoleVoter {
     log: CommitLog,
     node: NodeId,
     membership: Membership,
+    terms_skipped: u64,
+}
+
+/// Whether the replica in `dir` lacks entries that it once had: it is being rebuilt from its peers. One in doubt is complete.
+pub fn is_incomplete(dir: &Path) -> bool {
+    let has_lost = rejoin::Loss::noted(dir).is_some_and(|loss| loss != rejoin::Loss::InDoubt);
+    has_lost || !matches!(rebuild::noted(dir), Ok(None))
+}
+
+/// The voters of an encoded membership.
+///
+/// # Errors
+/// If it cannot be read, or `node` is no member: then the node's replica is outdated, or not complete yet.
+pub fn voters_of(membership: &[u8], node: NodeId) -> Result<Vec<NodeId>, String> {
+    let membership = decode(membership).map_err(|error| error.to_string())?;
+    match membership.nodes().any(|(id, _)| *id == node.0) {
+        true => Ok(voters(&membership).into_iter().map(NodeId).collect()),
+        false => Err(format!("at the end of its log, node {node} is no member of the group")),
+    }
 }
 
 impl SoleVoter {
@@ -49,13 +73,7 @@ impl SoleVoter {
         if rejoin::is_noted(dir) || !matches!(rebuild::noted(dir), Ok(None)) {
             return Err("this replica is not complete: it was being rebuilt from the other one".to_owned());
         }
-        let log_dir = dir.join("log");
-        let (identity, _) = read_vote(&RealDisk, &log_dir).map_err(|error| error.to_string())?;
-        // Only one short frame follows. The next start of the node uses its configured size again.
-        let options =
-            LogOptions { segment_bytes: SEGMENT_BYTES_MIN, prepare_ahead: false, ..LogOptions::default() };
-        let log = CommitLog::open(Arc::new(RealDisk), &log_dir, identity, options);
-        let log = log.map_err(|error| error.to_string())?;
+        let log = open_log(Arc::new(RealDisk), dir)?;
         let memberships = memberships(group, dir, &log)?;
         let last = memberships.last().ok_or("it has no voters yet")?;
         if !voters(last).contains(&lost.0) {
@@ -65,12 +83,29 @@ impl SoleVoter {
             memberships.iter().find(|membership| !has_everything(membership, node, lost))
         {
             let others: Vec<String> = voters(unsafe_one).iter().map(ToString::to_string).collect();
-            return Err(format!("its voters are nodes {}, not {node} and {lost}", others.join(", ")));
+            return Err(format!(
+                "its voters are nodes {}, not {node} and {lost}. If a majority of them is lost for good, `ledgermq cluster \
+                 recover --data DIR` continues from this node",
+                others.join(", ")
+            ));
         }
-        let nodes: BTreeMap<u64, _> = last.nodes().map(|(id, node)| (*id, node.clone())).collect();
-        let membership = Membership::new(vec![BTreeSet::from([node.0])], nodes);
-        let membership = membership.map_err(|error| error.to_string())?;
-        Ok(Some(SoleVoter { log, node, membership }))
+        Ok(Some(SoleVoter { log, node, membership: alone(last, node, &|_| true)?, terms_skipped: 0 }))
+    }
+
+    /// Opens the replica in `dir`, whatever its voters are. `last` is the last membership in its log. Of its other nodes, those
+    /// for which `stays` is true become learners.
+    ///
+    /// # Errors
+    /// If the log cannot be opened.
+    pub fn by_force(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        node: NodeId,
+        last: &[u8],
+        stays: &dyn Fn(NodeId) -> bool,
+    ) -> Result<SoleVoter, String> {
+        let membership = alone(&decode(last).map_err(|error| error.to_string())?, node, stays)?;
+        Ok(SoleVoter { log: open_log(disk, dir)?, node, membership, terms_skipped: TERMS_SKIPPED })
     }
 
     /// Makes the node the only voter. Durable.
@@ -78,22 +113,52 @@ impl SoleVoter {
     /// # Errors
     /// If the disk fails. The call can be repeated.
     pub fn finish(self) -> Result<(), String> {
-        let SoleVoter { log, node, membership } = self;
+        self.finish_after(&[])
+    }
+
+    /// Like [`SoleVoter::finish`], with an entry of these commands first: a replica that has applied any entry of the new term
+    /// has applied them.
+    ///
+    /// # Errors
+    /// If the disk fails. The call can be repeated.
+    pub fn finish_after(self, commands: &[Bytes]) -> Result<(), String> {
+        let SoleVoter { log, node, membership, terms_skipped } = self;
         let text = |error: LogFailure| error.to_string();
         let last = log.pointers().last.ok_or("its log is empty")?;
-        let term = log.saved_vote().map_or(0, |saved_vote| saved_vote.term).max(last.term) + 1;
+        let term =
+            log.saved_vote().map_or(0, |saved_vote| saved_vote.term).max(last.term) + 1 + terms_skipped;
         // The vote comes first: no entry is newer than the vote.
         let saved_vote = SavedVote { term, node: node.0, committed: true };
         let (done, saved) = log.blocking_completion();
         log.save_vote(saved_vote, done);
         saved().map_err(text)?;
-        let frame =
-            Frame::new(FrameKind::Membership, last.index + 1, term, node.0, 0, 0, encode(&membership));
+        let first =
+            (!commands.is_empty()).then(|| (FrameKind::Commands, commands.len(), commands.concat().into()));
+        let bodies = first.into_iter().chain([(FrameKind::Membership, 0, encode(&membership))]);
+        let frames = (last.index + 1..)
+            .zip(bodies)
+            .map(|(index, (kind, count, body))| Frame::new(kind, index, term, node.0, 0, count as u32, body));
         let (done, appended) = log.blocking_completion();
-        log.append(vec![frame], done).and_then(|()| appended()).map_err(text)?;
+        log.append(frames.collect(), done).and_then(|()| appended()).map_err(text)?;
         log.close();
         Ok(())
     }
+}
+
+fn open_log(disk: Arc<dyn Disk>, dir: &Path) -> Result<CommitLog, String> {
+    let log_dir = dir.join("log");
+    let (identity, _) = read_vote(&*disk, &log_dir).map_err(|error| error.to_string())?;
+    // Only short frames follow. The next start of the node uses its configured size again.
+    let options =
+        LogOptions { segment_bytes: SEGMENT_BYTES_MIN, prepare_ahead: false, ..LogOptions::default() };
+    CommitLog::open(disk, &log_dir, identity, options).map_err(|error| error.to_string())
+}
+
+/// The membership after `last` in which only `node` has a vote.
+fn alone(last: &Membership, node: NodeId, stays: &dyn Fn(NodeId) -> bool) -> Result<Membership, String> {
+    let nodes = last.nodes().filter(|(id, _)| **id == node.0 || stays(NodeId(**id)));
+    let nodes: BTreeMap<u64, _> = nodes.map(|(id, node)| (*id, node.clone())).collect();
+    Membership::new(vec![BTreeSet::from([node.0])], nodes).map_err(|error| error.to_string())
 }
 
 fn voters(membership: &Membership) -> BTreeSet<u64> {

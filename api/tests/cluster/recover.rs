@@ -1,0 +1,141 @@
+//! After a lost majority, `cluster recover` continues from one intact node.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use crate::cli_process::local::Local;
+use crate::cli_process::{Ended, ledgermq};
+use crate::nodes::Crowd;
+
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// Waits until something is true.
+#[track_caller]
+pub(crate) fn until(what: &str, mut is_true: impl FnMut() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_true() {
+        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// The data directory of a node.
+pub(crate) fn data_of(local: &Local, node: u64) -> PathBuf {
+    local.data.path().join(format!("node{node}/data"))
+}
+
+/// A path as an argument.
+pub(crate) fn arg(path: &Path) -> &str {
+    path.to_str().expect("UTF-8")
+}
+
+/// The number of messages that a topic ever had, from the output of `topic describe`.
+pub(crate) fn stored(described: Ended) -> u64 {
+    let described = described.code(0).json();
+    let queues = described["queues"].as_array().expect("queues").iter();
+    queues.filter_map(|queue| queue["next_offset"].as_u64()).sum()
+}
+
+fn recover(data: &Path, more: &[&str]) -> Ended {
+    ledgermq(&[&["cluster", "recover", "--data", arg(data)], more].concat())
+}
+
+/// Stops the only node of a cluster with messages of a topic `late`, which its `meta` does not have.
+pub(crate) fn with_lagging_catalog() -> Local {
+    let (local, _) = Local::start(1, 1);
+    let (meta, earlier) = (data_of(&local, 1).join("groups/meta"), local.data.path().join("earlier"));
+    local.local(&["kill", "1"]).code(0);
+    let copied = Command::new("cp").args(["-a", "--sparse=always"]).args([&meta, &earlier]).status();
+    assert!(copied.expect("cp runs").success());
+    local.local(&["restart", "1"]).code(0);
+    local.client(&["send", "late", "--body", "of another topic", "--count", "8"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    std::fs::remove_dir_all(&meta).expect("removed");
+    std::fs::rename(&earlier, &meta).expect("moved back");
+    local
+}
+
+#[test]
+fn one_node_of_three_continues_as_a_new_cluster_that_grows_again() {
+    let mut crowd = Crowd::found();
+    crowd.at(1, &["topic", "create", "orders", "--queues", "1"]).code(0);
+    crowd.at(1, &["cluster", "transfer-leader", "g1", "--to", "n1"]).code(0);
+    crowd.at(1, &["send", "orders", "--body", "kept", "--count", "20"]).code(0);
+    let receive =
+        |max| ["receive", "orders", "--group", "readers", "--max", max, "--wait", "2s", "-o", "json"];
+    crowd.at(1, &receive("5")).code(0);
+    let old_id = crowd.status(1)["cluster_id"].clone();
+    assert!(old_id.is_string(), "{old_id}");
+    let data = crowd.data(1);
+    assert!(recover(&data, &["--yes"]).code(1).err.contains("stop the node first"));
+    (1..=3).for_each(|number| crowd.kill(number));
+
+    let identity = || std::fs::read(data.join("node.json")).expect("an identity");
+    let before = identity();
+    let plan = recover(&data, &["--dry-run", "-o", "json"]).code(0).json();
+    assert_eq!((&plan["groups"][0]["voters"], &plan["recovered"]), (&json!([1, 2, 3]), &json!(false)));
+    assert!(recover(&data, &[]).code(2).err.contains("--yes"));
+    assert_eq!(identity(), before);
+    std::fs::write(data.join("groups/g1/rejoining"), "in doubt\n").expect("written");
+    // The second run stands for the repetition of an interrupted one.
+    for _ in 0..2 {
+        recover(&data, &["--yes"]).code(0);
+    }
+
+    // The old majority returns, and elects its own leaders. They must not reach the recovered node.
+    (1..=3).for_each(|number| crowd.start(number));
+    crowd.until(1, "/readyz", true);
+    crowd.at(2, &["send", "orders", "--body", "of the old cluster", "--timeout", "60s"]).code(0);
+    until("a new id", || crowd.status(1)["cluster_id"].is_string());
+    assert_ne!(crowd.status(1)["cluster_id"], old_id);
+    assert_eq!(crowd.voters(1), [[1], [1]]);
+    let rest = crowd.at(1, &receive("32")).code(0).out;
+    assert_eq!((rest.lines().count(), rest.matches("kept").count()), (15, 15), "{rest}");
+
+    for number in [2, 3] {
+        crowd.kill(number);
+        std::fs::remove_dir_all(crowd.data(number)).expect("its data");
+    }
+    [2, 3].into_iter().for_each(|number| crowd.start(number));
+    until("three voters", || crowd.voters(1) == [[1, 4, 5], [1, 4, 5]]);
+    crowd.kill(1);
+    crowd.at(2, &["send", "orders", "--body", "later", "--timeout", "60s"]).code(0);
+    assert_eq!(stored(crowd.at(3, &["topic", "describe", "orders", "-o", "json"])), 21);
+}
+
+#[test]
+fn one_broker_group_continues_inside_its_cluster() {
+    let (local, _) = Local::start(3, 1);
+    local.client(&["cluster", "remove-voter", "1", "--group", "g1", "--yes"]).code(0);
+    local.client(&["send", "orders", "--body", "kept", "--count", "20"]).code(0);
+    let id = || local.client(&["cluster", "status", "-o", "json"]).code(0).json()["cluster_id"].clone();
+    let before = id();
+    for node in ["3", "2"] {
+        local.local(&["kill", node]).code(0);
+    }
+    // A replica that is being rebuilt lacks entries.
+    let marker = data_of(&local, 3).join("groups/g1/rejoining");
+    std::fs::write(marker, "").expect("written");
+    let refused = recover(&data_of(&local, 3), &["--group", "g1", "--yes"]).code(1);
+    assert!(refused.err.contains("not complete"), "{refused:?}");
+
+    recover(&data_of(&local, 2), &["--group", "g1", "--yes"]).code(0);
+    local.local(&["restart", "2"]).code(0);
+    local.client(&["send", "orders", "--body", "later", "--timeout", "60s"]).code(0);
+    assert_eq!(stored(local.client(&["topic", "describe", "orders", "-o", "json"])), 21);
+    assert_eq!(id(), before);
+    local.client(&["cluster", "remove-node", "3", "--yes"]).code(0);
+}
+
+#[test]
+fn r10_a_new_topic_does_not_get_the_messages_of_one_that_the_catalog_missed() {
+    let local = with_lagging_catalog();
+    let done = recover(&data_of(&local, 1), &["--yes", "-o", "json"]).code(0).json();
+    assert_eq!(done["missing"]["unknown_topics"], 1, "{done}");
+    local.local(&["restart", "1"]).code(0);
+    local.client(&["topic", "create", "fresh"]).code(0);
+    assert_eq!(stored(local.client(&["topic", "describe", "fresh", "-o", "json"])), 0);
+}
