@@ -62,7 +62,7 @@ impl NodeInner {
             }
             // A node that was left over from an earlier cluster has no leader.
             (Err(Rejection::OtherCluster), Some(caller))
-                if hello.has_leader && hello.called_name == self.own().name =>
+                if runs.tag().is_some() && hello.has_leader && hello.called_name == self.own().name =>
             {
                 self.members.heard_from_rival(caller.peer);
             }
