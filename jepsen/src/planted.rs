@@ -178,6 +178,14 @@ pub fn hunts() -> Vec<Hunt> {
             Push,
         ),
         hunt(
+            "ready-without-vote",
+            "a node is ready without its data and its vote",
+            Workload::Queue,
+            &[Nemesis::Operator],
+            &["behaviour", "durability", "liveness"],
+            Long,
+        ),
+        hunt(
             "mirror-ignores-expected-offset",
             "messages of a mirror are appended wherever the queue ends",
             Workload::Mirror,
@@ -266,6 +274,6 @@ mod tests {
                 assert!(*property == "behaviour" || known.contains(property), "unknown property {property}");
             }
         }
-        assert_eq!(bugs.len(), 21);
+        assert_eq!(bugs.len(), 22);
     }
 }

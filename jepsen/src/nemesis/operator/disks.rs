@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use chaos::Fault;
 use rand::Rng;
 use tokio::time::{Instant, sleep};
 
 use super::{Action, Operator, Setback};
+use crate::client::ClusterView;
 use crate::cluster::machines::{NodeClone, Readiness, copy_directory, keep_birth, remove_directory};
 use crate::limits::{CLONE_WATCHED, CONVERGENCE_MAX, IMAGE_AGE_MIN, POLL_INTERVAL, STOP_PATIENCE, slowness};
 
@@ -28,6 +29,7 @@ impl Operator<'_> {
             _ => Some(self.image_of(node).await?),
         };
         let brokers = &self.conductor.brokers;
+        let before = brokers.view().await.unwrap_or_default();
         let exchange = async {
             brokers.blocking(move |cluster| cluster.stop(node, grace)).await?;
             let data = brokers.data(node);
@@ -43,7 +45,8 @@ impl Operator<'_> {
                 self.until_led_without(node).await.map_err(Setback::Defect)?;
             }
             brokers.start_stopped().await.map_err(Setback::Obstacle)?;
-            self.until_ready().await.map_err(Setback::Defect)
+            self.until_ready().await.map_err(Setback::Defect)?;
+            has_data(node, &before, &brokers.view().await.unwrap_or_default()).map_err(Setback::Defect)
         };
         self.recorded(action.name(), (node, true), step).await
     }
@@ -101,6 +104,22 @@ impl Operator<'_> {
     }
 }
 
+/// Checks that a node that is ready has what all replicas had before its disk was changed. The next disk goes on its word.
+fn has_data(node: usize, before: &ClusterView, now: &ClusterView) -> anyhow::Result<()> {
+    for group in &now.groups {
+        let earlier = before.groups.iter().filter(|earlier| earlier.name == group.name);
+        let owed = earlier.flat_map(|earlier| &earlier.applied).map(|(_, index)| *index).min().unwrap_or(0);
+        if let Some((_, applied)) = group.applied.iter().find(|(of, _)| *of == node as u64) {
+            let name = &group.name;
+            ensure!(
+                *applied >= owed,
+                "node {node} is ready, but has applied only {applied} of {owed} entries of {name}"
+            );
+        }
+    }
+    Ok(())
+}
+
 /// Checks that a clone ends with a refusal, or stays not ready.
 async fn watch(clone: &mut NodeClone, renamed: bool) -> Result<(), Setback> {
     let (begun, mut answered) = (Instant::now(), None);
@@ -127,5 +146,27 @@ async fn watch(clone: &mut NodeClone, renamed: bool) -> Result<(), Setback> {
             }
             _ => sleep(POLL_INTERVAL).await,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::GroupView;
+
+    #[test]
+    fn a_ready_node_must_have_what_all_had_before() {
+        let view = |applied: [u64; 3]| {
+            let group = GroupView {
+                name: "g1".into(),
+                applied: (1..).zip(applied).collect(),
+                ..GroupView::default()
+            };
+            ClusterView { alive: vec![1, 2, 3], groups: vec![group] }
+        };
+        let before = view([12, 10, 11]);
+        assert!(has_data(2, &before, &view([30, 10, 30])).is_ok(), "newer entries do not matter");
+        let error = has_data(2, &before, &view([30, 9, 30])).unwrap_err();
+        assert!(error.to_string().contains("only 9 of 10 entries of g1"), "{error}");
     }
 }
