@@ -87,7 +87,7 @@ fn a_broker_group_that_is_added_during_a_backup_is_in_it() {
     let mut backup = command(&args).stdout(Stdio::null()).spawn().expect("the binary runs");
     let pid = backup.id().to_string();
     let signal =
-        |name| assert!(Command::new("kill").args([name, &pid]).status().expect("kill runs").success());
+        |name: &str| assert!(Command::new("kill").args([name, &pid]).status().expect("kill runs").success());
     until("the backup begins", || to.join("begun.json").exists());
     signal("-STOP");
     let added = local.client(&["cluster", "add-groups"]);
