@@ -61,7 +61,7 @@ pub struct Cluster<'a> {
 }
 
 /// In memory if possible: the simulation does not test this machine's disk.
-fn directory() -> tempfile::TempDir {
+pub fn directory() -> tempfile::TempDir {
     let memory = std::path::Path::new("/dev/shm");
     let made = match memory.is_dir() {
         true => tempfile::tempdir_in(memory),

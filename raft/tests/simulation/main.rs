@@ -9,6 +9,8 @@
 //! create a topic ─► load and faults ─► heal ─► liveness: every node accepts a send ─► drain ─► properties
 //! ```
 //!
+//! Some seeds have an [`operator`] instead, who changes the cluster and makes mistakes.
+//!
 //! To repeat a failed seed:
 //!
 //! ```text
@@ -22,6 +24,7 @@ mod cluster;
 mod dice;
 mod history;
 mod invariants;
+mod operator;
 mod plan;
 mod planted;
 mod process;
@@ -49,7 +52,8 @@ fn alone() -> MutexGuard<'static, ()> {
 #[test]
 fn the_same_seed_twice_gives_the_same_trace() {
     let _alone = alone();
-    for seed in (1..=4).chain([run::MIRROR_SEEDS_FROM]) {
+    let with_images = operator::Episode::RollBackMost.seeds().take(1);
+    for seed in (1..=4).chain([run::MIRROR_SEEDS_FROM]).chain(with_images) {
         let [first, second] =
             [(); 2].map(|()| process::start(seed, true, None)).map(process::Running::outcome);
         if first.trace != second.trace {
@@ -59,6 +63,6 @@ fn the_same_seed_twice_gives_the_same_trace() {
             let (first, second) = (around(&first.text), around(&second.text));
             panic!("seed {seed} gave two traces, which differ from line {at} on:\n{first}\n---\n{second}");
         }
-        assert!(first.trace.1 > 1000, "the trace has only {} lines", first.trace.1);
+        assert!(first.trace.1 > 200, "the trace has only {} lines", first.trace.1);
     }
 }

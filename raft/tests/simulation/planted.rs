@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use store::planted::PlantedBug;
 
+use crate::operator::Episode;
 use crate::process;
 use crate::run::{DISK_SEEDS_FROM, LEADER_SEEDS_FROM, MIRROR_SEEDS_FROM, TIER_SEEDS_FROM};
 
@@ -33,6 +34,13 @@ const REACHED: &[(PlantedBug, u64)] = &[
     (PlantedBug::CancelledPackForgottenAtOnce, 20),
     (PlantedBug::MirrorIgnoresExpectedOffset, 20),
     (PlantedBug::PromotedWithoutSeal, 5),
+    (PlantedBug::EmptyReplicaFounds, 10),
+    (PlantedBug::TagFromConfiguration, 10),
+    (PlantedBug::CopyIsTrusted, 10),
+    (PlantedBug::CommittedIsTruncated, 10),
+    (PlantedBug::ReadyWithoutVote, 10),
+    (PlantedBug::AddressNotLearned, 10),
+    (PlantedBug::RetentionFromStaleCatalog, 10),
 ];
 
 /// `SIMULATION_BUG=<name>` selects one bug. It need not be in the list above.
@@ -43,10 +51,23 @@ fn wanted() -> Vec<(PlantedBug, u64)> {
     vec![(*bug, 200)]
 }
 
-/// The first seed that finds the bug, and the violation.
-fn search(bug: PlantedBug, most: u64) -> Option<(u64, String)> {
-    let mut found = None;
-    let first = match bug {
+/// The seeds whose faults can show the bug.
+fn seeds(bug: PlantedBug) -> Box<dyn Iterator<Item = u64>> {
+    let episode = match bug {
+        PlantedBug::EmptyReplicaFounds => Episode::MoveReplicaBack,
+        PlantedBug::TagFromConfiguration => Episode::InstallAnew,
+        PlantedBug::CopyIsTrusted => Episode::RollBackMost,
+        PlantedBug::CommittedIsTruncated => Episode::RollBackUnseen,
+        PlantedBug::ReadyWithoutVote => Episode::ReplaceDisks,
+        PlantedBug::AddressNotLearned => Episode::ChangeAddress,
+        PlantedBug::RetentionFromStaleCatalog => Episode::RaiseRetention,
+        _ => return Box::new(first_seed(bug)..),
+    };
+    Box::new(episode.seeds())
+}
+
+fn first_seed(bug: PlantedBug) -> u64 {
+    match bug {
         PlantedBug::DeposedLeaderServes => LEADER_SEEDS_FROM,
         PlantedBug::EmptyReplicaFollowsAnyone => DISK_SEEDS_FROM,
         PlantedBug::UnfinishedPackCounts
@@ -54,8 +75,13 @@ fn search(bug: PlantedBug, most: u64) -> Option<(u64, String)> {
         | PlantedBug::CancelledPackForgottenAtOnce => TIER_SEEDS_FROM,
         PlantedBug::MirrorIgnoresExpectedOffset | PlantedBug::PromotedWithoutSeal => MIRROR_SEEDS_FROM,
         _ => 1,
-    };
-    process::run_all(first..first + most, false, Some(bug.name()), |outcome| {
+    }
+}
+
+/// The first seed that finds the bug, and the violation.
+fn search(bug: PlantedBug, most: u64) -> Option<(u64, String)> {
+    let mut found = None;
+    process::run_all(seeds(bug).take(most as usize), false, Some(bug.name()), |outcome| {
         if let (None, Some(what)) = (&found, outcome.violated) {
             found = Some((outcome.seed, what));
         }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
+use crate::operator::{self, OPERATOR_SEEDS_FROM, Verdict};
 use crate::run::{self, Settings};
 
 /// Contains the seed for a child.
@@ -44,10 +45,40 @@ fn child() {
         let to = std::io::stderr;
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(to).try_init();
     }
-    let settings = Settings::for_seed(seed.parse().expect("a seed"));
-    let settings = Settings { keep_trace: std::env::var(TRACE).is_ok(), ..settings };
+    let (seed, keep_trace) = (seed.parse().expect("a seed"), std::env::var(TRACE).is_ok());
+    // Unwinding through the runtimes of the hosts panics again, which hides the message.
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        print(panic);
+        let (trace, text) = (raft::simulation::trace_hash(), raft::simulation::trace_text());
+        let violated = Some(panic.to_string().replace('\n', " "));
+        tell(&Outcome { seed, violated, figures: String::new(), trace, text, took_ms: 0 });
+    }));
     let begun = Instant::now();
-    let mut outcome = match run::run(&settings) {
+    let mut outcome = match seed {
+        OPERATOR_SEEDS_FROM.. => with_operator(seed, keep_trace),
+        _ => with_plan(seed, keep_trace),
+    };
+    outcome.took_ms = begun.elapsed().as_millis() as u64;
+    tell(&outcome);
+}
+
+/// Writes a result for the parent. The first one counts.
+fn tell(outcome: &Outcome) {
+    let line = serde_json::to_string(outcome).expect("plain data");
+    let mut out = std::io::stdout().lock();
+    writeln!(out, "\n{RESULT}{line}").expect("the parent reads");
+}
+
+fn with_operator(seed: u64, keep_trace: bool) -> Outcome {
+    let Verdict { violated, figures } = operator::run(seed, keep_trace);
+    let (trace, text) = (raft::simulation::trace_hash(), raft::simulation::trace_text());
+    Outcome { seed, violated, figures, trace, text, took_ms: 0 }
+}
+
+fn with_plan(seed: u64, keep_trace: bool) -> Outcome {
+    let settings = Settings { keep_trace, ..Settings::for_seed(seed) };
+    match run::run(&settings) {
         Ok(report) => Outcome {
             seed: settings.seed,
             violated: None,
@@ -64,11 +95,7 @@ fn child() {
             text: failure.text,
             took_ms: 0,
         },
-    };
-    outcome.took_ms = begun.elapsed().as_millis() as u64;
-    let line = serde_json::to_string(&outcome).expect("plain data");
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "\n{RESULT}{line}").expect("the parent reads");
+    }
 }
 
 /// A seed whose process is running.

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use crate::operator::OPERATOR_SEEDS_FROM;
 use crate::process::{self, Outcome};
 use crate::run::{DISK_SEEDS_FROM, LEADER_SEEDS_FROM, MIRROR_SEEDS_FROM, TIER_SEEDS_FROM};
 
@@ -11,6 +12,8 @@ const PUSH_LEADER_SEEDS: std::ops::Range<u64> = LEADER_SEEDS_FROM..LEADER_SEEDS_
 const PUSH_DISK_SEEDS: std::ops::Range<u64> = DISK_SEEDS_FROM..DISK_SEEDS_FROM + 10;
 const PUSH_TIER_SEEDS: std::ops::Range<u64> = TIER_SEEDS_FROM..TIER_SEEDS_FROM + 4;
 const PUSH_MIRROR_SEEDS: std::ops::Range<u64> = MIRROR_SEEDS_FROM..MIRROR_SEEDS_FROM + 6;
+/// Each kind of episode is the first one of a seed.
+const PUSH_OPERATOR_SEEDS: std::ops::Range<u64> = OPERATOR_SEEDS_FROM..OPERATOR_SEEDS_FROM + 20;
 const REGRESSIONS: &str = include_str!("regressions.txt");
 
 /// The seeds to run. Regressions come first.
@@ -18,7 +21,7 @@ fn wanted() -> Vec<u64> {
     let Ok(text) = std::env::var("SIMULATION_SEEDS") else {
         let special =
             PUSH_LEADER_SEEDS.chain(PUSH_DISK_SEEDS).chain(PUSH_TIER_SEEDS).chain(PUSH_MIRROR_SEEDS);
-        return regressions().chain(PUSH_SEEDS).chain(special).collect();
+        return regressions().chain(PUSH_SEEDS).chain(special).chain(PUSH_OPERATOR_SEEDS).collect();
     };
     let number = |text: &str| text.trim().parse().unwrap_or_else(|_| panic!("SIMULATION_SEEDS: {text:?}"));
     match text.split_once("..") {
