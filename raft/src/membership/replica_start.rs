@@ -74,7 +74,21 @@ impl NodeInner {
         if is_alone && has_peers && !self.until_confirmed_catalog().await.is_in_placement(self.id, group.id) {
             return self.doubt(group);
         }
+        if has_peers && group.voters() == [self.id] && self.has_other_voters_now(group).await {
+            return self.doubt(group);
+        }
         group.start_campaigning(self.id).await;
+    }
+
+    /// Whether a replica that answers has a later log, with other voters. Then this one is an image from the time when it was the
+    /// only voter.
+    async fn has_other_voters_now(&self, group: &Group) -> bool {
+        let placement = self.catalog.borrow().placements.get(&group.id).map(|nodes| nodes.len());
+        if placement == Some(1) {
+            return false;
+        }
+        let (own, others) = (group.store.log().pointers().last, self.other_replicas(group.id).await);
+        others.iter().any(|view| view.last > own && view.voters != [self.id])
     }
 
     /// The first voters of a Raft group, if this node may found it.

@@ -39,9 +39,13 @@ impl Operator {
         Ok(true)
     }
 
-    /// One machine starts with any earlier image of its disk. In the image it may be the only voter of a broker group.
+    /// One machine starts with any earlier image of its disk. In the image it may be the only voter of a Raft group.
     pub(super) fn roll_back_one(&mut self) -> Played {
-        let as_only_voter = if self.dice.once_in(2) { self.move_single_replica()? } else { None };
+        let as_only_voter = match self.dice.within(0..4) {
+            0 | 2 => self.move_single_replica()?,
+            1 => self.vote_alone_for_a_while()?,
+            _ => None,
+        };
         let machines = self.dispensable()?;
         let fits = |image: &Image| machines.contains(&image.machine);
         let Some(image) = as_only_voter.filter(fits).or_else(|| self.any_image(fits)) else {

@@ -234,10 +234,27 @@ impl Operator {
         }
         let Some((group, id, votes)) = self.one_of(&changes) else { return Ok(false) };
         self.perhaps_disturb();
+        self.set_vote(group, id, votes)?;
+        Ok(true)
+    }
+
+    /// Leaves one voter in a Raft group, and gives the others their votes back. Returns an image of that voter from in between.
+    pub(super) fn vote_alone_for_a_while(&mut self) -> Result<Option<Image>, String> {
+        let status = self.status()?;
+        let GroupStatus { group, voters, .. } = self.dice.pick(&status.groups);
+        let only = *self.dice.pick(voters);
+        let others = || voters.iter().copied().filter(|id| *id != only);
+        others().try_for_each(|id| self.set_vote(*group, id, false))?;
+        let image = self.take_image(self.site.machine_of(only).expect("a node that runs"));
+        others().try_for_each(|id| self.set_vote(*group, id, true))?;
+        self.wait(300..1000)?;
+        Ok(Some(image))
+    }
+
+    fn set_vote(&mut self, group: RaftGroupId, id: NodeId, votes: bool) -> Held {
         self.command(&format!("node {id} votes in {group}: {votes}"), async move |node, deadline| {
             Ok(node.cluster().change_voters(group, id, votes, deadline).await?.done.then_some(()))
-        })?;
-        Ok(true)
+        })
     }
 
     /// Raises the retention of a topic while the leader of a broker group does not hear that of `meta`. Clients send to the
