@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use machine::names::NodeId;
+use raft::node::GroupStatus;
+
 use super::images::{Image, Medium};
 use super::{Operator, Played};
 use crate::invariants::Held;
@@ -98,12 +101,26 @@ impl Operator {
         Ok(chosen)
     }
 
+    /// Begins a new term in each Raft group. From their images these machines may begin the same term again, with the same leader.
+    fn elect_one_of(&mut self, machines: &[usize]) -> Held {
+        let ids: Vec<NodeId> = machines.iter().map(|at| self.site.machines[*at].id).collect();
+        for GroupStatus { group, leader, mut voters, .. } in self.status()?.groups {
+            voters.retain(|id| ids.contains(id) && leader != Some(*id));
+            let Some(to) = self.one_of(&voters) else { continue };
+            self.transfer_leader(group, to)?;
+        }
+        self.wait(200..1000)
+    }
+
     /// Takes images of these machines at different moments, stops all machines, and puts the images back.
     fn stop_and_roll_back(&mut self, machines: &[usize], medium: Medium) -> Held {
         let mut images = Vec::new();
         for at in machines {
             images.push(self.take_image(*at));
             self.wait(200..1000)?;
+        }
+        if self.dice.once_in(2) {
+            self.elect_one_of(machines)?;
         }
         // So each of the other machines has every acknowledged message.
         self.site.ledger.borrow_mut().is_quiet = true;

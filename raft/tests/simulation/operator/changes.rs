@@ -257,6 +257,12 @@ impl Operator {
         })
     }
 
+    pub(super) fn transfer_leader(&mut self, group: RaftGroupId, to: NodeId) -> Held {
+        self.command(&format!("transfer-leader {group} --to {to}"), async move |node, deadline| {
+            node.cluster().transfer_leader(group, Some(to), deadline).await.map(|_| Some(()))
+        })
+    }
+
     /// Raises the retention of a topic while the leader of a broker group does not hear that of `meta`. Clients send to the
     /// topic only afterwards, so all of its messages must stay.
     pub(super) fn raise_retention(&mut self) -> Played {
@@ -268,9 +274,7 @@ impl Operator {
         let others = status.groups[1].voters.iter().copied().filter(|id| *id != informed);
         let Some(stale) = self.one_of(&others.collect::<Vec<_>>()) else { return Ok(false) };
         let group = status.groups[1].group;
-        self.command(&format!("transfer-leader {group} --to {stale}"), async move |node, deadline| {
-            node.cluster().transfer_leader(group, Some(stale), deadline).await.map(Some)
-        })?;
+        self.transfer_leader(group, stale)?;
         let [informed, stale] =
             [informed, stale].map(|id| self.site.machine_of(id).expect("a node that runs"));
         self.site.cut(informed, stale, Duration::from_millis(self.dice.within(3000..5000)));
