@@ -51,7 +51,8 @@ fn log_reach(disk: Arc<dyn Disk>, dir: &Path, progress: impl FnMut(u64)) -> Resu
     };
     let log = Inspection::open(disk, &dir.join("log")).map_err(said)?;
     let report = log.check(progress).map_err(said)?;
-    match report.damages.first() {
+    // An index file is not synced, so a power failure can leave a wrong one. The log rebuilds it.
+    match report.damages.iter().find(|damage| !damage.segment.ends_with(".idx")) {
         Some(damage) => Err(damage.to_string()),
         None => {
             let purged = log.purged.map(|entry| entry.index);
