@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use machine::names::{NodeId, RaftGroupId};
-use proto::peer::HelloRequest;
+use proto::peer::{HelloRequest, StatusRequest};
 use store::planted::{PlantedBug, planted};
 use tokio::time::timeout;
 
 use crate::membership::bootstrap::{from_member, stranger, to_member};
 use crate::node::NodeInner;
-use crate::peers::pool::FORMAT_VERSION;
+use crate::peers::pool::{FORMAT_VERSION, Lane};
 use crate::peers::runs::{Pass, Rejection};
 use crate::peers::watch::{Hello, PeerWatch};
 
-/// How often the seeds are greeted while a peer does not answer, and the timeout of a greeting.
+/// How often unknown addresses are greeted while a peer does not answer, and the timeout of a greeting.
 const GREET_EVERY: Duration = Duration::from_secs(1);
 
 /// The reason why a hello is refused.
@@ -71,18 +71,34 @@ impl NodeInner {
         checked.map_err(Refusal::Rejected)
     }
 
-    /// Greets the seeds that are at no known address, while a peer does not answer. If this node and a peer both have new
-    /// addresses, neither can call the other.
-    pub(crate) async fn greet_seeds(self: Arc<Self>, watch: PeerWatch) {
+    /// While a peer does not answer, greets the seeds and the peers of peers that are at no known address. If this node and a peer
+    /// both have new addresses, neither can call the other.
+    pub(crate) async fn greet_new_addresses(self: Arc<Self>, watch: PeerWatch) {
         let mut ticks = self.ticks(GREET_EVERY);
+        let mut turn = 0;
         while ticks.next().await {
             let members = self.members.known();
-            if members.iter().all(|info| self.presence.is_up(info.id)) {
+            let others = members.iter().map(|info| info.id).filter(|id| *id != self.id);
+            let (up, down): (Vec<NodeId>, Vec<NodeId>) = others.partition(|id| self.presence.is_up(*id));
+            if down.is_empty() {
                 continue;
             }
-            let unknown =
-                self.options.seeds.iter().filter(|seed| members.iter().all(|info| info.peer != **seed));
-            self.unless_stopped(join_all(unknown.map(|seed| timeout(GREET_EVERY, watch.greet(seed))))).await;
+            turn += 1;
+            let greet = async {
+                let mut unknown = self.options.seeds.clone();
+                if !up.is_empty() {
+                    unknown.extend(self.addresses_known_to(up[turn % up.len()]).await.unwrap_or_default());
+                }
+                unknown.retain(|address| members.iter().all(|info| info.peer != *address));
+                join_all(unknown.iter().map(|address| timeout(GREET_EVERY, watch.greet(address)))).await;
+            };
+            self.unless_stopped(greet).await;
         }
+    }
+
+    async fn addresses_known_to(&self, peer: NodeId) -> Option<Vec<String>> {
+        let mut client = self.peers.client(peer, Lane::Control).ok()?;
+        let status = timeout(GREET_EVERY, client.status(StatusRequest {})).await.ok()?.ok()?;
+        Some(status.into_inner().peer_addresses)
     }
 }

@@ -163,7 +163,7 @@ impl NodeInner {
         self.spawn(async move { node.unless_stopped(node.found_cluster()).await.unwrap_or_default() });
         self.spawn(self.clone().follow_runs(is_trusted));
         self.spawn(self.clone().follow_peers(receiver));
-        self.spawn(self.clone().greet_seeds(watch.clone()));
+        self.spawn(self.clone().greet_new_addresses(watch.clone()));
         self.spawn(self.clone().follow_catalog(watch));
         for group in self.groups.values() {
             self.run_group(group);

@@ -194,6 +194,7 @@ impl NodeInner {
             reads_up_to: self.options.reads_up_to.0,
             moved: self.groups.open().filter(|group| group.has_moved()).map(|group| group.id.0).collect(),
             leaders_chosen: self.has_chosen_leaders(),
+            peer_addresses: self.presence.live().borrow().iter().map(|info| info.peer.clone()).collect(),
         }
     }
 

@@ -81,6 +81,7 @@ async fn an_uncommitted_tail_gives_way_to_the_frames_of_a_snapshot() {
         group: GROUP.0,
         vote: Some(lost),
         previous: Some(id(last)),
+        previous_hash: 0,
         leader_commit: None,
         frames: blanks(first..first + 4, lost, position),
         target: 1,

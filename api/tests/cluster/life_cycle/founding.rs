@@ -86,7 +86,8 @@ fn nodes_find_each_other_at_new_addresses() {
     machines.until_ready(&[4]);
 
     [1, 2, 4].into_iter().for_each(|machine| machines.kill(machine));
-    machines.seeds = vec![5, 6, 3];
+    // The other two find each other only through this one.
+    machines.seeds = vec![5];
     for (from, to, name) in [(1, 5, "n1"), (2, 6, "n2"), (4, 3, "n3")] {
         relocate(&mut machines, from, to, name);
     }

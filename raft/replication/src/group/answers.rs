@@ -21,7 +21,9 @@ use crate::group::Group;
 use crate::group::consensus::convert::{
     append_in, append_result_out, log_id_in, vote_in, vote_request_in, vote_response_out,
 };
+use crate::group::consensus::entry::Entry;
 use crate::group::consensus::types::{TypeConfig, entry_id_of};
+use crate::group::history::frame_hash;
 use crate::group::rejoin::Leadership;
 
 /// The leader that sent a request, as it names itself there.
@@ -49,9 +51,12 @@ impl Group {
                 let _ = noted.set(request.fields);
                 Err(())
             }
-            Ok(request) => append_in(request)
-                .map_err(|error| tracing::error!(group = %id, %error, "append from a peer rejected"))
-                .and_then(|request| group.take_append(request).ok_or(())),
+            Ok(request) => {
+                let previous_hash = request.fields.previous_hash;
+                append_in(request)
+                    .map_err(|error| tracing::error!(group = %id, %error, "append from a peer rejected"))
+                    .and_then(|request| group.take_append(request, previous_hash).ok_or(()))
+            }
             Err(status) => {
                 tracing::debug!(group = %id, %status, "append stream of a peer ended");
                 Err(())
@@ -74,15 +79,23 @@ impl Group {
         Box::pin(answers.chain(futures::stream::once(last).filter_map(futures::future::ready)))
     }
 
-    /// The append, unless it contradicts a committed entry of this replica.
+    /// The append, unless it contradicts the history of this replica.
     fn take_append(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
+        previous_hash: u64,
     ) -> Option<AppendEntriesRequest<TypeConfig>> {
         let leader =
             Leadership { term: request.vote.leader_id.term, node: NodeId(request.vote.leader_id.node_id) };
         let entries = request.prev_log_id.into_iter().chain(request.entries.iter().map(RaftEntry::log_id));
-        if !self.shares_history(leader, entries.map(|id| entry_id_of(&id))) {
+        let frames = |last: u64| {
+            let known = request.entries.iter().map(Entry::frame).take_while(move |frame| frame.index <= last);
+            let previous = request.prev_log_id.map(|id| (entry_id_of(&id), previous_hash));
+            previous.into_iter().chain(known.map(|frame| (frame.entry_id(), frame_hash(frame))))
+        };
+        if !self.shares_history(leader, entries.map(|id| entry_id_of(&id)))
+            || !self.shares_frames(leader, frames)
+        {
             return None;
         }
         self.contact.record(leader, request.leader_commit.map_or(0, |id| id.index));

@@ -4,13 +4,17 @@
 //! they elect a leader that lacks committed entries, and writes others in their place. openraft does not compare entries below
 //! the committed index. So this replica does, and stops its node: its log may be the only copy of acknowledged messages. A file
 //! in the Raft group's directory keeps the node from starting until an operator has chosen one of the two histories.
+//!
+//! Such a majority can even elect the same leader in the same term again. Then different entries have the same id. So the replica
+//! also compares frames: the one at which a stream of appends begins, and those that it gets a second time.
 
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use machine::hash::hash64;
 use machine::names::NodeId;
-use store::commit_log::EntryId;
+use store::commit_log::{EntryId, Frame};
 use store::planted::{PlantedBug, planted};
 
 use crate::group::Group;
@@ -20,6 +24,11 @@ use crate::group::rejoin::{self, Leadership};
 /// The file with the difference, in words. The directory of the same name in the data directory has the kept replicas.
 const MARKER: &str = "diverged";
 
+/// A hash of a frame's header, which has its position, its log time and a checksum. 0 for a frame that is in no log yet.
+pub(crate) fn frame_hash(frame: &Frame) -> u64 {
+    frame.position().map_or(0, |at| hash64(&frame.encode_header(at)))
+}
+
 impl Group {
     /// Whether these entries of a leader's log agree with the committed entries of this replica. If not, the node stops.
     /// The last one below the committed index decides: logs that share an entry share all before it.
@@ -28,9 +37,7 @@ impl Group {
         let Some(committed) = log.committed() else { return true };
         let theirs = entries.filter(|entry| entry.index <= committed.index).max_by_key(|entry| entry.index);
         let Some(theirs) = theirs.filter(|theirs| *theirs != committed) else { return true };
-        // A deposed leader may have entries that were never committed. openraft rejects it by its vote.
-        let followed = log.saved_vote().map(|vote| Leadership { term: vote.term, node: NodeId(vote.node) });
-        if Some(leader) < followed || planted(PlantedBug::CommittedIsTruncated) {
+        if !self.must_agree_with(leader) {
             return true;
         }
         let Ok(Some(own)) = log.entry_id(theirs.index) else { return true };
@@ -42,6 +49,36 @@ impl Group {
             ));
         }
         own == theirs
+    }
+
+    /// Whether these frames of a leader's log, each with its [`frame_hash`], equal the frames with the same ids in this log. If
+    /// not, the node stops. `frames` gets the last index of this log, and returns no later ones.
+    pub(crate) fn shares_frames<I>(&self, leader: Leadership, frames: impl FnOnce(u64) -> I) -> bool
+    where
+        I: Iterator<Item = (EntryId, u64)>,
+    {
+        let log = self.store.log();
+        let Some(last) = log.pointers().last else { return true };
+        // Each founder may have written the very first entry itself.
+        for (id, hash) in frames(last.index).filter(|(id, hash)| id.index > 0 && *hash != 0) {
+            let own = log.frames(id.index..id.index + 1, 0).ok().and_then(|frames| frames.into_iter().next());
+            let Some(own) = own.filter(|own| own.entry_id() == id) else { continue };
+            if frame_hash(&own) != hash && self.must_agree_with(leader) {
+                self.keep_history(&format!(
+                    "its leader, node {}, has another entry {} of term {} than this replica",
+                    leader.node, id.index, id.term
+                ));
+                return false;
+            }
+        }
+        true
+    }
+
+    /// A deposed leader may have entries that were never committed. openraft rejects it by its vote.
+    fn must_agree_with(&self, leader: Leadership) -> bool {
+        let vote = self.store.log().saved_vote();
+        let followed = vote.map(|vote| Leadership { term: vote.term, node: NodeId(vote.node) });
+        Some(leader) >= followed && !planted(PlantedBug::CommittedIsTruncated)
     }
 
     fn keep_history(&self, difference: &str) {

@@ -64,6 +64,7 @@ pub(crate) fn append_out(group: u32, target: u64, request: AppendEntriesRequest<
         previous: request.prev_log_id.as_ref().map(log_id_out),
         leader_commit: request.leader_commit.as_ref().map(log_id_out),
         frames: Vec::new(),
+        previous_hash: 0,
     };
     let parts = |entry: Entry| {
         let (header, body) = entry.into_frame().wire_parts();

@@ -32,6 +32,11 @@ impl Entry {
         Ok(Entry { log_id: log_id(frame.term, frame.leader, frame.index), frame, membership })
     }
 
+    /// The frame of the entry, for a look at it.
+    pub(crate) fn frame(&self) -> &Frame {
+        &self.frame
+    }
+
     /// The frame of the entry.
     pub(crate) fn into_frame(self) -> Frame {
         self.frame

@@ -35,9 +35,10 @@ use crate::group::consensus::convert::{
 };
 use crate::group::consensus::held::Held;
 use crate::group::consensus::opening::{Opening, leaves_time_for_answer};
-use crate::group::consensus::types::{LogId, Snapshot, TypeConfig, Vote};
+use crate::group::consensus::types::{LogId, Snapshot, TypeConfig, Vote, entry_id_of};
 use crate::group::consensus::unanswered::Unanswered;
 use crate::group::fault::Faults;
+use crate::group::history::frame_hash;
 use crate::group::snapshot::pace::Pace;
 use crate::group::snapshot::send::{SendError, Sending};
 use crate::limits::{APPENDS_IN_FLIGHT_MAX, PEER_RPC_WAIT_MIN, SNAPSHOT_RETRY_PAUSE};
@@ -77,6 +78,7 @@ impl NetworkFactory {
             read_index: self.read_index.clone(),
             acknowledged: self.acknowledged.clone(),
             live: None,
+            sent_to: None,
             opening: Opening::default(),
         }
     }
@@ -112,6 +114,8 @@ pub(crate) struct PeerNetwork {
     read_index: Arc<ReadIndex>,
     acknowledged: Arc<Acknowledged>,
     live: Option<LiveStream>,
+    /// The last entry that the open stream has carried, or named with its hash.
+    sent_to: Option<LogId>,
     opening: Opening<Result<LiveStream, Rpc>>,
 }
 
@@ -146,10 +150,26 @@ impl PeerNetwork {
         Ok(())
     }
 
+    /// The hash of the frame before an append, unless the follower has compared it: see [`crate::group::history`].
+    async fn previous_hash(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> u64 {
+        let compared = std::mem::replace(&mut self.sent_to, last_of(request));
+        let is_new = |id: &LogId| self.lane == Lane::Replication && compared != Some(*id);
+        let Some(id) = request.prev_log_id.filter(is_new) else { return 0 };
+        let (log, range) = (self.log.clone(), id.index..id.index + 1);
+        let frames = match log.cached_frames(range.clone(), 0) {
+            Some(frames) => Some(frames),
+            None => crate::platform::spawn_blocking(move || log.frames(range, 0).ok()).await.ok().flatten(),
+        };
+        // Retention may have deleted the frame, or a newer leader may have replaced it.
+        let frame = frames.iter().flatten().find(|frame| frame.entry_id() == entry_id_of(&id));
+        frame.map_or(0, frame_hash)
+    }
+
     async fn open(&mut self) -> Result<LiveStream, Rpc> {
         if let Some(live) = self.live.take() {
             return Ok(live);
         }
+        self.sent_to = None;
         let attempt = open_stream(self.peers.clone(), self.target, self.lane);
         self.opening.result(attempt).await.unwrap_or_else(|error| Err(unreachable(error)))
     }
@@ -247,7 +267,9 @@ where
     /// Sends a request. Returns false if the stream is closed.
     async fn send(&mut self, request: AppendEntriesRequest<TypeConfig>) -> bool {
         let round = self.network.read_index.round(request.vote.leader_id.term);
-        let message = append_out(self.network.group.0, self.network.target.0, request);
+        let previous_hash = self.network.previous_hash(&request).await;
+        let mut message = append_out(self.network.group.0, self.network.target.0, request);
+        message.fields.previous_hash = previous_hash;
         self.unanswered.sent(round, Instant::now());
         self.live.requests.send(message).await.is_ok()
     }
@@ -283,8 +305,8 @@ where
     }
 }
 
-/// The answer of a follower that has everything, for a planted bug.
-fn pretended(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
+/// The last entry of a follower that has accepted the append.
+fn last_of(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
     request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id)
 }
 
@@ -310,7 +332,7 @@ impl NetStreamAppend<TypeConfig> for PeerNetwork {
             let live = self.open().await;
             let input = futures::stream::iter([first]).chain(input);
             if planted(PlantedBug::AckBeforeQuorum) && live.is_err() {
-                let pretended: Answers<'s> = Box::pin(input.map(|request| Ok(Ok(pretended(&request)))));
+                let pretended: Answers<'s> = Box::pin(input.map(|request| Ok(Ok(last_of(&request)))));
                 return Ok(pretended);
             }
             let live = live?;
