@@ -111,11 +111,26 @@ impl NodeInner {
             group.until_initialized().await;
             if group.voters() == [self.id] {
                 sleep(listen_time(&self.own().peer, !self.options.seeds.is_empty(), false)).await;
+                self.until_a_peer_answers().await;
             }
             return;
         }
         while !self.until_confirmed_catalog().await.is_in_placement(self.id, group.id) {
             let _ = self.catalog.clone().wait_for(|catalog| catalog.is_in_placement(self.id, group.id)).await;
+        }
+    }
+
+    /// Waits for any peer, if this node knows of other members or seeds. They may have become voters since.
+    async fn until_a_peer_answers(&self) {
+        let (own, mut reminder) = (self.own(), Reminder::new());
+        loop {
+            let others = self.peers.ids();
+            let is_alone = others.is_empty() && self.options.seeds.iter().all(|seed| *seed == own.peer);
+            if is_alone || others.iter().any(|id| self.presence.is_up(*id)) {
+                return;
+            }
+            reminder.waits_for(&self.missing_answers(RaftGroupId::META, true, &others));
+            sleep(LOOK_EVERY).await;
         }
     }
 
@@ -133,7 +148,8 @@ impl NodeInner {
     fn missing_answers(&self, group: RaftGroupId, in_doubt: bool, silent: &[NodeId]) -> String {
         let (node, data) = (self.id, self.options.data.display());
         let names: Vec<String> = silent.iter().map(|id| format!("node {id}")).collect();
-        let names = if names.is_empty() { "a node with the data".to_owned() } else { names.join(" and ") };
+        let names =
+            if names.is_empty() { "another node of the cluster".to_owned() } else { names.join(" and ") };
         match in_doubt {
             true => format!(
                 "{names}: its replica of {group} may be older than what it has acknowledged, so it does not vote. If that node \

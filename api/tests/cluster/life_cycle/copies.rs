@@ -68,6 +68,28 @@ fn a_copy_waits_for_the_node_that_may_have_more() {
 }
 
 #[test]
+fn a_copy_from_the_time_of_one_node_waits_for_the_other_seeds() {
+    let mut machines = Machines::with_seeds(&[1]);
+    machines.start_all(&[1]);
+    machines.cli(1, &["topic", "create", "t", "--queues", "1"]).code(0);
+    machines.save(1, "image");
+    machines.seeds = vec![1, 2, 3];
+    machines.start_all(&[2, 3]);
+    until("three voters", || {
+        ["meta", "g1"].iter().all(|group| machines.group(1, group)["voters"][2].is_u64())
+    });
+    machines.send(1, "late");
+    [1, 2, 3].into_iter().for_each(|machine| machines.kill(machine));
+    machines.load(1, "image", Image::Files);
+    machines.start(1);
+    machines.until_logged(1, "this node waits for another node of the cluster");
+    assert!(!machines.is_ready(1));
+    machines.start_all(&[2, 3]);
+    machines.until_ready(&[1]);
+    machines.has(1, &["late"]);
+}
+
+#[test]
 fn an_operator_can_vouch_for_a_copy() {
     let mut machines = Machines::three();
     machines.send(1, "kept");

@@ -45,10 +45,15 @@ pub struct Machines {
 impl Machines {
     /// Three seeds that are ready, with the topic `t`. Node 1 leads its broker group.
     pub fn three() -> Machines {
-        let (dir, base) = (tempfile::tempdir().expect("a directory"), free_base_port(PLACES as u16));
-        let mut machines = Machines { dir, base, seeds: vec![1, 2, 3], running: Default::default() };
+        let mut machines = Machines::with_seeds(&[1, 2, 3]);
         machines.found();
         machines
+    }
+
+    /// No node runs yet.
+    pub fn with_seeds(seeds: &[usize]) -> Machines {
+        let (dir, base) = (tempfile::tempdir().expect("a directory"), free_base_port(PLACES as u16));
+        Machines { dir, base, seeds: seeds.to_vec(), running: Default::default() }
     }
 
     pub fn found(&mut self) {
