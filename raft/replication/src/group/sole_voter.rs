@@ -105,7 +105,9 @@ impl SoleVoter {
         stays: &dyn Fn(NodeId) -> bool,
     ) -> Result<SoleVoter, String> {
         let membership = alone(&decode(last).map_err(|error| error.to_string())?, node, stays)?;
-        Ok(SoleVoter { log: open_log(disk, dir)?, node, membership, terms_skipped: TERMS_SKIPPED })
+        // If two nodes are recovered by mistake, one of them must have the newer term.
+        let terms_skipped = TERMS_SKIPPED + 1000 * node.0;
+        Ok(SoleVoter { log: open_log(disk, dir)?, node, membership, terms_skipped })
     }
 
     /// Makes the node the only voter. Durable.
