@@ -81,7 +81,8 @@ impl Group {
         Some(leader) >= followed && !planted(PlantedBug::CommittedIsTruncated)
     }
 
-    fn keep_history(&self, difference: &str) {
+    /// Stops the node, and records why.
+    pub(crate) fn keep_history(&self, difference: &str) {
         let written = fs::write(self.dir.join(MARKER), difference);
         if let Err(error) = written.and_then(|()| File::open(&self.dir)?.sync_all()) {
             tracing::warn!(group = %self.id, %error, "cannot record the two histories for the next start");

@@ -277,6 +277,13 @@ impl Intake<'_> {
                     self.replace(*frame).await?;
                     due = rest;
                 }
+                // The entries before it have the same ids in both logs, but other lengths.
+                Err(AppendError::Misplaced { index, due, at, position }) if index == due => {
+                    let difference =
+                        format!("its entry {index} begins at {position}, that of its leader at {at}");
+                    self.group.keep_history(&difference);
+                    return Err(ReceiveError::Log(difference));
+                }
                 Err(other) => return Err(ReceiveError::Log(other.to_string())),
             }
         }
