@@ -94,8 +94,7 @@ impl RecoveryState {
     /// Reads the state from the directory.
     pub(crate) fn noted(dir: &Path) -> RecoveryState {
         let loss = Loss::noted(dir);
-        let oldest = planted(PlantedBug::EmptyReplicaFollowsAnyone).then(Leadership::default);
-        let learned = Mutex::new(Learned { oldest, longest: None });
+        let learned = Mutex::default();
         RecoveryState { loss: watch::Sender::new(loss), had_loss: AtomicBool::new(loss.is_some()), learned }
     }
 
@@ -117,7 +116,8 @@ impl RecoveryState {
     /// Whether the replica may follow this leader.
     pub fn may_follow(&self, leader: Leadership) -> bool {
         // With its vote, the replica refuses older leaders anyway.
-        !self.vote_lost() || self.learned().oldest.is_some_and(|oldest| leader >= oldest)
+        let has_vote = !self.vote_lost() || planted(PlantedBug::EmptyReplicaFollowsAnyone);
+        has_vote || self.learned().oldest.is_some_and(|oldest| leader >= oldest)
     }
 
     /// Allows the replica to follow this leader and newer ones. It must never have followed a newer one.

@@ -18,9 +18,9 @@ const LOG_BYTES_MIN: u64 = 3 << 20;
 const LEFT_WITHIN: Duration = Duration::from_secs(120);
 /// Longer than the messages are kept, and longer than the object of a pack can return.
 const SLEEP: Duration = Duration::from_secs(26 * 3600);
-/// The messages expire during the first sleep, and their objects are deleted during the next one. More are needed if the
-/// object store is slow.
-const SLEEPS: std::ops::RangeInclusive<u32> = 2..=6;
+/// The messages expire during the first sleep, which retention counts a day later. Their objects are deleted during
+/// the next one. More are needed if the object store is slow.
+const SLEEPS: std::ops::RangeInclusive<u32> = 2..=7;
 /// The log time follows a sleep within this time, and then the nodes do their work.
 const AWAKE: Duration = Duration::from_secs(12);
 /// A dead letter must be found within this time.
