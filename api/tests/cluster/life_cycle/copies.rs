@@ -11,6 +11,7 @@ fn with_one_voter_rolled_back(kind: Image) -> Machines {
     machines.lead("g1", 1);
     machines.save(2, "image");
     machines.send(1, "late");
+    machines.until_applied(1);
     // A clean stop records which entries are committed.
     machines.signal(1, "TERM");
     machines.exit_code(1);
@@ -123,15 +124,10 @@ fn copies_of_different_moments_continue_from_the_newest() {
 fn a_leader_notices_a_disk_that_was_rolled_back() {
     let mut machines = Machines::three();
     machines.save(2, "image");
+    // The copy can stall the disk, and then the leadership moves.
+    machines.lead("g1", 1);
     machines.send(1, "late");
-    until("node 2 has the message", || {
-        let group = machines.group(1, "g1");
-        group["replicas"]
-            .as_array()
-            .expect("replicas")
-            .iter()
-            .all(|it| it["applied_index"] == group["committed"])
-    });
+    machines.until_applied(1);
     machines.kill(2);
     machines.load(2, "image", Image::Disk);
     machines.start(2);

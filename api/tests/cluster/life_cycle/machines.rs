@@ -196,6 +196,16 @@ impl Machines {
         groups.iter().find(|group| group["name"] == name).expect("the group").clone()
     }
 
+    /// Waits until all running replicas of `g1` know what is committed. A follower learns that after the client.
+    pub fn until_applied(&self, machine: usize) {
+        until("the replicas have applied all", || {
+            let group = self.group(machine, "g1");
+            let replicas = group["replicas"].as_array().expect("replicas");
+            replicas.iter().any(|it| it["role"] == "leader")
+                && replicas.iter().all(|it| it["applied_index"] == group["committed"])
+        });
+    }
+
     #[track_caller]
     pub fn send(&self, machine: usize, body: &str) {
         self.cli(machine, &["send", "t", "--body", body]).code(0);
