@@ -37,7 +37,11 @@ impl NodeInner {
             };
             if known && groups {
                 if own == self.own() {
-                    return;
+                    // The catalog may be old. Its later entries can name an address that this node has left again.
+                    if !matches!(self.unless_stopped(catalog.changed()).await, Some(Ok(()))) {
+                        return;
+                    }
+                    continue;
                 }
                 // The zone is missing until the feature level allows it.
                 let allowed = async {
