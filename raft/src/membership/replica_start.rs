@@ -65,11 +65,12 @@ impl NodeInner {
         self.unless_stopped(Box::pin(work)).await;
     }
 
-    /// Lets a replica that has its vote campaign. The only voter of a broker group needs no peer to acknowledge messages, so no
+    /// Lets a replica that has its vote campaign. The only voter of a placed broker group needs no peer to acknowledge messages, so no
     /// peer would reject it. It first asks `meta`: the group may have moved or been given up, and this process may be a clone.
     async fn resume(&self, group: &Group) {
         group.until_initialized().await;
-        let is_alone = group.id != RaftGroupId::META && group.voters() == [self.id];
+        let is_placed = self.catalog.borrow().placements.contains_key(&group.id);
+        let is_alone = is_placed && group.voters() == [self.id];
         let has_peers = self.members.known().len() > 1;
         if is_alone && has_peers && !self.until_confirmed_catalog().await.is_in_placement(self.id, group.id) {
             return self.doubt(group);
