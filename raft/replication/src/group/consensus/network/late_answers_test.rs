@@ -37,7 +37,7 @@ struct Received {
 impl Received {
     /// Answers that the peer has everything.
     fn accept(&self) {
-        let _ = self.answers.send(Ok(append_result_out(&Ok(pretended(&self.request)))));
+        let _ = self.answers.send(Ok(append_result_out(&Ok(last_of(&self.request)))));
     }
 
     fn has_blank_entry(&self) -> bool {
@@ -200,7 +200,7 @@ async fn read_from_a_replaced_leader() -> Option<()> {
             false => append.accept(),
         }
     }
-    let entry = delayed.last().and_then(|append| pretended(&append.request));
+    let entry = delayed.last().and_then(|append| last_of(&append.request));
     let answer = |peer: u64| delayed.iter().filter(|append| append.peer == peer).for_each(Received::accept);
 
     // From here on they follow another leader, and accept no append of this one. Then a read begins.
