@@ -76,7 +76,9 @@ async fn beside<T>(node: &Node, name: &str, attack: impl Future<Output = T>) -> 
         "{name:28} good sends {sends:6}, p99 {p99:9.1?}, longest {longest:9.1?}; memory at most {memory} MiB"
     );
     let bound = std::env::var("LEDGERMQ_HOSTILE_P99_MS").ok().and_then(|ms| ms.parse().ok());
-    assert!(p99 < bound.map_or(P99_MAX, Duration::from_millis), "{name}: p99 {p99:?}");
+    // Other tests share the disk and the cores.
+    let slow = std::env::var("LEDGERMQ_SLOW").ok().and_then(|times| times.parse().ok()).unwrap_or(1.0);
+    assert!(p99 < bound.map_or(P99_MAX.mul_f64(slow), Duration::from_millis), "{name}: p99 {p99:?}");
     assert!(memory < MEMORY_MIB_MAX, "{name}: {memory} MiB");
     seen
 }
