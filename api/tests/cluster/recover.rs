@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::cli_process::local::Local;
+use crate::cli_process::ports::free_base_port;
 use crate::cli_process::{Ended, ledgermq};
 use crate::nodes::Crowd;
 
@@ -41,6 +42,11 @@ pub(crate) fn stored(described: Ended) -> u64 {
 
 fn recover(data: &Path, more: &[&str]) -> Ended {
     ledgermq(&[&["cluster", "recover", "--data", arg(data)], more].concat())
+}
+
+/// Recovers `g1` on a stopped node, and asks node 1 about it.
+fn recover_g1(local: &Local, node: u64) -> Ended {
+    recover(&data_of(local, node), &["--group", "g1", "--yes", "--endpoint", &local.endpoint_of(1)])
 }
 
 /// Stops the only node of a cluster with messages of a topic `late`, which its `meta` does not have.
@@ -119,10 +125,10 @@ fn one_broker_group_continues_inside_its_cluster() {
     // A replica that is being rebuilt lacks entries.
     let marker = data_of(&local, 3).join("groups/g1/rejoining");
     std::fs::write(marker, "").expect("written");
-    let refused = recover(&data_of(&local, 3), &["--group", "g1", "--yes"]).code(1);
+    let refused = recover_g1(&local, 3).code(1);
     assert!(refused.err.contains("not complete"), "{refused:?}");
 
-    recover(&data_of(&local, 2), &["--group", "g1", "--yes"]).code(0);
+    recover_g1(&local, 2).code(0);
     local.local(&["restart", "2"]).code(0);
     local.client(&["send", "orders", "--body", "later", "--timeout", "60s"]).code(0);
     assert_eq!(stored(local.client(&["topic", "describe", "orders", "-o", "json"])), 21);
@@ -131,9 +137,31 @@ fn one_broker_group_continues_inside_its_cluster() {
 }
 
 #[test]
+fn a_broker_group_is_recovered_only_if_it_is_lost_and_from_its_best_replica() {
+    let (local, _) = Local::start(5, 1);
+    local.local(&["kill", "5"]).code(0);
+    local
+        .client(&["send", "orders", "--body", "missed by node 5", "--count", "20", "--timeout", "60s"])
+        .code(0);
+    assert!(recover_g1(&local, 5).code(1).err.contains("g1 has not lost its majority"));
+    let unasked = ["--group", "g1", "--yes", "--endpoint", &format!("127.0.0.1:{}", free_base_port(1))];
+    assert!(recover(&data_of(&local, 5), &unasked).code(4).err.contains("Name a running node"));
+
+    local.client(&["cluster", "transfer-leader", "g1", "--to", "1"]).code(0);
+    for node in ["2", "3", "4"] {
+        local.local(&["kill", node]).code(0);
+    }
+    until("the better replica is named", || recover_g1(&local, 5).code(1).err.contains("stop node 1"));
+}
+
+#[test]
 fn r10_a_new_topic_does_not_get_the_messages_of_one_that_the_catalog_missed() {
     let local = with_lagging_catalog();
-    let done = recover(&data_of(&local, 1), &["--yes", "-o", "json"]).code(0).json();
+    let (data, saved) = (data_of(&local, 1), local.data.path().join("saved.jsonl"));
+    assert!(recover(&data, &["--yes"]).code(1).err.contains("ledgermq log salvage"));
+    ledgermq(&["log", "salvage", arg(&data), "--to", arg(&saved)]).code(0);
+    assert_eq!(std::fs::read_to_string(saved).expect("UTF-8").lines().count(), 8);
+    let done = recover(&data, &["--yes", "--discard-unknown-topics", "-o", "json"]).code(0).json();
     assert_eq!(done["missing"]["unknown_topics"], 1, "{done}");
     local.local(&["restart", "1"]).code(0);
     local.client(&["topic", "create", "fresh"]).code(0);

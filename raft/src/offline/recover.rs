@@ -43,6 +43,8 @@ pub struct LogEnd {
 pub struct RecoveryPlan {
     /// The cluster's name.
     pub cluster: String,
+    /// The cluster's id before the recovery, if it has one.
+    pub cluster_id: Option<String>,
     /// The node that becomes the only voter.
     pub node: NodeId,
     /// The Raft groups that continue.
@@ -86,6 +88,7 @@ impl Recovery {
         });
         let plan = RecoveryPlan {
             cluster: node.cluster().to_owned(),
+            cluster_id: node.catalog().cluster_id.map(|id| id.to_string()),
             node: node.id(),
             groups: groups.collect::<Result<_, StoppedError>>()?,
             missing: if is_whole { node.gaps() } else { Gaps::default() },

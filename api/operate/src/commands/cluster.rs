@@ -264,7 +264,7 @@ others then join with empty data directories. If the command is interrupted, rep
 Examples:
   ledgermq cluster recover --data /var/lib/ledgermq --dry-run
   ledgermq cluster recover --data /var/lib/ledgermq
-  ledgermq cluster recover --data /var/lib/ledgermq --group g2 --yes"
+  ledgermq cluster recover --data /var/lib/ledgermq --group g2 --endpoint broker2:8081"
     )]
     Recover(RecoverArgs),
     /// Show the newest data format that the cluster may write, and raise it after an upgrade
@@ -302,7 +302,7 @@ impl ClusterCommand {
         match self {
             // The command only reads and locks files, and nothing else runs meanwhile.
             ClusterCommand::Repair(args) => args.run(),
-            ClusterCommand::Recover(args) => args.run(),
+            ClusterCommand::Recover(args) => args.run().await,
             ClusterCommand::Digest(args) => args.run().await,
             ClusterCommand::AddNode { node, args } => nodes::add(&node, args).await,
             ClusterCommand::RemoveNode { node, args, confirm } => nodes::remove(&node, args, confirm).await,

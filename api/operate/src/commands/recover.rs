@@ -4,12 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
+use doctor::cluster_view::ClusterView;
 use machine::names::RaftGroupId;
+use proto::admin;
 use raft::recover::{Recovery, RecoveryPlan};
 use serde::Serialize;
 use store::disk::RealDisk;
 use terminal::exit::Failure;
 use terminal::output::{ConfirmArgs, Format, OutputArgs, prompt, spinner};
+use terminal::target::{ADMIN_TIMEOUT, TargetArgs};
 use wire::moment::print_unix_ms;
 use wire::table::table;
 
@@ -21,9 +24,12 @@ pub struct RecoverArgs {
     /// The data directory of the stopped node
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
-    /// Recover only this broker group, in a cluster that still works [default: the whole cluster]
+    /// Recover only this broker group. The node at --endpoint must confirm that the group is lost [default: the whole cluster]
     #[arg(long, value_name = "BROKER_GROUP", value_parser = broker_group)]
     group: Option<RaftGroupId>,
+    /// Continue although the node has messages of topics that its catalog lacks. They are deleted after the start
+    #[arg(long, conflicts_with = "group")]
+    discard_unknown_topics: bool,
     /// Only show what the node has, to compare it with other survivors
     #[arg(long)]
     dry_run: bool,
@@ -31,6 +37,8 @@ pub struct RecoverArgs {
     confirm: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
+    #[command(flatten)]
+    target: TargetArgs,
 }
 
 fn broker_group(name: &str) -> Result<RaftGroupId, String> {
@@ -54,7 +62,7 @@ struct Report<'a> {
 
 impl RecoverArgs {
     /// Checks the node's replicas, asks for confirmation, and makes it their only voter.
-    pub fn run(self) -> Result<(), Failure> {
+    pub async fn run(self) -> Result<(), Failure> {
         let bar = spinner("reading");
         let mut progress = |group| bar.set_message(format!("reading {group}"));
         let recovery = Recovery::prepare(Arc::new(RealDisk), &self.data, self.group, &mut progress);
@@ -70,6 +78,7 @@ impl RecoverArgs {
             });
             return Ok(());
         }
+        self.check(plan).await?;
         let is_shown = !self.confirm.yes && (self.confirm.asks() || self.output.output == Format::Text);
         if is_shown {
             prompt(plan_text(plan).trim_end());
@@ -79,6 +88,40 @@ impl RecoverArgs {
         let shown = if is_shown { String::new() } else { plan_text(plan) };
         self.output.print(&Report { plan, recovered: true }, || shown + &self.next_steps(plan));
         Ok(())
+    }
+
+    /// Refuses a recovery that loses messages without need.
+    async fn check(&self, plan: &RecoveryPlan) -> Result<(), Failure> {
+        let (unknown, data) = (plan.missing.unknown_topics, self.data.display());
+        if unknown > 0 && !self.discard_unknown_topics {
+            let why = format!(
+                "the node has messages of topics that its catalog lacks ({unknown}), and would delete them. Nothing was changed."
+            );
+            return Err(Failure::Failed(why).advise(format!(
+                "Use another node. If there is none, save the messages with `ledgermq log salvage {data} --to FILE`, and repeat \
+                 this command with --discard-unknown-topics"
+            )));
+        }
+        if self.group.is_none() {
+            return Ok(());
+        }
+        let status = self.status().await.map_err(|failure| match is_unreachable(&failure) {
+            true => {
+                let endpoint = &self.target.endpoint;
+                Failure::Unreachable(format!(
+                    "cannot ask {endpoint} whether the broker group is lost. Nothing was changed."
+                ))
+                .advise("Name a running node with --endpoint. If no other node is left, leave out --group")
+            }
+            false => failure,
+        })?;
+        check_is_lost(plan, &status)
+    }
+
+    async fn status(&self) -> Result<ClusterView, Failure> {
+        let broker = self.target.connect().await?;
+        let request = broker.headers.request(admin::ClusterStatusRequest {}, ADMIN_TIMEOUT);
+        Ok(ClusterView::from(broker.answer(broker.admin().cluster_status(request).await)?))
     }
 
     fn question(&self, plan: &RecoveryPlan) -> String {
@@ -125,6 +168,48 @@ impl RecoverArgs {
         };
         let steps = (1..).zip(steps).map(|(number, step)| format!("\n  {number}. {step}"));
         format!("{done}. Until there are more voters, it has the only copy.{}", steps.collect::<String>())
+    }
+}
+
+fn is_unreachable(failure: &Failure) -> bool {
+    match failure {
+        Failure::Advised { failure, .. } => is_unreachable(failure),
+        other => matches!(other, Failure::Unreachable(_)),
+    }
+}
+
+/// Fails unless the broker group of the plan has lost its majority, and no running replica is known to have more. Otherwise the
+/// recovery would begin a second history, and stop the nodes with the first.
+fn check_is_lost(plan: &RecoveryPlan, status: &ClusterView) -> Result<(), Failure> {
+    let refused =
+        |why: String, next: String| Err(Failure::Failed(format!("{why}. Nothing was changed.")).advise(next));
+    let (node, own) = (plan.node, plan.groups.first().expect("the plan has the group that was named"));
+    let is_same =
+        plan.cluster_id.is_none() || status.cluster_id.is_none() || plan.cluster_id == status.cluster_id;
+    let is_member = is_same && status.nodes.iter().any(|member| member.id == node.0 && !member.alive);
+    let Some(group) = status.groups.iter().find(|group| is_member && group.name == own.name) else {
+        let why =
+            format!("the cluster at --endpoint does not miss node {node} with a replica of {}", own.name);
+        return refused(
+            why,
+            "Name a running node of its cluster, and stop all copies of this node".to_owned(),
+        );
+    };
+    let running = || group.replicas.iter().filter(|replica| replica.role != "rejoining");
+    let can_vote = |id: &&u64| **id == node.0 || running().any(|replica| replica.node == **id);
+    if group.leader.is_some() || group.voters.iter().filter(can_vote).count() > group.voters.len() / 2 {
+        let why = format!("{} has not lost its majority", own.name);
+        return refused(
+            why,
+            format!("Start node {node}. If it does not start or vote, its log says what to do"),
+        );
+    }
+    match running().find(|replica| replica.applied_index > own.last_index) {
+        Some(better) => refused(
+            format!("node {} has committed entries of {} that this node lacks", better.node, own.name),
+            format!("Start node {node}. Then stop node {}, and recover that one", better.node),
+        ),
+        None => Ok(()),
     }
 }
 
