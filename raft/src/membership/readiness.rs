@@ -11,12 +11,11 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep};
 
 use crate::group::Group;
-use crate::group::rejoin::Loss;
 use crate::limits::READY_LAG_ENTRIES_MAX;
 use crate::node::NodeInner;
 
 /// How often a node that is not ready checks again.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// A leader counts as present for this many election timeouts after its last append. Then the followers elect another one.
 const HEARD_FOR_TIMEOUTS: u32 = 3;
 
@@ -38,7 +37,7 @@ pub enum NotReady {
     NoLeader(RaftGroupId),
     /// The replica may be an earlier image, and waits for its peers.
     #[error(
-        "the replica of {0} may be an earlier copy, and does not vote until enough of its peers have answered"
+        "the replica of {0} may be an earlier copy, and does not vote yet: the log of this node says what it waits for"
     )]
     InDoubt(RaftGroupId),
     /// The replica gets its data.
@@ -83,13 +82,14 @@ impl NodeInner {
         }
     }
 
-    fn replica_readiness(&self, group: &Group) -> Result<(), NotReady> {
+    /// Whether a replica has its data and its vote, and follows the present leader.
+    pub(crate) fn replica_readiness(&self, group: &Group) -> Result<(), NotReady> {
         let id = group.id;
         match group.recovery.loss() {
             _ if planted(PlantedBug::ReadyWithoutVote) => {
                 return group.leader().map(drop).ok_or(NotReady::NoLeader(id));
             }
-            Some(Loss::InDoubt) => return Err(NotReady::InDoubt(id)),
+            Some(loss) if loss.is_doubt() => return Err(NotReady::InDoubt(id)),
             Some(_) => return Err(NotReady::Incomplete(id)),
             None if group.store.is_rebuilding() => return Err(NotReady::Incomplete(id)),
             None if !self.hears_leader(group) => return Err(NotReady::NoLeader(id)),
@@ -99,10 +99,13 @@ impl NodeInner {
         let heard = group.contact.last().filter(|_| !state.leads());
         let (at_first, committed) =
             heard.map_or((0, state.committed), |heard| (heard.committed_at_first, heard.committed));
+        // A new leader knows what is committed only when its own first entry is (rule R8).
+        let applied_term = group.replica().applied().map(|entry| entry.term);
+        let has_first = heard.is_none_or(|heard| applied_term >= Some(heard.leader.term));
         // Under load a replica always lacks some entries, but it must have caught up with the time that it was away.
-        match state.applied >= at_first && state.applied + READY_LAG_ENTRIES_MAX >= committed {
+        match has_first && state.applied >= at_first && state.applied + READY_LAG_ENTRIES_MAX >= committed {
             true => Ok(()),
-            false => Err(NotReady::Behind(id, committed.max(at_first) - state.applied)),
+            false => Err(NotReady::Behind(id, committed.max(at_first).saturating_sub(state.applied).max(1))),
         }
     }
 

@@ -65,6 +65,22 @@ impl<'a> Messages<'a> {
         Box::pin(self.inner.wait_ready(receive, wait_until, deadline))
     }
 
+    /// The time to live of a topic, for a caller that skips expired messages itself. If the topic has one, this waits until the
+    /// node follows the leader of `meta`, because the time may have been raised.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if that does not happen until the deadline.
+    pub async fn time_to_live_ms(
+        self,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<Option<u64>, RequestError> {
+        match topic.settings.ttl_ms {
+            None => Ok(None),
+            Some(_) => Box::pin(self.inner.time_to_live_ms(topic.id, deadline)).await,
+        }
+    }
+
     /// Acknowledges leased messages. Returns one result for each receipt, in order.
     #[inline(never)]
     pub fn acknowledge(

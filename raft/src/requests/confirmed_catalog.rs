@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::catalog::{Catalog, Topic};
-use machine::names::{NodeId, RaftGroupId};
+use machine::names::{NodeId, RaftGroupId, TopicId};
 use machine::query::Query;
 use machine::request::RequestError;
 use proto::peer;
@@ -21,6 +21,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::clock;
 use crate::group::Group;
+use crate::membership::readiness;
 use crate::node::NodeInner;
 use crate::peers::pool::Lane;
 use crate::requests::ask::AskError;
@@ -104,6 +105,29 @@ impl NodeInner {
             return Ok(ConfirmedCatalog { catalog: self.catalog.borrow().clone(), time_ms: clock::now_ms() });
         }
         Box::pin(self.confirmed_catalog(Instant::now() + CONFIRM_WAIT_MAX)).await
+    }
+
+    /// The time to live of a topic. A reader skips expired messages for good, so the value counts only while this node follows
+    /// the leader of `meta`. That costs no call, unlike a confirmation for each receive.
+    ///
+    /// # Errors
+    /// If the node does not follow a leader of `meta` until the deadline.
+    pub(crate) async fn time_to_live_ms(
+        &self,
+        topic: TopicId,
+        deadline: Instant,
+    ) -> Result<Option<u64>, RequestError> {
+        let meta = self.group(RaftGroupId::META)?;
+        while self.replica_readiness(meta).is_err() {
+            if self.is_stopping() {
+                return Err(RequestError::Stopping);
+            }
+            if Instant::now() >= deadline {
+                return Err(RequestError::NoLeader { group: RaftGroupId::META });
+            }
+            tokio::time::sleep(readiness::LOOK_EVERY).await;
+        }
+        Ok(meta.replica().catalog().topic_by_id(topic).and_then(|topic| topic.settings.ttl_ms))
     }
 
     /// The term of a leader of `meta` and the index of its last entry, after a quorum has confirmed it. Its log has everything

@@ -70,7 +70,11 @@ impl NodeInner {
         deadline: Instant,
     ) -> Result<Vec<Delivered>, RequestError> {
         let lone_retries = self.knows(FeatureLevel::RETRIES);
-        let receive = Receive { rules: TopicRules { lone_retries, ..receive.rules }, ..receive };
+        let ttl_ms = match receive.rules.ttl_ms {
+            0 => 0,
+            _ => Box::pin(self.time_to_live_ms(receive.topic, deadline)).await?.unwrap_or(0),
+        };
+        let receive = Receive { rules: TopicRules { lone_retries, ttl_ms, ..receive.rules }, ..receive };
         let (mut doubt, mut waited) = (None, None);
         loop {
             let result = match self.leader(receive.group) {

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use machine::catalog::Topic;
 use machine::names::NodeId;
+use machine::request::{Receive, RequestError, TopicRules};
 use machine::settings::TopicSettings;
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, GROUP, LOOK_EVERY, test_deadline};
+use crate::cluster::{Cluster, GROUP, LOOK_EVERY, receive_of, test_deadline};
 use crate::retention::eager;
 
 async fn change(cluster: &Cluster, id: u64, topic: &Topic, settings: TopicSettings) {
@@ -20,10 +21,9 @@ async fn first(cluster: &Cluster, topic: &Topic) -> u64 {
     cluster.node(1).offsets().cursors(topic, None, test_deadline()).await.expect("the states")[0].state.first
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn limits_that_were_raised_while_the_leader_was_away_delete_nothing() {
-    let mut cluster = Cluster::start_with(3, eager).await;
-    // The broker group needs only node 1. `meta` needs two nodes.
+/// Three nodes. The broker group needs only node 1, and `meta` needs two nodes.
+async fn with_one_voter() -> Cluster {
+    let cluster = Cluster::start_with(3, eager).await;
     for node in [2, 3].map(NodeId) {
         let deadline = test_deadline();
         while !cluster
@@ -37,6 +37,12 @@ async fn limits_that_were_raised_while_the_leader_was_away_delete_nothing() {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn limits_that_were_raised_while_the_leader_was_away_delete_nothing() {
+    let mut cluster = with_one_voter().await;
     let age = |ms| TopicSettings { retention_ms: Some(ms), ..TopicSettings::default() };
     let size = |bytes| TopicSettings { retention_bytes: Some(bytes), ..TopicSettings::default() };
     let mut topics = Vec::new();
@@ -67,4 +73,28 @@ async fn limits_that_were_raised_while_the_leader_was_away_delete_nothing() {
         tokio::time::sleep(LOOK_EVERY).await;
     }
     assert_eq!((first(&cluster, &topics[0]).await, first(&cluster, &topics[1]).await), (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_time_to_live_that_was_raised_while_the_node_was_away_skips_nothing() {
+    let mut cluster = with_one_voter().await;
+    let (topic, consumer) = (cluster.topic(1, "brief").await, cluster.consumer(1, "readers").await);
+    let live = |ms| TopicSettings { ttl_ms: Some(ms), ..TopicSettings::default() };
+    change(&cluster, 1, &topic, live(1)).await;
+    cluster.stop(1).await;
+    change(&cluster, 2, &topic, live(3_600_000)).await;
+    cluster.stop(2).await;
+    cluster.stop(3).await;
+
+    cluster.start_node(1).await;
+    cluster.send(1, &topic, 0..20).await;
+    let rules = TopicRules { ttl_ms: 1, ..TopicRules::default() };
+    let receive = |attempt| Receive { rules, ..receive_of(&topic, &consumer, 32, attempt) };
+    let soon = Instant::now() + Duration::from_millis(500);
+    let refused = cluster.node(1).messages().receive(receive(1), soon, soon).await;
+    assert!(matches!(refused, Err(RequestError::NoLeader { .. })), "{:?}", refused.map(|batch| batch.len()));
+
+    cluster.start_node(2).await;
+    let batch = cluster.node(1).messages().receive(receive(2), test_deadline(), test_deadline()).await;
+    assert_eq!(batch.expect("a batch").len(), 20);
 }

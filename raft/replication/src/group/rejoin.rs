@@ -47,16 +47,24 @@ pub enum Loss {
     Entries,
     /// Perhaps its newest entries and votes.
     InDoubt,
+    /// The same, and a peer knows a later state of the replica or of its node.
+    Outdated,
     /// All entries, and its vote.
     Everything,
 }
 
 impl Loss {
+    /// Whether the replica is in doubt: it has its data, which may be an earlier image.
+    pub fn is_doubt(self) -> bool {
+        matches!(self, Loss::InDoubt | Loss::Outdated)
+    }
+
     /// The content of the file.
     fn text(self) -> &'static [u8] {
         match self {
             Loss::Entries => b"",
             Loss::InDoubt => b"in doubt\n",
+            Loss::Outdated => b"outdated\n",
             Loss::Everything => b"vote lost\n",
         }
     }
@@ -64,7 +72,9 @@ impl Loss {
     /// The loss that the directory records. If the file cannot be read, the replica must not vote.
     pub fn noted(dir: &Path) -> Option<Loss> {
         match fs::read(dir.join(MARKER)) {
-            Ok(text) => [Loss::Entries, Loss::InDoubt].into_iter().find(|loss| loss.text() == text),
+            Ok(text) => {
+                [Loss::Entries, Loss::InDoubt, Loss::Outdated].into_iter().find(|loss| loss.text() == text)
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             Err(_) => None,
         }
@@ -101,6 +111,11 @@ impl RecoveryState {
     /// What the replica has lost, until it is complete again.
     pub fn loss(&self) -> Option<Loss> {
         *self.loss.borrow()
+    }
+
+    /// See [`Loss::is_doubt`].
+    pub fn is_in_doubt(&self) -> bool {
+        self.loss().is_some_and(Loss::is_doubt)
     }
 
     /// Notifies whenever a loss begins or ends.
@@ -154,7 +169,7 @@ impl RecoveryState {
         self.had_loss.store(true, Ordering::Release);
     }
 
-    /// Puts a running replica in doubt. What it has learned before no longer counts. Durable.
+    /// Puts a running replica in doubt, because a peer knows a later state. What it has learned before no longer counts. Durable.
     ///
     /// # Errors
     /// If the disk fails. The replica is in doubt all the same.
@@ -162,9 +177,10 @@ impl RecoveryState {
         self.note_loss();
         let mut noted = Ok(());
         self.loss.send_modify(|loss| {
-            *loss = Some(doubted(*loss));
+            let doubted = doubted(*loss).max(Loss::Outdated);
+            *loss = Some(doubted);
             *self.learned() = Learned::default();
-            noted = note_doubt(dir);
+            noted = write(dir, doubted);
         });
         noted
     }
@@ -183,7 +199,8 @@ impl RecoveryState {
 /// The loss of a replica that comes into doubt. If it has no entries, its vote was all that it had.
 fn doubted(before: Option<Loss>) -> Loss {
     match before {
-        None | Some(Loss::InDoubt) => Loss::InDoubt,
+        None => Loss::InDoubt,
+        Some(doubt @ (Loss::InDoubt | Loss::Outdated)) => doubt,
         Some(Loss::Entries | Loss::Everything) => Loss::Everything,
     }
 }
@@ -252,7 +269,7 @@ pub fn note_doubt(dir: &Path) -> io::Result<()> {
 /// If the disk fails.
 pub fn trust(dir: &Path) -> io::Result<bool> {
     match Loss::noted(dir) {
-        Some(Loss::InDoubt) => remove_marker(dir, MARKER).map(|()| true),
+        Some(loss) if loss.is_doubt() => remove_marker(dir, MARKER).map(|()| true),
         _ => Ok(false),
     }
 }
@@ -347,7 +364,8 @@ mod tests {
         assert!(!recovery.may_elect(Some(longest)) && !recovery.is_intact());
         recovery.elect_from(longest);
         assert!(recovery.may_elect(Some(longest)) && !recovery.may_elect(Some(shorter)));
-        assert_eq!(Loss::noted(dir.path()), Some(Loss::InDoubt));
+        note_doubt(dir.path()).expect("noted");
+        assert_eq!(Loss::noted(dir.path()), Some(Loss::Outdated), "a copy has forgotten what a peer knew");
         note(dir.path()).expect("repaired");
         assert!(!trust(dir.path()).expect("read"), "a replica without its entries got its vote back");
     }
