@@ -10,5 +10,5 @@ mod run;
 pub use first_start::{
     Answer, FirstStart, Founding, Reply, first_start, founding, listen_time, new_tag, seed_ids,
 };
-pub use replica::{Leadership, Permit, ReplicaView, may_found, new_tickets, permit};
+pub use replica::{Leadership, Obstacle, Permit, ReplicaView, may_found, new_tickets, obstacle, permit};
 pub use run::{Admission, Run, admit};

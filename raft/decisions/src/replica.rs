@@ -99,6 +99,26 @@ pub fn permit(
     }
 }
 
+/// The reason why no election ends a doubt, although all voters have answered. An operator must choose the data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The replica is known to be an earlier image, and no other replica can tell what it lacks.
+    NoOtherReplica,
+    /// Only this node has the longest log, and it has no vote.
+    LongestHasNoVote(NodeId),
+}
+
+/// Decides for a replica in doubt that has the answers of all voters. `is_outdated`: a peer knows a later state of its node.
+pub fn obstacle(own: &ReplicaView, is_outdated: bool, others: &[ReplicaView]) -> Option<Obstacle> {
+    let Some(newest) = others.iter().filter(|view| !view.voters.is_empty()).max_by_key(|view| view.last)
+    else {
+        return is_outdated.then_some(Obstacle::NoOtherReplica);
+    };
+    let can_win = |view: &ReplicaView| view.last >= newest.last && view.voters.contains(&view.node);
+    let has_candidate = own.last >= newest.last || others.iter().any(can_win);
+    (!has_candidate).then_some(Obstacle::LongestHasNoVote(newest.node))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -160,6 +180,16 @@ mod tests {
     fn an_old_image_of_the_only_voter_waits_for_the_node_that_the_replica_moves_to() {
         let placement = BTreeSet::from([NodeId(1), NodeId(2)]);
         assert_eq!(permit(&doubted(view(1, 10, &[1])), &[], Some(&placement)), Err(ids(&[2])));
+    }
+
+    #[test]
+    fn an_operator_decides_where_no_election_can() {
+        let own = doubted(view(1, 10, &[1]));
+        assert_eq!(obstacle(&own, false, &[]), None, "a directory may move to another disk");
+        assert_eq!(obstacle(&own, true, &[empty(2)]), Some(Obstacle::NoOtherReplica));
+        assert_eq!(obstacle(&own, true, &[view(2, 10, &[1])]), None);
+        assert_eq!(obstacle(&own, false, &[view(2, 11, &[1])]), Some(Obstacle::LongestHasNoVote(NodeId(2))));
+        assert_eq!(obstacle(&own, true, &[view(2, 11, &[1, 2])]), None);
     }
 
     #[test]

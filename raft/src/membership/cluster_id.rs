@@ -33,7 +33,7 @@ pub(crate) fn in_tables(meta: &Group) -> Option<ClusterId> {
         (replica.applied()?.index, replica.catalog().cluster_id?)
     };
     let rest = meta.store.log().frames(applied + 1..u64::MAX, usize::MAX).ok()?;
-    let is_complete = matches!(meta.recovery.loss(), None | Some(Loss::InDoubt));
+    let is_complete = meta.recovery.loss().is_none_or(Loss::is_doubt);
     (is_complete && rest.iter().all(|frame| frame.kind != FrameKind::Membership)).then_some(id)
 }
 

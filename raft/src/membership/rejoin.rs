@@ -8,7 +8,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use decisions::{ReplicaView, listen_time, permit};
+use decisions::{Obstacle, ReplicaView, listen_time, obstacle, permit};
 use futures::future::join_all;
 use machine::catalog::Catalog;
 use machine::names::{NodeId, RaftGroupId};
@@ -72,7 +72,7 @@ impl NodeInner {
 
     /// Asks the other replicas until this one has all that they can permit. Sets the first leader that it may follow. Never returns.
     async fn ask_for_permit(&self, group: &Group, oldest: &SetOnce<Leadership>) {
-        let in_doubt = group.recovery.loss() == Some(Loss::InDoubt);
+        let in_doubt = group.recovery.is_in_doubt();
         if in_doubt {
             self.learn_present_members(group).await;
         }
@@ -85,17 +85,24 @@ impl NodeInner {
             let others = self.other_replicas(group.id).await;
             let own = view(self.id, &self.replica_status(group));
             let placement = self.catalog.borrow().placements.get(&group.id).cloned();
+            // If all voters are earlier images, only a node without a vote has the later entries.
+            let all = || in_doubt.then(|| self.members.known().iter().map(|info| info.id).collect());
+            let placement = placement.or_else(all);
             match permit(&own, &others, placement.as_ref()) {
                 Ok(permit) => {
                     group.recovery.follow_from(permit.oldest);
                     let _ = oldest.set(permit.oldest);
-                    if let Some(longest) = permit.longest {
-                        tracing::info!(group = %group.id, ?longest, "all voters have answered: the longest log may be elected");
-                        group.recovery.elect_from(longest);
-                        group.start_campaigning(self.id).await;
-                    }
-                    if permit.longest.is_some() || !in_doubt {
-                        return pending().await;
+                    let is_outdated = group.recovery.loss() == Some(Loss::Outdated);
+                    match permit.longest.map(|longest| (longest, obstacle(&own, is_outdated, &others))) {
+                        Some((_, Some(obstacle))) => reminder.waits_for(&self.choice(group.id, obstacle)),
+                        Some((longest, None)) => {
+                            tracing::info!(group = %group.id, ?longest, "all replicas have answered: the longest log may be elected");
+                            group.recovery.elect_from(longest);
+                            group.start_campaigning(self.id).await;
+                            return pending().await;
+                        }
+                        None if in_doubt => {}
+                        None => return pending().await,
                     }
                 }
                 Err(silent) => reminder.waits_for(&self.missing_answers(group.id, in_doubt, &silent)),
@@ -160,6 +167,26 @@ impl NodeInner {
                 "{names}: its replica of {group} is empty. If a majority of the replicas is lost, run `ledgermq cluster recover` \
                  on a node that has the data. If all replicas of a broker group are lost, run `ledgermq cluster give-up`"
             ),
+        }
+    }
+
+    /// The choice that a replica in doubt leaves to an operator.
+    fn choice(&self, group: RaftGroupId, obstacle: Obstacle) -> String {
+        let (node, data) = (self.id, self.options.data.display());
+        let trust = format!("stop this node and run `ledgermq cluster repair {node} --data {data} --trust`");
+        match obstacle {
+            Obstacle::NoOtherReplica => format!(
+                "an operator: it has the only replica of {group}, but the node has run with later data than {data} has. Start \
+                 it with that data. If that is lost, accept the loss of the later messages: {trust}"
+            ),
+            Obstacle::LongestHasNoVote(other) => {
+                let only =
+                    if group == RaftGroupId::META { String::new() } else { format!(" --group {group}") };
+                format!(
+                    "an operator: node {other} has more of {group} than any voter, but it has no vote. To keep its messages, \
+                     stop node {other} and run `ledgermq cluster recover --data DIR{only}` there. To give them up, {trust}"
+                )
+            }
         }
     }
 

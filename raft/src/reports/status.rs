@@ -9,7 +9,7 @@ use proto::peer;
 
 use crate::duties::space::{DiskLevel, DiskStatus};
 use crate::group::Group;
-use crate::group::rejoin::{Loss, ROLE_REJOINING};
+use crate::group::rejoin::ROLE_REJOINING;
 use crate::group::state::{RaftState, Role};
 use crate::node::NodeInner;
 use crate::peers::pool::Lane;
@@ -175,7 +175,7 @@ impl NodeInner {
             voters: state.voters.iter().map(|id| id.0).collect(),
             first_index: pointers.first_index,
             last: pointers.last.map(|id| peer::LogId { term: id.term, leader: id.leader, index: id.index }),
-            in_doubt: group.recovery.loss() == Some(Loss::InDoubt),
+            in_doubt: group.recovery.is_in_doubt(),
             snapshot_index: group.dirs.current().map_or(0, |snapshot| snapshot.meta().last.index),
         }
     }

@@ -107,6 +107,51 @@ fn an_operator_can_vouch_for_a_copy() {
 }
 
 #[test]
+fn an_outdated_copy_of_the_only_replica_waits_for_an_operator() {
+    let mut machines = Machines::three();
+    machines.cli(3, &["cluster", "add-groups", "--nodes", "n1"]).code(0);
+    machines.save(1, "old");
+    machines.kill(1);
+    machines.start_all(&[1]);
+    machines.save(1, "newest");
+    machines.kill(1);
+    machines.load(1, "newest", Image::Files);
+    machines.start_all(&[1]);
+
+    machines.kill(1);
+    machines.load(1, "old", Image::Files);
+    // At the second start the peers know no later run.
+    for _ in 0..2 {
+        machines.start(1);
+        machines.until_logged(1, "it has the only replica of g2, but the node has run with later data");
+        assert!(!machines.is_ready(1) && machines.group(2, "g2")["leader"].is_null());
+        machines.kill(1);
+    }
+    ledgermq(&["cluster", "repair", "1", "--data", &machines.data(1), "--trust", "--yes"]).code(0);
+    machines.start_all(&[1]);
+}
+
+#[test]
+fn a_copy_of_the_only_voter_names_the_node_without_a_vote_that_has_more() {
+    let mut machines = Machines::with_seeds(&[1]);
+    machines.start_all(&[1, 2]);
+    machines.cli(1, &["topic", "create", "t", "--queues", "1"]).code(0);
+    machines.save(1, "image");
+    machines.send(1, "late");
+    machines.until_applied(1);
+    machines.kill(1);
+    machines.load(1, "image", Image::Files);
+    machines.start(1);
+    machines.until_logged(1, "node 2 has more of g1 than any voter");
+    machines.kill(2);
+    let recover = ["cluster", "recover", "--data", &machines.data(2), "--group", "g1", "--yes"];
+    machines.cli(1, &recover).code(0);
+    machines.start_all(&[2]);
+    machines.until_ready(&[1]);
+    machines.has(1, &["late"]);
+}
+
+#[test]
 fn copies_of_different_moments_continue_from_the_newest() {
     let mut machines = Machines::three();
     machines.send(1, "early");

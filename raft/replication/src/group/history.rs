@@ -96,9 +96,9 @@ pub(crate) fn two_histories(difference: &str, remedy: &Remedy) -> String {
     let Remedy { group, node, data, .. } = remedy;
     let data = data.display();
     format!(
-        "{group} has two histories: {difference}. The disks of a majority came back from earlier images, and elected a leader \
-         without these entries. Nothing was changed: only this copy may have acknowledged messages from before that, and only \
-         the others have those since. To continue from this copy, stop the other nodes and run `ledgermq cluster recover --data \
+        "{group} has two histories: {difference}. A leader was elected without all committed entries, as happens when disks \
+         come back from earlier images. Nothing was changed: each history may have acknowledged messages that the other \
+         lacks. To continue from this copy, stop the other nodes and run `ledgermq cluster recover --data \
          {data}`. To continue from the others, save the messages with `ledgermq log salvage {data} --to messages.jsonl`, then \
          run `ledgermq cluster repair {node} --data {data} --group {group}`"
     )

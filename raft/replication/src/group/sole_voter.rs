@@ -43,7 +43,7 @@ pub struct SoleVoter {
 
 /// Whether the replica in `dir` lacks entries that it once had: it is being rebuilt from its peers. One in doubt is complete.
 pub fn is_incomplete(dir: &Path) -> bool {
-    let has_lost = rejoin::Loss::noted(dir).is_some_and(|loss| loss != rejoin::Loss::InDoubt);
+    let has_lost = rejoin::Loss::noted(dir).is_some_and(|loss| !loss.is_doubt());
     has_lost || !matches!(rebuild::noted(dir), Ok(None))
 }
 
