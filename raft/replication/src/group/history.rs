@@ -6,7 +6,7 @@
 //! in the Raft group's directory keeps the node from starting until an operator has chosen one of the two histories.
 //!
 //! Such a majority can even elect the same leader in the same term again. Then different entries have the same id. So the replica
-//! also compares frames: the one at which a stream of appends begins, and those that it gets a second time.
+//! also compares frames: the one at which a stream of appends or a snapshot begins, and those that it gets a second time.
 
 use std::fs::{self, File};
 use std::io;

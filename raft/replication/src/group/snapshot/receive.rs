@@ -26,6 +26,7 @@ use crate::group::consensus::convert::{log_id_in, log_id_out, vote_in, vote_out}
 use crate::group::consensus::entry::Entry;
 use crate::group::consensus::log_store::{AppendError, completion, flushed};
 use crate::group::consensus::types::{TypeConfig, Vote, entry_id_of, log_id_of};
+use crate::group::history::frame_hash;
 use crate::group::rejoin::Leadership;
 use crate::group::snapshot::rebuild;
 use crate::group::snapshot::rebuild::LogStart;
@@ -130,8 +131,7 @@ async fn take(
 ) -> Result<Vote, ReceiveError> {
     let _one = group.receiving.try_lock().map_err(|_| ReceiveError::Busy)?;
     let (vote, meta) = described(&header)?;
-    let leader = Leadership { term: vote.leader_id.term, node: NodeId(vote.leader_id.node_id) };
-    if !group.recovery.may_follow(leader) {
+    if !group.recovery.may_follow(leadership(&vote)) {
         return Err(failed("this replica lost its vote, and does not know yet which leaders it may follow"));
     }
     tracing::info!(group = %group.id, index = meta.last.index, "receiving a snapshot");
@@ -157,6 +157,10 @@ async fn take(
             Some(None) => return Err(malformed("expected a part with content")),
         }
     }
+}
+
+fn leadership(vote: &Vote) -> Leadership {
+    Leadership { term: vote.leader_id.term, node: NodeId(vote.leader_id.node_id) }
 }
 
 /// The sender's vote, and the description of the snapshot.
@@ -198,8 +202,7 @@ struct Intake<'a> {
 impl Intake<'_> {
     /// Fails if this replica has committed another entry in the place of one of the sender's.
     fn check_history(&self, entry: EntryId) -> Result<(), ReceiveError> {
-        let leader = Leadership { term: self.vote.leader_id.term, node: NodeId(self.vote.leader_id.node_id) };
-        match self.group.shares_history(leader, std::iter::once(entry)) {
+        match self.group.shares_history(leadership(&self.vote), std::iter::once(entry)) {
             true => Ok(()),
             false => Err(ReceiveError::Log("this replica has committed other entries".to_owned())),
         }
@@ -256,10 +259,20 @@ impl Intake<'_> {
 
     /// Appends frames to the log. Returns when they are durable.
     async fn frames(&mut self, wire: Vec<Bytes>) -> Result<(), ReceiveError> {
-        let end = self.meta.last.index;
+        let (end, group, leader) = (self.meta.last.index, self.group.clone(), leadership(&self.vote));
         let mut due = blocking(move || {
             let frames = wire.into_iter().map(Frame::decode).collect::<Result<Vec<_>, _>>();
-            frames.map_err(|error| ReceiveError::Damaged(error.to_string()))
+            let frames = frames.map_err(|error| ReceiveError::Damaged(error.to_string()))?;
+            let known = |last: u64| {
+                let known = frames.iter().take_while(move |frame| frame.index <= last);
+                known.map(|frame| (frame.entry_id(), frame_hash(frame)))
+            };
+            match group.shares_frames(leader, known) {
+                true => Ok(frames),
+                false => {
+                    Err(ReceiveError::Log("this replica has other entries with the same ids".to_owned()))
+                }
+            }
         })
         .await?;
         if due.iter().any(|frame| frame.index > end) {

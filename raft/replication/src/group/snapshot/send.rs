@@ -87,8 +87,7 @@ impl Sending {
         })
         .await?;
         let this = sending.clone();
-        let begins = blocking(move || this.begins(first)).await?;
-        let first = begins.map_or(first, |begins| begins.behind.index + 1);
+        let (first, begins) = blocking(move || this.start(first)).await?;
         tracing::info!(group = %sending.group, node = %sending.target, first, ?begins, "sending a snapshot");
         let install_wait = install_wait(files.iter().map(|(_, length)| length).sum());
         let (parts, receiver) = mpsc::channel(SNAPSHOT_PARTS_IN_FLIGHT_MAX);
@@ -127,12 +126,20 @@ impl Sending {
         Ok(0)
     }
 
-    /// The start of this log, if the log does not have the first frame that the receiver needs.
-    fn begins(&self, first: u64) -> Result<Option<LogStart>, SendError> {
-        if first > self.snapshot.meta().last.index || rebuild::holds(&self.log, first)? {
-            return Ok(None);
+    /// The first frame to send, and the start of this log if it does not have the first frame that the receiver lacks. If possible
+    /// the receiver gets one frame that it has, and compares it: see [`crate::group::history`].
+    fn start(&self, lacking: u64) -> Result<(u64, Option<LogStart>), SendError> {
+        let end = self.snapshot.meta().last.index + 1;
+        if let Some(shared) = lacking.min(end).checked_sub(1)
+            && rebuild::holds(&self.log, shared)?
+        {
+            return Ok((shared, None));
         }
-        Ok(rebuild::beginning(&self.log))
+        if lacking >= end || rebuild::holds(&self.log, lacking)? {
+            return Ok((lacking, None));
+        }
+        let begins = rebuild::beginning(&self.log);
+        Ok((begins.map_or(lacking, |begins| begins.behind.index + 1), begins))
     }
 
     fn header(&self, files: &[(String, u64)], begins: Option<LogStart>) -> peer::SnapshotHeader {
