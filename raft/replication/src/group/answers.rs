@@ -39,14 +39,14 @@ impl Group {
         requests: BoxStream<'static, Result<Append, Status>>,
         stopped: BoxFuture<'static, ()>,
     ) -> BoxStream<'static, Result<AppendResponse, Status>> {
-        let (id, store, recovery) = (self.id, self.store.clone(), self.recovery.clone());
+        let (id, store) = (self.id, self.store.clone());
         let group = self.clone();
         let before_snapshot = Arc::new(OnceLock::<AppendRequest>::new());
         let noted = before_snapshot.clone();
         // A damaged frame ends the stream here. The leader opens a new one and sends it again.
         let accepted = requests.map(move |request| match request {
             // The leader tries again, until this replica knows which leaders it may follow.
-            Ok(request) if !recovery.may_follow(leadership(request.fields.vote.as_ref())) => Err(()),
+            Ok(request) if !group.answers(leadership(request.fields.vote.as_ref())) => Err(()),
             Ok(request) if store.is_rebuilding() => {
                 let _ = noted.set(request.fields);
                 Err(())
@@ -77,6 +77,12 @@ impl Group {
         let group = self.clone();
         let last = async move { group.ask_for_snapshot(before_snapshot.get()?).await };
         Box::pin(answers.chain(futures::stream::once(last).filter_map(futures::future::ready)))
+    }
+
+    /// Whether this replica answers a leader. One of an older term must get openraft's refusal, or it would never step down.
+    fn answers(&self, leader: Leadership) -> bool {
+        self.recovery.may_follow(leader)
+            || self.store.log().saved_vote().is_some_and(|vote| leader.term < vote.term)
     }
 
     /// The append, unless it contradicts the history of this replica.
