@@ -34,8 +34,12 @@ use crate::node::{ClusterStatus, GroupStatus, NodeInner};
 const STEP_WITHIN: Duration = Duration::from_secs(5);
 /// Pause between two rounds.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// How often a node checks whether it must join again.
+const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(1);
 /// A replica counts as caught up if it lacks at most this number of entries. Under load it always lacks some.
 pub(crate) const CAUGHT_UP_WITHIN: u64 = 1024;
+/// A replica that no leader has reached for this time asks whether it is still a member. A change of the members takes less.
+const UNHEARD_FOR: Duration = Duration::from_secs(5);
 /// Interval at which a lasting problem is logged.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
@@ -46,12 +50,36 @@ pub(crate) fn is_caught_up(status: &GroupStatus, node: NodeId) -> bool {
     status.leader.is_some() && applied > 0 && applied + CAUGHT_UP_WITHIN >= status.committed
 }
 
+/// Whether `other` is a later node with the name and the address of `own`. It cannot run while `own` does.
+fn was_in_place_of(own: &NodeInfo, other: &NodeInfo) -> bool {
+    other.id > own.id && (&other.name, &other.peer) == (&own.name, &own.peer)
+}
+
 impl NodeInner {
-    /// Finishes joining the cluster, unless this node already has.
-    pub(crate) async fn join_groups(self: Arc<Self>) {
-        if self.members.identity().joined {
-            return;
+    /// Joins the cluster whenever this node has not finished that, until it stops.
+    pub(crate) async fn stay_joined(self: Arc<Self>) {
+        let mut ticks = self.ticks(LOOK_AGAIN_EVERY);
+        loop {
+            if !self.has_joined() {
+                if self.members.identity().joined {
+                    self.note(|identity| identity.joined = false);
+                }
+                self.join_groups().await;
+            }
+            if !ticks.next().await {
+                return;
+            }
         }
+    }
+
+    /// Whether this node has its replicas and votes. A later node may have taken them, if the machine ran for a while without its
+    /// volume.
+    pub(crate) fn has_joined(&self) -> bool {
+        let (own, members) = (self.own(), self.members.known());
+        self.members.identity().joined && !members.iter().any(|info| was_in_place_of(&own, info))
+    }
+
+    async fn join_groups(&self) {
         tracing::info!(node = %self.id, "joining: getting replicas and votes");
         let mut logged = Instant::now();
         while !self.is_stopping() {
@@ -97,6 +125,19 @@ impl NodeInner {
             }
             if self.unless_stopped(sleep(LOOK_EVERY)).await.is_none() {
                 return;
+            }
+        }
+    }
+
+    /// Makes a replica a member again if no leader reaches it. A move, a removal or a replacement that was interrupted may have
+    /// taken it out of its Raft group, while `meta` still has it here. Never returns.
+    pub(super) async fn stay_replica(&self, group: &Group) {
+        loop {
+            sleep(UNHEARD_FOR).await;
+            let is_unheard = group.contact.last().is_none_or(|heard| heard.at.elapsed() >= UNHEARD_FOR);
+            let is_left_out = is_unheard && !group.raft_state().leads() && !group.recovery.vote_lost();
+            if is_left_out && !group.has_moved() && self.is_placed_here(group.id).await == Some(true) {
+                let _ = self.change_replica(group.id, self.id, true, Instant::now() + STEP_WITHIN).await;
             }
         }
     }
@@ -187,11 +228,13 @@ impl NodeInner {
         Ok(())
     }
 
-    /// The older nodes with the same name that do not answer.
+    /// The nodes with the same name that do not answer: older ones, and those that ran in the place of this one.
     fn predecessors(&self) -> Vec<NodeId> {
         let own = self.own();
         let members = self.members.known();
-        let namesakes = members.iter().filter(|info| info.name == own.name && info.id < own.id);
+        let namesakes = members
+            .iter()
+            .filter(|info| (info.name == own.name && info.id < own.id) || was_in_place_of(&own, info));
         namesakes.map(|info| info.id).filter(|id| !self.presence.is_up(*id)).collect()
     }
 

@@ -37,10 +37,10 @@ pub struct Move {
     pub behind: Option<u64>,
 }
 
-/// Whether a replica is moving to `to`, one of the `nodes` of a placed broker group. Until that is done, the group has an even
-/// number of nodes. A group of two nodes has three, and the new one is the only one without a vote.
-pub(crate) fn is_moving_to(to: NodeId, nodes: usize, voters: &[NodeId]) -> bool {
-    nodes.is_multiple_of(2) || (nodes == 3 && voters.len() == 2 && !voters.contains(&to))
+/// Whether a replica is moving to one of the `nodes` of a placed broker group. Until that is done, the group has an even
+/// number of nodes. A group of two nodes has three, and not all of them have a vote.
+pub(crate) fn is_moving(nodes: usize, voters: &[NodeId]) -> bool {
+    nodes.is_multiple_of(2) || (nodes == 3 && (1..3).contains(&voters.len()))
 }
 
 /// The progress of a new replica that lacks too much to get a vote. `None` if it can get one.
@@ -75,7 +75,7 @@ impl NodeInner {
         match (placement.contains(&from), placement.contains(&to)) {
             (false, true) => return Ok(done),
             (false, false) => return Err(invalid(format!("node {from} has no replica of {group}"))),
-            (true, true) if !is_moving_to(to, placement.len(), voters) => {
+            (true, true) if !is_moving(placement.len(), voters) => {
                 return Err(invalid(format!("node {to} already has {group}")));
             }
             (true, false) if placement.len() > 2 && placement.len().is_multiple_of(2) => {

@@ -75,7 +75,7 @@ impl NodeInner {
         for id in [RaftGroupId::META].into_iter().chain(own) {
             self.replica_readiness(self.groups.get(id).ok_or(NotReady::Incomplete(id))?)?;
         }
-        match (catalog.groups.is_empty(), self.members.identity().joined) {
+        match (catalog.groups.is_empty(), self.has_joined()) {
             (true, _) => Err(NotReady::NotFounded),
             (false, false) if !planted(PlantedBug::ReadyWithoutVote) => Err(NotReady::Joining),
             (false, _) => Ok(()),

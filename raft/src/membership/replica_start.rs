@@ -62,7 +62,7 @@ impl NodeInner {
                 }
             }
         };
-        self.unless_stopped(Box::pin(work)).await;
+        self.unless_stopped(Box::pin(futures::future::join(work, self.stay_replica(&group)))).await;
     }
 
     /// Lets a replica that has its vote campaign. The only voter of a placed broker group needs no peer to acknowledge messages, so no

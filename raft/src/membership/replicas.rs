@@ -31,14 +31,13 @@ impl NodeInner {
                         Err(LeaderError::Refused(why)) => return Err(invalid(why)),
                     }
                 }
-                Leader::At(leader) => {
-                    if self.ask_for_replica(leader, group, node, present, deadline).await? {
-                        return Ok(());
-                    }
-                }
-                // A replica that the leader does not know yet hears of no leader. The other members know it.
-                Leader::Unknown => {
-                    let leader = rejoin::leader_elsewhere(self, group).await;
+                known => {
+                    // A replica that the leader does not know hears of no leader, or remembers an old one. The members know better.
+                    let is_current = self.groups.get(group).is_none_or(|replica| self.hears_leader(replica));
+                    let leader = match known {
+                        Leader::At(leader) if is_current => Some(leader),
+                        _ => rejoin::leader_elsewhere(self, group).await,
+                    };
                     if let Some(leader) = leader
                         && self.ask_for_replica(leader, group, node, present, deadline).await?
                     {

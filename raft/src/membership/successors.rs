@@ -20,7 +20,7 @@ use crate::duties::space::DiskLevel;
 use crate::group::rejoin::ROLE_REJOINING;
 use crate::membership::join::is_caught_up;
 use crate::membership::members::located;
-use crate::membership::moves::is_moving_to;
+use crate::membership::moves::is_moving;
 use crate::node::{ClusterStatus, GroupStatus, NodeInner, NodeStatus};
 
 /// Timeout of one change of the voters. A learner that needs longer for its vote does not get it.
@@ -160,8 +160,7 @@ impl NodeInner {
     /// possible, and the one with the fewest replicas. `None` if no node is free.
     fn free_node(&self, status: &ClusterStatus, group: &GroupStatus, removed: NodeId) -> Option<NodeId> {
         let placement = group.placed.as_ref()?;
-        let has_begun =
-            |id: NodeId| !group.voters.contains(&id) && is_moving_to(id, placement.len(), &group.voters);
+        let has_begun = |id: NodeId| !group.voters.contains(&id) && is_moving(placement.len(), &group.voters);
         if let Some(node) = placement.iter().find(|id| **id != removed && has_begun(**id)) {
             // An earlier attempt has chosen it.
             return Some(*node);

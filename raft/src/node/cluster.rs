@@ -48,7 +48,7 @@ impl<'a> Cluster<'a> {
 
     /// Whether this node has finished joining: it has its replicas and votes.
     pub fn has_joined(self) -> bool {
-        self.inner.members.identity().joined
+        self.inner.has_joined()
     }
 
     /// Moves a replica of a broker group from one node to another. Works on it until the deadline. If the move is not

@@ -171,7 +171,7 @@ impl NodeInner {
         self.spawn(self.clone().register());
         self.spawn(self.clone().find_cluster_id());
         self.spawn(self.clone().stop_if_outdated());
-        self.spawn(self.clone().join_groups());
+        self.spawn(self.clone().stay_joined());
         self.spawn(self.clone().follow_remote_leaders());
         tick::start(&self);
     }

@@ -187,7 +187,7 @@ impl NodeInner {
             pid: u64::from(std::process::id()),
             replicas: self.groups.values().map(|group| self.replica_status(group)).collect(),
             disk: Some(disk_out(self.space.own())),
-            joining: !self.members.identity().joined,
+            joining: !self.has_joined(),
             aside: self.presence.is_drained(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             wall_clock_ms: platform::wall_ms(),

@@ -152,6 +152,29 @@ fn a_copy_of_the_only_voter_names_the_node_without_a_vote_that_has_more() {
 }
 
 #[test]
+fn a_volume_that_is_mounted_late_takes_its_votes_back() {
+    let mut machines = Machines::three();
+    // The empty node cannot finish its replacement without this group.
+    machines.cli(3, &["cluster", "add-groups", "--nodes", "n1"]).code(0);
+    machines.send(1, "kept");
+    machines.kill(1);
+    std::fs::rename(machines.data(1), machines.path("volume")).expect("unmounted");
+    machines.start(1);
+    let has_voters = |machines: &Machines, ids: [u64; 3]| {
+        ["meta", "g1"].iter().all(|group| machines.group(2, group)["voters"] == serde_json::json!(ids))
+    };
+    until("the empty node has the votes", || has_voters(&machines, [2, 3, 4]));
+
+    machines.wipe(1);
+    std::fs::rename(machines.path("volume"), machines.data(1)).expect("mounted");
+    machines.start(1);
+    until("the first node has the votes", || has_voters(&machines, [1, 2, 3]));
+    machines.until_ready(&[1]);
+    machines.kill(2);
+    machines.has(1, &["kept"]);
+}
+
+#[test]
 fn copies_of_different_moments_continue_from_the_newest() {
     let mut machines = Machines::three();
     machines.send(1, "early");
