@@ -85,8 +85,10 @@ impl NodeInner {
             let others = self.other_replicas(group.id).await;
             let own = view(self.id, &self.replica_status(group));
             let placement = self.catalog.borrow().placements.get(&group.id).cloned();
-            // If all voters are earlier images, only a node without a vote has the later entries.
-            let all = || in_doubt.then(|| self.members.known().iter().map(|info| info.id).collect());
+            // If the only voter is an earlier image, only a node without a vote has the later entries.
+            let is_alone = own.voters == [self.id] && others.iter().all(|view| view.last <= own.last);
+            let all =
+                || (in_doubt && is_alone).then(|| self.members.known().iter().map(|info| info.id).collect());
             let placement = placement.or_else(all);
             match permit(&own, &others, placement.as_ref()) {
                 Ok(permit) => {
@@ -96,7 +98,7 @@ impl NodeInner {
                     match permit.longest.map(|longest| (longest, obstacle(&own, is_outdated, &others))) {
                         Some((_, Some(obstacle))) => reminder.waits_for(&self.choice(group.id, obstacle)),
                         Some((longest, None)) => {
-                            tracing::info!(group = %group.id, ?longest, "all replicas have answered: the longest log may be elected");
+                            tracing::info!(group = %group.id, ?longest, "all voters have answered: the longest log may be elected");
                             group.recovery.elect_from(longest);
                             group.start_campaigning(self.id).await;
                             return pending().await;
