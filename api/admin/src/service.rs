@@ -455,7 +455,7 @@ impl Admin for AdminService {
 
     async fn recall_timer(&self, request: Request<RecallTimerRequest>) -> Answer<RecallTimerResponse> {
         let (caller, request) = self.admitted(request)?;
-        answer(lookups::timers::recall(&self.edge, request, deadline(&caller)).await)
+        answer(lookups::timers::recall(&self.edge, &caller, request, deadline(&caller)).await)
     }
 
     type CopyReplicaStream = copy::Answers;

@@ -1,11 +1,13 @@
-//! Sends transaction checks to producers.
+//! Sends transaction checks to producers. A check has the whole message, so only a user that may publish to its topic gets it.
 
 use bytes::Bytes;
+use machine::access::{Action, Target};
 use machine::request::Transaction;
 use proto::v2::telemetry_command::Command;
 use proto::v2::{RecoverOrphanedTransactionCommand, TelemetryCommand};
 use raft::node::Clients;
 
+use crate::access::known_user::may;
 use crate::convert::delivered::half;
 use crate::convert::status::ok;
 use crate::convert::waiting::transaction_id;
@@ -16,11 +18,12 @@ impl Clients for ConnectedClients {
         if let Some(asked) = self.remoting.check_transaction(transaction, record) {
             return asked;
         }
-        let producers = self.sessions.producers_of(topic);
+        let (mut producers, catalog) = (self.sessions.producers_of(topic), self.node.catalog());
+        producers.retain(|(_, _, user)| may(user.as_ref(), &catalog, Action::Publish, Target::topic(topic)));
         // Start with a random producer each time, so that one that does not answer cannot block the checks.
         let turn = rand::random_range(0..producers.len().max(1));
         let (late, early) = producers.split_at(turn);
-        early.iter().chain(late).any(|(way, namespace)| {
+        early.iter().chain(late).any(|(way, namespace, _)| {
             let message = match half(record, namespace) {
                 Ok(message) => message,
                 Err(error) => {

@@ -58,8 +58,12 @@ impl Server {
 
     /// Starts a cluster, and waits until every node sees all others.
     pub async fn cluster(size: u64) -> Vec<Server> {
+        Server::cluster_with(size, |_| {}).await
+    }
+
+    pub async fn cluster_with(size: u64, change: impl Fn(&mut EdgeOptions)) -> Vec<Server> {
         let members: Vec<NodeInfo> = (1..=size).map(member).collect();
-        let starting = (1..=size).map(|id| Server::start_member(&members, id, 1, |_| {}));
+        let starting = (1..=size).map(|id| Server::start_member(&members, id, 1, &change));
         let servers = futures::future::join_all(starting).await;
         for server in &servers {
             let mut live = server.node.live_nodes();

@@ -58,9 +58,11 @@ fn wire(waiting: &WaitingMessage) -> Timer {
 /// Recalls a delayed message, so that it is never delivered.
 pub async fn recall(
     edge: &EdgeState,
+    caller: &Caller,
     request: RecallTimerRequest,
     deadline: Instant,
 ) -> Result<RecallTimerResponse, Fault> {
-    let message_id = by_handle(&edge.node, &request.topic, &request.recall_handle, deadline).await?;
+    let message_id =
+        by_handle(&edge.access, &edge.node, caller, &request.topic, &request.recall_handle, deadline).await?;
     Ok(RecallTimerResponse { message_id })
 }

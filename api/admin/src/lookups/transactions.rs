@@ -57,7 +57,7 @@ pub async fn end(
         resolution: resolution as i32,
         ..Default::default()
     };
-    end_admitted(&edge.node, caller, public, deadline).await?;
+    end_admitted(&edge.access, &edge.node, caller, public, deadline).await?;
     Ok(EndTransactionResponse {})
 }
 

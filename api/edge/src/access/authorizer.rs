@@ -83,23 +83,31 @@ impl Authorizer {
         caller: &Caller,
         request: &impl NeedsPermission,
     ) -> Result<Option<&'c User>, Fault> {
-        let Some(closed) = &self.closed else { return Ok(None) };
+        let Some(user) = self.identify(catalog, caller)? else { return Ok(None) };
         let source = source(caller);
-        let user = closed.who(catalog, caller).inspect_err(|fault| {
+        let demands = request.permissions(&Names { namespace: caller.namespace() });
+        let unmet = demands.iter().find_map(|demand| meets(user, demand, cluster, source).err());
+        // A disabled user may not even do what needs no permission.
+        let disabled = || (!user.enabled).then(|| format!("user {} is disabled", user.name));
+        let Some(reason) = unmet.or_else(disabled) else { return Ok(Some(user)) };
+        log_refusal(caller, |suppressed| {
+            tracing::warn!(target: "audit", user = user.name, %source, reason, suppressed, "refused");
+        });
+        Err(Fault::Forbidden(reason))
+    }
+
+    /// Returns the calling user, which may be disabled. `None` without access control.
+    ///
+    /// # Errors
+    /// [`Fault::Unauthorized`] if the caller is not a known user.
+    pub fn identify<'c>(&self, catalog: &'c Catalog, caller: &Caller) -> Result<Option<&'c User>, Fault> {
+        let Some(closed) = &self.closed else { return Ok(None) };
+        closed.who(catalog, caller).map(Some).inspect_err(|fault| {
+            let source = source(caller);
             log_refusal(caller, |suppressed| {
                 tracing::warn!(target: "audit", %source, reason = %fault, suppressed, "refused: unknown caller");
             });
-        })?;
-        let names = Names { namespace: caller.namespace() };
-        for demand in request.permissions(&names) {
-            if let Err(reason) = meets(user, &demand, cluster, source) {
-                log_refusal(caller, |suppressed| {
-                    tracing::warn!(target: "audit", user = user.name, %source, reason, suppressed, "refused");
-                });
-                return Err(Fault::Forbidden(reason));
-            }
-        }
-        Ok(Some(user))
+        })
     }
 
     /// The user whose secret signed `content` with HMAC-SHA1: so the older protocol signs a request. `None` without access
@@ -164,7 +172,7 @@ fn signed(caller: &Caller) -> Option<Signed<'_>> {
     Some(Signed { authorization: caller.bytes(AUTHORIZATION)?, date_time: caller.bytes(DATE_TIME)? })
 }
 
-fn source(caller: &Caller) -> IpAddr {
+pub(super) fn source(caller: &Caller) -> IpAddr {
     caller.source().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED))
 }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use machine::access::{Action, Target};
 use raft::node::Node;
 
-use super::authorizer::{AccessControl, Authorizer};
+use super::authorizer::{AccessControl, Authorizer, source};
+use super::known_user::KnownUser;
 use super::permission::NeedsPermission;
 use crate::caller::Caller;
 use crate::convert::status::Fault;
@@ -62,6 +63,21 @@ impl ClusterAccess {
         let id = caller.client_id()?;
         let user = if self.authorizer.is_closed() { self.authorizer.name_of(caller) } else { None };
         Ok(user.map_or(id.into(), |user| client_of_user(user, id).into()))
+    }
+
+    /// The user of a caller that [`ClusterAccess::admit`] accepted. `None` without access control.
+    pub fn user_of(&self, caller: &Caller) -> Option<KnownUser> {
+        // No user has the empty name, so a caller without a name may do nothing.
+        let name = || self.authorizer.name_of(caller).unwrap_or_default().to_owned();
+        self.authorizer.is_closed().then(|| KnownUser { name: name(), source: source(caller) })
+    }
+
+    /// Whether rules can keep the caller from something: there is access control, and its user is no administrator.
+    pub fn restricts(&self, caller: &Caller) -> bool {
+        self.authorizer.is_closed() && {
+            let catalog = self.node.catalog();
+            !matches!(self.authorizer.identify(&catalog, caller), Ok(Some(user)) if user.is_acting_admin())
+        }
     }
 
     /// Runs `work` while the caller has the permissions that the request requires. They are checked again whenever users or

@@ -6,5 +6,7 @@
 
 pub mod authorizer;
 pub mod cluster;
+pub mod known_user;
 pub mod permission;
 pub mod permissions;
+pub mod waiting;

@@ -40,6 +40,12 @@ pub trait NeedsPermission {
     fn permissions<'a>(&'a self, names: &Names<'a>) -> Vec<RequiredPermission<'a>>;
 }
 
+impl NeedsPermission for Vec<RequiredPermission<'_>> {
+    fn permissions<'a>(&'a self, _: &Names<'a>) -> Vec<RequiredPermission<'a>> {
+        self.clone()
+    }
+}
+
 /// Completes the names in a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Names<'a> {

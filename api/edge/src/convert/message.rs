@@ -16,6 +16,7 @@ use wire::properties::DELETE_KEY;
 
 use crate::convert::message_id::{business_key, dedup_key, index_hash, tells_when_it_came};
 use crate::convert::time;
+use crate::convert::waiting::with_topic;
 use crate::limits::KEYS_INDEXED_MAX;
 
 /// Means the message keys where a setting names a property.
@@ -148,7 +149,7 @@ struct Identity {
 }
 
 /// Uses the property that the topic's settings name, if there is one and the message has it, else `send_id`, else the message
-/// id. A half message with a `send_id` always has that one: the end of its transaction names it.
+/// id. A half message with a `send_id` always has that one, with its topic: the end of its transaction names it.
 fn identity(
     system: &SystemProperties,
     properties: &HashMap<String, String>,
@@ -162,8 +163,8 @@ fn identity(
         place: hash64(system.message_id.as_bytes()),
         is_business_key: false,
     };
-    if send_id.is_some() && system.message_type() == MessageType::Transaction {
-        return by_id(None);
+    if let Some(send_id) = send_id.filter(|_| system.message_type() == MessageType::Transaction) {
+        return Identity { dedup: with_topic(send_id, topic.id), ..by_id(None) };
     }
     let Some(name) = &settings.dedup_property else { return by_id(settings.dedup_window_ms) };
     let value = match name.as_str() {

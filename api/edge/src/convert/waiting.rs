@@ -22,6 +22,20 @@ const RECALL: u8 = 1;
 const TRANSACTION: u8 = 2;
 const HEAD_BYTES: usize = 41;
 const SUM_BYTES: usize = 4;
+/// The bits below the topic in the id of a half message of the older protocol. The highest bit stays 0: clients read the upper half
+/// as a signed number.
+const BELOW_TOPIC_BITS: u32 = 95;
+
+/// Puts the topic into the id of a half message of the older protocol, whose clients end a transaction without naming its topic.
+/// The state machine compares the whole id, so a client cannot claim another topic.
+pub fn with_topic(id: u128, topic: TopicId) -> u128 {
+    (u128::from(topic.0) << BELOW_TOPIC_BITS) | (id & ((1 << BELOW_TOPIC_BITS) - 1))
+}
+
+/// The topic of [`with_topic`]. Nodes up to version 0.2.0 write random bits there.
+pub fn topic_in(id: u128) -> TopicId {
+    TopicId((id >> BELOW_TOPIC_BITS) as u32)
+}
 
 /// Writes the handle that recalls a message.
 pub fn recall_handle(timer: &Timer, message_id: &str) -> String {
@@ -104,6 +118,14 @@ mod tests {
         let text = transaction_id(&TRANSACTION);
         assert_eq!(read_transaction_id(&text), Some(TRANSACTION));
         assert_eq!((read_transaction_id(&handle), read_recall_handle(&text)), (None, None));
+    }
+
+    #[test]
+    fn an_id_with_a_topic_keeps_its_lower_half_and_fits_a_signed_number() {
+        for topic in [TopicId(1), TopicId(u32::MAX)] {
+            let id = with_topic(u128::MAX, topic);
+            assert_eq!((topic_in(id), id as u64, id >> 127), (topic, u64::MAX, 0));
+        }
     }
 
     #[test]

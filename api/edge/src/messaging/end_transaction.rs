@@ -6,6 +6,7 @@ use raft::node::Node;
 use tokio::time::Instant;
 
 use crate::access::cluster::ClusterAccess;
+use crate::access::waiting::{self, InTopic};
 use crate::caller::Caller;
 use crate::convert::message_id::dedup_key;
 use crate::convert::name::full_name;
@@ -34,7 +35,7 @@ async fn end(
     request: EndTransactionRequest,
 ) -> Result<(), Fault> {
     access.admit_client(caller, &request)?;
-    end_admitted(node, caller, request, caller.deadline()).await
+    end_admitted(access, node, caller, request, caller.deadline()).await
 }
 
 /// Ends a transaction for a caller that has the permission.
@@ -42,6 +43,7 @@ async fn end(
 /// # Errors
 /// [`Fault::InvalidTransaction`] if there is no such transaction, or it ended in another way.
 pub async fn end_admitted(
+    access: &ClusterAccess,
     node: &Node,
     caller: &Caller,
     request: EndTransactionRequest,
@@ -59,6 +61,17 @@ pub async fn end_admitted(
     if topic.id != transaction.topic {
         let why = format!("the transaction does not belong to topic {}", topic.name);
         return Err(Fault::InvalidTransaction(why));
+    }
+    if access.restricts(caller) {
+        match waiting::half_message(node, &topic, &transaction, &request.message_id, deadline).await? {
+            InTopic::Message => {}
+            // A rollback leaves nothing of its message, and may be repeated.
+            InTopic::Nothing if resolution == Resolution::Rollback => return Ok(()),
+            InTopic::Nothing | InTopic::Unclear => {
+                let why = format!("topic {} has no open transaction of this id", topic.name);
+                return Err(Fault::InvalidTransaction(why));
+            }
+        }
     }
     node.messages().end_transaction(transaction, resolution, deadline).await?;
     Ok(())

@@ -81,12 +81,7 @@ impl MessagingService for Messaging {
         request: Request<SendMessageRequest>,
     ) -> Result<Response<SendMessageResponse>, Status> {
         let (caller, request) = Caller::of(request);
-        let call = calls::send(self.traces(), &caller, &request);
-        // Pinned here, because `within` would move a future of some kilobytes.
-        let answer = pin!(send_message::send_message(&self.edge, &caller, request));
-        let answer = within(call.trace_scope(), answer).await;
-        call.ended(answer.get_ref().status.as_ref());
-        Ok(answer)
+        Ok(send_message::send_message(&self.edge, &caller, request).await)
     }
 
     async fn query_assignment(

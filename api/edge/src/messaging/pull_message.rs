@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, Stream, StreamExt};
-use machine::catalog::Topic;
-use machine::names::{ConsumerGroupId, QueueKey};
-use machine::query::{MessagePlace, Pull, Pulled};
+use machine::catalog::{Catalog, Topic};
+use machine::names::QueueKey;
+use machine::query::{MessagePlace, Pull, Pulled, PulledPlaces};
 use machine::request::{Filter, RequestError};
 use proto::v2::pull_message_response::Content;
 use proto::v2::{PullMessageRequest, PullMessageResponse, Status};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::access::permission::NeedsPermission;
 use crate::caller::Caller;
@@ -139,7 +139,7 @@ async fn pull(edge: &EdgeState, caller: &Caller, request: PullMessageRequest) ->
         offset: asked_offset,
         max: request.batch_size,
         filter,
-        consumer: edge.node.catalog().consumers.get(&group).map(|consumer| consumer.id),
+        group: &group,
         wait_until,
         deadline,
     };
@@ -167,16 +167,16 @@ pub struct Wanted<'a> {
     pub max: i32,
     /// Which messages.
     pub filter: Filter,
-    /// The consumer group that reads, if it exists.
-    pub consumer: Option<ConsumerGroupId>,
+    /// The consumer group that reads. It may not exist.
+    pub group: &'a str,
     /// Wait for a message until this time.
     pub wait_until: Instant,
     /// The answer is due at this time.
     pub deadline: Instant,
 }
 
-/// Reads messages while the caller has the permissions that `request` requires. The reservation counts the bytes of the records
-/// until the client has read them.
+/// Reads messages for a pull of any protocol, while the caller has the permissions that `request` requires. The reservation
+/// counts the bytes of the records until the client has read them.
 ///
 /// # Errors
 /// If a limit is reached, a permission is missing, or the broker group had no leader until the deadline.
@@ -186,7 +186,7 @@ pub async fn read(
     request: &impl NeedsPermission,
     wanted: Wanted<'_>,
 ) -> Result<(Pulled, Reservation), Fault> {
-    let Wanted { topic, number, offset, max, filter, consumer, wait_until, deadline } = wanted;
+    let Wanted { topic, number, offset, max, filter, group, wait_until, deadline } = wanted;
     let _room = edge.usage.reserve(caller.peer(), LimitedResource::LongPolls, 1)?;
     let most = edge.usage.messages_unread(caller.peer())?;
     let pull = Pull {
@@ -198,26 +198,53 @@ pub async fn read(
         from_replica: caller.reads_replica(),
         max_bytes: None,
     };
+    let consumer = edge.node.catalog().consumers.get(group).map(|consumer| consumer.id);
     let _reading = consumer.map(|consumer| edge.readers.begin(consumer, topic.id));
     let pulled = tokio::select! {
         biased;
-        pulled = edge.access.while_admitted(caller, request, edge.node.messages().pull(pull, wait_until, deadline)) => pulled?,
+        pulled = edge.access.while_admitted(caller, request, unless_paused(edge, group, pull, wait_until, deadline)) => pulled?,
         // A stopping node ends its long polls; the clients use another node.
         () = edge.stopping.cancelled() => return Err(RequestError::Stopping.into()),
     };
     let pulled = living(pulled, topic.settings.ttl_ms);
     let bytes = pulled.records.iter().map(|record| record.len()).sum();
     if !pulled.records.is_empty() {
+        edge.traffic.delivered(pulled.records.len(), bytes);
         edge.counts.delivered(topic.id, consumer, pulled.records.len(), bytes);
     }
     let unread = edge.usage.reserve(caller.peer(), LimitedResource::AnswerBytes, bytes)?;
     Ok((pulled, unread))
 }
 
+/// Pulls for a consumer group. While it is paused its queues seem to end at the asked offset, also for a pull that waited already.
+async fn unless_paused(
+    edge: &EdgeState,
+    group: &str,
+    pull: Pull,
+    wait_until: Instant,
+    deadline: Instant,
+) -> Result<Pulled, RequestError> {
+    let is_paused = |catalog: &Catalog| catalog.consumers.get(group).is_some_and(|it| it.settings.paused);
+    loop {
+        if is_paused(&edge.node.catalog()) {
+            let mut changes = edge.node.catalog_changes();
+            let resumed = timeout_at(wait_until, changes.wait_for(|catalog| !is_paused(catalog)));
+            if !matches!(resumed.await, Ok(Ok(_))) {
+                let found =
+                    PulledPlaces { places: Vec::new(), next: pull.offset, first: 0, end: pull.offset };
+                return Ok(Pulled { found, records: Vec::new() });
+            }
+        }
+        let pulled = edge.node.messages().pull(pull.clone(), wait_until, deadline).await?;
+        if !is_paused(&edge.node.catalog()) {
+            return Ok(pulled);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use machine::names::TopicId;
-    use machine::query::{MessagePlace, PulledPlaces};
     use proto::v2::Resource;
     use store::position::LogPosition;
     use wire::edge_limits::EdgeLimits;

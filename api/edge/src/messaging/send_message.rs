@@ -1,10 +1,13 @@
 //! `SendMessage`: publishes one message, or a batch for one topic. The response comes when the messages are fsynced on a
 //! quorum.
 
+use std::pin::pin;
+
 use machine::catalog::{Topic, TopicType};
 use machine::names::{RaftGroupId, TopicId};
 use machine::request::{MessageLocation, Publish, Published, RequestError, Timer, Transaction};
-use proto::v2::{Message, SendMessageRequest, SendMessageResponse, SendResultEntry};
+use proto::v2::{Message, SendMessageRequest, SendMessageResponse, SendResultEntry, Status};
+use raft::spans::within;
 use tokio::time::Instant;
 use tonic::Response;
 use wire::QUEUES_HEADER;
@@ -24,6 +27,7 @@ use crate::messaging::resolve;
 use crate::port::usage::{LimitedResource, Reservation};
 use crate::quota::{ClientQuota, Load};
 use crate::state::EdgeState;
+use crate::traces::calls;
 
 /// Publishes all messages, or none if one of them exceeds a limit.
 pub async fn send_message(
@@ -117,6 +121,37 @@ pub async fn store(
     edge: &EdgeState,
     caller: &Caller,
     client_id: &str,
+    messages: Vec<Message>,
+    chosen: Vec<Chosen>,
+) -> Result<Stored, Fault> {
+    let call = calls::send(edge.options.traces.as_ref(), caller, &messages);
+    let scope = call.trace_scope();
+    let is_traced = scope.is_some();
+    // Pinned here, because `within` would move a future of some kilobytes.
+    let storing = pin!(check_and_store(edge, caller, client_id, messages, chosen));
+    let stored = within(scope, storing).await;
+    if is_traced {
+        call.ended(Some(&status_of(&stored, caller.language())));
+    }
+    stored
+}
+
+/// The result of a whole send, for its span.
+fn status_of(stored: &Result<Stored, Fault>, language: ClientLanguage) -> Status {
+    let of_one = |result: &Result<Published, RequestError>| match result {
+        Ok(_) => ok(),
+        Err(error) => Fault::from(error.clone()).status(language),
+    };
+    match stored {
+        Ok(stored) => of_entries(stored.results.iter().map(of_one).collect::<Vec<_>>().iter(), language),
+        Err(fault) => fault.status(language),
+    }
+}
+
+async fn check_and_store(
+    edge: &EdgeState,
+    caller: &Caller,
+    client_id: &str,
     mut messages: Vec<Message>,
     chosen: Vec<Chosen>,
 ) -> Result<Stored, Fault> {
@@ -163,10 +198,12 @@ pub struct Named {
     message_id: String,
     /// The broker group that stores it.
     pub group: RaftGroupId,
-    id: u128,
+    /// Its key in the deduplication window.
+    pub id: u128,
     /// The due time of a delayed message.
     pub due_ms: Option<u64>,
-    half: bool,
+    /// Whether it is a half message.
+    pub half: bool,
     kind: MessageKind,
     bytes: u64,
 }

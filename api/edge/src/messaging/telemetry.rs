@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
+use crate::access::known_user::KnownUser;
 use crate::access::permissions::Signed;
 use crate::caller::Caller;
 use crate::check;
@@ -118,7 +119,7 @@ fn answer(
 ) -> Result<TelemetryCommand, Fault> {
     edge.access.admit(caller, &wanted)?;
     settings::check(&wanted)?;
-    let role = role(&wanted, caller)?;
+    let role = role(&wanted, caller, edge.access.user_of(caller))?;
     let catalog = edge.node.catalog();
     let terms = Terms {
         language: caller.language(),
@@ -133,7 +134,7 @@ fn answer(
 }
 
 /// The role of the client, with the catalog's names.
-fn role(settings: &Settings, caller: &Caller) -> Result<ClientRole, Fault> {
+fn role(settings: &Settings, caller: &Caller, user: Option<KnownUser>) -> Result<ClientRole, Fault> {
     let full = |resource: &Resource| full_name(resource, caller.namespace()).into_owned();
     let mut filters = BTreeMap::new();
     let (group, topics): (String, Vec<String>) = match &settings.pub_sub {
@@ -160,5 +161,6 @@ fn role(settings: &Settings, caller: &Caller) -> Result<ClientRole, Fault> {
         topics,
         filters,
         namespace: caller.namespace().to_owned(),
+        user,
     })
 }

@@ -18,7 +18,7 @@ use crate::remoting::Remoting;
 
 /// The clients of this node.
 pub struct ConnectedClients {
-    node: Node,
+    pub(crate) node: Node,
     /// Clients that called recently.
     pub sessions: Registry,
     /// The lite topics that clients read.

@@ -8,6 +8,7 @@ use proto::v2::{ClientType, FilterExpression, TelemetryCommand};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use crate::access::known_user::KnownUser;
 use crate::caller::ClientFacts;
 use crate::limits::{SESSION_EXPIRY, SESSION_LOST_EXPIRY, SESSIONS_MAX};
 use crate::session::report::ClientReport;
@@ -25,6 +26,8 @@ pub struct ClientRole {
     pub namespace: String,
     /// The filters for the topics that it reads, by topic name.
     pub filters: BTreeMap<String, FilterExpression>,
+    /// The user that sent the settings. They outlive its stream, and may outlive its rights.
+    pub user: Option<KnownUser>,
 }
 
 /// Sends commands to a client's telemetry stream.
@@ -99,15 +102,15 @@ impl Registry {
         sessions.get(client_id).filter(|session| !session.is_gone)?.streams.last().cloned()
     }
 
-    /// The senders for commands to the producers of a topic on this node, each with its client's namespace.
-    pub fn producers_of(&self, topic: &str) -> Vec<(CommandSender, String)> {
+    /// The senders for commands to the producers of a topic on this node, each with its client's namespace and user.
+    pub fn producers_of(&self, topic: &str) -> Vec<(CommandSender, String, Option<KnownUser>)> {
         let sessions = self.lock();
         let producers = present(&sessions).filter(|(_, session)| {
             session.role.kind == ClientType::Producer && session.role.topics.iter().any(|it| it == topic)
         });
         let ways = producers.filter_map(|(_, session)| {
             let stream = session.streams.last()?.clone();
-            Some((stream, session.role.namespace.clone()))
+            Some((stream, session.role.namespace.clone(), session.role.user.clone()))
         });
         ways.collect()
     }

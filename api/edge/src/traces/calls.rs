@@ -10,7 +10,7 @@ use machine::request::Delivered;
 use proto::v2::{
     AckMessageRequest, ChangeInvisibleDurationRequest, Code, EndTransactionRequest,
     ForwardMessageToDeadLetterQueueRequest, Message, RecallMessageRequest, ReceiveMessageRequest, Resource,
-    SendMessageRequest, Status,
+    Status,
 };
 use raft::clock;
 use raft::node::Node;
@@ -147,20 +147,19 @@ fn begin(
     span
 }
 
-/// `SendMessage`: a child of its message's context; for a batch, of the first message that has one.
-pub fn send(traces: Option<&Arc<Traces>>, caller: &Caller, request: &SendMessageRequest) -> Call {
-    let first = request.messages.first();
+/// A send of any protocol: a child of its message's context; for a batch, of the first message that has one.
+pub fn send(traces: Option<&Arc<Traces>>, caller: &Caller, messages: &[Message]) -> Call {
+    let first = messages.first();
     let about = About {
         operation: "send",
         kind: "send",
         topic: first.and_then(|message| message.topic.as_ref()),
         group: None,
         messages: SpanKind::Producer,
-        count: request.messages.len(),
+        count: messages.len(),
         id: first.map_or("", message_id),
     };
-    let brought =
-        request.messages.iter().filter_map(|message| Some((context(message)?, message_id(message))));
+    let brought = messages.iter().filter_map(|message| Some((context(message)?, message_id(message))));
     open(traces, caller, &about, brought)
 }
 

@@ -3,11 +3,10 @@
 use std::ops::Range;
 
 use edge::caller::Caller;
-use machine::access::Action::Subscribe;
 use serde_json::json;
 
+use super::Broker;
 use super::heartbeat::member_ids;
-use super::{Broker, Needs};
 use crate::commands::consumers::{self, AssignmentRequest};
 use crate::commands::{Refusal, Reply};
 use crate::names;
@@ -28,13 +27,11 @@ pub async fn assign(
 ) -> Result<Reply, Refusal> {
     let asked: AssignmentRequest = consumers::read(body)?;
     let AssignmentRequest { topic, consumer_group: group, client_id, message_model } = &asked;
-    let needs = Needs { topic: Some((topic.as_str(), &[Subscribe])), group: Some(group) };
-    broker.edge.access.admit(caller, &needs)?;
     let queues = names::queues(&broker.edge, caller, topic).await?;
     let own = match message_model == BROADCASTING {
         true => 0..queues,
         false => {
-            let members = member_ids(broker, client, group).await?;
+            let members = member_ids(broker, client, group, std::slice::from_ref(topic)).await?;
             let at = members.iter().position(|member| member == client_id);
             at.map_or(0..0, |at| share(queues, at as u32, members.len() as u32))
         }

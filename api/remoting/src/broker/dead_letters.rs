@@ -4,13 +4,12 @@
 use edge::caller::Caller;
 use edge::convert::status::Fault;
 use edge::messaging::resolve;
-use machine::access::Action::Subscribe;
 use machine::command::Abandoned;
 use machine::names::QueueOffset;
 use machine::request::RequestError;
 use tokio::time::Instant;
 
-use super::{Broker, Needs};
+use super::Broker;
 use crate::commands::Refusal;
 use crate::message::number::queued;
 
@@ -34,8 +33,7 @@ pub async fn abandon(
         Some((queue, offset, topic, *topic.queues.get(queue.number as usize)?))
     });
     let Some((queue, offset, topic, holder)) = found else { return Ok(false) };
-    let needs = Needs { topic: Some((topic.name.as_str(), &[Subscribe])), group: Some(group) };
-    edge.access.admit(caller, &needs)?;
+    broker.admit_by_number(caller, &topic.name)?;
     let consumer = resolve::known_consumer(&edge.node, group, deadline).await?;
     let queues = resolve::dead_letter_queues(&edge.node, &consumer, &[holder], deadline).await?;
     let message = Abandoned {

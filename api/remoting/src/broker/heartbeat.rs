@@ -3,17 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use edge::access::permission;
 use edge::caller::Caller;
 use edge::delivery::filter;
 use edge::messaging::resolve;
 use edge::remote::clients_of;
+use machine::access::Action::Subscribe;
+use machine::access::Target;
 use machine::catalog::ConsumerGroup;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
-use super::members::Subscription;
+use super::Broker;
+use super::members::Member;
 use super::own_topics::create_retry_topic;
-use super::{Broker, Needs};
+use super::view::Subscription;
 use crate::commands::consumers::{self, ConsumerData, FilterCheck, Heartbeat, SubscriptionData};
 use crate::commands::{Code, Refusal, Reply, check_length, name, pull};
 use crate::frame::Fields;
@@ -23,7 +27,7 @@ use crate::server::client::Client;
 /// Notes all groups and subscriptions of a client. A new consumer group is created, with a topic for its retries.
 ///
 /// # Errors
-/// If a consumer group cannot be served. The others are.
+/// If a consumer group or a subscription cannot be served. The others are.
 pub async fn heartbeat(
     broker: &Broker,
     client: &Arc<Client>,
@@ -40,12 +44,10 @@ pub async fn heartbeat(
         return Err(Refusal::parameter(why));
     }
     check_length("clientID", &heartbeat.client_id)?;
-    broker.edge.access.admit(caller, &Needs::default())?;
-    client.identify(&heartbeat.client_id);
-    broker.members.connected(&heartbeat.client_id, client);
+    broker.members.connected(client.identify(&heartbeat.client_id), client);
     for producer in &heartbeat.producer_data_set {
         check_length("groupName", &producer.group_name)?;
-        broker.members.produces(&producer.group_name, client);
+        broker.members.produces(&producer.group_name, client, broker.edge.access.user_of(caller));
     }
     let (mut named, mut refused) = (Vec::new(), None);
     for consumer in heartbeat.consumer_data_set {
@@ -60,7 +62,7 @@ pub async fn heartbeat(
     }
     for left in client.named_groups.note(named, Instant::now()) {
         // No client would read its share of the queues.
-        broker.members.left(&left, &heartbeat.client_id, client);
+        broker.members.left(&left, client);
     }
     refused.map_or_else(|| Ok(Reply::done()), Err)
 }
@@ -73,7 +75,7 @@ async fn join(
     consumer: ConsumerData,
 ) -> Result<(), Refusal> {
     let (edge, name) = (&broker.edge, consumer.group_name.as_str());
-    edge.access.admit(caller, &Needs { group: Some(name), topic: None })?;
+    edge.access.admit(caller, &vec![permission::group(name, &[Subscribe])])?;
     consumer.manner.check()?;
     let subscriptions = &consumer.subscription_data_set;
     let bytes: usize = subscriptions.iter().map(|it| it.topic.len() + it.sub_string.len()).sum();
@@ -100,10 +102,18 @@ async fn join(
     }
     resolve::consumer(edge, caller, name, false, deadline).await?;
     create_retry_topic(broker, caller, name).await?;
-    let subscriptions = consumer.subscription_data_set.into_iter().map(subscription);
-    let subscriptions: BTreeMap<_, _> = subscriptions.collect();
-    broker.members.join(name, client_id, client, consumer.manner, subscriptions);
-    Ok(())
+    // All clients of the consumer group get the filter of a subscription.
+    let (mut subscriptions, mut refused) = (BTreeMap::new(), None);
+    for (topic, wanted) in consumer.subscription_data_set.into_iter().map(subscription) {
+        let admitted = edge.access.admit(caller, &vec![permission::topic(&topic, &[Subscribe])]);
+        match admitted {
+            Ok(()) => drop(subscriptions.insert(topic, wanted)),
+            Err(fault) => refused = refused.or(Some(fault)),
+        }
+    }
+    let member = Member { client: client.clone(), user: edge.access.user_of(caller) };
+    broker.members.join(name, client_id, member, consumer.manner, subscriptions);
+    refused.map_or(Ok(()), |fault| Err(fault.into()))
 }
 
 fn subscription(data: SubscriptionData) -> (String, Subscription) {
@@ -113,11 +123,11 @@ fn subscription(data: SubscriptionData) -> (String, Subscription) {
     (data.topic, subscription)
 }
 
-/// Removes a client from the groups that it names. First its last offsets are written: the next client that reads its queues may
-/// ask another node.
+/// Removes a client of the caller's user from the groups that it names. First its last offsets are written: the next client that
+/// reads its queues may ask another node.
 ///
 /// # Errors
-/// If it may not.
+/// If the request names no client.
 pub async fn unregister(
     broker: &Broker,
     client: &Arc<Client>,
@@ -129,10 +139,9 @@ pub async fn unregister(
         broker.members.stops_producing(group, client);
     }
     if let Some(group) = fields.get("consumerGroup") {
-        broker.edge.access.admit(caller, &Needs { group: Some(group), topic: None })?;
         // The client does not wait longer, and the offsets are written later.
         let _ = timeout(LAST_COMMITS_WAIT, broker.commits.write_of(&broker.edge, group)).await;
-        broker.members.leave(group, client_id);
+        broker.members.leave(group, client_id, broker.edge.access.user_of(caller).as_ref());
     }
     Ok(Reply::done())
 }
@@ -149,17 +158,24 @@ pub async fn members(
     fields: &Fields,
 ) -> Result<Reply, Refusal> {
     let name = name(fields, "consumerGroup")?;
-    broker.edge.access.admit(caller, &Needs { group: Some(name), topic: None })?;
-    let members = member_ids(broker, client, name).await?;
+    let mut topics = broker.members.topics(name, client);
+    topics.retain(|topic| broker.edge.access.may(caller, Subscribe, Target::topic(topic)));
+    let members = member_ids(broker, client, name, &topics).await?;
     Ok(Reply::body(json!({ "consumerIdList": members }).to_string().into_bytes()))
 }
 
-/// The ids of the clients of a consumer group, in ascending order. `client`: one of them.
+/// The ids of the clients of a consumer group, in ascending order. `client`: one of them. A client that may not read one of `topics`
+/// is left out: nobody would read its share of the queues.
 ///
 /// # Errors
 /// If a client may be missing.
-pub async fn member_ids(broker: &Broker, client: &Client, name: &str) -> Result<Vec<String>, Refusal> {
-    let view = broker.group(name).await;
+pub async fn member_ids(
+    broker: &Broker,
+    client: &Client,
+    name: &str,
+    topics: &[String],
+) -> Result<Vec<String>, Refusal> {
+    let view = broker.readers(name, topics).await;
     let lacks = |why: &str| Err(Refusal::Error(Code::SystemError, format!("consumer group {name} {why}")));
     let is_older = |group: &ConsumerGroup| group.created_ms < broker.started_ms;
     if !view.is_settled && broker.edge.node.catalog().consumers.get(name).is_some_and(is_older) {

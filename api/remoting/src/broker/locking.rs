@@ -10,10 +10,10 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::Broker;
 use super::commits::Key;
 use super::locks::Wish;
 use super::neighbours::{Question, Told, ask, ask_others};
-use super::{Broker, Needs};
 use crate::commands::consumers::{self, LockRequest, MessageQueue};
 use crate::commands::{Code, Refusal, Reply, check_length};
 use crate::limits::{
@@ -145,7 +145,7 @@ impl Broker {
 /// If a broker group has no leader now. The client then relies on the locks that it has.
 pub async fn lock(broker: &Broker, client: &Client, caller: &Caller, body: &[u8]) -> Result<Reply, Refusal> {
     let deadline = Instant::now() + LOCK_WAIT;
-    let asked = admitted(broker, caller, body)?;
+    let (asked, user) = (read(body)?, user_name(broker, caller));
     // An earlier request to unlock a queue must not remove the new lock: two clients would read the queue.
     if timeout_at(deadline, client.unlocks.ended(&keys(&asked))).await.is_err() {
         let why = "earlier requests of this client still unlock queues: try again";
@@ -160,7 +160,7 @@ pub async fn lock(broker: &Broker, client: &Client, caller: &Caller, body: &[u8]
         let _ = resolve::known_topic(&broker.edge.node, topic, deadline).await;
     }
     let locked = loop {
-        if let Some(wishes) = by_leader(broker, &asked)
+        if let Some(wishes) = by_leader(broker, &asked, user.as_deref())
             && let Some(locked) = ask_leaders(broker, wishes, deadline).await
         {
             break locked;
@@ -195,30 +195,33 @@ async fn ask_leaders(
 /// node, and would get messages again that this one has processed.
 ///
 /// # Errors
-/// If it may not.
+/// If the body is invalid.
 pub async fn unlock(broker: &Broker, caller: &Caller, body: &[u8]) -> Result<Reply, Refusal> {
-    let LockRequest { consumer_group: group, client_id, mq_set } = admitted(broker, caller, body)?;
+    let LockRequest { consumer_group: group, client_id, mq_set } = read(body)?;
     let deadline = Instant::now() + LOCK_WAIT;
     // Without a leader, the offsets are written later. The client waits 1 s for the answer.
     let written = broker.commits.write_of(&broker.edge, &group);
     let _ = timeout_at(deadline - LOCK_COPY_WAIT, written).await;
     let queues = mq_set.into_iter().map(|queue| (queue.topic, queue.queue_id)).collect();
-    let question = Question::Unlock(Wish { group, client_id, queues });
+    let question = Question::Unlock(Wish { group, client_id, user: user_name(broker, caller), queues });
     // A lock that a node does not hear of ends by itself.
     let nodes = broker.edge.live_nodes();
     join_all(nodes.iter().map(|node| ask(&broker.edge, node.id, &question, deadline))).await;
     Ok(Reply::done())
 }
 
-fn admitted(broker: &Broker, caller: &Caller, body: &[u8]) -> Result<LockRequest, Refusal> {
+fn user_name(broker: &Broker, caller: &Caller) -> Option<String> {
+    broker.edge.access.user_of(caller).map(|user| user.name)
+}
+
+fn read(body: &[u8]) -> Result<LockRequest, Refusal> {
     let asked: LockRequest = consumers::read(body)?;
     check_length("clientId", &asked.client_id)?;
-    broker.edge.access.admit(caller, &Needs { group: Some(&asked.consumer_group), topic: None })?;
     Ok(asked)
 }
 
 /// The wish for each leader. `None` if a queue has none now. Queues that do not exist are left out.
-fn by_leader(broker: &Broker, asked: &LockRequest) -> Option<BTreeMap<NodeId, Wish>> {
+fn by_leader(broker: &Broker, asked: &LockRequest, user: Option<&str>) -> Option<BTreeMap<NodeId, Wish>> {
     let catalog = broker.edge.node.catalog();
     let mut wishes: BTreeMap<NodeId, Wish> = BTreeMap::new();
     for MessageQueue { topic, queue_id, .. } in &asked.mq_set {
@@ -227,6 +230,7 @@ fn by_leader(broker: &Broker, asked: &LockRequest) -> Option<BTreeMap<NodeId, Wi
         let wish = wishes.entry(broker.edge.node.leader_of(*group)?).or_insert_with(|| Wish {
             group: asked.consumer_group.clone(),
             client_id: asked.client_id.clone(),
+            user: user.map(str::to_owned),
             queues: Vec::new(),
         });
         wish.queues.push((topic.clone(), *queue_id));

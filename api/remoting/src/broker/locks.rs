@@ -19,6 +19,9 @@ pub struct Wish {
     pub group: String,
     /// The client.
     pub client_id: String,
+    /// The name of its user. `None` from a node without access control, or of version 0.2.0.
+    #[serde(default)]
+    pub user: Option<String>,
     /// The queues: topic and number.
     pub queues: Vec<(String, u32)>,
 }
@@ -32,12 +35,25 @@ pub struct Given {
     pub left_ms: u64,
 }
 
-/// The queues that are locked by a consumer group, a client and the end of the locks.
-type LocksByClient<'a> = BTreeMap<(&'a str, &'a str, Instant), Vec<(String, u32)>>;
+/// The queues that are locked by a consumer group, a client, its user and the end of the locks.
+type LocksByClient<'a> = BTreeMap<(&'a str, &'a str, Option<&'a str>, Instant), Vec<(String, u32)>>;
 
 struct Lock {
     client_id: String,
+    user: Option<String>,
     until: Instant,
+}
+
+impl Lock {
+    fn new(wish: &Wish, until: Instant) -> Lock {
+        Lock { client_id: wish.client_id.clone(), user: wish.user.clone(), until }
+    }
+
+    /// Whether the client of a wish has it. Another user cannot renew or remove it by naming the same client id.
+    fn is_of(&self, wish: &Wish) -> bool {
+        let users = self.user.as_ref().zip(wish.user.as_ref());
+        self.client_id == wish.client_id && users.is_none_or(|(one, other)| one == other)
+    }
 }
 
 type Key = (String, String, u32);
@@ -60,11 +76,11 @@ impl Locks {
         for (topic, queue) in &wish.queues {
             let key = (wish.group.clone(), topic.clone(), *queue);
             let is_free = match locks.get(&key) {
-                Some(lock) => lock.until <= now || lock.client_id == wish.client_id,
+                Some(lock) => lock.until <= now || lock.is_of(wish),
                 None => locks.len() < LOCKS_MAX,
             };
             if is_free {
-                locks.insert(key, Lock { client_id: wish.client_id.clone(), until: now + LOCK_TIME });
+                locks.insert(key, Lock::new(wish, now + LOCK_TIME));
                 locked.push((topic.clone(), *queue));
             }
         }
@@ -75,7 +91,7 @@ impl Locks {
     pub fn copy(&self, given: &Wish, now: Instant) {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
         for (topic, queue) in given.queues.iter().take(LOCKS_MAX.saturating_sub(locks.len())) {
-            let lock = Lock { client_id: given.client_id.clone(), until: now + LOCK_TIME };
+            let lock = Lock::new(given, now + LOCK_TIME);
             locks.insert((given.group.clone(), topic.clone(), *queue), lock);
         }
     }
@@ -86,11 +102,18 @@ impl Locks {
         let mut given = LocksByClient::new();
         let valid = locks.iter().filter(|(_, lock)| lock.until > now);
         for ((group, topic, queue), lock) in valid.take(LOCKS_TOLD_MAX) {
-            let of_client = given.entry((group.as_str(), lock.client_id.as_str(), lock.until)).or_default();
+            let of_client = given
+                .entry((group.as_str(), lock.client_id.as_str(), lock.user.as_deref(), lock.until))
+                .or_default();
             of_client.push((topic.clone(), *queue));
         }
-        let given = given.into_iter().map(|((group, client_id, until), queues)| Given {
-            locks: Wish { group: group.to_owned(), client_id: client_id.to_owned(), queues },
+        let given = given.into_iter().map(|((group, client_id, user, until), queues)| Given {
+            locks: Wish {
+                group: group.to_owned(),
+                client_id: client_id.to_owned(),
+                user: user.map(str::to_owned),
+                queues,
+            },
             left_ms: (until - now).as_millis() as u64,
         });
         given.collect()
@@ -99,12 +122,12 @@ impl Locks {
     /// Notes the locks that another node knows. Those that were given last count.
     pub fn learn(&self, given: Vec<Given>, now: Instant) {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
-        for Given { locks: Wish { group, client_id, queues }, left_ms } in given {
+        for Given { locks: wish, left_ms } in given {
             let until = now + Duration::from_millis(left_ms).min(LOCK_TIME);
-            for (topic, queue) in queues.into_iter().take(LOCKS_MAX.saturating_sub(locks.len())) {
-                let key = (group.clone(), topic, queue);
+            for (topic, queue) in wish.queues.iter().take(LOCKS_MAX.saturating_sub(locks.len())) {
+                let key = (wish.group.clone(), topic.clone(), *queue);
                 if locks.get(&key).is_none_or(|known| known.until < until) {
-                    locks.insert(key, Lock { client_id: client_id.clone(), until });
+                    locks.insert(key, Lock::new(&wish, until));
                 }
             }
         }
@@ -115,7 +138,7 @@ impl Locks {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
         for (topic, queue) in &wish.queues {
             let key = (wish.group.clone(), topic.clone(), *queue);
-            if locks.get(&key).is_some_and(|lock| lock.client_id == wish.client_id) {
+            if locks.get(&key).is_some_and(|lock| lock.is_of(wish)) {
                 locks.remove(&key);
             }
         }
@@ -130,7 +153,7 @@ mod tests {
 
     fn wish(client_id: &str, queues: &[u32]) -> Wish {
         let queues = queues.iter().map(|queue| ("orders".to_owned(), *queue)).collect();
-        Wish { group: "g".to_owned(), client_id: client_id.to_owned(), queues }
+        Wish { group: "g".to_owned(), client_id: client_id.to_owned(), user: None, queues }
     }
 
     #[tokio::test]

@@ -6,78 +6,52 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
-use proto::v2::FilterExpression;
-use serde::{Deserialize, Serialize};
+use edge::access::known_user::KnownUser;
 use tokio::sync::Notify;
 
+use super::view::{GroupView, Subscription};
 use crate::commands::consumers::Manner;
 use crate::commands::request::NOTIFY_CONSUMER_IDS_CHANGED;
 use crate::frame::Fields;
 use crate::limits::{GROUPS_PER_CLIENT_MAX, SUBSCRIPTIONS_MAX};
 use crate::server::client::Client;
 
-/// The subscription of a consumer group to a topic.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Subscription {
-    /// Increases with every change.
-    pub version: i64,
-    /// The kind of the filter, by its number in the newer protocol.
-    pub kind: i32,
-    /// The filter.
-    pub expression: String,
+/// A connection in a group, and the user that has brought it there. `None` without access control.
+#[derive(Clone)]
+pub struct Member {
+    /// The connection.
+    pub client: Arc<Client>,
+    /// The user.
+    pub user: Option<KnownUser>,
 }
 
-impl Subscription {
-    /// The filter as in the newer protocol.
-    pub fn filter(&self) -> FilterExpression {
-        FilterExpression { r#type: self.kind, expression: self.expression.clone() }
-    }
+/// A client in a consumer group.
+struct Consumer {
+    member: Member,
+    /// The topics of its subscriptions.
+    topics: Vec<String>,
 }
 
-/// A consumer group, as one or several nodes know it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupView {
-    /// The ids of its clients.
-    pub members: Vec<String>,
-    /// The subscriptions by topic.
-    pub subscriptions: BTreeMap<String, Subscription>,
-    /// Whether `members` may lack clients: they read before their first heartbeat, or their node does not answer.
-    pub lacks_members: bool,
-    /// Whether one of the nodes has run long enough for all clients to connect again. Older versions do not report it.
-    #[serde(default)]
-    pub is_settled: bool,
-}
+/// The id of a client, and the name of its user: a user cannot replace or remove a client of another one.
+type ClientKey = (String, Option<String>);
 
-impl GroupView {
-    /// Adds what another node knows.
-    pub fn merge(&mut self, other: GroupView) {
-        self.members.extend(other.members);
-        self.members.sort_unstable();
-        self.members.dedup();
-        for (topic, subscription) in other.subscriptions {
-            let known = self.subscriptions.entry(topic).or_default();
-            if known.version <= subscription.version {
-                *known = subscription;
-            }
-        }
-        self.lacks_members |= other.lacks_members;
-        self.is_settled |= other.is_settled;
-    }
+fn key(client_id: &str, user: Option<&KnownUser>) -> ClientKey {
+    (client_id.to_owned(), user.map(|user| user.name.clone()))
 }
 
 #[derive(Default)]
 struct Group {
-    members: BTreeMap<String, Arc<Client>>,
+    members: BTreeMap<ClientKey, Consumer>,
     subscriptions: BTreeMap<String, Subscription>,
     manner: Manner,
     /// Connections that read before their first heartbeat.
-    strangers: Vec<Weak<Client>>,
+    strangers: Vec<(Weak<Client>, Option<KnownUser>)>,
 }
 
 impl Group {
     fn forget_strangers(&mut self) {
         let is_stranger = |client: Arc<Client>| client.id().is_none() && !client.gone.is_cancelled();
-        self.strangers.retain(|client| client.upgrade().is_some_and(is_stranger));
+        self.strangers.retain(|(client, _)| client.upgrade().is_some_and(is_stranger));
     }
 
     fn is_empty(&self) -> bool {
@@ -88,9 +62,9 @@ impl Group {
 #[derive(Default)]
 struct Groups {
     consumers: HashMap<String, Group>,
-    producers: HashMap<String, Vec<Arc<Client>>>,
-    /// The clients that have sent a heartbeat, by id.
-    clients: HashMap<String, Arc<Client>>,
+    producers: HashMap<String, Vec<Member>>,
+    /// The connections that have named a client id, by that id, the newest last.
+    clients: HashMap<String, Vec<Arc<Client>>>,
     /// Consumer groups whose members or subscriptions have changed since the last [`Members::take_changed`].
     changed: BTreeSet<String>,
 }
@@ -120,13 +94,17 @@ impl Members {
     pub fn connected(&self, client_id: &str, client: &Arc<Client>) {
         let mut groups = self.lock();
         if !client.gone.is_cancelled() {
-            groups.clients.insert(client_id.to_owned(), client.clone());
+            let known = groups.clients.entry(client_id.to_owned()).or_default();
+            if !known.iter().any(|it| Arc::ptr_eq(it, client)) {
+                known.push(client.clone());
+            }
         }
     }
 
-    /// The connection of a client that has sent a heartbeat.
-    pub fn client(&self, client_id: &str) -> Option<Arc<Client>> {
-        self.lock().clients.get(client_id).filter(|client| client.is_connected()).cloned()
+    /// The connections that have named a client id, the newest last.
+    pub fn clients(&self, client_id: &str) -> Vec<Arc<Client>> {
+        let groups = self.lock();
+        groups.clients.get(client_id).into_iter().flatten().filter(|it| it.is_connected()).cloned().collect()
     }
 
     /// Notes a heartbeat of a consumer. Tells all members if something has changed.
@@ -134,20 +112,22 @@ impl Members {
         &self,
         group: &str,
         client_id: &str,
-        client: &Arc<Client>,
+        member: Member,
         manner: Manner,
         subscriptions: BTreeMap<String, Subscription>,
     ) {
         let mut groups = self.lock();
-        if client.gone.is_cancelled() {
+        if member.client.gone.is_cancelled() {
             return;
         }
         let known = groups.consumers.entry(group.to_owned()).or_default();
         known.manner = manner;
-        let is_new = known.members.insert(client_id.to_owned(), client.clone()).is_none();
+        let (key, topics) = (key(client_id, member.user.as_ref()), subscriptions.keys().cloned().collect());
+        let is_new = known.members.insert(key, Consumer { member, topics }).is_none();
         let mut is_changed = false;
         if known.subscriptions.len() + subscriptions.len() > SUBSCRIPTIONS_MAX {
-            known.subscriptions.retain(|topic, _| subscriptions.contains_key(topic));
+            let read: BTreeSet<&String> = known.members.values().flat_map(|it| &it.topics).collect();
+            known.subscriptions.retain(|topic, _| read.contains(topic));
         }
         for (topic, subscription) in subscriptions {
             let before = known.subscriptions.entry(topic).or_default();
@@ -165,37 +145,40 @@ impl Members {
     }
 
     /// Notes a client that reads for a consumer group, perhaps before its first heartbeat.
-    pub fn reads(&self, group: &str, client: &Arc<Client>) {
+    pub fn reads(&self, group: &str, client: &Arc<Client>, user: Option<KnownUser>) {
         if client.id().is_some() {
             return;
         }
         let mut groups = self.lock();
         let known = groups.consumers.entry(group.to_owned()).or_default();
         known.forget_strangers();
-        if !known.strangers.iter().any(|stranger| std::ptr::eq(stranger.as_ptr(), Arc::as_ptr(client))) {
-            known.strangers.push(Arc::downgrade(client));
+        if !known.strangers.iter().any(|(stranger, _)| std::ptr::eq(stranger.as_ptr(), Arc::as_ptr(client))) {
+            known.strangers.push((Arc::downgrade(client), user));
         }
     }
 
-    /// Removes a client from a consumer group.
-    pub fn leave(&self, group: &str, client_id: &str) {
+    /// Removes the client of a user from a consumer group.
+    pub fn leave(&self, group: &str, client_id: &str, user: Option<&KnownUser>) {
+        let leaving = key(client_id, user);
+        self.remove(group, |key, _| *key == leaving);
+    }
+
+    /// Removes a connection from a consumer group. A client that has connected again stays.
+    pub fn left(&self, group: &str, client: &Arc<Client>) {
+        self.remove(group, |_, member| Arc::ptr_eq(&member.client, client));
+    }
+
+    fn remove(&self, group: &str, leaves: impl Fn(&ClientKey, &Member) -> bool) {
         let mut groups = self.lock();
-        if let Some(known) = groups.consumers.get_mut(group)
-            && known.members.remove(client_id).is_some()
-        {
-            tell(group, known);
-            self.note_change(&mut groups, group);
+        if let Some(known) = groups.consumers.get_mut(group) {
+            let before = known.members.len();
+            known.members.retain(|key, it| !leaves(key, &it.member));
+            if known.members.len() < before {
+                tell(group, known);
+                self.note_change(&mut groups, group);
+            }
         }
         groups.consumers.retain(|_, group| !group.is_empty());
-    }
-
-    /// Removes a connection from a consumer group, unless the client has connected again.
-    pub fn left(&self, group: &str, client_id: &str, client: &Arc<Client>) {
-        let is_it = |known: &Group| known.members.get(client_id).is_some_and(|it| Arc::ptr_eq(it, client));
-        let is_member = self.lock().consumers.get(group).is_some_and(is_it);
-        if is_member {
-            self.leave(group, client_id);
-        }
     }
 
     /// Removes a connection from all groups, after its end. A client that has connected again stays.
@@ -204,7 +187,7 @@ impl Members {
         let mut left = Vec::new();
         groups.consumers.retain(|name, group| {
             let before = group.members.len();
-            group.members.retain(|_, member| !Arc::ptr_eq(member, client));
+            group.members.retain(|_, it| !Arc::ptr_eq(&it.member.client, client));
             group.forget_strangers();
             if group.members.len() < before {
                 tell(name, group);
@@ -216,12 +199,14 @@ impl Members {
             self.note_change(&mut groups, &name);
         }
         for id in client.id().into_iter().chain(client.replies_to.get().map(String::as_str)) {
-            if groups.clients.get(id).is_some_and(|known| Arc::ptr_eq(known, client)) {
+            let Some(known) = groups.clients.get_mut(id) else { continue };
+            known.retain(|it| !Arc::ptr_eq(it, client));
+            if known.is_empty() {
                 groups.clients.remove(id);
             }
         }
         groups.producers.retain(|_, clients| {
-            clients.retain(|producer| !Arc::ptr_eq(producer, client));
+            clients.retain(|producer| !Arc::ptr_eq(&producer.client, client));
             !clients.is_empty()
         });
     }
@@ -267,11 +252,24 @@ impl Members {
             return GroupView { is_settled, ..GroupView::default() };
         };
         group.forget_strangers();
+        let user = |((id, _), it): (&ClientKey, &Consumer)| Some((id.clone(), it.member.user.clone()?));
         GroupView {
-            members: group.members.keys().cloned().collect(),
+            members: group.members.keys().map(|(id, _)| id.clone()).collect(),
+            users: group.members.iter().filter_map(user).collect(),
+            strangers: group.strangers.iter().filter_map(|(_, user)| user.clone()).collect(),
             subscriptions: group.subscriptions.clone(),
             lacks_members: !group.strangers.is_empty(),
             is_settled,
+        }
+    }
+
+    /// The topics that a connection reads for a consumer group. Before its heartbeat: those of all clients here.
+    pub fn topics(&self, group: &str, client: &Client) -> Vec<String> {
+        let groups = self.lock();
+        let Some(group) = groups.consumers.get(group) else { return Vec::new() };
+        match group.members.values().find(|it| std::ptr::eq(Arc::as_ptr(&it.member.client), client)) {
+            Some(own) => own.topics.clone(),
+            None => group.subscriptions.keys().cloned().collect(),
         }
     }
 
@@ -281,17 +279,22 @@ impl Members {
     }
 
     /// Notes a client of a producer group. A client in too many groups is not noted.
-    pub fn produces(&self, group: &str, client: &Arc<Client>) {
+    pub fn produces(&self, group: &str, client: &Arc<Client>, user: Option<KnownUser>) {
         let mut groups = self.lock();
         if client.gone.is_cancelled() {
             return;
         }
         let known = groups.producers.get(group);
-        let is_known = known.is_some_and(|known| known.iter().any(|producer| Arc::ptr_eq(producer, client)));
+        let is_it = |producer: &Member| Arc::ptr_eq(&producer.client, client) && producer.user == user;
+        let is_known = known.is_some_and(|known| known.iter().any(is_it));
         // The lock makes the two steps one.
         if !is_known && client.producer_groups.load(Ordering::Relaxed) < GROUPS_PER_CLIENT_MAX {
             client.producer_groups.fetch_add(1, Ordering::Relaxed);
-            groups.producers.entry(group.to_owned()).or_default().push(client.clone());
+            groups
+                .producers
+                .entry(group.to_owned())
+                .or_default()
+                .push(Member { client: client.clone(), user });
         }
     }
 
@@ -300,7 +303,7 @@ impl Members {
         let mut groups = self.lock();
         if let Some(clients) = groups.producers.get_mut(group) {
             let before = clients.len();
-            clients.retain(|producer| !Arc::ptr_eq(producer, client));
+            clients.retain(|producer| !Arc::ptr_eq(&producer.client, client));
             client.producer_groups.fetch_sub(before - clients.len(), Ordering::Relaxed);
             if clients.is_empty() {
                 groups.producers.remove(group);
@@ -309,15 +312,15 @@ impl Members {
     }
 
     /// The clients of a producer group.
-    pub fn producers(&self, group: &str) -> Vec<Arc<Client>> {
+    pub fn producers(&self, group: &str) -> Vec<Member> {
         self.lock().producers.get(group).cloned().unwrap_or_default()
     }
 
     /// The clients of a consumer group by id, and how they read.
-    pub fn consumers(&self, group: &str) -> (Vec<(String, Arc<Client>)>, Manner) {
+    pub fn consumers(&self, group: &str) -> (Vec<(String, Member)>, Manner) {
         let groups = self.lock();
         let Some(group) = groups.consumers.get(group) else { return Default::default() };
-        let clients = group.members.iter().map(|(id, client)| (id.clone(), client.clone()));
+        let clients = group.members.iter().map(|((id, _), it)| (id.clone(), it.member.clone()));
         (clients.collect(), group.manner.clone())
     }
 
@@ -340,8 +343,8 @@ impl Members {
 
 /// Tells all members of a consumer group to share out the queues again. One that misses it does so after 20 s.
 fn tell(name: &str, group: &Group) {
-    for client in group.members.values() {
+    for consumer in group.members.values() {
         let fields = Fields::from([("consumerGroup", name)]);
-        client.request(NOTIFY_CONSUMER_IDS_CHANGED, fields, Bytes::new());
+        consumer.member.client.request(NOTIFY_CONSUMER_IDS_CHANGED, fields, Bytes::new());
     }
 }

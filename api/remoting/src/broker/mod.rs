@@ -1,4 +1,5 @@
-//! Answers requests, each by its code. Sends and reads take the same way through the edge as those of gRPC clients.
+//! Answers requests, each by its code, once it has passed the table of [`permissions`]. Sends and reads take the same way through
+//! the edge as those of gRPC clients.
 //!
 //! A queue has the same number and the same offsets in both protocols. Any node answers for any queue. The committed offset of an
 //! older consumer is the cursor of its consumer group; gRPC consumers of the same group would lease messages behind it, so a
@@ -6,6 +7,7 @@
 
 mod administration;
 mod assignment;
+pub mod awaited;
 pub mod callers;
 pub mod commits;
 mod dead_letters;
@@ -16,26 +18,26 @@ mod members;
 pub mod neighbours;
 mod offsets;
 pub mod own_topics;
+mod permissions;
 mod pull;
 mod recall;
 pub mod reply;
 mod retry;
 mod send;
 mod transactions;
+mod view;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use edge::access::permission::{self, Names, NeedsPermission, RequiredPermission};
 use edge::caller::Caller;
 use edge::convert::status::Fault;
 use edge::port::usage::{LimitedResource, Reservation};
 use edge::remoting::RemotingClients;
 use edge::state::EdgeState;
 use futures::future::BoxFuture;
-use machine::access::Action;
 use machine::request::Transaction;
 use raft::clock;
 use store::record::MessageRecord;
@@ -114,19 +116,26 @@ impl Broker {
         asked: Frame,
     ) -> BoxFuture<'static, Option<Outgoing>> {
         let caller = callers::caller(&client, &asked, self.signer(&asked));
-        let is_noted = asked.code == request::UPDATE_CONSUMER_OFFSET
+        let admitted = self.admit(&caller, &asked);
+        let is = |code: i32| asked.code == code && admitted.is_ok();
+        let is_noted = is(request::UPDATE_CONSUMER_OFFSET)
             && asked.is_one_way()
-            && offsets::note(&self, &caller, &asked.fields) == Ok(true);
-        let unlocking = (asked.code == request::UNLOCK_BATCH_MQ).then(|| client.unlocks.begin(&asked.body));
+            && offsets::note(&self, &asked.fields) == Ok(true);
+        let unlocking = is(request::UNLOCK_BATCH_MQ).then(|| client.unlocks.begin(&asked.body));
         Box::pin(async move {
             let _unlocking = unlocking;
             if is_noted {
                 return None;
             }
             let pending = Pending::new(&self, &client, &asked);
-            let replied = match pending.refusal(&self) {
-                Some(refusal) => Err(refusal),
-                None => self.reply(&client, &caller, asked).await,
+            let replied = match (pending.refusal(&self), admitted) {
+                (None, Err(Refusal::Error(Code::NoPermission, _)))
+                    if asked.code == request::GET_ROUTEINFO_BY_TOPIC =>
+                {
+                    Ok(names::refused_route(&self))
+                }
+                (Some(refusal), _) | (None, Err(refusal)) => Err(refusal),
+                (None, Ok(())) => self.reply(&client, &caller, asked).await,
             };
             pending.answer(&self, &client, replied)
         })
@@ -136,7 +145,7 @@ impl Broker {
     pub async fn respond_to_send(&self, client: &Arc<Client>, asked: Frame) -> Option<Outgoing> {
         let caller = callers::caller(client, &asked, self.signer(&asked));
         let pending = Pending::new(self, client, &asked);
-        let replied = match pending.refusal(self) {
+        let replied = match pending.refusal(self).or_else(|| self.admit(caller.as_ref(), &asked).err()) {
             Some(refusal) => Err(refusal),
             None => send::send(self, client, &caller, asked).await,
         };
@@ -154,7 +163,7 @@ impl Broker {
             request::PULL_MESSAGE | request::LITE_PULL_MESSAGE => {
                 pull::pull(self, client, caller, &asked.fields).await
             }
-            request::QUERY_CONSUMER_OFFSET => offsets::committed(self, caller, &asked.fields).await,
+            request::QUERY_CONSUMER_OFFSET => offsets::committed(self, &asked.fields).await,
             request::UPDATE_CONSUMER_OFFSET => offsets::commit(self, caller, &asked.fields).await,
             request::SEARCH_OFFSET_BY_TIMESTAMP => offsets::at_time(self, caller, &asked.fields).await,
             request::GET_MAX_OFFSET => offsets::end(self, caller, &asked.fields).await,
@@ -297,23 +306,6 @@ pub fn signed_content(asked: &Frame) -> Vec<u8> {
     let mut content: Vec<u8> = signed.flat_map(|(_, value)| value.bytes()).collect();
     content.extend_from_slice(&asked.body);
     content
-}
-
-/// The permissions that a request requires.
-#[derive(Clone, Debug, Default)]
-pub struct Needs<'n> {
-    /// A topic, and actions of which one is enough.
-    pub topic: Option<(&'n str, &'static [Action])>,
-    /// A consumer group to read for.
-    pub group: Option<&'n str>,
-}
-
-impl NeedsPermission for Needs<'_> {
-    fn permissions<'a>(&'a self, _: &Names<'a>) -> Vec<RequiredPermission<'a>> {
-        let topic = self.topic.map(|(name, actions)| permission::topic(name, actions));
-        let group = self.group.map(|name| permission::group(name, &[Action::Subscribe]));
-        topic.into_iter().chain(group).collect()
-    }
 }
 
 #[cfg(test)]

@@ -2,16 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use edge::access::known_user::{KnownUser, may};
 use edge::remote::ask_remoting;
 use edge::state::EdgeState;
 use futures::future::join_all;
+use machine::access::{Action, Target};
 use machine::names::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::locks::{Given, Wish};
-use super::members::GroupView;
 use super::reply::Answer;
+use super::view::GroupView;
 use super::{Broker, administration};
 use crate::limits::{NEIGHBOUR_WAIT, RECONNECT_WAIT};
 
@@ -86,7 +88,17 @@ fn is_silent(nodes: &[NodeId], live: &[NodeId], told: &BTreeMap<NodeId, Told>) -
 impl Broker {
     /// A consumer group, as all nodes know it.
     pub async fn group(&self, name: &str) -> GroupView {
-        let mut view = self.members.view(name);
+        self.readers(name, &[]).await
+    }
+
+    /// As [`Broker::group`], without the clients whose users may not read all of these topics for it.
+    pub async fn readers(&self, name: &str, topics: &[String]) -> GroupView {
+        let catalog = self.edge.node.catalog();
+        let reads = |user: &KnownUser| {
+            let mut targets = topics.iter().map(|topic| Target::topic(topic)).chain([Target::group(name)]);
+            targets.all(|target| may(Some(user), &catalog, Action::Subscribe, target))
+        };
+        let mut view = self.members.view(name).only_of(reads);
         let deadline = Instant::now() + NEIGHBOUR_WAIT;
         let told = ask_others(&self.edge, &Question::Group(name.to_owned()), deadline).await;
         let live: Vec<NodeId> = self.edge.live_nodes().iter().map(|node| node.id).collect();
@@ -94,7 +106,7 @@ impl Broker {
         view.lacks_members |= is_silent(&sharing, &live, &told);
         for told in told.into_values() {
             if let Told::Group(other) = told {
-                view.merge(other);
+                view.merge(other.only_of(reads));
             }
         }
         view
@@ -137,7 +149,7 @@ impl Broker {
                 self.members.changed_elsewhere(&groups);
                 Told::Noted
             }
-            Question::Client(id) => Told::Client(self.members.client(&id).is_some()),
+            Question::Client(id) => Told::Client(!self.members.clients(&id).is_empty()),
             Question::Answer(answer) => Told::Client(self.push_relayed(&answer)),
             Question::Administration(question) => {
                 Told::Administration(administration::tell(self, question).await)

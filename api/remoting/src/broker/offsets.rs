@@ -7,23 +7,20 @@ use edge::caller::Caller;
 use edge::convert::status::Fault;
 use edge::messaging::offsets::shared::{committed as committed_offset, wire_offset};
 use edge::messaging::resolve;
-use machine::access::Action::{Get, Subscribe};
 use machine::catalog::Topic;
 use machine::query::QueuePlace;
 use machine::request::RequestError;
 use tokio::time::Instant;
 
+use super::Broker;
 use super::commits::{self, Key};
-use super::{Broker, Needs};
 use crate::commands::{Code, Refusal, Reply, name, number, offset, text};
 use crate::frame::Fields;
 use crate::limits::{OFFSET_WAIT, YOUNG_QUEUE_MESSAGES};
 
-/// The consumer group and the queue of a request, if the caller may read for them.
-fn asked_cursor(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<Key, Refusal> {
+/// The consumer group and the queue of a request.
+fn asked_cursor(fields: &Fields) -> Result<Key, Refusal> {
     let (group, topic) = (name(fields, "consumerGroup")?, name(fields, "topic")?);
-    let needs = Needs { topic: Some((topic, &[Subscribe])), group: Some(group) };
-    broker.edge.access.admit(caller, &needs)?;
     Ok((group.to_owned(), topic.to_owned(), number(fields, "queueId")?))
 }
 
@@ -31,8 +28,8 @@ fn asked_cursor(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<Key
 ///
 /// # Errors
 /// If a field is missing or invalid, or the client may not commit.
-pub fn note(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<bool, Refusal> {
-    let key = asked_cursor(broker, caller, fields)?;
+pub fn note(broker: &Broker, fields: &Fields) -> Result<bool, Refusal> {
+    let key = asked_cursor(fields)?;
     check_protocol(broker, &key.0)?;
     // The first heartbeat, which creates the consumer group, may come later.
     let exists = broker.edge.node.catalog().consumers.contains_key(&key.0);
@@ -44,7 +41,7 @@ pub fn note(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<bool, R
 /// # Errors
 /// If it cannot be written.
 pub async fn commit(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
-    let key = asked_cursor(broker, caller, fields)?;
+    let key = asked_cursor(fields)?;
     check_protocol(broker, &key.0)?;
     resolve::consumer(&broker.edge, caller, &key.0, false, caller.deadline()).await?;
     // Another node may have created it. Then this one knows it in a moment.
@@ -71,8 +68,8 @@ pub fn check_protocol(broker: &Broker, group: &str) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// [`Code::QueryNotFound`] if there is none: then the client decides where to start.
-pub async fn committed(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
-    let key = asked_cursor(broker, caller, fields)?;
+pub async fn committed(broker: &Broker, fields: &Fields) -> Result<Reply, Refusal> {
+    let key = asked_cursor(fields)?;
     if let Some(offset) = broker.commits.waiting(&key) {
         return Ok(offset_reply(offset));
     }
@@ -167,8 +164,6 @@ async fn bounds(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<Que
 
 async fn asked_queue(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<(Topic, u32), Refusal> {
     let name = text(fields, "topic")?;
-    let needs = Needs { topic: Some((name, &[Subscribe, Get])), group: None };
-    broker.edge.access.admit(caller, &needs)?;
     let topic = resolve::known_topic(&broker.edge.node, name, caller.deadline()).await?;
     let queue: u32 = number(fields, "queueId")?;
     queue_within(&topic, queue)?;

@@ -9,9 +9,7 @@ use edge::delivery::filter;
 use edge::limits::RECEIVE_GRACE;
 use edge::messaging::pull_message::{self, Wanted};
 use edge::messaging::resolve;
-use edge::state::EdgeState;
-use machine::access::Action::Subscribe;
-use machine::catalog::{ConsumerGroup, Topic};
+use machine::catalog::Topic;
 use machine::names::QueueKey;
 use machine::query::{Pulled, PulledPlaces};
 use machine::request::RequestError;
@@ -19,7 +17,7 @@ use proto::v2::FilterExpression;
 use store::record::MessageRecord;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Broker, Needs, offsets};
+use super::{Broker, offsets, permissions};
 use crate::commands::pull::{PullHeader, PullOffsets, filter as filter_of, reply};
 use crate::commands::{Code, Refusal, Reply};
 use crate::frame::Fields;
@@ -40,8 +38,6 @@ pub async fn pull(
 ) -> Result<Reply, Refusal> {
     let header = PullHeader::read(fields)?;
     let edge = &broker.edge;
-    let needs = Needs { topic: Some((header.topic.as_str(), &[Subscribe])), group: Some(&header.group) };
-    edge.access.admit(caller, &needs)?;
     let topic = resolve::known_topic(&edge.node, &header.topic, caller.deadline()).await?;
     offsets::queue_within(&topic, header.queue)?;
     offsets::check_protocol(broker, &header.group)?;
@@ -59,47 +55,37 @@ pub async fn pull(
         None => {
             // Others of the group wait for this client's heartbeat. A group that does not exist has no others.
             if edge.node.catalog().consumers.contains_key(&header.group) {
-                broker.members.reads(&header.group, client);
+                broker.members.reads(&header.group, client, edge.access.user_of(caller));
             }
             subscription(broker, &header).await?
         }
     };
     let max = edge.options.limits.long_poll_max_ms;
     let wait_until = Instant::now() + Duration::from_millis(header.wait_ms.min(max));
-    let catalog = edge.node.catalog();
-    let consumer = catalog.consumers.get(&header.group);
     let wanted = Wanted {
         topic: &topic,
         number: header.queue,
         offset,
         max: header.max,
         filter: filter::parse(Some(&expression))?,
-        consumer: consumer.map(|consumer| consumer.id),
+        group: &header.group,
         wait_until,
         deadline: wait_until + RECEIVE_GRACE,
     };
-    let reading = async {
-        if !until_resumed(edge, consumer, wait_until).await {
-            return Ok(None);
-        }
-        pull_message::read(edge, caller, &needs, wanted).await.map(Some)
-    };
+    let needs = permissions::reading(&header.topic, &header.group);
     let read = tokio::select! {
-        read = reading => read,
+        read = pull_message::read(edge, caller, &needs, wanted) => read,
         () = client.gone.cancelled() => return Err(Refusal::Silence),
     };
     let nothing = PullOffsets { next: offset, first: 0, end: offset };
     match read {
-        Ok(Some((pulled, unread))) => {
+        Ok((pulled, unread)) => {
             let (code, offsets) = judge(offset, &pulled.found);
-            let bytes = pulled.records.iter().map(|record| record.len()).sum();
-            edge.traffic.delivered(pulled.records.len(), bytes);
             let body = encode(broker, client, &topic, header.queue, pulled);
             Ok(reply(code, offsets, body.into(), Some(unread)))
         }
         // As an empty queue: clients ask again, wherever the leader is then.
-        Ok(None)
-        | Err(Fault::Request(
+        Err(Fault::Request(
             RequestError::NoLeader { .. } | RequestError::Unknown { .. } | RequestError::Stopping,
         )) => Ok(reply(Code::PullNotFound, nothing, Default::default(), None)),
         Err(fault) => Err(fault.into()),
@@ -140,20 +126,6 @@ async fn subscription(broker: &Broker, header: &PullHeader) -> Result<FilterExpr
                 }
             }
         }
-    }
-}
-
-/// Waits while the consumer group is paused. Returns false if it still is at `until`.
-async fn until_resumed(edge: &EdgeState, consumer: Option<&ConsumerGroup>, until: Instant) -> bool {
-    let Some(consumer) = consumer.filter(|consumer| consumer.settings.paused) else { return true };
-    let mut catalog = edge.node.catalog_changes();
-    let resumed = catalog.wait_for(|catalog| {
-        let now = catalog.consumers.get(&consumer.name);
-        now.is_none_or(|now| !now.settings.paused)
-    });
-    tokio::select! {
-        resumed = timeout_at(until, resumed) => matches!(resumed, Ok(Ok(_))),
-        () = edge.stopping.cancelled() => false,
     }
 }
 

@@ -4,9 +4,8 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
 use edge::caller::Caller;
 use edge::messaging::recall_message::by_handle;
-use machine::access::Action::Publish;
 
-use super::{Broker, Needs};
+use super::Broker;
 use crate::commands::{Refusal, Reply, text};
 use crate::frame::Fields;
 
@@ -32,10 +31,10 @@ fn read(handle: &str) -> Option<String> {
 /// If the handle is not one of this topic, or the message was delivered or recalled.
 pub async fn recall(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
     let topic = text(fields, "topic")?;
-    broker.edge.access.admit(caller, &Needs { topic: Some((topic, &[Publish])), group: None })?;
     let handle = read(text(fields, "recallHandle")?);
     let handle = handle.ok_or_else(|| Refusal::illegal("the recall handle is damaged"))?;
-    let id = by_handle(&broker.edge.node, topic, &handle, caller.deadline()).await?;
+    let id =
+        by_handle(&broker.edge.access, &broker.edge.node, caller, topic, &handle, caller.deadline()).await?;
     Ok(Reply::with([("msgId", id)]))
 }
 

@@ -4,15 +4,17 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use edge::access::known_user::{KnownUser, may};
 use edge::caller::Caller;
 use edge::convert::status::Fault;
+use machine::access::{Action, Target};
 use raft::clock;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::Broker;
 use super::neighbours::{Question, Told, ask, ask_others};
 use super::send::with_zlib;
-use super::{Broker, Needs};
 use crate::commands::send::{SendHeader, full_names};
 use crate::commands::{Code, Refusal, Reply, request};
 use crate::frame::{Fields, Frame};
@@ -30,6 +32,9 @@ pub struct Answer {
     fields: Fields,
     /// In base64.
     body: String,
+    /// The user that replies. `None` from a node without access control, or of version 0.2.0.
+    #[serde(default)]
+    user: Option<KnownUser>,
 }
 
 /// Whether replies name this topic. Clients put their namespace before it.
@@ -41,7 +46,7 @@ pub fn is_reply_topic(name: &str, cluster: &str) -> bool {
 /// Relays the answer to a request message.
 ///
 /// # Errors
-/// If the client that waits for it is not connected.
+/// If the client that waits for it is not connected, or the caller may not read the topic of its request message.
 pub async fn reply(
     broker: &Broker,
     client: &Client,
@@ -49,8 +54,6 @@ pub async fn reply(
     asked: Frame,
 ) -> Result<Reply, Refusal> {
     let mut header = SendHeader::read(&asked)?;
-    // A consumer answers a message that it was allowed to read, so it needs no further permission.
-    broker.edge.access.admit(caller, &Needs::default())?;
     let (bytes, max) = (asked.body.len(), broker.edge.options.limits.body_bytes);
     if bytes > max {
         return Err(Fault::BodyTooLarge { bytes, max }.into());
@@ -67,9 +70,21 @@ pub async fn reply(
         ("storeTimestamp", clock::now_ms().to_string()),
     ];
     fields.extend(place);
-    if !broker.push(asker, &fields, &asked.body) && !broker.relay(asker, fields, &asked.body).await {
-        let why = format!("the client {asker}, which waits for the reply, is not connected");
-        return Err(Refusal::Error(Code::SystemError, why));
+    let user = broker.edge.access.user_of(caller);
+    let user = user.as_ref();
+    if !broker.push(user, asker, &fields, &asked.body)
+        && !broker.relay(user, asker, fields, &asked.body).await
+    {
+        return Err(match user {
+            Some(KnownUser { name, .. }) => Refusal::Error(
+                Code::NoPermission,
+                format!("no client {asker} waits for the reply to a message that user {name} may read"),
+            ),
+            None => Refusal::Error(
+                Code::SystemError,
+                format!("the client {asker}, which waits for the reply, is not connected"),
+            ),
+        });
     }
     Ok(Reply::with([
         // Clients read it as a number.
@@ -82,29 +97,46 @@ pub async fn reply(
 }
 
 impl Broker {
-    /// Sends an answer to a client that is connected here. Returns whether it is.
-    fn push(&self, client_id: &str, fields: &Fields, body: &Bytes) -> bool {
-        let client = self.members.client(client_id);
+    /// Sends the answer of a user to a client that waits for it here. Returns whether there is one.
+    fn push(&self, user: Option<&KnownUser>, client_id: &str, fields: &Fields, body: &Bytes) -> bool {
+        let catalog = self.edge.node.catalog();
+        let has_asked = |client: &Client| {
+            let topic = client.awaited.topic_of(fields.get("properties").unwrap_or_default());
+            let topic = topic.and_then(|id| catalog.topic_by_id(id));
+            topic.is_some_and(|topic| may(user, &catalog, Action::Subscribe, Target::topic(&topic.name)))
+        };
+        let clients = self.members.clients(client_id);
+        let client = match user {
+            Some(_) => clients.iter().find(|client| has_asked(client)),
+            None => clients.last(),
+        };
         client.is_some_and(|client| {
             client.request(request::PUSH_REPLY_MESSAGE_TO_CLIENT, fields.clone(), body.clone())
         })
     }
 
-    /// Sends an answer to a client by the node that it is connected to. Returns whether there is one.
-    async fn relay(&self, client_id: &str, fields: Fields, body: &Bytes) -> bool {
+    /// Sends an answer to a client by the node at which it waits. Returns whether there is one.
+    async fn relay(&self, user: Option<&KnownUser>, client_id: &str, fields: Fields, body: &Bytes) -> bool {
         let (question, until) = (Question::Client(client_id.to_owned()), Instant::now() + NEIGHBOUR_WAIT);
-        let told = ask_others(&self.edge, &question, until).await;
-        let mut nodes = told.into_iter().filter(|(_, told)| matches!(told, Told::Client(true)));
-        let Some((node, _)) = nodes.next() else { return false };
-        let answer = Answer { client_id: client_id.to_owned(), fields, body: STANDARD.encode(body) };
-        let told = ask(&self.edge, node, &Question::Answer(answer), Instant::now() + NEIGHBOUR_WAIT).await;
-        matches!(told, Some(Told::Client(true)))
+        let mut nodes = ask_others(&self.edge, &question, until).await;
+        nodes.retain(|_, told| matches!(told, Told::Client(true)));
+        let (client_id, body) = (client_id.to_owned(), STANDARD.encode(body));
+        let answer = Question::Answer(Answer { client_id, fields, body, user: user.cloned() });
+        for node in nodes.into_keys() {
+            let told = ask(&self.edge, node, &answer, Instant::now() + NEIGHBOUR_WAIT).await;
+            if matches!(told, Some(Told::Client(true))) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Sends an answer that another node has relayed.
     pub(super) fn push_relayed(&self, answer: &Answer) -> bool {
+        // Without access control this node notes no request messages.
+        let user = answer.user.as_ref().filter(|_| self.edge.access.authorizer.is_closed());
         let body = STANDARD.decode(&answer.body);
-        body.is_ok_and(|body| self.push(&answer.client_id, &answer.fields, &body.into()))
+        body.is_ok_and(|body| self.push(user, &answer.client_id, &answer.fields, &body.into()))
     }
 }
 

@@ -7,7 +7,6 @@ use edge::convert::message_id::index_hash;
 use edge::convert::name::{DEAD_LETTERS, RETRIES};
 use edge::convert::status::Fault;
 use edge::messaging::resolve;
-use machine::access::Action::Subscribe;
 use machine::catalog::Topic;
 use machine::features::FeatureLevel;
 use machine::hash::hash64;
@@ -18,9 +17,9 @@ use raft::clock;
 use store::record::MessageRecord;
 use tokio::time::Instant;
 
+use super::Broker;
 use super::dead_letters::abandon;
 use super::own_topics::create_retry_topic;
-use super::{Broker, Needs};
 use crate::commands::{Refusal, Reply, number, number_or, text};
 use crate::frame::Fields;
 use crate::message::number::{message_id, queued};
@@ -44,7 +43,7 @@ pub async fn send_back(
     let (edge, group) = (&broker.edge, text(fields, "group")?);
     let deadline = caller.deadline();
     let place: u64 = number(fields, "offset")?;
-    let record = find(broker, caller, group, place).await?;
+    let record = find(broker, caller, place).await?;
     let consumer = resolve::known_consumer(&edge.node, group, deadline).await?;
     let level: i64 = number(fields, "delayLevel")?;
     let times = reconsume_times(&record);
@@ -72,14 +71,13 @@ pub async fn send_back(
     Ok(Reply::done())
 }
 
-/// The message with a number, if the caller may read its topic for the consumer group.
-async fn find(broker: &Broker, caller: &Caller, group: &str, place: u64) -> Result<MessageRecord, Refusal> {
+/// The message with a number, if the caller may read its topic.
+async fn find(broker: &Broker, caller: &Caller, place: u64) -> Result<MessageRecord, Refusal> {
     let unknown = || Refusal::illegal("there is no such message");
     let (queue, offset) = queued(place).ok_or_else(unknown)?;
     let catalog = broker.edge.node.catalog();
     let topic = catalog.topic_by_id(queue.topic).ok_or_else(unknown)?;
-    let needs = Needs { topic: Some((topic.name.as_str(), &[Subscribe])), group: Some(group) };
-    broker.edge.access.admit(caller, &needs)?;
+    broker.admit_by_number(caller, &topic.name)?;
     let group = *topic.queues.get(queue.number as usize).ok_or_else(unknown)?;
     let pull =
         Pull { queue, group, offset, max: 1, filter: Filter::All, from_replica: false, max_bytes: None };

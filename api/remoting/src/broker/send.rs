@@ -9,7 +9,6 @@ use edge::convert::name::{DEAD_LETTERS, RETRIES};
 use edge::convert::status::Fault;
 use edge::limits::SEND_BATCH_MAX;
 use edge::messaging::send_message::{Stored, store};
-use machine::access::Action;
 use machine::hash::hash64;
 use machine::names::QueueKey;
 use machine::request::MessageLocation;
@@ -19,8 +18,7 @@ use tokio::task::spawn_blocking;
 use wire::properties::SHARDING_KEY;
 
 use super::dead_letters::abandon;
-use super::own_topics::TRACES;
-use super::{Broker, Needs, recall};
+use super::{Broker, recall};
 use crate::commands::send::{BatchEntry, SendHeader, read_batch};
 use crate::commands::{Refusal, Reply, check_length, request};
 use crate::frame::Frame;
@@ -42,11 +40,7 @@ pub async fn send(
     let _timed = edge.counts.send_begins();
     let mut header = SendHeader::read(&asked)?;
     move_to_dead_letters(&mut header);
-    let needs = match header.topic.as_str() {
-        TRACES => Needs::default(),
-        topic => Needs { topic: Some((topic, actions(topic))), group: None },
-    };
-    let client_id = edge.access.admit_client(caller, &needs)?;
+    let client_id = edge.access.client_of(caller)?;
 
     if let Some(group) = header.topic.strip_prefix(DEAD_LETTERS)
         && let Some(place) =
@@ -56,11 +50,15 @@ pub async fn send(
         return Ok(stored_at(number::message_id(broker.store_host(client), place), (0, 0), String::new()));
     }
     // The client asks a question before its first heartbeat. Others may send a copy of a question.
-    if client.id().is_none()
-        && let Some(id) = properties::get(&header.properties, names::REPLY_TO)
-    {
+    let asker = properties::get(&header.properties, names::REPLY_TO);
+    if let Some(id) = asker.filter(|_| client.id().is_none()) {
         check_length(names::REPLY_TO, id)?;
         broker.members.waits_for_reply(id, client);
+    }
+    let awaits_reply = asker.is_some() && edge.access.authorizer.is_closed();
+    // The reply can be faster than the answer to this send.
+    if awaits_reply && let Some(topic) = edge.node.catalog().topics.get(&header.topic) {
+        client.awaited.note(&header.properties, topic.id);
     }
     let asked = match compression::needs_zlib(header.sys_flag) {
         true => Box::pin(with_zlib(broker, &mut header, asked)).await,
@@ -70,16 +68,17 @@ pub async fn send(
     let count = messages.len();
     let systems = || messages.iter().filter_map(|message| message.system_properties.as_ref());
     let keys: Vec<String> = systems().map(|system| system.message_id.clone()).collect();
-    let is_half = systems().any(is_half);
-    if is_half {
+    if systems().any(is_half) {
         // The next transaction check may come before the first heartbeat.
-        broker.members.produces(&header.producer_group, client);
+        broker.members.produces(&header.producer_group, client, edge.access.user_of(caller));
     }
-    // The producer returns this number, as the message's offset, with the end of the transaction.
-    let half_number = chosen.first().filter(|_| is_half).map_or(0, |chosen| (chosen.send_id >> 64) as u64);
     let stored = store(edge, caller, &client_id, messages, chosen).await;
     let stored = stored.inspect_err(|_| edge.traffic.failed(count))?;
-    reply(broker, client, &header.topic, stored, &keys, half_number)
+    if awaits_reply {
+        // The message may have created its topic.
+        client.awaited.note(&header.properties, stored.topic);
+    }
+    reply(broker, client, &header.topic, stored, &keys)
 }
 
 /// Replaces another compression with zlib, which all clients know. A body that cannot be converted stays as it is.
@@ -105,14 +104,6 @@ fn move_to_dead_letters(header: &mut SendHeader) {
         && header.reconsume_times > header.max_reconsume_times
     {
         header.topic = format!("{DEAD_LETTERS}{group}");
-    }
-}
-
-/// The actions of which one is enough to send to a topic. Consumers send to the topics of their consumer group.
-fn actions(topic: &str) -> &'static [Action] {
-    match topic.starts_with(RETRIES) || topic.starts_with(DEAD_LETTERS) {
-        true => &[Action::Subscribe],
-        false => &[Action::Publish],
     }
 }
 
@@ -168,7 +159,7 @@ fn make_plain(message: &mut Message, reserved: &mut Vec<(String, String)>) {
 }
 
 /// Identifies this send: see [`Chosen::send_id`]. The producer of a half message names its transaction by the message id and the
-/// upper half of this number.
+/// upper half of this number, to which the edge adds the topic.
 fn send_id(message: &Message) -> u128 {
     // Consecutive ids share a block of the deduplication window, which then needs less time and memory.
     static START: LazyLock<u128> = LazyLock::new(|| (rand::random::<u128>() >> 1).max(1));
@@ -181,14 +172,13 @@ fn send_id(message: &Message) -> u128 {
     }
 }
 
-/// `keys`: the message ids of the client; `waiting`: the offset of a message that is not in its queue yet.
+/// `keys`: the message ids of the client.
 fn reply(
     broker: &Broker,
     client: &Client,
     topic: &str,
     stored: Stored,
     keys: &[String],
-    waiting: u64,
 ) -> Result<Reply, Refusal> {
     let store_host = broker.store_host(client);
     let mut recall = None;
@@ -204,7 +194,9 @@ fn reply(
                     let (_, handle) = named.handles(stored.topic, number);
                     recall = Some(recall::handle(topic, &broker.edge.options.cluster, due_ms, &handle));
                 }
-                (number::of_waiting(named.group, number), waiting)
+                // The producer returns this number, as the message's offset, with the end of the transaction.
+                let upper = if named.half { (named.id >> 64) as u64 } else { 0 };
+                (number::of_waiting(named.group, number), upper)
             }
         };
         ids.push(number::message_id(store_host, number));

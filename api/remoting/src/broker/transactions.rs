@@ -1,13 +1,22 @@
 //! Transactions: a producer ends them without waiting for an answer, and is asked about those that it forgot.
+//!
+//! Both need the right to send to the topic of the half message. The name of a producer group gives no right: anyone can use it.
 
+use edge::access::known_user::may;
+use edge::access::permission;
+use edge::access::waiting::{InTopic, half_message};
 use edge::caller::Caller;
+use edge::convert::status::Fault;
+use edge::convert::waiting::topic_in;
+use machine::access::Target;
 use machine::hash::hash64;
-use machine::names::TopicId;
 use machine::request::{RequestError, Resolution, Transaction};
 use store::record::MessageRecord;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
-use super::{Broker, Needs};
+use super::Broker;
+use super::members::Member;
+use super::permissions::sending;
 use crate::commands::{Refusal, Reply, number, request, text};
 use crate::frame::Fields;
 use crate::limits::TRANSACTION_END_WAIT;
@@ -21,10 +30,8 @@ const ROLLBACK: i32 = 12;
 /// Ends a transaction. While the broker group has no leader, the request waits: the client does not repeat it.
 ///
 /// # Errors
-/// If the transaction is unknown, or ended in another way.
+/// If the caller may not send to its topic, or the transaction is unknown, or ended in another way.
 pub async fn end(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
-    // Old clients do not name the topic. The numbers prove that the client has sent the message, or was asked about it.
-    broker.edge.access.admit(caller, &Needs::default())?;
     let resolution = match number::<i32>(fields, "commitOrRollback")? {
         COMMIT => Resolution::Commit,
         ROLLBACK => Resolution::Rollback,
@@ -33,16 +40,49 @@ pub async fn end(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<Re
     let place = waiting(number(fields, "commitLogOffset")?);
     let (group, place) = place.ok_or_else(|| Refusal::illegal("the message is no half message"))?;
     let upper: u64 = number(fields, "tranStateTableOffset")?;
-    let lower = hash64(text(fields, "msgId")?.as_bytes());
+    let message_id = text(fields, "msgId")?;
+    let lower = hash64(message_id.as_bytes());
     let id = (u128::from(upper) << 64) | u128::from(lower);
-    let transaction = Transaction { group, topic: TopicId(0), number: place, id };
+    let transaction = Transaction { group, topic: topic_in(id), number: place, id };
     let deadline = Instant::now() + TRANSACTION_END_WAIT;
+    if broker.edge.access.restricts(caller) {
+        admit(broker, caller, &transaction, message_id, deadline).await?;
+    }
     let ended = broker.edge.node.messages().end_transaction(transaction, resolution, deadline).await;
     ended.map_err(|error: RequestError| {
         tracing::warn!(%error, "cannot end a transaction of an older client: the broker will ask its producer");
         Refusal::illegal(error)
     })?;
     Ok(Reply::done())
+}
+
+/// Checks that the caller may send to the topic of a transaction. The refusal does not name the topic.
+async fn admit(
+    broker: &Broker,
+    caller: &Caller,
+    transaction: &Transaction,
+    message_id: &str,
+    deadline: Instant,
+) -> Result<(), Fault> {
+    let edge = &broker.edge;
+    let refused = || Fault::Forbidden("the user may not publish to the topic of this transaction".to_owned());
+    let catalog = edge.node.catalog();
+    if let Some(topic) = catalog.topic_by_id(transaction.topic) {
+        let needs = vec![permission::topic(&topic.name, sending(&topic.name))];
+        return edge.access.admit(caller, &needs).map_err(|_| refused());
+    }
+    // A node of version 0.2.0 has stored the message, with an id that names no topic.
+    let Ok(Ok(_room)) = timeout_at(deadline, edge.searches.acquire()).await else {
+        return Err(RequestError::Overloaded { what: "searches on this node" }.into());
+    };
+    for topic in catalog.topics.values().filter(|topic| topic.queues.contains(&transaction.group)) {
+        if edge.access.may(caller, sending(&topic.name)[0], Target::topic(&topic.name))
+            && half_message(&edge.node, topic, transaction, message_id, deadline).await? == InTopic::Message
+        {
+            return Ok(());
+        }
+    }
+    Err(refused())
 }
 
 /// Asks a producer how a transaction ended. It answers as for [`end`], with the same numbers. Returns whether one was connected.
@@ -54,11 +94,13 @@ pub fn check(
 ) -> bool {
     let Transaction { group, number, id, .. } = *transaction;
     let number = of_waiting(group, number);
-    let producers = broker.members.producers(producer_group);
+    let (mut producers, catalog) = (broker.members.producers(producer_group), broker.edge.node.catalog());
+    let ([action], topic) = (*sending(&record.topic), Target::topic(&record.topic));
+    producers.retain(|producer| may(producer.user.as_ref(), &catalog, action, topic));
     // Start with another producer each time, so that one that does not answer cannot block the checks.
     let turn = rand::random_range(0..producers.len().max(1));
     let (late, early) = producers.split_at(turn);
-    early.iter().chain(late).any(|client| {
+    early.iter().chain(late).any(|Member { client, .. }| {
         let store_host = broker.store_host(client);
         let offset = (id >> 64) as u64;
         let place = Place {

@@ -168,6 +168,12 @@ impl Refusal {
         Refusal::Error(Code::InvalidParameter, why.to_string())
     }
 
+    /// This node does not know the code of a request.
+    pub fn not_served(code: i32) -> Refusal {
+        let why = format!("LedgerMQ does not serve the request code {code} of RocketMQ 4");
+        Refusal::Error(Code::NotSupported, why)
+    }
+
     /// The topic does not exist.
     pub fn no_topic(name: &str) -> Refusal {
         Refusal::Error(Code::TopicNotExist, format!("topic {name} does not exist"))

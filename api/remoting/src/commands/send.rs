@@ -92,6 +92,14 @@ fn column(code: i32) -> usize {
     usize::from(![request::SEND_MESSAGE, request::SEND_REPLY_MESSAGE].contains(&code))
 }
 
+/// The topic of such a request.
+///
+/// # Errors
+/// If it names none.
+pub fn topic(frame: &Frame) -> Result<&str, Refusal> {
+    text(&frame.fields, NAMES[0][column(frame.code)])
+}
+
 /// The fields of such a request by their full names.
 pub fn full_names(frame: &Frame) -> Fields {
     let column = column(frame.code);

@@ -43,6 +43,8 @@ pub mod names {
     pub const CLUSTER: &str = "CLUSTER";
     /// The client that waits for the reply to a request message.
     pub const REPLY_TO: &str = "REPLY_TO_CLIENT";
+    /// Pairs a request message with its reply.
+    pub const CORRELATION_ID: &str = "CORRELATION_ID";
     /// A region, for traces.
     pub const REGION: &str = "MSG_REGION";
     /// Whether clients trace the message.

@@ -17,12 +17,11 @@ use edge::check;
 use edge::convert::name::RETRIES;
 use edge::messaging::resolve;
 use edge::state::EdgeState;
-use machine::access::Action::{Get, Publish, Subscribe};
 use serde::Serialize;
 
+use crate::broker::Broker;
 use crate::broker::own_topics::{RETRY_QUEUES, TRACES, create_trace_topic};
 use crate::broker::reply::is_reply_topic;
-use crate::broker::{Broker, Needs};
 use crate::commands::{Refusal, Reply, text};
 use crate::frame::Fields;
 
@@ -62,26 +61,26 @@ struct QueueData<'a> {
     write_queue_nums: u32,
 }
 
+/// Whether clients ask for a route of this name although it is no topic. Such a route needs no permission.
+pub fn is_no_topic(name: &str, cluster: &str) -> bool {
+    name == TOPIC_OF_NEW || is_reply_topic(name, cluster)
+}
+
+/// The route for a caller without permission. Clients hide an error here, and tell their program that the topic has no route. With
+/// this one the broker refuses their requests, and the program learns why. It says nothing about the topic or the other nodes.
+pub fn refused_route(broker: &Broker) -> Reply {
+    let options = &broker.edge.options;
+    encoded(&listed((options.cluster.as_str(), broker.address.as_str()), &[], options.default_queues))
+}
+
 /// Answers with the route of a topic.
-///
-/// Clients hide an error here, and tell their program that the topic has no route. So a caller without permission gets a route, too:
-/// the broker then refuses its requests, and the program learns why. That route says nothing about the topic or the other nodes.
 ///
 /// # Errors
 /// If the topic does not exist.
 pub async fn route(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
     let (edge, name) = (&broker.edge, text(fields, "topic")?);
     let is_reply = is_reply_topic(name, &edge.options.cluster);
-    let needs = match name {
-        // Every client may send traces, and answers to messages that it has read.
-        TOPIC_OF_NEW | TRACES => Needs::default(),
-        _ if is_reply => Needs::default(),
-        name => Needs { topic: Some((name, &[Publish, Subscribe, Get])), group: None },
-    };
     let own = (edge.options.cluster.as_str(), broker.address.as_str());
-    if edge.access.admit(caller, &needs).is_err() {
-        return Ok(encoded(&listed(own, &[], edge.options.default_queues)));
-    }
     if name == TRACES {
         create_trace_topic(broker, caller).await?;
     }

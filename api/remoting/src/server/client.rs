@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::broker::awaited::AwaitedReplies;
 use crate::broker::callers::LastCaller;
 use crate::broker::locking::Unlocks;
 use crate::frame::{Fields, Frame};
@@ -57,6 +58,8 @@ pub struct Client {
     id: OnceLock<String>,
     /// The same id, as its first request message names it. That may come before a heartbeat.
     pub replies_to: OnceLock<String>,
+    /// Its request messages, with access control.
+    pub awaited: AwaitedReplies,
     /// Its language and version, which every frame names.
     program: OnceLock<(String, i32)>,
     /// The caller of its last request.
@@ -83,6 +86,7 @@ impl Client {
             outgoing,
             id: OnceLock::new(),
             replies_to: OnceLock::new(),
+            awaited: AwaitedReplies::default(),
             program: OnceLock::new(),
             last_caller: LastCaller::default(),
             named_groups: NamedGroups::default(),
@@ -97,9 +101,9 @@ impl Client {
         self.id.get().map(String::as_str)
     }
 
-    /// Notes the client's id. It never changes.
-    pub fn identify(&self, id: &str) {
-        self.id.get_or_init(|| id.to_owned());
+    /// Notes the client's id, and returns it. It never changes.
+    pub fn identify(&self, id: &str) -> &str {
+        self.id.get_or_init(|| id.to_owned())
     }
 
     /// The language and the version of the client's program. Unknown before its first request.

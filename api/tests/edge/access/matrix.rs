@@ -18,6 +18,8 @@ const OPEN: [&str; 2] =
 async fn every_method_demands_its_rights_of_everybody() {
     let guarded = Guarded::start().await;
     guarded.server.topic("orders", TopicType::Normal, 1).await;
+    guarded.user("disabled", Role::Admin, Vec::new()).await;
+    guarded.disable("disabled").await;
     for case in cases::all() {
         strangers(&guarded, &case).await;
         match case.admin {
@@ -33,13 +35,15 @@ async fn every_method_demands_its_rights_of_everybody() {
     }
 }
 
-/// Calls without valid credentials must be rejected.
+/// Calls without valid credentials, and those of a disabled user, must be rejected.
 async fn strangers(guarded: &Guarded, case: &Case) {
     for stranger in [None, Some(("admin", "not-the-secret-of-it")), Some(("unknown", SECRET)), Some(("", ""))]
     {
         let answered = guarded.call(stranger, case.path, &case.body).await;
         assert_eq!(answered, Answered::Unauthorized, "{} as {stranger:?}", case.path);
     }
+    let answered = guarded.call(Some(("disabled", SECRET)), case.path, &case.body).await;
+    assert_eq!(answered, Answered::Forbidden, "{} as a disabled user", case.path);
 }
 
 async fn only_admins(guarded: &Guarded, case: &Case) {

@@ -5,3 +5,4 @@ mod matrix;
 mod reach;
 pub mod support;
 mod users;
+mod waiting;

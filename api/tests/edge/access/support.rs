@@ -37,12 +37,27 @@ impl Guarded {
     pub async fn start() -> Guarded {
         let key = Arc::new(SecretsKey::of_bytes(&KEY));
         let server = Server::start_with(1, |options| options.access = AccessControl::On(key)).await;
-        let uri = format!("http://{}", server.address);
-        let channel = Channel::from_shared(uri).expect("a URI").connect().await.expect("a connection");
-        let guarded = Guarded { server, channel };
+        let guarded = Guarded::of(server).await;
         guarded.user("admin", Role::Admin, Vec::new()).await;
         guarded.user("nobody", Role::Normal, Vec::new()).await;
         guarded
+    }
+
+    /// A server that runs with access control and [`KEY`].
+    pub async fn of(server: Server) -> Guarded {
+        let uri = format!("http://{}", server.address);
+        let channel = Channel::from_shared(uri).expect("a URI").connect().await.expect("a connection");
+        Guarded { server, channel }
+    }
+
+    pub async fn disable(&self, name: &str) {
+        self.change(AccessAction::UpdateUser {
+            name: name.into(),
+            secret: Vec::new(),
+            role: None,
+            enabled: Some(false),
+        })
+        .await;
     }
 
     /// Creates a user. An existing one with the same name is replaced.

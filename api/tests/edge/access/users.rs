@@ -32,7 +32,7 @@ impl Guarded {
         client
     }
 
-    async fn client(&self, user: &str) -> Client {
+    pub async fn client(&self, user: &str) -> Client {
         self.client_with(user, SECRET).await
     }
 
@@ -41,7 +41,7 @@ impl Guarded {
         self.user(name, Role::Normal, only(rights)).await;
     }
 
-    async fn group(&self, name: &str) {
+    pub async fn group(&self, name: &str) {
         let new = NewConsumerGroup {
             name: name.into(),
             fifo: false,

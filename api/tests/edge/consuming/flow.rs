@@ -7,7 +7,7 @@ use proto::v2::{Code, Message, SendMessageResponse};
 
 use crate::support::*;
 
-async fn group(server: &Server, name: &str, settings: GroupSettings) {
+pub(super) async fn group(server: &Server, name: &str, settings: GroupSettings) {
     let consumer = NewConsumerGroup {
         name: name.into(),
         fifo: false,
@@ -25,7 +25,7 @@ async fn topic(server: &Server, name: &str, settings: TopicSettings) {
     server.node.topics().create(topic, test_deadline()).await.expect("the topic is created");
 }
 
-async fn pause(server: &Server, name: &str, paused: bool) {
+pub(super) async fn pause(server: &Server, name: &str, paused: bool) {
     let change = GroupChange { paused: Some(paused), ..GroupChange::default() };
     server.node.topics().update_group(name, change, test_deadline()).await.expect("the group is changed");
 }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use edge::port::usage::LimitedResource;
 use machine::catalog::TopicType;
-use machine::settings::TopicSettings;
+use machine::settings::{GroupSettings, TopicSettings};
 use proto::admin::admin_client::AdminClient;
 use proto::admin::{GroupOffsetsRequest, ResetOffsetRequest, StartFrom};
 use proto::v2::pull_message_response::Content;
@@ -13,6 +14,7 @@ use proto::v2::{
 };
 use tokio::time::Instant;
 
+use super::flow::{group, pause};
 use crate::support::*;
 
 fn queue(topic: &str, id: i32) -> Option<MessageQueue> {
@@ -324,4 +326,51 @@ async fn a_pull_takes_a_sql_filter_and_says_how_far_it_looked() {
     assert_eq!((status.code(), messages.len(), next), (Code::MessageNotFound, 0, Some(100)));
     let (status, ..) = pulled(&client, wanting("number =")).await;
     assert_eq!(status.code(), Code::IllegalFilterExpression);
+}
+
+#[tokio::test]
+async fn a_paused_group_pulls_nothing_until_it_is_resumed() {
+    let server = Server::start().await;
+    server.topic("t", TopicType::Normal, 1).await;
+    group(&server, "g", GroupSettings { paused: true, ..GroupSettings::default() }).await;
+    let client = server.client("c").await;
+    client.send(message("t", "first")).await;
+    let (status, _, next) = pulled(&client, pull("t", 0, 0, 100)).await;
+    assert_eq!((status.code(), next), (Code::MessageNotFound, Some(0)));
+    let edge = server.edge.as_ref().and_then(|edge| edge.state.upgrade()).expect("the edge runs");
+    let waits = || async {
+        while edge.usage.held(LimitedResource::LongPolls) == 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+
+    let resume = async {
+        waits().await;
+        pause(&server, "g", false).await;
+    };
+    let ((_, messages, _), ()) = tokio::join!(pulled(&client, pull("t", 0, 0, 20_000)), resume);
+    assert_eq!(messages.iter().map(body).collect::<Vec<_>>(), ["first"]);
+
+    // A pull that waits when the group is paused gets no message either.
+    let pause_and_send = async {
+        waits().await;
+        pause(&server, "g", true).await;
+        client.send(message("t", "second")).await;
+    };
+    let ((_, messages, next), ()) = tokio::join!(pulled(&client, pull("t", 0, 1, 1_500)), pause_and_send);
+    assert_eq!((messages.len(), next), (0, Some(1)));
+}
+
+#[tokio::test]
+async fn pulled_messages_count_in_the_rates() {
+    let server = Server::start().await;
+    server.topic("t", TopicType::Normal, 1).await;
+    let client = server.client("c").await;
+    client.send(message("t", "x")).await;
+    let edge = server.edge.as_ref().and_then(|edge| edge.state.upgrade()).expect("the edge runs");
+    let deadline = test_deadline();
+    while edge.traffic.now().per_second.messages_out <= 0.0 {
+        assert!(Instant::now() < deadline, "the rate of delivered messages stays 0");
+        assert_eq!(pulled(&client, pull("t", 0, 0, 0)).await.1.len(), 1);
+    }
 }

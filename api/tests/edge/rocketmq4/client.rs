@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use wire::signature::sign;
 
+use crate::access::support::SECRET;
 use crate::support::{PATIENCE, Server};
 
 /// The codes of requests.
@@ -85,6 +86,8 @@ pub struct Older {
     pub id: String,
     /// The number of its release.
     pub version: i32,
+    /// The user that signs its requests, and the secret.
+    user: Option<(String, String)>,
     stream: TcpStream,
     opaque: i32,
     answers: HashMap<i64, Frame>,
@@ -97,11 +100,17 @@ impl Older {
         Older {
             id: id.to_owned(),
             version: 401,
+            user: None,
             stream,
             opaque: 0,
             answers: HashMap::new(),
             asked: Vec::new(),
         }
+    }
+
+    /// A client that signs its requests as a user.
+    pub async fn connect_as(address: SocketAddr, id: &str, user: &str) -> Older {
+        Older { user: Some((user.to_owned(), SECRET.to_owned())), ..Older::connect(address, id).await }
     }
 
     /// Sends a request, and returns the number of its answer.
@@ -143,7 +152,12 @@ impl Older {
     }
 
     fn encoded(&self, code: i32, flag: i32, opaque: i64, fields: &[(&str, &str)], body: &[u8]) -> Vec<u8> {
-        let fields: BTreeMap<&str, &str> = fields.iter().copied().collect();
+        let mut fields: BTreeMap<&str, &str> = fields.iter().copied().collect();
+        let signature = self.user.as_ref().map(|(user, secret)| {
+            fields.insert("AccessKey", user);
+            signature(user, secret, &fields, body)
+        });
+        fields.extend(signature.as_deref().map(|signature| ("Signature", signature)));
         let header = json!({
             "code": code, "extFields": fields, "flag": flag, "language": "JAVA", "opaque": opaque,
             "serializeTypeCurrentRPC": "JSON", "version": self.version,
@@ -168,7 +182,7 @@ impl Older {
         self.answer(opaque).await
     }
 
-    /// As `call`, as a user: the secret signs the values of the fields in the order of their names, and the body.
+    /// As `call`, as a user with a secret.
     pub async fn call_as(
         &mut self,
         (user, secret): (&str, &str),
@@ -176,16 +190,17 @@ impl Older {
         fields: &[(&str, &str)],
         body: &str,
     ) -> Frame {
-        let mut signed: BTreeMap<&str, &str> = fields.iter().copied().collect();
-        signed.insert("AccessKey", user);
-        let content = signed.values().copied().collect::<String>() + body;
-        let header = sign(user, secret.as_bytes(), content.as_bytes());
-        let (_, hex) = header.rsplit_once('=').expect("a signature");
-        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex digits");
-        let signature = STANDARD.encode((0..hex.len()).step_by(2).map(byte).collect::<Vec<_>>());
-        let mut fields: Vec<(&str, &str)> = signed.into_iter().collect();
-        fields.push(("Signature", signature.as_str()));
-        self.call(code, &fields, body.as_bytes()).await
+        let own = self.user.replace((user.to_owned(), secret.to_owned()));
+        let answer = self.call(code, fields, body.as_bytes()).await;
+        self.user = own;
+        answer
+    }
+
+    /// Whether the broker has sent a request with this code so far.
+    pub async fn was_asked(&mut self, code: i32) -> bool {
+        // Its answer comes after all earlier requests.
+        self.call(-1, &[], b"").await;
+        self.asked.iter().any(|frame| frame.code == i64::from(code))
     }
 
     /// Waits for a request of the broker.
@@ -278,6 +293,20 @@ impl Older {
         let asked = self.asks_for(group, topic, offset).await;
         messages(self.answer(asked).await.ok().body)
     }
+}
+
+/// The secret signs the values of the fields in the order of their names, and the body.
+fn signature(user: &str, secret: &str, fields: &BTreeMap<&str, &str>, body: &[u8]) -> String {
+    let content = [fields.values().copied().collect::<String>().as_bytes(), body].concat();
+    let header = sign(user, secret.as_bytes(), &content);
+    let (_, hex) = header.rsplit_once('=').expect("a signature");
+    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex digits");
+    STANDARD.encode((0..hex.len()).step_by(2).map(byte).collect::<Vec<_>>())
+}
+
+/// The number of a message, from the end of the id that the broker has made.
+pub fn number_in(message_id: &str) -> String {
+    u64::from_str_radix(&message_id[16..], 16).expect("a number").to_string()
 }
 
 fn subscription(topic: &str, tags: &str) -> Value {

@@ -4,5 +4,8 @@ mod administration;
 pub mod client;
 mod consuming;
 mod limits;
+mod permissions;
 mod producing;
 mod requests;
+mod traces;
+mod users;

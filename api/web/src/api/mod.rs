@@ -29,7 +29,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on};
 use axum::{Extension, Json, Router};
 use bytes::Bytes;
-use edge::access::permissions::Signed;
 use edge::caller::Caller;
 use edge::port::Peer;
 use edge::state::EdgeState;
@@ -281,8 +280,7 @@ async fn session_now(
 /// The user of a request; `None` without access control. A disabled user cannot have a session.
 fn known(edge: &EdgeState, asking: &Asking) -> Result<Option<User>, ApiError> {
     let catalog = edge.node.catalog();
-    let admitted = edge.access.authorizer.admit(&catalog, &edge.options.cluster, &caller(asking), &Signed);
-    let user = admitted.map_err(|fault| fault.grpc())?;
+    let user = edge.access.authorizer.identify(&catalog, &caller(asking)).map_err(|fault| fault.grpc())?;
     match user.is_some_and(|user| !user.enabled) {
         true => Err(ApiError::disabled()),
         false => Ok(user.cloned()),

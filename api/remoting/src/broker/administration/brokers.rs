@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use admin::limits::DESCRIBED_TOPICS_MAX;
 use edge::traffic::Sample;
 use machine::query::By;
-use proto::admin::ClusterStatusRequest;
 use raft::node::MessageQuery;
 use serde_json::{Value, json};
 
@@ -22,7 +21,6 @@ const VERSION: i32 = 479;
 
 /// Answers with all brokers and their addresses.
 pub(super) fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
-    call.edge().access.admit(call.caller, &ClusterStatusRequest {})?;
     let cluster = call.edge().options.cluster.as_str();
     let mut living: Vec<String> =
         call.broker.brokers.living().into_iter().map(|(_, address)| address).collect();
@@ -56,7 +54,6 @@ fn listed(cluster: &str, living: &[String], nodes: &[(String, String)]) -> Value
 /// Answers with the figures of this node.
 pub(super) async fn figures(call: &Call<'_>) -> Result<Reply, Refusal> {
     let edge = call.edge();
-    edge.access.admit(call.caller, &ClusterStatusRequest {})?;
     let [got, delivered] = totals(edge);
     let midnights = call.broker.administration.days.midnights();
     let disk = edge.node.reports().disk();
@@ -131,7 +128,6 @@ async fn oldest_ms(call: &Call<'_>) -> Option<u64> {
 /// Answers with the configuration of this node, as properties. It has those of RocketMQ that have a meaning here.
 pub(super) fn configuration(call: &Call<'_>) -> Result<Reply, Refusal> {
     let edge = call.edge();
-    edge.access.admit(call.caller, &ClusterStatusRequest {})?;
     let options = &edge.options;
     let kept = edge.node.reports().retention().keep;
     let properties = [

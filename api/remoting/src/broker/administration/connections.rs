@@ -1,12 +1,10 @@
 //! Which clients are connected, on any node. A client has a connection to several nodes, and is listed once.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use edge::remote;
 use edge::session::report::ClientReport;
 use machine::catalog::StartFrom;
-use proto::admin::{ClusterStatusRequest, DescribeGroupRequest};
 use proto::v2::FilterType;
 use raft::clock;
 use serde::{Deserialize, Serialize};
@@ -14,7 +12,8 @@ use serde_json::{Value, json};
 
 use super::{Call, Question, Told, fastjson};
 use crate::broker::Broker;
-use crate::broker::members::Subscription;
+use crate::broker::members::Member;
+use crate::broker::view::Subscription;
 use crate::commands::consumers::Manner;
 use crate::commands::{Code, Refusal, Reply};
 use crate::server::client::Client;
@@ -71,7 +70,7 @@ impl Consumers {
     pub fn of(broker: &Broker, group: &str) -> Consumers {
         let (clients, manner) = broker.members.consumers(group);
         Consumers {
-            connections: clients.iter().map(|(id, client)| Connection::of(id, client)).collect(),
+            connections: clients.iter().map(|(id, member)| Connection::of(id, &member.client)).collect(),
             manner,
         }
     }
@@ -82,7 +81,7 @@ pub type Producers = BTreeMap<String, Vec<Connection>>;
 
 /// The producer groups of this node. Clients that have sent no heartbeat yet are left out.
 pub(super) fn own_producers(broker: &Broker) -> Producers {
-    let connection = |client: &Arc<Client>| Some(Connection::of(client.id()?, client));
+    let connection = |Member { client, .. }: &Member| Some(Connection::of(client.id()?, client));
     let groups = broker.members.producer_groups().into_iter().map(|group| {
         let clients = broker.members.producers(&group);
         (group, clients.iter().filter_map(connection).collect())
@@ -117,7 +116,6 @@ pub(super) async fn of_group(call: &Call<'_>, name: &str) -> (Vec<Connection>, M
 /// Answers with the clients of a consumer group and their subscriptions.
 pub(super) async fn consumers(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (edge, name) = (call.edge(), call.text("consumerGroup")?);
-    edge.access.admit(call.caller, &DescribeGroupRequest { name: name.to_owned() })?;
     let (mut connections, mut manner) = of_group(call, name).await;
     let mut subscriptions = call.broker.group(name).await.subscriptions;
     if connections.is_empty() {
@@ -187,9 +185,7 @@ fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
 }
 
-async fn by_producer_group(call: &Call<'_>) -> Result<Producers, Refusal> {
-    // A producer group belongs to no topic.
-    call.edge().access.admit(call.caller, &ClusterStatusRequest {})?;
+async fn by_producer_group(call: &Call<'_>) -> Producers {
     let mut groups = Producers::new();
     for told in call.ask_all(Question::Producers).await {
         if let Told::Producers(producers) = told {
@@ -198,13 +194,13 @@ async fn by_producer_group(call: &Call<'_>) -> Result<Producers, Refusal> {
             }
         }
     }
-    Ok(groups.into_iter().map(|(group, connections)| (group, distinct(connections))).collect())
+    groups.into_iter().map(|(group, connections)| (group, distinct(connections))).collect()
 }
 
 /// Answers with the clients of a producer group.
 pub(super) async fn producers(call: &Call<'_>) -> Result<Reply, Refusal> {
     let name = call.text("producerGroup")?;
-    match by_producer_group(call).await?.remove(name).filter(|connections| !connections.is_empty()) {
+    match by_producer_group(call).await.remove(name).filter(|connections| !connections.is_empty()) {
         Some(connections) => {
             Ok(Reply::body(fastjson::json(&json!({ "connectionSet": connections })).into_bytes()))
         }
@@ -227,7 +223,7 @@ pub(super) async fn all_producers(call: &Call<'_>) -> Result<Reply, Refusal> {
             "version": connection.version,
         })
     };
-    let groups = by_producer_group(call).await?.into_iter();
+    let groups = by_producer_group(call).await.into_iter();
     let groups: BTreeMap<String, Vec<Value>> =
         groups.map(|(group, clients)| (group, clients.into_iter().map(producer).collect())).collect();
     Ok(Reply::body(fastjson::json(&json!({ "data": groups })).into_bytes()))

@@ -2,14 +2,16 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use edge::access::known_user::may;
 use edge::remote;
 use futures::future::join_all;
-use proto::admin::{ClusterStatusRequest, DescribeGroupRequest};
+use machine::access::{Action, Target};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Call, Question, Told, codes, connections};
 use crate::broker::Broker;
+use crate::broker::members::Member;
 use crate::commands::{Code, Refusal, Reply};
 use crate::frame::Fields;
 use crate::limits::{CLIENT_ANSWER_WAIT, NEIGHBOUR_WAIT};
@@ -21,6 +23,9 @@ pub struct Errand {
     pub group: String,
     /// The client.
     pub client_id: String,
+    /// The topic that the request is about. The client's user must be allowed to read it: anyone can name a client id.
+    #[serde(default)]
+    pub topic: Option<String>,
     /// The code of the request.
     pub code: i32,
     /// Its fields.
@@ -54,7 +59,14 @@ pub enum Outcome {
 /// Runs an errand for a client that may be connected to this node.
 pub(super) async fn run(broker: &Broker, errand: Errand) -> Outcome {
     let (clients, _) = broker.members.consumers(&errand.group);
-    let Some((_, client)) = clients.into_iter().find(|(id, _)| *id == errand.client_id) else {
+    let catalog = broker.edge.node.catalog();
+    let reads = |member: &Member| {
+        let mut targets =
+            errand.topic.as_deref().map(Target::topic).into_iter().chain([Target::group(&errand.group)]);
+        targets.all(|target| may(member.user.as_ref(), &catalog, Action::Subscribe, target))
+    };
+    let found = clients.into_iter().find(|(id, member)| *id == errand.client_id && reads(member));
+    let Some((_, Member { client, .. })) = found else {
         return Outcome::NotHere;
     };
     let body = STANDARD.decode(&errand.body).unwrap_or_default().into();
@@ -99,6 +111,7 @@ async fn send(call: &Call<'_>, errand: Errand) -> Outcome {
 pub(super) async fn ask(
     call: &Call<'_>,
     (group, client_id): (&str, &str),
+    topic: Option<String>,
     code: i32,
     fields: Fields,
     body: &[u8],
@@ -106,6 +119,7 @@ pub(super) async fn ask(
     let errand = Errand {
         group: group.to_owned(),
         client_id: client_id.to_owned(),
+        topic,
         code,
         fields,
         body: STANDARD.encode(body),
@@ -128,10 +142,11 @@ pub(super) async fn ask(
     }
 }
 
-/// Sends a request without an answer to all clients of a consumer group, once to each. `body`: by the language of the client.
+/// Sends a request without an answer to all clients of a consumer group that may read a topic, once to each. `body`: by the
+/// language of the client.
 pub(super) async fn tell_all(
     call: &Call<'_>,
-    group: &str,
+    (group, topic): (&str, &str),
     code: i32,
     fields: &Fields,
     body: impl Fn(&str) -> String,
@@ -141,6 +156,7 @@ pub(super) async fn tell_all(
         group: group.to_owned(),
         body: STANDARD.encode(body(&client.language)),
         client_id: client.client_id,
+        topic: Some(topic.to_owned()),
         code,
         fields: fields.clone(),
         is_answered: false,
@@ -154,14 +170,8 @@ pub(super) async fn tell_all(
 /// Answers with what a consumer does now: its queues and figures, and the stacks of its threads if the request asks for them.
 pub(super) async fn running_info(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (group, client_id) = (call.text("consumerGroup")?, call.text("clientId")?);
-    let access = &call.edge().access;
-    access.admit(call.caller, &DescribeGroupRequest { name: group.to_owned() })?;
     let is_stack = call.fields.get("jstackEnable").is_some_and(|value| value == "true");
-    if is_stack {
-        // As for clients of the newer protocol.
-        access.admit(call.caller, &ClusterStatusRequest {})?;
-    }
     let stack = is_stack.to_string();
     let fields = [("consumerGroup", group), ("clientId", client_id), ("jstackEnable", stack.as_str())];
-    ask(call, (group, client_id), codes::GET_CONSUMER_RUNNING_INFO, fields.into(), b"").await
+    ask(call, (group, client_id), None, codes::GET_CONSUMER_RUNNING_INFO, fields.into(), b"").await
 }

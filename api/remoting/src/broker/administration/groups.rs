@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use machine::access::{Action, Target};
 use machine::catalog::ConsumerGroup;
 use proto::admin::admin_server::Admin;
-use proto::admin::{
-    CreateGroupRequest, DeleteGroupRequest, DescribeGroupRequest, ListGroupsRequest, UpdateGroupRequest,
-};
+use proto::admin::{CreateGroupRequest, DeleteGroupRequest, UpdateGroupRequest};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -66,7 +64,6 @@ impl GroupConfig {
 /// Answers with the settings of all consumer groups.
 pub(super) fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
     let access = &call.edge().access;
-    access.admit(call.caller, &ListGroupsRequest {})?;
     let catalog = call.edge().node.catalog();
     let may = |group: &&ConsumerGroup| access.may(call.caller, Action::List, Target::group(&group.name));
     let groups = catalog.consumers.values().filter(may);
@@ -79,7 +76,6 @@ pub(super) fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the settings of a consumer group.
 pub(super) fn one(call: &Call<'_>) -> Result<Reply, Refusal> {
     let name = call.text("group")?;
-    call.edge().access.admit(call.caller, &DescribeGroupRequest { name: name.to_owned() })?;
     let catalog = call.edge().node.catalog();
     let group = catalog.consumers.get(name).ok_or_else(|| missing(name))?;
     Ok(Reply::body(fastjson::json(&GroupConfig::of(group)).into_bytes()))
@@ -88,6 +84,14 @@ pub(super) fn one(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// The consumer group does not exist.
 pub(super) fn missing(name: &str) -> Refusal {
     Refusal::Error(Code::GroupNotExist, format!("consumer group {name} does not exist"))
+}
+
+/// The consumer group that the body of a request creates or changes.
+///
+/// # Errors
+/// If the body is invalid.
+pub fn name_in(body: &[u8]) -> Result<String, Refusal> {
+    Ok(consumers::read::<GroupConfig>(body)?.group_name)
 }
 
 /// Creates a consumer group, or changes its settings.
@@ -123,7 +127,6 @@ pub(super) async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
 pub(super) async fn delete(call: &Call<'_>) -> Result<Reply, Refusal> {
     let request = DeleteGroupRequest { name: call.text("groupName")?.to_owned() };
     if !call.edge().node.catalog().consumers.contains_key(&request.name) {
-        call.edge().access.admit(call.caller, &request)?;
         return Ok(Reply::done());
     }
     call.service().delete_group(call.request(request)).await?;

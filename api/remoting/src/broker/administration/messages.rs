@@ -10,7 +10,6 @@ use machine::hash::hash64;
 use machine::names::QueueKey;
 use machine::query::{By, Pull};
 use machine::request::{Filter, RequestError};
-use proto::admin::{QueryMessagesRequest, VerifyMessageRequest};
 use raft::clock;
 use raft::node::MessageQuery;
 use store::record::MessageRecord;
@@ -23,16 +22,9 @@ use crate::limits::{FOUND_BYTES_MAX, FOUND_MESSAGES_MAX, SEARCH_ONCE_IN};
 use crate::message::number::{of_queued, queued};
 use crate::message::stored::{self, Place};
 
-/// Checks that the caller may read messages of a topic.
-fn admit(call: &Call<'_>, topic: &str) -> Result<(), Refusal> {
-    let needed = QueryMessagesRequest { topic: topic.to_owned(), ..Default::default() };
-    Ok(call.edge().access.admit(call.caller, &needed)?)
-}
-
 /// Answers with the messages that have a key, or a message id.
 pub(super) async fn search(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (edge, name, key) = (call.edge(), call.text("topic")?, call.text("key")?);
-    admit(call, name)?;
     let (from_ms, to_ms): (i64, i64) =
         (number(call.fields, "beginTimestamp")?, number(call.fields, "endTimestamp")?);
     let max = number::<usize>(call.fields, "maxNum")?.clamp(1, FOUND_MESSAGES_MAX);
@@ -43,7 +35,8 @@ pub(super) async fn search(call: &Call<'_>) -> Result<Reply, Refusal> {
         false => By::Key { hash: hash64(key.as_bytes()), key: key.to_owned() },
     };
     let asker = call.caller.source().map(|source| source.to_string()).unwrap_or_default();
-    if !once::is_first(call, &["search", &asker, name, &format!("{by:?}")], SEARCH_ONCE_IN).await {
+    let user = edge.access.user_of(call.caller).map(|user| user.name).unwrap_or_default();
+    if !once::is_first(call, &["search", &(user + &asker), name, &format!("{by:?}")], SEARCH_ONCE_IN).await {
         return none();
     }
     let Ok(Ok(_room)) = timeout_at(call.deadline, edge.searches.acquire()).await else {
@@ -119,7 +112,7 @@ async fn find(call: &Call<'_>, number: u64) -> Result<(Vec<u8>, String), Refusal
     let (queue, offset) = queued(number).ok_or_else(unknown)?;
     let catalog = call.edge().node.catalog();
     let topic = catalog.topic_by_id(queue.topic).ok_or_else(unknown)?;
-    admit(call, &topic.name)?;
+    call.broker.admit_by_number(call.caller, &topic.name)?;
     let group = *topic.queues.get(queue.number as usize).ok_or_else(unknown)?;
     let pull =
         Pull { queue, group, offset, max: 1, filter: Filter::All, from_replica: false, max_bytes: None };
@@ -148,16 +141,10 @@ pub(super) async fn consume(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (group, client_id, id) = (call.text("consumerGroup")?, call.text("clientId")?, call.text("msgId")?);
     let number = number_in(id).ok_or_else(|| Refusal::parameter(format!("{id:?} is no message id")))?;
     let (body, topic) = find(call, number).await?;
-    let needed = VerifyMessageRequest {
-        id: id.to_owned(),
-        topic,
-        group: group.to_owned(),
-        client_id: client_id.to_owned(),
-    };
-    call.edge().access.admit(call.caller, &needed)?;
     let cluster = call.edge().options.cluster.as_str();
     let fields = [("brokerName", cluster), ("clientId", client_id), ("consumerGroup", group), ("msgId", id)];
-    errands::ask(call, (group, client_id), codes::CONSUME_MESSAGE_DIRECTLY, fields.into(), &body).await
+    errands::ask(call, (group, client_id), Some(topic), codes::CONSUME_MESSAGE_DIRECTLY, fields.into(), &body)
+        .await
 }
 
 #[cfg(test)]

@@ -1,19 +1,19 @@
 //! Requests of administrators' tools: `mqadmin` and the Dashboard.
 //!
-//! Most requests call the admin service, which checks the permissions. The others read the state of the cluster themselves, and need
-//! the permissions of a similar method. Every node answers for the whole cluster.
+//! Most requests call the admin service. The others read the state of the cluster themselves. All have passed the table of
+//! [permissions](super::permissions). Every node answers for the whole cluster.
 //!
 //! The tools ask every broker of a topic's route, and put the answers together. That fits for offsets, which they know by queue.
 //! Message rates they add up: see [`statistics`]. Messages they list: see [`once`].
 
 mod accounts;
 mod brokers;
-mod codes;
+pub mod codes;
 mod connections;
 mod days;
 mod errands;
 mod fastjson;
-mod groups;
+pub mod groups;
 mod messages;
 mod offsets;
 mod once;
@@ -226,10 +226,7 @@ pub async fn answer(
         codes::GET_ACL => users::rules_of_one(call).await,
         codes::LIST_ACLS => users::rules(call).await,
 
-        other => {
-            let why = format!("LedgerMQ does not serve the request code {other} of RocketMQ 4");
-            Err(Refusal::Error(Code::NotSupported, why))
-        }
+        other => Err(Refusal::not_served(other)),
     }
 }
 

@@ -5,18 +5,15 @@ use edge::convert::status::Fault;
 use edge::messaging::offsets::shared::committed;
 use edge::remote;
 use futures::future::try_join_all;
-use machine::access::Action::{Get, Subscribe};
 use machine::catalog::Topic;
 use machine::names::QueueKey;
 use machine::query::{Pull, QueuePlace};
 use machine::request::Filter;
-use proto::admin::{DescribeGroupRequest, DescribeTopicRequest};
 use serde::Serialize;
 use tokio::time::Instant;
 
 use super::groups::missing;
 use super::{Call, fastjson, known, statistics};
-use crate::broker::Needs;
 use crate::broker::offsets::{queue_within, start};
 use crate::commands::{Refusal, Reply, number};
 
@@ -75,7 +72,6 @@ async fn stored_ms(call: &Call<'_>, topic: &Topic, number: u32, offset: Option<u
 /// Answers with the offsets of a topic's queues.
 pub(super) async fn of_topic(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (edge, name) = (call.edge(), call.text("topic")?);
-    edge.access.admit(call.caller, &DescribeTopicRequest { name: name.to_owned() })?;
     let catalog = edge.node.catalog();
     let topic = known(&catalog, name)?;
     let places = edge.node.offsets().cursors(topic, None, call.deadline).await.map_err(Fault::from)?;
@@ -93,7 +89,6 @@ pub(super) async fn of_topic(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the time at which the first message of a queue was stored, or -1. Clients ask, too.
 pub(super) async fn first_time(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (edge, name) = (call.edge(), call.text("topic")?);
-    edge.access.admit(call.caller, &Needs { topic: Some((name, &[Subscribe, Get])), group: None })?;
     let catalog = edge.node.catalog();
     let (topic, queue) = (known(&catalog, name)?, number(call.fields, "queueId")?);
     queue_within(topic, queue)?;
@@ -108,7 +103,6 @@ pub(super) async fn first_time(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the offsets of a consumer group, in one topic or in all that it reads.
 pub(super) async fn of_group(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (edge, name) = (call.edge(), call.text("consumerGroup")?);
-    edge.access.admit(call.caller, &DescribeGroupRequest { name: name.to_owned() })?;
     let catalog = edge.node.catalog();
     let consumer = catalog.consumers.get(name).ok_or_else(|| missing(name))?;
     let only = call.fields.get("topic").filter(|topic| !topic.is_empty());

@@ -8,7 +8,6 @@ use edge::messaging::offsets::shared::committed;
 use futures::future::try_join_all;
 use machine::command::OffsetTarget;
 use machine::query::QueuePlace;
-use proto::admin::ResetOffsetRequest;
 use serde_json::json;
 
 use super::groups::missing;
@@ -35,9 +34,6 @@ enum Target {
 pub(super) async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (edge, group, topic) = (call.edge(), call.text("group")?, call.text("topic")?);
     let (fields, offsets) = (call.fields, edge.node.offsets());
-    let needed =
-        ResetOffsetRequest { group: group.to_owned(), topic: topic.to_owned(), ..Default::default() };
-    edge.access.admit(call.caller, &needed)?;
     let time_ms: i64 = number(fields, "timestamp")?;
     // Tools of version 5 send -1 if there is no offset.
     let offset = u64::try_from(number_or::<i64>(fields, "offset", -1)?);
@@ -82,7 +78,7 @@ pub(super) async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
             CPP => list(queues()),
             _ => table(queues()),
         };
-        errands::tell_all(call, group, codes::RESET_CONSUMER_CLIENT_OFFSET, &told, body).await;
+        errands::tell_all(call, (group, &topic.name), codes::RESET_CONSUMER_CLIENT_OFFSET, &told, body).await;
     }
     Ok(Reply::body(table(queues()).into_bytes()))
 }

@@ -8,9 +8,7 @@ use edge::remote;
 use machine::access::{Action, Target};
 use machine::catalog::{Catalog, Topic, TopicType};
 use proto::admin::admin_server::Admin;
-use proto::admin::{
-    self, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest, ListTopicsRequest, UpdateTopicRequest,
-};
+use proto::admin::{self, CreateTopicRequest, DeleteTopicRequest, UpdateTopicRequest};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout_at;
@@ -83,18 +81,16 @@ fn asked_type(attributes: &str) -> Result<admin::TopicType, Refusal> {
 }
 
 /// The topics that the caller may list.
-fn listed<'c>(call: &Call<'_>, catalog: &'c Catalog) -> Result<Vec<&'c Topic>, Refusal> {
+fn listed<'c>(call: &Call<'_>, catalog: &'c Catalog) -> Vec<&'c Topic> {
     let access = &call.edge().access;
-    access.admit(call.caller, &ListTopicsRequest { all: true })?;
     let may = |topic: &&Topic| access.may(call.caller, Action::List, Target::topic(&topic.name));
-    Ok(catalog.topics.values().filter(may).collect())
+    catalog.topics.values().filter(may).collect()
 }
 
 /// Answers with the names of all topics. The tools find consumer groups by the topics for their retries, so each has one here.
 pub(super) fn names(call: &Call<'_>) -> Result<Reply, Refusal> {
     let catalog = call.edge().node.catalog();
-    let mut names: BTreeSet<String> =
-        listed(call, &catalog)?.iter().map(|topic| topic.name.clone()).collect();
+    let mut names: BTreeSet<String> = listed(call, &catalog).iter().map(|topic| topic.name.clone()).collect();
     let may = |name: &&String| call.edge().access.may(call.caller, Action::List, Target::group(name));
     names.extend(catalog.consumers.keys().filter(may).map(|name| format!("{RETRIES}{name}")));
     Ok(Reply::body(fastjson::json(&json!({ "topicList": names })).into_bytes()))
@@ -105,7 +101,7 @@ pub(super) fn system_names(call: &Call<'_>) -> Result<Reply, Refusal> {
     let catalog = call.edge().node.catalog();
     let is_system =
         |name: &&str| reserved::TOPIC_NAMES.contains(name) || name.starts_with(reserved::TOPIC_PREFIX);
-    let topics = listed(call, &catalog)?;
+    let topics = listed(call, &catalog);
     let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).filter(is_system).collect();
     // From the name server, the tools go on to this broker.
     let body = json!({ "brokerAddr": call.broker.address, "topicList": names });
@@ -115,7 +111,7 @@ pub(super) fn system_names(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the settings of all topics.
 pub(super) fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
     let catalog = call.edge().node.catalog();
-    let topics = listed(call, &catalog)?;
+    let topics = listed(call, &catalog);
     let table: BTreeMap<&str, TopicConfig<'_>> =
         topics.into_iter().map(|topic| (topic.name.as_str(), TopicConfig::of(topic))).collect();
     let body = json!({ "dataVersion": data_version(&catalog), "topicConfigTable": table });
@@ -130,7 +126,6 @@ pub(super) fn data_version(catalog: &Catalog) -> serde_json::Value {
 /// Answers with the settings of a topic.
 pub(super) fn one(call: &Call<'_>) -> Result<Reply, Refusal> {
     let name = call.text("topic")?;
-    call.edge().access.admit(call.caller, &DescribeTopicRequest { name: name.to_owned() })?;
     let catalog = call.edge().node.catalog();
     Ok(Reply::body(fastjson::json(&TopicConfig::of(known(&catalog, name)?)).into_bytes()))
 }
@@ -164,7 +159,6 @@ pub(super) async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
 pub(super) async fn delete(call: &Call<'_>) -> Result<Reply, Refusal> {
     let request = DeleteTopicRequest { name: call.text("topic")?.to_owned() };
     if !call.edge().node.catalog().topics.contains_key(&request.name) {
-        call.edge().access.admit(call.caller, &request)?;
         return Ok(Reply::done());
     }
     call.service().delete_topic(call.request(request)).await?;
@@ -174,7 +168,6 @@ pub(super) async fn delete(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers once this node lists no route for a topic that was deleted.
 pub(super) async fn forget(call: &Call<'_>) -> Result<Reply, Refusal> {
     let name = call.text("topic")?;
-    call.edge().access.admit(call.caller, &DeleteTopicRequest { name: name.to_owned() })?;
     let mut changes = call.edge().node.catalog_changes();
     let gone = changes.wait_for(|catalog| !catalog.topics.contains_key(name));
     match timeout_at(call.deadline, gone).await {
@@ -189,7 +182,6 @@ pub(super) async fn forget(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the consumer groups that have read a topic, or subscribe to it.
 pub(super) async fn readers(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (edge, name) = (call.edge(), call.text("topic")?);
-    edge.access.admit(call.caller, &DescribeTopicRequest { name: name.to_owned() })?;
     known(&edge.node.catalog(), name)?;
     let mut groups: BTreeSet<String> = call.broker.members.subscribers(name).into_iter().collect();
     let lags = remote::lags(edge, call.deadline).await;
