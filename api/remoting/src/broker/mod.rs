@@ -132,7 +132,7 @@ impl Broker {
                 (None, Err(Refusal::Error(Code::NoPermission, _)))
                     if asked.code == request::GET_ROUTEINFO_BY_TOPIC =>
                 {
-                    Ok(names::refused_route(&self))
+                    names::route(&self, &caller, &asked.fields, false).await
                 }
                 (Some(refusal), _) | (None, Err(refusal)) => Err(refusal),
                 (None, Ok(())) => self.reply(&client, &caller, asked).await,
@@ -154,7 +154,7 @@ impl Broker {
 
     async fn reply(&self, client: &Arc<Client>, caller: &Caller, asked: Frame) -> Result<Reply, Refusal> {
         match asked.code {
-            request::GET_ROUTEINFO_BY_TOPIC => names::route(self, caller, &asked.fields).await,
+            request::GET_ROUTEINFO_BY_TOPIC => names::route(self, caller, &asked.fields, true).await,
             code if request::is_send(code) => send::send(self, client, caller, asked).await,
             request::SEND_REPLY_MESSAGE | request::SEND_REPLY_MESSAGE_V2 => {
                 reply::reply(self, client, caller, asked).await

@@ -66,21 +66,25 @@ pub fn is_no_topic(name: &str, cluster: &str) -> bool {
     name == TOPIC_OF_NEW || is_reply_topic(name, cluster)
 }
 
-/// The route for a caller without permission. Clients hide an error here, and tell their program that the topic has no route. With
-/// this one the broker refuses their requests, and the program learns why. It says nothing about the topic or the other nodes.
-pub fn refused_route(broker: &Broker) -> Reply {
-    let options = &broker.edge.options;
-    encoded(&listed((options.cluster.as_str(), broker.address.as_str()), &[], options.default_queues))
-}
-
-/// Answers with the route of a topic.
+/// Answers with the route of a topic. `is_admitted`: whether the caller has the permission for it.
+///
+/// Clients hide an error here, and tell their program that the topic has no route. So a caller without permission gets a route, too:
+/// the broker then refuses its requests, and the program learns why. That route says nothing about the topic or the other nodes.
 ///
 /// # Errors
 /// If the topic does not exist.
-pub async fn route(broker: &Broker, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
+pub async fn route(
+    broker: &Broker,
+    caller: &Caller,
+    fields: &Fields,
+    is_admitted: bool,
+) -> Result<Reply, Refusal> {
     let (edge, name) = (&broker.edge, text(fields, "topic")?);
     let is_reply = is_reply_topic(name, &edge.options.cluster);
     let own = (edge.options.cluster.as_str(), broker.address.as_str());
+    if !is_admitted {
+        return Ok(encoded(&listed(own, &[], edge.options.default_queues)));
+    }
     if name == TRACES {
         create_trace_topic(broker, caller).await?;
     }
