@@ -104,6 +104,8 @@ def run_access(versions, binary, work, slow):
             cluster.create_topic(name, "mixed")
             cluster.create_group(name, False)
         user = cluster.client_environment("older")
+        cluster.run("acl", "create", "older", "--resource", "topic:RMQ_SYS_TRACE_TOPIC", "--actions", "publish,subscribe",
+                    "--endpoint", cluster.endpoint)
         held = [older.java("access", version, cluster, work, user).held(TIMEOUT_SECONDS * slow) for version in versions]
         return all([*held, older.go(cluster, work, user).held(TIMEOUT_SECONDS * slow)])
     finally:
