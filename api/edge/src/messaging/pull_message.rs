@@ -206,7 +206,7 @@ pub async fn read(
         // A stopping node ends its long polls; the clients use another node.
         () = edge.stopping.cancelled() => return Err(RequestError::Stopping.into()),
     };
-    let pulled = living(pulled, topic.settings.ttl_ms);
+    let pulled = living(pulled, edge.node.messages().time_to_live_ms(topic, deadline).await?);
     let bytes = pulled.records.iter().map(|record| record.len()).sum();
     if !pulled.records.is_empty() {
         edge.traffic.delivered(pulled.records.len(), bytes);
