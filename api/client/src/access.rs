@@ -55,7 +55,7 @@ impl HostPort {
         v2::Endpoints { scheme: scheme as i32, addresses: vec![address] }
     }
 
-    fn endpoint(&self) -> Endpoint {
+    pub(crate) fn endpoint(&self) -> Endpoint {
         Endpoint::from_shared(format!("http://{}", self.0))
             .expect("host:port makes a URI: checked when it was made")
             .connect_timeout(CONNECT_TIMEOUT)

@@ -18,6 +18,8 @@ use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint, Error};
 use wire::pem::{Trust, certified_key};
 
+use crate::access::HostPort;
+
 /// TLS settings of a client: the certificates it trusts, and its own. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ClientTls {
@@ -100,6 +102,15 @@ impl ClientTls {
         dial(self.http.clone(), uri, self.name.clone()).await
     }
 
+    /// Starts TLS on an open connection to a port for clients of `broker`.
+    ///
+    /// # Errors
+    /// The connection failed, or the broker's certificate is not trusted.
+    pub async fn encrypt(&self, stream: TcpStream, broker: &HostPort) -> io::Result<TlsStream<TcpStream>> {
+        let name = server_name(broker.endpoint().uri(), self.name.clone())?;
+        TlsConnector::from(self.grpc.clone()).connect(name, stream).await
+    }
+
     /// Opens a connection for gRPC.
     ///
     /// # Errors
@@ -163,11 +174,15 @@ async fn dial(
     uri: &Uri,
     name: Option<ServerName<'static>>,
 ) -> io::Result<TlsStream<TcpStream>> {
+    TlsConnector::from(config).connect(server_name(uri, name)?, dial_plain(uri).await?).await
+}
+
+/// The name that a broker's certificate must have: `name`, or the host of the URI.
+fn server_name(uri: &Uri, name: Option<ServerName<'static>>) -> io::Result<ServerName<'static>> {
     let (host, _) = host_and_port(uri)?;
-    let name = match name {
-        Some(name) => name,
+    match name {
+        Some(name) => Ok(name),
         None => ServerName::try_from(host.to_owned())
-            .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is not a host name")))?,
-    };
-    TlsConnector::from(config).connect(name, dial_plain(uri).await?).await
+            .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is not a host name"))),
+    }
 }

@@ -313,6 +313,13 @@ impl Options {
         }
     }
 
+    /// Whether no key says where clients reach this node.
+    pub fn advertises_nothing(&self) -> bool {
+        self.grpc.advertise.is_empty()
+            && self.remoting.broker_advertise.is_empty()
+            && self.own_member().is_none()
+    }
+
     fn own_member(&self) -> Option<&Member> {
         self.cluster.members.iter().find(|member| member.id == self.node_id())
     }

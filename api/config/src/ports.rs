@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 pub struct GrpcSection {
     /// Address and port for clients. The port accepts both TLS and plaintext.
     pub bind: String,
-    /// `host:port` that clients connect to. Empty: the address in `cluster.members`, or `bind`.
+    /// `host:port` that clients connect to. Empty: the address in `cluster.members`, or `bind`; a single node names
+    /// the address that each client has dialled.
     pub advertise: String,
     /// The `grpc.bind` of other nodes on this machine, on loopback. When one of them fails, this node serves its clients.
     pub takeover_binds: Vec<String>,

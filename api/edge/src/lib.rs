@@ -11,6 +11,7 @@ pub mod convert;
 pub mod counts;
 pub mod creating;
 pub mod delivery;
+mod dialled;
 pub mod error;
 #[cfg(fuzzing)]
 pub mod fuzzing;

@@ -35,6 +35,10 @@ pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(15);
 pub const CERTIFICATES_LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Time for a connection's first byte, and for its TLS handshake.
 pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(20);
+/// A gateway that asks for no report within this time is gone.
+pub const GATEWAY_SILENCE_MAX: Duration = Duration::from_secs(20);
+/// Minimum time between two reports on one connection of a gateway.
+pub const GATEWAY_REPORT_PAUSE: Duration = Duration::from_millis(20);
 /// Connections that the kernel has accepted and this process has not.
 pub const LISTEN_BACKLOG: u32 = 4_096;
 /// Connections that sent their first bytes and wait for the HTTP/2 server.

@@ -49,6 +49,9 @@ pub struct EdgeOptions {
     /// The cluster's name, for `ledgermq cluster status`. Set by the boot code, not by the file.
     #[serde(skip)]
     pub cluster: String,
+    /// Whether no address for clients is configured. Set by the boot code, not by the file.
+    #[serde(skip)]
+    pub advertises_nothing: bool,
     /// Whether access is controlled. Set by the boot code, not by the file.
     #[serde(skip)]
     pub access: AccessControl,
@@ -91,6 +94,7 @@ impl Default for EdgeOptions {
             transaction_check_after: TRANSACTION_CHECK_AFTER,
             limits: EdgeLimits::default(),
             cluster: String::new(),
+            advertises_nothing: false,
             access: AccessControl::Off,
             traces: None,
         }

@@ -53,7 +53,7 @@ pub async fn start(
     let direct = DirectLayer(messaging);
 
     let (ready, connections) = mpsc::channel(limits::READY_CONNECTIONS_MAX);
-    let accepting = |listener, ready| Accepting {
+    let accepting = |listener, ready, gateways| Accepting {
         listener,
         acceptor: acceptor.clone(),
         tls_only: state.options.tls.only,
@@ -61,10 +61,11 @@ pub async fn start(
         usage: state.usage.clone(),
         cuts: state.cuts.clone(),
         is_http2: true,
+        gateways,
         closing: state.closing.clone(),
     };
     let mut listeners = JoinSet::new();
-    listeners.spawn(accepting(listener, ready).run());
+    listeners.spawn(accepting(listener, ready, Some(state.gateways.clone())).run());
     let stand_in = StandIn {
         node: state.node.clone(),
         services: services.clone(),
@@ -77,7 +78,8 @@ pub async fn start(
         match client_port::stand_in(*neighbour) {
             Ok(listener) => {
                 let (ready, connections) = mpsc::channel(limits::READY_CONNECTIONS_MAX);
-                listeners.spawn(accepting(listener, ready).run());
+                // A gateway must notice that the owner of the port is gone.
+                listeners.spawn(accepting(listener, ready, None).run());
                 guests.spawn(stand_in.clone().serve(*neighbour, connections));
             }
             // Stand-ins are optional: without them the node still serves its own port.

@@ -16,6 +16,7 @@ use crate::history::History;
 use crate::limits::SEARCHES_MAX;
 use crate::options::EdgeOptions;
 use crate::port::disconnects::DisconnectCounts;
+use crate::port::gateways::Gateways;
 use crate::port::usage::ResourceUsage;
 use crate::quota::Quotas;
 use crate::session::clients::ConnectedClients;
@@ -54,6 +55,8 @@ pub struct EdgeState {
     pub usage: Arc<ResourceUsage>,
     /// Counts the connections that this node closed.
     pub cuts: Arc<DisconnectCounts>,
+    /// Answers the greetings of gateways.
+    pub gateways: Arc<Gateways>,
     /// See [`EdgeState::store_host`]. Set once the edge listens.
     pub(crate) store_host: OnceLock<String>,
 }
@@ -67,6 +70,7 @@ impl EdgeState {
             searches: Semaphore::new(SEARCHES_MAX),
             usage: ResourceUsage::new(&options.limits),
             cuts: Arc::default(),
+            gateways: Arc::new(Gateways::new(node.clone())),
             node,
             options,
             readers: Readers::new(Instant::now()),

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use edge::EdgeError;
 use edge::client_port;
+use edge::port::gateways::BrokerPorts;
 use edge::state::EdgeState;
 use edge::tls::PortTls;
 use futures::future::BoxFuture;
@@ -79,6 +80,9 @@ async fn start(edge: Arc<EdgeState>, options: RemotingOptions) -> Result<Remotin
         true => address.to_string(),
         false => options.broker_advertise,
     };
+    let bound = address.port();
+    let port = advertised.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+    edge.gateways.set_broker_ports(BrokerPorts { bound, advertised: port.unwrap_or(bound) });
     let broker = Arc::new(Broker::new(edge.clone(), advertised));
     let clients: Weak<Broker> = Arc::downgrade(&broker);
     edge.clients.remoting.set(clients);

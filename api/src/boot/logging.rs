@@ -22,8 +22,8 @@ const NAMES: [(&str, &[&str]); 2] = [
     (
         "api",
         &[
-            "ledgermq", "admin", "bench", "client", "config", "doctor", "edge", "messages", "operate",
-            "terminal", "web", "wire",
+            "ledgermq", "admin", "bench", "client", "config", "doctor", "edge", "gateway", "messages",
+            "operate", "terminal", "web", "wire",
         ],
     ),
     ("raft", &["raft", "machine", "replication"]),

@@ -245,6 +245,7 @@ fn edge_options(options: &Options) -> anyhow::Result<EdgeOptions> {
         },
         transaction_check_after: options.transactions.check_after_ms.duration(),
         cluster: options.cluster.name.clone(),
+        advertises_nothing: options.advertises_nothing(),
         ..EdgeOptions::default()
     })
 }

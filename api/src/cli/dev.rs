@@ -15,7 +15,8 @@ use terminal::shell::export_path;
 use super::insecure::InsecureArgs;
 use crate::boot;
 
-const GRPC_PORT: u16 = 8081;
+/// The usual port for gRPC clients.
+pub const GRPC_PORT: u16 = 8081;
 
 /// Arguments of `dev`.
 #[derive(Debug, Args)]
@@ -40,7 +41,8 @@ pub struct DevArgs {
     insecure: InsecureArgs,
 }
 
-fn bind(text: &str) -> Result<SocketAddr, String> {
+/// Parses `--bind`.
+pub fn bind(text: &str) -> Result<SocketAddr, String> {
     let address = SocketAddr::from_str(text)
         .or_else(|_| IpAddr::from_str(text).map(|ip| SocketAddr::new(ip, GRPC_PORT)))
         .map_err(|_| format!("`{text}` is not an IP address with or without a port, such as 0.0.0.0:8081"))?;

@@ -8,7 +8,7 @@ const WIDTH_MAX: usize = 120;
 
 /// The commands by purpose, those that people need first before the others. A command that is not listed is under [`OTHERS`].
 const GROUPS: [(&str, &[&str]); 4] = [
-    ("Start a broker", &["dev", "local", "serve"]),
+    ("Start a broker", &["dev", "local", "serve", "gateway"]),
     (
         "Topics and messages",
         &["send", "receive", "stuck", "topic", "group", "message", "dlq", "timer", "transaction"],

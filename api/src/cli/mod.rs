@@ -2,6 +2,7 @@
 
 mod completion;
 mod dev;
+mod gateway;
 mod help;
 mod insecure;
 mod names;
@@ -45,6 +46,8 @@ enum Command {
     Local(operate::commands::local::LocalCommand),
     /// Run a node of a cluster, from a configuration file
     Serve(serve::ServeArgs),
+    /// Run beside an application, so that its clients survive the loss of a machine
+    Gateway(gateway::GatewayArgs),
     /// Create, show, change and delete topics
     #[command(
         subcommand,
@@ -175,7 +178,7 @@ pub fn main() -> ExitCode {
         }
         Err(error) => return show(&error),
     };
-    let serves = matches!(cli.command, Command::Dev(_) | Command::Serve(_));
+    let serves = matches!(cli.command, Command::Dev(_) | Command::Serve(_) | Command::Gateway(_));
     if let Err(failure) = cli.log.install(serves) {
         return end(&failure);
     }
@@ -227,6 +230,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Dev(args) => args.run().await,
         Command::Local(command) => command.run().await,
         Command::Serve(args) => args.run().await,
+        Command::Gateway(args) => args.run().await,
         Command::Topic(command) => command.run().await,
         Command::Group(command) => command.run().await,
         Command::Dlq(command) => command.run().await,

@@ -1,6 +1,6 @@
 //! The broker that a command connects to, and the credentials it uses.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -92,7 +92,7 @@ pub struct CredentialArgs {
 impl CredentialArgs {
     /// Headers and TLS for all calls of this user. Without a user the requests are not signed.
     pub fn headers(&self) -> Result<Headers, Failure> {
-        let tls = self.tls().map_err(Failure::Usage)?;
+        let tls = self.tls(self.tls_cert.as_deref().zip(self.tls_key.as_deref())).map_err(Failure::Usage)?;
         let headers = match (self.access_key.as_deref(), &self.tls_cert) {
             (Some(user), Some(_)) => Headers::of_certificate(user)?,
             _ => Headers::new(self.read()?.as_ref())?,
@@ -100,8 +100,13 @@ impl CredentialArgs {
         Ok(headers.over(tls))
     }
 
-    fn tls(&self) -> Result<Option<ClientTls>, String> {
-        let own = self.tls_cert.as_deref().zip(self.tls_key.as_deref());
+    /// The same TLS for connections of other users: it proves nothing about this one.
+    pub fn tls_without_certificate(&self) -> Result<Option<ClientTls>, Failure> {
+        self.tls(None).map_err(Failure::Usage)
+    }
+
+    /// `own`: the files with the user's certificate and its key.
+    fn tls(&self, own: Option<(&Path, &Path)>) -> Result<Option<ClientTls>, String> {
         let Some(file) = self.tls_ca.as_ref().filter(|file| !file.as_os_str().is_empty()) else {
             return match own {
                 None => Ok(None),

@@ -138,6 +138,7 @@ async fn start(node: Node, exporter: Arc<Exporter>, options: HttpOptions) -> any
         usage: ResourceUsage::new(&EdgeLimits { connections: HTTP_CONNECTIONS_MAX, ..EdgeLimits::default() }),
         cuts: Arc::default(),
         is_http2: false,
+        gateways: None,
         closing: closing.clone(),
     };
     tokio::spawn(accepting.run());

@@ -44,7 +44,7 @@ async fn assign(
             Some(resolve::consumer(edge, caller, &group, topic.kind == TopicType::Fifo, deadline).await?)
         }
     };
-    let nodes = edge.live_nodes();
+    let nodes = edge.nodes_for(caller, request.endpoints.as_ref());
     // A pull consumer stores an offset for each queue, so it needs all queues by number.
     let pulls = edge.clients.sessions.kind(client_id) == Some(ClientType::PullConsumer);
     // The queues of a priority topic are read together, and so are lite topics.

@@ -33,6 +33,6 @@ async fn queues(
     let resource = request.topic.unwrap_or_default();
     let name = full_name(&resource, caller.namespace());
     let topic = resolve::topic_or_plan(edge, caller, &name, caller.deadline()).await?;
-    let nodes = edge.live_nodes();
+    let nodes = edge.nodes_for(caller, request.endpoints.as_ref());
     Ok((remark::about_topic(caller, &topic), message_queues(&topic, &resource, &nodes)))
 }

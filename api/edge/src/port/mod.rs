@@ -5,6 +5,7 @@ mod bucket;
 pub mod disconnects;
 mod frames;
 mod framing;
+pub mod gateways;
 pub(crate) mod http2;
 pub mod proof;
 pub mod usage;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
+use greeting::{Dialled, Greeting, Purpose};
 use proto::joined_writes::JoinedWrites;
 use raft::tls::Transport;
 use rustls::pki_types::CertificateDer;
@@ -23,7 +25,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::{Sleep, sleep, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::server::{Connected, TcpConnectInfo};
@@ -31,6 +33,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 use crate::limits;
 use disconnects::{DisconnectCounts, DisconnectReason};
 use frames::FrameWatch;
+use gateways::Gateways;
 use proof::Proof;
 use usage::{AddressUsage, Reservation, ResourceUsage};
 
@@ -53,6 +56,8 @@ pub struct Accepting {
     pub cuts: Arc<DisconnectCounts>,
     /// Whether the port accepts only HTTP/2.
     pub is_http2: bool,
+    /// Answers gateways. `None`: their connections are closed.
+    pub gateways: Option<Arc<Gateways>>,
     /// Cancelled when the task must end.
     pub closing: CancellationToken,
 }
@@ -94,8 +99,9 @@ impl Accepting {
                 tls_only: self.tls_only,
                 cuts: self.cuts.clone(),
                 is_http2: self.is_http2,
+                gateways: self.gateways.clone(),
             };
-            opening.spawn(open(opened, self.ready.clone()));
+            opening.spawn(open(opened, self.ready.clone(), self.closing.clone()));
         }
         drop(self.listener);
         // Connections accepted at the last moment are served, and then closed like the others.
@@ -113,12 +119,22 @@ struct Opening {
     tls_only: bool,
     cuts: Arc<DisconnectCounts>,
     is_http2: bool,
+    gateways: Option<Arc<Gateways>>,
 }
 
-/// Waits for the first bytes of a connection, and passes it to the HTTP server.
-async fn open(opening: Opening, ready: mpsc::Sender<io::Result<Connection>>) {
-    let cuts = opening.cuts.clone();
-    match timeout(limits::FIRST_BYTES_TIMEOUT, opening.connection()).await {
+/// Waits for the first bytes of a connection, and passes it to the server. A gateway that only watches this node is served here.
+async fn open(mut opening: Opening, ready: mpsc::Sender<io::Result<Connection>>, closing: CancellationToken) {
+    let (cuts, deadline) = (opening.cuts.clone(), tokio::time::Instant::now() + limits::FIRST_BYTES_TIMEOUT);
+    let opened = match timeout_at(deadline, opening.greeting()).await {
+        Ok(Ok(Some(greeting))) if greeting.purpose == Purpose::Watch => {
+            closing.run_until_cancelled(opening.keep_reporting(&greeting)).await;
+            return;
+        }
+        Ok(Ok(greeting)) => timeout_at(deadline, opening.connection(greeting.map(|it| it.dialled))).await,
+        Ok(Err(error)) => Ok(Err(error)),
+        Err(late) => Err(late),
+    };
+    match opened {
         // A send fails only when the server has ended.
         Ok(Ok(connection)) => drop(ready.send(Ok(connection)).await),
         Ok(Err(error)) => tracing::debug!(%error, "connection closed during its first bytes"),
@@ -127,9 +143,28 @@ async fn open(opening: Opening, ready: mpsc::Sender<io::Result<Connection>>) {
 }
 
 impl Opening {
-    async fn connection(self) -> io::Result<Connection> {
-        let Opening { stream, holder, taken, acceptor, tls_only, cuts, is_http2 } = self;
-        stream.set_nodelay(true)?;
+    /// Answers the greeting of a gateway, if the connection starts with one.
+    async fn greeting(&mut self) -> io::Result<Option<Greeting>> {
+        self.stream.set_nodelay(true)?;
+        let mut first = [0u8; 1];
+        self.stream.peek(&mut first).await?;
+        match &self.gateways {
+            _ if first[0] != greeting::FIRST_BYTE => Ok(None),
+            Some(gateways) => gateways.greet(&mut self.stream).await.map(Some),
+            None => Err(io::Error::new(io::ErrorKind::Unsupported, "this port serves no gateway")),
+        }
+    }
+
+    async fn keep_reporting(self, greeting: &Greeting) {
+        let Some(gateways) = &self.gateways else { return };
+        if let Err(error) = gateways.keep_reporting(self.stream, greeting).await {
+            tracing::debug!(%error, "a gateway no longer watches this node");
+        }
+    }
+
+    /// `gateway`: the address at which the client has reached a gateway.
+    async fn connection(self, gateway: Option<Dialled>) -> io::Result<Connection> {
+        let Opening { stream, holder, taken, acceptor, tls_only, cuts, is_http2, .. } = self;
         let tcp = stream.connect_info();
         let mut first = [0u8; 1];
         let io = match stream.peek(&mut first).await? {
@@ -147,7 +182,8 @@ impl Opening {
         };
         let is_tls = matches!(io, Transport::Tls(_));
         let certificate = certificate.map(Arc::new);
-        let peer = Peer { tcp, holder, certificate, is_tls, proof: Arc::default() };
+        let peer =
+            Peer { tcp, holder, certificate, is_tls, proof: Arc::default(), gateway: gateway.map(Arc::new) };
         Ok(Connection::over(io, peer, taken, cuts))
     }
 }
@@ -164,12 +200,18 @@ pub struct Peer {
     pub is_tls: bool,
     /// The last verified signature of the connection.
     pub proof: Arc<Proof>,
+    gateway: Option<Arc<Dialled>>,
 }
 
 impl Peer {
     /// Its address.
     pub fn address(&self) -> SocketAddr {
         self.tcp.remote_addr().unwrap_or_else(|| (IpAddr::from(Ipv4Addr::UNSPECIFIED), 0).into())
+    }
+
+    /// The address of its gateway, if it is connected through one.
+    pub fn gateway(&self) -> Option<&Dialled> {
+        self.gateway.as_deref()
     }
 
     /// The address of this node that it is connected to.
@@ -183,7 +225,7 @@ impl Peer {
     /// The peer of a simulated connection, without a verified signature.
     pub(crate) fn nowhere(holder: Arc<AddressUsage>) -> Peer {
         let tcp = TcpConnectInfo { local_addr: None, remote_addr: None };
-        Peer { tcp, holder, certificate: None, is_tls: false, proof: Arc::default() }
+        Peer { tcp, holder, certificate: None, is_tls: false, proof: Arc::default(), gateway: None }
     }
 }
 

@@ -102,7 +102,7 @@ impl Broker {
         let deadline = Instant::now() + NEIGHBOUR_WAIT;
         let told = ask_others(&self.edge, &Question::Group(name.to_owned()), deadline).await;
         let live: Vec<NodeId> = self.edge.live_nodes().iter().map(|node| node.id).collect();
-        let sharing = self.brokers.sharing(self.edge.node.id(), &self.address);
+        let sharing = self.brokers.sharing(&self.edge, &self.address);
         view.lacks_members |= is_silent(&sharing, &live, &told);
         for told in told.into_values() {
             if let Told::Group(other) = told {
@@ -124,7 +124,7 @@ impl Broker {
     pub async fn share_changes(&self) {
         while self.edge.stopping.run_until_cancelled(self.members.changed.notified()).await.is_some() {
             let groups = self.members.take_changed();
-            if !self.brokers.sharing(self.edge.node.id(), &self.address).is_empty() {
+            if !self.brokers.sharing(&self.edge, &self.address).is_empty() {
                 ask_others(&self.edge, &Question::Changed(groups), Instant::now() + NEIGHBOUR_WAIT).await;
             }
         }

@@ -43,10 +43,12 @@ impl Brokers {
         known.iter().map(|(node, address)| (*node, address.clone())).collect()
     }
 
-    /// The other nodes with the address of node `own`. Each client is connected to one of them only.
-    pub fn sharing(&self, own: NodeId, address: &str) -> Vec<NodeId> {
+    /// The other nodes that clients may reach at the same address as this one: at `address`, or at that of a gateway. Such a
+    /// client is connected to one of them only.
+    pub fn sharing(&self, edge: &EdgeState, address: &str) -> Vec<NodeId> {
+        let (own, has_gateway) = (edge.node.id(), edge.gateways.has_any());
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let others = known.iter().filter(|(node, other)| **node != own && *other == address);
+        let others = known.iter().filter(|(node, other)| **node != own && (has_gateway || *other == address));
         others.map(|(node, _)| *node).collect()
     }
 

@@ -6,11 +6,12 @@
 //!
 //! With several nodes, producers get another broker for each node, with the same queues. After a failed send they choose another
 //! one, and so another node. A node that is down is listed with the address of a living one: producers that keep an order count
-//! the listed queues.
+//! the listed queues. A client of a gateway gets the same brokers, all with the address of its gateway.
 
 mod brokers;
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use edge::caller::Caller;
 use edge::check;
@@ -81,7 +82,8 @@ pub async fn route(
 ) -> Result<Reply, Refusal> {
     let (edge, name) = (&broker.edge, text(fields, "topic")?);
     let is_reply = is_reply_topic(name, &edge.options.cluster);
-    let own = (edge.options.cluster.as_str(), broker.address.as_str());
+    let dialled = dialled(broker, caller);
+    let own = (edge.options.cluster.as_str(), dialled.as_deref().unwrap_or(&broker.address));
     if !is_admitted {
         return Ok(encoded(&listed(own, &[], edge.options.default_queues)));
     }
@@ -91,8 +93,20 @@ pub async fn route(
     let queues = if is_reply { REPLY_QUEUES } else { queues(edge, caller, name).await? };
     let others = broker.brokers.by_name(edge);
     let others: Vec<(&str, &str)> =
-        others.iter().map(|(name, address)| (name.as_str(), address.as_str())).collect();
+        others.iter().map(|(name, address)| (name.as_str(), dialled.as_deref().unwrap_or(address))).collect();
     Ok(encoded(&listed(own, &others, queues)))
+}
+
+/// The address of all brokers for this caller, if it is not the advertised one. Requests do not say what their client has dialled,
+/// so a single node names the IP address at which it was reached.
+fn dialled(broker: &Broker, caller: &Caller) -> Option<String> {
+    let peer = caller.peer()?;
+    if let Some(gateway) = peer.gateway() {
+        return Some(gateway.as_str().to_owned());
+    }
+    let reached = peer.local_address().filter(|_| broker.edge.is_alone_without_address())?;
+    let port = broker.address.parse::<SocketAddr>().ok()?.port();
+    Some(SocketAddr::new(reached.ip().to_canonical(), port).to_string())
 }
 
 fn encoded(route: &Route<'_>) -> Reply {

@@ -39,6 +39,7 @@ pub async fn serve(listener: TcpListener, acceptor: TlsAcceptor, broker: Arc<Bro
         usage: edge.usage.clone(),
         cuts: edge.cuts.clone(),
         is_http2: false,
+        gateways: Some(edge.gateways.clone()),
         closing: edge.closing.clone(),
     };
     let accepting = tokio::spawn(accepting.run());

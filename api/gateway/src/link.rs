@@ -1,0 +1,117 @@
+//! Connects a client to a node.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use client::tls::{ByteStream, ClientTls};
+use greeting::{Dialled, Greeting, Purpose, Report};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::limits;
+use crate::nodes::{Choice, Nodes, Protocol};
+
+/// An open connection to a node, for one client.
+pub struct Link {
+    /// The connection.
+    pub stream: Box<dyn ByteStream>,
+    /// The node.
+    pub choice: Choice,
+}
+
+/// The needs of a client.
+pub struct Linker<'a> {
+    /// The nodes to choose from.
+    pub nodes: &'a Nodes,
+    /// The client's protocol.
+    pub protocol: &'a Protocol,
+    /// The address that its routes must name.
+    pub dialled: Dialled,
+    /// The TLS that the gateway adds.
+    pub tls: Option<&'a ClientTls>,
+}
+
+/// No node has accepted a client in time; with the last reason, for people.
+#[derive(Debug)]
+pub struct NoNode(pub String);
+
+impl Linker<'_> {
+    /// Connects to the best node that answers. The client's bytes wait until then, so a failed try loses none.
+    ///
+    /// # Errors
+    /// [`NoNode`].
+    pub async fn link(&self) -> Result<Link, NoNode> {
+        let mut failure = None;
+        let trying = async {
+            let mut tried = Vec::new();
+            loop {
+                let Some(choice) = self.nodes.choose(self.protocol, &tried) else {
+                    tried.clear();
+                    sleep(limits::NODE_RETRY_PAUSE).await;
+                    continue;
+                };
+                match choice.cut.run_until_cancelled(self.open(&choice)).await {
+                    Some(Ok(stream)) => return Link { stream, choice },
+                    Some(Err(error)) => {
+                        failure = Some(format!("{} ({}): {error}", choice.node.name, choice.address))
+                    }
+                    None => {}
+                }
+                tried.push(choice.node.address);
+            }
+        };
+        let linked = timeout(limits::NODE_WAIT, trying).await;
+        linked.map_err(|_| NoNode(failure.unwrap_or_else(|| self.why_none().to_owned())))
+    }
+
+    async fn open(&self, choice: &Choice) -> io::Result<Box<dyn ByteStream>> {
+        let (stream, report) = greet(choice.address, Purpose::Client, self.dialled.clone()).await?;
+        // The loss of another process than the watched one would go unnoticed.
+        if report.run != choice.run {
+            return Err(io::Error::other(
+                "this address leads to several nodes: name the nodes, not a load balancer",
+            ));
+        }
+        match self.tls {
+            Some(tls) => Ok(Box::new(tls.encrypt(stream, &choice.node.name).await?)),
+            None => Ok(Box::new(stream)),
+        }
+    }
+
+    fn why_none(&self) -> &'static str {
+        let answering = self.nodes.answering();
+        let serves_older = answering.iter().any(|(_, report)| report.broker_port != 0);
+        match self.protocol {
+            Protocol::Older { .. } if !answering.is_empty() && !serves_older => {
+                "no node serves clients of RocketMQ 4: set remoting.enabled on the nodes"
+            }
+            _ => "no node answers: check --nodes, and that the cluster runs",
+        }
+    }
+}
+
+/// Opens a connection to a node, and waits for its first report.
+///
+/// # Errors
+/// The connection failed, or another server answers.
+pub async fn greet(
+    address: SocketAddr,
+    purpose: Purpose,
+    dialled: Dialled,
+) -> io::Result<(TcpStream, Report)> {
+    let mut stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    // A reset at the end: otherwise the kernel would deliver old requests to a lost node when it returns.
+    rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO))?;
+    stream.write_all(&Greeting { purpose, dialled }.encode()).await?;
+    let report = Report::read(&mut stream).await?;
+    Ok((stream, report))
+}
+
+/// An address for a greeting. A listener for IPv6 shows its IPv4 clients in a form that they cannot dial.
+pub fn dialled(address: SocketAddr) -> Dialled {
+    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+    Dialled::new(&address.to_string()).expect("the address of a socket has a port")
+}

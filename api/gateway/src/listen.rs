@@ -1,0 +1,161 @@
+//! Accepts clients, and serves each of them in a task.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use client::tls::ClientTls;
+use greeting::Dialled;
+use thiserror::Error;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::link::{Linker, NoNode, dialled};
+use crate::nodes::{Nodes, Protocol};
+use crate::{ListenError, limits, older, relay};
+
+/// The first byte of every TLS connection.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+/// Why the connection of a client ends early.
+#[derive(Debug, Error)]
+pub enum Broken {
+    /// One of the two connections failed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The node is lost.
+    #[error("its node is lost")]
+    Cut,
+    /// See [`NoNode`].
+    #[error("{0}")]
+    NoNode(String),
+}
+
+impl From<NoNode> for Broken {
+    fn from(NoNode(reason): NoNode) -> Broken {
+        Broken::NoNode(reason)
+    }
+}
+
+/// The state that all connections of clients share.
+pub struct Clients {
+    nodes: Arc<Nodes>,
+    tls: Option<ClientTls>,
+    connections: Arc<Semaphore>,
+    /// Counts the bytes of requests that are stored to be repeated.
+    stored_bytes: Arc<Semaphore>,
+    /// When the log last had a refused client.
+    warned: Mutex<Option<Instant>>,
+}
+
+impl Clients {
+    /// No client is connected yet.
+    pub fn new(nodes: Arc<Nodes>, tls: Option<ClientTls>) -> Clients {
+        Clients {
+            nodes,
+            tls,
+            connections: Arc::new(Semaphore::new(limits::CONNECTIONS_MAX)),
+            stored_bytes: Arc::new(Semaphore::new(limits::STORED_BYTES_MAX)),
+            warned: Mutex::default(),
+        }
+    }
+
+    /// Waits until no client is connected.
+    pub async fn all_closed(&self) {
+        // The semaphore is never closed.
+        let _ = self.connections.acquire_many(limits::CONNECTIONS_MAX as u32).await;
+    }
+
+    fn refused(&self, reason: &str) {
+        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned.is_none_or(|at| at.elapsed() >= limits::WARN_EVERY) {
+            *warned = Some(Instant::now());
+            tracing::warn!(reason, "cannot serve a client");
+        }
+    }
+
+    async fn serve(&self, client: &mut TcpStream, protocol: &Protocol) -> Result<(), Broken> {
+        client.set_nodelay(true)?;
+        let mut first = [0];
+        if timeout(limits::FIRST_BYTE_WAIT, client.peek(&mut first)).await.map_err(io::Error::from)?? == 0 {
+            return Ok(());
+        }
+        let is_plain = first != [TLS_HANDSHAKE];
+        // Only for this machine: plaintext from the network must not look like TLS to a node that accepts only TLS.
+        let is_local = client.peer_addr()?.ip().to_canonical().is_loopback();
+        let tls = self.tls.as_ref().filter(|_| is_plain && is_local);
+        let dialled = for_routes(client.local_addr()?, protocol);
+        let linker = Linker { nodes: &self.nodes, protocol, dialled, tls };
+        match protocol {
+            Protocol::Older { .. } if is_plain => {
+                older::serve(client, &linker, self.stored_bytes.clone()).await
+            }
+            _ => relay::serve(client, linker.link().await?).await,
+        }
+    }
+}
+
+/// The address that routes must name to a client that has `reached` the gateway there.
+fn for_routes(reached: SocketAddr, protocol: &Protocol) -> Dialled {
+    match protocol {
+        Protocol::Grpc => dialled(reached),
+        Protocol::Older { broker_port, advertise } => {
+            let advertised = advertise.as_ref().and_then(|address| Dialled::new(&address.to_string()));
+            advertised.unwrap_or_else(|| dialled(SocketAddr::new(reached.ip(), *broker_port)))
+        }
+    }
+}
+
+/// A listener for the clients of one protocol.
+pub struct Port {
+    listener: TcpListener,
+    protocol: Arc<Protocol>,
+}
+
+impl Port {
+    /// Listens.
+    ///
+    /// # Errors
+    /// [`ListenError`].
+    pub fn open(address: SocketAddr, protocol: Protocol) -> Result<Port, ListenError> {
+        let listen = || {
+            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            socket.set_reuseaddr(true)?;
+            socket.bind(address)?;
+            socket.listen(limits::LISTEN_BACKLOG)
+        };
+        let listener = listen().map_err(|source| ListenError { address, source })?;
+        Ok(Port { listener, protocol: Arc::new(protocol) })
+    }
+
+    /// Accepts clients until it is dropped. Their connections outlive it.
+    pub async fn serve(self, clients: Arc<Clients>) {
+        loop {
+            let (mut client, address) = match self.listener.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    clients.refused(&format!("{error}: if no files are left, raise ulimit -n"));
+                    sleep(limits::ACCEPT_RETRY_PAUSE).await;
+                    continue;
+                }
+            };
+            let Ok(counted) = clients.connections.clone().try_acquire_owned() else {
+                clients.refused("too many connections: spread the clients over more gateways");
+                continue;
+            };
+            let (clients, protocol) = (clients.clone(), self.protocol.clone());
+            tokio::spawn(async move {
+                let _counted = counted;
+                let Err(broken) = clients.serve(&mut client, &protocol).await else { return };
+                match broken {
+                    Broken::NoNode(reason) => clients.refused(&reason),
+                    _ => tracing::debug!(client = %address, %broken, "connection ended"),
+                }
+                // A reset: Java clients before 5.1.3 do not notice an orderly end, and wait for their answers.
+                let _ = rustix::net::sockopt::set_socket_linger(&client, Some(Duration::ZERO));
+            });
+        }
+    }
+}

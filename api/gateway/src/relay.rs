@@ -1,0 +1,47 @@
+//! Passes the bytes between a client and its node on, unread. If the node is lost, the client's connection ends, and the client
+//! repeats its requests over a new one.
+
+use std::io;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+
+use crate::limits;
+use crate::link::Link;
+use crate::listen::Broken;
+
+/// Serves a client until one side closes its connection.
+///
+/// # Errors
+/// A connection failed, or the node is lost.
+pub async fn serve(client: &mut TcpStream, Link { stream, choice }: Link) -> Result<(), Broken> {
+    let (from_client, to_client) = client.split();
+    let (from_node, to_node) = tokio::io::split(stream);
+    let requests = async {
+        copy(from_client, to_node, || ()).await?;
+        sleep(limits::CLOSE_WAIT).await;
+        io::Result::Ok(())
+    };
+    tokio::select! {
+        ended = copy(from_node, to_client, || choice.node.heard()) => Ok(ended?),
+        ended = requests => Ok(ended?),
+        () = choice.cut.cancelled() => Err(Broken::Cut),
+    }
+}
+
+/// Copies one direction, including its end. Calls `received` after each read.
+async fn copy(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    received: impl Fn(),
+) -> io::Result<()> {
+    let mut bytes = Vec::with_capacity(limits::READ_BYTES);
+    while from.read_buf(&mut bytes).await? > 0 {
+        received();
+        to.write_all(&bytes).await?;
+        to.flush().await?;
+        bytes.clear();
+    }
+    to.shutdown().await
+}
