@@ -20,7 +20,7 @@ use crate::boot::open_files;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ledgermq gateway --nodes broker1:8081,broker2:8081,broker3:8081
-  ledgermq gateway --nodes mq.example.com:8081 --tls-ca ca.pem --access-key gateway --secret-key-file secret
+  ledgermq gateway --nodes mq.example.com:8081 --tls-ca ca.pem
 
 Run it on the machine of the application, and give the clients its address: 127.0.0.1:8081, or for RocketMQ 4 the name server
 127.0.0.1:9876 (its broker uses 10911). With another PORT than 8081 these are PORT+3 and PORT+6. When a node or its machine

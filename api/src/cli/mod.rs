@@ -46,7 +46,7 @@ enum Command {
     Local(operate::commands::local::LocalCommand),
     /// Run a node of a cluster, from a configuration file
     Serve(serve::ServeArgs),
-    /// Run beside an application, so that its clients survive the loss of a machine
+    /// Run beside an application, to lead it past a lost machine
     Gateway(gateway::GatewayArgs),
     /// Create, show, change and delete topics
     #[command(
