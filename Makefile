@@ -55,6 +55,7 @@ proof-planted:
 
 model: install ## Try the decisions of founding, joining and moving in every order (ARGS=2: two faults in one history)
 	@$(CARGO) run --release --locked --manifest-path jepsen/model/Cargo.toml -- $(ARGS)
+	@$(if $(CI),$(CARGO) clippy --release --locked --manifest-path jepsen/model/Cargo.toml -- -D warnings)
 
 # Uses a build of tokio with simulated time and with random numbers from the seed, which is never part of the shipped binary.
 # These flags would compile RocksDB again, so the library of an earlier build is linked.

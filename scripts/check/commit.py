@@ -68,7 +68,7 @@ STEPS = [
     Step("planted", f"{JEPSEN} planted --push --jobs 3 --binary {BINARY}-planted --out {TARGET}/jepsen", 400),
     Step("console", f"scripts/check/console.sh {BINARY}", 500),
     Step("simulation", "make simulate", 1240, computes=True),
-    Step("model", "make model && cargo clippy --release --locked --manifest-path jepsen/model/Cargo.toml -- -D warnings", 420, computes=True),
+    Step("model", "make model", 420, computes=True),
     Step("deploy", f"LEDGERMQ_BINARY={BINARY} scripts/check/deploy.sh", 300, computes=True),
     # `make test` builds with planted bugs that can be switched on. This is the build for users.
     Step("shipped", f"make build && {RELEASED} {TARGET}/release/ledgermq", 900, computes=True),
