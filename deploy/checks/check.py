@@ -21,6 +21,7 @@ import yaml
 
 import objects
 import pods
+import shrinking
 
 HERE = pathlib.Path(__file__).resolve().parent
 DEPLOY = HERE.parent
@@ -178,6 +179,18 @@ def check_scaling(checks, helm):
     if not -1 < notes.find("--set replicas=4") < notes.find("remove-node ledgermq-4"):
         complaints.append("the notes remove a node before its pod is stopped, so it would join again")
     checks.part("scaling changes no pod; a changed configuration restarts them", complaints)
+
+
+def check_shrinking(checks, helm):
+    checks.part("fewer replicas are refused with the steps, unless they are safe", shrinking.complaints(helm, CHART))
+
+
+def check_documented(checks):
+    """Checks that the documented way without Helm does not render the pod of `helm test`, which kubectl would start at once."""
+    page = (DEPLOY.parent / "docs" / "kubernetes.md").read_text(encoding="utf-8")
+    commands = re.findall(r"helm template ledgermq [^`]*", page)
+    complaints = [f"renders the test pod: {command}" for command in commands if "--skip-tests" not in command]
+    checks.part("docs/kubernetes.md: helm template", complaints if commands else ["the page has no such command"])
 
 
 def check_users(checks, helm):
@@ -454,6 +467,8 @@ def main():
         check_set(checks, arguments.helm, name, values)
     check_refusals(checks, arguments.helm)
     check_scaling(checks, arguments.helm)
+    check_shrinking(checks, arguments.helm)
+    check_documented(checks)
     check_users(checks, arguments.helm)
     check_files(checks, arguments.helm)
     check_plain(checks)

@@ -118,6 +118,9 @@ def agreement_complaints(objects):
     [container] = spec["containers"]
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}
 
+    if nodes["spec"]["updateStrategy"].get("rollingUpdate", {}).get("partition") != 0:
+        complaints.append("updateStrategy: a pod that is evicted during an update would return with the old template")
+
     services = {service["metadata"]["name"]: service for service in of_kind(objects, "Service")}
     headless = services.get(nodes["spec"]["serviceName"], {}).get("spec", {})
     if headless.get("clusterIP") != "None" or headless.get("publishNotReadyAddresses") is not True:

@@ -42,7 +42,8 @@ refusals, scaling = with_helm(check.check_refusals), with_helm(check.check_scali
 users = with_helm(check.check_users)
 files, plain, versions = with_helm(check.check_files), without(check.check_plain), without(check.check_versions)
 values, examples = without(check.check_values), without(check.check_examples)
-unit = without(check.check_unit)
+unit, documented = without(check.check_unit), without(check.check_documented)
+shrinking = with_helm(check.check_shrinking)
 
 # The file (the first that matches), the right text, the wrong text, the check that must complain, and a part of its complaint.
 PLANTED = [
@@ -83,6 +84,9 @@ PLANTED = [
     (f"{TEMPLATES}/_config.tpl", "until (int .Values.cluster.seedReplicas)", "until (int .Values.replicas)", scaling,
      "configuration"),
     (f"{TEMPLATES}/_checks.tpl", "eq $replicas 2", "eq $replicas 22", refusals, "neither of two nodes may fail"),
+    (f"{TEMPLATES}/_checks.tpl", '{{- include "ledgermq.shrinking" . -}}', "", shrinking, "three to one: is not refused"),
+    (f"{TEMPLATES}/statefulset.yaml", "    rollingUpdate:\n      partition: 0\n", "", playground, "with the old template"),
+    ("docs/kubernetes.md", " --skip-tests", "", documented, "renders the test pod"),
     (f"{TEMPLATES}/networkpolicy.yaml", "port: 8081}", "port: 8080}", playground, "no port 8080"),
     (f"{TEMPLATES}/poddisruptionbudget.yaml", "maxUnavailable: 1", "maxUnavailabel: 1", playground, "maxUnavailabel"),
     (f"{TEMPLATES}/poddisruptionbudget.yaml", "ledgermq.selector", "ledgermq.testSelector", playground, "selects no node"),
@@ -187,7 +191,8 @@ class Planted(unittest.TestCase):
             shutil.copytree(ROOT / name, directory / name, symlinks=True)
         shutil.copy(ROOT / "Cargo.toml", directory)
         (directory / "docs").mkdir()
-        shutil.copy(ROOT / "docs" / "cluster.md", directory / "docs")
+        for name in ("cluster.md", "kubernetes.md"):
+            shutil.copy(ROOT / "docs" / name, directory / "docs")
         check.DEPLOY, check.HERE = directory / "deploy", directory / "deploy" / "checks"
         check.CHART = check.DEPLOY / "helm" / "ledgermq"
 

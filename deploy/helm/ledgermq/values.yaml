@@ -1,7 +1,8 @@
 # Values of the chart. Unknown keys and values of a wrong type are refused (values.schema.json).
 
 # Number of nodes: 1, or 3 and more. A Raft group has 1, 3 or 5 voters: of 4 nodes 3 vote. To add nodes, change only this value.
-# To remove nodes, lower it by one, and then remove the node from the cluster (docs/nodes.md).
+# To remove nodes, lower it by one, remove the node from the cluster, and delete its claim (docs/kubernetes.md). The chart refuses
+# larger steps, and fewer than three.
 replicas: 3
 
 cluster:

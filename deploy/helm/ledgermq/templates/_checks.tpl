@@ -15,6 +15,7 @@
 {{- fail (printf "\n\ncluster.seedReplicas is %d, but this cluster was formed by %s pods, and the value must never change. Set cluster.seedReplicas=%s. The number of nodes is `replicas`." $seeds $before $before) -}}
 {{- end -}}
 {{- end -}}
+{{- include "ledgermq.shrinking" . -}}
 {{- if and .Values.access.clientAuthority (not .Values.access.secretName) -}}
 {{- fail "\n\naccess.clientAuthority names an entry of the secret access.secretName, which is not set." -}}
 {{- end -}}

@@ -16,6 +16,9 @@ spec:
   minReadySeconds: {{ int .Values.minReadySeconds }}
   updateStrategy:
     type: RollingUpdate
+    # Without this, a pod that is evicted during an update returns with the old template, but reads the new configuration.
+    rollingUpdate:
+      partition: 0
   # Kubernetes never deletes the volumes.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
