@@ -13,7 +13,7 @@ from containers import USER, Container, ok, skipped, wrong
 
 
 def look_at_image(root, inspected, version):
-    config = json.loads(inspected.read_text(encoding="utf-8"))["OCIv1"]["config"]
+    config = json.loads(inspected.read_text(encoding="utf-8"))["config"]
     if config.get("User") != f"{USER}:{USER}":
         wrong(f"the image's user is {config.get('User')}")
     if config.get("Entrypoint") != ["/usr/local/bin/ledgermq"]:
@@ -69,6 +69,22 @@ def run_dev(place, root, version):
         node.remove()
 
 
+def run_with_bucket(place: pathlib.Path, root: pathlib.Path) -> None:
+    """The client for S3 loads the certificate authorities when it is created, so no server is needed to miss them."""
+    bucket = {"LEDGERMQ_TIER__PLACE": "s3://old/shop", "AWS_ENDPOINT_URL": "https://127.0.0.1:9000", "AWS_REGION": "us-east-1",
+              "AWS_ACCESS_KEY_ID": "check", "AWS_SECRET_ACCESS_KEY": "check", "LEDGERMQ_LOG__SEGMENT_BYTES": "64MiB",
+              "LEDGERMQ_NODE__DATA": "/var/lib/ledgermq"}
+    empty = place / "empty.toml"
+    empty.touch()
+    empty.chmod(0o644)
+    node = Container(place, root, "bucket", ["serve", "--config", "/dev/node.toml"], bucket.items(), [(empty, "/dev/node.toml")])
+    try:
+        node.await_status("/readyz")
+        ok("a node with a bucket starts: the image has certificate authorities")
+    finally:
+        node.remove()
+
+
 def run_pods(place, root, helm):
     """Runs the pods of the chart, if the binary supports the chart's configuration."""
     # The modules of the check are installed in the tools' Python environment.
@@ -98,6 +114,7 @@ def main():
     place = arguments.scratch / "containers"
     place.mkdir()
     run_dev(place, arguments.root, arguments.version)
+    run_with_bucket(place, arguments.root)
     run_pods(place, arguments.root, arguments.helm)
     shutil.rmtree(place)
 

@@ -31,9 +31,13 @@ ENTRYPOINT ["/usr/local/bin/ledgermq"]
 # only.
 CMD ["dev", "--bind", "0.0.0.0", "--insecure", "--data", "/var/lib/ledgermq"]
 
-# The files of every image: a user, a data directory owned by that user, and a directory for temporary files.
+# The files of every image: a user, a data directory owned by that user, a directory for temporary files, and the public
+# certificate authorities. Without those the client for S3 does not start, not even for a server without TLS.
 FROM ${BASE} AS root
-RUN mkdir -p /root-of-image/etc /root-of-image/usr/local/bin /root-of-image/var/lib \
+RUN apt-get update -qq \
+ && apt-get install -y -qq --no-install-recommends ca-certificates \
+ && mkdir -p /root-of-image/etc /root-of-image/usr/local/bin /root-of-image/var/lib \
+ && cp --parents -t /root-of-image /etc/ssl/certs/ca-certificates.crt \
  && echo 'ledgermq:x:10001:10001::/var/lib/ledgermq:/usr/sbin/nologin' > /root-of-image/etc/passwd \
  && echo 'ledgermq:x:10001:' > /root-of-image/etc/group \
  && install -d -m 1777 /root-of-image/tmp \

@@ -80,6 +80,8 @@ for file in usr/bin/ledgermq usr/lib/systemd/system/ledgermq.service usr/lib/sys
 done
 dpkg-deb --fsys-tarfile "$package" | tar --extract --to-stdout ./usr/lib/systemd/system/ledgermq.service |
   grep -q '^ExecStart=/usr/bin/ledgermq serve ' || wrong "the package's unit does not start the package's binary"
+dpkg-deb --field "$package" Depends | grep -qw ca-certificates ||
+  wrong "the Debian package does not depend on ca-certificates, without which no s3:// address works"
 
 # Installs, runs, removes and purges the package below $root. Its scripts run outside, with DPKG_ROOT.
 try_package() {
