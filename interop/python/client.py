@@ -7,7 +7,7 @@ import sys
 import threading
 import time
 
-from configuration import configuration
+from configuration import TLS, configuration
 from rocketmq import (
     ConsumeResult,
     FilterExpression,
@@ -80,7 +80,7 @@ def record_send(history, stream, key, message, start_ns, receipt, error):
 
 
 def produce(options, history, stop, stream, mode, kind, topic):
-    producer = Producer(configuration(options), (topic,))
+    producer = Producer(configuration(options), (topic,), tls_enable=TLS)
     producer.startup()
     history.write(op="ready", stream=stream)
     in_flight = []
@@ -149,7 +149,7 @@ class Listener(MessageListener):
 
 def push(options, history, stop, stream, kind, topic, group, filter_):
     consumer = PushConsumer(
-        configuration(options), group, Listener(history, stream, group), {topic: expression(filter_)}
+        configuration(options), group, Listener(history, stream, group), {topic: expression(filter_)}, tls_enable=TLS
     )
     consumer.startup()
     history.write(op="ready", stream=stream)
@@ -159,7 +159,7 @@ def push(options, history, stop, stream, kind, topic, group, filter_):
 
 def simple(options, history, stop, stream, kind, topic, group, filter_):
     consumer = SimpleConsumer(
-        configuration(options), group, {topic: expression(filter_)}, await_duration=AWAIT_SECONDS
+        configuration(options), group, {topic: expression(filter_)}, await_duration=AWAIT_SECONDS, tls_enable=TLS
     )
     consumer.startup()
     history.write(op="ready", stream=stream)

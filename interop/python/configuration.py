@@ -4,6 +4,9 @@ import os
 
 from rocketmq import ClientConfiguration, Credentials
 
+# gRPC trusts the authorities in the file that GRPC_DEFAULT_SSL_ROOTS_FILE_PATH names.
+TLS = bool(os.environ.get("INTEROP_TLS"))
+
 
 def configuration(options):
     """Uses the credentials in the environment, if there are any."""
