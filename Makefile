@@ -18,7 +18,7 @@ endif
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help run about-run build test test-tools proof proof-push proof-planted model simulate proof-long planted fuzz interop interop-older interop-spring interop-dashboard interop-zones interop-moving interop-tier interop-tools interop-checks peers peers-checks statefulset format lint install check-deploy check-image check-backup check-observability check-readme release check-release console check-console
+.PHONY: help run about-run build test test-tools proof proof-push proof-planted model simulate proof-long planted fuzz interop interop-older interop-spring interop-dashboard interop-zones interop-moving interop-tier interop-tools interop-checks peers peers-checks statefulset kubernetes format lint install check-deploy check-image check-backup check-observability check-readme release check-release console check-console
 
 help: ## List the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -96,6 +96,9 @@ interop-tier: ## Read a tiered topic back that is far larger than the disks, wit
 
 statefulset: build interop-checks test-tools ## Test the operation of a StatefulSet in network namespaces, with an official client (ARGS="--language go")
 	@python3 -B interop/statefulset.py --binary $(LEDGERMQ) $(ARGS)
+
+kubernetes: build ## Test the chart on a real Kubernetes, with protection and an official client (root; ARGS="--short")
+	@python3 -B interop/kubernetes/bench.py --binary $(LEDGERMQ) $(ARGS)
 
 interop-zones: build interop-checks ## Kill each of three zones with two nodes each, under an official client (ARGS="--language go")
 	@python3 -B interop/zones.py --binary $(LEDGERMQ) $(ARGS)

@@ -46,7 +46,8 @@ def run_dev(place, root, version):
     said.remove()
     ok(f"ledgermq --version in the image: {version}")
 
-    node = Container(place, root, "dev", ["dev", "--bind", "0.0.0.0", "--insecure", "--data", "/var/lib/ledgermq"])
+    command = ["dev", "--bind", "0.0.0.0", "--advertise", "127.0.0.1", "--insecure", "--data", "/var/lib/ledgermq"]
+    node = Container(place, root, "dev", command)
     try:
         node.await_status("/healthz")
         node.await_status("/readyz")

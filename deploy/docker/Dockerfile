@@ -28,8 +28,8 @@ EXPOSE 8081 8082 8083 9876 10911
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/ledgermq"]
 # One node for a first try: `docker run -p 127.0.0.1:8081:8081 ledgermq`. It is unprotected, so publish its port on loopback
-# only.
-CMD ["dev", "--bind", "0.0.0.0", "--insecure", "--data", "/var/lib/ledgermq"]
+# only. Clients of RocketMQ 4 do not say what they dialled, so routes name that address.
+CMD ["dev", "--bind", "0.0.0.0", "--advertise", "127.0.0.1", "--insecure", "--data", "/var/lib/ledgermq"]
 
 # The files of every image: a user, a data directory owned by that user, a directory for temporary files, and the public
 # certificate authorities. Without those the client for S3 does not start, not even for a server without TLS.
