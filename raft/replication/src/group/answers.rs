@@ -105,7 +105,23 @@ impl Group {
             return None;
         }
         self.contact.record(leader, request.leader_commit.map_or(0, |id| id.index));
-        Some(request)
+        Some(self.with_known_commit(request))
+    }
+
+    /// Limits the leader's commit to an entry that this replica has, or gets with the append. openraft remembers a later one, and
+    /// would count entries up to its index as present even if the next leader has another history.
+    fn with_known_commit(
+        &self,
+        mut request: AppendEntriesRequest<TypeConfig>,
+    ) -> AppendEntriesRequest<TypeConfig> {
+        let end = request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id);
+        if let Some(commit) = request.leader_commit
+            && end.is_none_or(|end| end.index < commit.index)
+            && self.store.log().entry_id(commit.index).ok().flatten() != Some(entry_id_of(&commit))
+        {
+            request.leader_commit = end;
+        }
+        request
     }
 
     /// Answers an append while the log has a gap, of which openraft does not know: the leader's entries do not continue this
