@@ -1,6 +1,6 @@
 //! The requests of a client that its next node must get: its last heartbeat, and all requests without an answer.
 //!
-//! Every request can be repeated safely (rule R7): a node knows a repeated send by its message id.
+//! The lost node may have stored a send. Then its message is stored twice, as when the client itself repeats it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
