@@ -36,9 +36,9 @@ pub struct RecoverArgs {
     #[command(flatten)]
     confirm: ConfirmArgs,
     #[command(flatten)]
-    output: OutputArgs,
-    #[command(flatten)]
     target: TargetArgs,
+    #[command(flatten)]
+    output: OutputArgs,
 }
 
 fn broker_group(name: &str) -> Result<RaftGroupId, String> {
