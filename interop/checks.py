@@ -40,8 +40,8 @@ TAKEN_BACK = (
     "operation was canceled: connection closed",
     "http2 error: connection error received: not a result of an error",
 )
-# The Python client's error for a call that met the graceful end of its connection.
-SENT_AWAY = "GOAWAY received"
+# The errors of the Python and the Java client for a call that met the graceful end of its connection.
+SENT_AWAY = ("GOAWAY received", "GOAWAY shut down transport. HTTP/2 error code: NO_ERROR")
 # Neighbours serve the port of a dead node. Within this time after the node answers again, they send its clients back.
 SENT_BACK_NS = 2_000_000_000
 # The lease that every client requests, and the broker's error for an acknowledgement after its end.
@@ -144,7 +144,7 @@ def sent_away(event, kills, restarts):
     """Whether a call met the end of a connection that a node closed because it stops, or because a dead node is back."""
     times = [(kill.at_ns, kill.up_ns + SENT_BACK_NS) for kill in kills]
     times += [(restart.from_ns, restart.until_ns) for restart in restarts]
-    return SENT_AWAY in (event.get("error") or "") and any(
+    return any(words in (event.get("error") or "") for words in SENT_AWAY) and any(
         event["start_ns"] <= until_ns and event["end_ns"] >= from_ns for from_ns, until_ns in times)
 
 
