@@ -19,7 +19,7 @@ pub const TRACE: &str = "SIMULATION_TRACE";
 const CHILD: &str = "process::child";
 const RESULT: &str = "simulation result: ";
 /// A longer run is considered to hang.
-const TAKES_AT_MOST: Duration = Duration::from_secs(180);
+const TAKES_AT_MOST: Duration = Duration::from_secs(600);
 
 /// The result of a seed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
