@@ -36,7 +36,7 @@ struct Watches {
 }
 
 impl Watches {
-    /// Watches the addresses of these names. An address that no name has any more stays while it is of use.
+    /// Watches the addresses of these names. An address that has left the DNS is kept while it is still useful.
     fn follow(&mut self, names: &BTreeMap<HostPort, Vec<SocketAddr>>) {
         let Watches { nodes, silence, tasks, running } = self;
         running.retain(|address, task| {

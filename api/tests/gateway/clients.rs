@@ -1,4 +1,4 @@
-//! Clients of both protocols that are no more patient with a dead connection than the official ones.
+//! Clients of both protocols. They give up on a dead connection as early as the official ones.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, SystemTime};

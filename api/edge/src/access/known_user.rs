@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// A user that has signed a request, and the address that it came from.
 ///
-/// What a node remembers of a client has its user, never a permission: before the node sends the client something, or counts on
+/// A node stores the user of a client, never a permission: before the node sends the client something, or counts on
 /// it, it asks the rules of that moment. So a right ends when it is taken, also for a client that sends no further request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownUser {

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::convert::message_id::index_hash;
 
-/// What a topic has of a message.
+/// The result of a search for a message in a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InTopic {
     /// The message itself. It still waits, or has entered its queue.

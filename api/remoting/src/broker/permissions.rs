@@ -36,7 +36,7 @@ impl Broker {
         match needs(asked, &self.edge.options.cluster) {
             Ok(needs) => Ok(access.admit(caller, &needs)?),
             Err(invalid) => {
-                // Only a user learns what is wrong with its request.
+                // Only an authenticated caller is told what is wrong with its request.
                 access.admit(caller, &Needs::new())?;
                 Err(invalid)
             }
