@@ -78,6 +78,8 @@ pub const NEWEST_ANSWER_BYTES_MAX: usize = 8 << 20;
 
 /// How often a leader checks for a stalled disk.
 pub const LOG_STALL_LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The same while the replica has no work as a leader.
+pub const LOG_STALL_IDLE_LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Minimum time between two transfers by one replica because of a stalled disk. Otherwise the leadership would move
 /// constantly if several disks stall in turn.
 pub const LOG_STALL_PAUSE: Duration = Duration::from_secs(5);

@@ -161,9 +161,10 @@ pub struct TablesSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RaftSection {
-    /// Interval of the leader's heartbeats.
+    /// Interval of the leader's heartbeats. While a majority answers, it is at least 0.4 times the election timeout.
     pub heartbeat_ms: Millis,
-    /// The followers elect another leader after 2.5 to 3 times this time without a heartbeat.
+    /// The followers elect another leader after 2.5 to 3 times this time without a heartbeat, and after 0.7 times if the
+    /// leader's machine does not answer. Set it to at least ten round trips.
     pub election_timeout_ms: Millis,
     /// A Raft group makes a snapshot each time its log has grown by this size. Replicas that lag further behind get it.
     pub snapshot_log_bytes: ByteCount,

@@ -90,6 +90,11 @@ pub const CLIENTS_KEPT_MAX: usize = 100_000;
 /// Maximum clients in this list. Leases of further ones are not renewed by themselves.
 pub const CLIENTS_MAX: usize = 1_000_000;
 
+/// Connections that a node opens to a silent peer, before the peer's machine counts as lost.
+pub const KNOCKS_MAX: u32 = 4;
+/// How often it tries that during one silence. By then Raft's own timeouts have ended.
+pub const SILENCES_EXAMINED_MAX: u32 = 6;
+
 /// Timeout of a handshake between nodes.
 pub const PEER_HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Maximum handshakes in flight. Beyond that the oldest one is cancelled.

@@ -11,6 +11,7 @@ pub use crate::simulation::surroundings::*;
 
 #[cfg(not(feature = "simulation"))]
 mod real {
+    use std::net::SocketAddr;
     use std::path::Path;
     use std::sync::{Arc, OnceLock};
     use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -25,6 +26,7 @@ mod real {
     pub(crate) type Runtime = openraft::TokioRuntime;
 
     pub use tokio::net::TcpListener;
+    pub(crate) use tokio::net::TcpStream;
     pub use tokio::task::spawn_blocking;
 
     /// A random number that is unique in practice.
@@ -49,6 +51,11 @@ mod real {
 
     pub(crate) use crate::tls::accept::connect_lazy;
     pub use crate::tls::accept::{connect, incoming};
+
+    /// The addresses of `host:port`. None if the name server does not know it.
+    pub(crate) async fn resolve(address: &str) -> Vec<SocketAddr> {
+        tokio::net::lookup_host(address).await.map(Iterator::collect).unwrap_or_default()
+    }
 
     /// Returns the service unchanged.
     pub fn dated<S>(service: S) -> S {

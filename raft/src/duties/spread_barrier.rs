@@ -69,10 +69,15 @@ impl Known {
 pub(crate) async fn keep_clearing(node: Arc<NodeInner>, group: Group) {
     let mut ticks = node.ticks(LOOK_EVERY);
     let (mut known, mut asked) = (Known::default(), Asked::default());
+    let mut changes = node.catalog.clone();
     while ticks.next().await {
-        let catalog = node.catalog.borrow().clone();
+        let catalog = changes.borrow_and_update().clone();
         if catalog.version != known.version {
             known = Known::of(&catalog, group.id);
+        }
+        if known.topics.is_empty() {
+            // Only a change of the catalog can bring work.
+            node.unless_stopped(changes.changed()).await;
         }
         if known.topics.is_empty() || !group.serves(node.id) {
             asked.0.clear();

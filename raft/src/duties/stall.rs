@@ -2,26 +2,29 @@
 
 use std::sync::Arc;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::group::Group;
 use crate::group::stall::{StallWatch, is_stall};
-use crate::limits::{LOG_STALL_LOOK_EVERY, LOG_STALL_PAUSE};
+use crate::limits::{LOG_STALL_IDLE_LOOK_EVERY, LOG_STALL_LOOK_EVERY, LOG_STALL_PAUSE};
 use crate::node::NodeInner;
 
 /// Checks how far a Raft group's disk is behind the committed log, until the node stops.
 pub(crate) async fn keep_looking(node: Arc<NodeInner>, group: Group) {
-    let mut ticks = node.ticks(LOG_STALL_LOOK_EVERY);
+    let mut ticks = node.ticks(LOG_STALL_IDLE_LOOK_EVERY);
     let durable = group.store.durable();
     let mut watch = StallWatch::default();
     let mut transferred_at: Option<Instant> = None;
-    while ticks.next().await {
+    let (mut seen, mut is_busy) = (None, false);
+    while ticks.next_or(soon_if(is_busy)).await {
         let committed = group.store.log().committed().map(|entry| entry.index);
         // The index that waiting tasks were notified of. The log records a sync on the disk before it notifies them,
         // and a stalled disk may finish the sync but delay that record.
         let durable = *durable.borrow();
         let lasts = watch.look(durable, committed, Instant::now());
         let moves = lasts.is_zero();
+        let has_changed = std::mem::replace(&mut seen, committed) != committed;
+        is_busy = committed > durable || has_changed && group.leader() == Some(node.id);
         if group.stall.successor().is_some() {
             if moves {
                 group.stall.end();
@@ -39,6 +42,13 @@ pub(crate) async fn keep_looking(node: Arc<NodeInner>, group: Group) {
         {
             transferred_at = Some(Instant::now());
         }
+    }
+}
+
+async fn soon_if(is_busy: bool) {
+    match is_busy {
+        true => sleep(LOG_STALL_LOOK_EVERY).await,
+        false => std::future::pending().await,
     }
 }
 

@@ -39,6 +39,7 @@ pub(crate) fn start(node: &Arc<NodeInner>) {
 
 /// Starts the periodic tasks of one Raft group.
 pub(crate) fn start_group(node: &Arc<NodeInner>, group: &Group) {
+    node.spawn(keep_beating(node.clone(), group.clone()));
     node.spawn(keep_flushing(node.clone(), group.clone()));
     node.spawn(stall::keep_looking(node.clone(), group.clone()));
     node.spawn(keep_snapshotting(node.clone(), group.clone()));
@@ -61,6 +62,15 @@ pub(crate) fn start_group(node: &Arc<NodeInner>, group: &Group) {
         node.spawn(transactions::keep_checking(node.clone(), group.clone()));
         // `meta` has no retention: its log grows by a few records a day.
         retention::start(node, group);
+    }
+}
+
+/// Sends the heartbeats of a healthy Raft group, and starts Raft's own timer when one is missed.
+async fn keep_beating(node: Arc<NodeInner>, group: Group) {
+    let every = node.options.tuning.resting_heartbeat();
+    let mut ticks = node.ticks(every);
+    while ticks.next().await {
+        node.unless_stopped(group.beat(every)).await;
     }
 }
 

@@ -26,6 +26,7 @@ use crate::peers::clocks::PeerClocks;
 use crate::peers::liveness::Presence;
 use crate::peers::pool::PeerPool;
 use crate::peers::runs::Runs;
+use crate::peers::silence::Silence;
 use crate::peers::watch::{PeerEvent, PeerWatch};
 use crate::platform::{self, TcpListener};
 use crate::routing::forward::Forwarder;
@@ -158,7 +159,8 @@ impl NodeInner {
         self.spawn(server::serve(self.clone(), listener));
         let (events, receiver) = mpsc::channel(PEER_EVENTS_QUEUED_MAX);
         let hello = hello::of(Arc::downgrade(&self));
-        let watch = PeerWatch::new(&self.peers, hello, events, &self.clocks, self.stop.subscribe());
+        let silence = Silence::of(self.options.tuning.resting_heartbeat());
+        let watch = PeerWatch::new(&self.peers, hello, events, &self.clocks, silence, self.stop.subscribe());
         let node = self.clone();
         self.spawn(async move { node.unless_stopped(node.found_cluster()).await.unwrap_or_default() });
         self.spawn(self.clone().follow_runs(is_trusted));
@@ -194,6 +196,10 @@ impl NodeInner {
                     tracing::warn!(node = %id, "connection to a peer lost");
                     self.presence.down(id, false);
                     self.shorten_undelivered(id);
+                }
+                PeerEvent::Silent(id) => {
+                    tracing::warn!(node = %id, "the machine of a peer does not answer");
+                    tokio::spawn(self.clone().replace_silent_leader(id));
                 }
                 PeerEvent::Removed => self.was_removed(),
                 PeerEvent::Beside(peer) => self.runs_beside_another(peer),

@@ -68,10 +68,10 @@ impl NodeOptions {
 /// Timing and sizes. The defaults are for a healthy local network.
 #[derive(Clone, Debug)]
 pub struct Tuning {
-    /// Interval of a leader's heartbeats.
+    /// Interval of a leader's heartbeats while answers are missing.
     pub heartbeat: Duration,
     /// A silent leader is replaced after 2.5 to 3 times this duration. Followers wait for 1.5 times, then campaign
-    /// after another 1 to 1.5 times.
+    /// after another 1 to 1.5 times. If its machine does not answer either, it is replaced after 0.7 times.
     pub election_timeout: Duration,
     /// Size of a log segment.
     pub segment_bytes: u64,
@@ -96,6 +96,11 @@ pub struct Tuning {
 }
 
 impl Tuning {
+    /// See [`GroupTuning::resting_heartbeat`].
+    pub(crate) fn resting_heartbeat(&self) -> Duration {
+        self.of_groups().resting_heartbeat()
+    }
+
     /// The part that Raft groups need.
     pub(crate) fn of_groups(&self) -> GroupTuning {
         GroupTuning {

@@ -283,9 +283,16 @@ impl Peer for PeerService {
     }
 
     async fn receive(&self, request: Request<ReceiveRequest>) -> Result<Response<ReceiveResponse>, Status> {
+        let caller = pass(&request).map_or(NodeId(0), |pass| pass.from.0);
         let request = self.member(request)?;
         self.group(request.group, request.target).map_err(Status::failed_precondition)?;
-        Ok(Response::new(self.node.receive_for_peer(request).await))
+        // The polls of a lost machine stay open for seconds. They must not lease messages, which no client would get. A peer that
+        // still runs repeats its attempt.
+        tokio::select! {
+            biased;
+            () = self.node.presence.until_lost(caller) => Err(Status::unavailable("the leader has lost this node")),
+            answer = self.node.receive_for_peer(request) => Ok(Response::new(answer)),
+        }
     }
 
     async fn ask(&self, request: Request<AskRequest>) -> Result<Response<AskResponse>, Status> {

@@ -195,6 +195,13 @@ impl NodeInner {
             moved: self.groups.open().filter(|group| group.has_moved()).map(|group| group.id.0).collect(),
             leaders_chosen: self.has_chosen_leaders(),
             peer_addresses: self.presence.live().borrow().iter().map(|info| info.peer.clone()).collect(),
+            unreached: self
+                .peers
+                .ids()
+                .into_iter()
+                .filter(|id| !self.presence.is_up(*id))
+                .map(|id| id.0)
+                .collect(),
         }
     }
 

@@ -222,6 +222,16 @@ impl Cluster<'_> {
         leaders.max_by_key(|replica| replica.term).map(|replica| replica.node.0 as usize - 1)
     }
 
+    /// The newest term of the broker group.
+    pub fn term(&self) -> u64 {
+        let replicas = self.nodes().into_iter().flat_map(|node| simulation::view::replicas(&node));
+        replicas
+            .filter(|replica| replica.group == RaftGroupId(1))
+            .map(|replica| replica.term)
+            .max()
+            .unwrap_or(0)
+    }
+
     /// Starts a node that is not running.
     pub fn restart(&mut self, at: usize) {
         if !std::mem::replace(&mut self.up[at], true) {

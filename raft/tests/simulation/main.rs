@@ -31,6 +31,7 @@ mod process;
 mod properties;
 mod run;
 mod seeds;
+mod silence;
 mod sleep;
 mod source;
 mod stall;

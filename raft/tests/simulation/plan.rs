@@ -37,6 +37,8 @@ pub enum Fault {
     CutOneWay(usize, usize),
     /// Messages between two nodes are held back, and arrive later.
     Hold(usize, usize),
+    /// The same between the leader of the broker group and this many other nodes.
+    HoldLeader(usize),
     /// Messages take up to this time.
     Slow(Duration),
     /// A link sometimes loses messages.
@@ -188,6 +190,12 @@ pub fn inject(cluster: &mut Cluster<'_>, fault: &Fault) {
             cluster.sim.partition_oneway(name(cluster, *from), name(cluster, *to));
         }
         Fault::Hold(one, other) => cluster.sim.hold(name(cluster, *one), name(cluster, *other)),
+        Fault::HoldLeader(count) => {
+            let leader = cluster.leader().expect("the broker group has a leader");
+            for other in (0..cluster.size()).filter(|other| *other != leader).take(*count) {
+                cluster.sim.hold(name(cluster, leader), name(cluster, other));
+            }
+        }
         Fault::Slow(most) => cluster.sim.set_max_message_latency(*most),
         Fault::Lossy(one, other) => {
             let (one, other) = (name(cluster, *one), name(cluster, *other));

@@ -96,6 +96,8 @@ pub struct Report {
     pub longest_gap: Duration,
     /// Number of leadership transfers because of stalled disks, since the nodes last started.
     pub gave_way: u64,
+    /// The newest term of the broker group at the end.
+    pub term: u64,
     /// Number of reads from the simulated object store.
     pub old_reads: usize,
     /// The deliveries, by their time since the start of the load: how far the log time was ahead of the run's time, in ms.
@@ -338,6 +340,7 @@ impl Run<'_> {
             longest_gap: self.longest_gap(&history.acked),
             old_reads: self.cluster.bucket.as_ref().map_or(0, |bucket| bucket.reads()),
             gave_way: self.cluster.nodes().iter().map(|node| node.reports().stalls()).sum(),
+            term: self.cluster.term(),
             log_ahead_ms: log_ahead_ms.collect(),
         }
     }

@@ -105,6 +105,7 @@ impl Group {
             return None;
         }
         self.contact.record(leader, request.leader_commit.map_or(0, |id| id.index));
+        self.peers.heard_from(leader.node);
         Some(self.with_known_commit(request))
     }
 

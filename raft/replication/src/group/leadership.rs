@@ -145,7 +145,7 @@ impl Group {
         )
     }
 
-    /// Campaigns after the process of the leader `crashed` has exited, if this node `own` is one of the `voters`. Those
+    /// Campaigns after the leader `crashed` has lost its process or its machine, if this node `own` is one of the `voters`. Those
     /// before it campaign first: it waits for them, and does not campaign if one of them wins.
     #[inline(never)]
     pub fn campaign_in_turn(

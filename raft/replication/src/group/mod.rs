@@ -8,6 +8,7 @@ pub mod contact;
 pub mod counters;
 pub mod damage;
 pub(crate) mod fault;
+mod heartbeats;
 pub mod history;
 mod in_flight;
 mod leadership;
@@ -73,7 +74,7 @@ pub use crate::group::open_error::GroupOpenError;
 /// Timing and sizes of a Raft group.
 #[derive(Clone, Debug)]
 pub struct GroupTuning {
-    /// Interval of a leader's heartbeats.
+    /// Interval of a leader's heartbeats while answers are missing.
     pub heartbeat: Duration,
     /// Followers wait for 1.5 times this duration, then campaign after another 1 to 1.5 times.
     pub election_timeout: Duration,
@@ -83,6 +84,13 @@ pub struct GroupTuning {
     pub tail_cache_bytes: usize,
     /// Memory of the tables: cache and memtables together.
     pub table_memory_bytes: usize,
+}
+
+impl GroupTuning {
+    /// Interval of a leader's heartbeats while a quorum answers them. The leader's lease outlasts three of them.
+    pub fn resting_heartbeat(&self) -> Duration {
+        self.heartbeat.max(self.election_timeout * 2 / 5)
+    }
 }
 
 /// The parts of a node that its Raft groups need.
@@ -158,6 +166,7 @@ pub struct Group {
     pub recovery: Arc<RecoveryState>,
     /// What it has heard from its leader.
     pub contact: Arc<Contact>,
+    peers: PeerPool,
     faults: Arc<Faults>,
     /// Whether it moved to another node: see `moved.rs`.
     moved: Arc<AtomicBool>,
@@ -245,7 +254,7 @@ impl Group {
         let acknowledged = Arc::<Acknowledged>::default();
         let network = NetworkFactory {
             group: id,
-            peers: setup.peers,
+            peers: setup.peers.clone(),
             log: store.log().clone(),
             faults: faults.clone(),
             pace: setup.snapshot_pace,
@@ -283,6 +292,7 @@ impl Group {
             sql_verdicts: Arc::default(),
             recovery,
             contact: Arc::default(),
+            peers: setup.peers,
             faults,
             moved: Arc::default(),
             stall,

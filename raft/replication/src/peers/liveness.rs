@@ -111,6 +111,15 @@ impl Presence {
         self.live.subscribe()
     }
 
+    /// Resolves when a peer that answers now, or later, no longer does.
+    pub async fn until_lost(&self, id: NodeId) {
+        let mut live = self.live.subscribe();
+        for is_up in [true, false] {
+            // The sender lives as long as `self`.
+            drop(live.wait_for(|live| live.iter().any(|info| info.id == id) == is_up).await);
+        }
+    }
+
     /// Drains this node until then.
     pub fn drain(&self, until: Instant) {
         *self.drained_until.lock().unwrap_or_else(PoisonError::into_inner) = Some(until);

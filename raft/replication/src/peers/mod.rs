@@ -7,4 +7,5 @@ pub mod liveness;
 pub mod pool;
 pub mod port;
 pub mod runs;
+pub mod silence;
 pub mod watch;

@@ -1,7 +1,7 @@
 //! Connections to the other nodes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use machine::catalog::NodeInfo;
@@ -10,6 +10,7 @@ use proto::appends::{self, Append};
 use proto::peer::peer_client::PeerClient;
 use proto::peer::{AppendRequest, AppendResponse};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::service::Interceptor;
@@ -31,7 +32,10 @@ pub const PASS_HEADER: &str = "x-ledgermq-pass";
 pub const FORMAT_VERSION: u32 = 1;
 
 const CONNECT_WAIT_MAX: Duration = Duration::from_millis(500);
-const PING_INTERVAL: Duration = Duration::from_millis(1000);
+/// A connection is tested after this time without data. The watch of a peer has news more often, so it needs no test.
+const PING_INTERVAL: Duration = Duration::from_millis(1500);
+/// The same for a lane. Most lanes are idle, and the watch notices a lost peer first.
+const LANE_PING_INTERVAL: Duration = Duration::from_secs(3);
 const PING_WAIT_MAX: Duration = Duration::from_millis(3000);
 const WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
@@ -76,17 +80,20 @@ struct Peer {
     replication: Channel,
     requests: Channel,
     bulk: Channel,
+    /// When it last sent or answered an append.
+    heard: Mutex<Option<Instant>>,
 }
 
 impl Peer {
     fn new(info: &NodeInfo, tls: &PeerTls) -> Result<Peer, String> {
-        let endpoint = endpoint(&info.peer)?;
+        let endpoint = endpoint(&info.peer)?.http2_keep_alive_interval(LANE_PING_INTERVAL);
         Ok(Peer {
             info: info.clone(),
             control: platform::connect_lazy(&endpoint, tls),
             replication: platform::connect_lazy(&endpoint, tls),
             requests: platform::connect_lazy(&endpoint, tls),
             bulk: platform::connect_lazy(&endpoint, tls),
+            heard: Mutex::default(),
         })
     }
 }
@@ -173,6 +180,19 @@ impl PeerPool {
     pub(super) fn info(&self, id: NodeId) -> Option<NodeInfo> {
         let peers = self.peers.read().unwrap_or_else(PoisonError::into_inner);
         peers.get(&id).map(|peer| peer.info.clone())
+    }
+
+    /// Records that a peer has sent or answered an append.
+    pub(crate) fn heard_from(&self, id: NodeId) {
+        if let Some(peer) = self.peers.read().unwrap_or_else(PoisonError::into_inner).get(&id) {
+            *peer.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        }
+    }
+
+    /// When a peer last did that.
+    pub(super) fn last_heard(&self, id: NodeId) -> Option<Instant> {
+        let peers = self.peers.read().unwrap_or_else(PoisonError::into_inner);
+        *peers.get(&id)?.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A client of `target` on one of its connections.

@@ -27,8 +27,8 @@ pub fn serve(
             .initial_connection_window_size(WINDOW_BYTES)
             .max_frame_size(PEER_HTTP2_FRAME_BYTES)
             .http2_max_pending_accept_reset_streams(Some(PEER_CANCELLED_CALLS_MAX))
-            .http2_keepalive_interval(Some(Duration::from_secs(2)))
-            .http2_keepalive_timeout(Some(Duration::from_secs(5)))
+            .http2_keepalive_interval(Some(Duration::from_secs(4)))
+            .http2_keepalive_timeout(Some(Duration::from_secs(4)))
             .add_routes(services)
             .serve_with_incoming_shutdown(incoming, stopped)
             .await;

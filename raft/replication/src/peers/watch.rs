@@ -1,19 +1,23 @@
-//! Keeps an idle call open to every peer, and reports when it ends.
+//! Keeps an idle call open to every peer, and reports when it ends, or when the peer's machine is lost.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt;
+use futures::future::select_ok;
 use machine::catalog::NodeInfo;
 use machine::names::NodeId;
 use proto::peer::entrance_client::EntranceClient;
 use proto::peer::{HelloRequest, IntroduceRequest};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use crate::peers::clocks::PeerClocks;
 use crate::peers::pool::{PeerPool, endpoint};
 use crate::peers::runs::Pass;
-use crate::platform;
+use crate::peers::silence::Silence;
+use crate::platform::{self, TcpStream};
 
 const REDIAL_PAUSE: Duration = Duration::from_millis(100);
 /// The first pause after a lost connection. It doubles each time. The sockets of a killed process close one by one.
@@ -26,6 +30,8 @@ pub enum PeerEvent {
     Up(NodeId),
     /// The connection ended, for an unknown reason.
     Lost(NodeId),
+    /// Follows `Lost` if the peer's machine does not answer this node: see [`crate::peers::silence`].
+    Silent(NodeId),
     /// The connection was reset and its port is closed: the process of the peer has exited.
     Crashed(NodeId),
     /// The peer reports that the cluster has removed this node.
@@ -38,6 +44,8 @@ pub enum PeerEvent {
 enum SessionEnd {
     /// The peer answered before, then the connection broke.
     Lost,
+    /// The peer answered before, then its machine did not.
+    Silent,
     /// No process listens at the peer's address.
     NobodyListens,
     /// The peer rejects this node, for this reason.
@@ -64,6 +72,7 @@ pub struct PeerWatch {
     hello: Hello,
     events: mpsc::Sender<PeerEvent>,
     clocks: PeerClocks,
+    silence: Silence,
     stop: watch::Receiver<bool>,
 }
 
@@ -74,9 +83,10 @@ impl PeerWatch {
         hello: Hello,
         events: mpsc::Sender<PeerEvent>,
         clocks: &PeerClocks,
+        silence: Silence,
         stop: watch::Receiver<bool>,
     ) -> PeerWatch {
-        PeerWatch { pool: pool.clone(), hello, events, clocks: clocks.clone(), stop }
+        PeerWatch { pool: pool.clone(), hello, events, clocks: clocks.clone(), silence, stop }
     }
 
     /// Starts a task for each of these peers. It ends when the peer leaves the cluster.
@@ -118,6 +128,11 @@ impl PeerWatch {
             match end {
                 SessionEnd::Lost => {
                     self.tell(PeerEvent::Lost(id)).await;
+                    (in_doubt, pause) = (true, REDIAL_PAUSE_IN_DOUBT);
+                }
+                SessionEnd::Silent => {
+                    self.tell(PeerEvent::Lost(id)).await;
+                    self.tell(PeerEvent::Silent(id)).await;
                     (in_doubt, pause) = (true, REDIAL_PAUSE_IN_DOUBT);
                 }
                 SessionEnd::NobodyListens if in_doubt => {
@@ -188,14 +203,37 @@ impl PeerWatch {
         self.clocks.heard(id, first.clock_ms, first.wall_clock_ms);
         self.pool.runs().heard(id, pass.is_some());
         self.tell(PeerEvent::Up(id)).await;
-        while let Ok(Some(news)) = answers.message().await {
-            if news.removed {
-                return SessionEnd::Removed;
+        let listen = async {
+            while let Ok(Some(news)) = answers.message().await {
+                if news.removed {
+                    return SessionEnd::Removed;
+                }
+                self.clocks.heard(id, news.clock_ms, news.wall_clock_ms);
+                self.pool.runs().heard(id, pass.is_some());
             }
-            self.clocks.heard(id, news.clock_ms, news.wall_clock_ms);
-            self.pool.runs().heard(id, pass.is_some());
+            SessionEnd::Lost
+        };
+        tokio::select! {
+            biased;
+            end = listen => end,
+            () = self.until_machine_is_lost(info) => SessionEnd::Silent,
         }
-        SessionEnd::Lost
+    }
+
+    async fn until_machine_is_lost(&self, info: &NodeInfo) {
+        let begun = Instant::now();
+        // Now, because the name server may be lost together with the peer.
+        let addresses = platform::resolve(&info.peer).await;
+        if addresses.is_empty() {
+            return std::future::pending().await;
+        }
+        let knock = || {
+            let connections =
+                addresses.iter().map(|address| Box::pin(TcpStream::connect(address.to_owned())));
+            select_ok(connections).map_ok(drop)
+        };
+        let heard = || self.pool.last_heard(info.id).filter(|at| *at >= begun);
+        self.silence.until_lost(heard, knock).await;
     }
 
     async fn tell(&self, event: PeerEvent) {

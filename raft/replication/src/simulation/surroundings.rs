@@ -18,7 +18,6 @@ use tonic::codegen::http::{self, Uri};
 use tonic::server::NamedService;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Error};
-use turmoil::net::TcpStream;
 
 use crate::clock::ProcessClock;
 use crate::simulation::world;
@@ -26,6 +25,7 @@ use crate::tls::PeerTls;
 
 pub(crate) use super::runtime::SimulatedRuntime as Runtime;
 pub use turmoil::net::TcpListener;
+pub(crate) use turmoil::net::TcpStream;
 
 /// Blocking work has no thread of its own: a task does it in one step.
 pub fn spawn_blocking<F, T>(work: F) -> JoinHandle<T>
@@ -79,6 +79,11 @@ pub(crate) fn open_log(
         }
     });
     Ok(log)
+}
+
+/// The simulated network resolves names when it connects.
+pub(crate) fn resolve(address: &str) -> impl Future<Output = Vec<String>> {
+    std::future::ready(vec![address.to_owned()])
 }
 
 async fn dial(uri: Uri) -> io::Result<TokioIo<TcpStream>> {

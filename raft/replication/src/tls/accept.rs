@@ -171,9 +171,14 @@ impl Taking {
         }
         let shared = self.shared.clone();
         self.order.push_back(self.handshakes.spawn(async move {
-            let taken = timeout(PEER_HANDSHAKE_WAIT_MAX, shared.take(stream)).await;
+            let take = async {
+                // A peer that only knocks sends no byte. That is no failure of TLS.
+                let is_knock = matches!(stream.peek(&mut [0]).await, Ok(0) | Err(_));
+                if is_knock { Ok(None) } else { shared.take(stream).await.map(Some) }
+            };
+            let taken = timeout(PEER_HANDSHAKE_WAIT_MAX, take).await;
             let taken = taken.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-            taken.inspect_err(|error| shared.tell(&from.to_string(), error)).ok()
+            taken.inspect_err(|error| shared.tell(&from.to_string(), error)).ok().flatten()
         }));
     }
 }

@@ -281,6 +281,7 @@ where
         match answer {
             Ok(Ok(Some(response))) => match append_result_in(&response) {
                 Ok(Ok(log_id)) => {
+                    self.network.peers.heard_from(self.network.target);
                     if let Some(round) = self.unanswered.answered(Instant::now()) {
                         self.network.read_index.accepted(self.network.target, round);
                         if let Some(id) = &log_id {

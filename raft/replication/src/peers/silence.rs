@@ -1,0 +1,137 @@
+//! Tells a lost machine from a busy node.
+//!
+//! A leader and its followers hear from each other at every heartbeat. Silence alone proves little: a node without processor time
+//! is silent, too. But the kernel of a busy node still answers a new TCP connection, and a machine without power or network does
+//! not. So a lost machine is known in a fraction of the election timeout, and load causes no election.
+
+use std::future::Future;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::limits::{KNOCKS_MAX, SILENCES_EXAMINED_MAX};
+
+/// When the machine of a peer counts as lost.
+#[derive(Clone, Copy, Debug)]
+pub struct Silence {
+    /// After this time without a heartbeat or an answer, this node *knocks*: it opens a connection to the peer's port.
+    pub allowed: Duration,
+    /// The time that the machine has for an answer.
+    pub knock_wait: Duration,
+}
+
+impl Silence {
+    /// The times for heartbeats at this interval.
+    pub fn of(heartbeat: Duration) -> Silence {
+        Silence { allowed: heartbeat * 5 / 4, knock_wait: heartbeat / 2 }
+    }
+
+    /// Resolves when a peer has become silent, and its machine does not answer. `heard` returns its last sign of life.
+    pub(super) async fn until_lost<K>(self, heard: impl Fn() -> Option<Instant>, knock: impl Fn() -> K)
+    where
+        K: Future<Output = io::Result<()>>,
+    {
+        let (mut last, mut silences) = (None, 0);
+        let mut due = Instant::now() + self.allowed;
+        loop {
+            sleep_until(due).await;
+            let newest = heard();
+            if let Some(at) = newest.filter(|_| newest != last) {
+                (last, silences, due) = (newest, 0, at + self.allowed);
+                continue;
+            }
+            // Two followers send each other no heartbeats, so a silence may be normal.
+            if last.is_some() && silences < SILENCES_EXAMINED_MAX {
+                silences += 1;
+                if !self.is_answered(&knock).await && heard() == last {
+                    return;
+                }
+            }
+            due = Instant::now() + self.allowed;
+        }
+    }
+
+    /// Knocks several times: a packet may be lost, and a pause of this process uses up only one part of the wait.
+    async fn is_answered<K: Future<Output = io::Result<()>>>(self, knock: impl Fn() -> K) -> bool {
+        let mut knocks = FuturesUnordered::new();
+        for _ in 0..KNOCKS_MAX {
+            knocks.push(knock());
+            let answered = async {
+                while let Some(result) = knocks.next().await {
+                    if !result.is_err_and(|error| is_unreachable(&error)) {
+                        return;
+                    }
+                }
+                std::future::pending().await
+            };
+            if timeout(self.knock_wait / KNOCKS_MAX, answered).await.is_ok() {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Any other error is an answer of the machine, or a fault of this node, such as too many open files.
+fn is_unreachable(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::TimedOut)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    const HEARTBEAT: Duration = Duration::from_millis(20);
+    /// Far more than all knocks of one silence need.
+    const WATCHED: Duration = Duration::from_secs(1);
+
+    async fn is_lost<K>(within: Duration, heard: impl Fn() -> Option<Instant>, knock: impl Fn() -> K) -> bool
+    where
+        K: Future<Output = io::Result<()>>,
+    {
+        timeout(within, Silence::of(HEARTBEAT).until_lost(heard, knock)).await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn a_machine_that_does_not_answer_is_lost_only_after_its_last_heartbeat() {
+        let last = Instant::now() + 7 * HEARTBEAT;
+        assert!(is_lost(60 * WATCHED, || Some(last.min(Instant::now())), pending).await);
+        assert!(Instant::now() > last + HEARTBEAT);
+        let no_route = || ready(Err(ErrorKind::HostUnreachable.into()));
+        assert!(is_lost(60 * WATCHED, || Some(last), no_route).await);
+    }
+
+    #[tokio::test]
+    async fn a_busy_node_is_not_lost_and_is_soon_left_alone() {
+        let (last, knocks) = (Instant::now(), Cell::new(0));
+        let answer = || {
+            knocks.set(knocks.get() + 1);
+            ready(Ok(()))
+        };
+        assert!(!is_lost(WATCHED, || Some(last), answer).await);
+        assert!(knocks.get() <= SILENCES_EXAMINED_MAX, "{knocks:?}");
+    }
+
+    #[tokio::test]
+    async fn neither_a_lost_packet_nor_a_fault_of_this_node_loses_a_machine() {
+        let (last, drops) = (Instant::now(), Cell::new(true));
+        let every_second = || {
+            let is_dropped = drops.replace(!drops.get());
+            async move { if is_dropped { pending().await } else { Ok(()) } }
+        };
+        assert!(!is_lost(WATCHED, || Some(last), every_second).await);
+        let no_socket = || ready(Err(io::Error::other("too many open files")));
+        assert!(!is_lost(WATCHED, || Some(last), no_socket).await);
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_owes_no_heartbeat_is_not_lost() {
+        assert!(!is_lost(WATCHED, || None, pending).await);
+    }
+}
