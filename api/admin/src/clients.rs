@@ -61,6 +61,7 @@ fn wire(report: ClientReport) -> Client {
         language: report.language,
         version: report.version,
         address: report.address,
+        direct: report.is_direct,
         group: report.group,
         topics: report.topics,
         subscriptions: report.filters.into_iter().map(subscription).collect(),

@@ -3,30 +3,33 @@
 use doctor::cluster_view::ClusterView;
 use doctor::rebalance::{Plan, leaders, replicas};
 use doctor::{Level, certificate};
+use edge::caller::Caller;
 use edge::state::EdgeState;
 use futures::future::join_all;
 use proto::admin::{
-    ClusterStatusResponse, DoctorResponse, Finding, LeaderMove, LeftAlone, NodeLeads, PlanRebalanceRequest,
-    PlanRebalanceResponse, ReplicaMove,
+    ClusterStatusResponse, DoctorResponse, Finding, LeaderMove, LeftAlone, ListClientsRequest, NodeLeads,
+    PlanRebalanceRequest, PlanRebalanceResponse, ReplicaMove,
 };
 use tokio::time::Instant;
 
-use super::{cluster, lags, log_time, stuck, tier};
+use super::{clients, cluster, lags, log_time, stuck, tier};
 
 /// Runs all checks that need no access to a data directory, like `ledgermq cluster doctor` without `--data`.
-pub(super) async fn examine(edge: &EdgeState, deadline: Instant) -> DoctorResponse {
-    let (status, lags, stuck, tier, times) = tokio::join!(
+pub(super) async fn examine(edge: &EdgeState, caller: &Caller, deadline: Instant) -> DoctorResponse {
+    let (status, lags, stuck, tier, times, listed) = tokio::join!(
         cluster::status(edge),
         lags::all(edge, deadline, |_| true),
         stuck::all(edge, deadline),
         tier::get(edge, deadline),
-        log_time::get(edge, deadline)
+        log_time::get(edge, deadline),
+        clients::list(edge, caller, ListClientsRequest::default(), deadline)
     );
     let mut findings = doctor::cluster::findings(&status);
     findings.extend(doctor::consumers::findings(&lags));
     findings.extend(doctor::stuck::findings(&stuck));
     findings.extend(doctor::tier::findings(&tier));
     findings.extend(doctor::log_time::findings(&times));
+    findings.extend(doctor::failover::finding(&status, &listed.clients));
     findings.extend(certificates(&status).await);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let worst = findings.first().map_or(Level::Ok, |finding| finding.level);

@@ -425,7 +425,7 @@ impl Admin for AdminService {
 
     async fn doctor(&self, request: Request<DoctorRequest>) -> Answer<DoctorResponse> {
         let (caller, _) = self.admitted(request)?;
-        answer(Ok(doctor::examine(&self.edge, deadline(&caller)).await))
+        answer(Ok(doctor::examine(&self.edge, &caller, deadline(&caller)).await))
     }
 
     async fn plan_rebalance(&self, request: Request<PlanRebalanceRequest>) -> Answer<PlanRebalanceResponse> {

@@ -4,6 +4,7 @@ pub mod certificate;
 pub mod cluster;
 pub mod cluster_view;
 pub mod consumers;
+pub mod failover;
 pub mod log_time;
 mod raft_groups;
 pub mod rebalance;

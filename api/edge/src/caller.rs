@@ -150,6 +150,7 @@ impl Caller {
             language: self.language(),
             version: self.header("x-mq-client-version").unwrap_or_default().to_owned(),
             address: self.peer().map(|peer| peer.address().to_string()).unwrap_or_default(),
+            is_direct: self.peer().is_some_and(Peer::is_direct),
         }
     }
 }
@@ -163,6 +164,8 @@ pub struct ClientFacts {
     pub version: String,
     /// The address that its requests come from.
     pub address: String,
+    /// See [`Peer::is_direct`].
+    pub is_direct: bool,
 }
 
 /// The time that the cluster may use, from the client's time limit.

@@ -166,6 +166,7 @@ mod tests {
             language: String::new(),
             version: String::new(),
             address: String::new(),
+            is_direct: false,
             kind: 0,
             group: "g".into(),
             topics: Vec::new(),

@@ -214,6 +214,14 @@ impl Peer {
         self.gateway.as_deref()
     }
 
+    /// Whether it connects from another machine without a gateway. Then nothing ends its connection if this machine is lost.
+    pub fn is_direct(&self) -> bool {
+        let from = self.address().ip().to_canonical();
+        let is_here =
+            from.is_loopback() || self.local_address().is_some_and(|to| to.ip().to_canonical() == from);
+        self.gateway.is_none() && !is_here
+    }
+
     /// The address of this node that it is connected to.
     pub fn local_address(&self) -> Option<SocketAddr> {
         self.tcp.local_addr()

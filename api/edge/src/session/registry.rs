@@ -190,6 +190,7 @@ impl Registry {
             language: session.facts.language.name().to_owned(),
             version: session.facts.version.clone(),
             address: session.facts.address.clone(),
+            is_direct: session.facts.is_direct,
             kind: session.role.kind as i32,
             group: session.role.group.clone(),
             topics: session.role.topics.clone(),

@@ -16,6 +16,9 @@ pub struct ClientReport {
     pub version: String,
     /// The address that its requests come from.
     pub address: String,
+    /// Whether it connects from another machine without a gateway. Older versions do not report that.
+    #[serde(default)]
+    pub is_direct: bool,
     /// Its type, by its number in the protocol.
     pub kind: i32,
     /// Its consumer group's name in the catalog.

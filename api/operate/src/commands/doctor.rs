@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use client::access::Broker;
 use config::Options;
-use doctor::{Finding, Level, certificate, cluster, consumers, log_time, stuck, tier};
+use doctor::{Finding, Level, certificate, cluster, consumers, failover, log_time, stuck, tier};
 use proto::admin::{self, ClusterStatusResponse};
 use serde_json::json;
 use terminal::CommonArgs;
@@ -91,6 +91,11 @@ pub async fn examine(broker: &Broker) -> Result<Vec<Finding>, Failure> {
     match broker.admin().get_log_time(times).await {
         Err(status) if status.code() == tonic::Code::Unimplemented => {}
         answer => findings.extend(log_time::findings(&broker.answer(answer)?)),
+    }
+    let clients = broker.headers.request(admin::ListClientsRequest::default(), ADMIN_TIMEOUT);
+    match broker.admin().list_clients(clients).await {
+        Err(status) if status.code() == tonic::Code::Unimplemented => {}
+        answer => findings.extend(failover::finding(&status, &broker.answer(answer)?.clients)),
     }
     let served = status.nodes.iter().filter(|node| node.alive).map(|node| async move {
         certificate::finding(&format!("{} ({})", node.name, node.id), &node.grpc).await

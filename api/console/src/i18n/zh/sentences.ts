@@ -27,6 +27,8 @@ const sentences: Readonly<Record<string, string>> = {
   log_time_behind: "其日志时间比系统时钟慢 {span}",
   log_time_ran_ahead: "其日志时间比系统时钟快 {span}：延时消息会提前投递，重试不会到来",
   set_log_time: "请用 `ledgermq cluster log-time` 比较各时间。系统时钟有误时请校正；若系统时钟正确，请执行 `ledgermq cluster log-time --set`",
+  clients_without_gateway: "其他机器上的客户端未经网关连接（{count} 个，例如 {address}）：节点所在机器失联时，它们的发送会失败或停顿一分钟",
+  run_a_gateway: "请在每个应用旁运行 `ledgermq gateway`，并让其客户端连接该网关",
   wall_clocks_differ: "节点 {high} 的系统时钟比节点 {low} 快 {span}：请先校正各机器的时钟",
   log_time_node_silent: "节点 {id}（{name}）没有应答，它会带回旧的时间：请启动它，或用 `ledgermq cluster remove-node {node}` 将其移除",
   no_leader: "没有 Leader",
