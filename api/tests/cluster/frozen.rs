@@ -2,9 +2,14 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
-use crate::cli_process::command;
 use crate::cli_process::local::Local;
+use crate::cli_process::{Printing, command};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+/// A log file has no event for a new line.
+const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// The leader lives, but its followers do not answer. So nobody knows whether the message is stored.
 #[test]
@@ -35,4 +40,42 @@ fn a_send_without_an_outcome_is_repeated_until_it_is_stored_once() {
     assert!(send.wait().expect("a child").success(), "{:?}", log.collect::<Vec<_>>());
     let stored = local.client(&["message", "list", "orders", "-o", "json"]).code(0).json();
     assert_eq!(stored["messages"].as_array().map(Vec::len), Some(1), "{stored}");
+}
+
+/// The connection of a frozen node stays open for seconds after the leader has given the node up.
+#[test]
+fn the_poll_of_a_lost_node_leases_no_message() {
+    let (local, _) = Local::start(3, 1);
+    local.client(&["topic", "create", "orders"]).code(0);
+    let leader = local.leader("g1");
+    let follower = leader % 3 + 1;
+    let at_leader = |args: &[&str]| local.client_of(leader, args);
+    let until = |what: &str, holds: &dyn Fn() -> bool| {
+        let deadline = Instant::now() + PATIENCE;
+        while !holds() {
+            assert!(Instant::now() < deadline, "{what}: {}", local.log_of(leader));
+            std::thread::sleep(POLL_PAUSE);
+        }
+    };
+    at_leader(&["send", "orders", "--body", "first"]).code(0);
+    let endpoint = local.endpoint_of(follower);
+    let polling = Printing::start(&["receive", "orders", "-g", "g", "--follow", "--endpoint", &endpoint]);
+    polling.line();
+    until("the acknowledgement", &|| {
+        at_leader(&["group", "describe", "g", "-o", "json"]).code(0).json()["lag"] == 0
+    });
+
+    let pid = local.status()["nodes"][follower as usize - 1]["pid"].to_string();
+    let signal = |name: &str| assert!(Command::new("kill").args([name, &pid]).status().unwrap().success());
+    let losses =
+        || local.log_of(leader).matches(&format!("connection to a peer lost node={follower}")).count();
+    let before = losses();
+    signal("-STOP");
+    until("the loss of the follower", &|| losses() > before);
+    let sent = at_leader(&["send", "orders", "--body", "second"]);
+    let received = at_leader(&["receive", "orders", "-g", "g", "--wait", "15s", "-o", "json"]);
+    signal("-CONT");
+    sent.code(0);
+    let received = received.code(0).json();
+    assert_eq!((&received["body"], &received["attempt"]), (&"second".into(), &1.into()), "{received}");
 }

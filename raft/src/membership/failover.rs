@@ -42,11 +42,12 @@ impl NodeInner {
         let is_unheard = |group: &Group| {
             let is_heard =
                 group.contact.last().is_some_and(|heard| heard.at.elapsed() < tuning.resting_heartbeat());
-            group.leader() == Some(silent) && !self.presence.is_up(silent) && !is_heard
+            group.leader() == Some(silent) && self.presence.is_missed(silent) && !is_heard
         };
         let mut led: Vec<&Group> = self.groups.values().filter(|group| is_unheard(group)).collect();
-        let peers = self.peers.ids().into_iter().filter(|id| self.presence.is_up(*id));
-        let mut answers: FuturesUnordered<_> = peers.map(|peer| self.until_missed(silent, peer)).collect();
+        let peers = self.peers.ids().into_iter().filter(|id| !self.presence.is_missed(*id));
+        let mut answers: FuturesUnordered<_> =
+            peers.map(|peer| self.until_peer_misses(silent, peer)).collect();
         let mut missing = BTreeSet::from([self.id]);
         let agree = async {
             while !led.is_empty()
@@ -67,7 +68,7 @@ impl NodeInner {
     }
 
     /// Returns `peer` when it reports that it does not reach `node`.
-    async fn until_missed(&self, node: NodeId, peer: NodeId) -> NodeId {
+    async fn until_peer_misses(&self, node: NodeId, peer: NodeId) -> NodeId {
         loop {
             if let Ok(mut client) = self.peers.client(peer, Lane::Control)
                 && let Ok(status) = client.status(StatusRequest {}).await

@@ -199,7 +199,12 @@ impl NodeInner {
                 }
                 PeerEvent::Silent(id) => {
                     tracing::warn!(node = %id, "the machine of a peer does not answer");
+                    self.presence.silent(id);
                     tokio::spawn(self.clone().replace_silent_leader(id));
+                }
+                PeerEvent::Back(id) => {
+                    tracing::info!(node = %id, "the machine of a peer answers again");
+                    self.presence.up(id);
                 }
                 PeerEvent::Removed => self.was_removed(),
                 PeerEvent::Beside(peer) => self.runs_beside_another(peer),

@@ -290,7 +290,7 @@ impl Peer for PeerService {
         // still runs repeats its attempt.
         tokio::select! {
             biased;
-            () = self.node.presence.until_lost(caller) => Err(Status::unavailable("the leader has lost this node")),
+            () = self.node.presence.until_missed(caller) => Err(Status::unavailable("the leader has lost this node")),
             answer = self.node.receive_for_peer(request) => Ok(Response::new(answer)),
         }
     }

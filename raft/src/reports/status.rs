@@ -199,7 +199,7 @@ impl NodeInner {
                 .peers
                 .ids()
                 .into_iter()
-                .filter(|id| !self.presence.is_up(*id))
+                .filter(|id| self.presence.is_missed(*id))
                 .map(|id| id.0)
                 .collect(),
         }

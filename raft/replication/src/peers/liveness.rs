@@ -45,6 +45,8 @@ pub struct Presence {
     members: RwLock<Vec<NodeInfo>>,
     up: Mutex<BTreeSet<NodeId>>,
     gone: RwLock<BTreeSet<NodeId>>,
+    /// The peers that went down, or whose machines are silent.
+    missed: watch::Sender<BTreeSet<NodeId>>,
     live: watch::Sender<Arc<Vec<NodeInfo>>>,
     clients: Mutex<SeenClients>,
     /// Until then this node must not lead any Raft group.
@@ -60,6 +62,7 @@ impl Presence {
             members: RwLock::new(members),
             up: Mutex::default(),
             gone: RwLock::default(),
+            missed: watch::Sender::default(),
             live,
             clients: Mutex::default(),
             drained_until: Mutex::default(),
@@ -70,6 +73,7 @@ impl Presence {
     pub fn up(&self, id: NodeId) {
         self.gone.write().unwrap_or_else(PoisonError::into_inner).remove(&id);
         self.up.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
+        self.missed.send_if_modified(|missed| missed.remove(&id));
         self.publish();
     }
 
@@ -79,6 +83,7 @@ impl Presence {
             self.gone.write().unwrap_or_else(PoisonError::into_inner).insert(id);
         }
         self.up.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+        self.silent(id);
         self.publish();
     }
 
@@ -111,12 +116,22 @@ impl Presence {
         self.live.subscribe()
     }
 
-    /// Resolves when a peer that answers now, or later, no longer does.
-    pub async fn until_lost(&self, id: NodeId) {
-        let mut live = self.live.subscribe();
-        for is_up in [true, false] {
+    /// The machine of a peer does not answer. The peer still counts as up: clients must not notice a short fault of the network.
+    pub fn silent(&self, id: NodeId) {
+        self.missed.send_if_modified(|missed| missed.insert(id));
+    }
+
+    /// Whether a peer is down, or its machine is silent.
+    pub fn is_missed(&self, id: NodeId) -> bool {
+        !self.is_up(id) || self.missed.borrow().contains(&id)
+    }
+
+    /// Resolves when a peer goes down or becomes silent, after this call.
+    pub async fn until_missed(&self, id: NodeId) {
+        let mut missed = self.missed.subscribe();
+        for is_missed in [false, true] {
             // The sender lives as long as `self`.
-            drop(live.wait_for(|live| live.iter().any(|info| info.id == id) == is_up).await);
+            drop(missed.wait_for(|missed| missed.contains(&id) == is_missed).await);
         }
     }
 

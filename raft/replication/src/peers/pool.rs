@@ -33,10 +33,10 @@ pub const FORMAT_VERSION: u32 = 1;
 
 const CONNECT_WAIT_MAX: Duration = Duration::from_millis(500);
 /// A connection is tested after this time without data. The watch of a peer has news more often, so it needs no test.
-const PING_INTERVAL: Duration = Duration::from_millis(1500);
+const PING_INTERVAL: Duration = Duration::from_millis(1200);
 /// The same for a lane. Most lanes are idle, and the watch notices a lost peer first.
 const LANE_PING_INTERVAL: Duration = Duration::from_secs(3);
-const PING_WAIT_MAX: Duration = Duration::from_millis(3000);
+const PING_WAIT_MAX: Duration = Duration::from_millis(2800);
 const WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
 /// The connection to a node that a call uses. Each kind of call has its own, so that urgent calls never wait behind

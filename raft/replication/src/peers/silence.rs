@@ -54,6 +54,15 @@ impl Silence {
         }
     }
 
+    /// Resolves when the peer is heard again, or its machine answers. That is sooner than a connection recovers from lost packets.
+    pub(super) async fn until_back<K>(self, heard: impl Fn() -> Option<Instant>, knock: impl Fn() -> K)
+    where
+        K: Future<Output = io::Result<()>>,
+    {
+        let last = heard();
+        while heard() == last && !self.is_answered(&knock).await {}
+    }
+
     /// Knocks several times: a packet may be lost, and a pause of this process uses up only one part of the wait.
     async fn is_answered<K: Future<Output = io::Result<()>>>(self, knock: impl Fn() -> K) -> bool {
         let mut knocks = FuturesUnordered::new();
@@ -128,6 +137,17 @@ mod tests {
         assert!(!is_lost(WATCHED, || Some(last), every_second).await);
         let no_socket = || ready(Err(io::Error::other("too many open files")));
         assert!(!is_lost(WATCHED, || Some(last), no_socket).await);
+    }
+
+    #[tokio::test]
+    async fn a_machine_is_back_with_its_first_answer() {
+        let knocks = Cell::new(0);
+        let tenth = || {
+            let is_answered = knocks.replace(knocks.get() + 1) == 9;
+            async move { if is_answered { Ok(()) } else { pending().await } }
+        };
+        Silence::of(HEARTBEAT).until_back(|| None, tenth).await;
+        assert_eq!(knocks.get(), 10);
     }
 
     #[tokio::test]

@@ -1,5 +1,6 @@
-//! Keeps an idle call open to every peer, and reports when it ends, or when the peer's machine is lost.
+//! Keeps an idle call open to every peer, and reports when it ends, or when the peer's machine is silent.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +31,10 @@ pub enum PeerEvent {
     Up(NodeId),
     /// The connection ended, for an unknown reason.
     Lost(NodeId),
-    /// Follows `Lost` if the peer's machine does not answer this node: see [`crate::peers::silence`].
+    /// The peer's machine does not answer: see [`crate::peers::silence`]. That may last only a moment. `Back` or `Lost` follows.
     Silent(NodeId),
+    /// The machine answers again.
+    Back(NodeId),
     /// The connection was reset and its port is closed: the process of the peer has exited.
     Crashed(NodeId),
     /// The peer reports that the cluster has removed this node.
@@ -44,8 +47,6 @@ pub enum PeerEvent {
 enum SessionEnd {
     /// The peer answered before, then the connection broke.
     Lost,
-    /// The peer answered before, then its machine did not.
-    Silent,
     /// No process listens at the peer's address.
     NobodyListens,
     /// The peer rejects this node, for this reason.
@@ -130,11 +131,6 @@ impl PeerWatch {
                     self.tell(PeerEvent::Lost(id)).await;
                     (in_doubt, pause) = (true, REDIAL_PAUSE_IN_DOUBT);
                 }
-                SessionEnd::Silent => {
-                    self.tell(PeerEvent::Lost(id)).await;
-                    self.tell(PeerEvent::Silent(id)).await;
-                    (in_doubt, pause) = (true, REDIAL_PAUSE_IN_DOUBT);
-                }
                 SessionEnd::NobodyListens if in_doubt => {
                     self.tell(PeerEvent::Crashed(id)).await;
                     (in_doubt, pause) = (false, REDIAL_PAUSE);
@@ -216,11 +212,11 @@ impl PeerWatch {
         tokio::select! {
             biased;
             end = listen => end,
-            () = self.until_machine_is_lost(info) => SessionEnd::Silent,
+            never = self.report_silences(info) => match never {},
         }
     }
 
-    async fn until_machine_is_lost(&self, info: &NodeInfo) {
+    async fn report_silences(&self, info: &NodeInfo) -> Infallible {
         let begun = Instant::now();
         // Now, because the name server may be lost together with the peer.
         let addresses = platform::resolve(&info.peer).await;
@@ -233,7 +229,12 @@ impl PeerWatch {
             select_ok(connections).map_ok(drop)
         };
         let heard = || self.pool.last_heard(info.id).filter(|at| *at >= begun);
-        self.silence.until_lost(heard, knock).await;
+        loop {
+            self.silence.until_lost(&heard, &knock).await;
+            self.tell(PeerEvent::Silent(info.id)).await;
+            self.silence.until_back(&heard, &knock).await;
+            self.tell(PeerEvent::Back(info.id)).await;
+        }
     }
 
     async fn tell(&self, event: PeerEvent) {
