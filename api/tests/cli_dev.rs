@@ -486,3 +486,14 @@ fn the_newest_messages_are_listed_and_followed() {
     }
     run(&["receive", "demo", "--group", "g", "--wait", "1s"]).code(3);
 }
+
+/// The other tests here rely on that: they must pass on a machine whose disk is nearly full.
+#[test]
+fn the_settings_of_the_disk_come_from_the_environment() {
+    let scratch = tempfile::tempdir().unwrap();
+    // A node that ignored the variable would refuse this address instead, because it has no protection.
+    let mut dev = command(&["dev", "--bind", "0.0.0.0", "--data", scratch.path().to_str().unwrap()]);
+    dev.env("LEDGERMQ_DISK__WARN_PERCENT", "95");
+    let refused = ended(dev).code(2);
+    assert!(refused.err.contains("disk.warn_percent"), "{refused:?}");
+}

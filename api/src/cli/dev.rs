@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use config::remoting::RemotingSection;
-use config::{Options, SMALL_SEGMENT_BYTES};
+use config::{Options, SMALL_SEGMENT_BYTES, environment};
 use terminal::exit::Failure;
 use terminal::output::try_line;
 use terminal::shell::export_path;
@@ -26,7 +26,8 @@ pub const GRPC_PORT: u16 = 8081;
 
 The node serves clients on PORT, HTTP on PORT+1, and uses PORT+2 on loopback for peers. Clients of RocketMQ 4 find it at 9876
 (its broker uses 10911), or with another PORT than 8081 at PORT+3 (PORT+6). Topics and consumer groups are created when they are
-first used. Ctrl-C stops the node; its data is kept for the next start.")]
+first used. Ctrl-C stops the node; its data is kept for the next start. On a nearly full disk it refuses messages, unless
+LEDGERMQ_DISK__BOUNDS=false is set.")]
 pub struct DevArgs {
     /// The address to listen on
     #[arg(long, default_value = "127.0.0.1:8081", value_name = "ADDR[:PORT]", value_parser = bind)]
@@ -57,7 +58,12 @@ pub fn bind(text: &str) -> Result<SocketAddr, String> {
 impl DevArgs {
     pub async fn run(self) -> Result<(), Failure> {
         let insecure = self.insecure.clone();
-        let options = self.options();
+        let mut options = self.options();
+        // The disk is that of a developer, and may be fuller than a broker's should be.
+        let of_disk = environment().filter(|(name, _)| name.starts_with("LEDGERMQ_DISK__"));
+        let set =
+            Options::parse("", "the defaults", of_disk).map_err(|error| Failure::Usage(error.to_string()))?;
+        options.disk = set.disk;
         options.validate().map_err(|wrong| Failure::Usage(wrong.join("\n")))?;
         insecure.check(&options)?;
         check_ports(&options)?;
