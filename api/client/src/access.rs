@@ -125,6 +125,8 @@ pub enum ClientError {
     },
 }
 
+/// The text of an error for which [`ClientError::is_unknown_call`] holds.
+pub const UNKNOWN_CALL: &str = "the broker does not support this call: is it LedgerMQ, of the same version?";
 /// Advice if there is no broker.
 const START: &str = "start a broker with `ledgermq dev`, or name another with --endpoint";
 /// Advice for a missing or wrong signature.
@@ -137,9 +139,7 @@ fn explain(code: Code, message: &str) -> String {
 
 fn explain_status(status: &Status) -> String {
     match status.code() {
-        tonic::Code::Unimplemented => {
-            "the broker does not support this call: is it LedgerMQ, of the same version?".to_owned()
-        }
+        tonic::Code::Unimplemented => UNKNOWN_CALL.to_owned(),
         tonic::Code::DeadlineExceeded => {
             format!("no answer in time: the outcome is unknown ({})", status.message())
         }
@@ -170,6 +170,9 @@ impl ClientError {
             let io = error.downcast_ref::<std::io::Error>();
             if io.is_some_and(|io| io.kind() == std::io::ErrorKind::ConnectionRefused) {
                 return ClientError::NothingListens { endpoint };
+            }
+            if let Some(error) = io.and_then(tls::cause) {
+                return ClientError::Unreachable { endpoint, reason: tls::described(error) };
             }
             last = error.to_string();
             cause = error.source();

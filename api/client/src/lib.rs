@@ -4,6 +4,7 @@
 pub mod access;
 pub mod consumer;
 pub mod credentials;
+pub mod probe;
 pub mod producer;
 pub mod puller;
 pub mod session;

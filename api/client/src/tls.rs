@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use hyper_util::rt::TokioIo;
 use proto::joined_writes::JoinedWrites;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -19,6 +19,7 @@ use tonic::transport::{Channel, Endpoint, Error};
 use wire::pem::{Trust, certified_key};
 
 use crate::access::HostPort;
+use crate::probe::{Mistake, of_certificate};
 
 /// TLS settings of a client: the certificates it trusts, and its own. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -152,6 +153,32 @@ pub(crate) async fn open(tls: Option<&ClientTls>, uri: &Uri) -> io::Result<Box<d
     match tls {
         None => Ok(Box::new(dial_plain(uri).await?)),
         Some(tls) => Ok(Box::new(dial(tls.grpc.clone(), uri, tls.name.clone()).await?)),
+    }
+}
+
+/// Whether a server speaks TLS. No certificate is trusted, so the handshake ends when the server has shown its own.
+pub(crate) async fn is_spoken_at(uri: &Uri) -> bool {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let Ok(config) = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()
+    else {
+        return false;
+    };
+    let config = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    let refused = dial(Arc::new(config), uri, None).await.err();
+    matches!(refused.as_ref().and_then(cause), Some(rustls::Error::InvalidCertificate(_)))
+}
+
+/// The error of TLS inside that of a connection.
+pub(crate) fn cause(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// An error of TLS, for people.
+pub(crate) fn described(error: &rustls::Error) -> String {
+    let rustls::Error::InvalidCertificate(reason) = error else { return format!("TLS failed: {error}") };
+    match of_certificate(reason) {
+        Some(Mistake::Authority) => "TLS failed: no trusted authority has signed its certificate".to_owned(),
+        _ => format!("TLS failed: {reason}"),
     }
 }
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use terminal::exit::{EXIT_CODES, Failure};
+use terminal::mistakes::explained;
 use terminal::output::{errors_as_json, fail};
 
 use crate::boot::logging::LogArgs;
@@ -168,11 +169,12 @@ pub fn main() -> ExitCode {
     if wants_json {
         errors_as_json();
     }
-    let parsed = command().try_get_matches_from(&arguments).and_then(|mut matches| {
-        Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command()))
+    let parsed = command().try_get_matches_from(&arguments).and_then(|matches| {
+        let cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command()))?;
+        Ok((cli, matches))
     });
-    let cli = match parsed {
-        Ok(cli) => cli,
+    let (cli, matches) = match parsed {
+        Ok(parsed) => parsed,
         Err(error) if wants_json && error.use_stderr() => {
             return end(&usage::failure(&error, &arguments, &command()));
         }
@@ -192,6 +194,7 @@ pub fn main() -> ExitCode {
         Err(error) => return end(&Failure::io("start threads", &error)),
     };
     let result = runtime.block_on(run(cli.command));
+    let result = result.map_err(|failure| runtime.block_on(explained(failure, &matches)));
     match serves {
         // Wait until all tables are closed: RocksDB's threads end with the process, and using the tables after that would
         // crash it.

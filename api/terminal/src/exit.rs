@@ -19,7 +19,7 @@ Exit codes. With -o json, errors are JSON too, and have the code's name:
   134  a defect: the process stopped itself (SIGABRT)";
 
 /// The failure of a command. The text is for people, and says what to do next.
-#[derive(Debug, Error)]
+#[derive(Clone, Debug, Error)]
 pub enum Failure {
     /// The command ran and failed.
     #[error("{0}")]
@@ -63,6 +63,14 @@ impl Failure {
             Failure::Unreachable(_) => (4, "unreachable"),
             Failure::Disk(_) => (74, "disk"),
             Failure::Advised { failure, .. } => failure.exit(),
+        }
+    }
+
+    /// The failure without its next step.
+    pub(crate) fn itself(&self) -> &Failure {
+        match self {
+            Failure::Advised { failure, .. } => failure.itself(),
+            _ => self,
         }
     }
 

@@ -6,6 +6,7 @@
 )]
 
 pub mod exit;
+pub mod mistakes;
 pub mod output;
 pub mod shell;
 pub mod signals;

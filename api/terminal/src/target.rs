@@ -105,6 +105,11 @@ impl CredentialArgs {
         self.tls(None).map_err(Failure::Usage)
     }
 
+    /// Whether the user has a certificate.
+    pub(crate) fn has_certificate(&self) -> bool {
+        self.tls_cert.is_some()
+    }
+
     /// `own`: the files with the user's certificate and its key.
     fn tls(&self, own: Option<(&Path, &Path)>) -> Result<Option<ClientTls>, String> {
         let Some(file) = self.tls_ca.as_ref().filter(|file| !file.as_os_str().is_empty()) else {

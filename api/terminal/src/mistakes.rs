@@ -1,0 +1,74 @@
+//! Says what to do about a wrong port, or wrong TLS settings.
+
+use clap::{ArgMatches, FromArgMatches};
+use client::access::{HostPort, UNKNOWN_CALL};
+use client::probe::{self, Mistake};
+
+use crate::exit::Failure;
+use crate::target::CredentialArgs;
+
+/// The usual port for clients, and how far the usual HTTP and peer ports are above it.
+const CLIENT_PORT: u32 = 8081;
+const HTTP_ABOVE: u32 = 1;
+const PEER_ABOVE: u32 = 2;
+
+/// Asks the endpoint of a failed command what it is, if the failure may come from a mistake in the options for the
+/// connection. `matches`: the whole command line. The exit code does not change.
+pub async fn explained(failure: Failure, matches: &ArgMatches) -> Failure {
+    let is_unreachable = matches!(failure.itself(), Failure::Unreachable(_));
+    if !is_unreachable && !failure.to_string().contains(UNKNOWN_CALL) {
+        return failure;
+    }
+    let Some((endpoint, mistake)) = asked(matches).await else { return failure };
+    let (finding, next) = words(&endpoint, mistake);
+    failure.itself().clone().reworded(|sentence| finding.unwrap_or(sentence)).advise(next)
+}
+
+async fn asked(mut matches: &ArgMatches) -> Option<(HostPort, Mistake)> {
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    // Every command with `--endpoint` has the options for credentials, too.
+    let endpoint = matches.try_get_one::<HostPort>("endpoint").ok()??;
+    let credentials = CredentialArgs::from_arg_matches(matches).ok()?;
+    let (tls, headers) = (credentials.tls_without_certificate().ok()?, credentials.headers().ok()?);
+    let own = headers.tls().filter(|_| credentials.has_certificate());
+    Some((endpoint.clone(), probe::mistake(endpoint, tls.as_ref(), own).await?))
+}
+
+/// What is wrong, unless the failure says that already, and the next step.
+fn words(endpoint: &HostPort, mistake: Mistake) -> (Option<String>, String) {
+    let text = endpoint.to_string();
+    let (host, port) = text.rsplit_once(':').unwrap_or_default();
+    let below = |distance| port.parse::<u32>().map_or(CLIENT_PORT, |port| port.saturating_sub(distance));
+    let other_port =
+        |port: u32| format!("name the port for clients (grpc.bind), usually with --endpoint {host}:{port}");
+    let (finding, next) = match mistake {
+        Mistake::HttpPort => (Some("is an HTTP port"), other_port(below(HTTP_ABOVE))),
+        Mistake::PeerPort => (Some("is the port for peers"), other_port(below(PEER_ABOVE))),
+        Mistake::RemotingPort => (Some("is a port for clients of RocketMQ 4"), other_port(CLIENT_PORT)),
+        Mistake::NeedsTls => (
+            Some("accepts only TLS"),
+            "name the file with the certificate of its authority with --tls-ca".to_owned(),
+        ),
+        Mistake::LacksTls => (
+            Some("does not speak TLS"),
+            "check --endpoint, or connect without --tls-ca and LEDGERMQ_TLS_CA".to_owned(),
+        ),
+        Mistake::Authority => {
+            (None, "name the file with the certificate of the broker's authority with --tls-ca".to_owned())
+        }
+        Mistake::Name => (
+            None,
+            "use a name of the certificate in --endpoint, or give it with --tls-server-name".to_owned(),
+        ),
+        Mistake::Dates => {
+            (None, "check this machine's clock, or renew the broker's certificate (grpc.tls_cert)".to_owned())
+        }
+        Mistake::OwnCertificate => (
+            Some("refuses your TLS certificate"),
+            "name a valid one of the authority in access.client_authority with --tls-cert".to_owned(),
+        ),
+    };
+    (finding.map(|finding| format!("{endpoint} {finding}")), next)
+}
