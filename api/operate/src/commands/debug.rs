@@ -10,7 +10,7 @@ use doctor::cluster_view::ClusterView;
 use proto::admin;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
-use terminal::output::spinner;
+use terminal::output::{note, spinner};
 use terminal::{CommonArgs, Running};
 
 use super::doctor::{examine, status};
@@ -89,9 +89,9 @@ impl BundleArgs {
         let machine = machine::findings("this machine", self.data.as_deref(), options.as_ref());
         bundle.add_json("machine.json", &json!(machine));
         // A bundle is often needed because the cluster does not answer.
-        match self.common.target.connect().await {
-            Ok(broker) => self.ask_cluster(&broker, &mut bundle).await,
-            Err(failure) => bundle.add("cluster-error.txt", format!("{failure}\n")),
+        if let Err(failure) = self.ask_cluster(&mut bundle).await {
+            bundle.add("cluster-error.txt", format!("{failure}\n"));
+            bar.suspend(|| note(&format!("warning: the bundle has nothing from the cluster: {failure}")));
         }
         for (number, path) in self.log_files.iter().enumerate() {
             let said = last_lines(path, self.lines).unwrap_or_else(|error| format!("{error}\n"));
@@ -127,11 +127,9 @@ impl BundleArgs {
         redacted
     }
 
-    async fn ask_cluster(&self, broker: &Broker, bundle: &mut Bundle) {
-        let status = match status(broker).await {
-            Ok(status) => status,
-            Err(failure) => return bundle.add("cluster-error.txt", format!("{failure}\n")),
-        };
+    async fn ask_cluster(&self, bundle: &mut Bundle) -> Result<(), Failure> {
+        let broker = &self.common.target.connect().await?;
+        let status = status(broker).await?;
         let nodes: Vec<(String, String)> =
             status.nodes.iter().map(|node| (node.name.clone(), node.http.clone())).collect();
         bundle.add_json("cluster-status.json", &json!(ClusterView::from(status)));
@@ -148,6 +146,7 @@ impl BundleArgs {
         if self.digest {
             bundle.add_json("digest.json", &digests(broker).await);
         }
+        Ok(())
     }
 }
 
