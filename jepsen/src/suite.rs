@@ -26,6 +26,14 @@ pub enum Tier {
     Long,
 }
 
+impl Tier {
+    /// Whether this run has no protection even if the others have. The push tier has one: its workload and its fault are in
+    /// other runs, too.
+    pub fn leaves_unprotected(self, entry: &Entry) -> bool {
+        self == Tier::Push && entry.work == Workload::Queue.into() && entry.nemeses == [Nemesis::PowerAll]
+    }
+}
+
 /// One run of a suite.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
@@ -284,6 +292,16 @@ mod tests {
         assert!(entries.iter().all(|entry| entry.nemeses.len() == 1 && entry.seconds <= PUSH_SECONDS));
         assert!(entries.iter().any(|entry| entry.nemeses == [Nemesis::Operator]));
         assert!(entries.iter().any(|entry| entry.broker_groups == 2));
+    }
+
+    #[test]
+    fn one_run_of_the_push_tier_is_unprotected_and_the_others_cover_it() {
+        let (without, with): (Vec<Entry>, Vec<Entry>) =
+            entries(Tier::Push, 3, 1).into_iter().partition(|entry| Tier::Push.leaves_unprotected(entry));
+        let [without] = &without[..] else { panic!("{without:?}") };
+        assert!(with.iter().any(|entry| entry.work == without.work));
+        assert!(with.iter().any(|entry| entry.nemeses == without.nemeses));
+        assert!(!Tier::Long.leaves_unprotected(without));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::run::{CommonArgs, commit};
 use super::{Format, on_this_thread, print};
 use crate::cluster::Binary;
 use crate::planted::{Catch, CaughtBy, Hunt, VARIABLE, hunts};
-use crate::run::{Report, RunOptions, run};
+use crate::run::{Report, RunOptions, run_with};
 
 /// `jepsen planted ...`
 #[derive(Debug, Args)]
@@ -107,9 +107,9 @@ impl PlantedArgs {
         while !catch.caught && catch.tries < self.tries {
             let options = self.options(hunt, directory, self.seed + u64::from(catch.tries));
             catch.tries += 1;
-            catch.command = options.command();
+            catch.command = options.command() + self.common.protection().flag();
             let bar = bars.add(print::spinner());
-            match run(&options, binary, &bar).await {
+            match run_with(self.common.protection(), &options, binary, &bar).await {
                 Ok(report) => note(&mut catch, hunt, &report),
                 // A cluster that does not start may have the bug too, but the reason is unknown.
                 Err(error) => catch.trouble.push(format!("{error:#}").chars().take(300).collect()),

@@ -9,9 +9,9 @@ use clap::Args;
 
 use super::Format;
 use super::print;
-use crate::cluster::Binary;
+use crate::cluster::{Binary, Protection};
 use crate::nemesis::Nemesis;
-use crate::run::{RunOptions, run, unfit};
+use crate::run::{RunOptions, run_with, unfit};
 use crate::workload::{Load, Work, Workload};
 
 /// `jepsen run ...`
@@ -74,9 +74,17 @@ pub struct CommonArgs {
     /// Mean pause of a sender between two requests, in milliseconds
     #[arg(long, default_value_t = Load::default().pause.as_millis() as u64, value_name = "MS")]
     pub pause_ms: u64,
+    /// Run the clusters without TLS, certificates for peers, and access control
+    #[arg(long)]
+    pub unprotected: bool,
 }
 
 impl CommonArgs {
+    /// The protection of the clusters.
+    pub fn protection(&self) -> Protection {
+        if self.unprotected { Protection::Off } else { Protection::On }
+    }
+
     /// The load of the clients.
     pub fn load(&self) -> Load {
         Load {
@@ -158,7 +166,7 @@ impl RunArgs {
             in_namespaces: self.namespaces,
         };
         let bar = print::spinner();
-        let report = run(&options, &binary, &bar).await?;
+        let report = run_with(self.common.protection(), &options, &binary, &bar).await?;
         bar.finish_and_clear();
         print::report(&report, self.output);
         Ok(print::code(&report))

@@ -9,8 +9,8 @@ use serde_json::json;
 use super::Format;
 use super::print;
 use super::run::{CommonArgs, commit, parse_nodes};
-use crate::cluster::Binary;
-use crate::run::{RunOptions, run};
+use crate::cluster::{Binary, Protection};
+use crate::run::{RunOptions, run_with};
 use crate::suite::{Budget, Ending, Entry, Progress, Tier, entries};
 
 /// `jepsen suite ...`
@@ -47,7 +47,10 @@ impl SuiteArgs {
     pub async fn run(self) -> anyhow::Result<ExitCode> {
         let binary = Binary::find(self.common.binary.as_deref())?;
         let (tier, nodes, seed) = (self.tier, self.nodes, self.seed);
-        let name = format!("suite-{}-{nodes}n-{seed}", if tier == Tier::Push { "push" } else { "long" });
+        // A continued suite must not mix runs with and without protection.
+        let mark = if self.common.unprotected { "-unprotected" } else { "" };
+        let name =
+            format!("suite-{}-{nodes}n-{seed}{mark}", if tier == Tier::Push { "push" } else { "long" });
         let directory = std::path::absolute(self.common.out.join(name))?;
         if tier == Tier::Push {
             // The push tier always starts from the beginning.
@@ -94,7 +97,9 @@ impl SuiteArgs {
             in_namespaces: false,
         };
         let bar = print::spinner();
-        let ended = run(&options, binary, &bar).await;
+        let protection =
+            if self.tier.leaves_unprotected(entry) { Protection::Off } else { self.common.protection() };
+        let ended = run_with(protection, &options, binary, &bar).await;
         bar.finish_and_clear();
         match ended {
             Ok(report) => Ending::Report(Box::new(report)),

@@ -204,12 +204,18 @@ impl Client {
     /// # Errors
     /// If it was rejected, or no node did it in time.
     pub async fn create_mirror(&mut self, name: &str, from: &str, topic: &str) -> Result<(), AdminError> {
-        let wire = admin::CreateMirrorRequest {
+        let mut wire = admin::CreateMirrorRequest {
             name: name.to_owned(),
             from: vec![from.to_owned()],
             topics: vec![topic.to_owned()],
             ..Default::default()
         };
+        // The source has the same keys.
+        if let Some(keys) = &self.keys {
+            wire.access_key.clone_from(&keys.user.access_key);
+            wire.secret.clone_from(&keys.user.secret);
+            wire.tls_ca.clone_from(&keys.authority);
+        }
         let call = async |client: &Client| {
             client.admin().create_mirror(client.request(wire.clone(), ADMIN_TIMEOUT)).await.map(|_| ())
         };

@@ -14,6 +14,7 @@ mod settle;
 mod value;
 mod votes;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::admin::admin_client::AdminClient;
@@ -35,6 +36,7 @@ pub use settle::Resolution;
 pub use value::Compaction;
 pub use votes::{Changed, VoteChange};
 
+use crate::cluster::Keys;
 use crate::limits::{ATTEMPT_TIMEOUT, BACKOFF_MAX, BACKOFF_MIN, CONNECT_TIMEOUT};
 
 /// A connection to one node, opened on first use.
@@ -45,12 +47,12 @@ struct Link {
 }
 
 impl Link {
-    fn new(address: &str) -> Link {
-        let channel = Endpoint::from_shared(format!("http://{address}"))
+    fn new(address: &str, keys: Option<&Keys>) -> Link {
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .expect("host:port makes a URI")
             .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
-            .connect_lazy();
+            .tcp_nodelay(true);
+        let channel = keys.map_or_else(|| endpoint.connect_lazy(), |keys| keys.tls.connect_lazy(&endpoint));
         Link { address: address.to_owned(), channel }
     }
 }
@@ -60,6 +62,8 @@ impl Link {
 pub struct Client {
     id: String,
     headers: MetadataMap,
+    /// Those of a protected cluster.
+    keys: Option<Arc<Keys>>,
     links: Vec<Link>,
     /// The node for the next request.
     next: usize,
@@ -75,6 +79,11 @@ impl Client {
     /// # Panics
     /// If there is no address, or the id is not ASCII.
     pub fn new(id: &str, addresses: &[String], first: usize) -> Client {
+        Client::with(None, id, addresses, first)
+    }
+
+    /// As [`Client::new`]. With the keys of a protected cluster it uses TLS, and signs its requests.
+    pub(crate) fn with(keys: Option<Arc<Keys>>, id: &str, addresses: &[String], first: usize) -> Client {
         assert!(!addresses.is_empty(), "a client needs a node");
         let ascii = |text: &str| -> MetadataValue<Ascii> { text.parse().expect("plain ASCII") };
         let mut headers = MetadataMap::new();
@@ -82,9 +91,31 @@ impl Client {
         headers.insert("x-mq-client-version", ascii(env!("CARGO_PKG_VERSION")));
         headers.insert("x-mq-language", ascii("JAVA"));
         headers.insert("x-mq-protocol", ascii("v2"));
-        let links: Vec<Link> = addresses.iter().map(|address| Link::new(address)).collect();
+        if let Some(keys) = &keys {
+            keys.user.sign(&mut headers).expect("the administrator's name is ASCII");
+        }
+        let links: Vec<Link> = addresses.iter().map(|address| Link::new(address, keys.as_deref())).collect();
         let next = first % links.len();
-        Client { id: id.to_owned(), headers, links, next, attempt_timeout: ATTEMPT_TIMEOUT, attempts: 0 }
+        Client {
+            id: id.to_owned(),
+            headers,
+            keys,
+            links,
+            next,
+            attempt_timeout: ATTEMPT_TIMEOUT,
+            attempts: 0,
+        }
+    }
+
+    /// A client with the same id and keys for another node.
+    pub(crate) fn at(&self, address: &str) -> Client {
+        Client::with(self.keys.clone(), &self.id, &[address.to_owned()], 0)
+    }
+
+    /// Whether its node refuses a request without a signature.
+    pub(crate) async fn needs_signature(&self) -> bool {
+        let answer = self.admin().cluster_status(proto::admin::ClusterStatusRequest {}).await;
+        answer.is_err_and(|status| status.code() == tonic::Code::Unauthenticated)
     }
 
     /// The client's id.
@@ -128,7 +159,7 @@ impl Client {
     fn turn(&mut self, silent: bool) {
         if silent {
             let address = self.links[self.next].address.clone();
-            self.links[self.next] = Link::new(&address);
+            self.links[self.next] = Link::new(&address, self.keys.as_deref());
         }
         self.next = (self.next + 1) % self.links.len();
     }

@@ -21,10 +21,15 @@ pub struct Orphans {
 impl Orphans {
     /// Announces to every node that `id` sends to `topic`. The second value receives the transaction checks.
     pub fn listen(id: &str, addresses: &[String], topic: &str) -> (Orphans, Answers) {
+        Orphans::of(&Client::new(id, addresses, 0), topic)
+    }
+
+    /// The same for the id, the nodes and the keys of a client.
+    pub(crate) fn of(producer: &Client, topic: &str) -> (Orphans, Answers) {
         let (questions, answers) = mpsc::channel(QUESTIONS_MAX);
         let mut tasks = JoinSet::new();
-        for (node, address) in addresses.iter().enumerate() {
-            let client = Client::new(id, std::slice::from_ref(address), 0);
+        for (node, link) in producer.links.iter().enumerate() {
+            let client = producer.at(&link.address);
             let (topic, questions) = (topic.to_owned(), questions.clone());
             tasks.spawn(async move {
                 loop {

@@ -4,8 +4,10 @@ use std::fs::{self, File};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use ::client::tls::ByteStream;
 use anyhow::Context;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -13,7 +15,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::settings::{CLONE_PORTS_ABOVE, HTTP_PORT, clone_settings};
-use super::{Brokers, last_words};
+use super::{Brokers, HOST, Keys, last_words};
 use crate::limits::{ADMIN_TIMEOUT, COMMAND_TIMEOUT};
 
 /// The answer of `/readyz`.
@@ -31,11 +33,12 @@ pub(crate) struct NodeClone {
     pub process: Child,
     host: IpAddr,
     output: PathBuf,
+    keys: Option<Arc<Keys>>,
 }
 
 impl NodeClone {
     pub async fn readiness(&self) -> Readiness {
-        readiness(self.host, HTTP_PORT + CLONE_PORTS_ABOVE).await
+        readiness(self.keys.as_deref(), self.host, HTTP_PORT + CLONE_PORTS_ABOVE).await
     }
 
     pub fn last_words(&self) -> String {
@@ -50,13 +53,14 @@ impl Brokers {
     }
 
     pub(crate) async fn readiness(&self, node: usize) -> Readiness {
-        readiness(self.cluster.node(node).address(), HTTP_PORT).await
+        readiness(self.keys.as_deref(), self.cluster.node(node).address(), HTTP_PORT).await
     }
 
     /// Runs a command of the broker's binary against a node.
     pub(crate) async fn command(&self, node: usize, arguments: &[&str]) -> anyhow::Result<()> {
         let mut command = Command::new(self.binary.path());
         command.args(arguments).args(["--endpoint", &self.addresses()[node - 1]]);
+        command.envs(self.keys.iter().flat_map(|keys| keys.of_command()));
         let what = format!("`ledgermq {}`", arguments.join(" "));
         timeout(COMMAND_TIMEOUT, run(command)).await.context("no end in time").flatten().context(what)
     }
@@ -83,18 +87,25 @@ impl Brokers {
             .args(["serve", "--config"])
             .arg(settings)
             .envs(&self.template.environment)
+            .envs(self.keys.iter().flat_map(|keys| keys.of_node(HOST)))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
             .kill_on_drop(true)
             .spawn()?;
-        Ok(NodeClone { process, host, output })
+        Ok(NodeClone { process, host, output, keys: self.keys() })
     }
 }
 
-async fn readiness(host: IpAddr, port: u16) -> Readiness {
+async fn readiness(keys: Option<&Keys>, host: IpAddr, port: u16) -> Readiness {
     let ask = async {
-        let mut stream = TcpStream::connect((host, port)).await?;
+        let mut stream: Box<dyn ByteStream> = match keys {
+            None => Box::new(TcpStream::connect((host, port)).await?),
+            Some(keys) => {
+                let uri = format!("https://{host}:{port}").parse().map_err(std::io::Error::other)?;
+                Box::new(keys.tls.dial_http(&uri).await?)
+            }
+        };
         let request = format!("GET /readyz HTTP/1.1\r\nHost: {host}:{port}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut answer = String::new();

@@ -1,6 +1,7 @@
 //! A cluster of broker processes under `chaos`, and the state that its admin service reports.
 
 mod binary;
+mod keys;
 pub(crate) mod machines;
 mod settings;
 
@@ -17,6 +18,9 @@ use crate::client::{Client, ClusterView};
 use crate::limits::{CONVERGENCE_MAX, IMAGE_BYTES, POLL_INTERVAL, READY_PATIENCE};
 
 pub use binary::{Binary, BinaryError};
+pub use keys::Protection;
+pub(crate) use keys::{HOST, Keys};
+pub(crate) use settings::source_settings;
 pub use settings::{GRPC_PORT, node_settings};
 
 /// The broker group whose leader defines the roles of nodes.
@@ -60,14 +64,28 @@ pub struct Brokers {
     template: Template,
     shape: Shape,
     binary: Binary,
+    keys: Option<Arc<Keys>>,
 }
 
 impl Brokers {
-    /// Creates the nodes below `root` and starts them.
+    /// Creates the nodes below `root` and starts them, without protection.
     ///
     /// # Errors
     /// If `chaos` cannot create or start them. Nothing is left behind.
     pub async fn start(root: &Path, binary: &Binary, shape: &Shape) -> anyhow::Result<Brokers> {
+        Brokers::start_with(Protection::Off, root, binary, shape).await
+    }
+
+    /// The same, with or without protection.
+    ///
+    /// # Errors
+    /// As for [`Brokers::start`].
+    pub async fn start_with(
+        protection: Protection,
+        root: &Path,
+        binary: &Binary,
+        shape: &Shape,
+    ) -> anyhow::Result<Brokers> {
         let backend = match shape.namespaces {
             true => Backend::Namespaces { image_bytes: IMAGE_BYTES },
             false => Backend::Loopback,
@@ -76,24 +94,45 @@ impl Brokers {
         let mut template = Template::new(binary.path().display().to_string())
             .args(["serve", "--config", "{directory}/node.toml"])
             .file("node.toml", node_settings(shape.nodes, shape.broker_groups, shape.namespaces))
-            .env("RUST_BACKTRACE", "1")
+            .env("RUST_BACKTRACE", "1");
+        if protection == Protection::Off {
             // Only this test can reach the cluster's network.
-            .env("LEDGERMQ_INSECURE", "all");
+            template = template.env("LEDGERMQ_INSECURE", "all");
+        }
         for (name, value) in &shape.environment {
             template = template.env(name, value);
         }
         if shape.with_faults {
             template = template.with_faults();
         }
-        let (starting, with) = (options.clone(), template.clone());
-        let cluster = tokio::task::spawn_blocking(move || {
-            let cluster = chaos::Cluster::create(&starting)?;
-            cluster.start_all(&with)?;
-            Ok::<_, chaos::ChaosError>(cluster)
+        let started = tokio::task::spawn_blocking(move || {
+            let cluster = chaos::Cluster::create(&options)?;
+            let mut keys = None;
+            if protection == Protection::On {
+                let nodes: Vec<_> = cluster.nodes().iter().map(chaos::Node::address).collect();
+                let directory = cluster.state_file().with_file_name("keys");
+                let made = Keys::make(&directory, &nodes, cluster.host_address())?;
+                for (name, value) in made.of_node("node{node}") {
+                    template = template.env(name, value);
+                }
+                keys = Some(Arc::new(made));
+            }
+            cluster.start_all(&template)?;
+            anyhow::Ok((Arc::new(cluster), template, keys))
         });
-        let cluster =
-            cluster.await?.with_context(|| format!("cannot start a cluster in {}", root.display()))?;
-        Ok(Brokers { cluster: Arc::new(cluster), template, shape: shape.clone(), binary: binary.clone() })
+        let (cluster, template, keys) =
+            started.await?.with_context(|| format!("cannot start a cluster in {}", root.display()))?;
+        Ok(Brokers { cluster, template, shape: shape.clone(), binary: binary.clone(), keys })
+    }
+
+    /// The keys, if the cluster is protected.
+    pub(crate) fn keys(&self) -> Option<Arc<Keys>> {
+        self.keys.clone()
+    }
+
+    /// Creates a client of all nodes, with the keys of a protected cluster.
+    pub fn client(&self, id: &str) -> Client {
+        Client::with(self.keys(), id, &self.addresses(), 0)
     }
 
     /// The layout of the cluster.
@@ -217,7 +256,7 @@ impl Brokers {
     pub async fn converged(&self, patience: Duration) -> Option<Duration> {
         let begun = Instant::now();
         let addresses = self.addresses();
-        let mut client = Client::new("jepsen-looker", &addresses, 0);
+        let mut client = self.client("jepsen-looker");
         let mut goal: Option<Vec<(String, u64)>> = None;
         loop {
             // All nodes must report it: a node that was cut off may be the last to know.
@@ -268,7 +307,7 @@ impl Brokers {
     /// Reads the state of the cluster from any node.
     pub async fn view(&self) -> Option<ClusterView> {
         let addresses = self.addresses();
-        let mut client = Client::new("jepsen-looker", &addresses, 0);
+        let mut client = self.client("jepsen-looker");
         for _ in 0..addresses.len() {
             if let Some(view) = client.cluster_status().await {
                 return Some(view);

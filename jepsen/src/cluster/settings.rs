@@ -63,3 +63,12 @@ pub(super) fn clone_settings(
     }
     text
 }
+
+/// Returns the TOML file of the source of a mirror, a cluster of one node. `grpc`: its `host:port` for clients.
+pub(crate) fn source_settings(grpc: &str, data: &Path) -> String {
+    let host = grpc.rsplit_once(':').map_or(grpc, |(host, _)| host);
+    format!(
+        "[cluster]\nname = \"source\"\n[node]\ndata = {data:?}\n[log]\nsegment_bytes = \"64MiB\"\n\
+         [grpc]\nbind = \"{grpc}\"\n[http]\nbind = \"{host}:{HTTP_PORT}\"\n[peer]\nbind = \"{host}:{PEER_PORT}\"\n"
+    )
+}

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::operator::Notebook;
 use super::votes::Voteless;
 use super::{Move, Nemesis, Script};
-use crate::client::{Client, Ended};
+use crate::client::Ended;
 use crate::cluster::{BROKER_GROUP, Brokers, Death};
 use crate::limits::{NEMESIS_PAUSE_MAX_MS, NEMESIS_PAUSE_MIN_MS, NEMESIS_START, STOP_PATIENCE};
 use crate::workload::Arena;
@@ -249,7 +249,7 @@ impl Conductor {
     }
 
     async fn transfer(&self, nemesis: Nemesis) {
-        let mut client = Client::new("jepsen-transfer", &self.arena.addresses, 0);
+        let mut client = self.arena.client("jepsen-transfer", 0);
         let process = self.arena.recorder.process();
         let begun = self.arena.recorder.begin(process);
         let from_ns = self.arena.recorder.now_ns();

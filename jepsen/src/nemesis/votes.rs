@@ -8,7 +8,6 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::script::VOTES_TAKEN;
 use super::{Conductor, Nemesis};
-use crate::client::Client;
 use crate::limits::{
     ADMIN_TIMEOUT, CONVERGENCE_MAX, VOTES_GIVEN_PATIENCE, VOTES_TAKEN_PATIENCE, VOTES_TURN_PATIENCE,
 };
@@ -83,7 +82,7 @@ impl Conductor {
         let size = self.brokers.size();
         self.registrar(async |mut of| of.restore(size, VOTES_TAKEN_PATIENCE).await).await?;
         let nodes = self.whom(target, seed, touched).await?;
-        let mut client = Client::new("jepsen-votes", &self.arena.addresses, 0);
+        let mut client = self.arena.client("jepsen-votes", 0);
         let groups = groups(&mut client, ADMIN_TIMEOUT).await.ok_or("no group has a leader")?;
         Ok((groups, nodes))
     }
@@ -125,7 +124,7 @@ impl Conductor {
     /// Runs `work` with a registrar that is a new process of the history.
     async fn registrar<T>(&self, work: impl AsyncFnOnce(Registrar<'_>) -> T) -> T {
         let process = self.arena.recorder.process();
-        let mut client = Client::new("jepsen-votes", &self.arena.addresses, process as usize);
+        let mut client = self.arena.client("jepsen-votes", process as usize);
         work(Registrar::new(&self.arena.recorder, process, &mut client)).await
     }
 }

@@ -65,7 +65,7 @@ impl FinalReads {
     /// Reads every queue of every topic from its first offset to its end, except for topics that retention trims or that are
     /// compacted during the run.
     pub async fn queues(&mut self, arena: &Rc<Arena>, needs: &Needs) {
-        let mut client = Client::new("jepsen-reader", &arena.addresses, 0);
+        let mut client = arena.client("jepsen-reader", 0);
         for topic in needs.topics.iter().filter(|topic| !topic.loses_messages()) {
             match client.queues(&topic.name).await {
                 Err(error) => self.failures.push(error.to_string()),
@@ -129,7 +129,7 @@ impl FinalReads {
     pub async fn states(&mut self, arena: &Rc<Arena>, groups: usize) {
         // Not the operator's broker group, which has one replica.
         let compared: Vec<String> = broker_groups(groups).chain(["meta".to_owned()]).collect();
-        let mut client = Client::new("jepsen-reader", &arena.addresses, 0);
+        let mut client = arena.client("jepsen-reader", 0);
         let begun = Instant::now();
         loop {
             let mut replicas = match client.digests().await {
@@ -167,7 +167,7 @@ impl FinalReads {
     pub async fn voters(&mut self, arena: &Rc<Arena>) {
         let nodes = arena.addresses.len();
         for node in 0..nodes {
-            let mut client = Client::new("jepsen-reader", &arena.addresses, node);
+            let mut client = arena.client("jepsen-reader", node);
             let begun = Instant::now();
             let groups = loop {
                 client.prefer(node);
@@ -208,7 +208,7 @@ impl FinalReads {
 
     /// Lists the dead letters of every consumer group, and marks the drained subscriptions whose dead letters were all read.
     pub async fn dead_letters(&mut self, arena: &Rc<Arena>, needs: &Needs) {
-        let mut client = Client::new("jepsen-reader", &arena.addresses, 0);
+        let mut client = arena.client("jepsen-reader", 0);
         for subscription in &needs.subscriptions {
             match client.dead_letters(&subscription.group).await {
                 Err(error) => self.failures.push(error.to_string()),

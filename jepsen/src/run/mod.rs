@@ -19,8 +19,8 @@ use indicatif::ProgressBar;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::client::{AdminError, Client};
-use crate::cluster::{Binary, Brokers, Shape};
+use crate::client::AdminError;
+use crate::cluster::{Binary, Brokers, Protection, Shape};
 use crate::limits::{
     AFTER_HEALING, CONVERGENCE_MAX, PROCESSES_PATIENCE, READINESS_OF_TOPICS, RELEASE_LATE_MAX, slowness,
 };
@@ -36,11 +36,24 @@ pub const HISTORY_NAME: &str = "history.jsonl";
 /// The name of the run's summary in its directory. The report is next to it.
 pub const SUMMARY_NAME: &str = "run.json";
 
-/// Runs a test, and writes the history and the report to the directory in the options.
+/// Runs a test on a protected cluster, and writes the history and the report to the directory in the options.
 ///
 /// # Errors
 /// If the run could not start or finish, which says nothing about the broker.
 pub async fn run(options: &RunOptions, binary: &Binary, bar: &ProgressBar) -> anyhow::Result<Report> {
+    run_with(Protection::On, options, binary, bar).await
+}
+
+/// The same, with or without protection.
+///
+/// # Errors
+/// As for [`run()`].
+pub async fn run_with(
+    protection: Protection,
+    options: &RunOptions,
+    binary: &Binary,
+    bar: &ProgressBar,
+) -> anyhow::Result<Report> {
     let directory = &options.directory;
     std::fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     let shape = Shape {
@@ -52,8 +65,8 @@ pub async fn run(options: &RunOptions, binary: &Binary, bar: &ProgressBar) -> an
     };
     forget(&directory.join("cluster"))?;
     bar.set_message("starting a cluster");
-    let brokers = Rc::new(Brokers::start(&directory.join("cluster"), binary, &shape).await?);
-    let result = on_cluster(options, binary, &brokers, bar).await;
+    let brokers = Rc::new(Brokers::start_with(protection, &directory.join("cluster"), binary, &shape).await?);
+    let result = on_cluster(protection, options, binary, &brokers, bar).await;
     // If other references to the cluster remain, the last one removes it.
     if let Ok(brokers) = Rc::try_unwrap(brokers)
         && let Err(error) = brokers.down().await
@@ -79,20 +92,29 @@ pub(crate) fn forget(root: &Path) -> anyhow::Result<()> {
 }
 
 async fn on_cluster(
+    protection: Protection,
     options: &RunOptions,
     binary: &Binary,
     brokers: &Rc<Brokers>,
     bar: &ProgressBar,
 ) -> anyhow::Result<Report> {
     brokers.ready().await?;
+    if protection == Protection::On {
+        let is_closed = brokers.client("jepsen-stranger").needs_signature().await;
+        anyhow::ensure!(
+            is_closed,
+            "the cluster is not protected: it did not refuse a request without a signature"
+        );
+    }
     let needs = options.work.needs();
     let source = match options.work.has(Workload::Mirror) {
         true => Some(source::start(binary, brokers, &options.directory.join("cluster")).await?),
         false => None,
     };
     prepare(brokers, &needs).await?;
-    let arena = Arena::new(brokers.addresses(), options.seed, options.run_id(), options.load);
-    let header = header(options, &arena, &needs);
+    let arena =
+        Arena::with(brokers.keys(), brokers.addresses(), options.seed, options.run_id(), options.load);
+    let header = header(protection, options, &arena, &needs);
     // The source runs until the end of this function.
     let _source = source.map(|source| source.killed_once(options.seed));
 
@@ -162,7 +184,7 @@ async fn on_cluster(
     Ok(report)
 }
 
-fn header(options: &RunOptions, arena: &Arena, needs: &Needs) -> Header {
+fn header(protection: Protection, options: &RunOptions, arena: &Arena, needs: &Needs) -> Header {
     let trimmed = needs.topics.iter().filter(|topic| topic.loses_messages());
     Header {
         version: VERSION,
@@ -171,7 +193,7 @@ fn header(options: &RunOptions, arena: &Arena, needs: &Needs) -> Header {
         nemesis: Vec::new(),
         nodes: options.nodes as u32,
         commit: options.commit.clone(),
-        command: options.command(),
+        command: options.command() + protection.flag(),
         started_unix_ms: arena.recorder.started_unix_ms(),
         rules: checkers::history::Rules {
             convergence_ms_max: CONVERGENCE_MAX.as_millis() as u64,
@@ -186,8 +208,7 @@ fn header(options: &RunOptions, arena: &Arena, needs: &Needs) -> Header {
 
 /// Creates the topics and consumer groups, and waits until every node knows them.
 async fn prepare(brokers: &Brokers, needs: &Needs) -> Result<(), AdminError> {
-    let addresses = brokers.addresses();
-    let mut client = Client::new("jepsen-setup", &addresses, 0);
+    let mut client = brokers.client("jepsen-setup");
     for topic in &needs.topics {
         client.create_topic(topic).await?;
     }

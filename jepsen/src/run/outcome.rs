@@ -206,7 +206,7 @@ pub fn judge(
         nodes: options.nodes,
         seconds: options.lasting.as_secs(),
         commit: options.commit.clone(),
-        command: options.command(),
+        command: judgement.header.command.clone(),
         history: path.to_owned(),
         operations: [count(Outcome::Ok), count(Outcome::Fail), count(Outcome::Info)],
         acknowledged_sends: judgement.operations.iter().filter(is_acknowledged).count() as u64,

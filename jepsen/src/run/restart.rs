@@ -10,7 +10,7 @@ use anyhow::Context;
 use checkers::history::Call;
 
 use super::final_reads::FinalReads;
-use crate::client::{Client, Ended};
+use crate::client::Ended;
 use crate::cluster::Brokers;
 use crate::limits::{ALL_STOPPED_WITHIN, CONVERGENCE_MAX, STOP_PATIENCE, WAITING_PER_GROUP};
 use crate::workload::{Arena, DELAY_TOPIC, wait_through};
@@ -58,6 +58,6 @@ async fn stop_and_start(brokers: &Brokers) -> anyhow::Result<()> {
 /// Waits until the leader of each broker group answers.
 async fn serve(brokers: &Brokers) -> anyhow::Result<()> {
     brokers.ready().await?;
-    Client::new("jepsen-restart", &brokers.addresses(), 0).queues(DELAY_TOPIC).await?;
+    brokers.client("jepsen-restart").queues(DELAY_TOPIC).await?;
     Ok(())
 }

@@ -14,8 +14,8 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::cluster::{Binary, Brokers};
-use crate::workload::{begin_mirror, mirror_source};
+use crate::cluster::{Binary, Brokers, HOST, source_settings};
+use crate::workload::{begin_mirror_by, mirror_source};
 
 /// How long producers send to it until it is killed, in milliseconds. They move to the tested cluster after five seconds or more, so
 /// it is up again by then.
@@ -35,20 +35,27 @@ pub struct Source {
 /// # Errors
 /// If the process cannot be started, or a cluster rejects the mirror.
 pub async fn start(binary: &Binary, brokers: &Brokers, root: &Path) -> anyhow::Result<Source> {
-    let addresses = brokers.addresses();
+    let (address, settings) = (mirror_source(&brokers.addresses()), root.join("source.toml"));
+    std::fs::write(&settings, source_settings(&address, &root.join("source")))
+        .context("cannot write the settings of the source")?;
     let output = File::create(root.join("source.log")).context("cannot create the log of the source")?;
     let mut command = Command::new(binary.path());
-    command
-        .args(["dev", "--bind", &mirror_source(&addresses), "--data"])
-        .arg(root.join("source"))
+    match brokers.keys() {
+        Some(keys) => command.envs(keys.of_node(HOST)),
         // Only this test can reach the cluster's network.
-        .env("LEDGERMQ_INSECURE", "all")
+        None => command.env("LEDGERMQ_INSECURE", "all"),
+    };
+    command
+        .args(["serve", "--config"])
+        .arg(settings)
         .stdin(Stdio::null())
         .stdout(output.try_clone()?)
         .stderr(output)
         .kill_on_drop(true);
     let process = command.spawn().with_context(|| format!("cannot run {}", binary.path().display()))?;
-    begin_mirror(&addresses).await.context("cannot mirror the source, whose output is in source.log")?;
+    begin_mirror_by(brokers.client("jepsen-setup"), &address)
+        .await
+        .context("cannot mirror the source, whose output is in source.log")?;
     Ok(Source { process, command })
 }
 

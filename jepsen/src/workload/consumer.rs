@@ -150,7 +150,7 @@ fn delivery(message: &Received) -> Delivery {
 pub async fn drain(arena: &Rc<Arena>, subscription: &Subscription) -> Result<Drained, AdminError> {
     const DRAINERS: usize = 4;
     let deadline = Instant::now() + DRAIN_PATIENCE;
-    let mut looker = Client::new("jepsen-drain", &arena.addresses, 0);
+    let mut looker = arena.client("jepsen-drain", 0);
     let complete = loop {
         let rounds = (0..DRAINERS).map(|_| {
             let (arena, subscription) = (arena.clone(), subscription.clone());

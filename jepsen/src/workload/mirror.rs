@@ -63,10 +63,13 @@ pub fn source(nodes: &[String]) -> String {
 /// # Errors
 /// If a cluster rejects it, or does not do it in time.
 pub async fn begin(nodes: &[String]) -> Result<(), AdminError> {
-    let source = source(nodes);
-    Client::new("jepsen-setup", std::slice::from_ref(&source), 0).create_topic(&topic()).await?;
-    let mut client = Client::new("jepsen-setup", nodes, 0);
-    client.create_mirror(MIRROR, &source, TOPIC).await?;
+    begin_by(Client::new("jepsen-setup", nodes, 0), &source(nodes)).await
+}
+
+/// The same with a client of the nodes.
+pub(crate) async fn begin_by(mut client: Client, source: &str) -> Result<(), AdminError> {
+    client.at(source).create_topic(&topic()).await?;
+    client.create_mirror(MIRROR, source, TOPIC).await?;
     let begun = Instant::now();
     loop {
         match client.queues(TOPIC).await {
@@ -94,7 +97,7 @@ pub(super) fn start(arena: &Rc<Arena>, tasks: &mut JoinSet<()>) {
 
 async fn send(arena: &Arena, course: &Course) {
     let mut producer = Producer::new(arena, TOPIC);
-    let to_source = Client::new(producer.process.client.id(), &[source(&arena.addresses)], 0);
+    let to_source = producer.process.client.at(&source(&arena.addresses));
     let mut here = Some(std::mem::replace(&mut producer.process.client, to_source));
     while arena.goes_on() {
         match course.stage.get() {
@@ -157,7 +160,7 @@ async fn promoted(client: &mut Client) -> Result<(), AdminError> {
 /// Sends to the source what must not come over.
 async fn send_too_late(arena: &Arena) {
     let mut producer = Producer::new(arena, TOPIC);
-    let mut to_source = Client::new(producer.process.client.id(), &[source(&arena.addresses)], 0);
+    let mut to_source = producer.process.client.at(&source(&arena.addresses));
     while arena.goes_on() {
         let message = producer.message();
         let begun = arena.recorder.begin(producer.process.number);

@@ -31,10 +31,12 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use crate::client::{Client, GroupSpec, TopicSpec};
+use crate::cluster::Keys;
 use crate::recorder::Recorder;
 
 pub use consumer::{drain, is_drained};
 pub use delay::{TOPIC as DELAY_TOPIC, wait_through};
+pub(crate) use mirror::begin_by as begin_mirror_by;
 pub use mirror::{PROMOTION, begin as begin_mirror, source as mirror_source};
 pub use registers::read_all as read_registers;
 pub use work::Work;
@@ -208,6 +210,7 @@ pub struct Arena {
     pub load: Load,
     /// Locked while nodes are learners because of a test.
     pub votes: Arc<Mutex<()>>,
+    keys: Option<Arc<Keys>>,
     ended: Cell<bool>,
 }
 
@@ -239,9 +242,25 @@ impl Load {
 impl Arena {
     /// Creates an arena without operations.
     pub fn new(addresses: Vec<String>, seed: u64, run: u64, load: Load) -> Rc<Arena> {
+        Arena::with(None, addresses, seed, run, load)
+    }
+
+    /// The same for a cluster that may be protected.
+    pub(crate) fn with(
+        keys: Option<Arc<Keys>>,
+        addresses: Vec<String>,
+        seed: u64,
+        run: u64,
+        load: Load,
+    ) -> Rc<Arena> {
         let recorder = Recorder::new();
         let (votes, ended) = (Arc::default(), Cell::new(false));
-        Rc::new(Arena { addresses, recorder, seed, run, load, votes, ended })
+        Rc::new(Arena { addresses, recorder, seed, run, load, votes, keys, ended })
+    }
+
+    /// Creates a client of all nodes. Its first request goes to the node with index `first`.
+    pub(crate) fn client(&self, id: &str, first: usize) -> Client {
+        Client::with(self.keys.clone(), id, &self.addresses, first)
     }
 
     /// Asks all processes to end after their current call.
@@ -258,7 +277,7 @@ impl Arena {
     pub fn process(&self, role: &str) -> Process {
         let number = self.recorder.process();
         let id = format!("jepsen-{:x}-{role}-{number}", self.run);
-        let client = Client::new(&id, &self.addresses, number as usize);
+        let client = self.client(&id, number as usize);
         let choices =
             StdRng::seed_from_u64(self.seed.wrapping_mul(1_000_003).wrapping_add(u64::from(number)));
         Process { number, client, choices }

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::producer::Producer;
 use super::{Arena, Needs, staff};
-use crate::client::{Client, Compaction, Ended, Outgoing, Received, TopicSpec};
+use crate::client::{Compaction, Ended, Outgoing, Received, TopicSpec};
 use crate::limits::{PULL_WAIT, RECEIVE_PATIENCE, REQUEST_PATIENCE};
 use crate::recorder::digest;
 
@@ -91,7 +91,7 @@ async fn read(arena: &Arena) {
 /// The reason why the topic could not be read.
 pub async fn read_all(arena: &Rc<Arena>) -> Result<(), String> {
     let number = arena.recorder.process();
-    let mut client = Client::new("jepsen-register-reader", &arena.addresses, 0);
+    let mut client = arena.client("jepsen-register-reader", 0);
     let begun = arena.recorder.begin(number);
     let queues = client.queues(TOPIC).await.map_err(|error| error.to_string())?;
     let (mut at, end) = queues.first().map_or((0, 0), |queue| (queue.first_offset, queue.next_offset));

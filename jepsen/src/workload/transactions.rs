@@ -118,7 +118,7 @@ async fn end(
 /// Answers transaction checks as planned.
 async fn answer(arena: &Arena, plans: &Plans) {
     let mut process = arena.process("answerer");
-    let (_orphans, mut questions) = Orphans::listen(process.client.id(), &arena.addresses, TOPIC);
+    let (_orphans, mut questions) = Orphans::of(&process.client, TOPIC);
     while arena.goes_on() {
         let Ok(question) = tokio::time::timeout(POLL_INTERVAL, questions.recv()).await else { continue };
         let Some((message_id, transaction_id)) = question else { return };

@@ -9,7 +9,6 @@ use rand::seq::IndexedRandom;
 use tokio::time::{Instant, sleep};
 
 use super::{Action, Operator, Setback};
-use crate::client::Client;
 use crate::cluster::machines::remove_directory;
 use crate::limits::{ADMIN_PATIENCE, OPERATOR_MESSAGES, POLL_INTERVAL, RETENTION_RAISED_HOURS};
 use crate::nemesis::Nemesis;
@@ -84,7 +83,7 @@ impl Operator<'_> {
     pub(super) async fn count_messages(&self) -> anyhow::Result<()> {
         let sent = self.notebook.sent;
         if sent > 0 {
-            let mut client = Client::new("jepsen-operator", &self.conductor.arena.addresses, 0);
+            let mut client = self.conductor.arena.client("jepsen-operator", 0);
             let queues = client.queues(OPERATOR_TOPIC).await?;
             let kept: u64 = queues.iter().map(|queue| queue.next_offset - queue.first_offset).sum();
             ensure!(kept >= sent, "topic {OPERATOR_TOPIC} has {kept} of {sent} acknowledged messages");
