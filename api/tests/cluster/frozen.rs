@@ -4,19 +4,19 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use proto::v2::ReceiveMessageRequest;
+use tonic::transport::Endpoint;
+
 use crate::cli_process::local::Local;
 use crate::cli_process::{Printing, command};
+use crate::client::{Client, ok, push};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// A log file has no event for a new line.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
-/// The leader lives, but its followers do not answer. So nobody knows whether the message is stored.
-#[test]
-fn a_send_without_an_outcome_is_repeated_until_it_is_stored_once() {
-    let (local, _) = Local::start(3, 1);
-    local.client(&["topic", "create", "orders"]).code(0);
-    let leader = local.leader("g1");
+/// Returns a function that sends a signal to all nodes except the leader.
+fn signal_followers(local: &Local, leader: u64) -> impl Fn(&str) + use<> {
     let status = local.status();
     let nodes = status["nodes"].as_array().expect("nodes");
     let followers: Vec<String> = nodes
@@ -24,10 +24,19 @@ fn a_send_without_an_outcome_is_repeated_until_it_is_stored_once() {
         .filter(|node| node["id"] != leader)
         .map(|node| node["pid"].as_u64().expect("a process").to_string())
         .collect();
-    let signal = |name: &str| {
+    move |name| {
         let sent = Command::new("kill").arg(name).args(&followers).status();
         assert!(sent.expect("kill runs").success());
-    };
+    }
+}
+
+/// The leader lives, but its followers do not answer. So nobody knows whether the message is stored.
+#[test]
+fn a_send_without_an_outcome_is_repeated_until_it_is_stored_once() {
+    let (local, _) = Local::start(3, 1);
+    local.client(&["topic", "create", "orders"]).code(0);
+    let leader = local.leader("g1");
+    let signal = signal_followers(&local, leader);
     signal("-STOP");
     let endpoint = local.endpoint_of(leader);
     let args = ["send", "orders", "--body", "one", "--timeout", "2m", "--log", "client=debug"];
@@ -78,4 +87,30 @@ fn the_poll_of_a_lost_node_leases_no_message() {
     sent.code(0);
     let received = received.code(0).json();
     assert_eq!((&received["body"], &received["attempt"]), (&"second".into(), &1.into()), "{received}");
+}
+
+/// The log leases the message after the client has got an error. The leader would renew that lease for hours.
+#[tokio::test]
+async fn a_receive_that_ends_with_an_error_keeps_no_lease() {
+    let (local, _) = Local::start(3, 1);
+    local.client(&["group", "create", "g", "--from", "first"]).code(0);
+    local.client(&["send", "orders", "--body", "one"]).code(0);
+    let leader = local.leader("g1");
+    let endpoint = Endpoint::from_shared(format!("http://{}", local.endpoint_of(leader))).expect("a URI");
+    let client = Client::over(endpoint.connect().await.expect("the leader listens"), "client");
+    let attempt =
+        |id: u32| ReceiveMessageRequest { attempt_id: Some(id.to_string()), ..push("orders", "g", 1_000) };
+
+    let signal = signal_followers(&local, leader);
+    signal("-STOP");
+    let (status, _) = client.receive(attempt(0)).await;
+    signal("-CONT");
+    assert_ne!(status, ok());
+    let deadline = Instant::now() + PATIENCE;
+    for id in 1.. {
+        if client.bodies(attempt(id)).await == ["one"] {
+            break;
+        }
+        assert!(Instant::now() < deadline, "the message stays leased");
+    }
 }

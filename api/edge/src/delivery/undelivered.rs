@@ -5,7 +5,9 @@
 //! and the rest of its message group would wait.
 //!
 //! A client can repeat an attempt that has an id, at any node, if the answer does not arrive. It then gets the same messages. No
-//! node knows which answers arrive, so the leases of such attempts stay.
+//! node knows which answers arrive, so the leases of such attempts stay. But a client that gets an answer may take a
+//! new id. So renewed leases that an answer does not name are released. If the client repeats the attempt after an error, as that
+//! for Python does, it can get such a message twice.
 
 use std::sync::Arc;
 
@@ -83,9 +85,13 @@ impl Unanswered {
 
     /// Notes a receive that may lease messages from now on.
     pub fn begin(&mut self, receive: &Receive) {
-        if !self.poller.can_repeat {
-            self.receives.begin(receive);
-        }
+        self.receives.begin(receive);
+    }
+
+    /// The client gets an answer without these messages. Releases those whose leases would not end by themselves.
+    pub fn answered(mut self) {
+        let renewed = self.receives.0.extract_if(.., |(receive, _)| receive.auto_renew);
+        renewed.for_each(|(receive, _)| self.poller.clients.release_unanswered(receive));
     }
 
     /// Notes the answer to a receive.
@@ -96,8 +102,10 @@ impl Unanswered {
 
 impl Drop for Unanswered {
     fn drop(&mut self) {
-        let receives = self.receives.0.drain(..);
-        receives.for_each(|(receive, _)| self.poller.clients.release_unanswered(receive));
+        if !self.poller.can_repeat {
+            let receives = self.receives.0.drain(..);
+            receives.for_each(|(receive, _)| self.poller.clients.release_unanswered(receive));
+        }
     }
 }
 

@@ -186,8 +186,8 @@ async fn poll(edge: &EdgeState, caller: &Caller, request: ReceiveMessageRequest)
     let receives = receives(edge, &topic, &consumer, &wanted, deadline).await?;
     let can_repeat = request.attempt_id.as_ref().is_some_and(|id| !id.is_empty());
     let poller = Poller { clients: edge.clients.clone(), can_repeat };
+    let (mut unanswered, until) = (Unanswered::new(poller.clone()), (wait_until, deadline));
     let received = async {
-        let (mut unanswered, until) = (Unanswered::new(poller.clone()), (wait_until, deadline));
         match topic.kind {
             TopicType::Lite => {
                 let whose = (client_id, &topic, &consumer);
@@ -198,11 +198,13 @@ async fn poll(edge: &EdgeState, caller: &Caller, request: ReceiveMessageRequest)
     };
     let delivered = tokio::select! {
         biased;
-        delivered = edge.access.while_admitted(caller, &request, received) => delivered?,
-        error = edge.node.failed_alone() => return Err(error.into()),
+        delivered = edge.access.while_admitted(caller, &request, received) => delivered,
+        error = edge.node.failed_alone() => Err(error.into()),
         // A stopping node ends its long polls; the clients use another node.
-        () = edge.stopping.cancelled() => Vec::new(),
+        () = edge.stopping.cancelled() => Ok(Vec::new()),
     };
+    unanswered.answered();
+    let delivered = delivered?;
     if delivered.is_empty() {
         return Err(Fault::NoMessage);
     }
