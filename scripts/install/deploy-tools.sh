@@ -6,10 +6,8 @@ set -euo pipefail
 
 cd "$(dirname "$0")/../.."
 
-HELM_VERSION=v3.19.5
+HELM_VERSION=3.19
 COMPOSE_VERSION=v2.16.2
-# The Kubernetes version that Helm assumes without a cluster.
-KUBERNETES_MINOR=34
 
 tools=${LEDGERMQ_CACHE:-$HOME/.cache/ledgermq}/deploy-tools
 mkdir -p "$tools/bin"
@@ -34,9 +32,24 @@ install_go() {
   rm -rf "$made"
 }
 
-kubernetes=helm.sh/helm/v3/pkg/chartutil
-install_go helm helm.sh/helm/v3/cmd/helm "$HELM_VERSION" \
-  "-s -w -X $kubernetes.k8sVersionMajor=1 -X $kubernetes.k8sVersionMinor=$KUBERNETES_MINOR"
+# From conda-forge: Debian 12 has no Helm, and compiling it takes longer than all checks.
+install_helm() {
+  local prefix=$tools/helm-$HELM_VERSION
+  if [ ! -e "$prefix/installed" ] && command -v micromamba >/dev/null; then
+    echo "Installing Helm $HELM_VERSION from conda-forge (once)" >&2
+    rm -rf "$prefix"
+    micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "kubernetes-helm=$HELM_VERSION" >&2 &&
+      touch "$prefix/installed"
+  fi
+  local helm=$prefix/bin/helm
+  if [ -e "$prefix/installed" ] || helm=$(command -v helm); then
+    [ "$helm" -ef "$tools/bin/helm" ] || ln -sfn "$helm" "$tools/bin/helm"
+  else
+    echo "cannot install Helm: put helm into the PATH, or micromamba, which gets it from conda-forge" >&2
+  fi
+}
+
+install_helm
 install_go compose-go github.com/compose-spec/compose-go/v2/cmd "$COMPOSE_VERSION" "-s -w"
 
 wanted=$(cat deploy/checks/requirements.txt)
