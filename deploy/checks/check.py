@@ -19,6 +19,7 @@ import tomllib
 
 import yaml
 
+import gateway
 import objects
 import pods
 import shrinking
@@ -87,6 +88,7 @@ def value_sets():
 def notes_complaints(notes, exposures):
     """Checks that the notes name each missing protection, and no other."""
     words = {"helm test ledgermq --namespace mq": True, "statefulset/": True, "INSECURE: ": bool(exposures)}
+    words["--patch-file gateway.yaml"] = True
     words["PLAINTEXT IS ACCEPTED"] = words["TLS and plaintext on one port"] = "plaintext" in exposures
     words["EVERY PEER IS ACCEPTED"] = "peers" in exposures
     words["Access control is on"] = "access" not in exposures
@@ -112,6 +114,7 @@ def check_set(checks, helm, name, arguments):
         f"({kinds})",
         objects.complaints_of(made),
     )
+    checks.part(f"{name}: the gateway for applications", gateway.complaints_of(made))
     missing = notes_complaints(notes, objects.exposures_of(objects.config_of(made)))
     wide = [f"the notes are too wide for a terminal: {line}" for line in notes.splitlines() if len(line) > 130]
     checks.part(f"{name}: notes", missing + wide)
@@ -440,7 +443,7 @@ def check_with_binary(checks, helm, binary):
             except ValueError as error:
                 complaints.append(f"{name}: {error}")
     commands = (["verify"], ["cluster", "drain"], ["cluster", "remove-node"], ["cluster", "status"])
-    for command in (*commands, ["cluster", "restore", "--if-new"]):
+    for command in (*commands, ["cluster", "restore", "--if-new"], *gateway.commands_of(render(helm, *PROTECTED))):
         code, _, error = run(binary, *command, "--help")
         if code != 0:
             complaints.append(f"`ledgermq {' '.join(command)}` is not a command: {error}")

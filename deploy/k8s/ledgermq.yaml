@@ -126,6 +126,54 @@ data:
     [peer]
     bind = "0.0.0.0:8083"
 ---
+# No pod reads this. It has the patch that adds a gateway to the Deployment or StatefulSet of an application.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: ledgermq-gateway
+  namespace: ledgermq
+  labels:
+    app.kubernetes.io/name: ledgermq
+    app.kubernetes.io/instance: ledgermq
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/part-of: ledgermq
+data:
+  patch: |
+    spec:
+      template:
+        spec:
+          initContainers:
+            - name: ledgermq-gateway
+              image: "ledgermq:0.2.0"
+              imagePullPolicy: IfNotPresent
+              # A sidecar: it starts before the application, and ends after it.
+              restartPolicy: Always
+              # This name also has the pods that are not ready yet, so the gateway knows a new pod before an old one ends.
+              args: [gateway, --nodes, "ledgermq-headless.ledgermq.svc.cluster.local:8081", --bind, "127.0.0.1:8081", --log-format, json]
+              # The kubelet cannot reach loopback, so a command asks the cluster through the gateway. There is no other probe: a restart
+              # would not bring a cluster back, and the application decides whether it is ready without one.
+              startupProbe:
+                exec:
+                  command: [ledgermq, cluster, status, --endpoint, "127.0.0.1:8081"]
+                periodSeconds: 2
+                timeoutSeconds: 15
+                failureThreshold: 150
+              terminationMessagePolicy: FallbackToLogsOnError
+              # It stores up to 256 MiB of unanswered requests. No CPU limit: a throttled gateway stops all clients.
+              resources:
+                requests: {cpu: 50m, memory: 32Mi}
+                limits: {memory: 512Mi}
+              securityContext:
+                runAsGroup: 10001
+                runAsNonRoot: true
+                runAsUser: 10001
+                seccompProfile:
+                  type: RuntimeDefault
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities:
+                  drop: [ALL]
+---
 # Gives each pod a name, even before it is ready: nodes must find each other to become ready.
 apiVersion: v1
 kind: Service
@@ -300,6 +348,9 @@ spec:
           # next pod.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
+            # Drains wait only for this probe, and the DNS may hide a new pod from gateways for 30 s. So replacing two pods must
+            # take longer, or the end of the third would leave gateways without a known node.
+            initialDelaySeconds: 20
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 3
