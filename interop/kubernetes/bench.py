@@ -1,6 +1,7 @@
-"""Runs the chart on a real Kubernetes, with all protections, while an official client sends and receives.
+"""Runs the chart on a real Kubernetes, with all protections, while official clients of both protocols send and receive.
 
 Exit codes: 0: everything held. 1: a check found a violation. 2: the run could not start or finish.
+3: this machine cannot run Kubernetes, so nothing was tested.
 """
 
 import argparse
@@ -12,6 +13,7 @@ import os
 import pathlib
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import threading
@@ -20,16 +22,19 @@ import time
 sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent))
 
 import clients
+import machine
+import older
 import sandbox
 import scenarios
 import tools
+from application import Application
 from commands import BenchError, attempt, say
 from kube import Kubernetes
 from release import CHART, Release
 from traffic import Outcome, Traffic
 
-NAMES = [scenario.name for scenario in scenarios.SCENARIOS] + ["restore"]
-SHORT = ["force-delete", "lose-first-volume"]
+NAMES = [*scenarios.SCENARIOS, "restore"]
+SHORT = ["lose-first-volume", "power"]
 SHOWN_VIOLATIONS = 5
 
 
@@ -65,10 +70,6 @@ def report(outcome: Outcome) -> Outcome:
     elif outcome.acknowledged:
         text += f"; {outcome.acknowledged} acknowledged messages checked"
     say(text)
-    if outcome.first_error:
-        say(f"  the first failure: {' '.join(outcome.first_error.split())[:300]}")
-    for stream in outcome.stuck:
-        say(f"  STILL PAUSED at the end: {stream}")
     for violation in outcome.violations[:SHOWN_VIOLATIONS]:
         say(f"  VIOLATED: {violation[:300]}")
     if len(outcome.violations) > SHOWN_VIOLATIONS:
@@ -84,20 +85,21 @@ def play(options: argparse.Namespace, release: Release, outcomes: list[Outcome])
     release.install(f"image.tag={first.stem}", f"cluster.seedReplicas={options.seeds}", chart=options.previous_chart or CHART)
     release.until_whole()
     outcomes.append(report(Outcome("install", round(time.monotonic() - began))))
-    traffic = Traffic(release, clients.LANGUAGES[0])
-    stage = scenarios.Stage(release, traffic, last.stem)
-    for scenario in scenarios.SCENARIOS:
-        if scenario.name in options.scenarios:
-            outcome = traffic.during(scenario.name, functools.partial(scenario.action, stage), scenario.action is scenarios.tier)
-            if scenario.is_planned and (outcome.failed_sends or outcome.stuck):
-                outcome.violations.append("in a planned change no send may fail, and all clients must go on")
-            outcomes.append(report(outcome))
+    application = Application(release)
+    traffic, stage = Traffic(application), scenarios.Stage(release, application, last.stem)
+    for name, action in scenarios.SCENARIOS.items():
+        if name in options.scenarios:
+            # Nodes of 0.2.0 do not understand a gateway, and their chart has none.
+            is_older = name == "upgrade" and (options.previous or options.previous_chart)
+            if not is_older and not application.has_gateway:
+                application.add_gateway()
+            outcomes.append(report(traffic.during(name, functools.partial(action, stage), name == "tier")))
 
     began, name, sends = time.monotonic(), "all messages", traffic.sends
     if "restore" in options.scenarios:
         scenarios.restore(stage)
         name, sends = "restore", [send for send in sends if send["end_ns"] < stage.backup_ns]
-    violations = traffic.audit("last-audit", sends)
+    violations = traffic.audit(sends)
     outcomes.append(report(Outcome(name, round(time.monotonic() - began), sum(send["ok"] for send in sends), violations=violations)))
 
 
@@ -115,10 +117,10 @@ def inside(options: argparse.Namespace) -> int:
     try:
         sandbox.furnish("control")
         kubernetes = Kubernetes(work, images)
-        kubernetes.add_machines(3)
+        kubernetes.power_on(1, 2, 3, machine.APPLICATION)
         release = Release(kubernetes, options.binary)
         threading.Thread(target=keep_saving_logs, args=(release,), daemon=True).start()
-        say(f"Kubernetes {tools.VERSION} runs on three machines")
+        say(f"Kubernetes {tools.VERSION} runs on four machines")
         play(options, release, outcomes)
     except (BenchError, OSError) as failure:
         error = str(failure)
@@ -132,16 +134,17 @@ def inside(options: argparse.Namespace) -> int:
     if violated:
         say(f"kubernetes: violations in {', '.join(violated)}")
     elif not error:
-        say(f"kubernetes: no acknowledged message is lost; {sum(outcome.failed_sends for outcome in outcomes)} sends failed")
+        say("kubernetes: no send failed, and no acknowledged message is lost")
     return 1 if violated else 2 if error else 0
 
 
 def outside(options: argparse.Namespace) -> int:
     if obstacle := tools.obstacle():
         print(f"cannot run Kubernetes here: {obstacle}", file=sys.stderr)
-        return 2
+        return 3
     tools.install()
     clients.prepare(clients.LANGUAGES[0])
+    older.prepare()
     images = [tools.image_of(binary) for binary in (options.previous or options.binary, options.binary)]
     for path in (tools.CACHE, tools.ROOT, pathlib.Path(tempfile.gettempdir()).resolve()):
         if path.parts[1] in ("var", "run"):
@@ -153,11 +156,14 @@ def outside(options: argparse.Namespace) -> int:
     for variable in [name for name in os.environ if name.lower().endswith("_proxy") or name.startswith(("LEDGERMQ_TLS", "HELM_"))]:
         del os.environ[variable]
     code = 2
-    everything = sandbox.Sandbox(work.name, sys.executable, "-B", __file__, *sys.argv[1:], "--inside", work, *images)
     try:
-        code = everything.process.wait()
+        older.compile_into(work)
+        everything = sandbox.Sandbox(work.name, sys.executable, "-B", __file__, *sys.argv[1:], "--inside", work, *images)
+        try:
+            code = everything.process.wait()
+        finally:
+            everything.end()
     finally:
-        everything.end()
         if code or options.keep:
             say(f"logs and histories are in {shutil.move(work / 'logs', f'{work}-logs')}")
         shutil.rmtree(work)
@@ -169,7 +175,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         return inside(options) if options.inside else outside(options)
-    except BenchError as error:
+    except (BenchError, subprocess.CalledProcessError) as error:
         print(f"cannot start the run: {error}", file=sys.stderr)
     except KeyboardInterrupt:
         print("interrupted", file=sys.stderr)

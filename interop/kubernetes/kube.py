@@ -133,9 +133,9 @@ class Kubernetes:
         self.running.pop(number).end()
 
     def add_machines(self, count: int) -> None:
-        """Starts new machines until this many run."""
+        """Starts new machines until this many run for the nodes."""
         unused = [number for number in machine.NUMBERS if not (self.work / machine.name_of(number)).exists()]
-        missing = max(0, count - len(self.running))
+        missing = max(0, count - len(self.running.keys() - {machine.APPLICATION}))
         if missing > len(unused):
             raise BenchError(f"the bench has only {len(machine.NUMBERS)} machines")
         self.power_on(*unused[:missing])

@@ -18,6 +18,8 @@ CONTROL = "10.77.0.1"
 SERVICES = "10.78.0.0/16"
 PODS = "10.79.0.0/16"
 NUMBERS = range(1, 10)
+# The machine of the application. It takes no node, and never fails: a gateway fails together with its application.
+APPLICATION = NUMBERS[-1]
 SOCKET = pathlib.Path("/run/containerd/containerd.sock")
 # The kubelet would write these into the real kernel, unless it finds them.
 KERNEL = {"vm/overcommit_memory": 1, "vm/panic_on_oom": 0, "kernel/panic": 10, "kernel/panic_on_oops": 1,
@@ -93,6 +95,7 @@ def start_kubernetes(work: pathlib.Path, number: int) -> None:
         "clusterDNS": [CONTROL], "clusterDomain": "cluster.local", "resolvConf": "", "makeIPTablesUtilChains": False,
         "cgroupDriver": "cgroupfs", "failCgroupV1": False, "failSwapOn": False, "protectKernelDefaults": True,
         "oomScoreAdj": score,
+        "registerWithTaints": [{"key": "application", "effect": "NoSchedule"}] if number == APPLICATION else [],
         # Disk and memory are those of the real machine: others fill them, and a deleted image cannot be pulled again.
         "evictionHard": dict.fromkeys(("memory.available", "nodefs.available", "nodefs.inodesFree", "imagefs.available"), "0%"),
         "imageGCHighThresholdPercent": 100, "localStorageCapacityIsolation": False,

@@ -1,8 +1,10 @@
 """A release of the chart with all protections, operated with the commands of docs/kubernetes.md."""
 
+import base64
 import json
 import pathlib
 import secrets
+import ssl
 import urllib.request
 
 import machine
@@ -14,6 +16,7 @@ from kube import Json, Kubernetes, is_ready
 
 NAME = "ledgermq"
 HOST = f"{NAME}.{NAME}.svc.cluster.local"
+REMOTING_HOST = f"{NAME}-remoting.{NAME}.svc.cluster.local"
 CHART = tools.ROOT / "deploy/helm/ledgermq"
 BUCKET = "bench"
 S3_PORT = 8333
@@ -21,6 +24,8 @@ S3 = f"http://{machine.CONTROL}:{S3_PORT}"
 VALUES = (
     f"image.repository={tools.REPOSITORY}", "access.secretName=access", "tls.secretName=clients", "peerTls.secretName=peers",
     "tier.secretName=bucket", f"config.tier.place=s3://{BUCKET}/tier", "config.tier.local_ms=0s",
+    "config.remoting.enabled=true",
+    "networkPolicy.clientsFrom[0].namespaceSelector.matchLabels.kubernetes\\.io/metadata\\.name=shop",
     # All machines share the disk and the cores of the real one.
     "config.log.segment_bytes=64MiB", "resources.requests.cpu=100m",
 )
@@ -118,6 +123,28 @@ class Release:
 
     def ask(self, *arguments: object) -> Json:
         return dict(json.loads(self.ledgermq(*arguments, "-o", "json")))
+
+    def counter(self, name: str) -> float:
+        """The sum of a metric without labels over all pods."""
+        login = base64.b64encode(f"admin:{self.admin_secret}".encode()).decode()
+        tls = ssl.create_default_context(cafile=self.authority.certificate)
+        # The certificate is for the service, not for the addresses of pods.
+        tls.check_hostname = False
+        lines = []
+        for pod in self.pods():
+            url = f"https://{pod['status']['podIP']}:8082/metrics"
+            request = urllib.request.Request(url, headers={"Authorization": f"Basic {login}"})
+            with urllib.request.urlopen(request, timeout=60, context=tls) as answer:
+                lines += answer.read().decode().splitlines()
+        return sum(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
+
+    def stored(self, topic: str) -> list[Json]:
+        """Reads all queues of a topic from their start, without a consumer group."""
+        count = sum(queue["messages"] for queue in self.ask("topic", "describe", topic)["queues"])
+        if count == 0:
+            return []
+        lines = self.ledgermq("receive", topic, "--pull", "--max", count, "--wait", "2m", "-o", "json").splitlines()
+        return [json.loads(line) for line in lines]
 
     def node_ids(self) -> dict[int, int]:
         """The id of the node of each pod."""

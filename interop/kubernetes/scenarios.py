@@ -1,14 +1,16 @@
 """What happens to the release while clients work. After each scenario the cluster must become whole again."""
 
 import dataclasses
+import functools
 import time
 from collections.abc import Callable
 
 import machine
+from application import Application
 from commands import BenchError, run, until
 from kube import is_ready
 from release import BUCKET, NAME, Release, pod_name
-from traffic import Traffic
+from traffic import KINDS
 
 BACKUP = f"s3://{BUCKET}/backup"
 # Several uploads of 64 MiB.
@@ -18,7 +20,7 @@ FILLER_MIB = 200
 @dataclasses.dataclass
 class Stage:
     release: Release
-    traffic: Traffic
+    application: Application
     # The tag of the image under test.
     tag: str
     # When the backup began.
@@ -88,8 +90,12 @@ def power_off(release: Release, ordinal: int) -> int:
 
 
 def power(stage: Stage) -> None:
-    """The worst case for clients: a machine that they are connected to."""
-    stage.release.kubernetes.power_on(power_off(stage.release, stage.traffic.pod_of_producers()))
+    """The leader's machine, which also has connections of clients. Meanwhile the application's pod could start."""
+    moved = stage.application.moved_clients()
+    number = power_off(stage.release, stage.release.leader())
+    stage.application.probe()
+    require(stage.application.moved_clients() > moved, "the gateway moved no client from the lost machine")
+    stage.release.kubernetes.power_on(number)
 
 
 def dead_machine(stage: Stage) -> None:
@@ -136,7 +142,7 @@ def evict_in_update(stage: Stage) -> None:
 
 
 def tier(stage: Stage) -> None:
-    """Fills the log until the first messages of the clients are uploaded. They also stay on the disks."""
+    """Fills the log until the first messages of the clients are uploaded, and reading them needs the object store."""
     release = stage.release
     release.ledgermq("topic", "create", "filler", "--tier")
     release.ledgermq("bench", "send", "--topic", "filler", "--size", "64KiB", "--messages", FILLER_MIB * 16, "--rate", 100)
@@ -145,7 +151,16 @@ def tier(stage: Stage) -> None:
         groups = release.ask("tier", "status")["groups"]
         return {topic["topic"] for group in groups for topic in group["topics"] if topic["objects"]}
 
-    until("the uploads", lambda: {"tier-normal", "tier-fifo"} <= uploaded())
+    def is_read_from_objects(topic: str) -> bool:
+        before = release.counter("ledgermq_tier_read_bytes_total")
+        release.stored(topic)
+        return release.counter("ledgermq_tier_read_bytes_total") > before
+
+    topics = {f"tier-{kind}" for kind in KINDS}
+    until("the uploads", lambda: topics <= uploaded())
+    for topic in topics:
+        until(f"{topic} to leave the disks", functools.partial(is_read_from_objects, topic), 400)
+    require(release.counter("ledgermq_tier_fetched_bytes_total"), "no node has read from the object store")
     release.in_pod("tier", "check")
 
 
@@ -166,27 +181,8 @@ def restore(stage: Stage) -> None:
     release.until_whole()
 
 
-@dataclasses.dataclass(frozen=True)
-class Scenario:
-    action: Callable[[Stage], None]
-    # In a planned change no send may fail. After a crash, failed sends are only reported.
-    is_planned: bool
-
-    @property
-    def name(self) -> str:
-        return self.action.__name__.replace("_", "-")
-
-
-SCENARIOS = (
-    Scenario(upgrade, True),
-    Scenario(drain, True),
-    Scenario(force_delete, False),
-    Scenario(lose_volume, False),
-    Scenario(lose_first_volume, False),
-    Scenario(power, False),
-    Scenario(dead_machine, False),
-    Scenario(scale, True),
-    Scenario(evict_in_update, True),
-    Scenario(tier, True),
-    Scenario(backup, True),
-)
+SCENARIOS: dict[str, Callable[[Stage], None]] = {
+    action.__name__.replace("_", "-"): action
+    for action in (upgrade, drain, force_delete, lose_volume, lose_first_volume, power, dead_machine, scale, evict_in_update, tier,
+                   backup)
+}

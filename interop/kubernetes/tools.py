@@ -8,7 +8,7 @@ import pathlib
 import shutil
 import tarfile
 
-from commands import BenchError, run, say
+from commands import BenchError, attempt, run, say
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CACHE = pathlib.Path(os.environ.get("LEDGERMQ_CACHE") or pathlib.Path.home() / ".cache" / "ledgermq").resolve() / "kubernetes"
@@ -31,6 +31,10 @@ def obstacle() -> str | None:
         return "it needs root"
     if not pathlib.Path("/sys/fs/cgroup/memory/tasks").exists():
         return "it needs control groups of version 1"
+    if not os.access("/sys/fs/cgroup/memory", os.W_OK) or attempt("unshare", "--net", "--mount", "--cgroup", "true").returncode:
+        return "it needs the right to create namespaces and control groups"
+    if not all(map(shutil.which, ("javac", "mvn"))):
+        return "it needs a JDK and Maven, for the client of RocketMQ 4"
     if not shutil.which("apt-get"):
         return "it needs Debian 12"
     if not has(CONDA, CONDA_PACKAGES) and not shutil.which("micromamba"):

@@ -1,22 +1,26 @@
-"""An official client that sends and receives during a scenario, with TLS and a user of its own, and what it saw."""
+"""Official clients of both protocols that send and receive during a scenario, and what they saw."""
 
+import collections
 import dataclasses
 import itertools
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
 import checks
 import clients
-from commands import SLOW, BenchError, run, until, within
+import older
+from application import Application
+from commands import SLOW, BenchError, until, within
 from kube import Json
-from release import HOST, Release
 
-# Messages a second of each producer. An audit acknowledges them one by one.
+# Messages a second of each producer.
 RATE = 10
-USER = "shop"
-KINDS = ("normal", "fifo")
+# The topics of a scenario, and their types. The last one is for RocketMQ 4.
+KINDS = {"normal": "normal", "fifo": "fifo", "older": "normal"}
 # How long clients may take to go on, after the cluster is whole again.
 RESUME_SECONDS = 60
+# How long the last message may take. One that was on its way over a lost connection waits for the end of its lease.
+DELIVERY_SECONDS = 120
 
 
 @dataclasses.dataclass
@@ -28,9 +32,6 @@ class Outcome:
     # The longest times in which one producer got no acknowledgement, and one consumer no message.
     send_pause_seconds: float | None = None
     delivery_pause_seconds: float | None = None
-    # Producers and consumers that had not gone on at the end. Their pauses are longer than measured.
-    stuck: list[str] = dataclasses.field(default_factory=list)
-    first_error: str | None = None
     violations: list[str] = dataclasses.field(default_factory=list)
 
 
@@ -46,35 +47,53 @@ def progress_of(stream: str, events: list[Json]) -> list[int]:
             if event.get("stream") == stream and (event["op"] == "deliver" or event["op"] == "send" and event["ok"])]
 
 
+def stored_violations(topic: str, sends: list[Json], stored: list[Json]) -> Iterator[str]:
+    """Each acknowledged message is stored, unchanged and once. One of RocketMQ 4 may be stored twice after a failover."""
+    copies = collections.Counter(checks.key_of(message) for message in stored)
+    for send in sends:
+        if send["ok"] and not copies[send["key"]]:
+            yield f"{send['key']} was acknowledged, but is not in {topic}"
+        if copies[send["key"]] > 1 and not topic.endswith("-older"):
+            yield f"{send['key']} is in {topic} {copies[send['key']]} times"
+    yield from checks.content_is_intact(sends + [{**message, "op": "deliver"} for message in stored])
+
+
+def has_started(program: clients.Program) -> bool:
+    return len([event for event in program.events() if event["op"] in ("ready", "died")]) >= len(program.streams)
+
+
 class Traffic:
-    def __init__(self, release: Release, language: clients.Language) -> None:
-        self.release, self.language = release, language
-        self.producers: clients.Program | None = None
+    def __init__(self, application: Application) -> None:
+        self.application, self.release = application, application.release
         # The sends of all scenarios so far.
         self.sends: list[Json] = []
-        secret = release.ask("user", "create", USER)["secret_key"]
-        release.ledgermq("acl", "create", USER, "--resource", "topic:*", "--actions", "publish,subscribe")
-        release.ledgermq("acl", "create", USER, "--resource", "group:*", "--actions", "subscribe")
-        self.environment = {"INTEROP_ACCESS_KEY": USER, "INTEROP_SECRET_KEY": secret, "INTEROP_TLS": "1",
-                            "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH": str(release.authority.certificate)}
 
-    def start(self, name: str, streams: list[str]) -> clients.Program:
-        return clients.Program(self.language, name, self.release.work / "logs", f"{HOST}:8081", RATE, streams, self.environment)
-
-    def consumer(self, how: str, kind: str, topic: str, group: str) -> str:
-        self.release.ledgermq("group", "create", group, "--from", "first", *(["--fifo"] if kind == "fifo" else []))
-        return f"{how}:{kind}:{topic}:{group}:*"
+    def start(self, name: str, newer_streams: list[str], older_streams: list[str]) -> list[clients.Program]:
+        work, environment = self.release.work, self.application.environment()
+        endpoint, name_server = self.application.addresses()
+        programs: list[clients.Program] = []
+        # One after the other: the first request of a client has a short timeout, and is not repeated.
+        for start in (lambda: clients.Program(clients.LANGUAGES[0], name, work / "logs", endpoint, RATE, newer_streams, environment),
+                      lambda: older.Program(name, work, name_server, RATE, older_streams, environment)):
+            with self.application.network():
+                programs.append(start())
+            until(f"{programs[-1].name} to start", lambda: has_started(programs[-1]))
+            if deaths := list(checks.clients_lived(programs[-1].events(), [])):
+                raise BenchError(f"a client could not start: {deaths[0]}")
+        return programs
 
     def during(self, name: str, action: Callable[[], None], is_tiered: bool) -> Outcome:
         """Each scenario has new clients and topics, so a client that hangs does not spoil the next one."""
-        for kind in KINDS:
-            self.release.ledgermq("topic", "create", f"{name}-{kind}", "--type", kind, *(["--tier"] if is_tiered else []))
-        consuming = [self.consumer("push", kind, f"{name}-{kind}", f"{name}-{kind}") for kind in KINDS]
-        self.producers = self.start(f"{name}-producers", [f"produce:sync:{kind}:{name}-{kind}" for kind in KINDS])
-        programs = [self.producers, self.start(f"{name}-consumers", consuming)]
+        for kind, type_ in KINDS.items():
+            self.release.ledgermq("topic", "create", f"{name}-{kind}", "--type", type_, *(["--tier"] if is_tiered else []))
+            self.release.ledgermq("group", "create", f"{name}-{kind}", "--from", "first", *(["--fifo"] if kind == "fifo" else []))
+        consuming = [f"push:{type_}:{name}-{kind}:{name}-{kind}:*" for kind, type_ in KINDS.items()]
+        consumers = self.start(f"{name}-consumers", consuming[:-1], consuming[-1:])
+        producers = self.start(f"{name}-producers", [f"produce:sync:{kind}:{name}-{kind}" for kind in ("normal", "fifo")],
+                               [f"produce:{mode}:normal:{name}-older" for mode in ("sync", "chosen")])
 
         def silent_since(at_ns: int) -> list[str]:
-            return [stream for program in programs for events in [program.events()] for stream in program.streams
+            return [stream for program in producers + consumers for events in [program.events()] for stream in program.streams
                     if max(progress_of(stream, events), default=0) <= at_ns]
 
         if not within(120, lambda: not silent_since(0)):
@@ -85,44 +104,28 @@ class Traffic:
         whole_ns = time.time_ns()
         within(RESUME_SECONDS, lambda: not silent_since(whole_ns))
         until_ns, stuck = time.time_ns(), silent_since(whole_ns)
-        events = [event for program in programs for event in program.close(10 * SLOW)]
+        sent = [event for program in producers for event in program.close(20 * SLOW)]
 
+        def undelivered() -> list[str]:
+            return list(checks.acked_is_delivered(sent + [event for program in consumers for event in program.events()]))
+
+        within(DELIVERY_SECONDS, lambda: not undelivered())
+        events = sent + [event for program in consumers for event in program.close(0)]
         sends = checks.of(events, "send")
         self.sends += sends
-        failed = [send["error"] for send in sends if not send["ok"]]
-        pauses = [max(longest_pause(progress_of(stream, events), from_ns, until_ns) for stream in program.streams)
-                  for program in programs]
-        violations = [*checks.clients_lived(events, []), *checks.order_holds(events), *self.audit(f"{name}-audit", sends)]
-        return Outcome(name, round((whole_ns - from_ns) / 1e9), len(sends) - len(failed), len(failed), pauses[0], pauses[1], stuck,
-                       failed[0] if failed else None, violations)
+        pauses = [max(longest_pause(progress_of(stream, events), from_ns, until_ns) for program in programs
+                      for stream in program.streams) for programs in (producers, consumers)]
+        # A majority lives in every scenario.
+        failed = [f"the send of {send['key']} failed: {' '.join(send['error'].split())}" for send in sends if not send["ok"]]
+        violations = [*self.audit(sends), *(f"{stream} has not gone on" for stream in stuck), *failed, *undelivered(),
+                      *checks.clients_lived(events, []), *checks.order_holds(events)]
+        return Outcome(name, round((whole_ns - from_ns) / 1e9), len(sends) - len(failed), len(failed), pauses[0], pauses[1],
+                       violations)
 
-    def audit(self, name: str, sends: list[Json]) -> list[str]:
-        """Reads the topics from their start, with new consumer groups. Each acknowledged message must be there once, unchanged."""
-        topics = sorted({send["topic"] for send in sends})
-        streams = [self.consumer("simple", "normal", topic, f"{name}-{topic}") for topic in topics]
-        auditor = self.start(name, streams)
-
-        def missing() -> list[str]:
-            events = sends + auditor.events()
-            return [*checks.clients_lived(events, streams), *checks.acked_is_delivered(events)]
-
-        within(120 + len(sends) / 50, lambda: not missing())
-        auditor.close(0)
-        violations, events = missing(), sends + auditor.events()
+    def audit(self, sends: list[Json]) -> list[str]:
+        """Compares what the topics have with these sends."""
+        violations: list[str] = []
         # The keys of messages are the same in all scenarios.
-        for topic in topics:
-            own = [event for event in events if event.get("topic") == topic]
-            violations += [*checks.content_is_intact(own), *checks.stored_once(own), *checks.offsets_are_not_shared(own)]
+        for topic in sorted({send["topic"] for send in sends}):
+            violations += stored_violations(topic, [send for send in sends if send["topic"] == topic], self.release.stored(topic))
         return violations
-
-    def pod_of_producers(self) -> int:
-        """A pod to which a producer is connected."""
-        assert self.producers
-        owner = f"pid={self.producers.process.pid},"
-
-        def connected() -> list[int]:
-            lines = [line for line in run("ss", "--tcp", "--numeric", "--processes").splitlines() if owner in line]
-            return [ordinal for ordinal in range(self.release.replicas)
-                    if any(f"{self.release.pod(ordinal)['status']['podIP']}:8081" in line.replace("]", "") for line in lines)]
-
-        return until("a connection of the producers", connected)[0]
