@@ -28,6 +28,8 @@ VALUES = (
     "networkPolicy.clientsFrom[0].namespaceSelector.matchLabels.kubernetes\\.io/metadata\\.name=shop",
     # All machines share the disk and the cores of the real one.
     "config.log.segment_bytes=64MiB", "resources.requests.cpu=100m",
+    # Only whole segments below a snapshot leave the disks.
+    "config.raft.snapshot_log_bytes=64MiB", "config.raft.snapshot_entries_kept=16",
 )
 
 
