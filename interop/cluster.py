@@ -7,11 +7,13 @@ started.
 import json
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import time
 
 from checks import Kill, Restart
+from protection import TLS_ONLY
 
 POLL_SECONDS = 0.02
 
@@ -25,10 +27,13 @@ ENVIRONMENT = {"LEDGERMQ_DISK__BOUNDS": "false"}
 
 
 class Cluster:
-    """A cluster on loopback. With `access` it has access control, and commands run as the administrator."""
+    """A cluster on loopback. With `access` it has access control, and commands run as the administrator. With `protection` it
+    has TLS and peer certificates, too. Then it refuses plaintext, unless `plaintext` allows that for a client without TLS."""
 
-    def __init__(self, binary, data, base_port, slow, access=False):
-        self.access = access
+    def __init__(self, binary, data, base_port, slow, access=False, protection=None, plaintext=False):
+        self.access = access or protection is not None
+        self.protection = protection
+        self.tls_only = protection is not None and not plaintext
         self.binary = str(binary)
         self.data = pathlib.Path(data)
         self.base_port = base_port
@@ -38,21 +43,40 @@ class Cluster:
         if access:
             self.environment["LEDGERMQ_ACCESS_KEY"] = "admin"
             self.environment["LEDGERMQ_SECRET_KEY_FILE"] = str(self.data / "access" / "admin-secret")
+        if protection:
+            self.environment.update(protection.environment)
+        if self.tls_only:
+            self.environment.update(TLS_ONLY)
 
-    def run(self, *arguments, timeout=30):
-        done = subprocess.run(
-            [self.binary, *map(str, arguments)], capture_output=True, text=True,
-            timeout=timeout * self.slow, stdin=subprocess.DEVNULL, check=False, env={**os.environ, **self.environment},
+    def attempt(self, *arguments, timeout=30, environment=None):
+        """Runs a command, whatever its exit code."""
+        return subprocess.run(
+            [self.binary, *map(str, arguments)], capture_output=True, text=True, timeout=timeout * self.slow,
+            stdin=subprocess.DEVNULL, check=False, env={**os.environ, **self.environment, **(environment or {})},
         )
+
+    def run(self, *arguments, timeout=30, environment=None):
+        done = self.attempt(*arguments, timeout=timeout, environment=environment)
         if done.returncode != 0:
             raise ClusterError(f"ledgermq {' '.join(map(str, arguments))}: exit {done.returncode}: {done.stderr.strip()}")
         return done.stdout
 
-    def start(self, nodes):
-        flags = ["--access"] if self.access else []
-        self.run("local", "start", "--nodes", nodes, "--detach", "--data", self.data, "--base-port", self.base_port,
-                 *flags, timeout=60)
-        return self.settle()
+    def spawn(self, *arguments, environment=None, **how):
+        """Starts a command, and returns its process."""
+        return subprocess.Popen([self.binary, *map(str, arguments)], stdin=subprocess.DEVNULL,
+                                env={**os.environ, **self.environment, **(environment or {})}, **how)
+
+    def start(self, nodes, *flags):
+        if self.protection:
+            shutil.copytree(self.protection.access, self.data / "access", dirs_exist_ok=True)
+        # `local start` waits for its nodes in plaintext. So they refuse that only from their second start on.
+        self.run("local", "start", "--nodes", nodes, "--detach", "--data", self.data, "--base-port", self.base_port, *flags,
+                 *(["--access"] if self.access else []), timeout=120, environment=dict.fromkeys(TLS_ONLY, "false"))
+        if self.tls_only:
+            self.stop()
+            for number in range(1, nodes + 1):
+                self.restart({"name": f"node{number}"})
+        return self.settle(60)
 
     def stop(self):
         if self.data.exists():
@@ -66,17 +90,27 @@ class Cluster:
         self.run("group", "create", name, "--from", "first", *flags, "--endpoint", self.endpoint)
 
     def client_environment(self, prefix):
-        """Creates a user with access only to topics and consumer groups with this prefix. Returns its credentials as
-        environment variables for a client program."""
+        """Creates a user with access only to topics and consumer groups with this prefix. Returns its credentials, and what TLS
+        needs, as environment variables for a client program."""
         if not self.access:
             return {}
         made = json.loads(self.run("user", "create", prefix, "--endpoint", self.endpoint, "-o", "json"))
-        for resource, actions in ((f"topic:{prefix}-*", "publish,subscribe"), (f"group:{prefix}-*", "subscribe")):
-            self.run("acl", "create", prefix, "--resource", resource, "--actions", actions, "--endpoint", self.endpoint)
-        return {"INTEROP_ACCESS_KEY": prefix, "INTEROP_SECRET_KEY": made["secret_key"]}
+        self.allow(prefix, f"topic:{prefix}-*", "publish,subscribe")
+        self.allow(prefix, f"group:{prefix}-*", "subscribe")
+        tls = self.protection.client_tls() if self.tls_only else {}
+        return {**tls, "INTEROP_ACCESS_KEY": prefix, "INTEROP_SECRET_KEY": made["secret_key"]}
+
+    def allow(self, user, resource, actions):
+        if self.access:
+            self.run("acl", "create", user, "--resource", resource, "--actions", actions, "--endpoint", self.endpoint)
 
     def status(self):
-        return json.loads(self.run("local", "status", "--data", self.data, "-o", "json"))
+        status = json.loads(self.run("local", "status", "--data", self.data, "-o", "json"))
+        alive = [node for node in status["nodes"] if node["alive"]]
+        if self.tls_only and alive:
+            # `local status` asks in plaintext, so it knows only the processes.
+            status["groups"] = json.loads(self.run("cluster", "status", "--endpoint", alive[0]["grpc"], "-o", "json"))["groups"]
+        return status
 
     @staticmethod
     def _settled(status):
@@ -135,8 +169,8 @@ class Cluster:
         if "ledgermq" not in command or str(self.data) not in command.replace("\0", " "):
             raise ClusterError(f"pid {pid} is not a node of {self.data}: {command!r}")
 
-    def restart(self, node):
-        self.run("local", "restart", node["name"], "--data", self.data, timeout=60)
+    def restart(self, node, environment=None):
+        self.run("local", "restart", node["name"], "--data", self.data, timeout=60, environment=environment)
 
     def rolling_restart(self, status):
         """Stops every node with SIGTERM, as in an upgrade, and starts it again. Like Kubernetes it begins with the last node,

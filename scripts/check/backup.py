@@ -2,7 +2,7 @@
 
 The backups go to a directory and to an S3 server. Each is restored into a new cluster.
 
-    scripts/check/backup.py --binary PATH --tools DIR [--keep]
+    scripts/check/backup.py --binary PATH [--tools DIR] [--short] [--unprotected] [--keep]
 
 `make check-backup` runs it. If necessary, it installs moto's S3 server in a Python environment in DIR. Exit codes: 0:
 everything held. 1: a check failed. 2: the run could not start or finish.
@@ -23,10 +23,18 @@ import time
 import venv
 from concurrent.futures import ThreadPoolExecutor
 
+from free_ports import free_base_port
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "interop"))
+import cluster as local  # pylint: disable=wrong-import-position
+import protection  # pylint: disable=wrong-import-position
+from clients import CACHE  # pylint: disable=wrong-import-position
+
 BEGAN = time.monotonic()
 S3_PACKAGE = "moto[s3,server]==5.2.5"
 BUCKET = "backups"
-SOURCE_PORT, DIRECTORY_PORT, S3_PORT, ONE_NODE_PORT = 9281, 9381, 9481, 9581
+SLOW = float(os.environ.get("LEDGERMQ_SLOW", "1"))
+COMMAND_SECONDS = 300
 QUEUES = 4
 BULK_BYTES, BULK_LOG_BYTES = 65536, 140 << 20
 # Long enough that a message still waits when the backups are made, even on a busy machine with two cores.
@@ -48,35 +56,35 @@ def check(holds, what):
         raise Failed(what)
 
 
-# The tests must also run on a machine with a full disk.
-ENVIRONMENT = {"LEDGERMQ_DISK__BOUNDS": "false"}
+class Cluster(local.Cluster):
+    """A cluster whose messages are compared."""
 
+    def another(self, data, nodes=3):
+        """A cluster with the same protection, on other ports."""
+        return Cluster(self.binary, data, free_base_port(nodes), self.slow, protection=self.protection)
 
-class Cluster:
-    """A cluster of `ledgermq local`."""
-
-    def __init__(self, binary, data, port):
-        self.binary, self.data, self.port = binary, data, port
-
-    def run(self, *arguments, code=0, environment=None):
+    def run(self, *arguments, code=0, timeout=COMMAND_SECONDS, environment=None):
         """Runs a command, and returns its output. The exit code must be `code`."""
-        command = [str(self.binary), *map(str, arguments)]
-        done = subprocess.run(command, capture_output=True, text=True, env={**os.environ, **ENVIRONMENT, **(environment or {})})
+        done = self.attempt(*arguments, timeout=timeout, environment=environment)
         if done.returncode != code:
-            raise Failed(f"{' '.join(command)} failed: expected exit code {code}, got {done.returncode}:\n{done.stdout}{done.stderr}")
+            raise Failed(f"{' '.join(done.args)} failed: expected exit code {code}, got {done.returncode}:\n{done.stdout}{done.stderr}")
         return done.stdout if code == 0 else done.stderr
 
     def ask(self, *arguments, **how):
         """As `run`, against this cluster, with JSON output. Several lines are returned as a list."""
-        said = self.run(*arguments, "--endpoint", f"127.0.0.1:{self.port}", "-o", "json", **how)
+        said = self.run(*arguments, "--endpoint", self.endpoint, "-o", "json", **how)
         values = [json.loads(line) for line in said.splitlines()]
         return values[0] if len(values) == 1 else values
 
-    def start(self, *arguments, environment=None):
-        self.run("local", "start", "--data", self.data, "--detach", "-o", "json", *arguments, environment=environment)
+    def restore(self, place, nodes, environment=None):
+        """Restores a backup into this cluster, and starts it."""
+        self.run("cluster", "restore", place, "--data", self.data, "--nodes", nodes, "--base-port", self.base_port,
+                 environment=environment)
+        self.start(nodes)
 
     def stop(self):
-        subprocess.run([self.binary, "local", "stop", "--data", self.data], capture_output=True)
+        # A failed restore leaves no cluster.
+        self.attempt("local", "stop", "--data", self.data, timeout=60)
 
     def messages(self, topic):
         """Every message of every queue: {queue: [(offset, id, body), ...]}."""
@@ -98,6 +106,10 @@ class Cluster:
         return {
             (it["topic"], it["queue"]): (it["acked_offset"], it["next_offset"], it["in_flight"]) for it in queues
         }
+
+    def timers(self):
+        """The delayed messages that outlast the run, with their times."""
+        return [(it["message_id"], it["due_unix_ms"]) for it in self.ask("timer", "list", "--from", "12h")["timers"]]
 
     def transactions(self):
         return sorted(it["message_id"] for it in self.ask("transaction", "list")["transactions"])
@@ -126,7 +138,7 @@ class Load:
             round_ += 1
             try:
                 work(round_)
-            except Failed as error:
+            except (Failed, subprocess.TimeoutExpired) as error:
                 self.failure = error
                 return
 
@@ -138,9 +150,10 @@ class Load:
         self.sent[round_] = answer
 
     def receive(self, _):
-        endpoint = ["--endpoint", f"127.0.0.1:{self.cluster.port}"]
-        command = [self.cluster.binary, "receive", "orders", "--group", "loaded", "--max", "50", "--wait", "1s"]
-        subprocess.run([*command, *endpoint], capture_output=True)
+        arguments = ("receive", "orders", "--group", "loaded", "--max", 50, "--wait", "1s", "--endpoint", self.cluster.endpoint)
+        done = self.cluster.attempt(*arguments)
+        # With 3 it has found no message.
+        check(done.returncode in (0, 3), f"a receive failed: {done.stderr}")
 
 
 class S3Server:
@@ -221,10 +234,9 @@ class SlowLine(threading.Thread):
 
 def hold(source):
     """Leases some messages for an hour with a client that is killed, so that it neither acknowledges nor nacks them."""
-    endpoint = ["--endpoint", f"127.0.0.1:{source.port}"]
-    command = [source.binary, "receive", "orders", "--group", "holder", "--max", "1000", "--invisible", "1h", "--no-ack"]
-    process = subprocess.Popen([*command, "--wait", "60s", *endpoint], stdout=subprocess.DEVNULL)
-    deadline = time.time() + 30
+    process = source.spawn("receive", "orders", "--group", "holder", "--max", 1000, "--invisible", "1h", "--no-ack", "--wait", "60s",
+                           "--endpoint", source.endpoint, stdout=subprocess.DEVNULL)
+    deadline = time.time() + 30 * SLOW
     while time.time() < deadline and not any(it[2] for it in source.progress("holder").values()):
         time.sleep(0.1)
     process.kill()
@@ -234,15 +246,15 @@ def hold(source):
 def fill(source):
     """Sends enough that the log has several segments, and that files go to a bucket in several parts."""
     source.ask("topic", "create", "bulk", "--queues", 1)
-    while end_of(source, "bulk") * BULK_BYTES < BULK_LOG_BYTES:
-        source.ask("bench", "send", "--topic", "bulk", "--size", BULK_BYTES, "--in-flight", 16, "--seconds", 2)
+    while (missing := BULK_LOG_BYTES // BULK_BYTES - end_of(source, "bulk")) > 0:
+        source.ask("bench", "send", "--topic", "bulk", "--size", BULK_BYTES, "--in-flight", 16, "--messages", missing)
 
 
 def end_of(cluster, topic):
     return sum(it["next_offset"] for it in cluster.ask("topic", "describe", topic)["queues"])
 
 
-def prepare(source):
+def prepare(source, is_short):
     """Creates messages of every kind, also some in flight."""
     fill(source)
     for topic, kind in (("orders", "mixed"), ("later", "delay"), ("halves", "transaction")):
@@ -250,13 +262,15 @@ def prepare(source):
     for group in ("reader", "loaded", "holder"):
         source.ask("group", "create", group)
     source.ask("send", "orders", "--body", "first {i}", "--count", 300)
-    source.run("receive", "orders", "--group", "reader", "--max", 120, "--wait", "5s", "--endpoint", f"127.0.0.1:{source.port}")
+    source.run("receive", "orders", "--group", "reader", "--max", 120, "--wait", "5s", "--endpoint", source.endpoint)
     hold(source)
-    due = time.time() + DUE_SECONDS
-    source.ask("send", "later", "--body", "due soon", "--delay", f"{DUE_SECONDS}s")
     source.ask("send", "later", "--body", "due tomorrow", "--delay", "24h")
+    timers, due = source.timers(), None
+    if not is_short:
+        due = time.time() + DUE_SECONDS
+        source.ask("send", "later", "--body", "due soon", "--delay", f"{DUE_SECONDS}s")
     source.ask("send", "halves", "--body", "undecided", "--transaction", "leave-open")
-    return {"due": due, "holder": source.progress("holder"), "reader": source.progress("reader"),
+    return {"due": due, "timers": timers, "holder": source.progress("holder"), "reader": source.progress("reader"),
             "transactions": source.transactions(), "bulk": end_of(source, "bulk")}
 
 
@@ -277,12 +291,13 @@ def compare(name, source_messages, before, restored, known):
     check(any(flight for _, _, flight in holder.values()), f"{name}: there are no leases")
     check(end_of(restored, "bulk") == known["bulk"], f"{name}: bulk ends at {end_of(restored, 'bulk')}")
     check(restored.transactions() == known["transactions"], f"{name}: half messages {restored.transactions()}")
+    check(known["timers"] and restored.timers() == known["timers"], f"{name}: delayed messages {restored.timers()}")
     total = sum(map(len, found.values()))
     say(f"{name}: {total} messages are equal, {more} of them sent during the backup")
 
 
-def goes_on(name, restored, known):
-    """Checks that delayed messages arrive on time, and that new messages follow the restored ones."""
+def on_time(name, restored, known):
+    """Checks that delayed messages arrive on time."""
     early = time.time() < known["due"] - 1
     states = {it["queue"]: it["next_offset"] for it in restored.ask("topic", "describe", "later")["queues"]}
     check(not (early and any(states.values())), f"{name}: a delayed message is early")
@@ -293,6 +308,10 @@ def goes_on(name, restored, known):
             break
         time.sleep(0.5)
     check(bodies == ["due soon"], f"{name}: these delayed messages arrived: {bodies}")
+
+
+def goes_on(name, restored):
+    """Checks that new messages follow the restored ones."""
     ends = {it["queue"]: it["next_offset"] for it in restored.ask("topic", "describe", "orders")["queues"]}
     restored.ask("send", "orders", "--body", "after the restore", "--count", 8)
     restored.ask("topic", "create", "made-afterwards")
@@ -339,12 +358,11 @@ def with_older_meta(early, late, to):
     return to
 
 
-def wrong_order_is_found(binary, scratch, early, late, made):
+def wrong_order_is_found(source, scratch, early, late, made):
     """Checks that the comparison finds a wrong order of the Raft groups."""
     mixed = with_older_meta(early, late, scratch / "mixed")
-    restored = Cluster(binary, scratch / "restored-mixed", ONE_NODE_PORT)
-    restored.run("cluster", "restore", mixed, "--data", restored.data, "--nodes", 1, "--base-port", ONE_NODE_PORT)
-    restored.start()
+    restored = source.another(scratch / "restored-mixed")
+    restored.restore(mixed, 1)
     try:
         ids_are_fresh("wrong order", restored, made)
     except Failed as found:
@@ -400,16 +418,16 @@ def refusals(source, scratch, backup):
     said = source.run("cluster", "restore", backup, "--data", target, code=2)
     check("is not empty" in said, said)
     say("refused: a live cluster, and a directory that is not empty")
-    said = source.run("cluster", "backup", backup, "--endpoint", f"127.0.0.1:{source.port}", code=2)
+    said = source.run("cluster", "backup", backup, "--endpoint", source.endpoint, code=2)
     check("contains a complete backup already" in said, said)
 
 
 def cut_short_and_go_on(source, scratch):
     """Checks that the same command continues a backup that was killed."""
     to = scratch / "resumed"
-    command = [source.binary, "cluster", "backup", to, "--rate", "20MiB", "--endpoint", f"127.0.0.1:{source.port}"]
-    process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    deadline = time.time() + 60
+    process = source.spawn("cluster", "backup", to, "--rate", "20MiB", "--endpoint", source.endpoint,
+                           stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    deadline = time.time() + 60 * SLOW
     while time.time() < deadline and len([it for it in to.glob("groups/*/log/*") if it.suffix == ""]) < 2:
         check(process.poll() is None, "the slow backup ended before it could be killed")
         time.sleep(0.02)
@@ -424,11 +442,8 @@ def cut_short_and_go_on(source, scratch):
 
 def interrupted(source, server):
     """Checks that a backup stopped with SIGTERM leaves no unfinished upload in a bucket."""
-    command = [source.binary, "cluster", "backup", f"s3://{BUCKET}/interrupted", "--rate", "20MiB"]
-    process = subprocess.Popen(
-        [*command, "--endpoint", f"127.0.0.1:{source.port}"], env={**os.environ, **server.environment},
-        stderr=subprocess.PIPE, text=True,
-    )
+    process = source.spawn("cluster", "backup", f"s3://{BUCKET}/interrupted", "--rate", "20MiB", "--endpoint", source.endpoint,
+                           environment=server.environment, stderr=subprocess.PIPE, text=True)
     while not server.unfinished():
         check(process.poll() is None, "the slow backup ended before it could be interrupted")
     process.terminate()
@@ -439,11 +454,11 @@ def interrupted(source, server):
     say("interrupted: no unfinished upload is left")
 
 
-def slow_line(binary, server, scratch):
+def slow_line(source, server, scratch):
     """Checks that the upload of a part may take any time, as long as its bytes move."""
-    small = Cluster(binary, scratch / "small", ONE_NODE_PORT)
-    small.start("--nodes", 1, "--groups", 1, "--base-port", ONE_NODE_PORT)
+    small = source.another(scratch / "small")
     try:
+        small.start(1)
         small.ask("topic", "create", "orders", "--queues", 1)
         small.ask("send", "orders", "--body", "x" * 65000, "--count", 140)
         line = SlowLine(server.port, SLOW_BYTES)
@@ -457,7 +472,7 @@ def slow_line(binary, server, scratch):
         small.stop()
 
 
-def old_messages(binary, server, scratch):
+def old_messages(source, server, scratch):
     """Checks that a restored cluster reads the old messages of the original from S3, and never changes its objects, while both
     write to one place."""
     environment = {
@@ -467,8 +482,9 @@ def old_messages(binary, server, scratch):
         "LEDGERMQ_LOG__SEGMENT_BYTES": "64MiB", "LEDGERMQ_RAFT__SNAPSHOT_LOG_BYTES": "8MiB",
         "LEDGERMQ_RAFT__SNAPSHOT_ENTRIES_KEPT": "1",
     }
-    original = Cluster(binary, scratch / "old-original", ONE_NODE_PORT)
-    restored = Cluster(binary, scratch / "old-restored", DIRECTORY_PORT)
+    original, restored = source.another(scratch / "old-original"), source.another(scratch / "old-restored")
+    for cluster in (original, restored):
+        cluster.environment.update(environment)
     backup = scratch / "old-backup"
 
     def objects():
@@ -483,53 +499,50 @@ def old_messages(binary, server, scratch):
         before = objects()
         with ThreadPoolExecutor() as pool:
             list(pool.map(send, clusters))
-        deadline = time.time() + 120
+        deadline = time.time() + 120 * SLOW
         # The name of an object contains the id of its cluster.
         while len({name.split("/")[1] for name in objects().keys() - before.keys()}) < len(clusters):
             check(time.time() < deadline, "old messages are not uploaded")
             time.sleep(0.5)
 
     try:
-        original.start("--nodes", 1, "--groups", 1, "--base-port", ONE_NODE_PORT, environment=environment)
+        original.start(1)
         original.ask("topic", "create", "old", "--tier", "--queues", 1)
         send_until_uploaded(original)
-        first, deadline = original.data / "node1/data/groups/g1/log/00000000000000000000.log", time.time() + 60
+        first, deadline = original.data / "node1/data/groups/g1/log/00000000000000000000.log", time.time() + 60 * SLOW
         while first.exists():
             check(time.time() < deadline, "old messages stay on the disk")
             time.sleep(0.5)
         sent = original.messages("old")
         original.ask("cluster", "backup", backup)
         of_original = objects()
-        restored.run("cluster", "restore", backup, "--data", restored.data, "--nodes", 1, "--base-port", DIRECTORY_PORT)
-        restored.start(environment=environment)
+        restored.restore(backup, 1)
         check(restored.messages("old") == sent, "the restored cluster has other old messages")
         send_until_uploaded(original, restored)
         changed = of_original.items() - objects().items()
         check(not changed, f"the restored cluster has changed objects of the original: {changed}")
         for cluster in (original, restored):
-            cluster.run("tier", "check", "--endpoint", f"127.0.0.1:{cluster.port}")
+            cluster.run("tier", "check", "--endpoint", cluster.endpoint)
     finally:
         original.stop()
         restored.stop()
     say(f"old messages: beside the original, the restored cluster reads {len(of_original)} of its objects, and writes its own")
 
 
-def by_configuration(binary, scratch, backup):
+def by_configuration(source, scratch, backup):
     """Checks that a node with the same configuration finds the restored data: on a new volume that only an environment variable
     names."""
     data, config = scratch / "volume", scratch / "one.toml"
     (data / "lost+found").mkdir(parents=True)
-    ports = zip(("grpc", "http", "peer"), range(ONE_NODE_PORT, ONE_NODE_PORT + 3), strict=True)
+    node = source.another(data)
+    ports = zip(("grpc", "http", "peer"), range(node.base_port, node.base_port + 3), strict=True)
     sections = [f'[{name}]\nbind = "127.0.0.1:{port}"' for name, port in ports]
     config.write_text("\n".join(["[cluster]", "broker_groups = 2", *sections, ""]))
-    node, environment = Cluster(binary, data, ONE_NODE_PORT), {"LEDGERMQ_NODE__DATA": str(data)}
-    node.run("cluster", "restore", backup, "--config", config, environment=environment)
-    process = subprocess.Popen(
-        [binary, "serve", "--config", config], env={**os.environ, **ENVIRONMENT, **environment},
-        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-    )
+    node.environment["LEDGERMQ_NODE__DATA"] = str(data)
+    node.run("cluster", "restore", backup, "--config", config)
+    process = node.spawn("serve", "--config", config, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        deadline = time.time() + 60
+        deadline = time.time() + 60 * SLOW
         while True:
             try:
                 topics = {it["name"] for it in node.ask("topic", "list")["topics"]}
@@ -544,10 +557,11 @@ def by_configuration(binary, scratch, backup):
     say("by configuration: the node serves the restored data")
 
 
-def by_seeds(binary, scratch, backup):
+def by_seeds(source, scratch, backup):
     """Checks that nodes without ids restore a backup together, as the pods of the chart do. One is interrupted, and one loses its
     data later: it must join the running cluster, even if the backup is gone."""
-    ports = [ONE_NODE_PORT + 10 * number for number in range(3)]
+    processes, node = {}, source.another(scratch)
+    ports = [node.base_port + 10 * number for number in range(3)]
     seeds = [f"127.0.0.1:{port + 2}" for port in ports]
     datas, configs = ([scratch / f"pod-{number}{end}" for number in range(3)] for end in ("", ".toml"))
     for number, port in enumerate(ports):
@@ -557,11 +571,9 @@ def by_seeds(binary, scratch, backup):
         # The number of broker groups comes from the backup.
         lines = [f"[cluster]\nseeds = {json.dumps(seeds)}", own, '[log]\nsegment_bytes = "128MiB"', *sections, ""]
         configs[number].write_text("\n".join(lines))
-    processes, node = {}, Cluster(binary, scratch, ports[0])
 
     def begin(number, *command, **output):
-        command = [binary, *command, "--config", configs[number]]
-        processes[number] = subprocess.Popen(command, env={**os.environ, **ENVIRONMENT}, **output)
+        processes[number] = node.spawn(*command, "--config", configs[number], **output)
 
     def restore(number, place=backup):
         begin(number, "cluster", "restore", place, "--if-new", stdout=subprocess.PIPE, text=True)
@@ -575,7 +587,7 @@ def by_seeds(binary, scratch, backup):
         begin(number, "serve", stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
     def joined(number):
-        deadline = time.time() + 60
+        deadline = time.time() + 60 * SLOW
         while True:
             try:
                 return node.ask("cluster", "add-node", f"pod-{number}", "--wait", "60s")
@@ -587,7 +599,7 @@ def by_seeds(binary, scratch, backup):
 
     try:
         restore(0)
-        deadline = time.time() + 60
+        deadline = time.time() + 60 * SLOW
         while not (datas[0] / "restoring").exists():
             check(processes[0].poll() is None and time.time() < deadline, "the first restore does not begin")
             time.sleep(0.05)
@@ -618,13 +630,12 @@ def by_seeds(binary, scratch, backup):
     say("by seeds: three nodes restored the backup together, and one that lost its data joined them")
 
 
-def run(binary, tools, scratch):
-    source = Cluster(binary, scratch / "source", SOURCE_PORT)
+def run(source, tools, scratch, is_short):
     clusters = [source]
     server = S3Server(tools)
     try:
-        source.start("--nodes", 3, "--groups", 2, "--base-port", SOURCE_PORT)
-        known = prepare(source)
+        source.start(3, "--groups", 2)
+        known = prepare(source, is_short)
         say("the source cluster runs, with messages of every kind")
         directory, bucket, early = scratch / "backup", f"s3://{BUCKET}/nightly/one", scratch / "early"
         source.ask("cluster", "backup", early)
@@ -643,7 +654,7 @@ def run(binary, tools, scratch):
                 check(saved["bytes"] > BULK_LOG_BYTES, f"{place}: only {saved['bytes']} bytes")
                 say(f"{place}: {saved['files']} files, {saved['bytes']} bytes in {saved['took_ms']} ms under load")
             rounds = len(load.sent)
-        check(time.time() < known["due"], "the backups took too long: the delayed message is already due")
+        check(is_short or time.time() < known["due"], "the backups took too long: the delayed message is already due")
         check(load.failure is None, f"the load failed: {load.failure}")
         check(rounds > 2, "there was no load during the backup")
         source_messages = source.messages("orders")
@@ -655,32 +666,29 @@ def run(binary, tools, scratch):
         check(not bare, f"a bucket with object lock would reject these uploads without checksums: {bare}")
         cut_short_and_go_on(source, scratch)
         interrupted(source, server)
-        slow_line(binary, server, scratch)
-        old_messages(binary, server, scratch)
+        if not is_short:
+            slow_line(source, server, scratch)
+        old_messages(source, server, scratch)
         refusals(source, scratch, directory)
         source.stop()
-        for name, place, port, nodes in (
-            ("directory", directory, DIRECTORY_PORT, 3), ("bucket", bucket, S3_PORT, 3),
-            ("one node", directory, ONE_NODE_PORT, 1),
-        ):
-            restored = Cluster(binary, scratch / f"restored-{port}", port)
+        restores = [("bucket", bucket, 3), ("directory", directory, 3), ("one node", directory, 1)]
+        for name, place, nodes in restores[:1] if is_short else restores:
+            restored = source.another(scratch / f"restored-{len(clusters)}")
             clusters.append(restored)
-            restored.run(
-                "cluster", "restore", place, "--data", restored.data, "--nodes", nodes, "--base-port", port,
-                environment=server.environment,
-            )
-            restored.start()
+            restored.restore(place, nodes, server.environment)
             compare(name, source_messages, before, restored, known)
             made_topics(name, restored, rounds)
             ids_are_fresh(name, restored, rounds)
-            goes_on(name, restored, known)
+            if not is_short:
+                on_time(name, restored, known)
+            goes_on(name, restored)
             restored.stop()
             for node in range(1, nodes + 1):
                 restored.run("log", "check", restored.data / f"node{node}" / "data")
             say(f"{name}: its logs are undamaged")
-        by_configuration(binary, scratch, directory)
-        by_seeds(binary, scratch, directory)
-        wrong_order_is_found(binary, scratch, early, directory, rounds)
+        by_configuration(source, scratch, directory)
+        by_seeds(source, scratch, directory)
+        wrong_order_is_found(source, scratch, early, directory, rounds)
     finally:
         server.stop()
         for cluster in clusters:
@@ -690,16 +698,21 @@ def run(binary, tools, scratch):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", type=pathlib.Path, required=True)
-    parser.add_argument("--tools", type=pathlib.Path, required=True)
+    parser.add_argument("--tools", type=pathlib.Path, default=CACHE / "backup-tools")
+    parser.add_argument("--short", action="store_true", help="leave out the slow connection, the wait for a delayed message, "
+                        "and two of three comparisons")
+    protection.add_flag(parser)
     parser.add_argument("--keep", action="store_true", help="keep the directories")
     arguments = parser.parse_args()
     scratch = pathlib.Path(tempfile.mkdtemp(prefix="ledgermq-check-backup-"))
     try:
-        run(arguments.binary.absolute(), arguments.tools.absolute(), scratch)
+        binary = arguments.binary.absolute()
+        source = Cluster(binary, scratch / "source", free_base_port(), SLOW, protection=protection.chosen(arguments, binary, scratch))
+        run(source, arguments.tools.absolute(), scratch, arguments.short)
     except Failed as error:
         print(f"FAILED: {error}", file=sys.stderr)
         return 1
-    except (OSError, subprocess.SubprocessError) as error:
+    except (local.ClusterError, OSError, subprocess.SubprocessError) as error:
         print(f"cannot finish the run: {error}", file=sys.stderr)
         return 2
     finally:
