@@ -12,7 +12,7 @@ import sys
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.append(str(HERE / "kubernetes"))
-from certificates import Authority  # noqa: E402
+from certificates import Authority
 
 ADMINISTRATOR = "admin"
 # Some clients compare only DNS names.
