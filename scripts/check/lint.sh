@@ -15,6 +15,8 @@ else
   skipped "clippy: not installed (rustup component add clippy)"
 fi
 
+scripts/check/lint/scripts.sh
+
 # Each test that SECURITY.md names must exist.
 grep -o '`[a-z0-9_]*`' SECURITY.md | tr -d '`' | sort -u | { grep '_.*_.*_' || true; } | while read -r test; do
   grep -rqE "fn $test\b" --include='*.rs' api raft store jepsen || { echo "SECURITY.md names a test that does not exist: $test" >&2 && exit 1; }
