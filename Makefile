@@ -18,7 +18,7 @@ endif
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help run about-run build test test-tools proof proof-push proof-planted model simulate proof-long planted fuzz interop interop-older interop-spring interop-dashboard interop-zones interop-moving interop-tier interop-tools interop-checks peers peers-checks statefulset kubernetes format lint install check-deploy check-image check-backup check-observability check-readme release check-release console check-console
+.PHONY: help run about-run build test test-tools proof proof-push proof-planted model simulate proof-long planted fuzz interop interop-older interop-spring interop-dashboard interop-zones interop-moving interop-tier interop-tools interop-checks peers peers-checks statefulset kubernetes machines format lint install check-deploy check-image check-backup check-observability check-readme release check-release console check-console
 
 help: ## List the commands
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -99,6 +99,9 @@ statefulset: build interop-checks test-tools ## Test the operation of a Stateful
 
 kubernetes: build ## Test the chart on a real Kubernetes, with protection and an official client (root; ARGS="--short")
 	@python3 -B interop/kubernetes/bench.py --binary $(LEDGERMQ) $(ARGS)
+
+machines: build ## Measure the pauses of official clients while one of three machines fails (root; ARGS="--rounds 15")
+	@python3 -B interop/machines/measure.py --binary $(LEDGERMQ) $(ARGS)
 
 interop-zones: build interop-checks ## Kill each of three zones with two nodes each, under an official client (ARGS="--language go")
 	@python3 -B interop/zones.py --binary $(LEDGERMQ) $(ARGS)

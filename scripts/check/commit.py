@@ -61,11 +61,14 @@ STEPS = [
     # A large step back in the processor time of a message. The usual costs are in the script.
     Step("cost", f"python3 -B scripts/measure/cost.py --check --binary {BINARY}", 90),
     Step("clusters", f"{JEPSEN} suite --tier push --binary {BINARY} --out {TARGET}/jepsen", 420),
+    # It exits with 3, and says so, where it may not create namespaces.
+    Step("machines", f"python3 -B interop/machines/measure.py --rounds 1 --binary {BINARY} || [ $? -eq 3 ]", 200),
     Step("clients", f"python3 -B interop/run.py --binary {BINARY}", 900),
     Step("clients4", f"python3 -B interop/rocketmq4.py --quick --binary {BINARY}", 120),
     # It exits with 3 if a developer's broker uses the ports of the documents. That is reported, and no fault of the commit.
     Step("readme", f"python3 -B scripts/check/readme.py --binary {BINARY} || [ $? -eq 3 ]", 130),
     Step("planted", f"{JEPSEN} planted --push --jobs 3 --binary {BINARY}-planted --out {TARGET}/jepsen", 400),
+    Step("backup", f"python3 -B scripts/check/backup.py --short --binary {BINARY} --tools {TARGET}/backup-tools", 300),
     Step("console", f"scripts/check/console.sh {BINARY}", 500),
     Step("simulation", "make simulate", 1240, computes=True),
     Step("model", "make model", 420, computes=True),

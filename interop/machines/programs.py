@@ -1,0 +1,71 @@
+"""Builds and starts the official clients of both protocols: for each, one program that sends and one that receives."""
+
+import os
+import pathlib
+import subprocess
+
+import clients
+import lan
+import older
+import rocketmq4_clients
+from lan import Lan
+
+NEWER = {language.name: language for language in clients.LANGUAGES if language.name in ("python", "java", "go")}
+NAMES = (*NEWER, "java4", "go4")
+GO4 = rocketmq4_clients.BUILT / "go" / "traffic"
+# Messages a second of each producer. A pause is known to within the time between two of them.
+RATE = 20
+USER = "shop"
+
+
+class OlderGo(clients.Program):
+    def __init__(self, name: str, logs: pathlib.Path, name_servers: str, streams: list[str], user: dict[str, str]) -> None:
+        self.name, self.streams = f"go4 {name}", streams
+        self.history = logs / f"go4-{name}.jsonl"
+        self.history.touch()
+        with self.history.with_suffix(".log").open("wb") as log:
+            self.process = subprocess.Popen([str(GO4), name_servers, str(self.history), str(RATE), *streams], stdin=subprocess.PIPE,
+                                            stdout=log, stderr=log, env={**os.environ, **user, "HOME": str(logs)})
+
+
+def prepare(name: str) -> None:
+    if name == "java4":
+        older.prepare()
+    elif name == "go4":
+        clients.run("go", "build", "-o", GO4, "./traffic", cwd=clients.HERE / "go4")
+    else:
+        clients.prepare(NEWER[name])
+
+
+def new_user(machines: Lan) -> dict[str, str]:
+    """Returns the variables with which a client signs as a user that may only send and receive."""
+    secret = machines.ask("user", "create", USER)["secret_key"]
+    machines.ask("acl", "create", USER, "--resource", "topic:*", "--actions", "publish,subscribe")
+    machines.ask("acl", "create", USER, "--resource", "group:*", "--actions", "subscribe")
+    return {"INTEROP_ACCESS_KEY": USER, "INTEROP_SECRET_KEY": secret}
+
+
+def start(name: str, machines: Lan, user: dict[str, str], is_direct: bool) -> tuple[clients.Program, clients.Program]:
+    kinds = ("normal", "fifo") if name in NEWER else ("normal",)
+    for kind in kinds:
+        machines.ask("topic", "create", f"{name}-{kind}", "--type", kind)
+        machines.ask("group", "create", f"{name}-{kind}", "--from", "first", *(["--fifo"] if kind == "fifo" else []))
+    producers = [f"produce:sync:{kind}:{name}-{kind}" for kind in kinds]
+    if name not in NEWER:
+        # As messages that keep their order: the client cannot take another queue.
+        producers.append(f"produce:chosen:normal:{name}-normal")
+    consumers = [f"push:{kind}:{name}-{kind}:{name}-{kind}:*" for kind in kinds]
+    port = 8081 if name in NEWER else 9876
+    endpoint = lan.each(port, ";") if is_direct else f"127.0.0.1:{port}"
+    logs = machines.work / "logs"
+    if name == "java4":
+        older.compile_into(machines.work)
+
+    def program(role: str, streams: list[str]) -> clients.Program:
+        if name == "java4":
+            return older.Program(role, machines.work, endpoint, RATE, streams, user)
+        if name == "go4":
+            return OlderGo(role, logs, endpoint, streams, user)
+        return clients.Program(NEWER[name], role, logs, endpoint, RATE, streams, user)
+
+    return program("producers", producers), program("consumers", consumers)
