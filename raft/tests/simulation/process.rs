@@ -18,7 +18,7 @@ pub const TRACE: &str = "SIMULATION_TRACE";
 /// The test that a child runs.
 const CHILD: &str = "process::child";
 const RESULT: &str = "simulation result: ";
-/// A longer run is considered to hang.
+/// A longer run is considered to hang. The time in which it waits for a processor does not count.
 const TAKES_AT_MOST: Duration = Duration::from_secs(600);
 
 /// The result of a seed.
@@ -135,10 +135,21 @@ pub fn start(seed: u64, keep_trace: bool, bug: Option<&str>) -> Running {
 impl Running {
     /// Whether the process has ended. Kills it if it hangs.
     pub fn is_over(&mut self) -> bool {
-        if Instant::now() > self.deadline {
+        let now = Instant::now();
+        if now > self.deadline && now > self.deadline + self.time_without_processor() {
             let _ = self.child.kill();
         }
         self.child.try_wait().expect("a child").is_some()
+    }
+
+    /// How long other programs have kept its threads from running. Zero if the kernel does not tell.
+    fn time_without_processor(&self) -> Duration {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).into_iter().flatten();
+        let waited_ns = threads.flatten().filter_map(|thread| {
+            let figures = std::fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            figures.split_whitespace().nth(1)?.parse::<u64>().ok()
+        });
+        Duration::from_nanos(waited_ns.max().unwrap_or(0))
     }
 
     /// Waits for the result.
