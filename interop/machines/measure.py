@@ -35,6 +35,7 @@ PAUSE_MAX_MS = 1000
 # A restarted node catches up, and each client has a normal pace again.
 REST_SECONDS = 1.5
 SHOWN_VIOLATIONS = 10
+TAIL_BYTES = 32 << 10
 
 
 @dataclasses.dataclass(frozen=True)
@@ -70,6 +71,14 @@ def acknowledged_ns(program: clients.Program) -> list[list[int]]:
     return [[send["end_ns"] for send in sends if send["stream"] == stream] for stream in producers]
 
 
+def goes_on(program: clients.Program, since_ns: int) -> bool:
+    """Whether each producer has got a later acknowledgement. Reading a whole history would take the processor from the nodes."""
+    with program.history.open("rb") as history:
+        history.seek(max(0, program.history.stat().st_size - TAIL_BYTES))
+        newest = [json.loads(line) for line in history.read().split(b"\n")[1:-1]]
+    return {send["stream"] for send in checks.acked(newest) if send["end_ns"] > since_ns} == set(program.streams)
+
+
 def pause_ms(times_ns: list[int], during: Round) -> int:
     """The longest time between two acknowledgements that overlaps a round. One that never ended counts up to now."""
     pairs = itertools.pairwise([*sorted(times_ns), time.time_ns()])
@@ -91,7 +100,7 @@ def play(options: argparse.Namespace, machines: Lan, running: list[clients.Progr
         since_ns = time.time_ns()
 
         def silent() -> list[str]:
-            return [program.name for program in running if any(max(times, default=0) <= since_ns for times in acknowledged_ns(program))]
+            return [program.name for program in running if not goes_on(program, since_ns)]
 
         if not within(90, lambda: not silent()):
             raise BenchError(f"these programs get no acknowledgement: {', '.join(silent())}")
