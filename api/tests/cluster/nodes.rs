@@ -6,14 +6,14 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use crate::cli_process::ports::free_base_port;
-use crate::cli_process::{Ended, command, ledgermq};
+use crate::cli_process::{Ended, command, ledgermq, until_more};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -144,6 +144,7 @@ impl Drop for Crowd {
 /// A thread that sends messages one after the other during a test. No send may fail.
 struct Load {
     ended: Arc<AtomicBool>,
+    acknowledged: Arc<AtomicU64>,
     sender: JoinHandle<u32>,
 }
 
@@ -151,7 +152,8 @@ impl Load {
     pub(crate) fn start(crowd: &Crowd, number: u16) -> Load {
         let endpoint = format!("127.0.0.1:{}", crowd.port(number, 0));
         let ended = Arc::new(AtomicBool::new(false));
-        let until = ended.clone();
+        let acknowledged = Arc::<AtomicU64>::default();
+        let (until, counted) = (ended.clone(), acknowledged.clone());
         let sender = std::thread::spawn(move || {
             let mut sent = 0;
             while !until.load(Ordering::Relaxed) {
@@ -160,10 +162,16 @@ impl Load {
                     ["send", "orders", "--body", &body, "--message-group", "g", "--endpoint", &endpoint];
                 ledgermq(&send).code(0);
                 sent += 1;
+                counted.fetch_add(1, Ordering::Relaxed);
             }
             sent
         });
-        Load { ended, sender }
+        Load { ended, acknowledged, sender }
+    }
+
+    /// Waits for ten more messages, however fast this machine is.
+    fn goes_on(&self) {
+        until_more(&self.acknowledged, 10);
     }
 
     /// Stops sending, and returns the number of messages.
@@ -179,6 +187,7 @@ fn a_cluster_without_ids_grows_loses_a_disk_and_shrinks_under_load() {
     crowd.at(1, &["topic", "create", "orders", "--type", "fifo"]).code(0);
     crowd.at(1, &["group", "create", "readers", "--fifo"]).code(0);
     let load = Load::start(&crowd, 1);
+    load.goes_on();
 
     crowd.start(4);
     let joined = crowd.at(2, &["cluster", "add-node", "n4", "-o", "json"]).code(0).json();
@@ -188,6 +197,7 @@ fn a_cluster_without_ids_grows_loses_a_disk_and_shrinks_under_load() {
     let joined = crowd.at(2, &["cluster", "add-node", "n5"]).code(0);
     assert!(joined.out.contains("node 5 (n5) has joined; voter in meta, g1"), "{joined:?}");
     assert_eq!(crowd.voters(3), [[1, 2, 3, 4, 5], [1, 2, 3, 4, 5]]);
+    load.goes_on();
 
     // The node lost its disk. It must join again without any command.
     crowd.kill(3);
@@ -199,6 +209,7 @@ fn a_cluster_without_ids_grows_loses_a_disk_and_shrinks_under_load() {
         assert!(Instant::now() < deadline, "the lost node is still listed: {}", crowd.status(1));
     }
     assert_eq!(crowd.voters(1), [[1, 2, 4, 5, 6], [1, 2, 4, 5, 6]]);
+    load.goes_on();
 
     let unasked = crowd.at(1, &["cluster", "remove-node", "n5"]).code(2);
     assert!(unasked.err.contains("--yes"), "{unasked:?}");
@@ -211,6 +222,7 @@ fn a_cluster_without_ids_grows_loses_a_disk_and_shrinks_under_load() {
     crowd.at(1, &["cluster", "replace-node", "n2", "n4", "--yes"]).code(0);
     crowd.ended(2);
     assert_eq!(crowd.voters(1), [[1, 4, 6], [1, 4, 6]]);
+    load.goes_on();
 
     let added = crowd.at(4, &["cluster", "add-groups", "2"]).code(0);
     assert!(added.out.contains("added g2, g3"), "{added:?}");
@@ -223,8 +235,8 @@ fn a_cluster_without_ids_grows_loses_a_disk_and_shrinks_under_load() {
     let leaders = status["groups"].as_array().expect("groups").iter().map(|group| group["leader"].as_u64());
     assert!(leaders.clone().all(|leader| leader.is_some_and(|leader| leader != 1)), "{status}");
 
+    load.goes_on();
     let sent = load.end();
-    assert!(sent > 50, "only {sent} messages were sent");
     let received =
         crowd.at(4, &["receive", "orders", "--group", "readers", "--max", &sent.to_string(), "-o", "json"]);
     let bodies: Vec<String> = received.code(0).out.lines().map(body).collect();
