@@ -8,10 +8,11 @@ import clients
 import lan
 import older
 import rocketmq4_clients
-from lan import Lan
+from commands import BenchError, until
+from lan import Json, Lan
 
 NEWER = {language.name: language for language in clients.LANGUAGES if language.name in ("python", "java", "go")}
-NAMES = (*NEWER, "java4", "go4")
+NAMES = ("java4", "go4", *NEWER)
 GO4 = rocketmq4_clients.BUILT / "go" / "traffic"
 # Messages a second of each producer. A pause is known to within the time between two of them.
 RATE = 20
@@ -45,6 +46,10 @@ def new_user(machines: Lan) -> dict[str, str]:
     return {"INTEROP_ACCESS_KEY": USER, "INTEROP_SECRET_KEY": secret}
 
 
+def first_events(program: clients.Program) -> list[Json]:
+    return [event for event in program.events() if event["op"] in ("ready", "died") and "stream" in event]
+
+
 def start(name: str, machines: Lan, user: dict[str, str], is_direct: bool) -> tuple[clients.Program, clients.Program]:
     kinds = ("normal", "fifo") if name in NEWER else ("normal",)
     for kind in kinds:
@@ -68,4 +73,13 @@ def start(name: str, machines: Lan, user: dict[str, str], is_direct: bool) -> tu
             return OlderGo(role, logs, endpoint, streams, user)
         return clients.Program(NEWER[name], role, logs, endpoint, RATE, streams, user)
 
-    return program("producers", producers), program("consumers", consumers)
+    def started(role: str, streams: list[str]) -> clients.Program:
+        # One at a time: the first request of a Java client must not time out while other programs load their classes.
+        running = program(role, streams)
+        until(f"the start of {running.name}", lambda: len(first_events(running)) == len(streams))
+        if errors := [event["error"] for event in first_events(running) if event["op"] == "died"]:
+            raise BenchError(f"{running.name} did not start: {errors[0]}")
+        return running
+
+    receiving = started("consumers", consumers)
+    return started("producers", producers), receiving
