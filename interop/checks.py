@@ -111,7 +111,8 @@ def lost_its_connection(event):
 
 def noticed(calls, kills):
     """The time of each kill, and the time from which on the process that made these calls knew of it."""
-    calls = [call for call in calls if not call.get("ok", True)]
+    # An answer of a broker, such as that a lease is over, does not show that the client has noticed anything.
+    calls = [call for call in calls if not call.get("ok", True) and LEASE_IS_OVER not in (call.get("error") or "")]
     windows = []
     for kill in kills:
         known_ns = kill.at_ns + NOTICED_NS

@@ -121,6 +121,12 @@ class Planted(unittest.TestCase):
         ack.update(error=lost, end_ns=3001 * MS)
         self.assertEqual(self.found(), {"polls succeeded"})
 
+    def test_an_answer_of_the_broker_does_not_show_that_a_kill_was_noticed(self):
+        late = {"ok": False, "error": checks.LEASE_IS_OVER, "start_ns": 990 * MS, "end_ns": 1100 * MS}
+        lost = {"ok": False, "error": "Connection dropped", "start_ns": 1160 * MS, "end_ns": 1571 * MS}
+        windows = checks.noticed([late, lost], [checks.Kill("node1", 1000 * MS, 2000 * MS)])
+        self.assertTrue(checks.met_a_kill(lost, windows))
+
     def test_producers_and_consumers_are_processes_of_their_own(self):
         self.find("send", "x-sync-normal-20").update(ok=False, error="UNAVAILABLE", start_ns=990 * MS, end_ns=1001 * MS)
         self.find("ack").update(ok=False, error="read ECONNRESET", start_ns=1160 * MS, end_ns=1571 * MS)
