@@ -9,7 +9,7 @@ use tonic::transport::Endpoint;
 
 use crate::cli_process::local::Local;
 use crate::cli_process::{Printing, command};
-use crate::client::{Client, ok, push};
+use crate::client::{Client, ok, push, system};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// A log file has no event for a new line.
@@ -108,7 +108,8 @@ async fn a_receive_that_ends_with_an_error_keeps_no_lease() {
     assert_ne!(status, ok());
     let deadline = Instant::now() + PATIENCE;
     for id in 1.. {
-        if client.bodies(attempt(id)).await == ["one"] {
+        if let [message] = &client.receive(attempt(id)).await.1[..] {
+            assert_eq!(system(message).delivery_attempt, Some(1), "its lease ran out, and was not released");
             break;
         }
         assert!(Instant::now() < deadline, "the message stays leased");
