@@ -27,8 +27,8 @@ test("it is there in a moment", async ({ page, cluster }) => {
   }
   const shown = (times: number[]) => times.map((time) => time.toFixed(0)).join(", ");
   console.log(`first contentful paint: ${shown(frames)} ms; the page itself: ${shown(headings)} ms`);
-  // The best of them, because others work on this machine at the same time.
-  const most = 100 * Number(process.env["LEDGERMQ_SLOW"] ?? 1);
+  // The best of them, because others work on this machine at the same time. Beside other checks only a gross slowdown counts.
+  const most = Number(process.env["LEDGERMQ_SLOW"] ?? 1) > 1 ? 2000 : 100;
   expect(Math.min(...frames)).toBeLessThan(most);
   expect(Math.min(...headings)).toBeLessThan(most);
 });
