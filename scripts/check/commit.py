@@ -70,6 +70,8 @@ STEPS = [
     Step("planted", f"{JEPSEN} planted --push --jobs 3 --binary {BINARY}-planted --out {TARGET}/jepsen", 400),
     Step("backup", f"python3 -B scripts/check/backup.py --short --binary {BINARY} --tools {TARGET}/backup-tools", 300),
     Step("console", f"scripts/check/console.sh {BINARY}", 500),
+    # It exits with 3, and says so, where Kubernetes cannot run.
+    Step("kubernetes", f"python3 -B interop/kubernetes/bench.py --short --binary {BINARY} || [ $? -eq 3 ]", 500),
     Step("simulation", "make simulate", 1240, computes=True),
     Step("model", "make model", 420, computes=True),
     Step("deploy", f"LEDGERMQ_BINARY={BINARY} scripts/check/deploy.sh", 300, computes=True),
