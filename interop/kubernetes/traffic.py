@@ -1,4 +1,4 @@
-"""Official clients of both protocols that send and receive during a scenario, and what they saw."""
+"""Runs official clients of both protocols during a scenario, and checks their histories."""
 
 import collections
 import dataclasses

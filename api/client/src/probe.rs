@@ -44,8 +44,8 @@ pub enum Mistake {
     OwnCertificate,
 }
 
-/// Asks the endpoint what it is. `tls`: the client's settings without its certificate; `own`: those with it. `None` if the
-/// endpoint is right, or does not say.
+/// Probes the endpoint for its protocol and its TLS. `tls` has the client's settings without the client certificate, and `own`
+/// has them with that certificate. Returns `None` if the probe finds no mistake.
 pub async fn mistake(
     endpoint: &HostPort,
     tls: Option<&ClientTls>,

@@ -12,8 +12,8 @@ const CLIENT_PORT: u32 = 8081;
 const HTTP_ABOVE: u32 = 1;
 const PEER_ABOVE: u32 = 2;
 
-/// Asks the endpoint of a failed command what it is, if the failure may come from a mistake in the options for the
-/// connection. `matches`: the whole command line. The exit code does not change.
+/// Adds advice to a failure that wrong connection options may have caused. Probes the endpoint to find the mistake.
+/// `matches` is the whole command line. The exit code does not change.
 pub async fn explained(failure: Failure, matches: &ArgMatches) -> Failure {
     let is_unreachable = matches!(failure.itself(), Failure::Unreachable(_));
     if !is_unreachable && !failure.to_string().contains(UNKNOWN_CALL) {
@@ -36,7 +36,7 @@ async fn asked(mut matches: &ArgMatches) -> Option<(HostPort, Mistake)> {
     Some((endpoint.clone(), probe::mistake(endpoint, tls.as_ref(), own).await?))
 }
 
-/// What is wrong, unless the failure says that already, and the next step.
+/// Returns a description of the mistake, and the next step. There is no description if the error already has one.
 fn words(endpoint: &HostPort, mistake: Mistake) -> (Option<String>, String) {
     let text = endpoint.to_string();
     let (host, port) = text.rsplit_once(':').unwrap_or_default();

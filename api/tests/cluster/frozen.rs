@@ -30,7 +30,7 @@ fn signal_followers(local: &Local, leader: u64) -> impl Fn(&str) + use<> {
     }
 }
 
-/// The leader lives, but its followers do not answer. So nobody knows whether the message is stored.
+/// The leader runs, but its followers do not answer. So the outcome of the send is unknown.
 #[test]
 fn a_send_without_an_outcome_is_repeated_until_it_is_stored_once() {
     let (local, _) = Local::start(3, 1);

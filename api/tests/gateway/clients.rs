@@ -1,4 +1,4 @@
-//! Clients of both protocols. They give up on a dead connection as early as the official ones.
+//! Clients of both protocols. Their timeouts are as short as those of the official clients.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, SystemTime};

@@ -36,7 +36,7 @@ impl Broker {
         match needs(asked, &self.edge.options.cluster) {
             Ok(needs) => Ok(access.admit(caller, &needs)?),
             Err(invalid) => {
-                // Only an authenticated caller is told what is wrong with its request.
+                // Authenticate first: an unknown caller must not learn why the request is invalid.
                 access.admit(caller, &Needs::new())?;
                 Err(invalid)
             }
