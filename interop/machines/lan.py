@@ -111,7 +111,8 @@ class Lan:
 
     def start(self, machine: int) -> None:
         name = f"broker{machine}"
-        self.launch(name, "ip", "netns", "exec", f"m{machine}", self.binary, "serve", "--config", self.work / f"{name}.toml")
+        serve = ["serve", "--config", self.work / f"{name}.toml", *([] if self.tls_only else ["--insecure=plaintext"])]
+        self.launch(name, "ip", "netns", "exec", f"m{machine}", self.binary, *serve)
 
     def kill(self, machine: int) -> None:
         process = self.processes.pop(f"broker{machine}")
