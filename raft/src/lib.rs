@@ -23,6 +23,6 @@ mod tier;
 pub use offline::{recover, repair, restore, restore_seed, salvage, stopped};
 #[cfg(fuzzing)]
 pub use replication::fuzzing;
-pub use replication::{clock, measure, spans, tls};
+pub use replication::{clock, latest, measure, spans, tls};
 
 use replication::{failure, group, peers, platform};

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use machine::catalog::NodeInfo;
+use raft::latest::Latest;
 use raft::node::Node;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -87,7 +88,7 @@ impl EdgeState {
 
     /// The nodes that can be reached now.
     pub fn live_nodes(&self) -> Arc<Vec<NodeInfo>> {
-        self.node.live_nodes().borrow().clone()
+        self.node.live_nodes().latest()
     }
 
     /// The address of this node, as written into the messages that it accepts.

@@ -86,6 +86,7 @@ async fn resolve(given: &[HostPort], mut learned: watch::Receiver<Vec<HostPort>>
                 continue;
             }
         }
+        #[expect(clippy::disallowed_methods, reason = "the statement takes no other lock")]
         let wanted: BTreeSet<HostPort> = given.iter().chain(learned.borrow().iter()).cloned().collect();
         names.retain(|name, _| wanted.contains(name));
         failing.retain(|name| wanted.contains(name));
@@ -109,7 +110,9 @@ async fn learn(nodes: &Nodes, headers: &Headers, learned: watch::Sender<Vec<Host
             limits::LEARN_EVERY
         } else {
             (complete, has_warned) = (Instant::now(), false);
-            if reached >= learned.borrow().len() {
+            #[expect(clippy::disallowed_methods, reason = "the statement takes no other lock")]
+            let listed = learned.borrow().len();
+            if reached >= listed {
                 continue;
             }
             limits::RELEARN_EVERY

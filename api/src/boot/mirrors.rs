@@ -14,6 +14,7 @@ use machine::catalog::Catalog;
 use machine::mirror::NewMirror;
 use machine::names::ClusterId;
 use proto::admin::{ReadCursorsRequest, ReadQueuesRequest, ReadTopic, SourceQueues};
+use raft::latest::{Latest, TakeLatest};
 use raft::node::{MirrorClient, QueueRead, SourceCursor, SourceFacts, SourceQueue};
 use tokio::sync::watch;
 use wire::secrets_key::SecretsKey;
@@ -47,7 +48,7 @@ impl Sources {
         let link = Arc::new(Link::new(mirror, self.key.as_deref())?);
         links.insert(mirror.name.clone(), link.clone());
         // A last call for a deleted mirror must not leave it there.
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         links.retain(|name, _| catalog.mirrors.contains_key(name));
         Ok(link)
     }
@@ -56,7 +57,7 @@ impl Sources {
     pub async fn forget_deleted(self: Arc<Self>) {
         let mut changes = self.catalog.clone();
         while changes.changed().await.is_ok() {
-            let catalog = changes.borrow_and_update().clone();
+            let catalog = changes.take_latest();
             let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
             links.retain(|name, _| catalog.mirrors.contains_key(name));
         }
@@ -68,7 +69,7 @@ impl MirrorClient for Sources {
         Box::pin(async move {
             let source = self.link(link)?;
             if let Some(rocketmq) = &source.rocketmq {
-                let catalog = self.catalog.borrow().clone();
+                let catalog = self.catalog.latest();
                 return rocketmq.describe(link, &catalog).await;
             }
             let described = source.describe(&link.topics, &link.groups).await?;
@@ -110,7 +111,7 @@ impl MirrorClient for Sources {
         Box::pin(async move {
             let source = self.link(link)?;
             if let Some(rocketmq) = &source.rocketmq {
-                let catalog = self.catalog.borrow().clone();
+                let catalog = self.catalog.latest();
                 return rocketmq.read(queues, max_bytes, catalog).await;
             }
             if source.must_ask_nodes(Instant::now())
@@ -131,7 +132,7 @@ impl MirrorClient for Sources {
             source.note_answer(&endpoint, &read.topics);
             link.check_source(cluster_of(&read.cluster_id)?)?;
             let topics = read.topics;
-            let catalog = self.catalog.borrow().clone();
+            let catalog = self.catalog.latest();
             let names: Vec<String> = request.topics.into_iter().map(|topic| topic.topic).collect();
             // Each record is decoded and its checksum computed, which takes a while for many.
             let converted = tokio::task::spawn_blocking(move || -> Vec<QueueRead> {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use proto::v2::{Code, Message};
+use raft::latest::Latest;
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -49,7 +50,7 @@ impl Load {
         let order = format!("order-{number}");
         let mut acked = Vec::new();
         let mut turn = number;
-        while !*self.stop.borrow() {
+        while !self.stop.latest() {
             let message = message_with("orders", &format!("{order}:{}", acked.len()), |system| {
                 system.message_group = Some(order.clone());
             });

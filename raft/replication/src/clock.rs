@@ -31,6 +31,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::latest::Latest;
 use crate::limits::{CLOCK_COMPARED_WITHIN, CLOCK_RETURNED_FOR, CLOCK_SET_ALONE_FOR};
 use crate::platform;
 
@@ -347,7 +348,7 @@ pub fn has_returned() -> bool {
 
 /// Whether the clock has started with a doubtful time, and waits for that of a peer.
 pub fn awaits_peer() -> bool {
-    !*platform::process_clock().compared.borrow()
+    !platform::process_clock().compared.latest()
 }
 
 /// Waits until a doubtful time was compared with that of a peer. A leader has a quorum, so it soon hears of one.
@@ -365,7 +366,7 @@ pub fn set_synchronized() {
 
 /// Whether the clock is ready for the first frame.
 pub fn is_synchronized() -> bool {
-    *platform::process_clock().synchronized.borrow()
+    platform::process_clock().synchronized.latest()
 }
 
 /// Waits until the clock is ready for the first frame.

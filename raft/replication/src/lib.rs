@@ -12,6 +12,7 @@ pub mod failure;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 pub mod group;
+pub mod latest;
 pub mod limits;
 pub mod measure;
 pub mod peers;

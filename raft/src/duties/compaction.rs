@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use crate::clock;
 use crate::duties::condition_log::ConditionLog;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::{COMPACTION_FOUND_AT_ONCE, COMPACTION_PAUSE, COMPACTION_REST_FACTOR};
 use crate::node::{NodeInner, unexpected};
 use crate::requests::ask::{AskError, blocking};
@@ -100,7 +101,7 @@ pub(crate) async fn keep_compacting(node: Arc<NodeInner>, group: Group) {
             counters.rests(None);
             continue;
         }
-        let catalog = node.catalog.borrow().clone();
+        let catalog = node.catalog.latest();
         let queues = compacted_queues(&catalog, group.id);
         cleaned.retain(|queue, _| queues.contains_key(queue));
         counters.rests(failing_since_ms(&cleaned));

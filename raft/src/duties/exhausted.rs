@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::EXHAUSTED_SCAN_MAX;
 use crate::node::NodeInner;
 use crate::routing::route::Leader;
@@ -45,7 +46,7 @@ async fn dead_letter_exhausted(
     group: &Group,
     after: Option<(ConsumerGroupId, QueueKey)>,
 ) -> Option<(ConsumerGroupId, QueueKey)> {
-    let catalog = node.catalog.borrow().clone();
+    let catalog = node.catalog.latest();
     let rules = rules_of(&catalog, group.id);
     let max_attempts = |consumer| rules.get(&consumer).map(|(max_attempts, _)| *max_attempts);
     let (exhausted, scanned_to) =

@@ -15,6 +15,7 @@ use machine::outcome::Outcome;
 use tokio::time::Instant;
 
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::{LEFTOVER_IDS_AT_ONCE, LEFTOVERS_DELETED_AT_ONCE};
 use crate::node::{NodeInner, unexpected};
 use crate::routing::route::Leader;
@@ -54,7 +55,7 @@ impl Search {
     async fn step(&mut self, node: &NodeInner, group: &Group) {
         let Some(meta) = node.groups.get(RaftGroupId::META) else { return };
         if self.reached.is_none() {
-            let version = node.catalog.borrow().version;
+            let version = node.catalog.latest().version;
             if self.started.is_some_and(|(seen, at)| seen == version && at.elapsed() < SEARCH_EVERY) {
                 return;
             }

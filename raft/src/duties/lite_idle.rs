@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::{LITE_LOOKS_A_TICK, LITE_LOOKS_AT_ONCE};
 use crate::node::NodeInner;
 use crate::routing::route::Leader;
@@ -42,7 +43,7 @@ pub(crate) async fn keep_expiring(node: Arc<NodeInner>, group: Group) {
 
 /// Checks some lite topics after `after`, and proposes to delete the idle ones. Returns the last one checked.
 async fn look(node: &NodeInner, group: &Group, after: Option<(TopicId, u64)>) -> Option<(TopicId, u64)> {
-    let (catalog, now_ms) = (node.catalog.borrow().clone(), clock::sure_ms());
+    let (catalog, now_ms) = (node.catalog.latest(), clock::sure_ms());
     let idle_ms: BTreeMap<TopicId, u64> = catalog
         .topics
         .values()

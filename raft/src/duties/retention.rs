@@ -35,6 +35,7 @@ use crate::duties::queue_bytes::Sizes;
 use crate::duties::segments::{DELETE_LOOK_EVERY, keep_deleting};
 use crate::duties::space::DiskLevel;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::{PINNED_REST_FACTOR, QUEUES_AT_ONCE, RELOCATE_BYTES_AT_ONCE, RELOCATE_PAUSE};
 use crate::node::NodeInner;
 use crate::requests::confirmed_catalog::ConfirmedCatalog;
@@ -179,7 +180,7 @@ impl RetentionPass {
     /// Trims messages that are too old for their topic, and all that were stored before `at_least_ms`. Compacted topics
     /// keep theirs, unless they have a retention of their own. Tiered topics keep theirs for their whole retention.
     async fn trim(&self, at_least_ms: u64) -> Result<(), RetentionError> {
-        let catalog = self.node.catalog.borrow().clone();
+        let catalog = self.node.catalog.latest();
         let default_ms = self.node.options.tuning.retention.keep.as_millis() as u64;
         let now_ms = clock::now_ms();
         let (topics, tiered) = {
@@ -251,7 +252,7 @@ impl RetentionPass {
 
     /// Trims the queues of topics that exceed their size limit.
     async fn trim_topics_by_bytes(&self) -> Result<(), RetentionError> {
-        let catalog = self.node.catalog.borrow().clone();
+        let catalog = self.node.catalog.latest();
         let bounded = catalog.topics.values().filter_map(|topic| {
             let bytes = topic.settings.retention_bytes? / topic.queues.len() as u64;
             Some(topic.queues_of(self.group.id).map(move |queue| (topic, queue, bytes)))
@@ -281,7 +282,7 @@ impl RetentionPass {
             tracing::debug!(?queue, ?outcome, "queue not trimmed");
             return;
         };
-        let catalog = self.node.catalog.borrow().clone();
+        let catalog = self.node.catalog.latest();
         let topic = catalog.topics.values().find(|topic| topic.id == queue.topic);
         let topic = topic.map_or("?", |topic| &topic.name);
         tracing::debug!(topic, queue = queue.number, first, "queue trimmed");

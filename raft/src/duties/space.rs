@@ -15,6 +15,7 @@ use machine::request::RequestError;
 use store::disk::{Disk, DiskSpace, LOST_AND_FOUND};
 use tokio::sync::watch;
 
+use crate::latest::Latest;
 use crate::node::NodeInner;
 use crate::node::options::DiskMarks;
 
@@ -116,7 +117,7 @@ impl Space {
 
     /// The usage of this node's disk at the last check.
     pub(crate) fn own(&self) -> DiskStatus {
-        *self.own.borrow()
+        self.own.latest()
     }
 
     /// The usage of this node's disk, with notification of changes.

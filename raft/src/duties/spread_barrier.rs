@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::group::Group;
+use crate::latest::TakeLatest;
 use crate::limits::CLEARINGS_AT_ONCE;
 use crate::node::NodeInner;
 use crate::requests::ask::Source;
@@ -71,7 +72,7 @@ pub(crate) async fn keep_clearing(node: Arc<NodeInner>, group: Group) {
     let (mut known, mut asked) = (Known::default(), Asked::default());
     let mut changes = node.catalog.clone();
     while ticks.next().await {
-        let catalog = changes.borrow_and_update().clone();
+        let catalog = changes.take_latest();
         if catalog.version != known.version {
             known = Known::of(&catalog, group.id);
         }

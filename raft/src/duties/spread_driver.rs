@@ -22,6 +22,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::clock;
 use crate::group::Group;
+use crate::latest::{Latest, TakeLatest};
 use crate::node::{NodeInner, unexpected};
 use crate::requests::ask::Source;
 use crate::routing::route::Leader;
@@ -45,7 +46,7 @@ pub(crate) async fn keep_spreading(node: Arc<NodeInner>, meta: Group) {
             let begun: Vec<Topic> = match matches!(node.leader(meta.id), Leader::Here) {
                 false => Vec::new(),
                 true => {
-                    let known = catalog.borrow_and_update();
+                    let known = catalog.take_latest();
                     let begun = known.topics.values().filter(|topic| topic.mapping.spreading.is_some());
                     begun.cloned().collect()
                 }
@@ -113,7 +114,7 @@ impl NodeInner {
 
     /// See [`crate::node::Topics::cancel_spread`].
     pub(crate) async fn cancel_spread(&self, name: &str, deadline: Instant) -> Result<Topic, RequestError> {
-        let topic = self.catalog.borrow().clone().topics.get(name).cloned();
+        let topic = self.catalog.latest().topics.get(name).cloned();
         let topic = topic.ok_or_else(|| Rejection::TopicNotFound { name: name.to_owned() })?;
         let Some(step) = topic.mapping.spreading else { return Ok(topic) };
         let why = "an operator cancelled it".to_owned();
@@ -128,7 +129,7 @@ impl NodeInner {
         deadline: Instant,
     ) -> Result<Vec<(String, u64)>, RequestError> {
         let Some(step) = topic.mapping.steps.last() else { return Ok(Vec::new()) };
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         let fifo = || catalog.consumers.values().filter(|consumer| consumer.fifo);
         let consumers: Vec<ConsumerGroupId> = fifo().map(|consumer| consumer.id).collect();
         let mut behind: Vec<(String, u64, bool)> =
@@ -170,7 +171,7 @@ impl NodeInner {
         if topic.mapping.generation == 0 && topic.mapping.spreading.is_none() {
             return Ok(());
         }
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         if !catalog.consumers.values().any(|known| known.id == consumer && known.fifo) {
             return Ok(());
         }

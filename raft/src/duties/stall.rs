@@ -6,6 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::group::Group;
 use crate::group::stall::{StallWatch, is_stall};
+use crate::latest::Latest;
 use crate::limits::{LOG_STALL_IDLE_LOOK_EVERY, LOG_STALL_LOOK_EVERY, LOG_STALL_PAUSE};
 use crate::node::NodeInner;
 
@@ -20,7 +21,7 @@ pub(crate) async fn keep_looking(node: Arc<NodeInner>, group: Group) {
         let committed = group.store.log().committed().map(|entry| entry.index);
         // The index that waiting tasks were notified of. The log records a sync on the disk before it notifies them,
         // and a stalled disk may finish the sync but delay that record.
-        let durable = *durable.borrow();
+        let durable = durable.latest();
         let lasts = watch.look(durable, committed, Instant::now());
         let moves = lasts.is_zero();
         let has_changed = std::mem::replace(&mut seen, committed) != committed;

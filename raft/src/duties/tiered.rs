@@ -16,6 +16,7 @@ use crate::duties::pinned::pinned_page;
 use crate::duties::retention::{RetentionError, RetentionPass, log_time_of};
 use crate::duties::space::DiskLevel;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::QUEUES_AT_ONCE;
 use crate::tier::store::TierError;
 
@@ -52,7 +53,7 @@ impl RetentionPass {
             return Ok(());
         }
         // Topics with delays and compacted ones pin all of their records. No pack has them, if the topic is not tiered.
-        let catalog = self.node.catalog.borrow().clone();
+        let catalog = self.node.catalog.latest();
         let others = catalog
             .topics
             .values()

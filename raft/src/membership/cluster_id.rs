@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
 use crate::group::rejoin::Loss;
+use crate::latest::Latest;
 use crate::node::NodeInner;
 use crate::platform;
 
@@ -58,7 +59,7 @@ impl NodeInner {
                 return;
             }
             // A new cluster gets its id when it is founded.
-            if self.leads_meta() && !self.catalog.borrow().groups.is_empty() {
+            if self.leads_meta() && !self.catalog.latest().groups.is_empty() {
                 self.create_cluster_id(Instant::now() + CREATE_WITHIN).await;
             }
         }
@@ -80,7 +81,7 @@ impl NodeInner {
     /// Creates the cluster's id, unless it has one or its feature level is too low. Only for the leader of `meta`: its
     /// catalog is complete.
     pub(crate) async fn create_cluster_id(&self, deadline: Instant) {
-        if !self.knows(FeatureLevel::CLUSTER_ID) || self.catalog.borrow().cluster_id.is_some() {
+        if !self.knows(FeatureLevel::CLUSTER_ID) || self.catalog.latest().cluster_id.is_some() {
             return;
         }
         let create = MetaAction::SetClusterId(ClusterId(platform::random()));

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use wire::zones::{Located, VOTERS_MAX, choose_voters, spread};
 
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::membership::founders::can_found;
 use crate::membership::lost::status_of;
 use crate::membership::members::located;
@@ -132,7 +133,7 @@ impl NodeInner {
         status: &ClusterStatus,
         lost: &GroupStatus,
     ) -> Result<Successor, RequestError> {
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         if catalog.last_group() >= BROKER_GROUPS_MAX {
             return least_used(&catalog, status).ok_or(RequestError::NoLeader { group: lost.group });
         }
@@ -170,7 +171,7 @@ impl NodeInner {
 
     /// Whether a broker group was given up.
     pub(crate) fn is_retired(&self, group: RaftGroupId) -> bool {
-        self.catalog.borrow().retired.contains_key(&group)
+        self.catalog.latest().retired.contains_key(&group)
     }
 
     /// Takes this node's replicas of retired broker groups out of service. Their data stays.
@@ -204,7 +205,7 @@ impl NodeInner {
         // A group with the voters of `meta` has no quorum without a node that knows of its retirement.
         let of_meta = self.groups.get(RaftGroupId::META).map(|meta| meta.voters());
         let is_alike = |group: &Group| {
-            !self.catalog.borrow().placements.contains_key(&group.id) && Some(group.voters()) == of_meta
+            !self.catalog.latest().placements.contains_key(&group.id) && Some(group.voters()) == of_meta
         };
         if !self.groups.values().all(is_alike) {
             self.unless_stopped(caught_up).await;

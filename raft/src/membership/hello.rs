@@ -9,6 +9,7 @@ use proto::peer::{HelloRequest, StatusRequest};
 use store::planted::{PlantedBug, planted};
 use tokio::time::timeout;
 
+use crate::latest::Latest;
 use crate::membership::bootstrap::{from_member, stranger, to_member};
 use crate::node::NodeInner;
 use crate::peers::pool::{FORMAT_VERSION, Lane};
@@ -58,7 +59,7 @@ impl NodeInner {
             (Ok(()), Some(caller))
                 if caller.id == NodeId(hello.node) && !planted(PlantedBug::AddressNotLearned) =>
             {
-                self.members.heard_from(caller, &self.catalog.borrow().clone());
+                self.members.heard_from(caller, &self.catalog.latest());
             }
             // A node that was left over from an earlier cluster has no leader.
             (Err(Rejection::OtherCluster), Some(caller))

@@ -25,6 +25,7 @@ use wire::zones::{Located, next_vote};
 
 use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
+use crate::latest::Latest;
 use crate::membership::lost::{lost, status_of};
 use crate::membership::members::located;
 use crate::membership::{former, identity};
@@ -100,7 +101,7 @@ impl NodeInner {
             return;
         }
         // Deletes the old data first: a node that has joined does not run this again.
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         if let Err(error) = former::delete_replaced(&identity::former(&self.options.data), &catalog) {
             tracing::warn!(%error, "cannot delete the data from before this node was removed");
         }
@@ -218,7 +219,7 @@ impl NodeInner {
         predecessors: &[NodeId],
         is_led: impl Fn(RaftGroupId) -> bool,
     ) -> Result<(), RequestError> {
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         for (group, placement) in catalog.placements.iter().filter(|(group, _)| is_led(**group)) {
             if !placement.contains(&self.id) && predecessors.iter().any(|id| placement.contains(id)) {
                 let place = MetaAction::Place { group: *group, node: self.id, placed: true };

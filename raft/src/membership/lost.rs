@@ -10,6 +10,7 @@ use machine::request::RequestError;
 use tokio::time::{Instant, sleep};
 
 use crate::group::rejoin::ROLE_REJOINING;
+use crate::latest::Latest;
 use crate::node::{ClusterStatus, GroupStatus, NodeInner};
 use crate::routing::route::{Leader, invalid};
 
@@ -107,7 +108,7 @@ impl NodeInner {
     /// The broker groups that new queues must avoid: those that have no leader even after the time of an election.
     pub(crate) async fn leaderless_groups(&self, deadline: Instant) -> Vec<RaftGroupId> {
         let until = within(ELECTION_WITHIN, deadline);
-        let mut groups = self.catalog.borrow().groups.clone();
+        let mut groups = self.catalog.latest().groups.clone();
         loop {
             groups.retain(|group| !self.seems_led(*group));
             if groups.is_empty() || Instant::now() >= until {

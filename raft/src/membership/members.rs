@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use wire::zones::Located;
 
 use crate::group::{Group, GroupSetup};
+use crate::latest::{Latest, TakeLatest};
 use crate::membership::identity::Identity;
 use crate::node::NodeInner;
 use crate::peers::watch::PeerWatch;
@@ -188,7 +189,7 @@ impl NodeInner {
         watch.begin(self.peers.ids());
         loop {
             let has_id = self.cluster_id.get().is_some();
-            let now = catalog.borrow_and_update().clone();
+            let now = catalog.take_latest();
             let removed = removed_nodes(has_id, &now);
             self.follow(&now, removed, &watch);
             self.open_new_groups(&now).await;
@@ -205,7 +206,7 @@ impl NodeInner {
     /// Whether the cluster has removed a node.
     pub(crate) fn has_removed(&self, node: NodeId) -> bool {
         let has_id = self.cluster_id.get().is_some();
-        removed_nodes(has_id, &self.catalog.borrow()).is_some_and(|removed| removed.contains(&node))
+        removed_nodes(has_id, &self.catalog.latest()).is_some_and(|removed| removed.contains(&node))
     }
 
     /// Updates the known members and the stored identity from the catalog.

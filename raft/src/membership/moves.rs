@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
+use crate::latest::Latest;
 use crate::membership::join::CAUGHT_UP_WITHIN;
 use crate::membership::nodes::refused;
 use crate::node::{GroupStatus, NodeInner};
@@ -64,7 +65,7 @@ impl NodeInner {
     ) -> Result<Move, RequestError> {
         let done = Move { done: true, behind: Some(0) };
         self.must_exist(group)?;
-        let placement = self.catalog.borrow().placements.get(&group).cloned();
+        let placement = self.catalog.latest().placements.get(&group).cloned();
         let Some(placement) = placement else {
             return Err(invalid(format!("{group} is on all nodes: none of its replicas can move")));
         };
@@ -137,7 +138,7 @@ impl NodeInner {
 
     /// Whether a Raft group has a replica on this node. `None` while `meta` does not confirm the placement.
     pub(crate) async fn is_placed_here(&self, group: RaftGroupId) -> Option<bool> {
-        if !self.catalog.borrow().placements.contains_key(&group) {
+        if !self.catalog.latest().placements.contains_key(&group) {
             return Some(true);
         }
         let confirmed = self.confirmed_catalog(Instant::now() + PLACEMENT_WITHIN).await.ok()?;
@@ -150,7 +151,7 @@ impl NodeInner {
     /// may be the one that is needed. Returns whether some replicas must be checked again.
     pub(crate) async fn mark_moved_replicas(&self) -> bool {
         self.retire_replicas();
-        let own = self.catalog.borrow().clone();
+        let own = self.catalog.latest();
         if self.moved_elsewhere(&own).is_empty() {
             return false;
         }

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use wire::zones::{Located, VOTERS_MAX, choose_voters, fatal, spread, survives};
 
 use crate::duties::space::DiskLevel;
+use crate::latest::Latest;
 use crate::membership::founders::{can_found, check_founders};
 use crate::membership::members::located;
 use crate::node::{ClusterStatus, NodeInner};
@@ -36,7 +37,7 @@ impl NodeInner {
     /// See [`crate::node::Cluster::remove_node`].
     pub(crate) async fn remove_node(&self, node: NodeId, deadline: Instant) -> Result<Removal, RequestError> {
         let is_member = self.members.known().iter().any(|info| info.id == node);
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         let mut groups = self.all_groups();
         groups.retain(|group| catalog.is_in_placement(node, *group));
         let mut removal = Removal { groups: groups.len() as u32, ..Removal::default() };
@@ -72,7 +73,7 @@ impl NodeInner {
     /// Removes a node without replicas from the cluster. A node that `meta` does not know yet is registered first,
     /// because `meta` remembers the removal only of nodes that it knew.
     pub(crate) async fn remove_member(&self, node: NodeId, deadline: Instant) -> Result<(), RequestError> {
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         let is_known = catalog.nodes.contains_key(&node) || catalog.removed_nodes.contains(&node);
         let found = self.members.known().iter().find(|info| info.id == node).cloned();
         if let Some(info) = found.filter(|_| !is_known) {
@@ -107,7 +108,7 @@ impl NodeInner {
         nodes: Option<Vec<NodeId>>,
         deadline: Instant,
     ) -> Result<Vec<RaftGroupId>, RequestError> {
-        let before = self.catalog.borrow().last_group();
+        let before = self.catalog.latest().last_group();
         let meta = self.group(RaftGroupId::META)?;
         let placed = nodes.is_some();
         if placed {
@@ -172,7 +173,7 @@ impl NodeInner {
             let why = format!("a broker group has one, three or five replicas, not {replicas}");
             return Err(invalid(why));
         }
-        let last = self.catalog.borrow().last_group();
+        let last = self.catalog.latest().last_group();
         let free = BROKER_GROUPS_MAX.saturating_sub(last);
         if !(1..=free).contains(&count) {
             return Err(invalid(format!("the cluster can get 1 to {free} more broker groups, not {count}")));
@@ -202,7 +203,7 @@ impl NodeInner {
         status: &ClusterStatus,
         chosen: &[Vec<NodeId>],
     ) -> Result<Vec<NodeId>, RequestError> {
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         let fills = |id: NodeId| {
             status.disks.iter().any(|(node, disk)| *node == id && disk.level != DiskLevel::Normal)
         };
@@ -364,6 +365,28 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_node_reports_its_status_while_its_peers_come_and_go() {
+        let data = tempfile::tempdir().unwrap();
+        let node = Node::start(alone(data.path())).await.unwrap();
+        node.ready(test_deadline()).await.unwrap();
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let second = info(2, &silent.local_addr().unwrap().to_string());
+        let admit = MetaAction::AdmitNode { node: second, above: NodeId(1) };
+        node.inner.change(admit, test_deadline()).await.unwrap();
+        until("node 2 is no peer", || !node.inner.peers.ids().is_empty()).await;
+        let (reporting, watching) = (node.inner.clone(), node.inner.clone());
+        let reports = std::thread::spawn(move || (0..50_000).for_each(|_| drop(reporting.own_status())));
+        let peers = std::thread::spawn(move || {
+            while !reports.is_finished() {
+                watching.presence.up(NodeId(2));
+                watching.presence.down(NodeId(2), false);
+            }
+        });
+        until("the node is frozen", || peers.is_finished()).await;
+        node.drain(test_deadline()).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_node_that_joined_again_while_it_was_removed_leaves_no_replica() {
         let data = tempfile::tempdir().unwrap();
         let node = Node::start(alone(data.path())).await.unwrap();
@@ -376,7 +399,7 @@ mod tests {
             .change(MetaAction::AdmitNode { node: second, above: NodeId(1) }, test_deadline())
             .await
             .unwrap();
-        let both = || inner.catalog.borrow().nodes.len() == 2 && inner.members.known().len() == 2;
+        let both = || inner.catalog.latest().nodes.len() == 2 && inner.members.known().len() == 2;
         until("two nodes are not registered", both).await;
         let group = RaftGroupId(1);
         let has_replica = || MembershipView::of(inner.group(group).unwrap(), NodeId(2)).has(NodeId(2));

@@ -11,6 +11,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep};
 
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::READY_LAG_ENTRIES_MAX;
 use crate::node::NodeInner;
 
@@ -68,7 +69,7 @@ impl NodeInner {
         if let Some(address) = self.members.rival() {
             return Err(NotReady::Rival(address));
         }
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         // Not the groups that are only on other nodes: load balancers leave out a node that is not ready, and the loss of one
         // of these groups would take away every node of the cluster.
         let own = catalog.groups.iter().copied().filter(|group| catalog.is_in_placement(self.id, *group));

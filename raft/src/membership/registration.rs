@@ -12,6 +12,7 @@ use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
 use tokio::time::Instant;
 
+use crate::latest::TakeLatest;
 use crate::membership::leadership::HEARD_OF_WITHIN;
 use crate::node::NodeInner;
 
@@ -31,10 +32,8 @@ impl NodeInner {
         let mut leads_since = None;
         while !self.is_stopping() {
             let own = self.for_catalog(self.own());
-            let (known, groups) = {
-                let catalog = catalog.borrow_and_update();
-                (catalog.nodes.get(&self.id) == Some(&own), !catalog.groups.is_empty())
-            };
+            let now = catalog.take_latest();
+            let (known, groups) = (now.nodes.get(&self.id) == Some(&own), !now.groups.is_empty());
             if known && groups {
                 if own == self.own() {
                     // The catalog may be old. Its later entries can name an address that this node has left again.
@@ -70,7 +69,6 @@ impl NodeInner {
                 && let Err(error) = self.change(change, deadline).await
             {
                 tracing::debug!(%error, "cannot register yet");
-                continue;
             }
             let pause = if groups { LOOK_EVERY } else { FOUNDING_LOOK_EVERY };
             let _ = tokio::time::timeout(pause, catalog.changed()).await;

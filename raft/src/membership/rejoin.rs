@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::group::Group;
 use crate::group::rejoin::{Leadership, Loss, ROLE_REJOINING};
+use crate::latest::Latest;
 use crate::membership::bootstrap::Reminder;
 use crate::node::NodeInner;
 use crate::peers::pool::Lane;
@@ -84,7 +85,7 @@ impl NodeInner {
             }
             let others = self.other_replicas(group.id).await;
             let own = view(self.id, &self.replica_status(group));
-            let placement = self.catalog.borrow().placements.get(&group.id).cloned();
+            let placement = self.catalog.latest().placements.get(&group.id).cloned();
             // If the only voter is an earlier image, only a node without a vote has the later entries.
             let is_alone = own.voters == [self.id] && others.iter().all(|view| view.last <= own.last);
             let all =

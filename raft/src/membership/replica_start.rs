@@ -16,6 +16,7 @@ use wire::zones::{Located, alternate};
 
 use crate::group::Group;
 use crate::group::rejoin::Loss;
+use crate::latest::Latest;
 use crate::membership::members::located;
 use crate::node::NodeInner;
 
@@ -69,7 +70,7 @@ impl NodeInner {
     /// peer would reject it. It first asks `meta`: the group may have moved or been given up, and this process may be a clone.
     async fn resume(&self, group: &Group) {
         group.until_initialized().await;
-        let is_placed = self.catalog.borrow().placements.contains_key(&group.id);
+        let is_placed = self.catalog.latest().placements.contains_key(&group.id);
         let is_alone = is_placed && group.voters() == [self.id];
         let has_peers = self.members.known().len() > 1;
         if is_alone && has_peers && !self.until_confirmed_catalog().await.is_in_placement(self.id, group.id) {
@@ -84,7 +85,7 @@ impl NodeInner {
     /// Whether a replica that answers has a later log, with other voters. Then this one is an image from the time when it was the
     /// only voter.
     async fn has_other_voters_now(&self, group: &Group) -> bool {
-        let placement = self.catalog.borrow().placements.get(&group.id).map(|nodes| nodes.len());
+        let placement = self.catalog.latest().placements.get(&group.id).map(|nodes| nodes.len());
         if placement == Some(1) {
             return false;
         }
@@ -98,7 +99,7 @@ impl NodeInner {
             None if planted(PlantedBug::EmptyReplicaFounds) => return self.inferred_founders(group).await,
             ticket => ticket?,
         };
-        let is_placed = self.catalog.borrow().placements.contains_key(&group.id);
+        let is_placed = self.catalog.latest().placements.contains_key(&group.id);
         if is_placed && !may_found(&voters, self.until_confirmed_catalog().await.placements.get(&group.id)) {
             return None;
         }
@@ -111,7 +112,7 @@ impl NodeInner {
 
     /// A planted bug: an empty founder takes its group for new if no replica that answers has entries.
     async fn inferred_founders(&self, group: &Group) -> Option<Vec<NodeInfo>> {
-        let named = self.catalog.borrow().founders.get(&group.id).cloned()?;
+        let named = self.catalog.latest().founders.get(&group.id).cloned()?;
         let is_empty = group.recovery.loss() == Some(Loss::Everything);
         let is_silent = self.other_replicas(group.id).await.iter().all(|view| view.last.is_none());
         (is_empty && is_silent && named == [self.id]).then(|| vec![self.own()])

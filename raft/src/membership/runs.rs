@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use store::planted::{PlantedBug, planted};
 
 use crate::group::{Group, history, rejoin};
+use crate::latest::{Latest, TakeLatest};
 use crate::membership::identity::{GROUPS, Identity};
 use crate::node::{NodeInner, NodeOptions, StartError};
 use crate::peers::runs::{KnownRuns, Run};
@@ -167,13 +168,13 @@ impl NodeInner {
         loop {
             // Also when the node stops: then an image that was taken while it ran is a copy of an earlier file.
             let runs_on = self.unless_stopped(changes.changed()).await.is_some();
-            if changes.borrow().outdated_by.is_some() {
+            if changes.peek(|known| known.outdated_by.is_some()) {
                 if !std::mem::take(&mut is_trusted) {
                     self.doubt_replicas();
                 }
                 runs.renew();
             }
-            let (data, stored) = (self.options.data.clone(), Stored::of(&changes.borrow_and_update()));
+            let (data, stored) = (self.options.data.clone(), Stored::of(&changes.take_latest()));
             let _ = platform::spawn_blocking(move || record(&data, stored)).await;
             if !runs_on {
                 return;

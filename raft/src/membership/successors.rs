@@ -18,6 +18,7 @@ use wire::zones::{Located, next_vote_after_removal, spread};
 
 use crate::duties::space::DiskLevel;
 use crate::group::rejoin::ROLE_REJOINING;
+use crate::latest::Latest;
 use crate::membership::join::is_caught_up;
 use crate::membership::members::located;
 use crate::membership::moves::is_moving;
@@ -165,7 +166,7 @@ impl NodeInner {
             // An earlier attempt has chosen it.
             return Some(*node);
         }
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         let replicas = |id: NodeId| catalog.placements.values().filter(|nodes| nodes.contains(&id)).count();
         let is_full =
             |id: NodeId| status.disks.iter().any(|(node, disk)| *node == id && disk.level > DiskLevel::Warn);

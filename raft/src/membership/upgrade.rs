@@ -8,24 +8,25 @@ use machine::outcome::Outcome;
 use machine::request::RequestError;
 use tokio::time::Instant;
 
+use crate::latest::Latest;
 use crate::node::{NodeInner, unexpected};
 use crate::routing::route::invalid;
 
 impl NodeInner {
     /// See [`crate::node::Cluster::is_outdated`].
     pub(crate) fn is_outdated(&self) -> bool {
-        let level = self.catalog.borrow().feature_level;
+        let level = self.catalog.latest().feature_level;
         self.options.reads_up_to.falls_short_of(level).is_some()
     }
 
     /// Whether the cluster has reached a feature level, so that all nodes can read its formats.
     pub(crate) fn knows(&self, level: FeatureLevel) -> bool {
-        level <= self.catalog.borrow().feature_level
+        level <= self.catalog.latest().feature_level
     }
 
     /// Fails if the cluster has not reached a feature level.
     pub(crate) fn needs(&self, level: FeatureLevel) -> Result<(), RequestError> {
-        let now = self.catalog.borrow().feature_level;
+        let now = self.catalog.latest().feature_level;
         match level <= now {
             true => Ok(()),
             false => Err(invalid(format!(
@@ -40,7 +41,7 @@ impl NodeInner {
         to: Option<FeatureLevel>,
         deadline: Instant,
     ) -> Result<FeatureLevel, RequestError> {
-        let now = self.catalog.borrow().feature_level;
+        let now = self.catalog.latest().feature_level;
         let to = match (to, self.read_by_all(to).await) {
             (_, Err(why)) => return Err(invalid(why)),
             (to, Ok(all)) => to.unwrap_or(all.max(now)),
@@ -86,7 +87,7 @@ impl NodeInner {
     /// Raises a new cluster to the highest level that all nodes can read, because it has no data for older versions.
     /// Returns whether it is at that level. It is not while a node does not answer.
     pub(crate) async fn begin_at_newest_level(&self, deadline: Instant) -> bool {
-        let now = self.catalog.borrow().feature_level;
+        let now = self.catalog.latest().feature_level;
         if self.options.reads_up_to <= now {
             return true;
         }

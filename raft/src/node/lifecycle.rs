@@ -16,6 +16,7 @@ use crate::duties::tick;
 use crate::failure::Failure;
 use crate::group::snapshot::pace::Pace;
 use crate::group::{Group, GroupOpenError, GroupSetup};
+use crate::latest::Latest;
 use crate::limits::{PEER_EVENTS_QUEUED_MAX, READING_KIB_MAX};
 use crate::membership::members::Members;
 use crate::membership::{cluster_id, hello, identity, runs};
@@ -108,7 +109,7 @@ pub(crate) async fn start(mut options: NodeOptions) -> Result<Node, StartError> 
         };
         groups.add(Group::open(setup).await?);
     }
-    let level = catalog.borrow().feature_level;
+    let level = catalog.latest().feature_level;
     if let Some(why) = options.reads_up_to.falls_short_of(level) {
         return Err(StartError::Options(why));
     }

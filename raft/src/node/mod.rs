@@ -77,6 +77,7 @@ use crate::duties::space::Space;
 use crate::failure::Failure;
 use crate::group::Group;
 use crate::group::snapshot::pace::Pace;
+use crate::latest::Latest;
 use crate::membership::members::Members;
 use crate::peers::clocks::PeerClocks;
 use crate::peers::liveness::Presence;
@@ -232,7 +233,7 @@ impl Node {
 
     /// The catalog, as far as this node has applied it.
     pub fn catalog(&self) -> Arc<Catalog> {
-        self.inner.catalog.borrow().clone()
+        self.inner.catalog.latest()
     }
 
     /// Notifies of every change of the catalog.

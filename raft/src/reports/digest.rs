@@ -7,6 +7,7 @@ use machine::request::RequestError;
 use proto::peer;
 use tokio::time::{Instant, timeout_at};
 
+use crate::latest::Latest;
 use crate::limits::DIGEST_TIME_MAX;
 use crate::node::NodeInner;
 use crate::peers::pool::Lane;
@@ -63,7 +64,7 @@ impl NodeInner {
             // Locked until the work ends, even if the caller has stopped waiting.
             let _alone = alone;
             let begun = Instant::now();
-            let digest = group.digest(&mut || Instant::now() < deadline && !*stop.borrow());
+            let digest = group.digest(&mut || Instant::now() < deadline && !stop.latest());
             digest.map(|digest| (digest, begun.elapsed()))
         });
         let (digest, took) = read

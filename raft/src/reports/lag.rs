@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::{
     LAG_CURSORS_AT_ONCE, LAG_KNOWN_MAX, LAG_PAIRS_MAX, LAG_REST_FACTOR, LAG_ROWS_READ_MAX, LAG_WAIT,
 };
@@ -127,7 +128,7 @@ impl LagCache {
 
     /// Starts a walk if one is due. Returns the remembered rows.
     fn begin(&self) -> Option<Known> {
-        let rest = self.report.borrow().took * LAG_REST_FACTOR;
+        let rest = self.report.peek(|report| report.took) * LAG_REST_FACTOR;
         let mut walks = self.walks();
         let rested = walks.ended.is_none_or(|ended| ended.elapsed() >= rest);
         if walks.goes_on || !rested {
@@ -165,14 +166,14 @@ impl NodeInner {
         if goes_on {
             let _ = tokio::time::timeout(LAG_WAIT, report.changed()).await;
         }
-        report.borrow().clone()
+        report.latest()
     }
 
     /// Reads all cursors and queues of the broker groups that this node leads. May block on the disk.
     fn walk(&self, known: Known) -> (LagReport, Known) {
         let begun = std::time::Instant::now();
         let mut walk = Walk { known, ..Walk::default() };
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         let mut stuck = StuckSearch::new(clock::now_ms(), &catalog);
         let led = self.groups.values().filter(|group| group.id != RaftGroupId::META && group.serves(self.id));
         for group in led {

@@ -11,6 +11,7 @@ use crate::duties::space::{DiskLevel, DiskStatus};
 use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
 use crate::group::state::{RaftState, Role};
+use crate::latest::Latest;
 use crate::node::NodeInner;
 use crate::peers::pool::Lane;
 use crate::platform;
@@ -194,7 +195,7 @@ impl NodeInner {
             reads_up_to: self.options.reads_up_to.0,
             moved: self.groups.open().filter(|group| group.has_moved()).map(|group| group.id.0).collect(),
             leaders_chosen: self.has_chosen_leaders(),
-            peer_addresses: self.presence.live().borrow().iter().map(|info| info.peer.clone()).collect(),
+            peer_addresses: self.presence.live().latest().iter().map(|info| info.peer.clone()).collect(),
             unreached: self
                 .peers
                 .ids()
@@ -235,7 +236,7 @@ impl NodeInner {
         let (programs, answers): (Vec<_>, Vec<_>) =
             futures::future::join_all(asked).await.into_iter().unzip();
         let programs = programs.into_iter().flatten().collect();
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         let status = |id: RaftGroupId| {
             let placed = catalog.placements.get(&id).map(|placement| placement.iter().copied().collect());
             GroupStatus { placed, ..group_status(id, &answers) }

@@ -12,6 +12,7 @@ use machine::request::{NewConsumerGroup, NewTopic, Rejection, RequestError};
 use machine::settings::{GroupChange, TopicSettings};
 use tokio::time::Instant;
 
+use crate::latest::Latest;
 use crate::node::{NodeInner, unexpected};
 use crate::routing::route::invalid;
 
@@ -78,7 +79,7 @@ impl NodeInner {
     }
 
     pub(crate) async fn delete_topic(&self, name: &str, deadline: Instant) -> Result<(), RequestError> {
-        let topic = self.catalog.borrow().topics.get(name).cloned();
+        let topic = self.catalog.latest().topics.get(name).cloned();
         let topic = topic.ok_or_else(|| Rejection::TopicNotFound { name: name.to_owned() })?;
         let command = command::encode_delete_topic(topic.id);
         // Leaders of older versions do not complete an interrupted deletion, and retention never deletes messages of a
@@ -131,7 +132,7 @@ impl NodeInner {
     }
 
     pub(crate) async fn delete_consumer(&self, name: &str, deadline: Instant) -> Result<(), RequestError> {
-        let consumer = self.catalog.borrow().consumers.get(name).cloned();
+        let consumer = self.catalog.latest().consumers.get(name).cloned();
         let consumer = consumer.ok_or_else(|| Rejection::ConsumerNotFound { name: name.to_owned() })?;
         match self.change(MetaAction::DeleteConsumer { name: name.to_owned() }, deadline).await? {
             Outcome::Consumer(_) | Outcome::Done => {}

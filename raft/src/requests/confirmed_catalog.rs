@@ -21,6 +21,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::clock;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::membership::readiness;
 use crate::node::NodeInner;
 use crate::peers::pool::Lane;
@@ -102,7 +103,7 @@ impl NodeInner {
             || (planted(PlantedBug::RetentionFromStaleCatalog)
                 && !self.group(RaftGroupId::META)?.recovery.bars_votes());
         if trusts_own {
-            return Ok(ConfirmedCatalog { catalog: self.catalog.borrow().clone(), time_ms: clock::now_ms() });
+            return Ok(ConfirmedCatalog { catalog: self.catalog.latest(), time_ms: clock::now_ms() });
         }
         Box::pin(self.confirmed_catalog(Instant::now() + CONFIRM_WAIT_MAX)).await
     }

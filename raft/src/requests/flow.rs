@@ -7,6 +7,7 @@ use machine::catalog::Catalog;
 use machine::names::ConsumerGroupId;
 use tokio::time::{Instant, timeout_at};
 
+use crate::latest::Latest;
 use crate::node::NodeInner;
 
 /// The ids of the paused consumer groups. The catalog has them by name.
@@ -31,7 +32,7 @@ impl Paused {
 impl NodeInner {
     /// Whether a consumer group is paused, as far as this node knows.
     pub(crate) fn is_paused(&self, consumer: ConsumerGroupId) -> bool {
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         self.paused.contains(&catalog, consumer)
     }
 

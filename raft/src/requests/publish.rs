@@ -22,6 +22,7 @@ use machine::request::{Publish, Published, Rejection, RequestError};
 use tokio::time::{Instant, timeout_at};
 
 use crate::clock;
+use crate::latest::Latest;
 use crate::node::{NodeInner, unexpected};
 use crate::requests::ask::Source;
 use crate::routing::route::SubmitLimits;
@@ -48,7 +49,7 @@ impl NodeInner {
         messages: &mut [Publish],
         deadline: Instant,
     ) -> Vec<Answered> {
-        if let Some(mirror) = self.catalog.borrow().mirror_of(topic) {
+        if let Some(mirror) = self.catalog.latest().mirror_of(topic) {
             let (name, mirror) = (&topic.name, &mirror.link.name);
             let why = format!(
                 "topic {name} is a copy of another cluster's, and mirror {mirror} writes it: send to the source, or run \
@@ -126,7 +127,7 @@ impl NodeInner {
             find(catalog).is_none_or(|topic| topic.mapping.generation != before.mapping.generation)
         });
         let _ = timeout_at((Instant::now() + MAPPING_LOOK_EVERY).min(deadline), changed).await;
-        find(&self.catalog.borrow())
+        find(&self.catalog.latest())
     }
 
     /// Answers messages that an earlier mapping has already stored.

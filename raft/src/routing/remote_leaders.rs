@@ -15,6 +15,7 @@ use proto::peer;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::latest::Latest;
 use crate::node::{NodeInner, no_such_group};
 use crate::peers::pool::Lane;
 use crate::routing::route::invalid;
@@ -44,7 +45,7 @@ pub(crate) struct RemoteLeaders {
 impl RemoteLeaders {
     /// The leader of a Raft group, as far as this node knows.
     pub(crate) fn leader(&self, group: RaftGroupId) -> Option<NodeId> {
-        self.known.borrow().get(&group).map(|known| known.leader)
+        self.known.peek(|all| all.get(&group).map(|known| known.leader))
     }
 
     /// Stores the leader that a peer reported, if its term is newer.
@@ -78,7 +79,7 @@ impl NodeInner {
     /// `meta` and all broker groups in ascending order, with or without a replica on this node.
     pub(crate) fn all_groups(&self) -> Vec<RaftGroupId> {
         let mut all: Vec<RaftGroupId> = self.groups.ids().collect();
-        all.extend(self.catalog.borrow().groups.iter().copied());
+        all.extend(self.catalog.latest().groups.iter().copied());
         all.extend(self.members.identity().remote_groups);
         all.retain(|group| !self.is_retired(*group));
         all.sort_unstable();
@@ -90,7 +91,7 @@ impl NodeInner {
     pub(crate) fn must_exist(&self, id: RaftGroupId) -> Result<(), RequestError> {
         match self.groups.get(id).is_some() || self.all_groups().contains(&id) {
             true => Ok(()),
-            false => Err(match self.catalog.borrow().successor_of(id) {
+            false => Err(match self.catalog.latest().successor_of(id) {
                 Some(successor) => invalid(format!("{id} was given up: its queues are in {successor} now")),
                 None => no_such_group(id),
             }),
@@ -99,7 +100,7 @@ impl NodeInner {
 
     /// The nodes with a replica of a Raft group, in ascending order.
     pub(crate) fn placement(&self, group: RaftGroupId) -> Vec<NodeId> {
-        let catalog = self.catalog.borrow().clone();
+        let catalog = self.catalog.latest();
         let members = self.members.known();
         members.iter().map(|info| info.id).filter(|id| catalog.is_in_placement(*id, group)).collect()
     }

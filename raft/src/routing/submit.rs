@@ -9,6 +9,7 @@ use machine::request::RequestError;
 use machine::{MetaAction, MetaCommand, MirrorAction};
 use tokio::time::Instant;
 
+use crate::latest::Latest;
 use crate::node::{NodeInner, unexpected};
 use crate::routing::route::SubmitLimits;
 
@@ -43,7 +44,7 @@ impl NodeInner {
 
     /// The action, with the broker groups that its new queues must avoid. Sends to such a queue would fail, maybe for good.
     async fn avoiding_leaderless(&self, action: MetaAction, deadline: Instant) -> MetaAction {
-        if !self.knows(FeatureLevel::LIFE_CYCLE) || !has_choice(&action, &self.catalog.borrow()) {
+        if !self.knows(FeatureLevel::LIFE_CYCLE) || !has_choice(&action, &self.catalog.latest()) {
             return action;
         }
         match self.leaderless_groups(deadline).await {

@@ -10,6 +10,7 @@ use machine::catalog::{ConsumerGroup, NodeInfo, StartFrom, Topic, TopicType};
 use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::{NewConsumerGroup, NewTopic, Rejection, RequestError};
+use raft::latest::Latest;
 use raft::node::{ClusterStatus, DiskMarks, Node, NodeOptions, Tuning};
 use tokio::time::Instant;
 
@@ -185,7 +186,7 @@ async fn seeds_found_a_cluster_and_others_join_it_under_load() {
     let fifth = crowd.start(4).await;
     assert_eq!(fifth.id(), NodeId(5));
     settled(&[&nodes[0], &fourth, &fifth], &[1, 2, 3, 4, 5]).await;
-    assert_eq!(nodes[0].live_nodes().borrow().len(), 5);
+    assert_eq!(nodes[0].live_nodes().latest().len(), 5);
 
     // Two of five nodes may stop, including the leader.
     let mut nodes = nodes;
@@ -296,7 +297,7 @@ async fn until_live(node: &Node, count: usize) {
     let mut live = node.live_nodes();
     let seen = live.wait_for(|live| live.len() == count);
     let seen = tokio::time::timeout_at(test_deadline(), seen).await.is_ok();
-    assert!(seen, "not {count} nodes answer, but {}", node.live_nodes().borrow().len());
+    assert!(seen, "not {count} nodes answer, but {}", node.live_nodes().latest().len());
 }
 
 /// The voters of a broker group that this node adds.

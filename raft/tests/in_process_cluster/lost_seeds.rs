@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use machine::names::NodeId;
+use raft::latest::Latest;
 use raft::node::{Node, NodeOptions, NotReady};
 use tokio::time::Instant;
 
@@ -70,7 +71,7 @@ async fn two_clusters_of_one_seed_keep_their_messages() {
     let (second, third) = tokio::join!(start_with_one_seed(&crowd, 1), start_with_one_seed(&crowd, 2));
     second.ready(test_deadline()).await.expect("two of three nodes have a leader");
     assert_eq!(first_message(&third).await, "old");
-    let live: Vec<NodeId> = second.live_nodes().borrow().iter().map(|info| info.id).collect();
+    let live: Vec<NodeId> = second.live_nodes().latest().iter().map(|info| info.id).collect();
     assert!(!live.contains(&NodeId(1)), "the first cluster takes the seed for its member");
     assert_eq!(first_message(&again).await, "new");
     let deadline = test_deadline();

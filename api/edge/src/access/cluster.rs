@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use machine::access::{Action, Target};
+use raft::latest::TakeLatest;
 use raft::node::Node;
 
 use super::authorizer::{AccessControl, Authorizer, source};
@@ -104,7 +105,7 @@ impl ClusterAccess {
     /// Waits until the caller lacks a permission that the request requires.
     pub async fn until_refused(&self, caller: &Caller, request: &impl NeedsPermission) -> Fault {
         let mut changes = self.node.catalog_changes();
-        let mut users = changes.borrow_and_update().users.clone();
+        let mut users = changes.take_latest().users.clone();
         loop {
             // This check also covers changes since the first check.
             if let Err(fault) = self.admit(caller, request) {

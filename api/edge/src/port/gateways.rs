@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use greeting::{ASK, Greeting, Health, Purpose, Report};
 use machine::hash::hash64;
+use raft::latest::Latest;
 use raft::node::Node;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -67,7 +68,7 @@ impl Gateways {
     }
 
     async fn report(&self, stream: &mut TcpStream, greeting: &Greeting) -> io::Result<()> {
-        let (live, cluster) = (self.node.live_nodes().borrow().len(), self.node.cluster());
+        let (live, cluster) = (self.node.live_nodes().latest().len(), self.node.cluster());
         let health = match self.node.ready(Instant::now()).await {
             Ok(()) => Health::Ready,
             Err(_) if 2 * live > cluster.members().len() => Health::Unready,

@@ -6,6 +6,7 @@ use edge::caller::Caller;
 use edge::messaging::resolve;
 use futures::future::join_all;
 use machine::names::NodeId;
+use raft::latest::TakeLatest;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -112,7 +113,7 @@ impl Broker {
         let mut live = edge.node.live_nodes();
         let mut asked = BTreeSet::from([edge.node.id()]);
         loop {
-            let nodes: Vec<NodeId> = live.borrow_and_update().iter().map(|node| node.id).collect();
+            let nodes: Vec<NodeId> = live.take_latest().iter().map(|node| node.id).collect();
             let mut is_complete = true;
             for node in nodes {
                 if asked.contains(&node) {

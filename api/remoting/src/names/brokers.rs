@@ -5,6 +5,7 @@ use std::sync::{PoisonError, RwLock};
 
 use edge::state::EdgeState;
 use machine::names::NodeId;
+use raft::latest::TakeLatest;
 use tokio::time::{Instant, timeout};
 
 use crate::broker::neighbours::{Question, Told, ask_others};
@@ -19,7 +20,7 @@ impl Brokers {
     pub async fn keep_current(&self, edge: &EdgeState, own: &str) {
         let mut live = edge.node.live_nodes();
         loop {
-            let nodes = live.borrow_and_update().len();
+            let nodes = live.take_latest().len();
             let told = ask_others(edge, &Question::Address, Instant::now() + NEIGHBOUR_WAIT).await;
             let others = told.into_iter().filter_map(|(node, told)| match told {
                 Told::Address(address) => Some((node, address)),

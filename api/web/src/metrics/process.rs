@@ -3,6 +3,8 @@
 use std::fmt;
 use std::fs;
 
+use raft::latest::Latest;
+
 use super::page::Page;
 use super::scrape::Scrape;
 
@@ -22,7 +24,7 @@ pub(super) fn write(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
         "Nodes of the cluster, including those that are down.",
         scrape.measures.members,
     )?;
-    let live = node.live_nodes().borrow().len();
+    let live = node.live_nodes().latest().len();
     page.gauge("ledgermq_live_nodes", "Nodes that this one can reach, including itself.", live)?;
     let disk = node.reports().disk();
     page.gauge("ledgermq_disk_total_bytes", "Size of the disk, or of disk.quota_bytes.", disk.total_bytes)?;

@@ -64,6 +64,7 @@ use crate::group::snapshot::pace::Pace;
 use crate::group::sql_verdicts::SqlVerdicts;
 use crate::group::stall::Stall;
 use crate::group::wakers::Wakers;
+use crate::latest::Latest;
 use crate::limits::ELECTION_SPREAD_PERCENT;
 use crate::peers::pool::PeerPool;
 use crate::platform;
@@ -137,7 +138,7 @@ impl GroupSetup {
     fn is_sole(&self) -> Box<dyn Fn() -> bool + Send + Sync> {
         let (group, node) = (self.id, self.node);
         let (peers, known) = (self.peers.clone(), self.known.clone());
-        Box::new(move || match known.borrow().placements.get(&group) {
+        Box::new(move || match known.latest().placements.get(&group) {
             Some(placement) => placement.iter().all(|holder| *holder == node),
             None => peers.ids().is_empty(),
         })
@@ -374,11 +375,11 @@ impl Group {
             return None;
         }
         let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        if metrics.current_leader != Some(node.0) {
-            return None;
-        }
-        let term = metrics.vote.leader_id.term;
+        // Raft must not wait for its metrics while this waits for the replica.
+        let term = {
+            let metrics = metrics.borrow_watched();
+            (metrics.current_leader == Some(node.0)).then_some(metrics.vote.leader_id.term)?
+        };
         let applied = self.replica().applied()?;
         (applied.term == term && applied.leader == node.0).then_some(term)
     }

@@ -29,6 +29,8 @@ use store::commit_log::EntryId;
 use store::planted::{PlantedBug, planted};
 use tokio::sync::watch;
 
+use crate::latest::Latest;
+
 /// The role of a replica that must not vote, in status reports.
 pub const ROLE_REJOINING: &str = "rejoining";
 /// If this file exists, the replica must not vote. Its content tells what it has lost.
@@ -110,7 +112,7 @@ impl RecoveryState {
 
     /// What the replica has lost, until it is complete again.
     pub fn loss(&self) -> Option<Loss> {
-        *self.loss.borrow()
+        self.loss.latest()
     }
 
     /// See [`Loss::is_doubt`].

@@ -9,6 +9,7 @@ use machine::names::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::latest::Latest;
 use crate::limits::{CLIENTS_KEPT_MAX, CLIENTS_MAX};
 
 /// A client that is silent for this long is offline. Official clients send a heartbeat every 10 s, the Rust client
@@ -123,7 +124,7 @@ impl Presence {
 
     /// Whether a peer is down, or its machine is silent.
     pub fn is_missed(&self, id: NodeId) -> bool {
-        !self.is_up(id) || self.missed.borrow().contains(&id)
+        !self.is_up(id) || self.missed.peek(|missed| missed.contains(&id))
     }
 
     /// Resolves when a peer goes down or becomes silent, after this call.

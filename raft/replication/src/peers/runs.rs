@@ -22,6 +22,8 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::latest::Latest;
+
 /// A run that answers this long after another one first called is not the rest of a process that has ended.
 const BESIDE_AFTER: Duration = Duration::from_millis(1500);
 
@@ -176,7 +178,7 @@ impl Runs {
 
     /// See [`KnownRuns::tag`].
     pub fn tag(&self) -> Option<u64> {
-        self.known.borrow().tag
+        self.known.peek(|known| known.tag)
     }
 
     /// Records the tag of the cluster that was founded.
@@ -191,8 +193,11 @@ impl Runs {
 
     /// The pass for a call or a greeting to a node.
     pub fn pass(&self, to: NodeId) -> Pass {
-        let known = self.known.borrow();
-        Pass { cluster: known.cluster, from: (self.node, known.own), to: (to, known.of(to)) }
+        self.known.peek(|known| Pass {
+            cluster: known.cluster,
+            from: (self.node, known.own),
+            to: (to, known.of(to)),
+        })
     }
 
     /// Checks the pass of a peer, and admits its run.
@@ -311,9 +316,9 @@ mod tests {
     fn a_node_of_another_cluster_changes_nothing() {
         let runs = runs();
         runs.set_cluster(ClusterId(1));
-        let before = runs.changes().borrow().clone();
+        let before = runs.changes().latest();
         let stranger = Pass { cluster: Some(ClusterId(2)), to: (OWN, run(8, 80)), ..from(run(4, 40)) };
         assert_eq!(runs.check(stranger), Err(Rejection::OtherCluster));
-        assert_eq!(*runs.changes().borrow(), before);
+        assert_eq!(runs.changes().latest(), before);
     }
 }

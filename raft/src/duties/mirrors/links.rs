@@ -16,6 +16,7 @@ use super::reports::LinkReport;
 use super::source::{MirrorClient, SourceQueue};
 use crate::clock;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::MIRROR_QUEUES_AT_ONCE;
 use crate::node::NodeInner;
 use crate::routing::route::invalid;
@@ -47,7 +48,7 @@ pub(crate) async fn keep_looking(node: Arc<NodeInner>, meta: Group) {
     let mut looks: BTreeMap<String, Look> = BTreeMap::new();
     let mut ticks = node.ticks(LOOK_EVERY);
     while ticks.next().await {
-        let catalog = node.catalog.borrow().clone();
+        let catalog = node.catalog.latest();
         if catalog.mirrors.is_empty() && looks.is_empty() {
             continue;
         }
@@ -170,7 +171,7 @@ pub(crate) async fn find_last_topics(
     name: &str,
     deadline: Instant,
 ) -> Result<(), RequestError> {
-    let catalog = node.catalog.borrow().clone();
+    let catalog = node.catalog.latest();
     let mirror = catalog.mirrors.get(name).filter(|mirror| !mirror.paused && !mirror.ended);
     let (Some(mirror), Some(client)) = (mirror, node.mirrors.client()) else { return Ok(()) };
     let (mut refused, deadline) = (Refused::new(), deadline.min(Instant::now() + LAST_LOOK_MAX));

@@ -22,6 +22,7 @@ use super::links::{Behind, behind};
 use super::source::MirrorClient;
 use super::{cursors, queues_of};
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::node::NodeInner;
 use crate::requests::ask::Source;
 
@@ -47,7 +48,7 @@ struct Promoting<'c> {
 pub(crate) async fn keep_promoting(node: Arc<NodeInner>, meta: Group) {
     let mut ticks = node.ticks(LOOK_EVERY);
     while ticks.next().await {
-        let catalog = node.catalog.borrow().clone();
+        let catalog = node.catalog.latest();
         let Some(client) = node.mirrors.client() else { continue };
         if catalog.mirrors.is_empty() || !meta.serves(node.id) {
             continue;
@@ -221,7 +222,7 @@ pub(crate) async fn keep_sealing(node: Arc<NodeInner>, group: Group) {
         if unsealed.is_empty() {
             continue;
         }
-        let catalog = node.catalog.borrow().clone();
+        let catalog = node.catalog.latest();
         let promoted = catalog.topics.values().filter(|topic| {
             // A catalog that is not up to date has a later promotion as a copy that is still written.
             unsealed.contains(&topic.id) && catalog.mirror_of(topic).is_none()

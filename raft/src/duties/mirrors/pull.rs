@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::copying::{Appended, Appends, Copying, Failed, REST, ReadMessages};
 use super::{cursors, is_followed, queues_of};
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::{MIRROR_APPENDS_AT_ONCE, MIRROR_COMMAND_BYTES};
 use crate::node::{NodeInner, unexpected};
 
@@ -33,7 +34,7 @@ pub(crate) async fn keep_pulling(node: Arc<NodeInner>, group: Group) {
     let work = async {
         let (mut running, mut names) = (FuturesUnordered::new(), BTreeSet::new());
         loop {
-            let known = node.catalog.borrow().clone();
+            let known = node.catalog.latest();
             for name in known.mirrors.keys() {
                 if !names.contains(name) && active(&node, &group, name).is_some() {
                     names.insert(name.clone());
@@ -55,7 +56,7 @@ pub(crate) async fn keep_pulling(node: Arc<NodeInner>, group: Group) {
 /// The catalog, if this node must work for the mirror.
 pub(super) fn active(node: &NodeInner, group: &Group, name: &str) -> Option<Arc<Catalog>> {
     node.mirrors.client()?;
-    let catalog = node.catalog.borrow().clone();
+    let catalog = node.catalog.latest();
     let mirror = catalog.mirrors.get(name).filter(|mirror| !mirror.paused)?;
     let works = mirror.copies.values().any(is_followed) && group.serves(node.id);
     works.then_some(catalog)

@@ -38,6 +38,7 @@ use crate::duties::condition_log::ConditionLog;
 use crate::duties::space::DiskLevel;
 use crate::duties::tiered::end_of_old;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::node::NodeInner;
 use crate::reports::tier::packs_of;
 use crate::requests::ask::{AskError, blocking};
@@ -208,7 +209,7 @@ impl Pass<'_> {
 
     /// Tells the broker group which topics are tiered. They stay so.
     async fn tier_topics(&self) -> Result<(), PassError> {
-        let catalog = self.node.catalog.borrow().clone();
+        let catalog = self.node.catalog.latest();
         let new: Vec<(TopicId, u64)> = {
             let replica = self.group.replica();
             let tiered = catalog.topics.values().filter(|topic| topic.settings.is_tiered());
@@ -256,7 +257,7 @@ impl Pass<'_> {
 
     /// The range of the next pack of each class, up to the `end` of the log.
     fn ranges(&self, end: LogPosition) -> Vec<Range> {
-        let catalog = self.node.catalog.borrow().clone();
+        let catalog = self.node.catalog.latest();
         let default_ms = self.node.options.tuning.retention.keep.as_millis() as u64;
         let classes: BTreeMap<TopicId, u32> = catalog
             .topics
@@ -361,7 +362,7 @@ impl Pass<'_> {
 
     /// Collects the records of a pack.
     async fn scan(&self, range: &Range, index: u64) -> Result<PackScan, PassError> {
-        let catalog = self.node.catalog.borrow().clone();
+        let catalog = self.node.catalog.latest();
         let mut scan = PackScan::new(range, index, &catalog, self.tier.options.pack_bytes);
         while !scan.is_over() {
             if !self.group.serves(self.node.id) {

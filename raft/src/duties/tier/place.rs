@@ -9,6 +9,7 @@ use machine::names::RaftGroupId;
 use tokio::time::Instant;
 
 use super::{Pass, PassError, Work};
+use crate::latest::Latest;
 
 /// Maximum time to look for the objects of a broker group. That happens only without the marker.
 const COMPARED_WITHIN: Duration = Duration::from_secs(2 * 60);
@@ -44,7 +45,7 @@ impl Pass<'_> {
     /// Writes the marker as soon as a topic is tiered, if this node leads the first broker group. No other leader does that while
     /// there are no packs: one without the mount would mark its own disk.
     pub(super) async fn mark_place(&self, work: &mut Work) -> Result<(), PassError> {
-        let is_used = || self.node.catalog.borrow().topics.values().any(|topic| topic.settings.is_tiered());
+        let is_used = || self.node.catalog.latest().topics.values().any(|topic| topic.settings.is_tiered());
         if !work.is_marked && self.is_first() && is_used() {
             self.check_place().await?;
             work.is_marked = true;

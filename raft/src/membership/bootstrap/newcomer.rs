@@ -12,6 +12,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use super::{other_data, stranger, to_member};
+use crate::latest::Latest;
 use crate::node::lifecycle::StartError;
 use crate::node::options::NodeOptions;
 use crate::peers::port;
@@ -56,12 +57,12 @@ impl JoiningNode {
 
     /// The peer addresses of the callers that have an id. They expect a member of their cluster at this node's address.
     pub(super) fn callers(&self) -> BTreeSet<String> {
-        self.calls.borrow().members.clone()
+        self.calls.peek(|calls| calls.members.clone())
     }
 
     /// Whether other nodes without data have called.
     pub(super) fn has_newcomers(&self) -> bool {
-        self.calls.borrow().has_newcomers
+        self.calls.peek(|calls| calls.has_newcomers)
     }
 
     /// Stops, and closes the port.

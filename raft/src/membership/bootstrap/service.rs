@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::{NO_DATA, from_member, stranger, to_member};
+use crate::latest::Latest;
 use crate::node::NodeInner;
 
 /// Timeout of an admission, which an election may delay.
@@ -66,14 +67,14 @@ impl JoinService {
         let mut members = node.members.known().to_vec();
         members.retain(|info| info.id != own.id);
         members.push(own.clone());
-        let groups = node.catalog.borrow().last_group();
+        let groups = node.catalog.latest().last_group();
         Ok(JoinResponse {
             refusal: String::new(),
             node: own.id.0,
             tag,
             members: members.iter().map(to_member).collect(),
             broker_groups: groups.max(node.members.identity().broker_groups),
-            not_held: node.catalog.borrow().placements.keys().map(|group| group.0).collect(),
+            not_held: node.catalog.latest().placements.keys().map(|group| group.0).collect(),
         })
     }
 }
@@ -111,7 +112,7 @@ impl Entrance for JoinService {
         let request = request.into_inner();
         let refused = |refusal| JoinResponse { refusal, ..JoinResponse::default() };
         let stranger = stranger(&self.node.options.cluster, &request.cluster, request.format_version);
-        let level = self.node.catalog.borrow().feature_level;
+        let level = self.node.catalog.latest().feature_level;
         let stranger = stranger.or_else(|| FeatureLevel::of_wire(request.reads_up_to).falls_short_of(level));
         let response = match (stranger, request.from) {
             (Some(refusal), _) => refused(refusal),

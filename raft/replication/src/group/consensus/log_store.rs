@@ -378,6 +378,7 @@ mod tests {
     use store::disk::RealDisk;
 
     use super::*;
+    use crate::latest::Latest;
 
     fn frame(index: u64, term: u64) -> Frame {
         let body = Bytes::from(format!("entry {index} of term {term}"));
@@ -473,7 +474,7 @@ mod tests {
             let (done, truncated) = completion();
             store.log.truncate_after(keep, done);
             truncated.blocking_recv().expect("called back").expect("truncated");
-            assert_eq!(*store.durable().borrow(), keep, "others may take these indexes");
+            assert_eq!(store.durable().latest(), keep, "others may take these indexes");
         }
     }
 
