@@ -175,8 +175,12 @@ async fn receive_all(reader: &Client, settler: &Client, count: usize) -> Vec<Mes
 /// Starts a cluster that exports only traces which the client has sampled.
 async fn cluster(nodes: u16) -> (Collector, Local) {
     let (collector, endpoint) = Collector::start().await;
-    let environment =
-        [("LEDGERMQ_TRACING__OTLP_ENDPOINT", &*endpoint), ("LEDGERMQ_TRACING__SAMPLE_RATIO", "0")];
+    let environment = [
+        ("LEDGERMQ_TRACING__OTLP_ENDPOINT", &*endpoint),
+        ("LEDGERMQ_TRACING__SAMPLE_RATIO", "0"),
+        // The tests name the leader, so a busy machine must not cause an election.
+        ("LEDGERMQ_RAFT__ELECTION_TIMEOUT_MS", "3000"),
+    ];
     let (local, _) = Local::start_with(nodes, 1, &environment);
     local.client(&["topic", "create", "orders"]).code(0);
     local.client(&["group", "create", "readers"]).code(0);
