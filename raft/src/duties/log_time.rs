@@ -185,7 +185,8 @@ pub(crate) async fn keep_returning(node: Arc<NodeInner>) {
             if has_returned {
                 node.set_back_led_groups().await;
             }
-            tokio::time::sleep(if has_returned { RETURNED_LOOK_EVERY } else { clock::LEAD_EVERY }).await;
+            let every = if has_returned { RETURNED_LOOK_EVERY } else { clock::LEAD_EVERY };
+            tokio::time::sleep_until(node.rhythm.next(every)).await;
         };
         if node.unless_stopped(work).await.is_none() {
             return;

@@ -53,8 +53,8 @@ pub(crate) async fn keep_spreading(node: Arc<NodeInner>, meta: Group) {
             };
             let driven = begun.iter().filter_map(|topic| Some((topic, topic.mapping.spreading?)));
             futures::future::join_all(driven.map(|(topic, step)| drive(&node, topic, step))).await;
-            let rest = if begun.is_empty() { LOOK_EVERY } else { REST };
-            timeout_at(Instant::now() + rest, catalog.changed()).await
+            let wake = if begun.is_empty() { node.rhythm.next(LOOK_EVERY) } else { Instant::now() + REST };
+            timeout_at(wake, catalog.changed()).await
         };
         match node.unless_stopped(work).await {
             None => return,

@@ -31,7 +31,7 @@ pub(crate) async fn keep_releasing(node: Arc<NodeInner>, group: Group) {
                 true => release_due(&node, &group).await,
                 false => None,
             };
-            let wake = wake.unwrap_or_else(|| Instant::now() + LOOK_EVERY);
+            let wake = wake.unwrap_or_else(|| node.rhythm.next(LOOK_EVERY));
             let _ = timeout_at(wake, notified).await;
         };
         if node.unless_stopped(work).await.is_none() {
@@ -48,7 +48,7 @@ async fn release_due(node: &NodeInner, group: &Group) -> Option<Instant> {
         if next_ms > now_ms {
             // One more millisecond, because the log time has whole milliseconds only.
             let wait = Duration::from_millis((next_ms - now_ms).saturating_add(1));
-            return Some((Instant::now() + wait).min(Instant::now() + LOOK_EVERY));
+            return Some((Instant::now() + wait).min(node.rhythm.next(LOOK_EVERY)));
         }
         let command = command::encode_release_due(now_ms, RELEASE_BATCH);
         match release(node, group.id, command).await {

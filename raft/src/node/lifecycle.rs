@@ -22,6 +22,7 @@ use crate::membership::members::Members;
 use crate::membership::{cluster_id, hello, identity, runs};
 use crate::node::data_lock;
 use crate::node::options::NodeOptions;
+use crate::node::rhythm::Rhythm;
 use crate::node::{Node, NodeInner, server};
 use crate::peers::clocks::PeerClocks;
 use crate::peers::liveness::Presence;
@@ -144,6 +145,7 @@ pub(crate) async fn start(mut options: NodeOptions) -> Result<Node, StartError> 
         failure,
         stop: watch::Sender::new(false),
         stopping: AtomicBool::new(false),
+        rhythm: Rhythm::from_now(),
         leaders_chosen: Mutex::default(),
         tasks: Mutex::default(),
         _lock: data_lock,

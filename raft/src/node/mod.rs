@@ -12,6 +12,7 @@ mod mirrors;
 mod offsets;
 pub(crate) mod options;
 mod reports;
+mod rhythm;
 mod search;
 mod server;
 mod spans;
@@ -137,6 +138,7 @@ pub(crate) struct NodeInner {
     pub(crate) failure: Failure,
     pub(crate) stop: watch::Sender<bool>,
     pub(crate) stopping: AtomicBool,
+    pub(crate) rhythm: rhythm::Rhythm,
     /// When an operator last chose leaders through this node.
     pub(crate) leaders_chosen: Mutex<Option<Instant>>,
     // A mutex, because several places add tasks. Never locked across an await.

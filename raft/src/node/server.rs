@@ -174,8 +174,9 @@ impl Peer for PeerService {
         };
         let first = news(first);
         let first = futures::stream::once(async move { Ok(first) });
+        let rhythm = self.node.rhythm;
         let clock = futures::stream::unfold(news, move |news| async move {
-            tokio::time::sleep(clock::LEAD_EVERY).await;
+            tokio::time::sleep_until(rhythm.next(clock::LEAD_EVERY)).await;
             Some((Ok(news(HelloResponse::default())), news))
         });
         // Open as long as this process lives.

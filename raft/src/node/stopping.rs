@@ -4,9 +4,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Instant, sleep_until};
 
 use crate::node::NodeInner;
+use crate::node::rhythm::Rhythm;
 
 impl NodeInner {
     /// Resolves when the node stops.
@@ -27,24 +28,24 @@ impl NodeInner {
         unless_stopped(&mut self.stop.subscribe(), work).await
     }
 
-    /// The timer of a periodic task. It ticks at once, and then at this interval. The interval is longer if the task
-    /// takes longer.
+    /// The timer of a periodic task. It ticks at once, and then at this interval in the node's [`Rhythm`]. Ticks that the task
+    /// misses count as one.
     pub(crate) fn ticks(&self, every: Duration) -> Ticks {
-        Ticks::new(self.stop.subscribe(), every)
+        Ticks::new(self.stop.subscribe(), self.rhythm, every)
     }
 }
 
 /// The timer of a periodic task: see [`NodeInner::ticks`].
 pub(crate) struct Ticks {
     stop: watch::Receiver<bool>,
-    timer: Interval,
+    rhythm: Rhythm,
+    every: Duration,
+    due: Instant,
 }
 
 impl Ticks {
-    fn new(stop: watch::Receiver<bool>, every: Duration) -> Ticks {
-        let mut timer = interval(every);
-        timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Ticks { stop, timer }
+    fn new(stop: watch::Receiver<bool>, rhythm: Rhythm, every: Duration) -> Ticks {
+        Ticks { stop, rhythm, every, due: Instant::now() }
     }
 
     /// Waits for the next tick. Returns false if the node stops.
@@ -54,11 +55,10 @@ impl Ticks {
 
     /// Waits for the next tick or for `event`, whichever is first. Returns false if the node stops.
     pub(crate) async fn next_or(&mut self, event: impl Future<Output = ()>) -> bool {
-        let timer = &mut self.timer;
         let due = async {
             tokio::select! {
                 biased;
-                _ = timer.tick() => {}
+                () = sleep_until(self.due) => self.due = self.rhythm.next(self.every),
                 () = event => {}
             }
         };
@@ -85,7 +85,7 @@ mod tests {
     #[tokio::test]
     async fn a_task_runs_at_once_then_early_for_an_event_until_the_node_stops() {
         let (stop, stopped) = watch::channel(false);
-        let mut ticks = Ticks::new(stopped, NEVER);
+        let mut ticks = Ticks::new(stopped, Rhythm::from_now(), NEVER);
         assert!(ticks.next().await, "no tick at the start");
         assert!(ticks.next_or(ready(())).await, "an event did not wake the task");
         let ends = async { stop.send_replace(true) };

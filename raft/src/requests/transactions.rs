@@ -67,7 +67,7 @@ pub(crate) async fn keep_checking(node: Arc<NodeInner>, group: Group) {
             notified.as_mut().enable();
             let wake = match group.serves(node.id) {
                 true => check_due(&node, &group).await,
-                false => Instant::now() + LOOK_EVERY,
+                false => node.rhythm.next(LOOK_EVERY),
             };
             let _ = timeout_at(wake, notified).await;
         };
@@ -91,7 +91,7 @@ async fn check_due(node: &NodeInner, group: &Group) -> Instant {
         if due.is_empty() {
             let wait =
                 next_ms.map_or(LOOK_EVERY, |next| Duration::from_millis(next.saturating_sub(now_ms) + 1));
-            return Instant::now() + wait.min(LOOK_EVERY);
+            return (Instant::now() + wait).min(node.rhythm.next(LOOK_EVERY));
         }
         let Asked { notes, all_expired } = ask_all(node, group, due, now_ms).await;
         for ((counted, again), numbers) in notes {

@@ -134,7 +134,7 @@ impl NodeInner {
             }
             tokio::select! {
                 () = self.stopped() => return,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = sleep_until(self.rhythm.next(LOOK_EVERY)) => {}
             }
         }
     }

@@ -43,7 +43,7 @@ pub(crate) async fn keep_pulling(node: Arc<NodeInner>, group: Group) {
             }
             tokio::select! {
                 Some(name) = running.next(), if !running.is_empty() => { names.remove(&name); }
-                changed = timeout_at(Instant::now() + LOOK_EVERY, catalog.changed()) => if let Ok(Err(_)) = changed {
+                changed = timeout_at(node.rhythm.next(LOOK_EVERY), catalog.changed()) => if let Ok(Err(_)) = changed {
                     // `meta` has stopped. The node is about to stop, too.
                     return;
                 },
