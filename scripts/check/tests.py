@@ -12,6 +12,7 @@ import json
 import os
 import subprocess
 import sys
+import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
@@ -22,6 +23,8 @@ ROOT = Path(__file__).resolve().parents[2]
 JOBS = 3
 # A program without a measured time starts early, because it may take long.
 UNKNOWN_SECONDS = 1e6
+# A program that runs longer hangs: the slowest one takes ten minutes on a busy machine.
+SECONDS_MAX = 1500
 
 
 @dataclass(frozen=True)
@@ -64,21 +67,26 @@ def build(arguments: list[str]) -> list[Program]:
 
 
 def run(program: Program) -> Result:
-    """Runs a program until it ends."""
+    """Runs a program until it ends. One that hangs fails, and its output names the tests that still run."""
     began = time.monotonic()
     environment = {**os.environ, "CARGO_MANIFEST_DIR": str(program.directory)}
-    ended = subprocess.run(
-        [program.path],
-        cwd=program.directory,
-        env=environment,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        check=False,
-        text=True,
-        errors="replace",
-    )
-    return Result(program, ended.returncode == 0, time.monotonic() - began, ended.stdout)
+    # A file, because a process that outlives the program would keep a pipe open.
+    with tempfile.TemporaryFile("a+", errors="replace") as output:
+        with subprocess.Popen(
+            [program.path],
+            cwd=program.directory,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=subprocess.STDOUT,
+        ) as running:
+            try:
+                running.wait(SECONDS_MAX)
+            except subprocess.TimeoutExpired:
+                running.kill()
+                output.write(f"\nFAILED: the program has not ended after {SECONDS_MAX} s\n")
+        output.seek(0)
+        return Result(program, running.returncode == 0, time.monotonic() - began, output.read())
 
 
 def read_seconds(file: Path) -> dict[str, float]:
