@@ -65,6 +65,12 @@ impl<'a> Messages<'a> {
         Box::pin(self.inner.wait_ready(receive, wait_until, deadline))
     }
 
+    /// A receive that gets only the messages that this attempt has leased before. `None` if the replica of this node has no such
+    /// leases.
+    pub fn earlier_leases(self, receive: &Receive) -> Option<Receive> {
+        self.inner.earlier_leases(receive)
+    }
+
     /// The time to live of a topic, for a caller that skips expired messages itself. If the topic has one, this waits until the
     /// node follows the leader of `meta`, because the time may have been raised.
     ///

@@ -8,6 +8,7 @@ use machine::outcome::Outcome;
 use machine::request::{Receipt, Receive, Rejection, RequestError, TopicRules};
 use tokio::time::Instant;
 
+use crate::clock;
 use crate::node::{NodeInner, unexpected};
 
 impl NodeInner {
@@ -77,6 +78,22 @@ impl NodeInner {
             }
         }
         Ok(())
+    }
+
+    /// See [`crate::node::Messages::earlier_leases`].
+    pub(crate) fn earlier_leases(&self, receive: &Receive) -> Option<Receive> {
+        let again = Receive { in_flight_max: Some(0), ..receive.clone() };
+        let Some(group) = self.groups.get(again.group) else { return Some(again) };
+        let (replica, now_ms) = (group.replica(), clock::now_ms());
+        let machine = replica.broker();
+        let has_leases = match again.lite {
+            None => machine.would_deliver(&again, now_ms),
+            Some(_) => {
+                let queues = machine.lite_queues(&again, now_ms);
+                machine.would_deliver(&Receive { queues, ..again.clone() }, now_ms)
+            }
+        };
+        has_leases.then_some(again)
     }
 
     /// See [`crate::node::Messages::release_unanswered`].

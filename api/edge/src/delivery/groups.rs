@@ -42,7 +42,12 @@ pub async fn receive_unless(
     tokio::pin!(changed);
     // The wait below covers groups that have no leader now.
     let led = |receive: &&Receive| node.leader_of(receive.group).is_some();
-    for receive in receives.iter().filter(led) {
+    // A repeated attempt gets its earlier messages, also if a group before theirs has new ones. Otherwise no client would have
+    // them, and their leases would be renewed.
+    let others = if unanswered.can_repeat() { receives.get(1..).unwrap_or_default() } else { &[] };
+    let earlier: Vec<Receive> =
+        others.iter().filter_map(|other| node.messages().earlier_leases(other)).collect();
+    for receive in earlier.iter().chain(receives).filter(led) {
         if let Ok(found) = try_group(node, unanswered, receive, deadline).await
             && !found.is_empty()
         {

@@ -83,6 +83,11 @@ impl Unanswered {
         Unanswered { poller, receives: Doubtful::default() }
     }
 
+    /// See [`Poller::can_repeat`].
+    pub fn can_repeat(&self) -> bool {
+        self.poller.can_repeat
+    }
+
     /// Notes a receive that may lease messages from now on.
     pub fn begin(&mut self, receive: &Receive) {
         self.receives.begin(receive);

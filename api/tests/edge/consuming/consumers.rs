@@ -72,6 +72,25 @@ async fn the_same_attempt_gets_the_same_batch_again() {
 }
 
 #[tokio::test]
+async fn the_same_attempt_gets_its_batch_although_another_broker_group_has_new_messages() {
+    let server = Server::start_with(2, |_| {}).await;
+    let client = server.client("c1").await;
+    // The attempt and the message choose the broker groups, so a quarter of the rounds has the order that matters.
+    for round in 0..20 {
+        let topic = format!("orders{round}");
+        server.topic(&topic, TopicType::Normal, 2).await;
+        let attempt =
+            || ReceiveMessageRequest { attempt_id: Some(round.to_string()), ..push(&topic, "g", 200) };
+        client.send(message(&topic, "first")).await;
+        assert_eq!(client.bodies(attempt()).await, ["first"]);
+        for _ in 0..4 {
+            client.send(message(&topic, "later")).await;
+        }
+        assert!(client.bodies(attempt()).await.contains(&"first".to_owned()), "round {round}");
+    }
+}
+
+#[tokio::test]
 async fn a_group_polls_its_nodes_and_a_fifo_group_its_queues() {
     let server = Server::start().await;
     server.topic("orders", TopicType::Mixed, 4).await;
