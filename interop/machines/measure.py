@@ -147,7 +147,7 @@ def inside(options: argparse.Namespace) -> int:
     is_warned = "failover" in machines.checks_of_doctor()
 
     violations: list[str] = []
-    if is_warned != (options.direct and bool(set(options.client) & set(programs.NEWER))):
+    if is_warned != options.direct:
         violations.append(f"the doctor {'warns' if is_warned else 'does not warn'} of clients without a gateway")
     for producer in producers:
         producer.ask_to_end()

@@ -41,10 +41,14 @@ fn is_wanted(report: &ClientReport, request: &ListClientsRequest) -> bool {
         && (request.topic.is_empty() || report.topics.contains(&request.topic))
 }
 
-/// Whether the caller may list the client's consumer group, or one of its topics.
+/// Whether the caller may list the client's consumer group, or one of its topics. A client with neither, such as one of
+/// RocketMQ 4, is for those who may see the cluster.
 fn may_be_listed(edge: &EdgeState, caller: &Caller, report: &ClientReport) -> bool {
     let may = |target| edge.access.may(caller, Action::List, target);
     match report.group.as_str() {
+        "" if report.topics.is_empty() => {
+            edge.access.may(caller, Action::Get, Target::cluster(&edge.options.cluster))
+        }
         "" => report.topics.iter().any(|topic| may(Target::topic(topic))),
         group => may(Target::group(group)),
     }

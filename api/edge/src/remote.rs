@@ -126,7 +126,11 @@ pub fn answer_others(edge: &Arc<EdgeState>) {
 async fn answer(edge: &EdgeState, question: Question) -> Answer {
     match question {
         Question::Clients { group, producers } => {
-            Answer::Clients(edge.clients.sessions.reports_of(&group, producers))
+            let mut reports = edge.clients.sessions.reports_of(&group, producers);
+            if let Some(older) = edge.clients.remoting.clients().filter(|_| producers && group.is_empty()) {
+                reports.extend(older.reports());
+            }
+            Answer::Clients(reports)
         }
         Question::Lags => Answer::Lags(own_lags(edge).await),
         Question::Stuck => Answer::Stuck(own_stuck(edge).await),

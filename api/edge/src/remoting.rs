@@ -7,6 +7,8 @@ use futures::future::BoxFuture;
 use machine::request::Transaction;
 use store::record::MessageRecord;
 
+use crate::session::report::ClientReport;
+
 /// The property of a half message with the producer group that ends its transaction. Only clients of the older protocol set it.
 pub const PRODUCER_GROUP: &str = "PGROUP";
 
@@ -14,6 +16,9 @@ pub const PRODUCER_GROUP: &str = "PGROUP";
 pub trait RemotingClients: Send + Sync + 'static {
     /// Whether they read messages for a consumer group. `group`: its name in the catalog.
     fn reads(&self, group: &str) -> bool;
+
+    /// All that have sent a heartbeat, without their groups and topics.
+    fn reports(&self) -> Vec<ClientReport>;
 
     /// Asks a producer of a producer group how a transaction ended. Returns whether one was connected.
     fn check_transaction(

@@ -6,7 +6,7 @@ use proto::v2::{ClientType, FilterExpression};
 use serde::{Deserialize, Serialize};
 
 /// A client, as seen by one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientReport {
     /// Its id.
     pub client_id: String,

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
 use edge::access::known_user::KnownUser;
+use edge::session::report::ClientReport;
 use tokio::sync::Notify;
 
 use super::view::{GroupView, Subscription};
@@ -105,6 +106,21 @@ impl Members {
     pub fn clients(&self, client_id: &str) -> Vec<Arc<Client>> {
         let groups = self.lock();
         groups.clients.get(client_id).into_iter().flatten().filter(|it| it.is_connected()).cloned().collect()
+    }
+
+    /// The connections that have named a client id, for the list of all clients.
+    pub fn reports(&self) -> Vec<ClientReport> {
+        let groups = self.lock();
+        let report = |client: &Arc<Client>| {
+            Some(ClientReport {
+                client_id: client.id()?.to_owned(),
+                language: client.program().0.to_lowercase(),
+                address: client.address.clone(),
+                is_direct: client.peer.is_direct(),
+                ..ClientReport::default()
+            })
+        };
+        groups.clients.values().filter_map(|connections| report(connections.last()?)).collect()
     }
 
     /// Notes a heartbeat of a consumer. Tells all members if something has changed.

@@ -36,6 +36,7 @@ use edge::caller::Caller;
 use edge::convert::status::Fault;
 use edge::port::usage::{LimitedResource, Reservation};
 use edge::remoting::RemotingClients;
+use edge::session::report::ClientReport;
 use edge::state::EdgeState;
 use futures::future::BoxFuture;
 use machine::request::Transaction;
@@ -270,6 +271,10 @@ impl Pending {
 impl RemotingClients for Broker {
     fn reads(&self, group: &str) -> bool {
         self.members.has(group)
+    }
+
+    fn reports(&self) -> Vec<ClientReport> {
+        self.members.reports()
     }
 
     fn check_transaction(

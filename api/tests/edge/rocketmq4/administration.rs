@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use machine::access::Role;
 use machine::catalog::TopicType;
+use proto::admin::ListClientsRequest;
+use proto::admin::admin_client::AdminClient;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -51,6 +53,17 @@ fn topic_with<'a>(name: &'a str, queues: &'a str) -> Vec<(&'a str, &'a str)> {
         ("order", "false"),
     ];
     fields.to_vec()
+}
+
+#[tokio::test]
+async fn a_client_is_in_the_list_of_all_clients_which_the_doctor_reads() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    let mut client = Older::connect(remoting.broker, "shop@1").await;
+    client.joins("billing", "orders", "*").await.ok();
+    let mut admin = AdminClient::connect(format!("http://{}", server.address)).await.expect("a connection");
+    let listed = admin.list_clients(ListClientsRequest::default()).await.unwrap().into_inner().clients;
+    assert_eq!(listed.iter().map(|it| (&*it.client_id, it.direct)).collect::<Vec<_>>(), [("shop@1", false)]);
 }
 
 #[tokio::test]
