@@ -93,7 +93,8 @@ def play(options: argparse.Namespace, release: Release, outcomes: list[Outcome])
             is_older = name == "upgrade" and (options.previous or options.previous_chart)
             if not is_older and not application.has_gateway:
                 application.add_gateway()
-            outcomes.append(report(traffic.during(name, functools.partial(action, stage), name == "tier")))
+            # All topics share the log: one that is not tiered would keep it on the disks.
+            outcomes.append(report(traffic.during(name, functools.partial(action, stage), "tier" in options.scenarios)))
 
     began, name, sends = time.monotonic(), "all messages", traffic.sends
     if "restore" in options.scenarios:

@@ -116,8 +116,11 @@ class Traffic:
         pauses = [max(longest_pause(progress_of(stream, events), from_ns, until_ns) for program in programs
                       for stream in program.streams) for programs in (producers, consumers)]
         # A majority lives in every scenario.
-        failed = [f"the send of {send['key']} failed: {' '.join(send['error'].split())}" for send in sends if not send["ok"]]
-        violations = [*self.audit(sends), *(f"{stream} has not gone on" for stream in stuck), *failed, *undelivered(),
+        failed = [send for send in sends if not send["ok"]]
+        # Only a gateway can hide the end of a node from a client that tries once.
+        avoidable = [f"the send of {send['key']} failed: {' '.join(send['error'].split())}" for send in failed
+                     if self.application.has_gateway or not send["stream"].startswith("produce:chosen:")]
+        violations = [*self.audit(sends), *(f"{stream} has not gone on" for stream in stuck), *avoidable, *undelivered(),
                       *checks.clients_lived(events, []), *checks.order_holds(events)]
         return Outcome(name, round((whole_ns - from_ns) / 1e9), len(sends) - len(failed), len(failed), pauses[0], pauses[1],
                        violations)
