@@ -1,6 +1,6 @@
 """Moves topics and a consumer group from Apache RocketMQ 5 to LedgerMQ with a mirror, and compares each message.
 
-    python3 mirror_from_rocketmq.py [--binary PATH] [--seconds N] [--keep]
+    python3 mirror_from_rocketmq.py [--binary PATH] [--seconds N] [--unprotected] [--keep]
 
 An official client sends to RocketMQ, and reads a part of the messages. The mirror copies them meanwhile. After the promotion both
 sides are read again through the protocol of RocketMQ 4, which both speak, and the consumer group continues at LedgerMQ.
@@ -12,6 +12,8 @@ Exit codes: 0: everything held. 1: a check found a violation. 2: the run could n
 """
 
 import argparse
+import base64
+import hmac
 import json
 import os
 import pathlib
@@ -24,6 +26,7 @@ import time
 
 import checks
 import clients
+import protection
 from cluster import Cluster, ClusterError
 from run import default_binary, is_ready, say, wait_until
 
@@ -56,15 +59,22 @@ JAVA = ("java", "-server", "-XX:+UseSerialGC", "-XX:-OmitStackTraceInFastThrow")
 
 
 class Server:
-    """A server that speaks the protocol of RocketMQ 4."""
+    """A server that speaks the protocol of RocketMQ 4. With `protected`, a protection, it is asked with TLS as the administrator."""
 
-    def __init__(self, port):
+    def __init__(self, port, protected=None):
         self.connection = socket.create_connection(("127.0.0.1", port), 10)
+        self.user = protected.administrator() if protected else {}
+        if protected:
+            self.connection = protected.tls().wrap_socket(self.connection, server_hostname="127.0.0.1")
         self.stream = self.connection.makefile("rb")
 
     def ask(self, code, **fields):
         """Sends a request. Returns the code, the fields and the body of the answer."""
         fields = {name: str(value) for name, value in fields.items()}
+        if self.user:
+            fields["AccessKey"] = self.user["INTEROP_ACCESS_KEY"]
+            signed = "".join(value for _, value in sorted(fields.items()))
+            fields["Signature"] = base64.b64encode(hmac.digest(self.user["INTEROP_SECRET_KEY"].encode(), signed.encode(), "sha1")).decode()
         header = json.dumps({"code": code, "language": "JAVA", "version": 479, "opaque": 1, "flag": 0, "extFields": fields}).encode()
         self.connection.sendall(struct.pack(">II", 4 + len(header), len(header)) + header)
         length, header_length = struct.unpack(">II", self.stream.read(8))
@@ -196,9 +206,9 @@ def differences(brokers, copy):
                     yield f"{topic}, queue {number}, offset {offset}: {there.get(offset)} at RocketMQ, {here.get(offset)} here"
 
 
-def start(language, name, work, endpoint, streams, slow, programs):
+def start(language, name, work, endpoint, streams, slow, programs, user=None):
     """Starts a client program."""
-    programs.append(clients.Program(language, name, work, endpoint, RATE, streams, {}))
+    programs.append(clients.Program(language, name, work, endpoint, RATE, streams, user or {}))
     wait_until(lambda: is_ready(programs[-1]), 30 * slow)
     return programs[-1]
 
@@ -221,7 +231,7 @@ def move(rocketmq, cluster, work, seconds, slow, programs):
     brokers = [Server(port) for port in BROKERS.values()]
     expected = settled_progress(brokers, slow)
     cluster.run("mirror", "promote", "old", "--yes", "--endpoint", cluster.endpoint, timeout=120)
-    copy = Server(cluster.base_port + BROKER_PORT)
+    copy = Server(cluster.base_port + BROKER_PORT, cluster.protection)
     found = list(differences(brokers, copy))
     for (topic, number), offset in expected.items():
         here = copy.committed(topic, number)
@@ -233,7 +243,10 @@ def move(rocketmq, cluster, work, seconds, slow, programs):
     if not 0 < read < acked:
         found.append("the consumer group should have read some messages, and not all")
 
-    after = start(python, "after", work, cluster.endpoint, consuming, slow, programs)
+    user = cluster.client_environment(GROUP)
+    for resource in (f"group:{GROUP}", *(f"topic:{topic}" for topic in TOPICS)):
+        cluster.allow(GROUP, resource, "subscribe")
+    after = start(python, "after", work, cluster.endpoint, consuming, slow, programs, user)
     wait_until(lambda: not any(checks.acked_is_delivered(events + after.events())), 60 * slow)
     events += after.close(60 * slow)
     for check in (checks.acked_is_delivered, checks.nothing_else_is_delivered, checks.content_is_intact):
@@ -245,6 +258,7 @@ def parse():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", help="the ledgermq binary (default: the release build)")
     parser.add_argument("--seconds", type=float, default=10, help="how long messages are sent before the mirror, and after [%(default)s]")
+    protection.add_flag(parser)
     parser.add_argument("--keep", action="store_true", help="keep histories, logs and data even if everything held")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
@@ -264,10 +278,11 @@ def main():
         os.execvp(command[0], command)
     enable_loopback()
     work = pathlib.Path(tempfile.mkdtemp(prefix="ledgermq-moving-"))
-    rocketmq, cluster = RocketMq(work), Cluster(binary, work / "data", free_base_port(NODES), slow)
+    rocketmq = RocketMq(work)
+    cluster = Cluster(binary, work / "data", free_base_port(NODES), slow, protection=protection.chosen(options, binary, work))
     programs, found = [], ["not run to its end"]
     try:
-        say("starting RocketMQ")
+        say("starting RocketMQ, which has neither TLS nor access control here")
         rocketmq.start()
         cluster.start(NODES)
         found = move(rocketmq, cluster, work, options.seconds, slow, programs)

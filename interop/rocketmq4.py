@@ -1,7 +1,7 @@
 """Runs the official clients of RocketMQ 4, unchanged, against three nodes: Java in version 4 and in version 5 for the same protocol,
 and Go. First each feature once, and all versions together. Then sends and receives while leaders are killed and nodes restarted.
 
-    python3 rocketmq4.py [--binary PATH] [--quick] [--only VERSION] [--kills N] [--keep]
+    python3 rocketmq4.py [--binary PATH] [--quick] [--only VERSION] [--kills N] [--unprotected] [--keep]
 
 Exit codes: 0: everything held. 1: a client program found a violation. 2: the run could not start or finish.
 """
@@ -15,6 +15,7 @@ import tempfile
 import time
 
 import clients
+import protection
 import rocketmq4_clients as older
 import rocketmq4_together as together
 from cluster import Cluster, ClusterError
@@ -47,67 +48,81 @@ def load(running, cluster, kills):
         running.kill()
 
 
-def features(versions, cluster, work):
+def features(versions, cluster, work, user):
     """Runs each feature once. Two versions run at the same time, because the programs mostly wait."""
     held = True
     for some in (versions[:2], versions[2:]):
-        running = [older.java("features", version, cluster, work) for version in some]
+        running = [older.java("features", version, cluster, work, user) for version in some]
         # Each one must end, whatever the others found.
         held = all([each.held(TIMEOUT_SECONDS * cluster.slow) for each in running]) and held
     return held
 
 
-def run_together(cluster, work):
-    found = together.problems(cluster, work)
+def run_together(cluster, work, user):
+    found = together.problems(cluster, work, user)
     for sentence in found:
         print(f"VIOLATED: {sentence}", flush=True)
     print(f"all versions and both protocols together: {'FAILED' if found else 'held'}", flush=True)
     return not found
 
 
-def run_long(versions, cluster, work, kills):
+def run_long(versions, cluster, work, user, kills):
     """The parts that need minutes."""
-    held = load(older.go(cluster, work), cluster, kills)
+    held = True
     for version in versions:
-        patient = older.java("patience", version, cluster, work)
-        held = load(older.java("load", version, cluster, work), cluster, kills) and held
+        patient = older.java("patience", version, cluster, work, user)
+        held = load(older.java("load", version, cluster, work, user), cluster, kills) and held
         held = patient.held(TIMEOUT_SECONDS * cluster.slow) and held
     return held
 
 
-def run_open(versions, binary, work, slow, options):
-    """Everything but access control."""
-    cluster = Cluster(binary, work / "data", free_base_port(NODES), slow)
-    # Older binaries need it.
-    cluster.environment["LEDGERMQ_REMOTING__ENABLED"] = "true"
+def application_user(cluster):
+    """A user that sends and receives everywhere, and creates topics and consumer groups by their first use."""
+    user = cluster.client_environment("application")
+    cluster.allow("application", "*", "publish,subscribe,create")
+    return user
+
+
+def restricted_user(cluster, name):
+    """A user with one topic and one consumer group of this name, which it may not create."""
+    cluster.create_topic(name, "mixed")
+    cluster.create_group(name, False)
+    user = cluster.client_environment("older")
+    cluster.allow("older", "topic:RMQ_SYS_TRACE_TOPIC", "publish,subscribe")
+    return user
+
+
+def run_java(versions, cluster, work, options):
     try:
         cluster.start(NODES)
         say("the cluster runs")
-        held = features(versions, cluster, work)
+        user = application_user(cluster)
+        held = features(versions, cluster, work, user)
         say("the features have ended")
         if not options.only:
-            held = run_together(cluster, work) and held
-        if not options.quick:
-            held = run_long(versions, cluster, work, options.kills) and held
+            held = run_together(cluster, work, user) and held
+        if options.quick:
+            return held
+        held = run_long(versions, cluster, work, user, options.kills) and held
+        if cluster.access:
+            user = restricted_user(cluster, "older-access")
+            for version in versions:
+                held = older.java("access", version, cluster, work, user).held(TIMEOUT_SECONDS * cluster.slow) and held
         return held
     finally:
         cluster.stop()
 
 
-def run_access(versions, binary, work, slow):
-    """Access control needs a cluster of its own."""
-    cluster = Cluster(binary, work / "access", free_base_port(NODES), slow, access=True)
+def run_go(cluster, work, kills):
     try:
         cluster.start(NODES)
-        # The user may not create them.
-        for name in ("older-access", "older-go"):
-            cluster.create_topic(name, "mixed")
-            cluster.create_group(name, False)
-        user = cluster.client_environment("older")
-        cluster.run("acl", "create", "older", "--resource", "topic:RMQ_SYS_TRACE_TOPIC", "--actions", "publish,subscribe",
-                    "--endpoint", cluster.endpoint)
-        held = [older.java("access", version, cluster, work, user).held(TIMEOUT_SECONDS * slow) for version in versions]
-        return all([*held, older.go(cluster, work, user).held(TIMEOUT_SECONDS * slow)])
+        if cluster.access:
+            say("the Go client of RocketMQ 4 has no TLS: it signs its requests, and its cluster accepts plaintext")
+        held = load(older.go(cluster, work, application_user(cluster)), cluster, kills)
+        if cluster.access:
+            refused = older.go(cluster, work, restricted_user(cluster, "older-go"), only_access=True)
+            held = refused.held(TIMEOUT_SECONDS * cluster.slow) and held
+        return held
     finally:
         cluster.stop()
 
@@ -118,6 +133,7 @@ def parse():
     parser.add_argument("--quick", action="store_true", help="only the features, without kills: less than two minutes")
     parser.add_argument("--only", choices=older.VERSIONS, help="only this version of the Java client")
     parser.add_argument("--kills", type=int, default=KILLS, help="leader kills during the load")
+    protection.add_flag(parser)
     parser.add_argument("--keep", action="store_true", help="keep logs and data even if everything held")
     return parser.parse_args()
 
@@ -149,9 +165,11 @@ def main():
     work = pathlib.Path(tempfile.mkdtemp(prefix="ledgermq-rocketmq4-"))
     held = False
     try:
-        held = run_open(versions, binary, work, slow, options)
+        chosen = protection.chosen(options, binary, work)
+        held = run_java(versions, Cluster(binary, work / "data", free_base_port(NODES), slow, protection=chosen), work, options)
         if not options.quick:
-            held = run_access(versions, binary, work, slow) and held
+            cluster = Cluster(binary, work / "of-go", free_base_port(NODES), slow, protection=chosen, plaintext=True)
+            held = run_go(cluster, work, options.kills) and held
         say("everything held" if held else "FAILED")
         return 0 if held else 1
     except (ClusterError, subprocess.SubprocessError) as error:

@@ -1,7 +1,7 @@
 """Runs the official tool mqadmin of RocketMQ 4 and 5, unchanged, against three nodes: on topics, messages, clients and consumer
 groups that the official client uses at the same time.
 
-    python3 rocketmq4_admin.py [--binary PATH] [--version VERSION]... [--keep]
+    python3 rocketmq4_admin.py [--binary PATH] [--version VERSION]... [--unprotected] [--keep]
 
 Exit codes: 0: everything held. 1: an answer was wrong. 2: the run could not start or finish.
 """
@@ -17,8 +17,9 @@ import tempfile
 import time
 
 import clients
+import protection
 from cluster import Cluster, ClusterError
-from rocketmq4_clients import name_servers
+from rocketmq4_clients import name_servers, tls_flags
 from run import NODES, default_binary, free_base_port, say
 
 VERSIONS = ("4.9.8", "5.3.3")
@@ -47,15 +48,17 @@ def prepare(version):
                 "process-classes", cwd=clients.HERE / "java" / "mqadmin")
 
 
-def java(version, work):
-    return ["java", "-XX:+UseSerialGC", "-Xmx256m", f"-Duser.home={work}", f"-Drocketmq.home.dir={work}",
-            "-cp", f"{built(version)}/classes:{built(version)}/lib/*"]
+def java(version, work, user=None):
+    # Each command is a new process, which starts faster with the simple compiler.
+    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m", f"-Duser.home={work}", f"-Drocketmq.home.dir={work}",
+            *tls_flags(user), "-cp", f"{built(version)}/classes:{built(version)}/lib/*"]
 
 
 class Tool:
-    """The tool in one version."""
+    """The tool in one version. `user` has the environment variables of a client program."""
 
-    def __init__(self, version, servers, work, slow):
+    def __init__(self, version, servers, work, slow, user=None):
+        self.user = user or {}
         self.version = version
         self.servers = servers
         self.work = work
@@ -64,7 +67,7 @@ class Tool:
     def lines(self, command, *arguments):
         """The lines that a command prints. Its exit code says nothing, so an exception in them is an error."""
         done = subprocess.run(
-            [*java(self.version, self.work), "org.apache.rocketmq.tools.command.MQAdminStartup", command,
+            [*java(self.version, self.work, self.user), "org.apache.rocketmq.tools.command.MQAdminStartup", command,
              *map(str, arguments), "-n", self.servers],
             capture_output=True, text=True, timeout=TIMEOUT_SECONDS * self.slow, stdin=subprocess.DEVNULL, check=False,
             cwd=self.work,
@@ -99,8 +102,8 @@ class Program:
         self.log = tool.work / f"{group}-{messages}-{time.monotonic_ns()}.log"
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
-                [*java(tool.version, tool.work), "ledgermq.interop.Watched", tool.servers, topic, group, str(messages)],
-                stdin=subprocess.PIPE, stdout=log, stderr=log, cwd=tool.work,
+                [*java(tool.version, tool.work, tool.user), "ledgermq.interop.Watched", tool.servers, topic, group, str(messages)],
+                stdin=subprocess.PIPE, stdout=log, stderr=log, cwd=tool.work, env={**os.environ, **tool.user},
             )
 
     def _words(self, first):
@@ -314,35 +317,26 @@ def parse():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", help="the ledgermq binary (default: the release build)")
     parser.add_argument("--version", action="append", help=f"a release of mqadmin (default: {' and '.join(VERSIONS)})")
+    protection.add_flag(parser)
     parser.add_argument("--keep", action="store_true", help="keep logs and data even if everything held")
     # `make interop-older` passes the options of the other program, too.
     return parser.parse_known_args()[0]
 
 
-def run_open(versions, binary, work, slow):
-    """Everything but access control."""
-    nodes = Cluster(binary, work / "data", free_base_port(NODES), slow)
-    nodes.environment["LEDGERMQ_REMOTING__ENABLED"] = "true"
-    try:
-        nodes.start(NODES)
-        for version in versions:
-            scenarios(Tool(version, name_servers(nodes), work, slow), nodes)
-            say(f"mqadmin {version}: held")
-    finally:
-        nodes.stop()
-
-
-def run_access(versions, binary, work, slow):
-    """Access control needs a cluster of its own."""
-    nodes = Cluster(binary, work / "access", free_base_port(NODES), slow, access=True)
-    try:
-        nodes.start(NODES)
-        secret = pathlib.Path(nodes.environment["LEDGERMQ_SECRET_KEY_FILE"]).read_text(encoding="utf-8").strip()
+def run(versions, nodes, work):
+    user = nodes.protection.administrator() if nodes.protection else {}
+    if user:
         # The tool signs its requests if it finds this file.
-        (work / "conf" / "tools.yml").write_text(f'accessKey: admin\nsecretKey: "{secret}"\n', encoding="utf-8")
+        (work / "conf" / "tools.yml").write_text(
+            f'accessKey: {user["INTEROP_ACCESS_KEY"]}\nsecretKey: "{user["INTEROP_SECRET_KEY"]}"\n', encoding="utf-8")
+    try:
+        nodes.start(NODES)
         for version in versions:
-            accounts(Tool(version, name_servers(nodes), work, slow), nodes)
-            say(f"mqadmin {version} with access control: held")
+            tool = Tool(version, name_servers(nodes), work, nodes.slow, user)
+            scenarios(tool, nodes)
+            if user:
+                accounts(tool, nodes)
+            say(f"mqadmin {version}: held")
     finally:
         nodes.stop()
 
@@ -361,8 +355,8 @@ def main():
     work = workplace("ledgermq-mqadmin-")
     held = False
     try:
-        run_open(versions, binary, work, slow)
-        run_access(versions, binary, work, slow)
+        nodes = Cluster(binary, work / "data", free_base_port(NODES), slow, protection=protection.chosen(options, binary, work))
+        run(versions, nodes, work)
         held = True
         return 0
     except WrongAnswer as error:

@@ -9,14 +9,15 @@ from run import NODES
 # `run` makes it available.
 from free_ports import PORTS_A_NODE
 
+TLS = "-Dtls.enable=true"
 # The Java clients, and how they talk to the broker.
 VERSIONS = {
     # Its libraries are older than the modules of Java.
     "4.4.0": ["--add-opens=java.base/java.nio=ALL-UNNAMED", "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED"],
     "4.9.7": [],
-    "5.3.3": ["-Dtls.enable=true", "-Drocketmq.serialize.type=ROCKETMQ"],
+    "5.3.3": [TLS, "-Drocketmq.serialize.type=ROCKETMQ"],
 }
-# The run with access control changes how the oldest client talks.
+# The mode `access` changes how the oldest client talks.
 WITH_ACCESS = {"4.4.0": VERSIONS["5.3.3"]}
 # The distance of a node's name server from its first port, in `ledgermq local`.
 NAME_SERVER = 3
@@ -116,16 +117,22 @@ class Client:
             self.process.wait()
 
 
+def tls_flags(user):
+    """The flags of Java for the environment variables of a client program."""
+    return [TLS] if "INTEROP_TLS" in (user or {}) else []
+
+
 def java(mode, version, cluster, work, user=None):
     """Starts the Java program in one of its modes."""
     built = BUILT / version
-    talks = [*VERSIONS[version], *(WITH_ACCESS.get(version, []) if user else [])]
+    talks = [*VERSIONS[version], *(WITH_ACCESS.get(version, []) if mode == "access" else []), *tls_flags(user)]
     command = ["java", "-XX:+UseSerialGC", "-Xmx512m", f"-Duser.home={work}", f"-Dinterop.slow={cluster.slow}",
                *talks, "-cp", f"{built}/classes:{built}/lib/*", "ledgermq.interop.RocketMq4", mode, version,
                name_servers(cluster)]
     return Client(f"{mode}-{version}", command, work, user)
 
 
-def go(cluster, work, user=None):
+def go(cluster, work, user=None, only_access=False):
     """Starts the Go program."""
-    return Client("go-access" if user else "go", [BUILT / "go" / "client", name_servers(cluster), cluster.slow], work, user)
+    command = [BUILT / "go" / "client", name_servers(cluster), cluster.slow, *(["access"] if only_access else [])]
+    return Client("go-access" if only_access else "go", command, work, user)

@@ -68,17 +68,17 @@ def differences(sent, arrived, reader):
                 yield f"{reader} got {key} with another {', '.join(wrong)}: {str(got)[:200]} instead of {str(message)[:200]}"
 
 
-def problems(cluster, work):
+def problems(cluster, work, user):
     """Runs the clients. Returns a sentence for each error."""
     cluster.run("topic", "create", TOPIC, "--type", "mixed", "--queues", QUEUES, "--endpoint", cluster.endpoint)
     cluster.create_group("newer-together", False)
     wait = WAIT_SECONDS * cluster.slow
-    members = [older.java("member", version, cluster, work) for version in MEMBERS]
-    oldest = older.java("member", OLDEST, cluster, work)
+    members = [older.java("member", version, cluster, work, user) for version in MEMBERS]
+    oldest = older.java("member", OLDEST, cluster, work, user)
     newer = []
 
     def start(name, stream):
-        newer.append(clients.Program(NEWER, name, work, cluster.endpoint, RATE, [stream], {}))
+        newer.append(clients.Program(NEWER, name, work, cluster.endpoint, RATE, [stream], user))
         return newer[-1]
 
     def sent():

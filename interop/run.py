@@ -1,7 +1,7 @@
-"""Runs the five official clients against three nodes with access control, while the leader is killed repeatedly. Then tests their
-other features, with access control and without it.
+"""Runs the five official clients against three nodes with TLS, peer certificates and access control, while the leader is killed
+repeatedly. Then tests their other features, with this protection and without it.
 
-    python3 run.py [--binary PATH] [--language NAME]... [--kills N] [--rolling-restarts N] [--keep]
+    python3 run.py [--binary PATH] [--language NAME]... [--kills N] [--rolling-restarts N] [--unprotected] [--keep]
 
 Exit codes: 0: everything held. 1: a check found a violation. 2: the run could not start or finish.
 """
@@ -19,6 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 import checks
 import clients
 import features
+import protection
 from cluster import Cluster, ClusterError
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "scripts/check"))
@@ -217,7 +218,7 @@ def run_features(languages, clusters, users, work, slow):
     """Tests the features of all languages on all clusters, several at the same time. Returns a sentence for each failure."""
 
     def problems(language, cluster):
-        name = f"{language.name} {'with' if cluster.access else 'without'} access control"
+        name = f"{language.name} {'with' if cluster.access else 'without'} protection"
         directory = work / name.replace(" ", "-")
         directory.mkdir()
         began = time.monotonic()
@@ -239,6 +240,7 @@ def parse():
     parser.add_argument("--kills", type=int, default=KILLS_PER_LANGUAGE, help="leader kills for each language")
     parser.add_argument("--rolling-restarts", type=int, default=ROLLING_RESTARTS_PER_LANGUAGE,
                         help="restarts of every node for each language")
+    protection.add_flag(parser)
     parser.add_argument("--keep", action="store_true", help="keep histories and data even if everything held")
     parser.add_argument("--prepare-only", action="store_true", help="only install and build the clients")
     return parser.parse_args()
@@ -266,15 +268,16 @@ def main():
         print(f"{binary} does not exist: run `make build` first", file=sys.stderr)
         return 2
     work = pathlib.Path(tempfile.mkdtemp(prefix="ledgermq-interop-"))
-    guarded = Cluster(binary, work / "data", free_base_port(NODES), slow, access=True)
-    clusters = [guarded]
+    first = Cluster(binary, work / "data", free_base_port(NODES), slow, protection=protection.chosen(options, binary, work))
+    clusters = [first]
     failures = ["not run to its end"]
     try:
-        guarded.start(NODES)
-        users = {language.name: guarded.client_environment(language.name) for language in languages}
-        passed, violated = run_faults(languages, guarded, users, work, options, slow)
-        clusters.append(Cluster(binary, work / "open", free_base_port(NODES), slow))
-        clusters[-1].start(NODES)
+        first.start(NODES)
+        users = {language.name: first.client_environment(language.name) for language in languages}
+        passed, violated = run_faults(languages, first, users, work, options, slow)
+        if first.protection:
+            clusters.append(Cluster(binary, work / "open", free_base_port(NODES), slow))
+            clusters[-1].start(NODES)
         lacking = run_features(languages, clusters, users, work, slow)
         passed, failures = passed + (not lacking), violated + lacking
         # Repeated at the end, so that the last lines of a log show the failures.

@@ -1,7 +1,7 @@
 """Runs a Spring Boot application with the official starter of RocketMQ, unchanged, against three nodes. It sends and receives in
 each way that the starter has, while the leader is killed.
 
-    python3 spring.py [--binary PATH] [--keep]
+    python3 spring.py [--binary PATH] [--unprotected] [--keep]
 
 Exit codes: 0: everything held. 1: the application found a violation. 2: the run could not start or finish.
 """
@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 
+import protection
 import rocketmq4_clients as older
 from cluster import Cluster, ClusterError
 from run import BETWEEN_KILLS_SECONDS, DOWN_SECONDS, NODES, default_binary, free_base_port, say, wait_until
@@ -26,9 +27,15 @@ TIMEOUT_SECONDS = 300
 def application(cluster, work):
     """Starts the application."""
     built = older.BUILT / "spring"
-    command = ["java", "-XX:+UseSerialGC", "-Xmx256m", f"-Duser.home={work}", f"-Dinterop.slow={cluster.slow}",
+    user = cluster.client_environment("spring")
+    command = ["java", "-XX:+UseSerialGC", "-Xmx256m", f"-Duser.home={work}", f"-Dinterop.slow={cluster.slow}", *older.tls_flags(user),
                "-cp", f"{built}/classes:{built}/lib/*", "ledgermq.interop.SpringMessages",
                f"--rocketmq.name-server={older.name_servers(cluster)}", "--rocketmq.producer.group=spring-producers"]
+    if user:
+        # The listeners create their consumer groups.
+        cluster.allow("spring", "group:*", "create")
+        settings = {"access-key": user["INTEROP_ACCESS_KEY"], "secret-key": user["INTEROP_SECRET_KEY"], "tls-enable": "true"}
+        command += [f"--rocketmq.{role}.{name}={value}" for role in ("producer", "consumer") for name, value in settings.items()]
     return older.Client("spring", command, work)
 
 
@@ -50,6 +57,7 @@ def held(running, cluster):
 def parse():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", help="the ledgermq binary (default: the release build)")
+    protection.add_flag(parser)
     parser.add_argument("--keep", action="store_true", help="keep logs and data even if everything held")
     return parser.parse_args()
 
@@ -63,7 +71,8 @@ def main():
     say("preparing the application")
     older.build("spring", older.BUILT / "spring")
     work = pathlib.Path(tempfile.mkdtemp(prefix="ledgermq-spring-"))
-    cluster = Cluster(binary, work / "data", free_base_port(NODES), float(os.environ.get("LEDGERMQ_SLOW", "1")))
+    cluster = Cluster(binary, work / "data", free_base_port(NODES), float(os.environ.get("LEDGERMQ_SLOW", "1")),
+                      protection=protection.chosen(options, binary, work))
     has_held = False
     try:
         cluster.start(NODES)

@@ -1,7 +1,7 @@
 """Writes a tiered topic that is far larger than the disks of its nodes, and reads it back with the official Python client.
 
     python3 tier.py [--binary PATH] [--gib N] [--nodes N] [--kills N] [--compress | --s3 DIR | --seaweedfs FILE [--line MB]]
-                    [--recent-rate N] [--work DIR] [--keep] [-o json]
+                    [--recent-rate N] [--work DIR] [--unprotected] [--keep] [-o json]
 
 The leader is killed while messages are written and uploaded, before they are read, and while they are read. Every byte is
 compared. With `--gib 50`, the disk quota of a node is 10 GiB. If the objects do not fit on the disk, they are in a file system
@@ -26,13 +26,14 @@ import time
 
 import clients
 import objects
+import protection
 from cluster import Cluster, ClusterError
 from run import default_binary, say
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "scripts/check"))
 from free_ports import free_base_port  # pylint: disable=wrong-import-position
 
-TOPIC, GROUP, RECENT = "old", "old-reader", "recent"
+TOPIC, GROUP, RECENT = "old-messages", "old-reader", "recent"
 MESSAGE_BYTES = 1 << 20
 GIB = 1 << 30
 # The topic is this many times as large as the disk of a node.
@@ -74,7 +75,7 @@ class Failed(Exception):
 class Traffic:
     """Processes of the official client that write or read the topic, and the messages that they finished."""
 
-    def __init__(self, cluster, role, count, slow):
+    def __init__(self, cluster, user, role, count, slow):
         self.role, self.count = role, count
         self.done, self.wrong, self.retries = set(), [], [0] * PROCESSES
         self.began = self.last = time.monotonic()
@@ -88,7 +89,7 @@ class Traffic:
         self.processes, self.listeners = [], []
         for number in range(PROCESSES):
             process = subprocess.Popen([*map(str, command), "--first", str(number)], stdout=subprocess.PIPE, text=True,
-                                       env={**os.environ, "HOME": str(home)})
+                                       env={**os.environ, **user, "HOME": str(home)})
             self.processes.append(process)
             self.listeners.append(threading.Thread(target=self.listen, args=(number, process), daemon=True))
             self.listeners[-1].start()
@@ -241,7 +242,8 @@ class Run:
         self.status = self.cluster.start(self.options.nodes)
         self.cluster.run("topic", "create", TOPIC, "--tier", "--retention", "365d", "--endpoint", self.cluster.endpoint)
         self.cluster.create_group(GROUP, False)
-        with Traffic(self.cluster, "write", self.count, self.slow) as writers:
+        user = self.cluster.client_environment("old")
+        with Traffic(self.cluster, user, "write", self.count, self.slow) as writers:
             self.watch("writing", writers.bytes, self.size, self.kills())
             self.results["write"] = writers.result()
         self.watch("uploading", self.uploaded, self.size - BEHIND_BYTES_MAX)
@@ -254,13 +256,15 @@ class Run:
         say("reading with the load generator")
         self.store.forget()
         self.results["sequential"] = self.sequential()
-        say("measuring recent messages alone")
-        recent = self.results["recent"] = {"alone": self.recent()}
+        recent = self.results["recent"] = {}
+        if self.options.recent_rate:
+            say("measuring recent messages alone")
+            recent["alone"] = self.recent()
         self.store.forget()
-        with Traffic(self.cluster, "read", self.count, self.slow) as readers:
+        with Traffic(self.cluster, user, "read", self.count, self.slow) as readers:
             def beside():
                 # A pause of the machine makes one measurement slow, but not all.
-                for _ in range(RECENT_TRIES):
+                for _ in range(RECENT_TRIES if recent else 0):
                     measured = self.recent()
                     # Otherwise the readers had finished before the measurement ended.
                     if readers.bytes() >= self.size:
@@ -318,8 +322,9 @@ def parse():
     parser.add_argument("--line", type=float, default=0, metavar="MB",
                         help="with --seaweedfs: each connection reads at most this many MB a second, as from a store far away")
     parser.add_argument("--recent-rate", type=int, default=100, metavar="N",
-                        help="recent messages a second, alone and while old ones are read (default: 100)")
+                        help="recent messages a second, alone and while old ones are read; 0: none (default: 100)")
     parser.add_argument("--work", type=pathlib.Path, help="create all files in a directory below this one")
+    protection.add_flag(parser)
     parser.add_argument("--keep", action="store_true", help="keep the files, except for compressed objects")
     parser.add_argument("-o", "--output", choices=("text", "json"), default="text",
                         help="json: print only the results to standard output, and the progress to standard error")
@@ -328,8 +333,8 @@ def parse():
         parser.error("--gib: expected at least one message of 1 MiB")
     if options.line and not options.seaweedfs:
         parser.error("--line needs --seaweedfs")
-    if options.recent_rate < 1:
-        parser.error("--recent-rate: expected at least one message a second")
+    if options.recent_rate < 0:
+        parser.error("--recent-rate: expected 0 or more messages a second")
     return options
 
 
@@ -359,7 +364,8 @@ def run(options, work, results):
         cleanup.callback(store.stop)
         clients.CACHE.mkdir(parents=True, exist_ok=True)
         clients.prepare_python()
-        cluster = Cluster(options.binary, work / "data", free_base_port(options.nodes), 4 * slow)
+        cluster = Cluster(options.binary, work / "data", free_base_port(options.nodes), 4 * slow,
+                          protection=protection.chosen(options, options.binary, work))
         cluster.environment.update({
             **store.environment, "LEDGERMQ_TIER__PLACE": store.url, "LEDGERMQ_TIER__LOCAL_MS": "0",
             "LEDGERMQ_DISK__QUOTA_BYTES": str(quota), "LEDGERMQ_DISK__BOUNDS": "true", "LEDGERMQ_DISK__SPARE_BYTES": "0",

@@ -1,6 +1,6 @@
 """Kills each of three zones under an official client: all nodes of the zone at once, with SIGKILL. Then it starts them again.
 
-    python3 zones.py [--binary PATH] [--language NAME] [--rounds N] [--keep]
+    python3 zones.py [--binary PATH] [--language NAME] [--rounds N] [--unprotected] [--keep]
 
 Six nodes are in three zones, and every node has a replica of all four broker groups. So the loss of one zone must stop nothing.
 
@@ -19,6 +19,7 @@ import time
 
 import checks
 import clients
+import protection
 from cluster import POLL_SECONDS, Cluster, ClusterError
 from run import default_binary, is_ready, report, say, until_sending, wait_until
 
@@ -38,11 +39,6 @@ TOPICS = {"zones-normal": "normal", "zones-fifo": "fifo"}
 
 class ZonedCluster(Cluster):
     """A cluster whose nodes are in zones."""
-
-    def start(self, nodes):
-        self.run("local", "start", "--nodes", nodes, "--zones", ZONES, "--groups", GROUPS, "--detach", "--data", self.data,
-                 "--base-port", self.base_port, timeout=120)
-        return self.settle(60)
 
     def create_topic(self, name, kind):
         self.run("topic", "create", name, "--type", kind, "--queues", QUEUES, "--endpoint", self.endpoint)
@@ -76,8 +72,8 @@ class ZonedCluster(Cluster):
 def streams(language):
     """The streams of the client: those that produce, those that consume meanwhile, and those that read everything again."""
     producing = [f"produce:{mode}:normal:zones-normal" for mode in language.modes] + ["produce:sync:fifo:zones-fifo"]
-    consuming = [f"{how}:{kind}:{topic}:{how}-{kind}:*" for how in language.consumers for topic, kind in TOPICS.items()]
-    audit = [f"simple:normal:{topic}:audit-{kind}:*" for topic, kind in TOPICS.items()]
+    consuming = [f"{how}:{kind}:{topic}:zones-{how}-{kind}:*" for how in language.consumers for topic, kind in TOPICS.items()]
+    audit = [f"simple:normal:{topic}:zones-audit-{kind}:*" for topic, kind in TOPICS.items()]
     return producing, consuming, audit
 
 
@@ -89,10 +85,11 @@ def run_clients(language, cluster, work, rounds, slow):
     for stream in consuming + audit:
         _, kind, _, group, _ = stream.split(":")
         cluster.create_group(group, kind == "fifo")
+    user = cluster.client_environment("zones")
     programs = []
 
     def start(name, specs):
-        programs.append(clients.Program(language, name, work, cluster.endpoint, RATE, specs, {}))
+        programs.append(clients.Program(language, name, work, cluster.endpoint, RATE, specs, user))
         wait_until(lambda: is_ready(programs[-1]), 30 * slow)
         return programs[-1]
 
@@ -124,6 +121,7 @@ def parse():
     parser.add_argument("--language", choices=[language.name for language in clients.LANGUAGES], default="python",
                         help="the official client to use [%(default)s]")
     parser.add_argument("--rounds", type=int, default=1, help="how often each zone is lost [%(default)s]")
+    protection.add_flag(parser)
     parser.add_argument("--keep", action="store_true", help="keep histories and data even if everything held")
     return parser.parse_args()
 
@@ -141,12 +139,12 @@ def main():
         print(f"{language.name} needs {', '.join(absent)}", file=sys.stderr)
         return 2
     work = pathlib.Path(tempfile.mkdtemp(prefix="ledgermq-zones-"))
-    cluster = ZonedCluster(binary, work / "data", free_base_port(NODES), slow)
+    cluster = ZonedCluster(binary, work / "data", free_base_port(NODES), slow, protection=protection.chosen(options, binary, work))
     held = False
     try:
         say(f"preparing the official {language.name} client")
         clients.prepare(language)
-        cluster.start(NODES)
+        cluster.start(NODES, "--zones", ZONES, "--groups", GROUPS)
         events, kills, expected = run_clients(language, cluster, work, options.rounds, slow)
         found = checks.violations(events, kills, [], expected, language.never_retries, ZONES * options.rounds)
         report(language, events, kills, found)

@@ -1,6 +1,6 @@
 // Runs the official Go client of RocketMQ 4, unchanged: each kind of producer and consumer once. Then it sends and receives until
-// the standard input ends, while nodes are killed. Arguments: the name servers, and a factor for all timeouts. If the environment
-// names a user, it only tests credentials.
+// the standard input ends, while nodes are killed. Arguments: the name servers, and a factor for all timeouts. With a third
+// argument it only tests the credentials in the environment.
 package main
 
 import (
@@ -153,7 +153,7 @@ func (c *clients) pull() error {
 		sent = append(sent, text)
 	}
 	reader, err := rocketmq.NewPullConsumer(consumer.WithNsResolver(c.servers), consumer.WithGroupName(topic),
-		consumer.WithConsumeFromWhere(consumer.ConsumeFromFirstOffset))
+		consumer.WithConsumeFromWhere(consumer.ConsumeFromFirstOffset), consumer.WithCredentials(c.user))
 	if err != nil {
 		return err
 	}
@@ -199,7 +199,8 @@ func (d *decisions) CheckLocalTransaction(*primitive.MessageExt) primitive.Local
 func (c *clients) transactions() error {
 	const topic = "go-transactions"
 	listener := &decisions{}
-	sender, err := rocketmq.NewTransactionProducer(listener, producer.WithNsResolver(c.servers), producer.WithGroupName(topic))
+	sender, err := rocketmq.NewTransactionProducer(listener, producer.WithNsResolver(c.servers), producer.WithGroupName(topic),
+		producer.WithCredentials(c.user))
 	if err != nil {
 		return err
 	}
@@ -328,7 +329,7 @@ func main() {
 		user:     primitive.Credentials{AccessKey: os.Getenv("INTEROP_ACCESS_KEY"), SecretKey: os.Getenv("INTEROP_SECRET_KEY")},
 	}
 	parts := []part{{"order", c.ordered}, {"pull", c.pull}, {"transactions", c.transactions}, {"load", c.load}}
-	if !c.user.IsEmpty() {
+	if len(os.Args) > 3 {
 		parts = []part{{"access", c.access}}
 	}
 	code := 0

@@ -8,7 +8,7 @@ from rocketmq import ClientConfiguration, Credentials
 TLS = bool(os.environ.get("INTEROP_TLS"))
 
 
-def configuration(options):
+def configuration(options, **settings):
     """Uses the credentials in the environment, if there are any."""
     key, secret = os.environ.get("INTEROP_ACCESS_KEY", ""), os.environ.get("INTEROP_SECRET_KEY", "")
-    return ClientConfiguration(options.endpoint, Credentials(key, secret) if key else Credentials())
+    return ClientConfiguration(options.endpoint, Credentials(key, secret) if key else Credentials(), **settings)

@@ -5,7 +5,7 @@ import sys
 import time
 
 import lite
-from configuration import configuration
+from configuration import TLS, configuration
 from rocketmq import (
     FilterExpression,
     Message,
@@ -38,7 +38,7 @@ def message(topic, body, due=None):
 
 
 def consumer(options, topic):
-    made = SimpleConsumer(configuration(options), f"{options.group}-{topic}", {topic: FilterExpression()}, 5)
+    made = SimpleConsumer(configuration(options), f"{options.group}-{topic}", {topic: FilterExpression()}, 5, tls_enable=TLS)
     made.startup()
     return made
 
@@ -152,7 +152,7 @@ def main():
     options = parse()
     checker = Checker()
     topics = (options.delay, options.transaction, options.fifo, options.lite)
-    producer = Producer(configuration(options), topics, checker=checker)
+    producer = Producer(configuration(options), topics, checker=checker, tls_enable=TLS)
     producer.startup()
     delays(options, producer)
     transactions(options, producer)

@@ -3,7 +3,7 @@
 import threading
 import time
 
-from configuration import configuration
+from configuration import TLS, configuration
 from rocketmq import Message
 from rocketmq.v5.consumer import LitePushConsumer, LiteSimpleConsumer
 from rocketmq.v5.consumer.push.message_listener import ConsumeResult, MessageListener
@@ -25,7 +25,7 @@ class Simple:
 
     def __init__(self, options):
         self.arrived = set()
-        self.consumer = LiteSimpleConsumer(options.lite, configuration(options), f"{options.group}-lite-simple", 5)
+        self.consumer = LiteSimpleConsumer(options.lite, configuration(options), f"{options.group}-lite-simple", 5, tls_enable=TLS)
         self.consumer.startup()
 
     def look(self):
@@ -43,7 +43,7 @@ class Push(MessageListener):
 
     def __init__(self, options):
         self.arrived = set()
-        self.consumer = LitePushConsumer(configuration(options), f"{options.group}-lite-push", options.lite, self)
+        self.consumer = LitePushConsumer(configuration(options), f"{options.group}-lite-push", options.lite, self, tls_enable=TLS)
         self.consumer.startup()
         self.came = threading.Event()
 

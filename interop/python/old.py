@@ -13,7 +13,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
 from bodies import body, number_of
-from rocketmq import ClientConfiguration, Credentials, FilterExpression, Message, Producer, SimpleConsumer
+from configuration import TLS, configuration
+from rocketmq import FilterExpression, Message, Producer, SimpleConsumer
 
 THREADS = 4
 REQUEST_SECONDS = 30
@@ -56,13 +57,9 @@ class Work:
         print(line, flush=True)
 
 
-def configuration(options):
-    return ClientConfiguration(options.endpoint, Credentials(), request_timeout=REQUEST_SECONDS)
-
-
 def write(work):
     options = work.options
-    producer = Producer(configuration(options), (options.topic,))
+    producer = Producer(configuration(options, request_timeout=REQUEST_SECONDS), (options.topic,), tls_enable=TLS)
     producer.startup()
     while (number := work.take()) is not None:
         contents = body(number, options.size)
@@ -80,7 +77,8 @@ def write(work):
 def read(work):
     options = work.options
     subscription = {options.topic: FilterExpression()}
-    consumer = SimpleConsumer(configuration(options), options.group, subscription, await_duration=AWAIT_SECONDS)
+    consumer = SimpleConsumer(configuration(options, request_timeout=REQUEST_SECONDS), options.group, subscription,
+                              await_duration=AWAIT_SECONDS, tls_enable=TLS)
     consumer.startup()
     # `ack_async` of the official client fails outside of the main thread.
     pool = ThreadPoolExecutor(RECEIVED_AT_ONCE)

@@ -13,6 +13,7 @@ divided by --factor; thresholds are unchanged. Alerts that are not provoked here
 import argparse
 import json
 import os
+import pathlib
 import re
 import shutil
 import signal
@@ -24,8 +25,15 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
+from free_ports import PORTS_A_NODE, free_base_port
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
+sys.path.append(os.path.join(ROOT, "interop"))
+import cluster as local  # pylint: disable=wrong-import-position
+import protection  # pylint: disable=wrong-import-position
+
+SLOW = float(os.environ.get("LEDGERMQ_SLOW", "1"))
 RULES = os.path.join(ROOT, "deploy/prometheus/alerts.yaml")
 UNIT_TESTS = os.path.join(ROOT, "deploy/prometheus/alerts_test.yaml")
 DASHBOARDS = os.path.join(ROOT, "deploy/grafana")
@@ -35,7 +43,7 @@ MS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 # The minimum window of a query: it needs this many scrapes of one second each.
 WINDOW_MS_MIN = 8_000
 HEALTHY_SECONDS = 15
-FIRES_WITHIN = 75
+FIRES_WITHIN = 75 * SLOW
 # Alerts that may fire on a healthy cluster if the machine is busy or slow. They are reported, but are no failure.
 OF_THE_MACHINE = {"FsyncSlow", "DiskStalled", "ElectionStorm", "ApplyLag", "TimerLate"}
 NAME = re.compile(r"\b((?:rocketmq|ledgermq|process)_[a-z0-9_]+|up)\b(?=\s*(?:\{|\[|\)|[<>=!+*/-]|offset|$))")
@@ -81,7 +89,7 @@ class Rules:
 class Prometheus:
     """A Prometheus that scrapes the cluster, on its own port."""
 
-    def __init__(self, directory, port, targets, rules):
+    def __init__(self, directory, port, scraping, rules):
         self.url = f"http://127.0.0.1:{port}"
         with open(os.path.join(directory, "alerts.yaml"), "w", encoding="utf-8") as file:
             file.write(rules)
@@ -89,8 +97,7 @@ class Prometheus:
             file.write(
                 "global: { scrape_interval: 1s, evaluation_interval: 1s, scrape_timeout: 1s }\n"
                 "rule_files: [alerts.yaml]\n"
-                "scrape_configs:\n"
-                f"  - {{ job_name: ledgermq, static_configs: [{{ targets: {json.dumps(targets)} }}] }}\n"
+                f"scrape_configs: [{json.dumps(scraping)}]\n"
             )
         self.log = open(os.path.join(directory, "prometheus.log"), "wb")
         command = [
@@ -98,7 +105,7 @@ class Prometheus:
             f"--web.listen-address=127.0.0.1:{port}", "--log.level=warn",
         ]
         self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
-        deadline = time.monotonic() + 60
+        deadline = time.monotonic() + 60 * SLOW
         while True:
             try:
                 urllib.request.urlopen(self.url + "/-/ready", timeout=2).read()
@@ -131,7 +138,7 @@ class Prometheus:
         self.log.close()
 
 
-class Cluster:
+class Cluster(local.Cluster):
     """A cluster of `ledgermq local`, with settings that make faults visible quickly."""
 
     QUICK = {
@@ -140,41 +147,44 @@ class Cluster:
         "LEDGERMQ_LOG__SEGMENT_BYTES": "64MiB",
     }
 
-    def __init__(self, binary, directory, base_port):
-        self.binary, self.directory, self.base_port = binary, directory, base_port
+    def __init__(self, binary, directory, base_port, protected):
+        super().__init__(binary, directory, base_port, SLOW, protection=protected)
+        # One of the faults is a full disk.
+        self.environment.update(self.QUICK, LEDGERMQ_DISK__BOUNDS="true")
         self.loads = []
-        self.local("start", "--nodes", str(NODES), "--groups", "1", "--base-port", str(base_port), "--detach")
 
     def grpc(self, node):
-        return f"127.0.0.1:{self.base_port + 10 * (node - 1)}"
+        return f"127.0.0.1:{self.base_port + PORTS_A_NODE * (node - 1)}"
 
     def http(self, node):
-        return f"127.0.0.1:{self.base_port + 10 * (node - 1) + 1}"
+        return f"127.0.0.1:{self.base_port + PORTS_A_NODE * (node - 1) + 1}"
 
-    def local(self, *args, environment=None):
-        command = [self.binary, "local", *args, "--data", self.directory, "-o", "json"]
-        environment = {**os.environ, **self.QUICK, **(environment or {})}
-        done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-        if done.returncode != 0:
-            fail(f"{' '.join(command)}: {done.stderr}")
+    def scraping(self):
+        """The job of Prometheus as in docs/metrics.md, with a user that may only see the cluster."""
+        job = {"job_name": "ledgermq", "static_configs": [{"targets": [self.http(node) for node in range(1, NODES + 1)]}]}
+        if self.protection:
+            secret = json.loads(self.ask("user", "create", "prometheus"))["secret_key"]
+            self.allow("prometheus", f"cluster:{CLUSTER}", "get")
+            job.update(scheme="https", tls_config={"ca_file": str(self.protection.authority)},
+                       basic_auth={"username": "prometheus", "password": secret})
+        return job
 
-    def run(self, *args, node=1, may_fail=False):
-        command = [self.binary, *args, "--endpoint", self.grpc(node), "-o", "json"]
-        done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-        if done.returncode != 0 and not may_fail:
-            fail(f"{' '.join(command)} failed with exit code {done.returncode}: {done.stderr}")
-        return done.stdout
+    def kill(self, node):
+        self.run("local", "kill", node, "--data", self.data)
+
+    def ask(self, *args, node=1, may_fail=False):
+        arguments = (*args, "--endpoint", self.grpc(node), "-o", "json")
+        return self.attempt(*arguments, timeout=120).stdout if may_fail else self.run(*arguments, timeout=120)
 
     def load(self, *args, node=1):
         """Starts a load that runs in the background until it is stopped."""
-        command = [self.binary, "bench", *args, "--endpoint", self.grpc(node), "-o", "json"]
-        load = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        load = self.spawn("bench", *args, "--endpoint", self.grpc(node), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.loads.append(load)
         return load
 
     def used_bytes(self, node):
         used = 0
-        for path, _, files in os.walk(os.path.join(self.directory, f"node{node}")):
+        for path, _, files in os.walk(self.data / f"node{node}"):
             for file in files:
                 try:
                     used += os.stat(os.path.join(path, file)).st_blocks * 512
@@ -184,11 +194,12 @@ class Cluster:
 
     def until_well(self):
         """Waits until all nodes are ready."""
-        deadline = time.monotonic() + 90
+        deadline = time.monotonic() + 90 * SLOW
+        scheme, tls = ("https", self.protection.tls()) if self.protection else ("http", None)
         for node in range(1, NODES + 1):
             while True:
                 try:
-                    urllib.request.urlopen(f"http://{self.http(node)}/readyz", timeout=5).read()
+                    urllib.request.urlopen(f"{scheme}://{self.http(node)}/readyz", timeout=5, context=tls).read()
                     break
                 except (urllib.error.URLError, OSError):
                     if time.monotonic() > deadline:
@@ -200,7 +211,7 @@ class Cluster:
             if load.poll() is None:
                 load.kill()
             load.wait()
-        subprocess.run([self.binary, "local", "stop", "--data", self.directory], stdout=subprocess.DEVNULL, check=False)
+        super().stop()
 
 
 class Check:
@@ -283,34 +294,34 @@ def panel_expressions(path):
 
 def has_everything(cluster):
     """Uses a little of every feature, so that every series exists."""
-    cluster.run("group", "create", "readers", "--from", "first")
-    cluster.run("group", "create", "dying", "--from", "first", "--max-attempts", "1")
-    cluster.run("topic", "create", "orders", "--type", "mixed", "--queues", "4")
-    cluster.run("topic", "create", "doomed", "--queues", "1")
+    cluster.ask("group", "create", "readers", "--from", "first")
+    cluster.ask("group", "create", "dying", "--from", "first", "--max-attempts", "1")
+    cluster.ask("topic", "create", "orders", "--type", "mixed", "--queues", "4")
+    cluster.ask("topic", "create", "doomed", "--queues", "1")
     for end in ("commit", "rollback", "leave-open"):
-        cluster.run("send", "orders", "--body", end, "--transaction", end)
-    cluster.run("send", "orders", "--body", "later", "--delay", "2s", "--count", "5")
-    cluster.run("send", "orders", "--body", "{i}", "--count", "50", node=2)
-    cluster.run("receive", "orders", "--group", "readers", "--max", "20", "--wait", "5s", node=3)
-    cluster.run("receive", "orders", "--group", "readers", "--max", "5", "--no-ack", "--invisible", "12h")
+        cluster.ask("send", "orders", "--body", end, "--transaction", end)
+    cluster.ask("send", "orders", "--body", "later", "--delay", "2s", "--count", "5")
+    cluster.ask("send", "orders", "--body", "{i}", "--count", "50", node=2)
+    cluster.ask("receive", "orders", "--group", "readers", "--max", "20", "--wait", "5s", node=3)
+    cluster.ask("receive", "orders", "--group", "readers", "--max", "5", "--no-ack", "--invisible", "12h")
 
 
 def dead_letters(cluster):
     """Creates dead letters: a consumer group with a single attempt does not acknowledge its messages."""
-    cluster.run("send", "doomed", "--body", "poison", "--count", "3")
-    cluster.run("receive", "doomed", "--group", "dying", "--max", "3", "--wait", "5s", "--nack")
+    cluster.ask("send", "doomed", "--body", "poison", "--count", "3")
+    cluster.ask("receive", "doomed", "--group", "dying", "--max", "3", "--wait", "5s", "--nack")
     time.sleep(10.5)
-    cluster.run("receive", "doomed", "--group", "dying", "--wait", "1s", may_fail=True)
+    cluster.ask("receive", "doomed", "--group", "dying", "--wait", "1s", may_fail=True)
 
 
 def behind_and_given_up(check):
     """Provokes lag, open transactions, and retention that overtakes a consumer group."""
     cluster = check.cluster
-    cluster.run("topic", "create", "short", "--retention", "5s")
-    cluster.run("group", "create", "late", "--from", "first")
-    cluster.run("send", "short", "--body", "first", "--count", "10")
-    cluster.run("receive", "short", "--group", "late", "--max", "1", "--wait", "5s")
-    cluster.run("bench", "send", "--transaction", "--messages", "11000", "--batch", "32", "--in-flight", "64")
+    cluster.ask("topic", "create", "short", "--retention", "5s")
+    cluster.ask("group", "create", "late", "--from", "first")
+    cluster.ask("send", "short", "--body", "first", "--count", "10")
+    cluster.ask("receive", "short", "--group", "late", "--max", "1", "--wait", "5s")
+    cluster.ask("bench", "send", "--transaction", "--messages", "11000", "--batch", "32", "--in-flight", "64")
     growing = cluster.load("send", "--topic", "orders", "--rate", "400", "--seconds", "300", "--batch", "8")
     check.fires("HalfMessagesPileUp", "ConsumerLagGrowing", "MessagesSkipped")
     growing.kill()
@@ -319,30 +330,30 @@ def behind_and_given_up(check):
 def elections(check):
     """Transfers leaderships repeatedly."""
     for turn in range(9):
-        check.cluster.run("cluster", "transfer-leader", "g1", "--to", f"node{1 + turn % NODES}", may_fail=True)
+        check.cluster.ask("cluster", "transfer-leader", "g1", "--to", f"node{1 + turn % NODES}", may_fail=True)
     check.fires("ElectionStorm")
 
 
 def lead_from(cluster, node):
     for group in ("meta", "g1"):
-        cluster.run("cluster", "transfer-leader", group, "--to", node)
+        cluster.ask("cluster", "transfer-leader", group, "--to", node)
 
 
 def outages(check):
     """Stops one node, and then another one."""
     cluster = check.cluster
-    cluster.run("bench", "send", "--delay", "25s", "--messages", "200", "--topic", "later", "--batch", "8")
+    cluster.ask("bench", "send", "--delay", "25s", "--messages", "200", "--topic", "later", "--batch", "8")
     # Node 1 remains in the end. It must not have been a leader: requests that wait for a leader wait at this node.
     lead_from(cluster, "node3")
-    cluster.local("kill", "node3")
+    cluster.kill("node3")
     check.fires("NodeDown", "QuorumAtRisk", "NotScraped")
     lead_from(cluster, "node2")
-    cluster.local("kill", "node2")
+    cluster.kill("node2")
     load = cluster.load("send", "--rate", "50", "--seconds", "300", "--direct", "--in-flight", "16", "--topic", "orders")
     check.fires("NoLeader", "Parking", "TimerLate")
     load.kill()
     for node in ("node2", "node3"):
-        cluster.local("restart", node)
+        cluster.restart({"name": node})
     cluster.until_well()
 
 
@@ -353,7 +364,7 @@ def full_disks(check):
         # The start itself creates and deletes files, so the first quota may be inexact.
         for _ in range(4):
             quota = int(cluster.used_bytes(3) / used)
-            cluster.local("restart", "node3", environment={"LEDGERMQ_DISK__QUOTA_BYTES": str(quota)})
+            cluster.restart({"name": "node3"}, environment={"LEDGERMQ_DISK__QUOTA_BYTES": str(quota)})
             cluster.until_well()
             if not check.missing_after(25, alert):
                 break
@@ -362,7 +373,7 @@ def full_disks(check):
             say(f"  level {level} with {cluster.used_bytes(3)} of {quota} bytes: not yet {alert}")
         else:
             fail(f"{alert} did not fire")
-    cluster.local("restart", "node3")
+    cluster.restart({"name": "node3"})
     cluster.until_well()
 
 
@@ -397,8 +408,9 @@ def main():
     arguments = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     arguments.add_argument("--binary", required=True)
     arguments.add_argument("--factor", type=float, default=20, help="divisor for the durations in the rules")
-    arguments.add_argument("--base-port", type=int, default=28081)
-    arguments.add_argument("--prometheus-port", type=int, default=29090)
+    arguments.add_argument("--base-port", type=int, help="default: a free one")
+    arguments.add_argument("--prometheus-port", type=int, help="default: a free one")
+    protection.add_flag(arguments)
     arguments.add_argument("--keep", action="store_true", help="keep the data and the logs")
     options = arguments.parse_args()
     began = time.monotonic()
@@ -409,9 +421,10 @@ def main():
     cluster = prometheus = None
     try:
         say(f"starting {NODES} nodes and a Prometheus in {directory}")
-        cluster = Cluster(os.path.abspath(options.binary), os.path.join(directory, "cluster"), options.base_port)
-        targets = [cluster.http(node) for node in range(1, NODES + 1)]
-        prometheus = Prometheus(directory, options.prometheus_port, targets, rules.short)
+        binary, work = os.path.abspath(options.binary), pathlib.Path(directory)
+        cluster = Cluster(binary, work / "cluster", options.base_port or free_base_port(NODES), protection.chosen(options, binary, work))
+        cluster.start(NODES)
+        prometheus = Prometheus(directory, options.prometheus_port or free_base_port(1), cluster.scraping(), rules.short)
         check = Check(cluster, prometheus, rules)
         has_everything(cluster)
         healthy = cluster.load("e2e", "--rate", "100", "--seconds", "300")
@@ -433,6 +446,8 @@ def main():
             provoke(check)
         verdict(check)
         say(f"OK, in {time.monotonic() - began:.0f} s")
+    except (local.ClusterError, subprocess.SubprocessError) as error:
+        fail(str(error))
     finally:
         if prometheus:
             prometheus.stop()

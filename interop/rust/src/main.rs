@@ -65,6 +65,8 @@ pub fn client_option(endpoint: &str) -> ClientOption {
     let mut option = ClientOption::default();
     option.set_access_url(endpoint);
     option.set_long_polling_timeout(AWAIT);
+    // It trusts the authorities in the file that SSL_CERT_FILE names.
+    option.set_enable_tls(std::env::var_os("INTEROP_TLS").is_some());
     if let (Ok(key), Ok(secret)) = (std::env::var("INTEROP_ACCESS_KEY"), std::env::var("INTEROP_SECRET_KEY"))
     {
         option.set_access_key(key);

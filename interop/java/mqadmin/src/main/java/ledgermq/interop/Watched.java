@@ -1,12 +1,16 @@
 package ledgermq.interop;
 
 import java.nio.charset.StandardCharsets;
+import org.apache.rocketmq.acl.common.AclClientRPCHook;
+import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.SendResult;
 import org.apache.rocketmq.common.message.Message;
+import org.apache.rocketmq.remoting.RPCHook;
 
 /**
  * Consumes a topic, and first sends some messages to it, with traces of both. Arguments: the name servers, the topic, the consumer
@@ -21,7 +25,10 @@ public final class Watched {
         String nameServers = arguments[0];
         String topic = arguments[1];
         String group = arguments[2];
-        DefaultMQProducer producer = new DefaultMQProducer(group + "-producers", true, null);
+        String accessKey = System.getenv("INTEROP_ACCESS_KEY");
+        RPCHook user =
+                accessKey == null ? null : new AclClientRPCHook(new SessionCredentials(accessKey, System.getenv("INTEROP_SECRET_KEY")));
+        DefaultMQProducer producer = new DefaultMQProducer(group + "-producers", user, true, null);
         producer.setNamesrvAddr(nameServers);
         producer.setInstanceName("producer");
         producer.start();
@@ -31,7 +38,7 @@ public final class Watched {
             SendResult result = producer.send(message);
             say("sent " + key + " " + result.getMsgId() + " " + result.getOffsetMsgId());
         }
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group, true, null);
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group, user, new AllocateMessageQueueAveragely(), true, null);
         consumer.setNamesrvAddr(nameServers);
         consumer.setInstanceName("consumer");
         consumer.subscribe(topic, "*");

@@ -1,5 +1,6 @@
 package ledgermq.interop;
 
+import static ledgermq.interop.RocketMq4.USER;
 import static ledgermq.interop.RocketMq4.await;
 import static ledgermq.interop.RocketMq4.message;
 import static ledgermq.interop.RocketMq4.require;
@@ -10,7 +11,6 @@ import java.util.concurrent.ConcurrentSkipListSet;
 import org.apache.rocketmq.acl.common.AclClientRPCHook;
 import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
-import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.exception.MQBrokerException;
 import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
@@ -36,30 +36,27 @@ final class OlderAccess {
     }
 
     void run() throws Exception {
-        String key = System.getenv("INTEROP_ACCESS_KEY");
-        RPCHook user = new AclClientRPCHook(new SessionCredentials(key, System.getenv("INTEROP_SECRET_KEY")));
-        DefaultMQProducer producer = clients.started(new DefaultMQProducer(TOPIC, user, true, null));
+        DefaultMQProducer producer = clients.started(new DefaultMQProducer(TOPIC, USER, true, null));
         String id = producer.send(message(TOPIC, "a", "allowed")).getMsgId();
         Set<String> arrived = new ConcurrentSkipListSet<>();
         DefaultMQPushConsumer consumer = RocketMq4.started(
-                clients.configured(new DefaultMQPushConsumer(TOPIC, user, new AllocateMessageQueueAveragely())),
-                TOPIC, "*", message -> arrived.add(message.getKeys()));
+                clients.pushConsumer(TOPIC), TOPIC, "*", message -> arrived.add(message.getKeys()));
         await("a message with access control", () -> arrived.contains("allowed"));
-        transactions(user, arrived);
+        transactions(arrived);
         consumer.shutdown();
-        traces(user, id);
+        traces(id);
 
-        RPCHook wrong = new AclClientRPCHook(new SessionCredentials(key, "wrong"));
+        RPCHook wrong = new AclClientRPCHook(new SessionCredentials(RocketMq4.ACCESS_KEY, "wrong"));
         refuses(new DefaultMQProducer("older-wrong-secret", wrong), TOPIC);
         refuses(new DefaultMQProducer("older-stranger"), TOPIC);
-        refuses(new DefaultMQProducer("older-elsewhere", user), "forbidden");
+        refuses(new DefaultMQProducer("older-elsewhere", USER), "forbidden");
         producer.shutdown();
     }
 
     /** The user ends a transaction, and is asked about one that it has left open. */
-    private void transactions(RPCHook user, Set<String> arrived) throws Exception {
+    private void transactions(Set<String> arrived) throws Exception {
         String run = Long.toString(System.nanoTime());
-        TransactionMQProducer producer = new TransactionMQProducer("older-access-transactions", user);
+        TransactionMQProducer producer = new TransactionMQProducer("older-access-transactions", USER);
         producer.setTransactionListener(new TransactionListener() {
             @Override
             public LocalTransactionState executeLocalTransaction(Message message, Object state) {
@@ -82,11 +79,10 @@ final class OlderAccess {
     }
 
     /** The user has a rule for the topic of message traces. */
-    private void traces(RPCHook user, String id) throws Exception {
+    private void traces(String id) throws Exception {
         Set<String> traced = new ConcurrentSkipListSet<>();
         DefaultMQPushConsumer consumer = RocketMq4.started(
-                clients.configured(new DefaultMQPushConsumer(TOPIC, user, new AllocateMessageQueueAveragely())),
-                TRACES, "*", trace -> traced.addAll(List.of(trace.getKeys().split(" "))));
+                clients.pushConsumer(TOPIC), TRACES, "*", trace -> traced.addAll(List.of(trace.getKeys().split(" "))));
         await("a message trace with access control", () -> traced.contains(id));
         consumer.shutdown();
     }

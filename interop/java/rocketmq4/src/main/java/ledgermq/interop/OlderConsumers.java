@@ -1,5 +1,6 @@
 package ledgermq.interop;
 
+import static ledgermq.interop.RocketMq4.USER;
 import static ledgermq.interop.RocketMq4.await;
 import static ledgermq.interop.RocketMq4.hasNamespaces;
 import static ledgermq.interop.RocketMq4.isNewer;
@@ -51,7 +52,7 @@ final class OlderConsumers {
     }
 
     Map<String, Scenario> scenarios() throws Exception {
-        producer = clients.started(new DefaultMQProducer("older-senders"));
+        producer = clients.started(new DefaultMQProducer("older-senders", USER));
         Map<String, Scenario> scenarios = new LinkedHashMap<>();
         scenarios.put("shares", this::shares);
         scenarios.put("a paused queue", this::pausedQueue);
@@ -163,7 +164,7 @@ final class OlderConsumers {
     private void sharesByTheBroker() throws Exception {
         Set<String> sent = send("older-assignments");
         Set<String> arrived = new ConcurrentSkipListSet<>();
-        DefaultMQPushConsumer consumer = clients.configured(new DefaultMQPushConsumer("older-assignments"));
+        DefaultMQPushConsumer consumer = clients.pushConsumer("older-assignments");
         newer(consumer, "setClientRebalance", boolean.class, false);
         consumer.subscribe("older-assignments", "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
@@ -183,7 +184,7 @@ final class OlderConsumers {
         }
         List<String> arrived = new CopyOnWriteArrayList<>();
         List<Long> times = new CopyOnWriteArrayList<>();
-        DefaultMQPushConsumer consumer = clients.configured(new DefaultMQPushConsumer("older-pause"));
+        DefaultMQPushConsumer consumer = clients.pushConsumer("older-pause");
         consumer.subscribe(topic, "*");
         consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
             times.add(System.currentTimeMillis());
@@ -211,7 +212,7 @@ final class OlderConsumers {
         List<Set<String>> arrived = List.of(new ConcurrentSkipListSet<>(), new ConcurrentSkipListSet<>());
         List<DefaultMQPushConsumer> consumers = new ArrayList<>();
         for (Set<String> keys : arrived) {
-            DefaultMQPushConsumer consumer = clients.configured(new DefaultMQPushConsumer("older-broadcast"));
+            DefaultMQPushConsumer consumer = clients.pushConsumer("older-broadcast");
             // The offsets are in a file with this name.
             consumer.setInstanceName("broadcast-" + consumers.size());
             broadcasting(consumer);
@@ -245,7 +246,7 @@ final class OlderConsumers {
         String topic = "older-pull";
         Set<String> sent = send(topic);
         Set<String> arrived = new ConcurrentSkipListSet<>();
-        DefaultMQPullConsumer consumer = clients.configured(new DefaultMQPullConsumer("older-pull"));
+        DefaultMQPullConsumer consumer = clients.configured(new DefaultMQPullConsumer("older-pull", USER));
         consumer.start();
         for (MessageQueue queue : consumer.fetchSubscribeMessageQueues(topic)) {
             long offset = consumer.minOffset(queue);
@@ -300,7 +301,7 @@ final class OlderConsumers {
 
     private DefaultMQPushConsumer sqlConsumer(String group, String topic, String filter, Set<String> arrived)
             throws MQClientException {
-        DefaultMQPushConsumer consumer = clients.configured(new DefaultMQPushConsumer(group));
+        DefaultMQPushConsumer consumer = clients.pushConsumer(group);
         consumer.subscribe(topic, MessageSelector.bySql(filter));
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             take(arrived, messages);

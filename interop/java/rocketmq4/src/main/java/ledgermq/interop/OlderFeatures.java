@@ -1,5 +1,6 @@
 package ledgermq.interop;
 
+import static ledgermq.interop.RocketMq4.USER;
 import static ledgermq.interop.RocketMq4.await;
 import static ledgermq.interop.RocketMq4.isNewer;
 import static ledgermq.interop.RocketMq4.message;
@@ -46,7 +47,7 @@ final class OlderFeatures {
     }
 
     Map<String, Scenario> scenarios() throws Exception {
-        DefaultMQProducer producer = clients.started(new DefaultMQProducer("older-producers"));
+        DefaultMQProducer producer = clients.started(new DefaultMQProducer("older-producers", USER));
         Map<String, Scenario> scenarios = new LinkedHashMap<>();
         scenarios.put("many messages", () -> many(producer));
         scenarios.put("messages", () -> messages(producer));
@@ -170,7 +171,7 @@ final class OlderFeatures {
             message.putUserProperty("n", String.valueOf(number));
             producer.send(message, (queues, sent, group) -> queues.get((Integer) group % queues.size()), number % 3);
         }
-        DefaultMQPushConsumer consumer = clients.configured(new DefaultMQPushConsumer("older-order"));
+        DefaultMQPushConsumer consumer = clients.pushConsumer("older-order");
         consumer.subscribe(topic, "*");
         consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
             for (MessageExt message : messages) {
@@ -241,7 +242,7 @@ final class OlderFeatures {
         for (String type : List.of("ZLIB", "LZ4", "ZSTD")) {
             // A producer reads it when it is created.
             System.setProperty("rocketmq.message.compressType", type);
-            DefaultMQProducer producer = clients.started(new DefaultMQProducer("older-compression-" + type));
+            DefaultMQProducer producer = clients.started(new DefaultMQProducer("older-compression-" + type, USER));
             producer.send(new Message(topic, "a", type, text.getBytes(StandardCharsets.UTF_8)));
             producer.shutdown();
         }
@@ -256,7 +257,7 @@ final class OlderFeatures {
 
     /** Message traces are ordinary messages in a topic of their own. */
     private void traces() throws Exception {
-        DefaultMQProducer producer = clients.started(new DefaultMQProducer("older-traces", true, null));
+        DefaultMQProducer producer = clients.started(new DefaultMQProducer("older-traces", USER, true, null));
         String id = producer.send(message("older-traced", "a", "traced")).getMsgId();
         Set<String> traced = new ConcurrentSkipListSet<>();
         await("the topic of traces", () -> {
@@ -276,7 +277,7 @@ final class OlderFeatures {
     private void transactions() throws Exception {
         String topic = "older-transactions";
         Set<String> asked = new ConcurrentSkipListSet<>();
-        TransactionMQProducer producer = new TransactionMQProducer("older-transactions");
+        TransactionMQProducer producer = new TransactionMQProducer("older-transactions", USER);
         producer.setTransactionListener(new TransactionListener() {
             @Override
             public LocalTransactionState executeLocalTransaction(Message message, Object state) {

@@ -1,5 +1,6 @@
 package ledgermq.interop;
 
+import static ledgermq.interop.RocketMq4.USER;
 import static ledgermq.interop.RocketMq4.await;
 import static ledgermq.interop.RocketMq4.hasNamespaces;
 import static ledgermq.interop.RocketMq4.message;
@@ -116,7 +117,7 @@ final class OlderLoad {
     /** No send fails, and every message arrives. */
     private void synchronous() throws Exception {
         String topic = "older-synchronous";
-        DefaultMQProducer producer = clients.started(new DefaultMQProducer(topic));
+        DefaultMQProducer producer = clients.started(new DefaultMQProducer(topic, USER));
         Set<String> stored = ConcurrentHashMap.newKeySet();
         Set<String> arrived = ConcurrentHashMap.newKeySet();
         Map<Integer, Pause> pauses = new ConcurrentHashMap<>();
@@ -152,7 +153,7 @@ final class OlderLoad {
     /** Only sends on the connection to a killed node may fail: the client does not repeat all of them. */
     private void asynchronous() throws Exception {
         String topic = "older-asynchronous";
-        DefaultMQProducer producer = clients.started(new DefaultMQProducer(topic));
+        DefaultMQProducer producer = clients.started(new DefaultMQProducer(topic, USER));
         if (!hasNamespaces()) {
             // The oldest client gives a repeated send the number of its next request, and then loses a callback.
             producer.setRetryTimesWhenSendAsyncFailed(0);
@@ -201,7 +202,7 @@ final class OlderLoad {
     private void transactions() throws Exception {
         String topic = "older-committed";
         Set<String> open = ConcurrentHashMap.newKeySet();
-        TransactionMQProducer producer = new TransactionMQProducer(topic);
+        TransactionMQProducer producer = new TransactionMQProducer(topic, USER);
         producer.setTransactionListener(new TransactionListener() {
             @Override
             public LocalTransactionState executeLocalTransaction(Message message, Object kill) {

@@ -1,5 +1,6 @@
 package ledgermq.interop;
 
+import static ledgermq.interop.RocketMq4.USER;
 import static ledgermq.interop.RocketMq4.await;
 import static ledgermq.interop.RocketMq4.message;
 import static ledgermq.interop.RocketMq4.require;
@@ -36,7 +37,7 @@ final class OlderLookups {
     }
 
     private void failedLookup() throws Exception {
-        DefaultMQProducer producer = clients.started(new DefaultMQProducer(TOPIC + "-senders"));
+        DefaultMQProducer producer = clients.started(new DefaultMQProducer(TOPIC + "-senders", USER));
         List<String> keys = List.of("one", "two", "three");
         for (String key : keys) {
             producer.send(message(TOPIC, "a", key), (queues, sent, none) ->
@@ -65,6 +66,9 @@ final class OlderLookups {
 
         @Override
         public void doBeforeRequest(String address, RemotingCommand request) {
+            if (USER != null) {
+                USER.doBeforeRequest(address, request);
+            }
             if (request.getCode() != COMMITTED) {
                 return;
             }

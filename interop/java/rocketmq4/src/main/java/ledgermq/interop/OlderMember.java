@@ -1,5 +1,6 @@
 package ledgermq.interop;
 
+import static ledgermq.interop.RocketMq4.USER;
 import static ledgermq.interop.RocketMq4.hasNamespaces;
 import static ledgermq.interop.RocketMq4.message;
 
@@ -42,7 +43,7 @@ final class OlderMember {
         for (String compression : compressions) {
             // A producer reads it when it is created.
             System.setProperty("rocketmq.message.compressType", compression);
-            producers.add(clients.started(new DefaultMQProducer("older-together-" + compression)));
+            producers.add(clients.started(new DefaultMQProducer("older-together-" + compression, USER)));
         }
         // The oldest client reads alone: it must understand each message of the newer ones.
         String group = hasNamespaces() ? TOPIC : TOPIC + "-oldest";

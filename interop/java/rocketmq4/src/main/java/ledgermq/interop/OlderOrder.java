@@ -1,5 +1,6 @@
 package ledgermq.interop;
 
+import static ledgermq.interop.RocketMq4.USER;
 import static ledgermq.interop.RocketMq4.await;
 import static ledgermq.interop.RocketMq4.message;
 import static ledgermq.interop.RocketMq4.require;
@@ -36,7 +37,7 @@ final class OlderOrder {
     }
 
     void run() throws Exception {
-        DefaultMQProducer producer = clients.started(new DefaultMQProducer(TOPIC));
+        DefaultMQProducer producer = clients.started(new DefaultMQProducer(TOPIC, USER));
         int[] sent = new int[QUEUES];
         for (int queue = 0; queue < QUEUES; queue++) {
             send(producer, queue, sent[queue]++);
@@ -44,7 +45,7 @@ final class OlderOrder {
         List<DefaultMQPushConsumer> consumers = new ArrayList<>();
         for (int number = 0; number < 2; number++) {
             int reader = number;
-            DefaultMQPushConsumer consumer = clients.configured(new DefaultMQPushConsumer(TOPIC));
+            DefaultMQPushConsumer consumer = clients.pushConsumer(TOPIC);
             consumer.subscribe(TOPIC, "*");
             consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
                 process(reader, context.getMessageQueue().getQueueId(), messages);

@@ -1,5 +1,6 @@
 package ledgermq.interop;
 
+import static ledgermq.interop.RocketMq4.USER;
 import static ledgermq.interop.RocketMq4.await;
 import static ledgermq.interop.RocketMq4.message;
 import static ledgermq.interop.RocketMq4.require;
@@ -29,7 +30,7 @@ final class OlderRetries {
     }
 
     Map<String, Scenario> scenarios() throws Exception {
-        DefaultMQProducer producer = clients.started(new DefaultMQProducer("older-failing"));
+        DefaultMQProducer producer = clients.started(new DefaultMQProducer("older-failing", USER));
         Map<String, Scenario> scenarios = new LinkedHashMap<>();
         scenarios.put("a retry", () -> retries(producer, 1));
         scenarios.put("dead letters", () -> deadLetters(producer));
@@ -37,7 +38,7 @@ final class OlderRetries {
     }
 
     Map<String, Scenario> longScenarios() throws Exception {
-        DefaultMQProducer producer = clients.started(new DefaultMQProducer("older-patience"));
+        DefaultMQProducer producer = clients.started(new DefaultMQProducer("older-patience", USER));
         Map<String, Scenario> scenarios = new LinkedHashMap<>();
         scenarios.put("retries", () -> retries(producer, PAUSES_MS.size()));
         scenarios.put("a topic that comes later", () -> laterTopic(producer));
@@ -72,7 +73,7 @@ final class OlderRetries {
         String topic = "older-failing";
         producer.send(message(topic, "a", "fails"));
         List<Integer> attempts = new CopyOnWriteArrayList<>();
-        DefaultMQPushConsumer consumer = clients.configured(new DefaultMQPushConsumer("older-failing"));
+        DefaultMQPushConsumer consumer = clients.pushConsumer("older-failing");
         consumer.setMaxReconsumeTimes(2);
         consumer.subscribe(topic, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {

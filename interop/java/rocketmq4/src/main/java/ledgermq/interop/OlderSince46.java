@@ -1,6 +1,7 @@
 package ledgermq.interop;
 
 import static java.util.stream.Collectors.toSet;
+import static ledgermq.interop.RocketMq4.USER;
 import static ledgermq.interop.RocketMq4.await;
 import static ledgermq.interop.RocketMq4.message;
 import static ledgermq.interop.RocketMq4.require;
@@ -31,7 +32,7 @@ final class OlderSince46 {
 
     OlderSince46(RocketMq4 clients) throws Exception {
         this.clients = clients;
-        producer = clients.started(new DefaultMQProducer("older-since-46"));
+        producer = clients.started(new DefaultMQProducer("older-since-46", USER));
     }
 
     Map<String, Scenario> scenarios() {
@@ -45,8 +46,8 @@ final class OlderSince46 {
     /** A reply reaches the program that waits for it. Questions and replies take turns at the nodes. */
     private void requests() throws Exception {
         String topic = "older-requests";
-        DefaultMQProducer asker = clients.started(new DefaultMQProducer("older-askers"));
-        DefaultMQProducer answerer = clients.started(new DefaultMQProducer("older-answerers"));
+        DefaultMQProducer asker = clients.started(new DefaultMQProducer("older-askers", USER));
+        DefaultMQProducer answerer = clients.started(new DefaultMQProducer("older-answerers", USER));
         // It creates the topic, which the consumer would otherwise look for after 30 s.
         asker.send(message(topic, "a", "first"));
         DefaultMQPushConsumer consumer = clients.consumer("older-requests", topic, "*", request -> {
@@ -103,7 +104,7 @@ final class OlderSince46 {
         String topic = "older-lite";
         Set<String> sent = OlderConsumers.send(producer, topic, topic);
         Set<String> arrived = new ConcurrentSkipListSet<>();
-        DefaultLitePullConsumer consumer = clients.configured(new DefaultLitePullConsumer("older-lite"));
+        DefaultLitePullConsumer consumer = clients.configured(new DefaultLitePullConsumer("older-lite", USER));
         consumer.subscribe(topic, "*");
         consumer.start();
         poll(consumer, arrived, sent.size());
@@ -115,7 +116,7 @@ final class OlderSince46 {
 
         producer.send(message(topic, "a", "next"));
         Set<String> next = new ConcurrentSkipListSet<>();
-        consumer = clients.configured(new DefaultLitePullConsumer("older-lite"));
+        consumer = clients.configured(new DefaultLitePullConsumer("older-lite", USER));
         consumer.subscribe(topic, "*");
         consumer.start();
         poll(consumer, next, 1);
@@ -127,7 +128,7 @@ final class OlderSince46 {
     private void assigned() throws Exception {
         String topic = "older-assigned";
         Set<String> sent = OlderConsumers.send(producer, topic, topic);
-        DefaultLitePullConsumer consumer = clients.configured(new DefaultLitePullConsumer("older-assigned"));
+        DefaultLitePullConsumer consumer = clients.configured(new DefaultLitePullConsumer("older-assigned", USER));
         consumer.setAutoCommit(false);
         consumer.start();
         Collection<MessageQueue> queues = consumer.fetchMessageQueues(topic);

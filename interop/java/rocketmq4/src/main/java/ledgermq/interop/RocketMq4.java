@@ -15,14 +15,18 @@ import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BooleanSupplier;
+import org.apache.rocketmq.acl.common.AclClientRPCHook;
+import org.apache.rocketmq.acl.common.SessionCredentials;
 import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
+import org.apache.rocketmq.remoting.RPCHook;
 
 /**
  * Runs the official Java client of RocketMQ 4, unchanged. Arguments: a mode, the version of the client, and the name servers.
@@ -39,6 +43,10 @@ public final class RocketMq4 {
     /** Multiplies all timeouts, for a slow machine. */
     private static final double SLOW = Double.parseDouble(System.getProperty("interop.slow", "1"));
     static final long PATIENCE_MS = (long) (90_000 * SLOW);
+    static final String ACCESS_KEY = System.getenv("INTEROP_ACCESS_KEY");
+    /** Signs requests as the user in the environment variables; null if they name none. */
+    static final RPCHook USER =
+            ACCESS_KEY == null ? null : new AclClientRPCHook(new SessionCredentials(ACCESS_KEY, System.getenv("INTEROP_SECRET_KEY")));
     /** Most scenarios wait, but each client has dozens of threads. */
     private static final int SCENARIOS_AT_ONCE = 6;
 
@@ -168,10 +176,15 @@ public final class RocketMq4 {
         boolean process(MessageExt message);
     }
 
+    /** A configured consumer that is not started yet. */
+    DefaultMQPushConsumer pushConsumer(String group) {
+        return configured(new DefaultMQPushConsumer(group, USER, new AllocateMessageQueueAveragely()));
+    }
+
     /** Starts a consumer of a topic. */
     DefaultMQPushConsumer consumer(String group, String topic, String tags, Listener listener)
             throws MQClientException {
-        return started(configured(new DefaultMQPushConsumer(group)), topic, tags, listener);
+        return started(pushConsumer(group), topic, tags, listener);
     }
 
     /** Starts a configured consumer of a topic. */

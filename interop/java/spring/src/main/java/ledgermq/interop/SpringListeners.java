@@ -19,6 +19,8 @@ import org.springframework.stereotype.Service;
 
 /** The listeners of {@link SpringMessages}. They note what arrives. */
 final class SpringListeners {
+    /** Listeners take their credentials from the properties of the starter, but not this setting. */
+    private static final String TLS = "${rocketmq.consumer.tls-enable:false}";
     /** The keys of messages. */
     static final Set<String> ALL = ConcurrentHashMap.newKeySet();
     static final Set<String> BY_TAG = ConcurrentHashMap.newKeySet();
@@ -57,7 +59,7 @@ final class SpringListeners {
     }
 
     @Service
-    @RocketMQMessageListener(topic = "spring-messages", consumerGroup = "spring-all")
+    @RocketMQMessageListener(tlsEnable = TLS, topic = "spring-messages", consumerGroup = "spring-all")
     public static class All implements RocketMQListener<MessageExt> {
         @Override
         public void onMessage(MessageExt message) {
@@ -66,7 +68,7 @@ final class SpringListeners {
     }
 
     @Service
-    @RocketMQMessageListener(topic = "spring-messages", consumerGroup = "spring-tags", selectorExpression = "a || b")
+    @RocketMQMessageListener(tlsEnable = TLS, topic = "spring-messages", consumerGroup = "spring-tags", selectorExpression = "a || b")
     public static class ByTag implements RocketMQListener<MessageExt> {
         @Override
         public void onMessage(MessageExt message) {
@@ -75,7 +77,7 @@ final class SpringListeners {
     }
 
     @Service
-    @RocketMQMessageListener(topic = "spring-messages", consumerGroup = "spring-sql", selectorType = SelectorType.SQL92,
+    @RocketMQMessageListener(tlsEnable = TLS, topic = "spring-messages", consumerGroup = "spring-sql", selectorType = SelectorType.SQL92,
             selectorExpression = "kind = 'async' AND n > 5")
     public static class BySql implements RocketMQListener<MessageExt> {
         @Override
@@ -85,7 +87,7 @@ final class SpringListeners {
     }
 
     @Service
-    @RocketMQMessageListener(topic = "spring-ordered", consumerGroup = "spring-ordered", consumeMode = ConsumeMode.ORDERLY)
+    @RocketMQMessageListener(tlsEnable = TLS, topic = "spring-ordered", consumerGroup = "spring-ordered", consumeMode = ConsumeMode.ORDERLY)
     public static class Ordered implements RocketMQListener<MessageExt> {
         @Override
         public void onMessage(MessageExt message) {
@@ -103,7 +105,7 @@ final class SpringListeners {
     }
 
     @Service
-    @RocketMQMessageListener(topic = "spring-delayed", consumerGroup = "spring-delayed")
+    @RocketMQMessageListener(tlsEnable = TLS, topic = "spring-delayed", consumerGroup = "spring-delayed")
     public static class Delayed implements RocketMQListener<MessageExt> {
         @Override
         public void onMessage(MessageExt message) {
@@ -112,7 +114,7 @@ final class SpringListeners {
     }
 
     @Service
-    @RocketMQMessageListener(topic = "spring-objects", consumerGroup = "spring-objects")
+    @RocketMQMessageListener(tlsEnable = TLS, topic = "spring-objects", consumerGroup = "spring-objects")
     public static class Orders implements RocketMQListener<Order> {
         @Override
         public void onMessage(Order order) {
@@ -121,7 +123,7 @@ final class SpringListeners {
     }
 
     @Service
-    @RocketMQMessageListener(topic = "spring-requests", consumerGroup = "spring-requests")
+    @RocketMQMessageListener(tlsEnable = TLS, topic = "spring-requests", consumerGroup = "spring-requests")
     public static class Answers implements RocketMQReplyListener<String, String> {
         @Override
         public String onMessage(String question) {
@@ -130,7 +132,7 @@ final class SpringListeners {
     }
 
     @Service
-    @RocketMQMessageListener(topic = "spring-transactions", consumerGroup = "spring-transactions")
+    @RocketMQMessageListener(tlsEnable = TLS, topic = "spring-transactions", consumerGroup = "spring-transactions")
     public static class Committed implements RocketMQListener<MessageExt> {
         @Override
         public void onMessage(MessageExt message) {
