@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks this commit within a time budget: formatting, tests and lint always, then the steps that can still finish in time.
+"""Checks this commit within a time budget: tests, lint and the released programs always, then the steps that can finish in time.
 
     scripts/check/commit.py [--minutes 60] [--only STEP]... [--list]
 
@@ -56,8 +56,8 @@ STEPS = [
     Step("format", "make format", 10, required=True, first=True),
     Step("test", "make test", 2400, required=True, first=True),
     Step("lint", "make lint", 600, required=True, computes=True),
+    Step("released", f"{RELEASED} {BINARY}", 220, required=True),
     # In the order of the number of faults that they find.
-    Step("released", f"{RELEASED} {BINARY}", 90),
     # A large step back in the processor time of a message. The usual costs are in the script.
     Step("cost", f"python3 -B scripts/measure/cost.py --check --binary {BINARY}", 90),
     Step("clusters", f"{JEPSEN} suite --tier push --binary {BINARY} --out {TARGET}/jepsen", 420),
@@ -72,6 +72,13 @@ STEPS = [
     Step("console", f"scripts/check/console.sh {BINARY}", 500),
     # It exits with 3, and says so, where Kubernetes cannot run.
     Step("kubernetes", f"python3 -B interop/kubernetes/bench.py --short --binary {BINARY} || [ $? -eq 3 ]", 500),
+    Step("spring", f"python3 -B interop/spring.py --binary {BINARY}", 150),
+    Step("mqadmin", f"python3 -B interop/rocketmq4_admin.py --binary {BINARY}", 400),
+    Step("zones", f"python3 -B interop/zones.py --binary {BINARY}", 200),
+    Step("moving", f"python3 -B interop/mirror_from_rocketmq.py --binary {BINARY}", 250),
+    Step("tier", f"python3 -B interop/tier.py --gib 0.5 --kills 1 --recent-rate 0 --binary {BINARY}", 250),
+    Step("observability", f"python3 -B scripts/check/observability.py --binary {BINARY}", 400),
+    Step("release", f"scripts/check/release.sh {BINARY}", 120, computes=True),
     Step("simulation", "make simulate", 1240, computes=True),
     Step("model", "make model", 420, computes=True),
     Step("deploy", f"LEDGERMQ_BINARY={BINARY} scripts/check/deploy.sh", 300, computes=True),
@@ -260,11 +267,13 @@ def main() -> int:
             check.run(step, streams=True)
     if not check.failed():
         set_aside()
-    # Steps without time in the last check run first.
-    others = sorted((step for step in steps if not step.first), key=lambda step: (not step.required, step.name not in memory.left_out))
+    # The steps take turns: the one that has waited longest runs first.
+    turn = {name: place for place, name in enumerate(memory.left_out)}
+    others = sorted((step for step in steps if not step.first), key=lambda step: (not step.required, turn.get(step.name, len(turn))))
     left_out = [] if check.failed() else check.side_by_side(others)
 
-    memory.left_out = [step.name for step in left_out]
+    if not arguments.only:
+        memory.left_out = [step.name for step in left_out]
     memory.write()
     if not check.failed() and not arguments.only:
         keep_binary()
