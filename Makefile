@@ -94,8 +94,7 @@ interop-tier: ## Read a tiered topic back that is far larger than the disks, wit
 	@$(if $(findstring --binary,$(ARGS)),true,$(MAKE) --no-print-directory build >&2)
 	@python3 -B interop/tier.py --binary $(LEDGERMQ) $(ARGS)
 
-statefulset: build interop-checks test-tools ## Test the operation of a StatefulSet in network namespaces, with an official client (ARGS="--language go")
-	@python3 -B interop/statefulset.py --binary $(LEDGERMQ) $(ARGS)
+statefulset: kubernetes
 
 kubernetes: build ## Test the chart on a real Kubernetes, with protection and an official client (root; ARGS="--short")
 	@python3 -B interop/kubernetes/bench.py --binary $(LEDGERMQ) $(ARGS)

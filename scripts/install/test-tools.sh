@@ -20,5 +20,4 @@ compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null ||
 
 has nft || "$here/apt.sh" "for tests of networks that break" nftables || skipped "partitions" nftables
 has ip || "$here/apt.sh" "for tests of networks that break" iproute2 || skipped "partitions" iproute2
-has dnsmasq || "$here/apt.sh" "for tests of pods that move" dnsmasq-base || skipped "pods that move" dnsmasq-base
 has mkfs.ext4 || "$here/apt.sh" "for tests of power failures" e2fsprogs || skipped "power failures" e2fsprogs
