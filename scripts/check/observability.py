@@ -150,7 +150,8 @@ class Cluster(local.Cluster):
     def __init__(self, binary, directory, base_port, protected):
         super().__init__(binary, directory, base_port, SLOW, protection=protected)
         # One of the faults is a full disk.
-        self.environment.update(self.QUICK, LEDGERMQ_DISK__BOUNDS="true")
+        self.environment.update(self.QUICK, LEDGERMQ_DISK__BOUNDS="true", LEDGERMQ_TIER__PLACE=f"file://{directory}-objects")
+        os.makedirs(f"{directory}-objects")
         self.loads = []
 
     def grpc(self, node):
@@ -292,8 +293,14 @@ def panel_expressions(path):
     return found
 
 
-def has_everything(cluster):
+def has_everything(cluster, source):
     """Uses a little of every feature, so that every series exists."""
+    source.ask("send", "elsewhere", "--body", "copied")
+    secured = source.protection and ["--from-user", protection.ADMINISTRATOR, "--from-secret-file", source.protection.secret_file,
+                                     "--from-tls-ca", source.protection.authority]
+    cluster.ask("mirror", "create", "copies", "--from", source.endpoint, "--topics", "elsewhere", *(secured or []))
+    cluster.ask("topic", "create", "old", "--tier")
+    cluster.ask("send", "old", "--body", "tiered")
     cluster.ask("group", "create", "readers", "--from", "first")
     cluster.ask("group", "create", "dying", "--from", "first", "--max-attempts", "1")
     cluster.ask("topic", "create", "orders", "--type", "mixed", "--queues", "4")
@@ -418,7 +425,7 @@ def main():
     promtool()
     rules = Rules(options.factor)
     directory = tempfile.mkdtemp(prefix="ledgermq-observability-")
-    cluster = prometheus = None
+    cluster = source = prometheus = None
     try:
         say(f"starting {NODES} nodes and a Prometheus in {directory}")
         binary, work = os.path.abspath(options.binary), pathlib.Path(directory)
@@ -426,7 +433,9 @@ def main():
         cluster.start(NODES)
         prometheus = Prometheus(directory, options.prometheus_port or free_base_port(1), cluster.scraping(), rules.short)
         check = Check(cluster, prometheus, rules)
-        has_everything(cluster)
+        source = Cluster(binary, work / "source", free_base_port(1), cluster.protection)
+        source.start(1)
+        has_everything(cluster, source)
         healthy = cluster.load("e2e", "--rate", "100", "--seconds", "300")
         say(f"a healthy cluster: no alert may fire for {HEALTHY_SECONDS} s")
         check.silent(HEALTHY_SECONDS)
@@ -436,6 +445,9 @@ def main():
         say("every series of every rule and panel")
         check.everything_exists()
         healthy.kill()
+        say("the source of a mirror ends")
+        source.stop()
+        check.fires("MirrorFailing")
         for what, provoke in (
             ("consumers, transactions and retention", behind_and_given_up),
             ("elections", elections),
@@ -451,8 +463,8 @@ def main():
     finally:
         if prometheus:
             prometheus.stop()
-        if cluster:
-            cluster.stop()
+        for started in filter(None, (cluster, source)):
+            started.stop()
         if not options.keep:
             shutil.rmtree(directory, ignore_errors=True)
 
