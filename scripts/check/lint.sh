@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs Clippy, and checks licences, advisories and documents. A missing tool prints a clear message and does not fail the
-# script.
+# Runs Clippy, and checks licences, advisories and documents. With CI set, cargo-deny and cargo-audit are installed if they
+# are missing. Otherwise a missing tool prints a clear message and does not fail the script.
 set -euo pipefail
 
 cd "$(dirname "$0")/../.."
@@ -34,7 +34,18 @@ python3 -B scripts/check/features.py
 # The fuzz targets are a separate workspace, which no other step here builds.
 cargo metadata --locked --format-version 1 --manifest-path api/fuzz/Cargo.toml >/dev/null
 
+install_in_ci() {
+  if [ -n "${CI:-}" ] && ! command -v "$1" >/dev/null; then
+    directory=$(scripts/install/cargo-tool.sh "$@")
+    PATH=$PATH:$directory
+  fi
+}
+install_in_ci cargo-deny 0.19.0
+install_in_ci cargo-audit 0.22.1
+
 if cargo deny --version >/dev/null 2>&1; then
+  # A build downloads only the crates of this machine's target.
+  cargo fetch --locked --quiet
   cargo deny --offline check bans licenses sources
 else
   skipped "licences, bans and sources: no cargo-deny (cargo install cargo-deny)"
