@@ -22,6 +22,8 @@ ROOT = Path(__file__).resolve().parents[2]
 BUDGET_MINUTES = 60
 # Reserved for the summary and the end.
 RESERVE_SECONDS = 60
+# A required step may go beyond the budget, as on a machine without caches. This long after it, the step hangs.
+OVERDUE_SECONDS = 25 * 60
 CACHE = Path(os.environ.get("LEDGERMQ_CACHE", Path.home() / ".cache/ledgermq"))
 MEMORY = CACHE / "checks.json"
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
@@ -171,13 +173,14 @@ class Check:
             if not streams and step.computes:
                 yield_cores(running.pid)
             try:
-                output, _ = running.communicate(timeout=None if step.required else max(1.0, self.seconds - began))
+                output, _ = running.communicate(timeout=max(1.0, self.seconds + OVERDUE_SECONDS * step.required - began))
             except subprocess.TimeoutExpired:
-                # The step took longer than expected, and counts as left out. Its output is not read to the end, because
-                # processes that it started may keep the pipe open.
+                # Its output is not read to the end, because processes that it started may keep the pipe open.
                 os.killpg(running.pid, signal.SIGKILL)
                 print(f"\n--- {step.name}: stopped after {self.elapsed() - began:.0f} s: the time budget is used up", flush=True)
-                return False
+                if step.required:
+                    self.ended.append(Ended(step, began, self.elapsed() - began, passed=False))
+                return step.required
         passed, seconds = running.returncode == 0, self.elapsed() - began
         with self.lock:
             self.ended.append(Ended(step, began, seconds, passed))
@@ -273,7 +276,9 @@ def main() -> int:
     left_out = [] if check.failed() else check.side_by_side(others)
 
     if not arguments.only:
-        memory.left_out = [step.name for step in left_out]
+        # After a failure, that includes the steps that were not reached.
+        passed = {ended.step.name for ended in check.ended if ended.passed}
+        memory.left_out = [step.name for step in others if step.name not in passed]
     memory.write()
     if not check.failed() and not arguments.only:
         keep_binary()
