@@ -46,7 +46,7 @@ install_in_ci cargo-audit 0.22.1
 if cargo deny --version >/dev/null 2>&1; then
   # A build downloads only the crates of this machine's target.
   cargo fetch --locked --quiet
-  cargo deny --offline check bans licenses sources
+  cargo deny --offline check --hide-inclusion-graph bans licenses sources
 else
   skipped "licences, bans and sources: no cargo-deny (cargo install cargo-deny)"
 fi
