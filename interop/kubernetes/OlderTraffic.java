@@ -33,6 +33,7 @@ public final class OlderTraffic {
     private static final RPCHook USER =
             new AclClientRPCHook(new SessionCredentials(System.getenv("INTEROP_ACCESS_KEY"), System.getenv("INTEROP_SECRET_KEY")));
     private static final double SLOW = Double.parseDouble(System.getenv().getOrDefault("LEDGERMQ_SLOW", "1"));
+    private static final int START_ATTEMPTS = 4;
     private static final CountDownLatch STOP = new CountDownLatch(1);
     private static PrintWriter history;
 
@@ -105,6 +106,25 @@ public final class OlderTraffic {
     }
 
     private static void consume(String nameServer, String stream) throws Exception {
+        // The start fails if its first request times out, which loads the classes of TLS.
+        for (int attempt = 1; ; attempt++) {
+            DefaultMQPushConsumer consumer = consumer(nameServer, stream);
+            try {
+                consumer.start();
+                break;
+            } catch (IllegalStateException failure) {
+                if (attempt == START_ATTEMPTS) {
+                    throw failure;
+                }
+                failure.printStackTrace();
+                consumer.shutdown();
+            }
+        }
+        write(event("ready", stream));
+        STOP.await();
+    }
+
+    private static DefaultMQPushConsumer consumer(String nameServer, String stream) throws MQClientException {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(stream.split(":")[3], USER, new AllocateMessageQueueAveragely());
         consumer.setNamesrvAddr(nameServer);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
@@ -115,9 +135,7 @@ public final class OlderTraffic {
             }
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        consumer.start();
-        write(event("ready", stream));
-        STOP.await();
+        return consumer;
     }
 
     private static JSONObject event(String op, String stream) {
