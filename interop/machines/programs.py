@@ -62,8 +62,8 @@ def start(name: str, machines: Lan, user: dict[str, str], is_direct: bool) -> tu
     consumers = [f"push:{kind}:{name}-{kind}:{name}-{kind}:*" for kind in kinds]
     port = 8081 if name in NEWER else 9876
     endpoint = lan.each(port, ";") if is_direct else f"127.0.0.1:{port}"
-    if name == "python":
-        # It would send the whole list as the authority of its requests, which HTTP/2 forbids.
+    if name in ("python", "go"):
+        # Neither starts with a list. Python sends it as the authority of its requests, which HTTP/2 forbids.
         endpoint = endpoint.split(";")[0]
     logs = machines.work / "logs"
     if name == "java4":
