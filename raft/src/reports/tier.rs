@@ -169,9 +169,7 @@ impl NodeInner {
     ) -> Result<TierComparison, RequestError> {
         self.needs(FeatureLevel::TIER)?;
         let Some(tier) = &self.tier else { return Err(invalid(NO_PLACE.to_owned())) };
-        let Some(own) = self.cluster_id.get().map(|id| object_prefix(*id, group)) else {
-            return Err(RequestError::NoLeader { group: RaftGroupId::META });
-        };
+        let own = object_prefix(self.known_cluster_id(deadline).await?, group);
         let mut found = TierComparison::default();
         // Own packs and others can alternate. The own objects are listed once, or those of earlier packs would seem unknown.
         let (mut of_own, mut of_other) = (Objects::new(tier, own.clone()), Objects::new(tier, own.clone()));
