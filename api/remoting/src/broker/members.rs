@@ -120,7 +120,7 @@ impl Members {
                 ..ClientReport::default()
             })
         };
-        groups.clients.values().filter_map(|connections| report(connections.last()?)).collect()
+        groups.clients.values().filter_map(|connections| connections.iter().rev().find_map(report)).collect()
     }
 
     /// Notes a heartbeat of a consumer. Tells all members if something has changed.
