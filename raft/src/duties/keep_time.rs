@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use tokio::time::MissedTickBehavior;
-
 use crate::clock::{self, ClockUpdate, LEAD_EVERY, PEERS_MIN, PeerReadings, SKEW_MAX_MS};
 use crate::duties::log_time;
 use crate::node::NodeInner;
@@ -28,22 +26,20 @@ impl NodeInner {
 
 /// Adjusts the clock until the node stops.
 pub(crate) async fn keep_time(node: Arc<NodeInner>) {
-    let mut stop = node.stop.subscribe();
-    let mut ticks = tokio::time::interval(LEAD_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = node.ticks(LEAD_EVERY);
     let mut told = false;
     node.spawn(log_time::keep_saving(node.clone()));
     node.spawn(log_time::keep_returning(node.clone()));
     if node.members.known().len() <= PEERS_MIN {
         clock::set_synchronized();
     }
-    loop {
-        tokio::select! {
-            biased;
-            _ = stop.wait_for(|stop| *stop) => return,
-            _ = ticks.tick() => {}
-            () = node.clocks.news.notified(), if !clock::is_synchronized() || clock::awaits_peer() => {}
+    let awaited_news = || async {
+        match !clock::is_synchronized() || clock::awaits_peer() {
+            true => node.clocks.news.notified().await,
+            false => std::future::pending().await,
         }
+    };
+    while ticks.next_or(awaited_news()).await {
         let peers = node.peer_readings();
         let led = clock::lead(&peers);
         if led != ClockUpdate::Unread && peers.readings.len() >= PEERS_MIN {

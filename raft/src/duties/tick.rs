@@ -117,11 +117,18 @@ async fn keep_flushing(node: Arc<NodeInner>, group: Group) {
 /// Creates a snapshot after a number of log bytes, then purges the entries that it covers, as far as Raft allows.
 async fn keep_snapshotting(node: Arc<NodeInner>, group: Group) {
     let mut ticks = node.ticks(SNAPSHOT_LOOK_EVERY);
+    let mut not_due_at = None;
     while ticks.next().await {
         let (checked, log_bytes) = (group.clone(), node.options.tuning.snapshot_log_bytes);
-        let due = crate::platform::spawn_blocking(move || checked.snapshot_is_due(log_bytes)).await;
+        // Handing the look to another thread costs more than the look, so a log at rest is skipped.
+        let now = (group.store.log().pointers().next_position, group.raft_state().applied);
+        let is_due = not_due_at != Some(now)
+            && crate::platform::spawn_blocking(move || checked.snapshot_is_due(log_bytes))
+                .await
+                .unwrap_or(false);
+        not_due_at = (!is_due).then_some(now);
         // The Raft group reports a fatal error itself. The node then stops.
-        if matches!(due, Ok(true)) && group.start_snapshot().await.is_err() {
+        if is_due && group.start_snapshot().await.is_err() {
             return;
         }
         // Repeated until it is done: Raft ignores a purge up to a snapshot that it does not know yet.

@@ -9,7 +9,8 @@ use machine::names::NodeId;
 use proto::appends::{self, Append};
 use proto::peer::peer_client::PeerClient;
 use proto::peer::{AppendRequest, AppendResponse};
-use tokio::sync::mpsc;
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http;
@@ -34,6 +35,8 @@ pub const FORMAT_VERSION: u32 = 1;
 const CONNECT_WAIT_MAX: Duration = Duration::from_millis(500);
 /// A connection is tested after this time without data. The watch of a peer has news more often, so it needs no test.
 const PING_INTERVAL: Duration = Duration::from_millis(1200);
+/// A peer that sends or answers no append for this long is at rest.
+const AT_REST_AFTER: Duration = Duration::from_millis(50);
 /// The same for a lane. Most lanes are idle, and the watch notices a lost peer first.
 const LANE_PING_INTERVAL: Duration = Duration::from_secs(3);
 const PING_WAIT_MAX: Duration = Duration::from_millis(2800);
@@ -103,6 +106,8 @@ impl Peer {
 pub struct PeerPool {
     // A lock, because nodes join and leave. Never locked across an await.
     peers: Arc<RwLock<BTreeMap<NodeId, Peer>>>,
+    /// Wakes the tasks that wait for the next sign of life of a peer at rest.
+    heard_at_rest: Arc<Notify>,
     runs: Runs,
     tls: PeerTls,
 }
@@ -141,7 +146,7 @@ impl PeerPool {
         for info in members.iter().filter(|info| info.id != runs.node()) {
             peers.insert(info.id, Peer::new(info, &tls)?);
         }
-        Ok(PeerPool { peers: Arc::new(RwLock::new(peers)), runs, tls })
+        Ok(PeerPool { peers: Arc::new(RwLock::new(peers)), heard_at_rest: Arc::default(), runs, tls })
     }
 
     /// The identity of this process, and the admitted processes of its peers.
@@ -185,8 +190,17 @@ impl PeerPool {
     /// Records that a peer has sent or answered an append.
     pub(crate) fn heard_from(&self, id: NodeId) {
         if let Some(peer) = self.peers.read().unwrap_or_else(PoisonError::into_inner).get(&id) {
-            *peer.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+            let now = Instant::now();
+            let before = peer.heard.lock().unwrap_or_else(PoisonError::into_inner).replace(now);
+            if before.is_none_or(|before| now - before >= AT_REST_AFTER) {
+                self.heard_at_rest.notify_waiters();
+            }
         }
+    }
+
+    /// Resolves when any peer is heard after a pause. Steady traffic wakes nobody.
+    pub(super) fn heard_at_rest(&self) -> Notified<'_> {
+        self.heard_at_rest.notified()
     }
 
     /// When a peer last did that.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::limits::{KNOCKS_MAX, SILENCES_EXAMINED_MAX};
 
@@ -30,25 +30,38 @@ impl Silence {
     }
 
     /// Resolves when a peer has become silent, and its machine does not answer. `heard` returns its last sign of life.
-    pub(super) async fn until_lost<K>(self, heard: impl Fn() -> Option<Instant>, knock: impl Fn() -> K)
-    where
+    ///
+    /// `news` may resolve when there is a new one. The timer is then set again before it ends, and does not wake an idle node.
+    pub(super) async fn until_lost<N, K>(
+        self,
+        heard: impl Fn() -> Option<Instant>,
+        news: impl Fn() -> N,
+        knock: impl Fn() -> K,
+    ) where
+        N: Future<Output = ()>,
         K: Future<Output = io::Result<()>>,
     {
-        let (mut last, mut silences) = (None, 0);
+        // Two followers send each other no heartbeats, so a silence may be normal.
+        let (mut last, mut silences_left) = (None, 0);
         let mut due = Instant::now() + self.allowed;
         loop {
-            sleep_until(due).await;
+            // Before `heard` is read, so that no news is missed.
+            let news = news();
             let newest = heard();
             if let Some(at) = newest.filter(|_| newest != last) {
-                (last, silences, due) = (newest, 0, at + self.allowed);
+                (last, silences_left, due) = (newest, SILENCES_EXAMINED_MAX, at + self.allowed);
+            }
+            if Instant::now() < due {
+                let _ = timeout_at(due, news).await;
                 continue;
             }
-            // Two followers send each other no heartbeats, so a silence may be normal.
-            if last.is_some() && silences < SILENCES_EXAMINED_MAX {
-                silences += 1;
-                if !self.is_answered(&knock).await && heard() == last {
-                    return;
-                }
+            if silences_left == 0 {
+                due = Instant::now() + self.allowed * SILENCES_EXAMINED_MAX;
+                continue;
+            }
+            silences_left -= 1;
+            if !self.is_answered(&knock).await && heard() == last {
+                return;
             }
             due = Instant::now() + self.allowed;
         }
@@ -104,7 +117,7 @@ mod tests {
     where
         K: Future<Output = io::Result<()>>,
     {
-        timeout(within, Silence::of(HEARTBEAT).until_lost(heard, knock)).await.is_ok()
+        timeout(within, Silence::of(HEARTBEAT).until_lost(heard, pending, knock)).await.is_ok()
     }
 
     #[tokio::test]
@@ -148,6 +161,19 @@ mod tests {
         };
         Silence::of(HEARTBEAT).until_back(|| None, tenth).await;
         assert_eq!(knocks.get(), 10);
+    }
+
+    #[tokio::test]
+    async fn news_end_the_long_wait_for_a_peer_that_owed_no_heartbeat() {
+        let (silence, began) = (Silence::of(WATCHED), Instant::now());
+        let (last, news) = (Cell::new(None), tokio::sync::Notify::new());
+        let one_heartbeat = async {
+            tokio::time::sleep(silence.allowed + HEARTBEAT).await;
+            last.set(Some(Instant::now()));
+            news.notify_waiters();
+        };
+        tokio::join!(silence.until_lost(|| last.get(), || news.notified(), pending), one_heartbeat);
+        assert!(began.elapsed() < silence.allowed * (1 + SILENCES_EXAMINED_MAX));
     }
 
     #[tokio::test]

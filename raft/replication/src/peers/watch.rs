@@ -230,7 +230,7 @@ impl PeerWatch {
         };
         let heard = || self.pool.last_heard(info.id).filter(|at| *at >= begun);
         loop {
-            self.silence.until_lost(&heard, &knock).await;
+            self.silence.until_lost(&heard, || self.pool.heard_at_rest(), &knock).await;
             self.tell(PeerEvent::Silent(info.id)).await;
             self.silence.until_back(&heard, &knock).await;
             self.tell(PeerEvent::Back(info.id)).await;
