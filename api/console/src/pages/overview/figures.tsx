@@ -88,7 +88,9 @@ function ClientsFigure(): VNode {
   const ids = (of: readonly Client[]) => new Set(of.map((client) => client.client_id)).size;
   const producers = ids(clients.filter((client) => client.kind === "producer"));
   const consumers = ids(clients.filter((client) => client.group !== ""));
-  return <Stat label={t.clients} value={number(ids(clients))} hint={t.clientsHint(consumers, producers)} />;
+  // The list does not say what a client of RocketMQ 4 does, so zero of each would be wrong.
+  const hint = clients.length > 0 && consumers + producers === 0 ? "" : t.clientsHint(consumers, producers);
+  return <Stat label={t.clients} value={number(ids(clients))} hint={hint} />;
 }
 
 function NodesFigure(): VNode {
