@@ -127,7 +127,7 @@ class Release:
         return dict(json.loads(self.ledgermq(*arguments, "-o", "json")))
 
     def counter(self, name: str) -> float:
-        """The sum of a metric without labels over all pods."""
+        """The sum of a metric over all pods."""
         login = base64.b64encode(f"admin:{self.admin_secret}".encode()).decode()
         tls = ssl.create_default_context(cafile=self.authority.certificate)
         # The certificate is for the service, not for the addresses of pods.
@@ -138,7 +138,10 @@ class Release:
             request = urllib.request.Request(url, headers={"Authorization": f"Basic {login}"})
             with urllib.request.urlopen(request, timeout=60, context=tls) as answer:
                 lines += answer.read().decode().splitlines()
-        return sum(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
+        values = [float(line.split()[-1]) for line in lines if line.startswith(f"{name}{{")]
+        if not values:
+            raise BenchError(f"no pod has the metric {name}")
+        return sum(values)
 
     def stored(self, topic: str) -> list[Json]:
         """Reads all queues of a topic from their start, without a consumer group."""
