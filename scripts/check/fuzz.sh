@@ -18,8 +18,10 @@ fi
 
 cargo fuzz --version >/dev/null 2>&1 || cargo install cargo-fuzz --version 0.13.2 --locked
 
-# The committed corpus is only read, and stays small. New inputs are stored next to the build.
+# The committed corpus stays small: it is unpacked next to the build, and new inputs go to another directory there.
+committed=$CARGO_TARGET_DIR/committed-corpus/$target
 found=$CARGO_TARGET_DIR/corpus/$target
-mkdir -p "$found" "api/fuzz/corpus/$target"
-exec cargo fuzz run --fuzz-dir api/fuzz -s none "$target" "$found" "api/fuzz/corpus/$target" -- \
+mkdir -p "$found" "$committed"
+tar -xzmf api/fuzz/corpus.tar.gz -C "${committed%/*}"
+exec cargo fuzz run --fuzz-dir api/fuzz -s none "$target" "$found" "$committed" -- \
   -max_total_time="$seconds" -print_final_stats=1
