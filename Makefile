@@ -17,11 +17,32 @@ export ROCKSDB_STATIC := 1
 endif
 endif
 
-.DEFAULT_GOAL := help
-.PHONY: help run about-run build test test-tools proof proof-push proof-planted model simulate proof-long planted fuzz interop interop-older interop-spring interop-dashboard interop-zones interop-moving interop-tier interop-tools interop-checks peers peers-checks statefulset kubernetes machines format lint install check-deploy check-image check-backup check-observability check-readme release check-release console check-console
+COMMANDS := help run build test lint proof fuzz interop check measure console release
+WITH_SUITES := proof interop check measure
 
-help: ## List the commands
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-19s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+# A suite is a target COMMAND-SUITE with a help text. scripts/check/docs.py finds suites in the same way.
+HELP_MARK := \#\#
+suites = $(shell sed -n 's/^$(1)-\([a-z]*\):.*$(HELP_MARK) .*/\1/p' $(MAKEFILE_LIST))
+# The target of the suite that SUITE or the default names. Make expands this for every goal, so only a typed command may fail.
+chosen = $(if $(filter $(1),$(MAKECMDGOALS)),$(call known,$(1),$(or $(SUITE),$(2))))
+known = $(if $(filter-out $(call suites,$(1)),$(or $(2),none)), \
+  $(error $(if $(2),unknown suite "$(2)": )`make $(1)` needs SUITE=NAME, one of: $(call suites,$(1))),$(addprefix $(1)-,$(2)))
+
+# Otherwise `make test SUITE=console` would silently run something else. A recursive make inherits SUITE, and must ignore it.
+ifeq ($(MAKELEVEL):$(origin SUITE):$(filter $(WITH_SUITES),$(MAKECMDGOALS)),0:command line:)
+$(error only these commands have suites: $(WITH_SUITES))
+endif
+
+.DEFAULT_GOAL := help
+.PHONY: $(COMMANDS) $(foreach command,$(WITH_SUITES),$(addprefix $(command)-,$(call suites,$(command))))
+.PHONY: about-run proof-push proof-planted install test-tools format planted interop-checks peers-checks
+.PHONY: model simulate kubernetes statefulset machines peers
+
+help: ## List the commands and their suites
+	@for command in $(COMMANDS); do \
+	  awk -F ':.*## ' -v command=$$command '$$1 == command { printf "make %-19s %s\n", $$1, $$2 } \
+	    NF > 1 && sub("^" command "-", "", $$1) { printf "  SUITE=%-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST); \
+	done
 
 run: about-run build ## Install missing tools, build, and start one node (ARGS="--data DIR")
 	@$(LEDGERMQ) dev $(ARGS)
@@ -42,7 +63,12 @@ test: install test-tools interop-checks peers-checks ## Run all tests of the wor
 	@$(CARGO) build --release --locked --workspace $(CHECKED)
 	@scripts/check/tests.py --seconds-file $(CARGO_TARGET_DIR)/test-seconds.json -- --release --locked --workspace $(CHECKED)
 
-proof: model simulate build planted test-tools ## Test simulated and real clusters under faults, and that planted bugs are found: half an hour
+lint: install format ## Check formatting, Clippy, documents, licences and advisories
+	@scripts/check/lint.sh
+
+proof: $(call chosen,proof,standard) ## Test clusters under faults (default: SUITE=standard)
+
+proof-standard: proof-model proof-simulation build planted test-tools ## Test simulated and real clusters under faults, and that planted bugs are found: half an hour
 	@$(MAKE) --no-print-directory -j2 proof-push proof-planted
 
 # Both mostly wait for the effects of faults, so they run in parallel.
@@ -53,14 +79,14 @@ proof-push:
 proof-planted:
 	@$(JEPSEN) planted --push --jobs 2 --binary $(LEDGERMQ)-planted --out $(CARGO_TARGET_DIR)/jepsen
 
-model: install ## Try the decisions of founding, joining and moving in every order (ARGS=2: two faults in one history)
+proof-model: install ## Try the decisions of founding, joining and moving in every order (ARGS=2: two faults in one history)
 	@$(CARGO) run --release --locked --manifest-path jepsen/model/Cargo.toml -- $(ARGS)
 	@$(if $(CI),$(CARGO) clippy --release --locked --manifest-path jepsen/model/Cargo.toml -- -D warnings)
 
 # Uses a build of tokio with simulated time and with random numbers from the seed, which is never part of the shipped binary.
 # These flags would compile RocksDB again, so the library of an earlier build is linked.
-simulate: BUILT_ROCKSDB = $(firstword $(wildcard $(CARGO_TARGET_DIR)/release/build/librocksdb-sys-*/out/librocksdb.a))
-simulate: install ## Test whole clusters in one process, deterministic for a seed (SIMULATION_SEEDS=1..51)
+proof-simulation: BUILT_ROCKSDB = $(firstword $(wildcard $(CARGO_TARGET_DIR)/release/build/librocksdb-sys-*/out/librocksdb.a))
+proof-simulation: install ## Test whole clusters in one process, deterministic for a seed (SIMULATION_SEEDS=1..51)
 	@$(if $(ROCKSDB_LIB_DIR),,$(if $(BUILT_ROCKSDB),ROCKSDB_STATIC=1 ROCKSDB_LIB_DIR=$(dir $(BUILT_ROCKSDB)))) \
 	  RUSTFLAGS="$${RUSTFLAGS:-} --cfg tokio_unstable" \
 	  $(CARGO) test --release --locked --workspace --features raft/simulation --test simulation $(ARGS)
@@ -68,14 +94,12 @@ simulate: install ## Test whole clusters in one process, deterministic for a see
 proof-long: build planted test-tools ## Test every workload under every fault: more than an hour (ARGS="--nodes 5")
 	@$(JEPSEN) suite --tier long --binary $(LEDGERMQ) --out $(CARGO_TARGET_DIR)/jepsen $(ARGS)
 
-# Built next to the shipped binary, with the same dependencies.
-planted: install ## Build ledgermq-planted, the broker with planted bugs that can be switched on
-	@$(CARGO) build --release --locked --workspace --features ledgermq/planted-bugs --bin ledgermq-planted
-
 fuzz: install ## Fuzz one of api/fuzz/fuzz_targets for SECONDS (TARGET=sql SECONDS=3600)
 	@scripts/check/fuzz.sh $(or $(TARGET),sql) $(or $(SECONDS),60)
 
-interop: build interop-checks ## Test all official clients with three nodes, while leaders are killed (only those of RocketMQ 5: ARGS="--language go")
+interop: $(call chosen,interop,clients) ## Test the official clients and tools of RocketMQ (default: SUITE=clients)
+
+interop-clients: build interop-checks ## Test all official clients with three nodes, while leaders are killed (only those of RocketMQ 5: ARGS="--language go")
 	@python3 -B interop/run.py --binary $(LEDGERMQ) $(ARGS)
 	@$(if $(ARGS),,$(MAKE) --no-print-directory interop-older interop-spring)
 
@@ -89,18 +113,10 @@ interop-spring: build ## Test the RocketMQ starter for Spring Boot with three no
 interop-dashboard: build ## Test the pages of the RocketMQ Dashboard with three nodes (ARGS="--jar FILE")
 	@python3 -B interop/dashboard.py --binary $(LEDGERMQ) $(ARGS)
 
-# As for `peers`: standard output has only the results, and a binary that ARGS names is not built.
+# As for `measure-peers`: standard output has only the results, and a binary that ARGS names is not built.
 interop-tier: ## Read a tiered topic back that is far larger than the disks, with an official client (ARGS="--gib 50": 40 minutes)
 	@$(if $(findstring --binary,$(ARGS)),true,$(MAKE) --no-print-directory build >&2)
 	@python3 -B interop/tier.py --binary $(LEDGERMQ) $(ARGS)
-
-statefulset: kubernetes
-
-kubernetes: build ## Test the chart on a real Kubernetes, with protection and an official client (root; ARGS="--short")
-	@python3 -B interop/kubernetes/bench.py --binary $(LEDGERMQ) $(ARGS)
-
-machines: build ## Measure the pauses of official clients while one of three machines fails (root; ARGS="--rounds 15")
-	@python3 -B interop/machines/measure.py --binary $(LEDGERMQ) $(ARGS)
 
 interop-zones: build interop-checks ## Kill each of three zones with two nodes each, under an official client (ARGS="--language go")
 	@python3 -B interop/zones.py --binary $(LEDGERMQ) $(ARGS)
@@ -111,35 +127,19 @@ interop-moving: build ## Move topics and a consumer group from Apache RocketMQ 5
 interop-tools: ## Only download and build the official clients
 	@python3 -B interop/run.py --prepare-only $(ARGS)
 
-interop-checks: ## Run the self-tests of the checks in interop/
-	@cd interop && python3 -B -m unittest -q test_checks test_rocketmq4 test_tier
-
-# Standard output has only the results. A binary that ARGS names is not built.
-peers: peers-checks ## Measure Kafka, NATS and RocketMQ beside LedgerMQ: an hour (ARGS="--peer nats --rounds 5 --binary FILE")
-	@$(if $(findstring --binary,$(ARGS)),true,$(MAKE) --no-print-directory build >&2)
-	@python3 -B scripts/measure/peers/run.py --binary $(LEDGERMQ) $(ARGS)
-
-peers-checks: ## Run the self-tests of scripts/measure/peers
-	@cd scripts/measure/peers && python3 -B -m unittest -q test_results
-
-console: ## Build the console's files from api/console/src (needs Node.js; building the broker does not)
-	@scripts/install/console-tools.sh
-	@cd api/console && npm ci --no-progress --silent && npm run --silent check && npm run --silent build
-
-check-console: build ## Test the console in Chromium with real clusters, and the HTTP API with invalid requests
-	@scripts/check/console.sh $(LEDGERMQ) $(ARGS)
+check: $(call chosen,check) ## Check one part of the product as its users run it
 
 check-readme: build ## Type the commands of README.md and docs/start.md, and run the programs of docs/clients.md
 	@python3 -B scripts/check/readme.py --binary $(LEDGERMQ) $(ARGS)
 
+check-console: build ## Test the console in Chromium with real clusters, and the HTTP API with invalid requests
+	@scripts/check/console.sh $(LEDGERMQ) $(ARGS)
+
+check-backup: build ## Test backups of three nodes under load, to a directory and to S3: restore, and compare each message
+	@python3 -B scripts/check/backup.py --binary $(LEDGERMQ) --tools $(CARGO_TARGET_DIR)/backup-tools $(ARGS)
+
 check-observability: build ## Test alerts and dashboards with three nodes and Prometheus: each alert must fire in its fault
 	@python3 -B scripts/check/observability.py --binary $(LEDGERMQ) $(ARGS)
-
-format: ## Check the formatting
-	@scripts/check/format.sh
-
-lint: install format ## Check formatting, Clippy, documents, licences and advisories
-	@scripts/check/lint.sh
 
 check-deploy: ## Check the Helm chart, the manifests, the Compose file and the systemd unit
 	@scripts/check/deploy.sh
@@ -147,19 +147,55 @@ check-deploy: ## Check the Helm chart, the manifests, the Compose file and the s
 check-image: ## Build the image from the binary without Docker, and run it (root; ARGS="--binary FILE")
 	@scripts/check/image.sh $(ARGS)
 
-test-tools: ## Install the tools for tests with faults (Debian)
-	@scripts/install/test-tools.sh
+check-kubernetes: build ## Test the chart on a real Kubernetes, with protection and an official client (root; ARGS="--short")
+	@python3 -B interop/kubernetes/bench.py --binary $(LEDGERMQ) $(ARGS)
 
-install: ## Install the build tools (Debian)
-	@scripts/install/build-tools.sh
-	@$(if $(READY_ROCKSDB),echo "RocksDB is linked from $(READY_ROCKSDB)")
+check-release: build ## Test a release with a temporary key: it must verify, and changed files must be refused
+	@scripts/check/release.sh $(LEDGERMQ)
+
+measure: $(call chosen,measure) ## Measure speed or availability
+
+# Standard output has only the results. A binary that ARGS names is not built.
+measure-peers: peers-checks ## Measure Kafka, NATS and RocketMQ beside LedgerMQ: an hour (ARGS="--peer nats --rounds 5 --binary FILE")
+	@$(if $(findstring --binary,$(ARGS)),true,$(MAKE) --no-print-directory build >&2)
+	@python3 -B scripts/measure/peers/run.py --binary $(LEDGERMQ) $(ARGS)
+
+measure-machines: build ## Measure the pauses of official clients while one of three machines fails (root; ARGS="--rounds 15")
+	@python3 -B interop/machines/measure.py --binary $(LEDGERMQ) $(ARGS)
+
+console: ## Build the console's files from api/console/src (needs Node.js; building the broker does not)
+	@scripts/install/console-tools.sh
+	@cd api/console && npm ci --no-progress --silent && npm run --silent check && npm run --silent build
 
 release: install ## Create a tarball, a Debian package, a bill of materials, checksums and a signature in dist/ (RELEASE_KEY=FILE signs)
 	@echo "A release compiles RocksDB, and LedgerMQ twice. That takes about an hour and a half on two cores."
 	@binary=$$(scripts/release/build.sh) && scripts/release/release.sh --binary "$$binary" $(ARGS)
 
-check-release: build ## Test a release with a temporary key: it must verify, and changed files must be refused
-	@scripts/check/release.sh $(LEDGERMQ)
+# Steps of the commands above. `make help` does not list them.
 
-check-backup: build ## Test backups of three nodes under load, to a directory and to S3: restore, and compare each message
-	@python3 -B scripts/check/backup.py --binary $(LEDGERMQ) --tools $(CARGO_TARGET_DIR)/backup-tools $(ARGS)
+install:
+	@scripts/install/build-tools.sh
+	@$(if $(READY_ROCKSDB),echo "RocksDB is linked from $(READY_ROCKSDB)")
+
+test-tools:
+	@scripts/install/test-tools.sh
+
+format:
+	@scripts/check/format.sh
+
+# The broker with planted bugs that can be switched on. Built next to the shipped binary, with the same dependencies.
+planted: install
+	@$(CARGO) build --release --locked --workspace --features ledgermq/planted-bugs --bin ledgermq-planted
+
+interop-checks:
+	@cd interop && python3 -B -m unittest -q test_checks test_rocketmq4 test_tier
+
+peers-checks:
+	@cd scripts/measure/peers && python3 -B -m unittest -q test_results
+
+# Earlier names, which scripts may still use.
+model: proof-model
+simulate: proof-simulation
+kubernetes statefulset: check-kubernetes
+machines: measure-machines
+peers: measure-peers

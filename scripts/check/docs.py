@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks the documents: links point to existing files and headings, and commands, options and make targets exist."""
+"""Checks the documents: links point to existing files and headings, and commands, options, make targets and suites exist."""
 
 import pathlib
 import re
@@ -62,21 +62,26 @@ def calls(text, commands, options):
                 yield f"`ledgermq {words[0]}` has no option --{option}"
 
 
-def targets(text, made):
-    for target in re.findall(r"(?:^|`)make ([a-z][a-z-]*)", text, re.MULTILINE):
+def targets(text, made, suites):
+    for target, rest in re.findall(r"(?:^|`|=\S+ )make ([a-z][a-z-]*)([^`#\n]*)", text, re.MULTILINE):
         if target not in made:
             yield f"there is no `make {target}`"
+        for suite in re.findall(r"\bSUITE=([a-z][\w-]*)", rest):
+            if (target, suite) not in suites:
+                yield f"`make {target}` has no suite {suite}"
 
 
 def main():
     listed = subprocess.run(["git", "ls-files", "*.md"], cwd=ROOT, check=True, capture_output=True, text=True)
-    made = set(re.findall(r"^([a-z][a-z-]*):", (ROOT / "Makefile").read_text(encoding="utf-8"), re.MULTILINE))
+    makefile = (ROOT / "Makefile").read_text(encoding="utf-8")
+    made = set(" ".join(re.findall(r"^([a-z][a-z -]*):", makefile, re.MULTILINE)).split())
+    suites = set(re.findall(r"^([a-z]+)-([a-z]+):.*## ", makefile, re.MULTILINE))
     commands, options = known()
     wrong = []
     for name in listed.stdout.split():
         path = ROOT / name
         text = path.read_text(encoding="utf-8")
-        for complaint in [*links(path, text), *calls(text, commands, options), *targets(text, made)]:
+        for complaint in [*links(path, text), *calls(text, commands, options), *targets(text, made, suites)]:
             wrong.append(f"{name}: {complaint}")
     # Alert rules of installed charts link here.
     for page, anchor in re.findall(r"runbook_url: (\S+)#(\S+)", (ROOT / "deploy/prometheus/alerts.yaml").read_text(encoding="utf-8")):
