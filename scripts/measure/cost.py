@@ -22,7 +22,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from nodes import Cluster, cluster, prefer
+from nodes import MeasuredCluster, cluster, prefer
 
 # The usual ratios. A change that makes messages cheaper lowers them here; the program prints the new ones.
 # That of batches varies most: a virtual machine can take long to provide the new pages of the logs.
@@ -76,7 +76,7 @@ def children_seconds() -> float:
     return times.children_user + times.children_system
 
 
-def measure(nodes: Cluster, load: Load) -> Cost:
+def measure(nodes: MeasuredCluster, load: Load) -> Cost:
     """Runs a load."""
     own, theirs = children_seconds(), nodes.cpu_seconds()
     messages = nodes.bench(*load.command, f"--messages={load.messages}")["messages"]

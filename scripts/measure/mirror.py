@@ -19,7 +19,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
-from nodes import Cluster, cluster, prefer
+from nodes import MeasuredCluster, cluster, prefer
 
 TOPIC = "mirrored"
 SIZE = 1024
@@ -54,7 +54,7 @@ class Result:
         return self.mirror_per_second / self.bench_per_second
 
 
-def send_paced(source: Cluster, rate: int, seconds: int) -> tuple[int, Sends]:
+def send_paced(source: MeasuredCluster, rate: int, seconds: int) -> tuple[int, Sends]:
     """Sends at a fixed rate. Returns the number of messages, and their cost."""
     used = source.cpu_seconds()
     report = source.bench("send", f"--topic={TOPIC}", f"--size={SIZE}", f"--rate={rate}", f"--seconds={seconds}", "--warm-up=0")
@@ -63,11 +63,11 @@ def send_paced(source: Cluster, rate: int, seconds: int) -> tuple[int, Sends]:
     return report["messages"], Sends(1e6 * used / report["messages"], latency["p50"], latency["p99"])
 
 
-def wait_for_copy(target: Cluster, messages: int) -> float:
+def wait_for_copy(target: MeasuredCluster, messages: int) -> float:
     """Waits until the mirror has copied everything. Returns the seconds since the start of the wait."""
     began = time.monotonic()
     while True:
-        mirror: dict[str, Any] = target.run("mirror", "status", "measured")
+        mirror: dict[str, Any] = target.ask("mirror", "status", "measured")
         elapsed = time.monotonic() - began
         copies = mirror["copies"]
         if copies and copies[0]["behind"] == 0:
@@ -87,7 +87,7 @@ def measure(options: argparse.Namespace) -> Result:
                             f"--messages={options.messages}")
         sent, without = send_paced(source, options.rate, options.seconds)
         messages = fill["messages"] + sent
-        target.run("mirror", "create", "measured", f"--from={source.endpoint}", f"--topics={TOPIC}")
+        target.ask("mirror", "create", "measured", f"--from={source.endpoint}", f"--topics={TOPIC}")
         seconds = wait_for_copy(target, messages)
         _, with_mirror = send_paced(source, options.rate, options.seconds)
         return Result(messages, fill["messages_per_second"], seconds, messages / seconds, without, with_mirror)

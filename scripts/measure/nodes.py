@@ -4,21 +4,17 @@ from __future__ import annotations
 
 import json
 import os
-import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "check"))
-from free_ports import free_base_port  # noqa: E402 pylint: disable=wrong-import-position
+from testbench.cluster import DISK_BOUNDS, Cluster, ClusterError
+from testbench.free_ports import free_base_port
 
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
-# The end of a failed program's errors that is shown.
-ERROR_CHARS = 2000
 PREFERRED = -10
 
 
@@ -54,20 +50,13 @@ def written_bytes(pid: int) -> int:
     return int(fields["write_bytes"])
 
 
-@dataclass(frozen=True)
-class Cluster:
-    """A running cluster of `ledgermq local`."""
+class MeasuredCluster(Cluster):
+    """A cluster whose use of the machine is measured. An error in its `with` block ends this program with a message."""
 
-    binary: Path
-    endpoint: str
-    pids: tuple[int, ...]
-    data: Path
-
-    @property
-    def name_server(self) -> str:
-        """The first node's address for clients of RocketMQ 4."""
-        host, port = self.endpoint.split(":")
-        return f"{host}:{int(port) + 3}"
+    def __exit__(self, *raised: object) -> None:
+        super().__exit__()
+        if isinstance(raised[1], ClusterError):
+            sys.exit(str(raised[1]))
 
     def cpu_seconds(self) -> float:
         """The processor time that all nodes have used."""
@@ -77,30 +66,12 @@ class Cluster:
         """The bytes that all nodes have written to the disk."""
         return sum(map(written_bytes, self.pids))
 
-    def run(self, *arguments: str) -> Any:
-        """Runs a command against the cluster. Returns its output."""
-        return run(self.binary, *arguments, f"--endpoint={self.endpoint}")
-
-    def bench(self, *arguments: str) -> Any:
-        """Runs a benchmark against the cluster. Returns its report."""
-        return bench(self.binary, self.endpoint, *arguments)
-
-
-def run(binary: Path, *arguments: str) -> Any:
-    """Runs a command of `ledgermq`. Returns its output. If it fails, this program ends."""
-    command = [str(binary), *arguments, "-o", "json"]
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        sys.exit(f"{' '.join(command)} failed with exit code {done.returncode}: {done.stderr.strip()}")
-    return json.loads(done.stdout)
-
-
-def bench(binary: Path, endpoint: str, *arguments: str) -> Any:
-    """Runs a benchmark. Returns its report. If a message fails, this program ends."""
-    report = run(binary, "bench", *arguments, f"--endpoint={endpoint}")
-    if report["errors"]:
-        sys.exit(f"bench {' '.join(arguments)}: {report['errors']:,} messages failed: {report['last_error']}")
-    return report
+    def bench(self, *arguments: str, port: int | None = None) -> Any:
+        """Runs a benchmark against the first node, or against `port`. Returns its report. No message may fail."""
+        report = json.loads(self.run("bench", *arguments, f"--endpoint=127.0.0.1:{port or self.base_port}", "-o", "json", timeout=None))
+        if report["errors"]:
+            raise ClusterError(f"bench {' '.join(arguments)}: {report['errors']:,} messages failed: {report['last_error']}")
+        return report
 
 
 def prefer(pid: int) -> None:
@@ -114,39 +85,11 @@ def prefer(pid: int) -> None:
 
 
 @contextmanager
-def first_line(*command: str | Path) -> Iterator[tuple[int, str]]:
-    """Starts a program that serves until SIGTERM, and stops it at the end. Returns its process id, and the first line that it
-    prints."""
-    # It gets the signal even if this program is killed.
-    guarded = ["setpriv", "--pdeathsig", "TERM", "--", *map(str, command)]
-    with tempfile.TemporaryFile("w+") as errors, subprocess.Popen(
-        guarded, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, text=True, start_new_session=True
-    ) as running:
-        prefer(running.pid)
-        try:
-            assert running.stdout is not None
-            line = running.stdout.readline().strip()
-            if not line:
-                errors.seek(0)
-                sys.exit(f"{' '.join(map(str, command))} failed: {errors.read()[-ERROR_CHARS:].strip()}")
-            yield running.pid, line
-        finally:
-            running.terminate()
-
-
-@contextmanager
-def cluster(binary: Path, nodes: int = 3, groups: int = 1, data: Path | None = None, access: bool = False) -> Iterator[Cluster]:
+def cluster(binary: Path, nodes: int = 3, groups: int = 1, data: Path | None = None, access: bool = False) -> Iterator[MeasuredCluster]:
     """Starts a cluster on free ports, and stops it at the end. Its data is deleted."""
     with tempfile.TemporaryDirectory(prefix="ledgermq-measure-", dir=data) as directory:
-        port = free_base_port(nodes)
-        # A measurement must not depend on the free space of the disk.
-        os.environ.setdefault("LEDGERMQ_DISK__BOUNDS", "false")
-        options = (f"--nodes={nodes}", f"--groups={groups}", f"--base-port={port}", f"--data={directory}/cluster", "--output=json")
-        with first_line(binary, "local", "start", *options, *["--access"] * access) as (_, status):
-            pids = tuple(node["pid"] for node in json.loads(status)["nodes"])
-            yield Cluster(binary, f"127.0.0.1:{port}", pids, Path(directory, "cluster"))
-
-
-def echo_server(binary: Path) -> AbstractContextManager[tuple[int, str]]:
-    """Starts the server of `bench ceiling` that only answers OK. Returns its process id and its endpoint."""
-    return first_line(binary, "bench", "echo-server")
+        with MeasuredCluster(binary, Path(directory, "cluster"), free_base_port(nodes), access=access) as measured:
+            measured.environment[DISK_BOUNDS] = os.environ.get(DISK_BOUNDS, "false")
+            # Before the program starts, so that all nodes inherit the priority.
+            measured.start_attached(nodes, f"--groups={groups}", preexec_fn=lambda: prefer(os.getpid()))
+            yield measured

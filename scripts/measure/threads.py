@@ -23,7 +23,7 @@ from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
 
-from nodes import Cluster, cluster, cpu_seconds, prefer, thread_seconds
+from nodes import MeasuredCluster, cluster, cpu_seconds, prefer, thread_seconds
 
 LOADS = {"single": ("--size=256", "--in-flight=256"), "batch": ("--batch=32", "--size=1024", "--in-flight=64")}
 NODES = 3
@@ -65,11 +65,11 @@ class Profile:
         return {task: found[task] / len(shared) for task in dict.fromkeys(TASKS.values())} if shared else {}
 
 
-def measure(nodes: Cluster, load: str, seconds: int) -> dict[str, dict[str, float]]:
+def measure(nodes: MeasuredCluster, load: str, seconds: int) -> dict[str, dict[str, float]]:
     """The microseconds for a message of each thread and task, on the leader and on a follower."""
     command = ("send", f"--topic={load}", *LOADS[load], "--warm-up=0")
     nodes.bench(*command, "--seconds=1")
-    leader = next(group["leader"] for group in nodes.run("cluster", "status")["groups"] if group["name"] == "g1")
+    leader = next(group["leader"] for group in nodes.ask("cluster", "status")["groups"] if group["name"] == "g1")
     # Nodes of `ledgermq local` have the ids 1, 2, 3.
     roles = {"leader": nodes.pids[leader - 1], "follower": nodes.pids[leader % NODES]}
     before = {role: thread_seconds(pid) for role, pid in roles.items()}

@@ -14,7 +14,7 @@ import sys
 import time
 from pathlib import Path
 
-from nodes import Cluster, cluster
+from nodes import MeasuredCluster, cluster
 
 KINDS = ("normal", "retried", "dead-lettered", "delayed", "transactional")
 # Delay of messages, and the time of a lease. Sending all messages must take less.
@@ -24,7 +24,7 @@ FLUSH_SECONDS = 15
 PATIENCE_SECONDS = 300
 
 
-def pass_through(kind: str, node: Cluster, count: int, size: int) -> int:
+def pass_through(kind: str, node: MeasuredCluster, count: int, size: int) -> int:
     """Sends messages, and lets them pass all stages of their kind. Returns how many arrived."""
     topic, common = kind, (f"--topic={kind}", "--warm-up=0")
     sends = ("send", *common, f"--messages={count}", f"--size={size}")
@@ -34,7 +34,7 @@ def pass_through(kind: str, node: Cluster, count: int, size: int) -> int:
     else:
         node.bench(*batches, *([f"--delay={WAIT_SECONDS}s"] if kind == "delayed" else []))
     if kind == "dead-lettered":
-        node.run("group", "create", topic, "--max-attempts=1")
+        node.ask("group", "create", topic, "--max-attempts=1")
     if kind in ("retried", "dead-lettered"):
         node.bench("receive", *common, f"--lease={WAIT_SECONDS}s", f"--messages={count}")
     if kind == "dead-lettered":
@@ -44,15 +44,15 @@ def pass_through(kind: str, node: Cluster, count: int, size: int) -> int:
     return int(node.bench("receive", *common, f"--seconds={PATIENCE_SECONDS}")["messages"])
 
 
-def dead_letters(node: Cluster, group: str, count: int) -> int:
+def dead_letters(node: MeasuredCluster, group: str, count: int) -> int:
     """Waits until all messages are dead letters. Returns their number."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     found = 0
     while found < count and time.monotonic() < deadline:
         time.sleep(1)
-        topics = {topic["name"] for topic in node.run("topic", "list", "--all")["topics"]}
+        topics = {topic["name"] for topic in node.ask("topic", "list", "--all")["topics"]}
         if f"%DLQ%{group}" in topics:
-            queues = node.run("topic", "describe", f"%DLQ%{group}")["queues"]
+            queues = node.ask("topic", "describe", f"%DLQ%{group}")["queues"]
             found = sum(queue["next_offset"] - queue["first_offset"] for queue in queues)
     return found
 

@@ -5,7 +5,6 @@ path that many messages take belongs here."""
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 import tempfile
 from pathlib import Path
@@ -13,7 +12,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "measure"))
 # pylint: disable=wrong-import-position
 from mirror import TOPIC as MIRRORED, wait_for_copy  # noqa: E402
-from nodes import Cluster, bench, cluster  # noqa: E402
+from nodes import MeasuredCluster, cluster  # noqa: E402
 
 TIME = ("--seconds=5", "--warm-up=0")
 # Each is sent to a topic of its own, and received.
@@ -24,26 +23,27 @@ SENDS = {
     "large": ("--size=64KiB", "--in-flight=16", "--rate=500"),
 }
 MIRRORED_MESSAGES = 100_000
+NAME_SERVER_OFFSET = 3
 
 
-def usual_loads(nodes: Cluster, directory: str) -> None:
+def usual_loads(nodes: MeasuredCluster, directory: str) -> None:
     """Sends and receives with both protocols, at a high and at a low rate."""
     # This also trains the server with which `bench ceiling` compares a broker.
     nodes.bench("ceiling", f"--data={directory}", *TIME)
     nodes.bench("e2e", "--topic=slow", "--rate=300", "--seconds=15")
     for batch in (1, 16):
-        bench(nodes.binary, nodes.name_server, "send", "--remoting", "--topic=older", f"--batch={batch}", *TIME)
+        nodes.bench("send", "--remoting", "--topic=older", f"--batch={batch}", *TIME, port=nodes.base_port + NAME_SERVER_OFFSET)
 
 
-def other_loads(nodes: Cluster) -> None:
+def other_loads(nodes: MeasuredCluster) -> None:
     """The other types of messages, and a mirror."""
     for topic, options in SENDS.items():
         nodes.bench("send", f"--topic={topic}", *options, *TIME)
         nodes.bench("receive", f"--topic={topic}", *TIME)
     nodes.bench("send", "--topic=lite", "--lite-topics=1000", "--batch=8", *TIME)
     nodes.bench("send", f"--topic={MIRRORED}", "--batch=32", "--in-flight=16", f"--messages={MIRRORED_MESSAGES}")
-    with cluster(nodes.binary, nodes=1) as copy:
-        copy.run("mirror", "create", "measured", f"--from={nodes.endpoint}", f"--topics={MIRRORED}")
+    with cluster(Path(nodes.binary), nodes=1) as copy:
+        copy.ask("mirror", "create", "measured", f"--from={nodes.endpoint}", f"--topics={MIRRORED}")
         wait_for_copy(copy, MIRRORED_MESSAGES)
 
 
@@ -61,7 +61,6 @@ def main() -> None:
             other_loads(nodes)
         print("access control", flush=True)
         with cluster(binary, access=True) as nodes:
-            os.environ.update(LEDGERMQ_ACCESS_KEY="admin", LEDGERMQ_SECRET_KEY_FILE=f"{nodes.data}/access/admin-secret")
             nodes.bench("send", *TIME)
             nodes.bench("receive", *TIME)
 
