@@ -12,7 +12,7 @@ for headers and for access rules, which varies less.
 """
 
 import argparse
-import json
+import contextlib
 import os
 import re
 import statistics
@@ -20,7 +20,7 @@ import subprocess
 import sys
 import tempfile
 
-from nodes import cpu_seconds
+from nodes import MeasuredCluster
 
 # The nodes and the client use different processors, so that neither gets more time when the other is busy.
 PROCESSORS = sorted(os.sched_getaffinity(0))
@@ -54,56 +54,42 @@ class Profile:
         return samples * 1e6 / PERF_HZ / self.sends
 
 
-class Node:
-    """A cluster of `ledgermq local` with one node."""
+@contextlib.contextmanager
+def only_on(processors):
+    """Commands that start in this block, and their child processes, run on these processors only."""
+    before = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, processors)
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, before)
 
-    def __init__(self, binary, data, port, access, rules):
-        self.binary, self.data, self.endpoint = binary, data, f"127.0.0.1:{port}"
-        self.environment = {**os.environ, "LEDGERMQ_DISK__BOUNDS": "false"}
-        flags = ["--access"] if access else []
-        started = self.run_on(NODES, "local", "start", "--nodes", "1", "--detach", "--data", data, "--base-port", str(port), *flags)
-        self.pid = started["nodes"][0]["pid"]
-        if access:
-            self.environment["LEDGERMQ_ACCESS_KEY"] = "admin"
-            self.environment["LEDGERMQ_SECRET_KEY_FILE"] = f"{data}/access/admin-secret"
-        self.client("topic", "create", "bench")
-        if access:
-            secret = self.client("user", "create", "sender")["secret_key"]
-            for number in range(rules - 1):
-                self.client("acl", "create", "sender", "--resource", f"topic:other-{number}*", "--actions", "publish")
-            self.client("acl", "create", "sender", "--resource", "topic:bench", "--actions", "publish,create")
-            self.environment |= {"LEDGERMQ_ACCESS_KEY": "sender", "LEDGERMQ_SECRET_KEY": secret}
-            del self.environment["LEDGERMQ_SECRET_KEY_FILE"]
 
-    def run_on(self, processors, *arguments):
-        """Runs a command and its child processes on these processors only."""
-        before = os.sched_getaffinity(0)
-        os.sched_setaffinity(0, processors)
-        try:
-            return self.run(*arguments)
-        finally:
-            os.sched_setaffinity(0, before)
+def prepare(node, rules):
+    """Starts the node. With access control, later commands run as a user with this many rules."""
+    with only_on(NODES):
+        node.start_detached(1)
+    node.ask("topic", "create", "bench")
+    if node.access:
+        secret = node.ask("user", "create", "sender")["secret_key"]
+        for number in range(rules - 1):
+            node.ask("acl", "create", "sender", "--resource", f"topic:other-{number}*", "--actions", "publish")
+        node.ask("acl", "create", "sender", "--resource", "topic:bench", "--actions", "publish,create")
+        node.environment |= {"LEDGERMQ_ACCESS_KEY": "sender", "LEDGERMQ_SECRET_KEY": secret}
+        del node.environment["LEDGERMQ_SECRET_KEY_FILE"]
 
-    def run(self, *arguments):
-        command = [self.binary, *arguments, "-o", "json"]
-        return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True, env=self.environment).stdout)
 
-    def client(self, *arguments):
-        return self.run(*arguments, "--endpoint", self.endpoint)
-
-    def round(self, seconds, profile=None):
-        """The node's processor time per send in microseconds, and the sends per second."""
-        recording = profile.record(seconds) if profile else None
-        used = cpu_seconds(self.pid)
-        report = self.run_on(CLIENT, "bench", "send", "--topic", "bench", "--seconds", str(seconds), "--warm-up", "0", "--endpoint", self.endpoint)
-        used = cpu_seconds(self.pid) - used
-        if recording:
-            recording.wait()
-            profile.sends += report["messages"]
-        return used * 1e6 / report["messages"], report["messages"] / seconds
-
-    def stop(self):
-        subprocess.run([self.binary, "local", "stop", "--data", self.data], stdout=subprocess.DEVNULL, check=False)
+def round_of(node, seconds, profile=None):
+    """The node's processor time per send in microseconds, and the sends per second."""
+    recording = profile.record(seconds) if profile else None
+    used = node.cpu_seconds()
+    with only_on(CLIENT):
+        report = node.ask("bench", "send", "--topic", "bench", "--seconds", seconds, "--warm-up", "0")
+    used = node.cpu_seconds() - used
+    if recording:
+        recording.wait()
+        profile.sends += report["messages"]
+    return used * 1e6 / report["messages"], report["messages"] / seconds
 
 
 def main():
@@ -112,28 +98,26 @@ def main():
     arguments.add_argument("--rounds", type=int, default=20)
     arguments.add_argument("--seconds", type=int, default=5, help="length of a round")
     arguments.add_argument("--rules", type=int, default=20, help="access rules of the sending user")
-    arguments.add_argument("--port", type=int, default=28281)
+    arguments.add_argument("--port", type=int, help="port of the first node; that of the second is 100 higher [default: free ones]")
     arguments.add_argument("--perf", action="store_true", help="also profile the processor time of a send")
     options = arguments.parse_args()
     with tempfile.TemporaryDirectory(prefix="ledgermq-access-cost-") as data:
         nodes = []
-        try:
+        with contextlib.ExitStack() as running:
             for access in (False, True):
-                port = options.port + 100 * len(nodes)
-                nodes.append(Node(options.binary, f"{data}/{port}", port, access, options.rules))
-                nodes[-1].round(options.seconds)
+                port = options.port and options.port + 100 * len(nodes)
+                nodes.append(running.enter_context(MeasuredCluster(options.binary, f"{data}/{len(nodes)}", port, access=access)))
+                prepare(nodes[-1], options.rules)
+                round_of(nodes[-1], options.seconds)
             found = ([], [])
-            profiles = [Profile(node.pid, data) if options.perf else None for node in nodes]
+            profiles = [Profile(node.pids[0], data) if options.perf else None for node in nodes]
             for number in range(options.rounds):
                 for which in (0, 1) if number % 2 else (1, 0):
-                    found[which].append(nodes[which].round(options.seconds, profiles[which]))
+                    found[which].append(round_of(nodes[which], options.seconds, profiles[which]))
                 print(f"round {number + 1}: {found[0][-1][0]:.1f} and {found[1][-1][0]:.1f} us per send", file=sys.stderr, flush=True)
             for name, pattern in (("signature and rules", GATE), ("headers", HEADERS), ("all", re.compile(""))) if options.perf else ():
                 without, with_it = (profile.per_send(pattern) for profile in profiles)
                 print(f"perf, {name}: {without:.2f} us per send without, {with_it:.2f} with")
-        finally:
-            for node in nodes:
-                node.stop()
     for what, name in enumerate(("processor time per send", "sends per second")):
         ratios = [with_it[what] / without[what] for without, with_it in zip(*found)]
         low, median, high = statistics.quantiles(ratios, n=4)

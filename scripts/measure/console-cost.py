@@ -10,16 +10,13 @@ take processor time from the nodes. Example:
 
 import argparse
 import http.client
-import json
-import os
 import statistics
-import subprocess
 import sys
 import tempfile
 import threading
 import time
 
-from nodes import cpu_seconds
+from nodes import MeasuredCluster
 
 # The periodic requests of the pages, with their intervals in seconds.
 ASKED = (("/api/v1/topics/bench", 2), ("/api/v1/groups/billing", 2), ("/api/v1/lags", 5), ("/api/v1/clients", 10), ("/api/v1/traffic", 30))
@@ -60,33 +57,12 @@ class Console:
             thread.join()
 
 
-class Cluster:
-    """A cluster of `ledgermq local` with three nodes."""
-
-    def __init__(self, binary, data, port):
-        self.binary, self.data, self.port = binary, data, port
-        self.environment = {**os.environ, "LEDGERMQ_DISK__BOUNDS": "false"}
-        started = self.run("local", "start", "--nodes", "3", "--detach", "--data", data, "--base-port", str(port))
-        self.pids = [node["pid"] for node in started["nodes"]]
-        self.client("topic", "create", "bench")
-        self.client("group", "create", "billing")
-
-    def run(self, *arguments):
-        command = [self.binary, *arguments, "-o", "json"]
-        return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True, env=self.environment).stdout)
-
-    def client(self, *arguments):
-        return self.run(*arguments, "--endpoint", f"127.0.0.1:{self.port}")
-
-    def round(self, seconds):
-        """The sends per second, and the nodes' processor time per send in microseconds."""
-        used = sum(map(cpu_seconds, self.pids))
-        report = self.client("bench", "send", "--topic", "bench", "--seconds", str(seconds), "--warm-up", "0")
-        used = sum(map(cpu_seconds, self.pids)) - used
-        return report["messages"] / seconds, used * 1e6 / report["messages"]
-
-    def stop(self):
-        subprocess.run([self.binary, "local", "stop", "--data", self.data], stdout=subprocess.DEVNULL, check=False)
+def round_of(cluster, seconds):
+    """The sends per second, and the nodes' processor time per send in microseconds."""
+    used = cluster.cpu_seconds()
+    report = cluster.ask("bench", "send", "--topic", "bench", "--seconds", seconds, "--warm-up", "0")
+    used = cluster.cpu_seconds() - used
+    return report["messages"] / seconds, used * 1e6 / report["messages"]
 
 
 def main():
@@ -95,23 +71,23 @@ def main():
     arguments.add_argument("--rounds", type=int, default=30)
     arguments.add_argument("--seconds", type=int, default=2, help="length of a round")
     arguments.add_argument("--consoles", type=int, default=5)
-    arguments.add_argument("--port", type=int, default=28581)
+    arguments.add_argument("--port", type=int, help="port of the first node [default: a free one]")
     options = arguments.parse_args()
     found = ([], [])
     with tempfile.TemporaryDirectory(prefix="ledgermq-console-cost-") as data:
-        cluster = Cluster(options.binary, f"{data}/cluster", options.port)
-        try:
-            cluster.round(options.seconds)
+        with MeasuredCluster(options.binary, f"{data}/cluster", options.port) as cluster:
+            cluster.start_detached(3)
+            cluster.ask("topic", "create", "bench")
+            cluster.ask("group", "create", "billing")
+            round_of(cluster, options.seconds)
             for number in range(options.rounds):
                 for opened in (0, 1) if number % 2 else (1, 0):
-                    consoles = [Console(options.port + 1) for _ in range(options.consoles * opened)]
-                    found[opened].append(cluster.round(options.seconds))
+                    consoles = [Console(cluster.base_port + 1) for _ in range(options.consoles * opened)]
+                    found[opened].append(round_of(cluster, options.seconds))
                     for console in consoles:
                         console.close()
                         assert console.events > 0, "the console received no events"
                 print(f"round {number + 1}: {found[0][-1][0]:.0f} and {found[1][-1][0]:.0f} sends per second", file=sys.stderr, flush=True)
-        finally:
-            cluster.stop()
     for what, name in enumerate(("sends per second", "processor time per send")):
         ratios = [opened[what] / closed[what] for closed, opened in zip(*found)]
         low, median, high = statistics.quantiles(ratios, n=4)

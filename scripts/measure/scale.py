@@ -11,70 +11,42 @@ import argparse
 import json
 import os
 import shutil
-import signal
 import statistics
-import subprocess
 import sys
 import time
 
-from nodes import cpu_seconds
+from nodes import MeasuredCluster
 
 ROUNDS = 5
 SECONDS = 5
 START_SECONDS_MAX = 600
-READY = "is ready"
 MIB = 1 << 20
 
 
-class Node:
+class Node(MeasuredCluster):
     """A node of `ledgermq dev` with its own data directory."""
 
-    def __init__(self, binary, data, port):
-        self.binary, self.data, self.port = binary, data, port
-        self.start_seconds = self.start()
-
-    def start(self):
-        """Starts the process. Returns the seconds until it served."""
-        command = [self.binary, "dev", "--data", self.data, "--bind", f"127.0.0.1:{self.port}"]
-        self.log = open(self.data + ".log", "ab")
-        began = time.monotonic()
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=self.log, text=True)
-        for text in self.process.stdout:
-            if READY in text:
-                return time.monotonic() - began
-        sys.exit(f"the node of {self.data} ended while it started: see {self.data}.log")
-
-    def kill(self):
+    def stop(self):
         """Kills the process, as a crash would."""
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
-        self.process.stdout.close()
-        self.log.close()
+        if self.child:
+            self.child.kill()
+            self.child.wait()
 
     def restart(self):
-        self.kill()
-        return self.start()
+        """Returns the seconds from the new start until the node served."""
+        self.stop()
+        began = time.monotonic()
+        self.start_dev()
+        return time.monotonic() - began
 
     def memory_mib(self):
         """Resident memory without mapped files."""
-        with open(f"/proc/{self.process.pid}/status", encoding="ascii") as status:
+        with open(f"/proc/{self.pids[0]}/status", encoding="ascii") as status:
             fields = dict(line.split(":", 1) for line in status)
         return int(fields["RssAnon"].split()[0]) / 1024
 
-    def cpu_seconds(self):
-        """The processor time that the process has used."""
-        return cpu_seconds(self.process.pid)
-
-    def run(self, *args):
-        """Runs a command against this node. Returns its JSON output."""
-        command = [self.binary, *args, "--endpoint", f"127.0.0.1:{self.port}", "-o", "json"]
-        done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-        if done.returncode != 0:
-            sys.exit(f"{' '.join(command)} failed with exit code {done.returncode}: {done.stderr}")
-        return json.loads(done.stdout) if done.stdout.strip() else None
-
     def bench(self, what, *args):
-        report = self.run("bench", what, *args)
+        report = self.ask("bench", what, *args)
         if report["errors"]:
             print(f"  {report['errors']} errors: {report.get('last_error')}", file=sys.stderr)
         return report
@@ -132,7 +104,7 @@ def queues(node, count):
     each = 4096
     topics = -(-count // each)
     for number in range(topics):
-        node.run("topic", "create", f"wide-{number}", "--queues", str(each))
+        node.ask("topic", "create", f"wide-{number}", "--queues", str(each))
     for number in range(topics):
         node.bench("send", "--topic", f"wide-{number}", "--messages", str(4 * each), "--warm-up", "0", "--batch", "1", "--size", "100")
 
@@ -160,8 +132,10 @@ def measure(args, name):
     shutil.rmtree(args.data, ignore_errors=True)
     os.makedirs(args.data)
     empty = Node(args.binary, os.path.join(args.data, "empty"), args.port)
-    full = Node(args.binary, os.path.join(args.data, "full"), args.port + 10)
-    try:
+    full = Node(args.binary, os.path.join(args.data, "full"), args.port and args.port + 10)
+    with empty, full:
+        empty.start_dev()
+        full.start_dev()
         began, before = time.monotonic(), full.memory_mib()
         fill(full, count)
         filled = time.monotonic() - began
@@ -172,9 +146,6 @@ def measure(args, name):
         if not args.no_rates:
             result |= compare(empty, full)
             result["memory_under_load_mib"] = {"empty": round(empty.memory_mib()), "full": round(full.memory_mib())}
-    finally:
-        empty.kill()
-        full.kill()
     shutil.rmtree(args.data)
     return result
 
@@ -184,7 +155,7 @@ def main():
     parser.add_argument("what", nargs="+", choices=sorted(FILLS), help="the kind of data")
     parser.add_argument("--binary", required=True, help="path of ledgermq")
     parser.add_argument("--data", required=True, help="directory for the data; deleted before and after the run")
-    parser.add_argument("--port", type=int, default=28481, help="port of the first node; that of the second is 10 higher")
+    parser.add_argument("--port", type=int, help="port of the first node; that of the second is 10 higher [default: free ones]")
     parser.add_argument("--count", type=int, help="number of items, instead of the default")
     parser.add_argument("--no-rates", action="store_true", help="measure only memory and start time")
     args = parser.parse_args()
