@@ -15,42 +15,23 @@ import subprocess
 import sys
 import tempfile
 
-from free_ports import free_base_port
+from testbench.cluster import Cluster
 
 # Existing resources. Calls with these names are not simply answered with "not found".
 NAMES = {"name": "orders", "topic": "orders", "group": "billing", "node": "node9", "user": "eve"}
 CALLS_NOT_TRIED = "/events"  # the stream never ends
 
 
-class Cluster:
-    """A cluster of `ledgermq local` with three nodes."""
-
-    def __init__(self, binary, data, port):
-        self.binary, self.data, self.port = binary, data, port
-        self.environment = {**os.environ, "LEDGERMQ_DISK__BOUNDS": "false"}
-        self.run("local", "start", "--nodes", "3", "--detach", "--data", data, "--base-port", str(port))
-        for command in (["topic", "create", "orders"], ["group", "create", "billing"], ["send", "orders", "--body", "x"]):
-            self.run(*command, "--endpoint", f"127.0.0.1:{port}")
-
-    def run(self, *arguments):
-        command = [self.binary, *arguments, "-o", "json"]
-        done = subprocess.run(command, stdout=subprocess.PIPE, check=True, env=self.environment)
-        return json.loads(done.stdout) if done.stdout.strip() else None
-
-    def is_well(self):
-        """Whether all nodes are alive, and a message can be sent."""
-        nodes = self.run("local", "status", "--data", self.data)["nodes"]
-        dead = [node["name"] for node in nodes if not node["alive"]]
-        if dead:
-            print(f"nodes that ended: {', '.join(dead)}; see {self.data}", file=sys.stderr)
-            return False
-        endpoint = ["--endpoint", f"127.0.0.1:{self.port}"]
-        self.run("topic", "create", "afterwards", *endpoint)
-        self.run("send", "afterwards", "--body", "x", *endpoint)
-        return True
-
-    def stop(self):
-        self.run("local", "stop", "--data", self.data)
+def is_well(cluster):
+    """Whether all nodes are alive, and a message can be sent."""
+    nodes = json.loads(cluster.run("local", "status", "--data", cluster.data, "-o", "json"))["nodes"]
+    dead = [node["name"] for node in nodes if not node["alive"]]
+    if dead:
+        print(f"nodes that ended: {', '.join(dead)}; see {cluster.data}", file=sys.stderr)
+        return False
+    cluster.ask("topic", "create", "afterwards")
+    cluster.ask("send", "afterwards", "--body", "x")
+    return True
 
 
 def configuration(directory):
@@ -76,14 +57,16 @@ def main():
     arguments.add_argument("--examples", type=int, default=6, help="examples for each call")
     arguments.add_argument("--seed", type=int, default=1)
     options = arguments.parse_args()
-    port = options.port or free_base_port()
     with tempfile.TemporaryDirectory(prefix="ledgermq-http-api-") as data:
-        cluster = Cluster(options.binary, f"{data}/cluster", port)
+        cluster = Cluster(options.binary, f"{data}/cluster", options.port, float(os.environ.get("LEDGERMQ_SLOW", "1")))
         try:
-            url = f"http://127.0.0.1:{port + 1}"
+            cluster.start_detached(3)
+            for command in (["topic", "create", "orders"], ["group", "create", "billing"], ["send", "orders", "--body", "x"]):
+                cluster.ask(*command)
+            url = f"http://127.0.0.1:{cluster.base_port + 1}"
             # The calls with existing names first, without those that delete.
             named = ["--config-file", str(configuration(data))]
-            went_well = tried(options, url, data, *named, last=["--exclude-method", "DELETE"]) and tried(options, url, data) and cluster.is_well()
+            went_well = tried(options, url, data, *named, last=["--exclude-method", "DELETE"]) and tried(options, url, data) and is_well(cluster)
         finally:
             cluster.stop()
     sys.exit(0 if went_well else 1)
