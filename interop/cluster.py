@@ -1,7 +1,6 @@
-"""A LedgerMQ cluster of processes on loopback, and its faults.
+"""Adds protection and faults to the cluster of the test bench.
 
-Everything uses the `ledgermq` binary, as a user would. Only the kill is sent directly, and only to processes that this cluster
-started.
+The kill is sent directly, and only to processes that this cluster started.
 """
 
 import json
@@ -14,73 +13,36 @@ import time
 
 from checks import Kill, Restart
 from protection import TLS_ONLY
+from testbench import cluster as launcher
+from testbench.cluster import ClusterError
 
 POLL_SECONDS = 0.02
 
 
-class ClusterError(Exception):
-    """The cluster did not reach the required state. This is no violation, but the run has no result."""
-
-
-# The tests must also run on a machine with a full disk.
-ENVIRONMENT = {"LEDGERMQ_DISK__BOUNDS": "false"}
-
-
-class Cluster:
-    """A cluster on loopback. With `access` it has access control, and commands run as the administrator. With `protection` it
-    has TLS and peer certificates, too. Then it refuses plaintext, unless `plaintext` allows that for a client without TLS."""
+class Cluster(launcher.Cluster):
+    """With `protection` it has access control, TLS and peer certificates. Then it refuses plaintext, unless `plaintext` allows that
+    for a client without TLS."""
 
     def __init__(self, binary, data, base_port, slow, access=False, protection=None, plaintext=False):
+        super().__init__(binary, data, base_port, slow, access)
         self.access = access or protection is not None
         self.protection = protection
         self.tls_only = protection is not None and not plaintext
-        self.binary = str(binary)
-        self.data = pathlib.Path(data)
-        self.base_port = base_port
-        self.slow = slow
-        self.endpoint = f"127.0.0.1:{base_port}"
-        self.environment = dict(ENVIRONMENT)
-        if access:
-            self.environment["LEDGERMQ_ACCESS_KEY"] = "admin"
-            self.environment["LEDGERMQ_SECRET_KEY_FILE"] = str(self.data / "access" / "admin-secret")
         if protection:
             self.environment.update(protection.environment)
         if self.tls_only:
             self.environment.update(TLS_ONLY)
 
-    def attempt(self, *arguments, timeout=30, environment=None):
-        """Runs a command, whatever its exit code."""
-        return subprocess.run(
-            [self.binary, *map(str, arguments)], capture_output=True, text=True, timeout=timeout * self.slow,
-            stdin=subprocess.DEVNULL, check=False, env={**os.environ, **self.environment, **(environment or {})},
-        )
-
-    def run(self, *arguments, timeout=30, environment=None):
-        done = self.attempt(*arguments, timeout=timeout, environment=environment)
-        if done.returncode != 0:
-            raise ClusterError(f"ledgermq {' '.join(map(str, arguments))}: exit {done.returncode}: {done.stderr.strip()}")
-        return done.stdout
-
-    def spawn(self, *arguments, environment=None, **how):
-        """Starts a command, and returns its process."""
-        return subprocess.Popen([self.binary, *map(str, arguments)], stdin=subprocess.DEVNULL,
-                                env={**os.environ, **self.environment, **(environment or {})}, **how)
-
     def start(self, nodes, *flags):
         if self.protection:
             shutil.copytree(self.protection.access, self.data / "access", dirs_exist_ok=True)
         # `local start` waits for its nodes in plaintext. So they refuse that only from their second start on.
-        self.run("local", "start", "--nodes", nodes, "--detach", "--data", self.data, "--base-port", self.base_port, *flags,
-                 *(["--access"] if self.access else []), timeout=120, environment=dict.fromkeys(TLS_ONLY, "false"))
+        self.start_detached(nodes, *flags, environment=dict.fromkeys(TLS_ONLY, "false"))
         if self.tls_only:
             self.stop()
             for number in range(1, nodes + 1):
                 self.restart({"name": f"node{number}"})
         return self.settle(60)
-
-    def stop(self):
-        if self.data.exists():
-            self.run("local", "stop", "--data", self.data, timeout=60)
 
     def create_topic(self, name, kind):
         self.run("topic", "create", name, "--type", kind, "--endpoint", self.endpoint)

@@ -29,10 +29,10 @@ import clients
 import protection
 from cluster import Cluster, ClusterError
 from run import default_binary, is_ready, say, wait_until
+from testbench.free_ports import free_base_port
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-sys.path += [str(ROOT / "scripts/check"), str(ROOT / "scripts/measure/peers")]
-from free_ports import free_base_port  # pylint: disable=wrong-import-position
+sys.path.append(str(ROOT / "scripts/measure/peers"))
 from install import CACHE, install  # pylint: disable=wrong-import-position
 from processes import BrokerError, Processes, enable_loopback, listens, private_network  # pylint: disable=wrong-import-position
 

@@ -10,10 +10,11 @@ import time
 import urllib.request
 from xml.etree import ElementTree
 
+from testbench.free_ports import free_base_port
+
 SCRIPTS = pathlib.Path(__file__).resolve().parent.parent / "scripts"
 sys.path.append(str(SCRIPTS / "check"))
 import backup  # pylint: disable=wrong-import-position
-from free_ports import free_base_port  # pylint: disable=wrong-import-position
 
 GIB = 1 << 30
 READ_BYTES = 4 << 20

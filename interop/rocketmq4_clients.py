@@ -6,8 +6,7 @@ import subprocess
 
 import clients
 from run import NODES
-# `run` makes it available.
-from free_ports import PORTS_A_NODE
+from testbench.free_ports import PORTS_A_NODE
 
 TLS = "-Dtls.enable=true"
 # The Java clients, and how they talk to the broker.

@@ -21,9 +21,7 @@ import clients
 import features
 import protection
 from cluster import Cluster, ClusterError
-
-sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "scripts/check"))
-from free_ports import free_base_port  # pylint: disable=wrong-import-position
+from testbench.free_ports import free_base_port
 
 BEGAN = time.monotonic()
 NODES = 3

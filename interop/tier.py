@@ -29,9 +29,7 @@ import objects
 import protection
 from cluster import Cluster, ClusterError
 from run import default_binary, say
-
-sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "scripts/check"))
-from free_ports import free_base_port  # pylint: disable=wrong-import-position
+from testbench.free_ports import free_base_port
 
 TOPIC, GROUP, RECENT = "old-messages", "old-reader", "recent"
 MESSAGE_BYTES = 1 << 20

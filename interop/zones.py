@@ -22,9 +22,7 @@ import clients
 import protection
 from cluster import POLL_SECONDS, Cluster, ClusterError
 from run import default_binary, is_ready, report, say, until_sending, wait_until
-
-sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "scripts/check"))
-from free_ports import free_base_port  # pylint: disable=wrong-import-position
+from testbench.free_ports import free_base_port
 
 NODES, ZONES, GROUPS = 6, 3, 4
 # Each broker group has queues of each topic.

@@ -23,7 +23,7 @@ import time
 import venv
 from concurrent.futures import ThreadPoolExecutor
 
-from free_ports import free_base_port
+from testbench.free_ports import free_base_port
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[2] / "interop"))
 import cluster as local  # pylint: disable=wrong-import-position

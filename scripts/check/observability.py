@@ -25,7 +25,7 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
-from free_ports import PORTS_A_NODE, free_base_port
+from testbench.free_ports import PORTS_A_NODE, free_base_port
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))

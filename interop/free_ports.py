@@ -1,0 +1,1 @@
+../scripts/testbench/free_ports.py
