@@ -8,20 +8,14 @@ that other load on the machine affects both. Example:
 """
 
 import argparse
-import json
-import os
-import signal
 import statistics
-import subprocess
 import sys
 import tempfile
 import threading
 import time
 import urllib.request
 
-from nodes import cpu_seconds
-
-READY = "is ready"
+from nodes import MeasuredCluster
 
 
 class Scraper:
@@ -45,27 +39,26 @@ class Scraper:
                 return
 
 
-def round_of(binary, port, pid, seconds):
+def round_of(node, seconds):
     """The node's processor time per send in microseconds, and the sends per second."""
-    used = cpu_seconds(pid)
-    command = [binary, "bench", "send", "--endpoint", f"127.0.0.1:{port}", "--seconds", str(seconds), "--warm-up", "0", "-o", "json"]
-    report = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
-    used = cpu_seconds(pid) - used
+    used = node.cpu_seconds()
+    report = node.ask("bench", "send", "--seconds", seconds, "--warm-up", "0")
+    used = node.cpu_seconds() - used
     return used * 1e6 / report["messages"], report["messages"] / seconds
 
 
-def cost_of_a_scrape(scraper, pid, windows, seconds):
+def cost_of_a_scrape(scraper, node, windows, seconds):
     """The processor seconds per second for one scrape a second, in addition to those of an idle node."""
     costs = []
     for _ in range(windows):
-        used = cpu_seconds(pid)
+        used = node.cpu_seconds()
         time.sleep(seconds)
-        idle = cpu_seconds(pid) - used
+        idle = node.cpu_seconds() - used
         scraper.over.clear()
-        used = cpu_seconds(pid)
+        used = node.cpu_seconds()
         with scraper:
             time.sleep(seconds)
-        costs.append((cpu_seconds(pid) - used - idle) / seconds)
+        costs.append((node.cpu_seconds() - used - idle) / seconds)
     return statistics.median(costs)
 
 
@@ -74,20 +67,17 @@ def main():
     arguments.add_argument("--binary", required=True)
     arguments.add_argument("--rounds", type=int, default=20)
     arguments.add_argument("--seconds", type=int, default=5, help="length of a round")
-    arguments.add_argument("--port", type=int, default=28181)
+    arguments.add_argument("--port", type=int, help="[default: a free one]")
     arguments.add_argument("--topics", type=int, default=0, help="additional topics, each with a message and a consumer group")
     options = arguments.parse_args()
     with tempfile.TemporaryDirectory(prefix="ledgermq-scrape-cost-") as data:
-        command = [options.binary, "dev", "--data", data, "--bind", f"127.0.0.1:{options.port}"]
-        node = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-        try:
-            next(line for line in node.stdout if READY in line)
-            endpoint = ["--endpoint", f"127.0.0.1:{options.port}", "-o", "json"]
+        with MeasuredCluster(options.binary, f"{data}/node", options.port) as node:
+            node.start_dev()
             for number in range(options.topics):
                 for what in (["send", f"t{number}", "--body", "x"], ["receive", f"t{number}", "--group", f"g{number % 100}", "--no-ack"]):
-                    subprocess.run([options.binary, *what, *endpoint], stdout=subprocess.DEVNULL, check=False)
-            scraper = Scraper(f"http://127.0.0.1:{options.port + 1}/metrics")
-            round_of(options.binary, options.port, node.pid, options.seconds)
+                    node.attempt(*what, "--endpoint", node.endpoint, timeout=None)
+            scraper = Scraper(f"http://127.0.0.1:{node.base_port + 1}/metrics")
+            round_of(node, options.seconds)
             plain, scraped = [], []
             for number in range(options.rounds):
                 order = [True, False] if number % 2 else [False, True]
@@ -95,14 +85,11 @@ def main():
                     if scrapes:
                         scraper.over.clear()
                         with scraper:
-                            scraped.append(round_of(options.binary, options.port, node.pid, options.seconds))
+                            scraped.append(round_of(node, options.seconds))
                     else:
-                        plain.append(round_of(options.binary, options.port, node.pid, options.seconds))
+                        plain.append(round_of(node, options.seconds))
                 print(f"round {number + 1}: {plain[-1][0]:.1f} and {scraped[-1][0]:.1f} us per send", file=sys.stderr, flush=True)
-            scrape = cost_of_a_scrape(scraper, node.pid, 5, 20)
-        finally:
-            node.send_signal(signal.SIGTERM)
-            node.wait()
+            scrape = cost_of_a_scrape(scraper, node, 5, 20)
     cpu = [with_it[0] / without[0] for with_it, without in zip(scraped, plain)]
     rate = [with_it[1] / without[1] for with_it, without in zip(scraped, plain)]
     for name, ratios in (("processor time per send", cpu), ("sends per second", rate)):
