@@ -95,8 +95,6 @@ pub const FORWARDS_QUEUED_MAX: usize = 16 * 1024;
 pub const FORWARDS_IN_FLIGHT_MAX: usize = 64;
 /// A forwarded batch takes no further piece when it has this number of commands.
 pub const FORWARD_COMMANDS_MAX: usize = 1024;
-// The messages of a send are forwarded in one call.
-const _: () = assert!(2 * wire::limits::INBOUND_MESSAGE_BYTES_MAX < PEER_MESSAGE_BYTES_MAX);
 
 /// Maximum bytes of frames in one read of a log that is copied for a backup. A single longer frame is read alone.
 pub const COPY_PART_BYTES_MAX: usize = 1024 * 1024;

@@ -6,6 +6,7 @@ use edge::convert::status::Fault;
 use edge::state::EdgeState;
 use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
+use placement::zones::{Located, fatal};
 use proto::admin::{
     AddBrokerGroupsRequest, AddBrokerGroupsResponse, BrokerGroup, ChangeVotersRequest, ChangeVotersResponse,
     ClusterStatusResponse, Disk, DrainNodeResponse, MoveReplicaRequest, MoveReplicaResponse, Node,
@@ -15,7 +16,6 @@ use proto::admin::{
 use raft::clock;
 use raft::node::{GroupStatus, NodeStatus};
 use tokio::time::Instant;
-use wire::zones::{Located, fatal};
 
 pub(super) async fn status(edge: &EdgeState) -> ClusterStatusResponse {
     let status = edge.node.reports().status().await;

@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use credentials::secret;
+use credentials::secrets_key::SecretsKey;
 use edge::caller::Caller;
 use edge::check;
 use edge::convert::status::Fault;
@@ -15,8 +17,6 @@ use proto::admin::{
     TestAccessRequest, TestAccessResponse, UpdateUserRequest, UserResponse,
 };
 use tokio::time::Instant;
-use wire::secret;
-use wire::secrets_key::SecretsKey;
 
 /// The client address of an access test that specifies none.
 const HERE: &str = "127.0.0.1";

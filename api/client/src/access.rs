@@ -6,6 +6,8 @@ use std::io;
 use std::str::FromStr;
 use std::time::Duration;
 
+use credentials::certificate;
+use credentials::signature::{AUTHORIZATION, DATE_TIME};
 use proto::admin::admin_client::AdminClient;
 use proto::v2::messaging_service_client::MessagingServiceClient;
 use proto::v2::{self, Code, Resource};
@@ -13,8 +15,7 @@ use thiserror::Error;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
-use wire::signature::{AUTHORIZATION, DATE_TIME};
-use wire::{REMARKS_HEADER, certificate, old_names};
+use wire::{REMARKS_HEADER, old_names};
 
 use super::ANSWER_BYTES_MAX;
 use super::credentials::Credentials;

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use credentials::secret;
+use credentials::signature::{AUTHORIZATION, DATE_TIME, sign};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
-use wire::secret;
-use wire::signature::{AUTHORIZATION, DATE_TIME, sign};
 
 /// An access key and its secret.
 #[derive(Clone, PartialEq, Eq)]

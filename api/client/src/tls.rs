@@ -5,6 +5,7 @@ use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use credentials::pem::{Trust, certified_key};
 use hyper_util::rt::TokioIo;
 use proto::joined_writes::JoinedWrites;
 use rustls::pki_types::ServerName;
@@ -16,7 +17,6 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint, Error};
-use wire::pem::{Trust, certified_key};
 
 use crate::access::HostPort;
 use crate::probe::{Mistake, of_certificate};

@@ -1,6 +1,6 @@
 //! Finds invisible and misplaced characters in a configuration, and says what to write instead.
 
-use wire::text::{lookalike, name, place};
+use credentials::text::{lookalike, name, place};
 
 /// Describes the first character that TOML allows only in quotes and comments. The parser's own error does not help with an
 /// invisible character.

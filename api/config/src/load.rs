@@ -46,8 +46,8 @@ impl Options {
         path: &Path,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Options, OptionsError> {
-        let text =
-            wire::text::read(path).map_err(|source| OptionsError::Read { path: path.to_owned(), source })?;
+        let text = credentials::text::read(path)
+            .map_err(|source| OptionsError::Read { path: path.to_owned(), source })?;
         Options::parse(&text, &path.display().to_string(), environment)
     }
 

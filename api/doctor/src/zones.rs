@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use placement::zones::{Located, change, fatal};
 use serde::Serialize;
 use wire::localized::LocalizedText;
-use wire::zones::{Located, change, fatal};
 
 use crate::cluster_view::{ClusterView, GroupView, NodeView};
 use crate::rebalance::leaders::SkippedGroup;
@@ -65,7 +65,7 @@ fn change_of(
     view: &ClusterView,
     group: &GroupView,
     held: &BTreeMap<u64, usize>,
-) -> Option<wire::zones::Change> {
+) -> Option<placement::zones::Change> {
     let level = |id: u64| group.replicas.iter().any(|it| it.node == id && is_caught_up(group, it));
     let can_vote = |node: &&NodeView| group.voters.contains(&node.id) || (is_sound(node) && level(node.id));
     let on = view.nodes.iter().filter(|node| group.is_on(node.id));

@@ -203,3 +203,5 @@ pub const TRACED_MESSAGES_MAX: usize = 64;
 const _: () = assert!(INBOUND_MESSAGE_BYTES_MAX >= 2 * (BODY_BYTES_MAX + PROPERTIES_BYTES_MAX));
 const _: () = assert!(OUTBOUND_MESSAGE_BYTES_MAX >= 2 * (BODY_BYTES_MAX + PROPERTIES_BYTES_MAX));
 const _: () = assert!(SESSION_LOST_EXPIRY.as_secs() < SESSION_EXPIRY.as_secs());
+// The messages of a send are forwarded in one call.
+const _: () = assert!(2 * INBOUND_MESSAGE_BYTES_MAX < raft::limits::PEER_MESSAGE_BYTES_MAX);

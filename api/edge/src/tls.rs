@@ -8,6 +8,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use credentials::pem::{PemError, certified_key};
 use raft::tls::{Stamp, stamp};
 use rustls::ServerConfig;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -15,7 +16,6 @@ use rustls::sign::CertifiedKey;
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
-use wire::pem::{PemError, certified_key};
 
 use crate::error::EdgeError;
 use crate::limits::CERTIFICATES_LOOK_EVERY;

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use credentials::secrets_key::SecretsKey;
 use proto::admin;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
 use terminal::output::{ConfirmArgs, line};
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
-use wire::secrets_key::SecretsKey;
 
 use super::user::{print_users, users};
 

@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use client::access::Broker;
+use credentials::secret;
 use proto::admin;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
@@ -9,7 +10,6 @@ use terminal::output::ConfirmArgs;
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
 use wire::moment::print_unix_ms;
-use wire::secret;
 use wire::table::table;
 
 use super::acl::{rule_line, rule_value};

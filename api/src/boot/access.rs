@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use config::Options;
+use credentials::secret::FIRST_ADMINISTRATOR;
+use credentials::secrets_key::SecretsKey;
 use edge::access::authorizer::AccessControl;
 use raft::node::Node;
 use terminal::exit::Failure;
 use terminal::output::try_line;
 use tokio_util::sync::CancellationToken;
-use wire::secret::FIRST_ADMINISTRATOR;
-use wire::secrets_key::SecretsKey;
 
 use crate::boot::first_user;
 

@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
+use credentials::secret::{self, FIRST_ADMINISTRATOR};
+use credentials::secrets_key::{SecretsKey, SecretsKeyError};
 use machine::AccessAction;
 use machine::access::{Role, Users};
 use machine::request::{Rejection, RequestError};
 use raft::node::Node;
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
-use wire::secret::{self, FIRST_ADMINISTRATOR};
-use wire::secrets_key::{SecretsKey, SecretsKeyError};
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use admin::mirror_source::{consumer_group, original};
+use credentials::secrets_key::SecretsKey;
 use edge::convert::mirrored::mirrored;
 use futures::future::BoxFuture;
 use machine::catalog::Catalog;
@@ -17,7 +18,6 @@ use proto::admin::{ReadCursorsRequest, ReadQueuesRequest, ReadTopic, SourceQueue
 use raft::latest::{Latest, TakeLatest};
 use raft::node::{MirrorClient, QueueRead, SourceCursor, SourceFacts, SourceQueue};
 use tokio::sync::watch;
-use wire::secrets_key::SecretsKey;
 
 use link::Link;
 

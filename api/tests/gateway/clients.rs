@@ -6,12 +6,12 @@ use std::time::{Duration, SystemTime};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use client::access::{Broker, ClientError, HostPort, resource};
+use credentials::signature::sign;
 use proto::v2;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use wire::signature::sign;
 
 use crate::processes::PATIENCE;
 

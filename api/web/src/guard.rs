@@ -12,6 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use credentials::signature::{DATE_TIME, sign};
 use edge::access::authorizer::{AccessControl, Authorizer};
 use edge::access::permission::{Names, NeedsPermission, RequiredPermission};
 use edge::caller::Caller;
@@ -19,7 +20,6 @@ use edge::convert::status::Fault;
 use edge::port::Peer;
 use machine::access::Action;
 use raft::node::Node;
-use wire::signature::{DATE_TIME, sign};
 
 /// The text that is signed instead of a date, for requests with Basic credentials.
 const SHOWN: &str = "shown";

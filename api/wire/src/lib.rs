@@ -1,25 +1,16 @@
-//! Shared by the broker and its clients: signatures, message ids, times, sizes, localized texts, old names, words for a shell,
-//! plans for zones and leaders.
+//! Shared by the broker and its clients: message ids, times, sizes, localized texts, old names, words for a shell.
 
-pub mod certificate;
 pub mod edge_limits;
 pub mod hex;
-pub mod leaders;
 pub mod limits;
 pub mod localized;
 pub mod message_id;
 pub mod moment;
 pub mod old_names;
-pub mod pem;
 pub mod properties;
-pub mod secret;
-pub mod secrets_key;
 pub mod shell;
-pub mod signature;
 pub mod table;
-pub mod text;
 pub mod values;
-pub mod zones;
 
 /// Header of a pull that any replica may answer: its value is `replica`.
 pub const READ_HEADER: &str = "x-ledgermq-read";

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use ::client::credentials::Credentials;
 use ::client::tls::ClientTls;
 use anyhow::Context;
+use credentials::secret::{self, FIRST_ADMINISTRATOR};
+use credentials::secrets_key::SecretsKey;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
-use wire::secret::{self, FIRST_ADMINISTRATOR};
-use wire::secrets_key::SecretsKey;
 
 /// The machine of clones, and of the source of a mirror.
 pub(crate) const HOST: &str = "host";

@@ -11,9 +11,9 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use machine::names::{NodeId, RaftGroupId};
+use placement::leaders::{Led, balance};
+use placement::zones::Located;
 use tokio::time::Instant;
-use wire::leaders::{Led, balance};
-use wire::zones::Located;
 
 use crate::duties::space::DiskLevel;
 use crate::group::rejoin::ROLE_REJOINING;

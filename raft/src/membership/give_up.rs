@@ -12,8 +12,8 @@ use machine::limits::BROKER_GROUPS_MAX;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
 use machine::{MetaAction, Successor};
+use placement::zones::{Located, VOTERS_MAX, choose_voters, spread};
 use tokio::time::{Instant, timeout_at};
-use wire::zones::{Located, VOTERS_MAX, choose_voters, spread};
 
 use crate::group::Group;
 use crate::latest::Latest;

@@ -20,8 +20,8 @@ use machine::MetaAction;
 use machine::catalog::NodeInfo;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
+use placement::zones::{Located, next_vote};
 use tokio::time::{Instant, sleep};
-use wire::zones::{Located, next_vote};
 
 use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;

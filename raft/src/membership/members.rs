@@ -11,9 +11,9 @@ use machine::catalog::{Catalog, NodeInfo};
 use machine::features::FeatureLevel;
 use machine::limits::NODES_MAX;
 use machine::names::{NodeId, RaftGroupId};
+use placement::zones::Located;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use wire::zones::Located;
 
 use crate::group::{Group, GroupSetup};
 use crate::latest::{Latest, TakeLatest};

@@ -9,8 +9,8 @@ use machine::features::FeatureLevel;
 use machine::limits::BROKER_GROUPS_MAX;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
+use placement::zones::{Located, VOTERS_MAX, choose_voters, fatal, spread, survives};
 use tokio::time::Instant;
-use wire::zones::{Located, VOTERS_MAX, choose_voters, fatal, spread, survives};
 
 use crate::duties::space::DiskLevel;
 use crate::latest::Latest;

@@ -10,9 +10,9 @@ use std::time::Duration;
 use decisions::may_found;
 use machine::catalog::NodeInfo;
 use machine::names::{NodeId, RaftGroupId};
+use placement::zones::{Located, alternate};
 use store::planted::{PlantedBug, planted};
 use tokio::time::{sleep, timeout};
-use wire::zones::{Located, alternate};
 
 use crate::group::Group;
 use crate::group::rejoin::Loss;

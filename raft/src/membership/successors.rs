@@ -13,8 +13,8 @@ use std::time::Duration;
 use machine::catalog::NodeInfo;
 use machine::names::NodeId;
 use machine::request::RequestError;
+use placement::zones::{Located, next_vote_after_removal, spread};
 use tokio::time::{Instant, sleep};
-use wire::zones::{Located, next_vote_after_removal, spread};
 
 use crate::duties::space::DiskLevel;
 use crate::group::rejoin::ROLE_REJOINING;

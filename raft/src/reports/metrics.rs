@@ -5,7 +5,7 @@ use std::sync::Arc;
 use machine::catalog::NodeInfo;
 use machine::names::{NodeId, RaftGroupId, TopicId};
 use machine::{MachineSizes, Replica};
-use wire::zones::{Located, change};
+use placement::zones::{Located, change};
 
 use crate::group::Group;
 use crate::group::counters::{FINISH_BOUNDS_MS, TRANSACTION_FIELDS};

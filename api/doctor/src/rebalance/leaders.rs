@@ -1,14 +1,14 @@
-//! Plans leadership transfers so that all nodes lead equally many broker groups: see [`wire::leaders`].
+//! Plans leadership transfers so that all nodes lead equally many broker groups: see [`placement::leaders`].
 //!
 //! A voter can lead a group if its node answers, is neither joining nor drained, and its replica has caught up. The leader of
 //! `meta` stays, because it has little work.
 
 use std::collections::BTreeSet;
 
+use placement::leaders::{Led, balance};
+use placement::zones::Located;
 use serde::Serialize;
-use wire::leaders::{Led, balance};
 use wire::localized::LocalizedText;
-use wire::zones::Located;
 
 use super::{is_caught_up, is_sound};
 use crate::cluster_view::{ClusterView, GroupView};

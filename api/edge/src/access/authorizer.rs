@@ -10,13 +10,13 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, PoisonError, RwLock};
 
+use credentials::certificate;
+use credentials::secrets_key::SecretsKey;
+use credentials::signature;
+use credentials::signature::{AUTHORIZATION, DATE_TIME, Signature};
 use machine::access::{Action, Asked, Decision, Target, User};
 use machine::catalog::Catalog;
 use ring::hmac;
-use wire::certificate;
-use wire::secrets_key::SecretsKey;
-use wire::signature;
-use wire::signature::{AUTHORIZATION, DATE_TIME, Signature};
 
 use super::permission::{Names, NeedsPermission, RequiredPermission};
 use crate::caller::Caller;
@@ -267,10 +267,10 @@ fn told(decision: Decision<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use credentials::signature::sign;
     use machine::access::{Effect, Role, Rule};
     use proto::v2::{Message, Resource, SendMessageRequest};
     use tonic::Request;
-    use wire::signature::sign;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Access control: identifies callers and checks their permissions.
 //!
 //! Every request passes the [`authorizer`], which compares its required [`permissions`] with the rules of its user. Clients
-//! sign each request with the secret of their access key ([`wire::signature`]). The catalog contains the secrets encrypted
-//! ([`wire::secrets_key`]).
+//! sign each request with the secret of their access key ([`credentials::signature`]). The catalog contains the secrets encrypted
+//! ([`credentials::secrets_key`]).
 
 pub mod authorizer;
 pub mod cluster;

@@ -114,7 +114,7 @@ impl BundleArgs {
 
     fn configuration(&self, bundle: &mut Bundle) -> (Redacted, Option<Options>) {
         let Some(path) = &self.config else { return (Redacted::default(), None) };
-        let redacted = match (Options::load(path, config::environment()), wire::text::read(path)) {
+        let redacted = match (Options::load(path, config::environment()), credentials::text::read(path)) {
             (Ok(options), _) => (Redacted::of(&options.to_toml()), Some(options)),
             // The configuration is invalid. The error can quote secrets, so it is left out.
             (Err(_), Ok(text)) => (Redacted::of(&text), None),

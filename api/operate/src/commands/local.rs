@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use credentials::secret::FIRST_ADMINISTRATOR;
 use rustix::process::Signal;
 use serde_json::json;
 use terminal::Running;
@@ -13,7 +14,6 @@ use terminal::output::{OutputArgs, note, spinner};
 use terminal::shell::export_path;
 use terminal::signals::Signals;
 use tokio::time::Instant;
-use wire::secret::FIRST_ADMINISTRATOR;
 
 use crate::local::launch::{self, Children};
 use crate::local::state::{BASE_PORT, LocalCluster, LocalDirectory, NODES_MAX, base_port};

@@ -7,11 +7,11 @@ use clap::builder::RangedI64ValueParser;
 use client::credentials::Credentials;
 use config::remoting::RemotingSection;
 use config::{Member, Options, SMALL_SEGMENT_BYTES};
+use credentials::secret::FIRST_ADMINISTRATOR;
+use credentials::secrets_key::{SecretsKey, SecretsKeyError};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use terminal::exit::Failure;
-use wire::secret::FIRST_ADMINISTRATOR;
-use wire::secrets_key::{SecretsKey, SecretsKeyError};
 
 use super::process::ProcessId;
 

@@ -10,11 +10,11 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use client::credentials::Credentials;
 use client::tls::ClientTls;
+use credentials::signature::tag;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::codegen::http::Uri;
-use wire::signature::tag;
 
 use crate::broker::{ACCESS_KEY, SIGNATURE, signed_content};
 use crate::frame::{self, Fields, Frame, LENGTH_BYTES};

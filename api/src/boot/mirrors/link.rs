@@ -8,10 +8,10 @@ use client::access::{Broker, ClientError, Headers, HostPort};
 use client::credentials::Credentials;
 use client::source_address::SourceAddress;
 use client::tls::ClientTls;
+use credentials::secrets_key::SecretsKey;
 use machine::mirror::{MirrorSource, NewMirror};
 use proto::admin::{DescribeSourceRequest, DescribeSourceResponse, ReadTopic};
 use remoting::source::RocketMq;
-use wire::secrets_key::SecretsKey;
 
 use super::CALL_TIMEOUT;
 

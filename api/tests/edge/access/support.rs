@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
+use credentials::secrets_key::SecretsKey;
+use credentials::signature::sign;
 use edge::access::authorizer::AccessControl;
 use machine::AccessAction;
 use machine::access::{Action, Effect, Role, Rule};
@@ -13,8 +15,6 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
-use wire::secrets_key::SecretsKey;
-use wire::signature::sign;
 
 use crate::support::{PATIENCE, Server, test_deadline};
 

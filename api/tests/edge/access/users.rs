@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use credentials::signature::sign;
 use edge::port::usage::LimitedResource;
 use machine::AccessAction;
 use machine::access::{Effect, Role};
@@ -17,7 +18,6 @@ use proto::v2::{
     TelemetryCommand, settings,
 };
 use tokio::time::Instant;
-use wire::signature::sign;
 
 use super::support::{Answered, DATE, Guarded, Right, SECRET, all_but, only, rule, sign_as};
 use crate::client::{Client, message, message_with, push, receipt, receive, resource, system};

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use credentials::secrets_key::SecretsKey;
 use edge::access::authorizer::AccessControl;
 use machine::AccessAction;
 use machine::access::{Effect, Role};
 use serde_json::json;
 use web::api::calls::{CALLS, Verb};
-use wire::secrets_key::SecretsKey;
 
 use super::support::{Answer, Port};
 use crate::access::support::{Guarded, KEY, SECRET, rule};

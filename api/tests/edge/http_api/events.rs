@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use credentials::secrets_key::SecretsKey;
 use edge::access::authorizer::AccessControl;
 use machine::AccessAction;
 use machine::access::Role;
@@ -12,7 +13,6 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use web::api::session::Session;
-use wire::secrets_key::SecretsKey;
 
 use super::support::Port;
 use crate::access::support::{Guarded, KEY, SECRET};

@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Buf, Bytes};
+use credentials::signature::sign;
 use remoting::{Remoting, RemotingOptions};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use wire::signature::sign;
 
 use crate::access::support::SECRET;
 use crate::support::{PATIENCE, Server};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use credentials::secrets_key::SecretsKey;
 use edge::access::authorizer::AccessControl;
 use machine::access::Role;
 use machine::catalog::TopicType;
@@ -10,7 +11,6 @@ use machine::request::{MessageLocation, Publish, PublishOptions};
 use remoting::Remoting;
 use serde_json::{Value, json};
 use store::record::MessageRecord;
-use wire::secrets_key::SecretsKey;
 
 use super::client::*;
 use crate::access::support::{Guarded, KEY, Right, only};

@@ -4,12 +4,12 @@ use std::net::IpAddr;
 
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use credentials::secrets_key::SecretsKey;
+use credentials::signature::{DATE_TIME, sign};
 use edge::port::Peer;
 use raft::clock;
 use tonic::Extensions;
 use tonic::metadata::MetadataMap;
-use wire::secrets_key::SecretsKey;
-use wire::signature::{DATE_TIME, sign};
 
 use super::calls::Asking;
 use super::error::ApiError;

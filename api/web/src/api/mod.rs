@@ -29,6 +29,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on};
 use axum::{Extension, Json, Router};
 use bytes::Bytes;
+use credentials::signature::AUTHORIZATION;
 use edge::caller::Caller;
 use edge::port::Peer;
 use edge::state::EdgeState;
@@ -41,7 +42,6 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use wire::signature::AUTHORIZATION;
 
 use crate::limits::{BODIES_MIB_MAX, BODY_BYTES_MAX, LOGIN_BYTES_MAX};
 use crate::metrics::Exporter;

@@ -12,8 +12,8 @@ use axum::http::HeaderMap;
 use axum::http::header::COOKIE;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use credentials::secrets_key::SecretsKey;
 use serde::{Deserialize, Serialize};
-use wire::secrets_key::SecretsKey;
 
 use crate::limits::ENDED_SESSIONS_MAX;
 
