@@ -2,4 +2,3 @@
 
 mod boot;
 pub mod cli;
-mod limits;

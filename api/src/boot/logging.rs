@@ -23,7 +23,7 @@ const NAMES: [(&str, &[&str]); 2] = [
         "api",
         &[
             "ledgermq", "admin", "bench", "client", "config", "doctor", "edge", "gateway", "messages",
-            "operate", "terminal", "web", "wire",
+            "objects", "remoting", "operate", "terminal", "web", "wire",
         ],
     ),
     ("raft", &["raft", "machine", "replication"]),

@@ -8,7 +8,6 @@ pub mod mirrors;
 pub mod open_files;
 pub mod panic;
 pub mod peer_tls;
-pub mod tier;
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
@@ -295,7 +294,8 @@ fn tier_options(options: &Options) -> anyhow::Result<Option<TierOptions>> {
     if section.place.is_empty() {
         return Ok(None);
     }
-    let store = tier::open(&section.place).map_err(|error| anyhow::anyhow!("tier.place: {error}"))?;
+    let store =
+        objects::tier::open(&section.place).map_err(|error| anyhow::anyhow!("tier.place: {error}"))?;
     Ok(Some(section.tuning(store, options.disk.quota_bytes)))
 }
 

@@ -9,16 +9,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::path::Path;
+use objects::backup::bucket::{Bucket, BucketWriter};
+use objects::backup::directory;
+use objects::{AddressError, BucketError, Draft, S3_SCHEME};
 use sha2::{Digest, Sha256};
 use terminal::exit::Failure;
 
-use super::bucket::{Bucket, BucketWriter};
-use super::directory::{self, Draft};
 use super::manifest::{FileEntry, hex};
-
-const S3: &str = "s3://";
 
 /// The destination of a backup.
 #[derive(Clone, Debug)]
@@ -37,7 +34,7 @@ enum Store {
 enum PlaceError {
     Missing,
     Io(io::Error),
-    Bucket(object_store::Error),
+    Bucket(BucketError),
 }
 
 impl From<io::Error> for PlaceError {
@@ -49,10 +46,10 @@ impl From<io::Error> for PlaceError {
     }
 }
 
-impl From<object_store::Error> for PlaceError {
-    fn from(error: object_store::Error) -> PlaceError {
+impl From<BucketError> for PlaceError {
+    fn from(error: BucketError) -> PlaceError {
         match error {
-            object_store::Error::NotFound { .. } => PlaceError::Missing,
+            BucketError::NotFound { .. } => PlaceError::Missing,
             other => PlaceError::Bucket(other),
         }
     }
@@ -71,7 +68,7 @@ impl Destination {
     /// # Errors
     /// The text is neither, or the directory cannot be used.
     pub fn at(text: &str, made: bool) -> Result<Destination, Failure> {
-        let store = match text.strip_prefix(S3) {
+        let store = match text.strip_prefix(S3_SCHEME) {
             Some(_) => bucket(text)?,
             None if text.contains("://") => {
                 return Err(Failure::Usage(format!("{text} is neither a directory nor s3://BUCKET/PREFIX")));
@@ -80,8 +77,7 @@ impl Destination {
         };
         if let Store::Directory(dir) = &store {
             if made {
-                std::fs::create_dir_all(dir)
-                    .map_err(|error| Failure::io(format!("create {text}"), &error))?;
+                directory::create(dir).map_err(|error| Failure::io(format!("create {text}"), &error))?;
             } else if !dir.is_dir() {
                 return Err(Failure::Nothing(format!("directory {text} does not exist")));
             }
@@ -138,7 +134,7 @@ impl Destination {
     /// The destination rejects it.
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), Failure> {
         let put = match &self.store {
-            Store::Directory(dir) => directory::put(&dir.join(name), &bytes).map_err(PlaceError::from),
+            Store::Directory(dir) => Draft::put(dir, name, &bytes).map_err(PlaceError::from),
             Store::Bucket(bucket) => bucket.put(name, bytes).await.map_err(PlaceError::from),
         };
         put.map_err(|error| self.failed("write", name, error))
@@ -152,7 +148,7 @@ impl Destination {
         let sink = match &self.store {
             Store::Bucket(bucket) => Sink::Bucket(bucket.writer(name)),
             Store::Directory(dir) => {
-                Sink::File(Draft::begin(&dir.join(name)).map_err(|error| self.failed("write", name, error))?)
+                Sink::File(Draft::begin(dir, name).map_err(|error| self.failed("write", name, error))?)
             }
         };
         let (place, name) = (self.clone(), name.to_owned());
@@ -240,32 +236,13 @@ impl Destination {
 }
 
 fn bucket(text: &str) -> Result<Store, Failure> {
-    let (builder, prefix) = s3_client(text)?;
-    let bucket = Bucket::new(builder, prefix).map_err(|error| Failure::Usage(format!("{text}: {error}")))?;
-    Ok(Store::Bucket(Arc::new(bucket)))
-}
-
-/// The client for `s3://BUCKET/PREFIX`, and the prefix. Endpoint, region and keys come from the usual environment variables:
-/// `AWS_ENDPOINT_URL`, `AWS_REGION`, `AWS_ACCESS_KEY_ID`, ...
-///
-/// # Errors
-/// The text names no bucket, or its prefix is invalid.
-pub fn s3_client(text: &str) -> Result<(AmazonS3Builder, Path), Failure> {
-    let rest = text.strip_prefix(S3).unwrap_or(text);
-    let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-    if bucket.is_empty() {
-        return Err(Failure::Usage(format!("{text} has no bucket name")).advise("write s3://BUCKET/PREFIX"));
+    match Bucket::at(text) {
+        Ok(bucket) => Ok(Store::Bucket(Arc::new(bucket))),
+        Err(error @ AddressError::NoBucket(_)) => {
+            Err(Failure::Usage(error.to_string()).advise("write s3://BUCKET/PREFIX"))
+        }
+        Err(error) => Err(Failure::Usage(error.to_string())),
     }
-    let prefix = Path::parse(prefix.trim_end_matches('/'))
-        .map_err(|error| Failure::Usage(format!("{text}: {error}")))?;
-    let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
-    // An explicit http:// endpoint allows connections without TLS.
-    let endpoints = [AmazonS3ConfigKey::Endpoint, AmazonS3ConfigKey::S3Endpoint];
-    let plain = endpoints
-        .iter()
-        .filter_map(|key| builder.get_config_value(key))
-        .any(|endpoint| endpoint.starts_with("http://"));
-    Ok((if plain { builder.with_allow_http(true) } else { builder }, prefix))
 }
 
 /// Where the bytes of a file are written.

@@ -12,13 +12,9 @@
 //!
 //! **Within a group** the log is copied first and the snapshot after it: see [`raft::node::ReplicaCopy`].
 
-mod bucket;
 mod copy;
 mod destination;
-mod directory;
 mod manifest;
-#[cfg(test)]
-mod mock_s3;
 mod pace;
 mod restore;
 mod restore_seed;
@@ -26,7 +22,7 @@ mod save;
 mod save_stopped;
 mod unfinished;
 
-pub use destination::{Destination, s3_client};
+pub use destination::Destination;
 pub use pace::Pace;
 pub use restore::{Restored, Target, restore, shape};
 pub use restore_seed::{SeedRestored, restore_seed};

@@ -15,14 +15,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::AmazonS3Builder;
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{
-    ClientConfigKey, Error, MultipartId, ObjectStore, ObjectStoreExt, PutPayload, Result, RetryConfig,
-};
+use object_store::{Error, MultipartId, ObjectStore, ObjectStoreExt, PutPayload, Result, RetryConfig};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinError, JoinSet};
+
+use crate::s3::{self, AddressError, Clients, SILENCE_KEY, WHOLE_KEY, seconds, unless_set};
 
 /// Larger files are uploaded in parts of this size.
 const PART_BYTES: usize = 8 << 20;
@@ -40,19 +40,10 @@ const DOWNLOAD: Duration = Duration::from_secs(24 * 3600);
 /// Maximum time to upload a part.
 const UPLOAD: Duration = Duration::from_secs(30 * 60);
 
-/// `AWS_READ_TIMEOUT`: the time between two bytes of an answer. For the first byte it starts with the request.
-const SILENCE_KEY: AmazonS3ConfigKey = AmazonS3ConfigKey::Client(ClientConfigKey::ReadTimeout);
-/// `AWS_TIMEOUT`: the time for a request and its answer.
-const WHOLE_KEY: AmazonS3ConfigKey = AmazonS3ConfigKey::Client(ClientConfigKey::Timeout);
-
 /// A prefix in an S3 bucket.
 #[derive(Debug)]
 pub struct Bucket {
-    prefix: Path,
-    /// The client for requests with small bodies.
-    reads: AmazonS3,
-    /// The client for files and parts of files.
-    writes: AmazonS3,
+    s3: Clients,
     /// One permit for each part being uploaded, and for each upload being started.
     room: Arc<Semaphore>,
     /// Uploads whose files are not complete.
@@ -60,21 +51,18 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Creates a bucket from the builder, with our defaults for settings that the environment does not change.
+    /// The bucket at `s3://BUCKET/PREFIX`, with our defaults for settings that the environment does not change.
     ///
     /// # Errors
-    /// The builder has an invalid value.
-    pub fn new(builder: AmazonS3Builder, prefix: Path) -> Result<Bucket> {
-        // The client's TLS uses the crypto provider of the process.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let reads = for_reads(builder.clone()).build()?;
-        let writes = for_writes(builder).with_credentials(Arc::clone(reads.credentials())).build()?;
-        let room = Arc::new(Semaphore::new(PARTS_AT_ONCE as usize));
-        Ok(Bucket { prefix, reads, writes, room, unfinished: Mutex::default() })
+    /// The address or a setting is invalid.
+    pub fn at(address: &str) -> Result<Bucket, AddressError> {
+        s3::at(address, Bucket::new)
     }
 
-    fn path(&self, name: &str) -> Path {
-        name.split('/').fold(self.prefix.clone(), |path, part| path.join(part))
+    fn new(builder: AmazonS3Builder, prefix: Path) -> Result<Bucket> {
+        let s3 = Clients::new(for_reads(builder.clone()), for_writes(builder), prefix)?;
+        let room = Arc::new(Semaphore::new(PARTS_AT_ONCE as usize));
+        Ok(Bucket { s3, room, unfinished: Mutex::default() })
     }
 
     /// Reads a small file.
@@ -82,7 +70,7 @@ impl Bucket {
     /// # Errors
     /// The file does not exist, or the bucket does not answer.
     pub async fn get(&self, name: &str) -> Result<Bytes> {
-        self.reads.get(&self.path(name)).await?.bytes().await
+        self.s3.reads.get(&self.s3.path(name)).await?.bytes().await
     }
 
     /// Reads a file as a stream.
@@ -90,7 +78,7 @@ impl Bucket {
     /// # Errors
     /// The file does not exist, or the bucket does not answer.
     pub async fn open(&self, name: &str) -> Result<BoxStream<'static, Result<Bytes>>> {
-        Ok(self.reads.get(&self.path(name)).await?.into_stream())
+        Ok(self.s3.reads.get(&self.s3.path(name)).await?.into_stream())
     }
 
     /// Writes a small file.
@@ -98,11 +86,11 @@ impl Bucket {
     /// # Errors
     /// The bucket rejects the file.
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
-        self.put_at(&self.path(name), bytes).await
+        self.put_at(&self.s3.path(name), bytes).await
     }
 
     async fn put_at(&self, path: &Path, bytes: Bytes) -> Result<()> {
-        again(|| self.writes.put(path, PutPayload::from_bytes(bytes.clone()))).await.map(|_| ())
+        again(|| self.s3.writes.put(path, PutPayload::from_bytes(bytes.clone()))).await.map(|_| ())
     }
 
     /// Deletes a file.
@@ -110,8 +98,8 @@ impl Bucket {
     /// # Errors
     /// The bucket does not answer.
     pub async fn remove(&self, name: &str) -> Result<()> {
-        let path = self.path(name);
-        again(|| self.reads.delete(&path)).await
+        let path = self.s3.path(name);
+        again(|| self.s3.reads.delete(&path)).await
     }
 
     /// Lists all files with their lengths.
@@ -120,15 +108,14 @@ impl Bucket {
     /// The bucket does not answer.
     pub async fn list(&self) -> Result<BTreeMap<String, u64>> {
         let mut found = BTreeMap::new();
-        let mut objects = self.reads.list(Some(&self.prefix));
+        let mut objects = self.s3.reads.list(Some(&self.s3.prefix));
         while let Some(object) = objects.next().await {
             let object = object?;
-            let Some(parts) = object.location.prefix_match(&self.prefix) else { continue };
-            let name: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
+            let Some(name) = self.s3.name(&object.location) else { continue };
             if object.size == 0 && (name.is_empty() || self.is_folder(&object.location).await?) {
                 continue;
             }
-            found.insert(name.join("/"), object.size);
+            found.insert(name, object.size);
         }
         Ok(found)
     }
@@ -136,7 +123,7 @@ impl Bucket {
     /// Web consoles create a folder as an empty object whose key ends with a slash. A [`Path`] has no such end, so a folder
     /// is listed, but its path is not found.
     async fn is_folder(&self, path: &Path) -> Result<bool> {
-        match self.reads.head(path).await {
+        match self.s3.reads.head(path).await {
             Ok(_) => Ok(false),
             Err(Error::NotFound { .. }) => Ok(true),
             Err(error) => Err(error),
@@ -147,7 +134,7 @@ impl Bucket {
     pub fn writer(self: &Arc<Self>, name: &str) -> BucketWriter {
         BucketWriter {
             bucket: Arc::clone(self),
-            path: self.path(name),
+            path: self.s3.path(name),
             held: Vec::new(),
             upload: None,
             sending: JoinSet::new(),
@@ -165,7 +152,7 @@ impl Bucket {
         let _all = self.room.acquire_many(PARTS_AT_ONCE).await;
         let mut unfinished = self.unfinished.lock().await;
         while let Some((upload, path)) = unfinished.first_key_value() {
-            let ended = again(|| self.writes.abort_multipart(path, upload)).await;
+            let ended = again(|| self.s3.writes.abort_multipart(path, upload)).await;
             if !matches!(ended, Err(Error::NotFound { .. })) {
                 ended?;
             }
@@ -225,7 +212,7 @@ impl BucketWriter {
             self.note(sent)?;
         }
         let parts: Vec<PartId> = self.sent.into_values().collect();
-        let writes = &self.bucket.writes;
+        let writes = &self.bucket.s3.writes;
         again(|| writes.complete_multipart(&self.path, &upload, parts.clone())).await?;
         self.bucket.unfinished.lock().await.remove(&upload);
         Ok(())
@@ -241,7 +228,7 @@ impl BucketWriter {
         while let Some(sent) = self.sending.try_join_next() {
             self.note(sent)?;
         }
-        let (writes, path, index) = (self.bucket.writes.clone(), self.path.clone(), self.begun);
+        let (writes, path, index) = (self.bucket.s3.writes.clone(), self.path.clone(), self.begun);
         let part = PutPayload::from(std::mem::take(&mut self.held));
         self.begun += 1;
         self.sending.spawn(async move {
@@ -261,7 +248,7 @@ impl BucketWriter {
         let (room, bucket, path) = (self.bucket.room().await, Arc::clone(&self.bucket), self.path.clone());
         let begun = tokio::spawn(async move {
             let _room = room;
-            let (writes, to) = (bucket.writes.clone(), path.clone());
+            let (writes, to) = (bucket.s3.writes.clone(), path.clone());
             let upload = again(move || {
                 let (writes, to) = (writes.clone(), to.clone());
                 async move { writes.create_multipart(&to).await }
@@ -308,29 +295,16 @@ fn for_reads(builder: AmazonS3Builder) -> AmazonS3Builder {
 }
 
 fn for_writes(builder: AmazonS3Builder) -> AmazonS3Builder {
-    // A bucket with default object locks rejects uploads without a checksum. SHA-256 is computed anyway, for the signature.
-    let builder = unless_set(builder, AmazonS3ConfigKey::Checksum, "sha256");
     unless_set(builder, WHOLE_KEY, &seconds(UPLOAD))
-}
-
-/// Sets a value, unless the environment has changed it.
-fn unless_set(builder: AmazonS3Builder, key: AmazonS3ConfigKey, value: &str) -> AmazonS3Builder {
-    match builder.get_config_value(&key) == AmazonS3Builder::new().get_config_value(&key) {
-        true => builder.with_config(key, value),
-        false => builder,
-    }
-}
-
-fn seconds(time: Duration) -> String {
-    format!("{}s", time.as_secs())
 }
 
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
+    use object_store::aws::AmazonS3ConfigKey;
 
-    use super::super::mock_s3::MockS3;
     use super::*;
+    use crate::mock_s3::MockS3;
 
     fn bucket(builder: AmazonS3Builder) -> Arc<Bucket> {
         Arc::new(Bucket::new(builder, Path::from("backups/one")).unwrap())
@@ -408,10 +382,10 @@ mod tests {
         let said = |builder: AmazonS3Builder| {
             [WHOLE_KEY, AmazonS3ConfigKey::Checksum].map(|key| builder.get_config_value(&key).unwrap())
         };
-        assert_eq!(said(for_writes(AmazonS3Builder::new())), ["1800s", "sha256"]);
+        assert_eq!(said(s3::with_checksum(for_writes(AmazonS3Builder::new()))), ["1800s", "sha256"]);
         let set = AmazonS3Builder::new().with_config(WHOLE_KEY, "2h");
         let set = set.with_config(AmazonS3ConfigKey::Checksum, "crc64nvme");
-        assert_eq!(said(for_writes(set)), ["2h", "crc64nvme"]);
+        assert_eq!(said(s3::with_checksum(for_writes(set))), ["2h", "crc64nvme"]);
         assert_eq!(for_reads(AmazonS3Builder::new()).get_config_value(&WHOLE_KEY).unwrap(), "86400s");
     }
 }

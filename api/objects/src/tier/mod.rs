@@ -1,10 +1,6 @@
 //! The place for the old messages of tiered topics: an S3 bucket, or a directory that all nodes share.
 
 mod directory;
-// The server of the backups' tests.
-#[cfg(test)]
-#[path = "../../../operate/src/backup/mock_s3.rs"]
-mod mock_s3;
 mod s3;
 
 use std::sync::Arc;
@@ -13,6 +9,7 @@ use raft::node::TierStore;
 
 use self::directory::Directory;
 use self::s3::Bucket;
+use crate::AddressError;
 
 /// The place `s3://BUCKET/PREFIX` or `file:///DIRECTORY`. Credentials, region and endpoint of S3 come from the environment, as
 /// for backups. Asks nothing of the place: a node starts while it is away.
@@ -21,11 +18,11 @@ use self::s3::Bucket;
 /// The text names no such place.
 pub fn open(place: &str) -> Result<Arc<dyn TierStore>, String> {
     match place.split_once("://") {
-        Some(("s3", _)) => {
-            let (client, prefix) =
-                operate::backup::s3_client(place).map_err(|failure| failure.to_string())?;
-            Ok(Arc::new(Bucket::new(client, prefix).map_err(|error| format!("{place}: {error}"))?))
-        }
+        Some(("s3", _)) => match crate::s3::at(place, Bucket::new) {
+            Ok(bucket) => Ok(Arc::new(bucket)),
+            Err(error @ AddressError::NoBucket(_)) => Err(format!("{error}: write s3://BUCKET/PREFIX")),
+            Err(error) => Err(error.to_string()),
+        },
         Some(("file", path)) if path.starts_with('/') && !path.trim_matches('/').is_empty() => {
             Ok(Arc::new(Directory::new(path.into())))
         }

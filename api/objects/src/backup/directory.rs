@@ -1,72 +1,26 @@
-//! Stores a backup in a directory. A file gets its name only when it is complete and durable.
+//! Creates, reads and lists the directory of a backup. A [`crate::Draft`] writes its files.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, Read};
+use std::path::Path;
 
 use raft::restore::LOST_AND_FOUND;
 
-/// The suffix of an incomplete file.
-const UNFINISHED: &str = "unfinished";
+use crate::draft::{UNFINISHED, sync_above};
+
 /// Bytes per read.
 const READ_BYTES: usize = 1 << 20;
 
-/// Writes a complete file.
+/// Creates a directory and those above it, durably, if they are missing.
 ///
 /// # Errors
 /// The disk fails.
-pub fn put(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut draft = Draft::begin(path)?;
-    draft.file.write_all(bytes)?;
-    draft.finish()
-}
-
-/// A file that is being written. It is deleted on drop, unless it was finished.
-#[derive(Debug)]
-pub struct Draft {
-    /// The open file.
-    pub file: File,
-    path: PathBuf,
-    draft: PathBuf,
-}
-
-impl Draft {
-    /// Starts a file. Missing directories are created.
-    ///
-    /// # Errors
-    /// The disk fails.
-    pub fn begin(path: &Path) -> io::Result<Draft> {
-        if let Some(above) = path.parent() {
-            fs::create_dir_all(above)?;
-        }
-        let mut draft = path.as_os_str().to_owned();
-        draft.push(".");
-        draft.push(UNFINISHED);
-        let draft = PathBuf::from(draft);
-        Ok(Draft { file: File::create(&draft)?, path: path.to_owned(), draft })
-    }
-
-    /// Renames the file to its final name, durably.
-    ///
-    /// # Errors
-    /// The disk fails.
-    pub fn finish(self) -> io::Result<()> {
-        self.file.sync_all()?;
-        fs::rename(&self.draft, &self.path)?;
-        // Also sync the directories above: some of them may be new.
-        for above in self.path.ancestors().skip(1).take(4).filter(|above| !above.as_os_str().is_empty()) {
-            File::open(above)?.sync_all()?;
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Draft {
-    fn drop(&mut self) {
-        // After `finish` there is no file with this name.
-        let _ = fs::remove_file(&self.draft);
-    }
+pub fn create(dir: &Path) -> io::Result<()> {
+    let dir = std::path::absolute(dir)?;
+    let existing = dir.ancestors().find(|above| above.exists()).unwrap_or(&dir);
+    fs::create_dir_all(&dir)?;
+    sync_above(existing, &dir)
 }
 
 /// Reads the next bytes of a file; `None` at its end.
@@ -109,13 +63,16 @@ fn list_below(dir: &Path, prefix: &str, found: &mut BTreeMap<String, u64>) -> io
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
     use super::*;
+    use crate::Draft;
 
     #[test]
     fn a_file_has_its_name_when_it_is_whole() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("groups/g1/log/0001");
-        let mut draft = Draft::begin(&path).unwrap();
+        let mut draft = Draft::begin(dir.path(), "groups/g1/log/0001").unwrap();
         draft.file.write_all(b"half").unwrap();
         assert!(!path.exists() && list(dir.path()).unwrap().is_empty());
         drop(draft);

@@ -3,16 +3,17 @@
 use std::future::poll_fn;
 use std::ops::Range;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::path::Path;
-use object_store::{ClientConfigKey, Error, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
+use object_store::{Error, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
 use raft::node::{StoredObject, TierError, TierStore};
+
+use crate::s3::{Clients, S3_SCHEME, SILENCE_KEY, WHOLE_KEY, seconds};
 
 /// A request that fails is repeated within this time.
 const REPEATED_WITHIN: Duration = Duration::from_secs(60);
@@ -28,11 +29,7 @@ const REASON_CHARS_MAX: usize = 200;
 pub struct Bucket {
     /// Its name, for errors.
     shown: String,
-    prefix: Path,
-    /// The client for requests with small bodies. Their answers must not pause.
-    reads: AmazonS3,
-    /// The client for uploads, whose answers come after all bytes were sent.
-    writes: AmazonS3,
+    s3: Clients,
 }
 
 impl Bucket {
@@ -41,30 +38,10 @@ impl Bucket {
     /// # Errors
     /// The client has an invalid setting.
     pub fn new(client: AmazonS3Builder, prefix: Path) -> Result<Bucket, Error> {
-        // The client's TLS uses the crypto provider of the process.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let client = configured(client);
-        let silence = AmazonS3ConfigKey::Client(ClientConfigKey::ReadTimeout);
-        let reads = client.clone().with_config(silence, seconds(SILENCE)).build()?;
-        // A bucket that locks its objects rejects uploads without a checksum.
-        let writes = match client.get_config_value(&AmazonS3ConfigKey::Checksum) {
-            None => client.with_checksum_algorithm(Checksum::SHA256),
-            Some(_) => client,
-        };
+        let writes = configured(client);
+        let reads = writes.clone().with_config(SILENCE_KEY, seconds(SILENCE));
         let name = writes.get_config_value(&AmazonS3ConfigKey::Bucket).unwrap_or_default();
-        let writes = writes.with_credentials(Arc::clone(reads.credentials())).build()?;
-        Ok(Bucket { shown: format!("s3://{name}"), prefix, reads, writes })
-    }
-
-    fn path(&self, name: &str) -> Path {
-        let parts = name.split('/').filter(|part| !part.is_empty());
-        parts.fold(self.prefix.clone(), |path, part| path.join(part))
-    }
-
-    /// The name of an object, without the prefix.
-    fn name(&self, path: &Path) -> Option<String> {
-        let parts = path.prefix_match(&self.prefix)?;
-        Some(parts.map(|part| part.as_ref().to_owned()).collect::<Vec<_>>().join("/"))
+        Ok(Bucket { shown: format!("{S3_SCHEME}{name}"), s3: Clients::new(reads, writes, prefix)? })
     }
 
     fn failure(&self, name: &str, error: &Error) -> TierError {
@@ -76,24 +53,20 @@ impl Bucket {
     }
 }
 
-fn seconds(time: Duration) -> String {
-    format!("{}s", time.as_secs())
-}
-
 /// The settings of both clients.
 fn configured(client: AmazonS3Builder) -> AmazonS3Builder {
     // Not every server can delete several objects at once, and that is how the client deletes one.
     client
         .with_retry(RetryConfig { retry_timeout: REPEATED_WITHIN, ..RetryConfig::default() })
-        .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), seconds(LONGEST))
+        .with_config(WHOLE_KEY, seconds(LONGEST))
         .with_config(AmazonS3ConfigKey::DisableBulkDelete, "true")
 }
 
 impl TierStore for Bucket {
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), TierError>> {
         Box::pin(async move {
-            let path = self.path(name);
-            let mut put = pin!(self.writes.put(&path, PutPayload::from_bytes(bytes)));
+            let path = self.s3.path(name);
+            let mut put = pin!(self.s3.writes.put(&path, PutPayload::from_bytes(bytes)));
             let mut computes = true;
             let put = poll_fn(|context| match std::mem::take(&mut computes) {
                 // At first, it computes a checksum of all bytes. Other tasks must not wait for that.
@@ -106,14 +79,14 @@ impl TierStore for Bucket {
 
     fn get_range<'a>(&'a self, name: &'a str, range: Range<u64>) -> BoxFuture<'a, Result<Bytes, TierError>> {
         Box::pin(async move {
-            let read = self.reads.get_range(&self.path(name), range).await;
+            let read = self.s3.reads.get_range(&self.s3.path(name), range).await;
             read.map_err(|error| self.failure(name, &error))
         })
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TierError>> {
         Box::pin(async move {
-            let deleted = self.reads.delete(&self.path(name)).await;
+            let deleted = self.s3.reads.delete(&self.s3.path(name)).await;
             match deleted.map_err(|error| self.failure(name, &error)) {
                 Err(TierError::Missing(_)) => Ok(()),
                 deleted => deleted,
@@ -128,10 +101,10 @@ impl TierStore for Bucket {
         max: usize,
     ) -> BoxFuture<'a, Result<Vec<StoredObject>, TierError>> {
         Box::pin(async move {
-            let below = self.path(prefix);
+            let below = self.s3.path(prefix);
             let mut objects = match after {
-                Some(after) => self.reads.list_with_offset(Some(&below), &self.path(after)),
-                None => self.reads.list(Some(&below)),
+                Some(after) => self.s3.reads.list_with_offset(Some(&below), &self.s3.path(after)),
+                None => self.s3.reads.list(Some(&below)),
             };
             let mut found = Vec::new();
             while found.len() < max
@@ -139,7 +112,7 @@ impl TierStore for Bucket {
             {
                 let object = object.map_err(|error| self.failure(prefix, &error))?;
                 // A folder that a console created has no such name.
-                if let Some(name) = self.name(&object.location).filter(|name| name.starts_with(prefix)) {
+                if let Some(name) = self.s3.name(&object.location).filter(|name| name.starts_with(prefix)) {
                     found.push(StoredObject { name, bytes: object.size });
                 }
             }
@@ -173,10 +146,12 @@ fn reason(error: &Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use raft::node::TierOptions;
 
-    use super::super::mock_s3::MockS3;
     use super::*;
+    use crate::mock_s3::MockS3;
 
     fn bucket(server: &MockS3) -> Bucket {
         Bucket::new(server.builder(), Path::from("ledgermq/one")).unwrap()
@@ -210,7 +185,7 @@ mod tests {
         let server = MockS3::start().await;
         let options = TierOptions::new(Arc::new(bucket(&server)), "s3://bucket".to_owned());
         let time: Option<u64> = configured(server.builder())
-            .get_config_value(&AmazonS3ConfigKey::Client(ClientConfigKey::Timeout))
+            .get_config_value(&WHOLE_KEY)
             .and_then(|time| time.strip_suffix('s')?.parse().ok());
         // A pack can be a little longer than its records.
         let longest = options.time_for(2 * options.pack_bytes);

@@ -4,7 +4,7 @@
 //! mounted.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,8 @@ use futures::future::BoxFuture;
 use raft::node::{StoredObject, TierError, TierStore};
 use tokio::sync::Semaphore;
 
+use crate::draft::{Draft, UNFINISHED, sync_above};
 use crate::limits::{DIRECTORY_CALLS_AT_ONCE, DIRECTORY_WRITES_AT_ONCE};
-
-/// The suffix of an object that is being written.
-const UNFINISHED: &str = ".unfinished";
 
 /// A directory with objects. The slashes in their names are those of directories.
 #[derive(Clone, Debug)]
@@ -77,7 +75,7 @@ impl TierStore for Directory {
             let writing = self.writing.clone().acquire_owned().await.map_err(stopping)?;
             let work = move |root: &Path| {
                 let _writing = writing;
-                put(root, &object, &bytes)
+                Draft::put(root, &object, &bytes)
             };
             self.call(name, work).await
         })
@@ -119,31 +117,6 @@ impl TierStore for Directory {
     }
 }
 
-/// Writes an object. It gets its name when it is complete and durable.
-fn put(root: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let path = root.join(name);
-    let unfinished = root.join(format!("{name}{UNFINISHED}"));
-    let mut above = root.to_owned();
-    for part in Path::new(name).parent().into_iter().flat_map(Path::components) {
-        above.push(part);
-        match fs::create_dir(&above) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
-            _ => {}
-        }
-    }
-    let write = || {
-        let mut file = File::create(&unfinished)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&unfinished, &path)
-    };
-    write().inspect_err(|_| {
-        // An unfinished file would take room on a full disk.
-        let _ = fs::remove_file(&unfinished);
-    })?;
-    sync_above(root, &path)
-}
-
 fn delete(root: &Path, name: &str) -> io::Result<()> {
     // A node that crashed during the upload left this one.
     match fs::remove_file(root.join(format!("{name}{UNFINISHED}"))) {
@@ -153,14 +126,6 @@ fn delete(root: &Path, name: &str) -> io::Result<()> {
     let path = root.join(name);
     fs::remove_file(&path)?;
     sync_above(root, &path)
-}
-
-/// Makes the name of an object durable. Any of the directories above it can be new.
-fn sync_above(root: &Path, path: &Path) -> io::Result<()> {
-    for dir in path.ancestors().skip(1).take_while(|dir| dir.starts_with(root)) {
-        File::open(dir)?.sync_all()?;
-    }
-    Ok(())
 }
 
 fn list(root: &Path, prefix: &str, after: Option<&str>, max: usize) -> io::Result<Vec<StoredObject>> {
