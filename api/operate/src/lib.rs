@@ -8,7 +8,6 @@
 pub mod backup;
 pub mod bundle;
 pub mod commands;
-pub mod data_lock;
 pub mod local;
 pub mod machine;
 mod stopped;

@@ -24,8 +24,7 @@ use edge::traces::{TraceOptions, Traces};
 use machine::catalog::StartFrom;
 use machine::features::FeatureLevel;
 use machine::names::NodeId;
-use operate::data_lock::DataLock;
-use raft::node::{Node, NodeOptions, StartError, TierOptions, TransactionChecks, Tuning};
+use raft::node::{DataLock, Node, NodeOptions, StartError, TierOptions, TransactionChecks, Tuning};
 use remoting::{Remoting, RemotingOptions};
 use terminal::exit::Failure;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -51,11 +50,11 @@ const TLS_DIRECTORY: &str = "tls";
 /// once, when the node listens.
 pub async fn run(options: Options, announce: impl FnOnce(&Options)) -> Result<(), Failure> {
     open_files::raise_limit();
-    let _lock = DataLock::take(&options.node.data)?;
+    let lock = DataLock::take(&options.node.data).map_err(not_locked)?;
     let mut stop = StopSignals::listen()?;
     let access = access::prepare(&options)?;
     let node = tokio::select! {
-        node = start(&options) => node.map_err(|error| not_started(&error))?,
+        node = start(&options, lock) => node.map_err(|error| not_started(&error))?,
         _ = stop.next() => return Ok(()),
     };
     let key = access.as_ref().map(Access::key);
@@ -123,12 +122,19 @@ pub async fn run(options: Options, announce: impl FnOnce(&Options)) -> Result<()
     result
 }
 
-async fn start(options: &Options) -> anyhow::Result<Node> {
+async fn start(options: &Options, lock: DataLock) -> anyhow::Result<Node> {
     let node_options = node_options(options)?;
     let tls = node_options.tls.clone();
-    let node = Node::start(node_options).await.context("cannot start the node")?;
+    let node = Node::start_locked(node_options, lock).await.context("cannot start the node")?;
     peer_tls::keep_fresh(tls);
     Ok(node)
+}
+
+fn not_locked(error: StartError) -> Failure {
+    let StartError::InUse { path, holder } = error else { return Failure::of_chain(&error.into()) };
+    let process = holder.map_or("another process".to_owned(), |id| format!("process {id}"));
+    Failure::Failed(format!("the data directory {} is in use by {process}", path.display()))
+        .advise("stop that process first, or use another directory with --data")
 }
 
 /// The failure of a node that did not start. A wrong configuration and damaged data have exit codes of their own: after these

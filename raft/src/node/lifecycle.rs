@@ -20,7 +20,7 @@ use crate::latest::Latest;
 use crate::limits::{PEER_EVENTS_QUEUED_MAX, READING_KIB_MAX};
 use crate::membership::members::Members;
 use crate::membership::{cluster_id, hello, identity, runs};
-use crate::node::data_lock;
+use crate::node::data_lock::DataLock;
 use crate::node::options::NodeOptions;
 use crate::node::rhythm::Rhythm;
 use crate::node::{Node, NodeInner, server};
@@ -47,12 +47,12 @@ pub enum StartError {
         source: std::io::Error,
     },
     /// Another process has the data open.
-    #[error("the data directory {path} is in use by another process{holder}")]
+    #[error("the data directory {path} is in use by another process{}", .holder.map(|id| format!(" (process {id})")).unwrap_or_default())]
     InUse {
         /// The directory.
         path: PathBuf,
-        /// Its process id in parentheses, or empty if unknown.
-        holder: String,
+        /// Its process id, if that is known.
+        holder: Option<u32>,
     },
     /// The peer port is not available.
     #[error("cannot listen on the peer port {address}: {source}")]
@@ -71,14 +71,14 @@ pub enum StartError {
 }
 
 /// See [`Node::start`].
-pub(crate) async fn start(mut options: NodeOptions) -> Result<Node, StartError> {
+pub(crate) async fn start(mut options: NodeOptions, data_lock: DataLock) -> Result<Node, StartError> {
     if options.broker_groups == 0 {
         return Err(StartError::Options("a cluster needs at least one broker group".to_owned()));
     }
     if !options.members.iter().any(|info| info.id == options.id) {
         return Err(StartError::Options(format!("node {} is not among the members", options.id)));
     }
-    let data_lock = data_lock::lock(&options.data)?;
+    assert!(data_lock.is_of(&options.data), "the lock is for another directory");
     let configured = options.seeds.is_empty().then(|| options.members.clone());
     let mut identity = identity::establish(&mut options).await?;
     let (known_runs, is_trusted) = runs::begin(&options, &mut identity)?;

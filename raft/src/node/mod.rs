@@ -56,7 +56,7 @@ pub use crate::tier::options::TierOptions;
 pub use crate::tier::store::{StoredObject, TierError, TierStore};
 pub use clients::Clients;
 pub use cluster::Cluster;
-pub(crate) use data_lock::lock as lock_data;
+pub use data_lock::DataLock;
 pub use edges::EdgeHandler;
 pub use lifecycle::StartError;
 pub use messages::Messages;
@@ -144,7 +144,7 @@ pub(crate) struct NodeInner {
     // A mutex, because several places add tasks. Never locked across an await.
     pub(crate) tasks: Mutex<JoinSet<()>>,
     // Locks the data directory against other processes for as long as the node lives.
-    pub(crate) _lock: data_lock::DataLock,
+    pub(crate) _lock: DataLock,
 }
 
 impl NodeInner {
@@ -180,7 +180,22 @@ impl Node {
     /// If the data is damaged, belongs to another node or is in use, or an address is not available.
     #[inline(never)]
     pub fn start(options: NodeOptions) -> BoxFuture<'static, Result<Node, StartError>> {
-        Box::pin(lifecycle::start(options))
+        Box::pin(async move {
+            let lock = DataLock::take(&options.data)?;
+            Node::start_locked(options, lock).await
+        })
+    }
+
+    /// As [`Node::start`], for a caller that has locked the data directory to prepare files in it.
+    ///
+    /// # Errors
+    /// As for [`Node::start`].
+    #[inline(never)]
+    pub fn start_locked(
+        options: NodeOptions,
+        lock: DataLock,
+    ) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(lifecycle::start(options, lock))
     }
 
     /// Topics, consumer groups and users.

@@ -19,7 +19,7 @@ use crate::group::snapshot::rebuild;
 use crate::group::sole_voter::SoleVoter;
 use crate::group::{history, rejoin};
 use crate::membership::runs;
-use crate::node::{Identity, StartError, lock_data};
+use crate::node::{DataLock, Identity, StartError};
 
 /// The reason why a replica is not repaired. Nothing was changed.
 #[derive(Debug, Error)]
@@ -124,7 +124,7 @@ impl Repair {
     pub fn begin(data: &Path, node: NodeId) -> Result<Repair, RepairError> {
         let groups = data.join("groups");
         std::fs::read_dir(&groups).map_err(|source| RepairError::Io { path: groups, source })?;
-        let lock = Box::new(lock_data(data)?);
+        let lock = Box::new(DataLock::take(data)?);
         let mut repair = Repair { data: data.to_owned(), node, only_here: BTreeSet::new(), _lock: lock };
         for group in repair.groups()? {
             let dir = repair.dir(group).join("log");

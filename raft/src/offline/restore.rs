@@ -39,14 +39,15 @@ use thiserror::Error;
 
 use crate::group::encode_voters;
 use crate::membership::identity::{self, Identity};
-use crate::node::{StartError, lock_data};
+use crate::node::{DataLock, StartError};
 
 /// The directory for unfinished work.
 const UNFINISHED: &str = "restoring";
 /// The directory at the top of a new file system. Often only root can read it.
 pub const LOST_AND_FOUND: &str = "lost+found";
-/// Names that an empty data directory may contain: the locks, the rest of an interrupted restore or of a node's very first
+/// Names that an empty data directory may contain: the lock, the rest of an interrupted restore or of a node's very first
 /// step, and the directory of a new file system.
+/// Released versions also create `lock`.
 const NO_DATA: [&str; 5] = ["LOCK", "lock", UNFINISHED, identity::NEXT_FILE, LOST_AND_FOUND];
 const GROUPS: &str = "groups";
 
@@ -175,7 +176,7 @@ impl Restore {
     /// # Errors
     /// [`RestoreError::Data`] or [`RestoreError::NotEmpty`]. Nothing was changed.
     pub fn begin(target: RestoreTarget) -> Result<Restore, RestoreError> {
-        let lock = Box::new(lock_data(&target.data)?);
+        let lock = Box::new(DataLock::take(&target.data)?);
         let restore = Restore { target, finished: false, _lock: lock };
         let data = &restore.target.data;
         let unfinished = restore.unfinished();

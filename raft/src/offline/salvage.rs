@@ -28,7 +28,7 @@ use store::tables::{GroupTables, TableStore};
 use thiserror::Error;
 
 use crate::group::rejoin::DAMAGED;
-use crate::node::{StartError, lock_data};
+use crate::node::{DataLock, StartError};
 
 /// The directory for copied tables, in the data directory.
 const SCRATCH: &str = "salvaging";
@@ -149,7 +149,7 @@ impl Salvage {
     pub fn begin(data: &Path) -> Result<Salvage, SalvageError> {
         let groups = data.join(GROUPS);
         fs::read_dir(&groups).map_err(io_at(&groups))?;
-        let (lock, scratch) = match lock_data(data) {
+        let (lock, scratch) = match DataLock::take(data) {
             Ok(lock) => (Some(Box::new(lock) as Box<dyn Any + Send>), data.join(SCRATCH)),
             // A read-only disk has no running node.
             Err(StartError::Data { source, .. }) if source.kind() == io::ErrorKind::ReadOnlyFilesystem => {

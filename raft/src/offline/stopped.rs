@@ -19,7 +19,7 @@ use thiserror::Error;
 
 use crate::group::damage::damage;
 use crate::group::sole_voter::is_incomplete;
-use crate::node::{Identity, StartError, lock_data};
+use crate::node::{DataLock, Identity, StartError};
 pub use crate::offline::replay::{FrameVisitor, Replayed};
 
 /// The reason why the data of a stopped node cannot be used.
@@ -142,7 +142,7 @@ impl StoppedNode {
         let read = || Identity::read(data)?.ok_or_else(|| StoppedError::NoNode(data.to_owned()));
         // Also before the lock, which would create a mistyped directory.
         read()?;
-        let lock = Box::new(lock_data(data)?);
+        let lock = Box::new(DataLock::take(data)?);
         let identity = read()?;
         let node = identity.node;
         let mut replay = |group| {

@@ -8,6 +8,7 @@ use client::access::Broker;
 use config::Options;
 use doctor::cluster_view::ClusterView;
 use proto::admin;
+use raft::node::DataLock;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
 use terminal::output::{note, spinner};
@@ -16,7 +17,6 @@ use terminal::{CommonArgs, Running};
 use super::doctor::{examine, status};
 use super::log;
 use crate::bundle::{Bundle, Redacted, fetch, last_lines, system};
-use crate::data_lock::DataLock;
 use crate::machine;
 
 const DIGEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -160,7 +160,9 @@ fn log_heads(data: &Path) -> Value {
     if !data.is_dir() {
         return json!({ "error": "the directory does not exist" });
     }
-    let heads = DataLock::take(data).and_then(|_lock| log::heads(data, 0));
+    let heads = DataLock::take(data)
+        .map_err(|error| Failure::Failed(error.to_string()))
+        .and_then(|_lock| log::heads(data, 0));
     match heads {
         Ok(heads) => json!(heads),
         Err(failure) => json!({ "error": failure.to_string() }),
