@@ -28,6 +28,9 @@ python3 -B scripts/check/sentences.py
 # Links, commands and options in the documents must exist.
 python3 -B scripts/check/docs.py
 
+# Imports must point downwards.
+python3 -B scripts/check/imports.py
+
 # The tests of one crate must not compile libraries again.
 python3 -B scripts/check/features.py
 

@@ -1,0 +1,79 @@
+#!/usr/bin/env python3
+"""Checks that imports point downwards: the crates depend on each other exactly as the table in ARCHITECTURE.md says."""
+
+import json
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+# The table does not list these for each crate.
+SHARED = {"wire", "credentials", "proto"}
+# They test the product, and are not part of it.
+TOOLS = ("jepsen", "chaos", "api/same-features")
+# Libraries that only one crate may use.
+OWNERS = {"object_store": "api/objects", "openraft": "raft/replication"}
+COMMANDS = re.compile(r"\b(operate|messages|bench)::")
+
+
+def documented() -> dict[str, set[str]]:
+    """The directory of each crate in the table, from top to bottom, and the names of the crates that it uses."""
+    section = (ROOT / "ARCHITECTURE.md").read_text().partition("\n## Crates\n")[2].partition("\n## ")[0]
+    rows = re.findall(r"^\| `([\w/-]+)`.*\| ([^|]+) \|$", section, re.MULTILINE)
+    return {directory: set(uses.split(", ")) - {"none"} for directory, uses in rows}
+
+
+def declared() -> dict[str, dict[str, str | None]]:
+    """The directory of each crate of the product, and its dependencies, each with its directory if it is ours."""
+    command = ["cargo", "metadata", "--no-deps", "--format-version", "1"]
+    packages = json.loads(subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout)["packages"]
+
+    def inside(path: str | None) -> str | None:
+        return str(Path(path).relative_to(ROOT)) if path else None
+
+    crates = {
+        str(Path(package["manifest_path"]).parent.relative_to(ROOT)): {
+            used["name"]: inside(used.get("path")) for used in package["dependencies"] if used["kind"] != "dev"
+        }
+        for package in packages
+    }
+    return {directory: uses for directory, uses in crates.items() if not directory.startswith(TOOLS)}
+
+
+def faults(table: dict[str, set[str]], crates: dict[str, dict[str, str | None]]) -> Iterator[str]:
+    """Where the crates differ from the table, or use one that is above them."""
+    order = list(table)
+    for directory in sorted(table.keys() ^ crates.keys()):
+        yield f"{directory} is only in the workspace, or only in the table"
+    for directory in (directory for directory in order if directory in crates):
+        ours = {name: path for name, path in crates[directory].items() if path}
+        for name, path in ours.items():
+            is_above = path in order[:order.index(directory)] or path.startswith("api") and not directory.startswith("api")
+            if is_above:
+                yield f"{directory} uses {name}, which is above it: move what both need into a crate below them"
+        if directory != "api" and ours.keys() - SHARED != table[directory]:
+            yield f"{directory} uses {sorted(ours.keys() - SHARED)}, but the table says {sorted(table[directory])}"
+        for library, owner in OWNERS.items():
+            if library in crates[directory] and directory != owner:
+                yield f"{directory} uses {library}: only {owner} may"
+
+
+def commands_in_the_server() -> Iterator[str]:
+    """The server and the commands share the crate `api`, so its manifest cannot keep them apart."""
+    for file in sorted((ROOT / "api/src/boot").rglob("*.rs")):
+        if found := COMMANDS.search(file.read_text()):
+            yield f"{file.relative_to(ROOT)} belongs to the server, but uses the commands in `{found[1]}`"
+
+
+def main() -> int:
+    """Prints each fault."""
+    found = [*faults(documented(), declared()), *commands_in_the_server()]
+    for fault in found:
+        print(f"ARCHITECTURE.md, Crates: {fault}", file=sys.stderr)
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
