@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use credentials::certificate::ends_unix_ms;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
@@ -112,62 +113,6 @@ async fn served(grpc: &str) -> Result<Vec<u8>, String> {
     let (_, session) = connected.get_ref();
     let first = session.peer_certificates().and_then(<[_]>::first);
     first.map(|it| it.as_ref().to_vec()).ok_or_else(|| "the port sent no certificate".to_owned())
-}
-
-/// The end of a certificate's validity (RFC 5280), in milliseconds since 1970.
-fn ends_unix_ms(der: &[u8]) -> Option<i64> {
-    let (_, certificate, _) = element(der)?;
-    let (_, mut body, _) = element(certificate)?;
-    // An optional version, then serial number, signature and issuer.
-    let (tag, _, rest) = element(body)?;
-    body = if tag == 0xA0 { rest } else { body };
-    for _ in 0..3 {
-        body = element(body)?.2;
-    }
-    let (_, validity, _) = element(body)?;
-    let (_, _, not_after) = element(validity)?;
-    let (tag, text, _) = element(not_after)?;
-    let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
-    let (year, rest) = match tag {
-        // UTCTime: a year of two digits, from 1950 to 2049.
-        0x17 => {
-            let year: i64 = text.get(..2)?.parse().ok()?;
-            (if year < 50 { 2000 + year } else { 1900 + year }, text.get(2..)?)
-        }
-        0x18 => (text.get(..4)?.parse().ok()?, text.get(4..)?),
-        _ => return None,
-    };
-    let part = |at: usize| rest.get(at..at + 2)?.parse::<i64>().ok();
-    let (month, day, hour, minute, second) = (part(0)?, part(2)?, part(4)?, part(6)?, part(8)?);
-    let days = days_since_1970(year, month, day);
-    Some((((days * 24 + hour) * 60 + minute) * 60 + second) * 1000)
-}
-
-/// The first element's tag and content, and the bytes after it.
-fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (tag, first) = (*der.first()?, usize::from(*der.get(1)?));
-    let (length, at) = match first {
-        0..0x80 => (first, 2),
-        _ => {
-            let bytes = der.get(2..2 + (first & 0x7F))?;
-            (
-                bytes
-                    .iter()
-                    .try_fold(0_usize, |sum, byte| sum.checked_mul(256)?.checked_add(usize::from(*byte)))?,
-                2 + bytes.len(),
-            )
-        }
-    };
-    let end = at.checked_add(length)?;
-    Some((tag, der.get(at..end)?, &der[end..]))
-}
-
-/// Days since 1970-01-01 in the proleptic Gregorian calendar.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let (era, of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use chrono::{DateTime, Datelike, NaiveDate, Timelike};
+
 use crate::values::parse_duration;
 
 /// The current time in milliseconds since 1970.
@@ -81,23 +83,15 @@ fn parse_calendar(text: &str) -> Option<i64> {
     if date.next().is_some() || year.len() != 4 || month.len() != 2 || day.len() != 2 {
         return None;
     }
-    let (year, month, day): (i64, i64, i64) = (year.parse().ok()?, month.parse().ok()?, day.parse().ok()?);
+    let date = NaiveDate::from_ymd_opt(year.parse().ok()?, month.parse().ok()?, day.parse().ok()?)?;
     let (clock, offset_minutes) = split_offset(time)?;
     let mut clock = clock.split(':');
-    let (hour, minute): (i64, i64) = (clock.next()?.parse().ok()?, clock.next()?.parse().ok()?);
+    let minute = date.and_hms_opt(clock.next()?.parse().ok()?, clock.next()?.parse().ok()?, 0)?;
     let second: f64 = clock.next().unwrap_or("0").parse().ok()?;
-    let valid = (1970..=9999).contains(&year)
-        && (1..=12).contains(&month)
-        && (1..=31).contains(&day)
-        && (0..24).contains(&hour)
-        && (0..60).contains(&minute)
-        && (0.0..60.0).contains(&second)
-        && clock.next().is_none();
-    if !valid || civil_of_days(days_of_civil(year, month, day)) != (year, month, day) {
+    if date.year() < 1970 || !(0.0..60.0).contains(&second) || clock.next().is_some() {
         return None;
     }
-    let minutes = days_of_civil(year, month, day) * 1440 + hour * 60 + minute - offset_minutes;
-    Some(minutes * 60_000 + (second * 1000.0).round() as i64)
+    Some(minute.and_utc().timestamp_millis() - offset_minutes * 60_000 + (second * 1000.0).round() as i64)
 }
 
 /// Splits `23:59:59+02:00` into the clock and the minutes east of Greenwich.
@@ -112,31 +106,12 @@ fn split_offset(time: &str) -> Option<(&str, i64)> {
     Some((clock, if offset.starts_with('-') { -minutes } else { minutes }))
 }
 
-/// `2026-01-31T23:59:59.123Z`
+/// `2026-01-31T23:59:59.123Z`. A time beyond the calendar's 262,000 years is printed as its number.
 pub fn print_unix_ms(unix_ms: i64) -> String {
-    let (days, ms) = (unix_ms.div_euclid(86_400_000), unix_ms.rem_euclid(86_400_000));
-    let (year, month, day) = civil_of_days(days);
-    let (hour, minute, second, ms) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000);
+    let Some(at) = DateTime::from_timestamp_millis(unix_ms) else { return unix_ms.to_string() };
+    let (year, month, day) = (at.year(), at.month(), at.day());
+    let (hour, minute, second, ms) = (at.hour(), at.minute(), at.second(), at.timestamp_subsec_millis());
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
-}
-
-/// Days since 1970-01-01 in the Gregorian calendar. Years are counted from March, so that the leap day is the last day.
-fn days_of_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
-}
-
-fn civil_of_days(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let march_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * march_month + 2) / 5 + 1;
-    let month = if march_month < 10 { march_month + 3 } else { march_month - 9 };
-    (era * 400 + year_of_era + i64::from(month <= 2), month, day)
 }
 
 #[cfg(test)]
@@ -183,7 +158,7 @@ mod tests {
 
     #[test]
     fn what_is_printed_reads_back() {
-        for ms in [0, 951_782_400_000, 1_609_459_200_001, 4_102_444_799_999] {
+        for ms in [0, 951_782_400_000, 1_609_459_200_001, 4_102_444_799_999, i64::MAX] {
             assert_eq!(parse_unix_ms(&print_unix_ms(ms)), Ok(ms), "{}", print_unix_ms(ms));
         }
     }

@@ -8,8 +8,12 @@
 //! The certificate is the user's if one of its DNS names (subject alternative names) equals the user's name. Upper and lower
 //! case differ: `Eve` and `eve` are two users. Wildcards match no user.
 
+use der::Tagged;
+use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
+
+use crate::pem::sequence;
 
 const SCHEME: &str = "LedgerMQ-Certificate";
 const CREDENTIAL: &str = "Credential=";
@@ -28,6 +32,19 @@ pub fn claimed(header: &str) -> Option<&str> {
 /// Whether a certificate is for this user.
 pub fn is_of(certificate: &CertificateDer<'_>, user: &str) -> bool {
     EndEntityCert::try_from(certificate).is_ok_and(|parsed| parsed.valid_dns_names().any(|name| name == user))
+}
+
+/// The end of a certificate's validity (RFC 5280), in milliseconds since 1970.
+pub fn ends_unix_ms(der: &[u8]) -> Option<i64> {
+    let body: Vec<AnyRef<'_>> = sequence(der)?.first()?.decode_as().ok()?;
+    // After the optional version come the serial number, the signature and the issuer.
+    let validity = body.iter().filter(|field| !field.tag().is_context_specific()).nth(3)?;
+    let end = *validity.decode_as::<Vec<AnyRef<'_>>>().ok()?.get(1)?;
+    let since_1970 = match end.decode_as::<UtcTime>() {
+        Ok(time) => time.to_unix_duration(),
+        Err(_) => end.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
+    };
+    since_1970.as_millis().try_into().ok()
 }
 
 #[cfg(test)]

@@ -1,100 +1,23 @@
-//! Bodies that a producer has compressed with LZ4. Integers are little endian.
-//!
-//! | bytes | field |
-//! |---|---|
-//! | 4, 1, 1 | `184D2204`, flags, largest block |
-//! | 0 or 8, 1 | length of the content, checksum |
-//! | for each block: 4 and more, 0 or 4 | the block after its length, checksum. The highest bit of the length: not compressed |
-//! | 4, 0 or 4 | 0, checksum |
+//! Bodies that a producer has compressed with LZ4.
 
-const MAGIC: u32 = 0x184d_2204;
+use std::io::{self, Read};
 
-/// Bits of the flags.
-const HAS_DICTIONARY: u8 = 1;
-const HAS_LENGTH: u8 = 1 << 3;
-const HAS_BLOCK_CHECKSUMS: u8 = 1 << 4;
-
-/// Bit of a block's length: it is not compressed.
-const IS_PLAIN: u32 = 1 << 31;
-/// The shortest repetition.
-const REPEATED_MIN: usize = 4;
+use lz4_flex::frame::FrameDecoder;
 
 /// The content. `None` if it is damaged, or has more than `max` bytes.
 pub fn unpack(packed: &[u8], max: usize) -> Option<Vec<u8>> {
-    let mut rest = packed;
-    let magic = u32::from_le_bytes(*take(&mut rest)?);
-    let [flags, _] = *take(&mut rest)?;
-    if magic != MAGIC || flags >> 6 != 1 || flags & HAS_DICTIONARY != 0 {
-        return None;
-    }
-    if flags & HAS_LENGTH != 0 {
-        take::<8>(&mut rest)?;
-    }
-    take::<1>(&mut rest)?;
     let mut content = Vec::new();
-    loop {
-        let length = u32::from_le_bytes(*take(&mut rest)?);
-        if length == 0 {
-            return Some(content);
-        }
-        let (block, after) = rest.split_at_checked((length & !IS_PLAIN) as usize)?;
-        rest = after;
-        match length & IS_PLAIN {
-            0 => unpack_block(block, &mut content, max)?,
-            _ => append(&mut content, block, max)?,
-        }
-        if flags & HAS_BLOCK_CHECKSUMS != 0 {
-            take::<4>(&mut rest)?;
-        }
+    FrameDecoder::new(packed.chain(CutOff)).take(max as u64 + 1).read_to_end(&mut content).ok()?;
+    (content.len() <= max).then_some(content)
+}
+
+/// Follows a body. The decoder would take an early end of its input for the end of the content.
+struct CutOff;
+
+impl Read for CutOff {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        Err(io::ErrorKind::InvalidData.into())
     }
-}
-
-/// A block is a list of plain bytes, each followed by a repetition of what came before.
-fn unpack_block(block: &[u8], content: &mut Vec<u8>, max: usize) -> Option<()> {
-    let mut rest = block;
-    loop {
-        let [lengths] = *take(&mut rest)?;
-        let plain = length(lengths >> 4, &mut rest)?;
-        let (plain, after) = rest.split_at_checked(plain)?;
-        append(content, plain, max)?;
-        rest = after;
-        if rest.is_empty() {
-            return Some(());
-        }
-        let distance = usize::from(u16::from_le_bytes(*take(&mut rest)?));
-        let mut repeated = length(lengths & 15, &mut rest)? + REPEATED_MIN;
-        if distance == 0 || distance > content.len() || content.len() + repeated > max {
-            return None;
-        }
-        while repeated > 0 {
-            let from = content.len() - distance;
-            let count = repeated.min(distance);
-            content.extend_from_within(from..from + count);
-            repeated -= count;
-        }
-    }
-}
-
-/// A length of four bits. If they do not suffice, more bytes follow.
-fn length(bits: u8, rest: &mut &[u8]) -> Option<usize> {
-    let mut length = usize::from(bits);
-    let mut has_more = bits == 15;
-    while has_more {
-        let [more] = *take(rest)?;
-        length += usize::from(more);
-        has_more = more == u8::MAX;
-    }
-    Some(length)
-}
-
-fn append(content: &mut Vec<u8>, bytes: &[u8], max: usize) -> Option<()> {
-    (content.len() + bytes.len() <= max).then(|| content.extend_from_slice(bytes))
-}
-
-fn take<'a, const N: usize>(rest: &mut &'a [u8]) -> Option<&'a [u8; N]> {
-    let (first, after) = rest.split_first_chunk()?;
-    *rest = after;
-    Some(first)
 }
 
 #[cfg(test)]
@@ -107,29 +30,30 @@ mod tests {
         0x20, 0x06, 0x00, 0x05, 0xb0, 0x61, 0x6e, 0x64, 0x20, 0x67, 0x6f, 0x6f, 0x64, 0x62, 0x79, 0x65, 0x00,
         0x00, 0x00, 0x00, 0x00, 0xea, 0x9a, 0x2e,
     ];
+    /// The start of a frame whose content has no checksum.
+    const NO_CHECKSUM: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
     const CONTENT: &str = "hello hello hello hello hello and goodbye";
 
     #[test]
     fn the_content_comes_back() {
         assert_eq!(unpack(&PACKED, CONTENT.len()).as_deref(), Some(CONTENT.as_bytes()));
-        let plain = [&PACKED[..7], &[2, 0, 0, 0x80, b'h', b'i', 0, 0, 0, 0]].concat();
+        let plain = [&NO_CHECKSUM[..], &[2, 0, 0, 0x80, b'h', b'i', 0, 0, 0, 0]].concat();
         assert_eq!(unpack(&plain, 2).as_deref(), Some(&b"hi"[..]));
     }
 
     #[test]
     fn a_damaged_or_huge_body_has_no_content() {
         assert_eq!(unpack(&PACKED, CONTENT.len() - 1), None);
-        for end in 0..PACKED.len() - 4 {
+        for end in 0..PACKED.len() {
             assert_eq!(unpack(&PACKED[..end], 100), None, "{end} bytes");
         }
         for at in 0..PACKED.len() {
             let mut damaged = PACKED;
             damaged[at] ^= 0xff;
-            // It may have other content, but never more.
-            assert!(unpack(&damaged, 100).is_none_or(|content| content.len() <= 100));
+            assert_eq!(unpack(&damaged, 100), None, "byte {at}");
         }
         // The letter is repeated 15 + 2 * 255 + 4 times.
-        let long = [&PACKED[..7], &[8, 0, 0, 0, 0x1f, b'a', 1, 0, 255, 255, 0, 0, 0, 0, 0, 0]].concat();
+        let long = [&NO_CHECKSUM[..], &[8, 0, 0, 0, 0x1f, b'a', 1, 0, 255, 255, 0, 0, 0, 0, 0, 0]].concat();
         assert_eq!(unpack(&long, 530), Some(vec![b'a'; 530]));
         assert_eq!(unpack(&long, 529), None);
     }

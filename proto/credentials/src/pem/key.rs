@@ -1,12 +1,8 @@
 //! Explains why a private key is not supported. It reads the algorithm, curve and size from the DER (RFC 5208, 5915 and 8017).
 
+use der::asn1::{AnyRef, ObjectIdentifier};
+use der::{Decode, Tagged};
 use rustls::pki_types::PrivateKeyDer;
-
-const OBJECT_IDENTIFIER: u8 = 0x06;
-/// The DER tag of a sequence.
-pub(super) const SEQUENCE: u8 = 0x30;
-/// The DER tag of the parameters of an elliptic curve key, which name its curve.
-const PARAMETERS: u8 = 0xa0;
 
 const RSA: &str = "1.2.840.113549.1.1.1";
 const ELLIPTIC_CURVE: &str = "1.2.840.10045.2.1";
@@ -24,9 +20,9 @@ pub(super) fn refusal(key: &PrivateKeyDer<'_>) -> String {
 
 fn pkcs8(der: &[u8]) -> Option<String> {
     let parts = sequence(der)?;
-    let algorithm = elements(parts.get(1)?.1);
-    match identifier(algorithm.first()?.1).as_str() {
-        RSA => rsa(parts.get(2)?.1),
+    let algorithm: Vec<AnyRef<'_>> = parts.get(1)?.decode_as().ok()?;
+    match identifier(*algorithm.first()?)?.as_str() {
+        RSA => rsa(parts.get(2)?.value()),
         ELLIPTIC_CURVE => Some(curve(*algorithm.get(1)?)),
         "1.3.101.112" => None,
         other => Some(format!(
@@ -37,17 +33,19 @@ fn pkcs8(der: &[u8]) -> Option<String> {
 }
 
 fn sec1(der: &[u8]) -> Option<String> {
-    let parameters = sequence(der)?.into_iter().find(|(tag, _)| *tag == PARAMETERS)?;
-    Some(curve(*elements(parameters.1).first()?))
+    // The parameters name the curve.
+    let is_parameters = |part: &AnyRef<'_>| part.tag().is_context_specific() && part.tag().number().0 == 0;
+    let parameters = sequence(der)?.into_iter().find(is_parameters)?;
+    Some(curve(AnyRef::from_der(parameters.value()).ok()?))
 }
 
-fn curve((tag, content): (u8, &[u8])) -> String {
-    if tag != OBJECT_IDENTIFIER {
+fn curve(parameters: AnyRef<'_>) -> String {
+    let Some(curve) = identifier(parameters) else {
         return "the key describes its curve instead of naming it: \
                 `openssl ec -in FILE -param_enc named_curve -out NEW-FILE` names it"
             .to_owned();
-    }
-    match identifier(content).as_str() {
+    };
+    match curve.as_str() {
         "1.2.840.10045.3.1.7" | "1.3.132.0.34" => {
             "the key lacks its public half, or is damaged: add it with `openssl ec -in FILE -out NEW-FILE`"
                 .to_owned()
@@ -57,7 +55,7 @@ fn curve((tag, content): (u8, &[u8])) -> String {
 }
 
 fn rsa(der: &[u8]) -> Option<String> {
-    let modulus = sequence(der)?.get(1)?.1;
+    let modulus = sequence(der)?.get(1)?.value();
     let digits = &modulus[modulus.iter().position(|byte| *byte != 0)?..];
     let bits = 8 * digits.len() - digits.first()?.leading_zeros() as usize;
     (!(2048..=4096).contains(&bits)).then(|| format!("the RSA key has {bits} bits; use 2048 to 4096"))
@@ -85,53 +83,12 @@ fn name(identifier: &str) -> &str {
     }
 }
 
-/// An object identifier in dotted notation.
-fn identifier(content: &[u8]) -> String {
-    let (mut numbers, mut number) = (Vec::new(), 0_u64);
-    for byte in content {
-        number = (number << 7) | u64::from(byte & 0x7f);
-        if byte & 0x80 == 0 {
-            // The first two numbers are encoded as one: 40 times the first, which is 0, 1 or 2, plus the second.
-            if numbers.is_empty() {
-                numbers.push((number / 40).min(2));
-                number -= 40 * numbers[0];
-            }
-            numbers.push(number);
-            number = 0;
-        }
-    }
-    numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(".")
+/// An object identifier in dotted notation; `None` for another type.
+fn identifier(element: AnyRef<'_>) -> Option<String> {
+    element.decode_as::<ObjectIdentifier>().ok().map(|identifier| identifier.to_string())
 }
 
-/// The elements of a DER sequence; `None` for another type.
-pub(super) fn sequence(der: &[u8]) -> Option<Vec<(u8, &[u8])>> {
-    match element(der)? {
-        (SEQUENCE, content, _) => Some(elements(content)),
-        _ => None,
-    }
-}
-
-/// Tags and contents of the elements, up to the first damaged one.
-fn elements(mut der: &[u8]) -> Vec<(u8, &[u8])> {
-    let mut found = Vec::new();
-    while let Some((tag, content, rest)) = element(der) {
-        found.push((tag, content));
-        der = rest;
-    }
-    found
-}
-
-/// The first element's tag and content, and the bytes after it.
-pub(super) fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let ([tag, first], rest) = der.split_first_chunk::<2>()?;
-    let (length, rest) = match first {
-        0..=0x7f => (usize::from(*first), rest),
-        0x81..=0x83 => {
-            let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-            (digits.iter().fold(0_usize, |length, digit| (length << 8) | usize::from(*digit)), rest)
-        }
-        _ => return None,
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some((*tag, content, rest))
+/// The elements of a DER sequence; `None` for another type, or if it is damaged.
+pub(crate) fn sequence(der: &[u8]) -> Option<Vec<AnyRef<'_>>> {
+    Vec::from_der(der).ok()
 }

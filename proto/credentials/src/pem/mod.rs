@@ -7,6 +7,7 @@ mod trust;
 
 use std::path::{Path, PathBuf};
 
+use der::{Tag, Tagged};
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -16,6 +17,7 @@ use thiserror::Error;
 
 pub use trust::Trust;
 
+pub(crate) use self::key::sequence;
 use crate::text;
 
 const BEGIN: &str = "-----BEGIN ";
@@ -120,13 +122,11 @@ fn private_keys(path: &Path) -> Result<Vec<PrivateKeyDer<'static>>, PemError> {
 
 fn read(path: &Path) -> Result<String, PemError> {
     let bytes = std::fs::read(path).map_err(|error| PemError::new(path, error))?;
-    if let Some((key::SEQUENCE, content, [])) = key::element(&bytes)
-        && let Some((tag, content, _)) = key::element(content)
-    {
+    if let Some(first) = sequence(&bytes).and_then(|parts| parts.into_iter().next()) {
         // A certificate starts with a sequence, and a key with its version. PKCS#12 has version 3.
-        let command = match (tag, content) {
-            (2, [3]) => "pkcs12 -nodes",
-            (2, _) => "pkey -inform DER",
+        let command = match (first.tag(), first.value()) {
+            (Tag::Integer, [3]) => "pkcs12 -nodes",
+            (Tag::Integer, _) => "pkey -inform DER",
             _ => "x509 -inform DER",
         };
         let advice =
@@ -225,7 +225,7 @@ mod tests {
         }
         let pair = KeyPair::generate().unwrap();
         let pkcs8 = pair.serialize_der();
-        let sec1 = key::sequence(&pkcs8).unwrap()[2].1;
+        let sec1 = sequence(&pkcs8).unwrap()[2].value();
         for label in ["PRIVATE KEY", "EC PRIVATE KEY"] {
             let read = read_both(made_with(&pair).0, pem(label, sec1));
             assert!(read.is_ok(), "SEC1 as {label}: {read:?}");
