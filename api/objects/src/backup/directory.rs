@@ -81,7 +81,7 @@ mod tests {
             0,
             "the incomplete file is deleted"
         );
-        put(&path, b"whole").unwrap();
+        Draft::put(dir.path(), "groups/g1/log/0001", b"whole").unwrap();
         assert_eq!(list(dir.path()).unwrap(), BTreeMap::from([("groups/g1/log/0001".to_owned(), 5)]));
         let mut file = File::open(&path).unwrap();
         assert_eq!(next(&mut file).unwrap(), Some(b"whole".to_vec()));
