@@ -17,14 +17,15 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use crate::limits;
-use crate::nodes::Nodes;
+use crate::nodes::{Node, Nodes};
+use crate::protection::SharedProtection;
 use crate::watch::Watch;
 
 /// Finds and watches nodes until it is dropped. `given`: the configured names.
-pub async fn run(nodes: Arc<Nodes>, given: Vec<HostPort>, headers: Headers, silence: Duration) {
+pub async fn run(nodes: Arc<Nodes>, given: Vec<HostPort>, protection: SharedProtection, silence: Duration) {
     let (tell, learned) = watch::channel(Vec::new());
     let watches = Watches { nodes: nodes.clone(), silence, tasks: JoinSet::new(), running: BTreeMap::new() };
-    tokio::join!(resolve(&given, learned, watches), learn(&nodes, &headers, tell));
+    tokio::join!(resolve(&given, learned, watches), learn(&nodes, &protection, tell));
 }
 
 /// The tasks that watch addresses.
@@ -32,14 +33,14 @@ struct Watches {
     nodes: Arc<Nodes>,
     silence: Duration,
     tasks: JoinSet<()>,
-    running: BTreeMap<SocketAddr, AbortHandle>,
+    running: BTreeMap<SocketAddr, (Arc<Node>, AbortHandle)>,
 }
 
 impl Watches {
     /// Watches the addresses of these names. An address that has left the DNS is kept while it is still useful.
-    fn follow(&mut self, names: &BTreeMap<HostPort, Vec<SocketAddr>>) {
+    fn follow(&mut self, names: &BTreeMap<HostPort, Vec<SocketAddr>>, given: &[HostPort]) {
         let Watches { nodes, silence, tasks, running } = self;
-        running.retain(|address, task| {
+        running.retain(|address, (_, task)| {
             let stays =
                 names.values().any(|found| found.contains(address)) || !nodes.remove_if_unused(*address);
             if !stays {
@@ -53,9 +54,16 @@ impl Watches {
             if running.len() < limits::ADDRESSES_MAX {
                 running.entry(address).or_insert_with(|| {
                     let node = nodes.add(address, name.clone());
-                    tasks.spawn(Watch { nodes: nodes.clone(), node, silence: *silence }.run())
+                    (node.clone(), tasks.spawn(Watch { nodes: nodes.clone(), node, silence: *silence }.run()))
                 });
             }
+        }
+        let given: BTreeSet<&SocketAddr> =
+            given.iter().filter_map(|name| names.get(name)).flatten().collect();
+        // First those that become given: in between, no given address would seem to be of the clients' cluster.
+        for is_given in [true, false] {
+            let changed = running.iter().filter(|(address, _)| given.contains(address) == is_given);
+            changed.for_each(|(_, (node, _))| node.set_given(is_given));
         }
     }
 }
@@ -76,7 +84,7 @@ async fn resolve(given: &[HostPort], mut learned: watch::Receiver<Vec<HostPort>>
                     Ok(found) => {
                         failing.remove(&name);
                         names.insert(name, found);
-                        watches.follow(&names);
+                        watches.follow(&names, given);
                     }
                     Err(error) if failing.insert(HostPort::clone(&name)) => {
                         tracing::warn!(node = %name, %error, "cannot resolve the name of a node: trying again");
@@ -100,7 +108,7 @@ async fn lookup(name: HostPort) -> (HostPort, std::io::Result<Vec<SocketAddr>>) 
 }
 
 /// Asks for the list of nodes while a live node is not known, and warns if that does not help.
-async fn learn(nodes: &Nodes, headers: &Headers, learned: watch::Sender<Vec<HostPort>>) {
+async fn learn(nodes: &Nodes, protection: &SharedProtection, learned: watch::Sender<Vec<HostPort>>) {
     let (mut asked, mut complete, mut has_warned) = (None::<Instant>, Instant::now(), false);
     let mut failure = None;
     loop {
@@ -134,7 +142,7 @@ async fn learn(nodes: &Nodes, headers: &Headers, learned: watch::Sender<Vec<Host
             continue;
         }
         let Some((node, report)) = nodes.answering().choose(&mut rand::rng()).cloned() else { continue };
-        failure = match timeout(limits::LEARN_WAIT, listed(&node.name, headers)).await {
+        failure = match timeout(limits::LEARN_WAIT, listed(&node.name, &protection.get().headers)).await {
             Ok(Ok(listed)) => {
                 learned.send_replace(names_of(&listed, report.client_port));
                 None

@@ -11,6 +11,7 @@ mod link;
 mod listen;
 mod nodes;
 mod older;
+mod protection;
 mod relay;
 mod watch;
 
@@ -19,14 +20,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::access::{Headers, HostPort};
-use client::tls::ClientTls;
+use client::access::HostPort;
 use thiserror::Error;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use listen::{Clients, Port};
 use nodes::{Nodes, Protocol};
+pub use protection::Protection;
+use protection::SharedProtection;
 
 /// Clients before 4.5.1 send most requests to the port that is lower by this than the broker's.
 const OLD_PORT_DISTANCE: u16 = 2;
@@ -42,10 +44,8 @@ pub struct GatewayOptions {
     pub older: Option<OlderPorts>,
     /// The silence after which a machine counts as lost.
     pub silence: Duration,
-    /// Credentials and TLS, only for the list of nodes.
-    pub headers: Headers,
-    /// Encrypts the connections of plaintext clients on this machine. It must have no certificate: all of them would use it.
-    pub tls: Option<ClientTls>,
+    /// Its user and its TLS at the start.
+    pub protection: Protection,
 }
 
 /// The addresses for clients of RocketMQ 4.
@@ -72,6 +72,7 @@ pub struct ListenError {
 /// A running gateway. It ends when it is dropped.
 pub struct Gateway {
     clients: Arc<Clients>,
+    protection: SharedProtection,
     listeners: JoinSet<()>,
     _finding: JoinSet<()>,
 }
@@ -94,11 +95,17 @@ impl Gateway {
             }
         }
         let nodes = Arc::new(Nodes::default());
-        let clients = Arc::new(Clients::new(nodes.clone(), options.tls));
+        let protection = SharedProtection::new(options.protection);
+        let clients = Arc::new(Clients::new(nodes.clone(), protection.clone()));
         let listeners = ports.into_iter().map(|port| port.serve(clients.clone())).collect();
         let mut finding = JoinSet::new();
-        finding.spawn(find::run(nodes, options.nodes, options.headers, options.silence));
-        Ok(Gateway { clients, listeners, _finding: finding })
+        finding.spawn(find::run(nodes, options.nodes, protection.clone(), options.silence));
+        Ok(Gateway { clients, protection, listeners, _finding: finding })
+    }
+
+    /// Uses another protection for new connections.
+    pub fn protect(&self, protection: Protection) {
+        self.protection.set(protection);
     }
 
     /// Accepts no more connections, and gives clients some time to close theirs.

@@ -23,6 +23,8 @@ pub const READ_BYTES: usize = 16 << 10;
 pub const CLOSE_WAIT: Duration = Duration::from_secs(5);
 /// Time for clients to close their connections when the gateway stops.
 pub const STOP_WAIT: Duration = Duration::from_secs(5);
+/// Interval between looks at the files of certificates and of the secret.
+pub const FILES_LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Minimum time between two equal warnings.
 pub const WARN_EVERY: Duration = Duration::from_secs(10);
 

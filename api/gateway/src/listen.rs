@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use client::tls::ClientTls;
 use greeting::Dialled;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -14,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::link::{Linker, NoNode, dialled};
 use crate::nodes::{Nodes, Protocol};
+use crate::protection::SharedProtection;
 use crate::{ListenError, limits, older, relay};
 
 /// The first byte of every TLS connection.
@@ -42,7 +42,7 @@ impl From<NoNode> for Broken {
 /// The state that all connections of clients share.
 pub struct Clients {
     nodes: Arc<Nodes>,
-    tls: Option<ClientTls>,
+    protection: SharedProtection,
     connections: Arc<Semaphore>,
     /// Counts the bytes of requests that are stored to be repeated.
     stored_bytes: Arc<Semaphore>,
@@ -52,10 +52,10 @@ pub struct Clients {
 
 impl Clients {
     /// No client is connected yet.
-    pub fn new(nodes: Arc<Nodes>, tls: Option<ClientTls>) -> Clients {
+    pub fn new(nodes: Arc<Nodes>, protection: SharedProtection) -> Clients {
         Clients {
             nodes,
-            tls,
+            protection,
             connections: Arc::new(Semaphore::new(limits::CONNECTIONS_MAX)),
             stored_bytes: Arc::new(Semaphore::new(limits::STORED_BYTES_MAX)),
             warned: Mutex::default(),
@@ -85,7 +85,8 @@ impl Clients {
         let is_plain = first != [TLS_HANDSHAKE];
         // Only for this machine: plaintext from the network must not look like TLS to a node that accepts only TLS.
         let is_local = client.peer_addr()?.ip().to_canonical().is_loopback();
-        let tls = self.tls.as_ref().filter(|_| is_plain && is_local);
+        let protection = self.protection.get();
+        let tls = protection.tls.as_ref().filter(|_| is_plain && is_local);
         let dialled = for_routes(client.local_addr()?, protocol);
         let linker = Linker { nodes: &self.nodes, protocol, dialled, tls };
         match protocol {

@@ -40,6 +40,10 @@ pub struct Node {
 struct State {
     /// Its last report; `None` while it does not answer.
     report: Option<Report>,
+    /// Whether a name in `--nodes` has this address now.
+    is_given: bool,
+    /// Whether it has ever reported the cluster that clients get.
+    has_served: bool,
     /// Whether its next report is late.
     is_late: bool,
     /// When it last sent something, to the gateway or to a client.
@@ -62,6 +66,11 @@ impl Node {
     pub fn set_report(&self, report: Option<Report>) {
         let mut state = self.state();
         (state.report, state.is_late) = (report, false);
+    }
+
+    /// Notes whether a name in `--nodes` has this address.
+    pub fn set_given(&self, is_given: bool) {
+        self.state().is_given = is_given;
     }
 
     /// Notes that its report is late. New clients get other nodes until it comes.
@@ -113,8 +122,43 @@ pub struct Nodes(Mutex<Known>);
 #[derive(Debug, Default)]
 struct Known {
     nodes: BTreeMap<SocketAddr, Arc<Node>>,
-    /// The cluster that clients get.
+    /// The cluster that clients get; 0 until a node has reported an id.
     cluster: u64,
+}
+
+impl Known {
+    /// The cluster that `--nodes` now leads to, if clients must change to it.
+    ///
+    /// Only `--nodes` can name another cluster: an address that was learned, or has left the DNS, may lead to the original of a
+    /// restored one. And the address of a lost node may be given to a node of another cluster. So the first cluster stays while it
+    /// answers anywhere, unless all given addresses are new.
+    fn successor(&self, answering: &[(Arc<Node>, Report)]) -> Option<u64> {
+        let is_named = self.nodes.values().any(|node| {
+            let state = node.state();
+            state.is_given && state.has_served
+        });
+        if is_named && answering.iter().any(|(_, report)| report.cluster == self.cluster) {
+            return None;
+        }
+        let eligible = answering.iter().filter(|(node, _)| self.cluster == 0 || node.state().is_given);
+        eligible.map(|(_, report)| report.cluster).find(|cluster| ![0, self.cluster].contains(cluster))
+    }
+
+    /// Gives clients this cluster from now on. Those that are still connected to the last one must leave it.
+    fn change_to(&mut self, cluster: u64) {
+        if std::mem::replace(&mut self.cluster, cluster) == 0 {
+            return;
+        }
+        let mut clients_moved = 0;
+        for node in self.nodes.values() {
+            node.state().has_served = false;
+            clients_moved += node.cut();
+        }
+        tracing::warn!(
+            clients_moved,
+            "--nodes leads to another cluster now: all clients change to it, and their earlier messages stay in the first one"
+        );
+    }
 }
 
 impl Nodes {
@@ -124,8 +168,8 @@ impl Nodes {
 
     /// Adds an address, which does not answer yet.
     pub fn add(&self, address: SocketAddr, name: HostPort) -> Arc<Node> {
-        let state =
-            State { report: None, is_late: false, heard: Instant::now(), cut: CancellationToken::new() };
+        let (heard, cut) = (Instant::now(), CancellationToken::new());
+        let state = State { report: None, is_given: false, has_served: false, is_late: false, heard, cut };
         let node = Arc::new(Node { address, name, clients: AtomicUsize::new(0), state: Mutex::new(state) });
         self.known().nodes.insert(address, node.clone());
         node
@@ -143,18 +187,24 @@ impl Nodes {
     }
 
     /// The nodes of the cluster that answer, with their reports.
-    ///
-    /// The address of a lost node may be given to a node of another cluster, which must get no message. So the cluster changes
-    /// only when none of its nodes answers, as after a restore.
     pub fn answering(&self) -> Vec<(Arc<Node>, Report)> {
         let mut known = self.known();
         let mut all: Vec<_> =
             known.nodes.values().filter_map(|node| Some((node.clone(), node.report()?))).collect();
-        let mut clusters = all.iter().map(|(_, report)| report.cluster).filter(|cluster| *cluster != 0);
-        if !all.is_empty() && !clusters.clone().any(|cluster| cluster == known.cluster) {
-            known.cluster = clusters.next().unwrap_or(0);
+        let note_served = |cluster: u64| {
+            let own = all.iter().filter(|(_, report)| cluster != 0 && report.cluster == cluster);
+            own.for_each(|(node, _)| node.state().has_served = true);
+        };
+        note_served(known.cluster);
+        if let Some(cluster) = known.successor(&all) {
+            known.change_to(cluster);
+            note_served(cluster);
         }
-        all.retain(|(_, report)| report.cluster == known.cluster);
+        // A node reports no id in its first moments, or below the feature level for ids.
+        match all.iter().any(|(_, report)| report.cluster == known.cluster) {
+            true => all.retain(|(_, report)| report.cluster == known.cluster),
+            false => all.retain(|(node, report)| report.cluster == 0 && node.state().is_given),
+        }
         all
     }
 
@@ -205,6 +255,7 @@ mod tests {
         let nodes = Nodes::default();
         let all = [1, 2, 3].map(|port| {
             let node = nodes.add(([127, 0, 0, 1], port).into(), "mq:1".parse().unwrap());
+            node.set_given(true);
             node.set_report(Some(Report { run: port.into(), ..READY }));
             node
         });
@@ -240,5 +291,20 @@ mod tests {
         assert_eq!((chosen(&nodes), nodes.coverage()), (Some(3), (1, 3)));
         third.set_report(None);
         assert_eq!(chosen(&nodes), Some(1));
+    }
+
+    #[test]
+    fn clients_follow_the_given_names_to_a_restored_cluster_and_never_return() {
+        let (nodes, old) = three();
+        let connected = nodes.choose(&Protocol::Grpc, &[]).unwrap();
+        old.iter().for_each(|node| node.set_given(false));
+        assert!(chosen(&nodes).is_some(), "the names lead nowhere for a moment");
+        let restored = nodes.add(([127, 0, 0, 1], 4).into(), "mq:1".parse().unwrap());
+        restored.set_given(true);
+        restored.set_report(Some(Report { cluster: 8, ..READY }));
+        assert_eq!(chosen(&nodes), Some(4));
+        assert!(connected.cut.is_cancelled());
+        restored.set_report(None);
+        assert_eq!(chosen(&nodes), None);
     }
 }

@@ -1,13 +1,14 @@
 //! `ledgermq gateway`
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
 use client::access::HostPort;
 use config::remoting::RemotingSection;
-use gateway::limits::{SILENCE_MAX, SILENCE_MIN};
-use gateway::{Gateway, GatewayOptions, OlderPorts};
+use gateway::limits::{FILES_LOOK_EVERY, SILENCE_MAX, SILENCE_MIN};
+use gateway::{Gateway, GatewayOptions, OlderPorts, Protection};
 use terminal::exit::Failure;
 use terminal::signals::Signals;
 use terminal::target::CredentialArgs;
@@ -56,12 +57,44 @@ fn silence(text: &str) -> Result<Duration, String> {
     }
 }
 
+fn protection(credentials: &CredentialArgs) -> Result<Protection, Failure> {
+    Ok(Protection { headers: credentials.headers()?, tls: credentials.tls_without_certificate()? })
+}
+
+async fn contents(credentials: &CredentialArgs) -> Vec<Option<Vec<u8>>> {
+    futures::future::join_all(credentials.files().map(|file| async move { tokio::fs::read(file).await.ok() }))
+        .await
+}
+
+/// Gives the gateway the files that change. A restart for a new authority would fail the sends of its application.
+async fn follow_files(
+    gateway: &Gateway,
+    credentials: &CredentialArgs,
+    mut read: Vec<Option<Vec<u8>>>,
+) -> Infallible {
+    loop {
+        tokio::time::sleep(FILES_LOOK_EVERY).await;
+        let now = contents(credentials).await;
+        if now == read {
+            continue;
+        }
+        read = now;
+        match protection(credentials) {
+            Ok(protection) => {
+                gateway.protect(protection);
+                tracing::info!("new connections use the changed files");
+            }
+            Err(failure) => tracing::warn!(%failure, "cannot use a changed file: keeping the earlier ones"),
+        }
+    }
+}
+
 impl GatewayArgs {
     pub async fn run(self) -> Result<(), Failure> {
+        let read = contents(&self.credentials).await;
         let options = GatewayOptions {
             older: self.older_ports()?,
-            headers: self.credentials.headers()?,
-            tls: self.credentials.tls_without_certificate()?,
+            protection: protection(&self.credentials)?,
             nodes: self.nodes,
             bind: self.bind,
             silence: self.silence,
@@ -81,7 +114,10 @@ impl GatewayArgs {
                  this machine"
             );
         }
-        let signal = signals.next().await;
+        let signal = tokio::select! {
+            signal = signals.next() => signal,
+            never = follow_files(&gateway, &self.credentials, read) => match never {},
+        };
         tracing::info!(signal, "stopping: waiting for clients to close their connections");
         tokio::select! {
             () = gateway.stop() => tracing::info!("stopped"),

@@ -105,6 +105,11 @@ impl CredentialArgs {
         self.tls(None).map_err(Failure::Usage)
     }
 
+    /// The files that the user and the TLS come from.
+    pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.secret_key_file, &self.tls_ca, &self.tls_cert, &self.tls_key].into_iter().flatten()
+    }
+
     /// Whether the user has a certificate.
     pub(crate) fn has_certificate(&self) -> bool {
         self.tls_cert.is_some()

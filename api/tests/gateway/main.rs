@@ -139,6 +139,56 @@ async fn clients_of_a_protected_cluster_outlive_every_silent_node() {
     assert!(gateway.log().contains("clients_moved"), "{}", gateway.log());
 }
 
+#[test]
+fn a_gateway_takes_a_new_authority_and_ignores_a_broken_file() {
+    let cluster = Cluster::start(true);
+    let (trusted, secret) = (cluster.file("trusted.pem"), cluster.file("admin"));
+    let earlier = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
+    std::fs::write(&trusted, earlier.cert.pem()).expect("written");
+    let gateway = cluster.gateway(&["--tls-ca", &trusted]);
+    cluster.until_seen(0, &gateway);
+    std::fs::copy(cluster.file("node.pem"), &trusted).expect("copied");
+    gateway.logs("new connections use the changed files", 1);
+    std::fs::write(&trusted, "no certificate").expect("written");
+    gateway.logs("cannot use a changed file", 1);
+    let endpoint = format!("localhost:{}", gateway.port);
+    ledgermq(&[
+        "topic",
+        "list",
+        "--endpoint",
+        &endpoint,
+        "--access-key",
+        ADMIN.0,
+        "--secret-key-file",
+        &secret,
+    ])
+    .code(0);
+}
+
+#[test]
+fn a_learned_node_leads_no_client_back_to_the_earlier_cluster() {
+    let mut cluster = Cluster::start(false);
+    let gateway = cluster.gateway(&[]);
+    (0..3).for_each(|node| cluster.until_seen(node, &gateway));
+    let topics = |port: u16| ledgermq(&["topic", "list", "--endpoint", &format!("{LOOPBACK}:{port}")]);
+
+    for node in &mut cluster.nodes {
+        node.end("KILL");
+    }
+    let port = cluster.nodes[0].port;
+    let dev = ["dev", "--bind", &format!("{LOOPBACK}:{port}"), "--data", &cluster.file("later")];
+    let mut later = Process::start(&dev, cluster.file("later.log").into(), port);
+    gateway.logs("--nodes leads to another cluster now", 1);
+    until(|| topics(gateway.port).code == 0, || gateway.log());
+    assert!(!topics(gateway.port).out.contains("orders"));
+
+    later.end("KILL");
+    (1..3).for_each(|node| cluster.nodes[node] = cluster.launch(node));
+    until(|| topics(cluster.nodes[1].port).out.contains("orders"), || cluster.nodes[1].log());
+    let answer = topics(gateway.port);
+    assert!(answer.code != 0, "{answer:?}");
+}
+
 #[tokio::test]
 async fn a_single_node_names_the_dialled_address_unless_it_advertises_one() {
     for advertise in [&[][..], &["--advertise", "mq.example"]] {
