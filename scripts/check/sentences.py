@@ -41,7 +41,7 @@ def unsaid():
     """The codes of known errors whose text does not exist in the sources. Words in a known text may fill a placeholder of the
     source."""
     texts = set()
-    for path in sources("api", "raft"):
+    for path in sources("api", "raft", "proto"):
         if path != ERRORS:
             texts.update(plain(literal) for _, literal in LITERAL.findall(source(path)))
     patterns = []
