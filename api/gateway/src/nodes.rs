@@ -131,11 +131,11 @@ impl Known {
     ///
     /// Only `--nodes` can name another cluster: an address that was learned, or has left the DNS, may lead to the original of a
     /// restored one. And the address of a lost node may be given to a node of another cluster. So the first cluster stays while it
-    /// answers anywhere, unless all given addresses are new.
+    /// answers anywhere, unless all given addresses are new and answer for another one.
     fn successor(&self, answering: &[(Arc<Node>, Report)]) -> Option<u64> {
         let is_named = self.nodes.values().any(|node| {
             let state = node.state();
-            state.is_given && state.has_served
+            state.is_given && (state.has_served || state.report.is_none_or(|report| report.cluster == 0))
         });
         if is_named && answering.iter().any(|(_, report)| report.cluster == self.cluster) {
             return None;
@@ -291,6 +291,18 @@ mod tests {
         assert_eq!((chosen(&nodes), nodes.coverage()), (Some(3), (1, 3)));
         third.set_report(None);
         assert_eq!(chosen(&nodes), Some(1));
+    }
+
+    #[test]
+    fn a_stale_name_gets_no_clients_while_the_other_name_has_a_new_address() {
+        let (nodes, own) = three();
+        assert!(chosen(&nodes).is_some());
+        let [stale, moved] =
+            [4, 5].map(|port| nodes.add(([127, 0, 0, 1], port).into(), "mq:1".parse().unwrap()));
+        stale.set_report(Some(Report { cluster: 8, ..READY }));
+        [stale, moved].iter().for_each(|node| node.set_given(true));
+        own.iter().for_each(|node| node.set_given(false));
+        assert!(matches!(chosen(&nodes), Some(1..=3)));
     }
 
     #[test]

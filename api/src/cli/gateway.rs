@@ -62,8 +62,9 @@ fn protection(credentials: &CredentialArgs) -> Result<Protection, Failure> {
 }
 
 async fn contents(credentials: &CredentialArgs) -> Vec<Option<Vec<u8>>> {
-    futures::future::join_all(credentials.files().map(|file| async move { tokio::fs::read(file).await.ok() }))
-        .await
+    // A pipe can be read only once.
+    let files = credentials.files().filter(|file| file.is_file());
+    futures::future::join_all(files.map(|file| async move { tokio::fs::read(file).await.ok() })).await
 }
 
 /// Gives the gateway the files that change. A restart for a new authority would fail the sends of its application.
