@@ -12,7 +12,8 @@ use crate::boot::log_writer::LogWriter;
 
 /// The default filter of a node. Without it, openraft logs each failed heartbeat to a dead peer; the node logs the
 /// important events itself.
-const NODE_FILTER: &str = "info,openraft=error";
+/// rustls warns of each connection of a Node.js client that dials an IP address.
+const NODE_FILTER: &str = "info,openraft=error,rustls=error";
 
 /// Puts these options behind `--output` in the help.
 const AFTER_OUTPUT: usize = 900;
@@ -47,7 +48,7 @@ fn with_all_crates(filter: &str) -> String {
 /// `--log`, `--log-format`
 #[derive(Debug, Args)]
 pub struct LogArgs {
-    /// Log filter, such as `info`, `debug` or `raft=debug,info` [default: warn; for nodes info,openraft=error]
+    /// Log filter, such as `info`, `debug` or `raft=debug,info` [default: warn; for nodes info,openraft=error,rustls=error]
     #[arg(
         long,
         global = true,
@@ -95,7 +96,7 @@ fn keep(reload: impl Fn(EnvFilter) -> Result<(), String> + Send + Sync + 'static
 /// # Errors
 /// The reason, if this process has not installed a log.
 pub fn change_level(level: &str) -> Result<(), String> {
-    let filter = format!("{level},openraft=error,h2=warn,hyper=warn,tower=warn,rustls=warn,tonic=warn");
+    let filter = format!("{level},openraft=error,h2=warn,hyper=warn,tower=warn,rustls=error,tonic=warn");
     let filter = EnvFilter::try_new(filter).map_err(|error| error.to_string())?;
     RELOAD.get().ok_or("this process has not installed a log")?(filter)
 }
