@@ -44,6 +44,9 @@ TAKEN_BACK = (
 SENT_AWAY = ("GOAWAY received", "GOAWAY shut down transport. HTTP/2 error code: NO_ERROR")
 # Neighbours serve the port of a dead node. Within this time after the node answers again, they send its clients back.
 SENT_BACK_NS = 2_000_000_000
+# The error of the Node.js client for a TLS handshake that did not end, and the time that a stopping node waits for one.
+HANDSHAKE_CUT = "disconnected before secure TLS connection was established"
+HANDSHAKE_WAIT_NS = 1_000_000_000
 # The lease that every client requests, and the broker's error for an acknowledgement after its end.
 LEASE_NS = 15_000_000_000
 LEASE_IS_OVER = "the lease is over"
@@ -149,6 +152,12 @@ def sent_away(event, kills, restarts):
         event["start_ns"] <= until_ns and event["end_ns"] >= from_ns for from_ns, until_ns in times)
 
 
+def connected_too_slowly(event, restarts):
+    """Whether a client needed more time for its TLS handshake than a stopping node waits, as without a free core."""
+    is_slow = HANDSHAKE_CUT in (event.get("error") or "") and event["end_ns"] - event["start_ns"] >= HANDSHAKE_WAIT_NS
+    return is_slow and any(event["start_ns"] <= restart.until_ns and event["end_ns"] >= restart.from_ns for restart in restarts)
+
+
 def came_late(event, events):
     """Whether a simple consumer acknowledged a message after its lease, which happens on a machine without a free core.
 
@@ -195,7 +204,7 @@ def polls_succeeded(events, kills, restarts):
     windows = noticed(polls, kills)
     for event in polls:
         if not (event.get("ok", True) or met_a_kill(event, windows) or taken_back(event, restarts)
-                or sent_away(event, kills, restarts) or came_late(event, events)):
+                or sent_away(event, kills, restarts) or connected_too_slowly(event, restarts) or came_late(event, events)):
             yield (f"{event['op']} of {event['stream']} failed away from any kill, from {event['start_ns']} "
                    f"to {event['end_ns']}: {event['error']}")
 

@@ -161,6 +161,14 @@ class Planted(unittest.TestCase):
             self.assertEqual(self.found(never_retries=True), {check})
             event.update(was)
 
+    def test_a_stopping_node_may_cut_only_a_slow_handshake(self):
+        ack = self.find("ack")
+        ack.update(ok=False, error=f"socket {checks.HANDSHAKE_CUT}", start_ns=1610 * MS, end_ns=1640 * MS)
+        self.assertEqual(self.found(), {"polls succeeded"})
+        ack.update(end_ns=2610 * MS)
+        self.assertTrue(checks.connected_too_slowly(ack, RESTARTS))
+        self.assertFalse(checks.connected_too_slowly(ack, []))
+
     def test_a_poll_may_be_sent_away_when_a_dead_node_is_back(self):
         up_ms = KILLS[-1].up_ns // MS
         ack = self.find("ack")

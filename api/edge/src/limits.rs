@@ -47,8 +47,9 @@ pub const READY_CONNECTIONS_MAX: usize = 256;
 pub const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Time for calls in flight to finish after a shutdown begins.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(8);
-/// Time for connections accepted just before a shutdown to send something.
-pub const CLOSING_GRACE: Duration = Duration::from_millis(20);
+/// Time for connections accepted just before a shutdown to send something, and to finish their TLS handshake. That takes round
+/// trips, and a client fails its call if the handshake is cut.
+pub const CLOSING_GRACE: Duration = Duration::from_secs(1);
 /// Maximum time in which a dead neighbour may still be listed as alive.
 pub const DEATH_NOTICED_WITHIN: Duration = Duration::from_secs(1);
 /// Maximum time from a node's first message to its peers until its client port listens.

@@ -1,6 +1,7 @@
 //! TLS and plaintext on one port, health checks and reflection, and faulty clients.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::pem::PemObject;
@@ -19,7 +20,7 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
 use crate::support::*;
 
-async fn tls_channel(server: &Server) -> Channel {
+fn connector(server: &Server) -> TlsConnector {
     let cert = server.data.path().join("tls/self-signed.cert.pem");
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(cert).expect("the certificate")).expect("a root");
@@ -30,8 +31,11 @@ async fn tls_channel(server: &Server) -> Channel {
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
-    let connector = TlsConnector::from(Arc::new(config));
-    let address = server.address;
+    TlsConnector::from(Arc::new(config))
+}
+
+async fn tls_channel(server: &Server) -> Channel {
+    let (connector, address) = (connector(server), server.address);
     let connect = tower::service_fn(move |_: tonic::codegen::http::Uri| {
         let connector = connector.clone();
         async move {
@@ -66,6 +70,21 @@ async fn a_port_that_speaks_tls_only_does_not_answer_plaintext() {
     assert!(refused.is_err(), "{refused:?}");
     let secret = Client::over(tls_channel(&server).await, "secret");
     secret.send(message("demo", "over TLS")).await;
+}
+
+#[tokio::test]
+async fn a_shutdown_waits_for_the_handshake_of_a_distant_client() {
+    let mut server = Server::start().await;
+    let (connector, stream) = (connector(&server), TcpStream::connect(server.address).await.unwrap());
+    // The server has accepted that connection when it has answered on a later one.
+    server.client("c1").await.send(message("demo", "x")).await;
+    let stopped = Instant::now();
+    server.stop.take().unwrap().send(()).unwrap();
+    let round_trip = Duration::from_millis(200);
+    tokio::time::sleep(round_trip).await;
+    let secured = connector.connect(ServerName::try_from("localhost").unwrap(), stream).await;
+    // On a very busy machine this client is slower than the second that it has.
+    assert!(secured.is_ok() || stopped.elapsed() >= Duration::from_secs(1), "{secured:?}");
 }
 
 #[tokio::test]
