@@ -44,8 +44,11 @@ TAKEN_BACK = (
 SENT_AWAY = ("GOAWAY received", "GOAWAY shut down transport. HTTP/2 error code: NO_ERROR")
 # Neighbours serve the port of a dead node. Within this time after the node answers again, they send its clients back.
 SENT_BACK_NS = 2_000_000_000
-# The error of the Node.js client for a TLS handshake that did not end, and the time that a stopping node waits for one.
-HANDSHAKE_CUT = "disconnected before secure TLS connection was established"
+# The error of the Node.js client after a handshake was cut. gRPC then fails the calls on that channel, without sending them, until it
+# connects again: after a second, with a random fifth more.
+NOT_CONNECTED = "No connection established"
+BACKOFF_NS = 1_200_000_000
+# The time that a stopping node waits for a handshake.
 HANDSHAKE_WAIT_NS = 1_000_000_000
 # The lease that every client requests, and the broker's error for an acknowledgement after its end.
 LEASE_NS = 15_000_000_000
@@ -154,8 +157,14 @@ def sent_away(event, kills, restarts):
 
 def connected_too_slowly(event, restarts):
     """Whether a client needed more time for its TLS handshake than a stopping node waits, as without a free core."""
-    is_slow = HANDSHAKE_CUT in (event.get("error") or "") and event["end_ns"] - event["start_ns"] >= HANDSHAKE_WAIT_NS
+    is_slow = NOT_CONNECTED in (event.get("error") or "") and event["end_ns"] - event["start_ns"] >= HANDSHAKE_WAIT_NS
     return is_slow and any(event["start_ns"] <= restart.until_ns and event["end_ns"] >= restart.from_ns for restart in restarts)
+
+
+def not_connected_after(event, cut):
+    """Whether a call is one of those whose handshake a fault has `cut`, or failed in its client's pause after one."""
+    return NOT_CONNECTED in (event.get("error") or "") and any(
+        first["stream"] == event["stream"] and first["start_ns"] <= event["start_ns"] <= first["end_ns"] + BACKOFF_NS for first in cut)
 
 
 def came_late(event, events):
@@ -202,11 +211,20 @@ def polls_succeeded(events, kills, restarts):
     """Receives and acks of simple consumers fail only if their connection ends, or after the lease: no client retries them."""
     polls = of(events, "receive") + of(events, "ack")
     windows = noticed(polls, kills)
-    for event in polls:
-        if not (event.get("ok", True) or met_a_kill(event, windows) or taken_back(event, restarts)
-                or sent_away(event, kills, restarts) or connected_too_slowly(event, restarts) or came_late(event, events)):
+    failed = [event for event in polls if not event.get("ok", True)]
+    cut = [event for event in failed
+           if NOT_CONNECTED in (event.get("error") or "") and met_a_kill(event, windows) or connected_too_slowly(event, restarts)]
+    for event in failed:
+        if not (met_a_kill(event, windows) or taken_back(event, restarts) or sent_away(event, kills, restarts)
+                or not_connected_after(event, cut) or came_late(event, events)):
             yield (f"{event['op']} of {event['stream']} failed away from any kill, from {event['start_ns']} "
                    f"to {event['end_ns']}: {event['error']}")
+
+
+def silent_consumers(events, streams, since_ns):
+    """The consumers that have not got or acknowledged any message since this time."""
+    working = (event for event in of(events, "deliver") + of(events, "ack") if event.get("ok", True))
+    return set(streams) - {event["stream"] for event in working if event["start_ns"] >= since_ns}
 
 
 def acked_is_delivered(events):

@@ -134,15 +134,16 @@ class Cluster(launcher.Cluster):
     def restart(self, node, environment=None):
         self.run("local", "restart", node["name"], "--data", self.data, timeout=60, environment=environment)
 
-    def rolling_restart(self, status):
+    def rolling_restart(self, status, between=lambda: None):
         """Stops every node with SIGTERM, as in an upgrade, and starts it again. Like Kubernetes it begins with the last node,
-        and waits until the cluster is healthy before the next one. Returns the restarts."""
+        and waits until the cluster is healthy before the next one, and for `between`. Returns the restarts."""
         restarts = []
         for node in reversed(status["nodes"]):
             from_ns = time.time_ns()
             self.restart(node)
             self.settle()
             restarts.append(Restart(node["name"], from_ns, time.time_ns()))
+            between()
         return restarts
 
     def fail_over(self, status, down_seconds):

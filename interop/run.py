@@ -106,6 +106,12 @@ def run_language(language, cluster, work, options, slow, user):
         wait_until(lambda: is_ready(programs[-1]), 30 * slow)
         return programs[-1]
 
+    def until_recovered():
+        # The Node.js client needs seconds for the TLS handshakes of nine consumers. The next fault must not cut them.
+        since_ns = time.time_ns()
+        time.sleep(BETWEEN_KILLS_SECONDS)
+        wait_until(lambda: not checks.silent_consumers(consumers.events(), consuming, since_ns), 2 * slow)
+
     try:
         consumers = start("consumers", consuming)
         producers = start("producers", producing)
@@ -113,14 +119,14 @@ def run_language(language, cluster, work, options, slow, user):
         status = cluster.settle()
         say(f"{language.name}: {len(producing)} producers and {len(consuming)} consumers run")
         for number in range(options.kills):
-            time.sleep(BETWEEN_KILLS_SECONDS)
+            until_recovered()
             kill, status = cluster.fail_over(status, DOWN_SECONDS)
             kills.append(kill)
             gap = max(checks.gaps_ms(producers.events(), [kill])[0].values(), default=float("nan"))
             say(f"{language.name}: kill {number + 1} of {options.kills}: {kill.node}, longest gap {gap:.0f} ms")
         for _ in range(options.rolling_restarts):
-            time.sleep(BETWEEN_KILLS_SECONDS)
-            restarts += cluster.rolling_restart(status)
+            until_recovered()
+            restarts += cluster.rolling_restart(status, until_recovered)
             names = ", ".join(restart.node for restart in restarts)
             say(f"{language.name}: restarted {names}")
         time.sleep(BETWEEN_KILLS_SECONDS)

@@ -163,11 +163,15 @@ class Planted(unittest.TestCase):
 
     def test_a_stopping_node_may_cut_only_a_slow_handshake(self):
         ack = self.find("ack")
-        ack.update(ok=False, error=f"socket {checks.HANDSHAKE_CUT}", start_ns=1610 * MS, end_ns=1640 * MS)
+        ack.update(ok=False, error=checks.NOT_CONNECTED, start_ns=1610 * MS, end_ns=1640 * MS)
         self.assertEqual(self.found(), {"polls succeeded"})
         ack.update(end_ns=2610 * MS)
-        self.assertTrue(checks.connected_too_slowly(ack, RESTARTS))
-        self.assertFalse(checks.connected_too_slowly(ack, []))
+        self.assertEqual(self.found(), set())
+        following = dict(ack, start_ns=3000 * MS, end_ns=3001 * MS)
+        self.events.append(following)
+        self.assertEqual(self.found(), set())
+        following.update(start_ns=4000 * MS, end_ns=4001 * MS)
+        self.assertEqual(self.found(), {"polls succeeded"})
 
     def test_a_poll_may_be_sent_away_when_a_dead_node_is_back(self):
         up_ms = KILLS[-1].up_ns // MS
@@ -177,6 +181,10 @@ class Planted(unittest.TestCase):
         self.assertEqual(self.found(), set())
         ack.update(start_ns=(up_ms + 9_000) * MS, end_ns=(up_ms + 9_001) * MS)
         self.assertEqual(self.found(), {"polls succeeded"})
+
+    def test_a_consumer_is_silent_until_it_gets_a_message(self):
+        self.assertEqual(checks.silent_consumers(self.events, [PUSH], 0), set())
+        self.assertEqual(checks.silent_consumers(self.events, [PUSH], 10**18), {PUSH})
 
     def test_a_lost_message(self):
         self.events.remove(self.find("deliver", "x-sync-normal-7", PUSH))
