@@ -44,12 +44,10 @@ TAKEN_BACK = (
 SENT_AWAY = ("GOAWAY received", "GOAWAY shut down transport. HTTP/2 error code: NO_ERROR")
 # Neighbours serve the port of a dead node. Within this time after the node answers again, they send its clients back.
 SENT_BACK_NS = 2_000_000_000
-# The error of the Node.js client after a handshake was cut. gRPC then fails the calls on that channel, without sending them, until it
-# connects again: after a second, with a random fifth more.
+# The error of the Node.js client if a node has ended a connection that was just opening. gRPC then fails the calls on that
+# channel, without sending them, until it connects again: after a second, with a random fifth more.
 NOT_CONNECTED = "No connection established"
 BACKOFF_NS = 1_200_000_000
-# The time that a stopping node waits for a handshake.
-HANDSHAKE_WAIT_NS = 1_000_000_000
 # The lease that every client requests, and the broker's error for an acknowledgement after its end.
 LEASE_NS = 15_000_000_000
 LEASE_IS_OVER = "the lease is over"
@@ -155,12 +153,6 @@ def sent_away(event, kills, restarts):
         event["start_ns"] <= until_ns and event["end_ns"] >= from_ns for from_ns, until_ns in times)
 
 
-def connected_too_slowly(event, restarts):
-    """Whether a client needed more time for its TLS handshake than a stopping node waits, as without a free core."""
-    is_slow = NOT_CONNECTED in (event.get("error") or "") and event["end_ns"] - event["start_ns"] >= HANDSHAKE_WAIT_NS
-    return is_slow and any(event["start_ns"] <= restart.until_ns and event["end_ns"] >= restart.from_ns for restart in restarts)
-
-
 def not_connected_after(event, cut):
     """Whether a call is one of those whose handshake a fault has `cut`, or failed in its client's pause after one."""
     return NOT_CONNECTED in (event.get("error") or "") and any(
@@ -212,8 +204,8 @@ def polls_succeeded(events, kills, restarts):
     polls = of(events, "receive") + of(events, "ack")
     windows = noticed(polls, kills)
     failed = [event for event in polls if not event.get("ok", True)]
-    cut = [event for event in failed
-           if NOT_CONNECTED in (event.get("error") or "") and met_a_kill(event, windows) or connected_too_slowly(event, restarts)]
+    faults = windows + [(restart.from_ns, restart.until_ns) for restart in restarts]
+    cut = [event for event in failed if NOT_CONNECTED in (event.get("error") or "") and met_a_kill(event, faults)]
     for event in failed:
         if not (met_a_kill(event, windows) or taken_back(event, restarts) or sent_away(event, kills, restarts)
                 or not_connected_after(event, cut) or came_late(event, events)):

@@ -161,11 +161,11 @@ class Planted(unittest.TestCase):
             self.assertEqual(self.found(never_retries=True), {check})
             event.update(was)
 
-    def test_a_stopping_node_may_cut_only_a_slow_handshake(self):
+    def test_a_connection_may_fail_to_open_only_in_a_fault(self):
         ack = self.find("ack")
-        ack.update(ok=False, error=checks.NOT_CONNECTED, start_ns=1610 * MS, end_ns=1640 * MS)
+        ack.update(ok=False, error=checks.NOT_CONNECTED, start_ns=1200 * MS, end_ns=1201 * MS)
         self.assertEqual(self.found(), {"polls succeeded"})
-        ack.update(end_ns=2610 * MS)
+        ack.update(start_ns=1610 * MS, end_ns=2610 * MS)
         self.assertEqual(self.found(), set())
         following = dict(ack, start_ns=3000 * MS, end_ns=3001 * MS)
         self.events.append(following)
