@@ -44,9 +44,9 @@ TAKEN_BACK = (
 SENT_AWAY = ("GOAWAY received", "GOAWAY shut down transport. HTTP/2 error code: NO_ERROR")
 # Neighbours serve the port of a dead node. Within this time after the node answers again, they send its clients back.
 SENT_BACK_NS = 2_000_000_000
-# The error of the Node.js client if a node has ended a connection that was just opening. gRPC then fails the calls on that
-# channel, without sending them, until it connects again: after a second, with a random fifth more.
-NOT_CONNECTED = "No connection established"
+# The errors of Node.js, Python, Go and Java if a node has ended a connection that was just opening. gRPC then fails the calls on
+# that channel, without sending them, until it connects again: after a second, with a random fifth more.
+NOT_CONNECTED = ("No connection established", "Handshake read failed", "authentication handshake failed", "protocol negotiation")
 BACKOFF_NS = 1_200_000_000
 # The lease that every client requests, and the broker's error for an acknowledgement after its end.
 LEASE_NS = 15_000_000_000
@@ -153,9 +153,13 @@ def sent_away(event, kills, restarts):
         event["start_ns"] <= until_ns and event["end_ns"] >= from_ns for from_ns, until_ns in times)
 
 
+def is_not_connected(event):
+    return any(words in (event.get("error") or "") for words in NOT_CONNECTED)
+
+
 def not_connected_after(event, cut):
     """Whether a call is one of those whose handshake a fault has `cut`, or failed in its client's pause after one."""
-    return NOT_CONNECTED in (event.get("error") or "") and any(
+    return is_not_connected(event) and any(
         first["stream"] == event["stream"] and first["start_ns"] <= event["start_ns"] <= first["end_ns"] + BACKOFF_NS for first in cut)
 
 
@@ -204,8 +208,10 @@ def polls_succeeded(events, kills, restarts):
     polls = of(events, "receive") + of(events, "ack")
     windows = noticed(polls, kills)
     failed = [event for event in polls if not event.get("ok", True)]
-    faults = windows + [(restart.from_ns, restart.until_ns) for restart in restarts]
-    cut = [event for event in failed if NOT_CONNECTED in (event.get("error") or "") and met_a_kill(event, faults)]
+    # A client can connect again so fast that the dying process accepts it. That attempt belongs to no call.
+    faults = [(at_ns, known_ns + BACKOFF_NS) for at_ns, known_ns in windows]
+    faults += [(restart.from_ns, restart.until_ns) for restart in restarts]
+    cut = [event for event in failed if is_not_connected(event) and met_a_kill(event, faults)]
     for event in failed:
         if not (met_a_kill(event, windows) or taken_back(event, restarts) or sent_away(event, kills, restarts)
                 or not_connected_after(event, cut) or came_late(event, events)):

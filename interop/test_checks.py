@@ -162,15 +162,13 @@ class Planted(unittest.TestCase):
             event.update(was)
 
     def test_a_connection_may_fail_to_open_only_in_a_fault(self):
-        ack = self.find("ack")
-        ack.update(ok=False, error=checks.NOT_CONNECTED, start_ns=1200 * MS, end_ns=1201 * MS)
+        ack, kill_ns = self.find("ack"), KILLS[-1].at_ns
+        error = "failed to connect to all addresses; last error: Handshake read failed (recvmsg:Connection reset by peer (104))"
+        ack.update(ok=False, error=error, start_ns=kill_ns + 176 * MS, end_ns=kill_ns + 277 * MS)
+        self.assertEqual(self.found(), set())
+        ack.update(start_ns=kill_ns + 9_000 * MS, end_ns=kill_ns + 9_001 * MS)
         self.assertEqual(self.found(), {"polls succeeded"})
-        ack.update(start_ns=1610 * MS, end_ns=2610 * MS)
-        self.assertEqual(self.found(), set())
-        following = dict(ack, start_ns=3000 * MS, end_ns=3001 * MS)
-        self.events.append(following)
-        self.assertEqual(self.found(), set())
-        following.update(start_ns=4000 * MS, end_ns=4001 * MS)
+        ack.update(error="failed to connect: Connection refused", start_ns=kill_ns + 400 * MS, end_ns=kill_ns + 401 * MS)
         self.assertEqual(self.found(), {"polls succeeded"})
 
     def test_a_poll_may_be_sent_away_when_a_dead_node_is_back(self):
