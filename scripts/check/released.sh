@@ -34,10 +34,12 @@ scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
 # The stored data names fixed ports from the range that Linux assigns to outgoing connections: a connection that ended within the
-# last minute can hold one of them. A network of its own has no such connections.
+# last minute can hold one of them. So the checks get a network of their own, whose outgoing connections use higher ports.
 if [ -z "${LEDGERMQ_OWN_NETWORK:-}" ] && unshare --net ip link set lo up 2>/dev/null; then
   export LEDGERMQ_OWN_NETWORK=yes
-  unshare --net bash -euo pipefail -c 'ip link set lo up; exec scripts/check/released.sh "$1"' in-own-network "$LEDGERMQ_BIN"
+  unshare --net bash -euo pipefail -c 'ip link set lo up
+    echo 52000 60999 >/proc/sys/net/ipv4/ip_local_port_range || true
+    exec scripts/check/released.sh "$1"' in-own-network "$LEDGERMQ_BIN"
   exit
 fi
 
