@@ -9,11 +9,7 @@ use store::record::MessageRecord;
 fuzz_target!(|data: &[u8]| {
     let bytes = Bytes::copy_from_slice(data);
     if let Ok(header) = FrameHeader::decode(data) {
-        assert_eq!(
-            header.encode()[..],
-            data[..header.encode().len()],
-            "a header that is read is what was written"
-        );
+        assert_eq!(header.encode()[..], data[..header.encode().len()], "a header that is read is what was written");
     }
     if let Ok(frame) = Frame::decode(bytes.clone()) {
         assert_eq!(frame.to_wire(), bytes, "a frame that is read is what was written");

@@ -15,10 +15,10 @@ mod waiting;
 mod witness;
 
 use libfuzzer_sys::fuzz_target;
-use machine::StateMachine;
-use machine::hash::hash64;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use machine::hash::hash64;
+use machine::StateMachine;
 use store::tables::MemoryTables;
 
 use rig::Rig;

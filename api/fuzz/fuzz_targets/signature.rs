@@ -8,16 +8,16 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
+use edge::access::authorizer::{AccessControl, Authorizer};
 use credentials::secrets_key::SecretsKey;
 use credentials::signature::{AUTHORIZATION, DATE_TIME, Signature, key, sign};
-use edge::access::authorizer::{AccessControl, Authorizer};
 use edge::check::name;
 use edge::convert::status::Fault;
 use edge::fuzzing::Calling;
 use libfuzzer_sys::fuzz_target;
+use proto::v2::SendMessageRequest;
 use machine::access::{Role, User};
 use machine::catalog::Catalog;
-use proto::v2::SendMessageRequest;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 
@@ -80,13 +80,7 @@ impl Reading {
 
 /// Whether the gate lets in who sends these headers over this connection, where there is this one user now: whatever the
 /// connection proved before, it is what a new one would be told.
-fn is_known(
-    gate: &Authorizer,
-    calling: &Calling,
-    user: &User,
-    authorization: &[u8],
-    date_time: &[u8],
-) -> bool {
+fn is_known(gate: &Authorizer, calling: &Calling, user: &User, authorization: &[u8], date_time: &[u8]) -> bool {
     let users = BTreeMap::from([(user.name.clone(), user.clone())]);
     let catalog = Catalog { users: Arc::new(users), ..Catalog::default() };
     let mut headers = HeaderMap::new();

@@ -3,8 +3,8 @@
 
 use edge::delivery::filter;
 use libfuzzer_sys::fuzz_target;
-use machine::filter::SqlFilter;
 use proto::v2::{FilterExpression, FilterType};
+use machine::filter::SqlFilter;
 use store::record::MessageRecord;
 
 fuzz_target!(|data: &[u8]| {
