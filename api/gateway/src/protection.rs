@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use client::access::Headers;
 use client::tls::ClientTls;
 
-/// What the gateway needs for a protected cluster.
+/// The credentials and TLS settings for connections to the nodes.
 #[derive(Clone, Debug)]
 pub struct Protection {
     /// Credentials and TLS, only for the list of nodes.

@@ -1,4 +1,4 @@
-//! What proves who a node or a user is: keys, certificates, secrets and signatures, and the files that contain them.
+//! Reads and checks the credentials of nodes and users: keys, certificates, secrets and signatures.
 
 pub mod certificate;
 pub mod pem;

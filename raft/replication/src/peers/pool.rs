@@ -198,7 +198,7 @@ impl PeerPool {
         }
     }
 
-    /// Resolves when any peer is heard after a pause. Steady traffic wakes nobody.
+    /// Resolves when any peer sends or answers an append after `AT_REST_AFTER` without one. Under load it does not resolve.
     pub(super) fn heard_at_rest(&self) -> Notified<'_> {
         self.heard_at_rest.notified()
     }
