@@ -4,16 +4,16 @@ use edge::convert::status::Fault;
 use machine::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
 use proto::admin;
 
-use super::settings::{wire_retry, wire_topic_settings};
+use super::settings::wire_retry;
 
 pub(super) fn wire_topic(topic: &Topic) -> admin::Topic {
     admin::Topic {
         name: topic.name.clone(),
         id: topic.id.0,
-        r#type: wire_type(topic.kind) as i32,
+        r#type: topic.kind as i32,
         queues: topic.queues.len() as u32,
         created_unix_ms: topic.created_ms as i64,
-        settings: Some(wire_topic_settings(&topic.settings)),
+        settings: Some(machine::convert_topic_settings!(topic.settings.clone() => admin::TopicSettings)),
         ordered_queues: topic.ordered().len() as u32,
         spreading: topic.mapping.spreading.map(|step| admin::Spreading {
             from: step.from,
@@ -23,18 +23,6 @@ pub(super) fn wire_topic(topic: &Topic) -> admin::Topic {
         }),
         spread_steps: topic.mapping.steps.len() as u32,
         spread_given_up: topic.mapping.given_up.as_ref().map(|it| it.why.clone()).unwrap_or_default(),
-    }
-}
-
-fn wire_type(kind: TopicType) -> admin::TopicType {
-    match kind {
-        TopicType::Normal => admin::TopicType::Normal,
-        TopicType::Fifo => admin::TopicType::Fifo,
-        TopicType::Delay => admin::TopicType::Delay,
-        TopicType::Transaction => admin::TopicType::Transaction,
-        TopicType::Priority => admin::TopicType::Priority,
-        TopicType::Lite => admin::TopicType::Lite,
-        TopicType::Mixed => admin::TopicType::Mixed,
     }
 }
 
@@ -98,7 +86,7 @@ mod tests {
     fn types_and_starts_read_back() {
         let kinds = [TopicType::Normal, TopicType::Fifo, TopicType::Delay, TopicType::Transaction];
         for kind in kinds.into_iter().chain([TopicType::Priority, TopicType::Lite, TopicType::Mixed]) {
-            assert_eq!(topic_type(wire_type(kind) as i32), Ok(Some(kind)));
+            assert_eq!(topic_type(kind as i32), Ok(Some(kind)));
         }
         assert_eq!(topic_type(0), Ok(None));
         assert!(topic_type(99).is_err());

@@ -7,23 +7,6 @@ use proto::admin;
 
 use crate::limits::{DEDUP_WINDOW_MIN, LITE_IDLE_MIN};
 
-pub(super) fn wire_topic_settings(settings: &TopicSettings) -> admin::TopicSettings {
-    admin::TopicSettings {
-        retention_ms: settings.retention_ms,
-        retention_bytes: settings.retention_bytes,
-        ttl_ms: settings.ttl_ms,
-        max_messages_per_s: settings.max_messages_per_s,
-        max_bytes_per_s: settings.max_bytes_per_s,
-        dedup_window_ms: settings.dedup_window_ms,
-        dedup_property: settings.dedup_property.clone(),
-        lite_idle_ms: settings.lite_idle_ms,
-        compact: settings.compact,
-        compact_after_ms: settings.compact_after_ms,
-        deletes_kept_ms: settings.deletes_kept_ms,
-        tier: settings.tier,
-    }
-}
-
 /// Checks and converts the requested settings. Open ones are `None`.
 pub(super) fn topic_settings(wire: Option<admin::TopicSettings>) -> Result<TopicSettings, Fault> {
     let wire = wire.unwrap_or_default();
@@ -46,20 +29,7 @@ pub(super) fn topic_settings(wire: Option<admin::TopicSettings>) -> Result<Topic
             LITE_IDLE_MIN.as_secs()
         )));
     }
-    Ok(TopicSettings {
-        retention_ms: wire.retention_ms,
-        retention_bytes: wire.retention_bytes,
-        ttl_ms: wire.ttl_ms,
-        max_messages_per_s: wire.max_messages_per_s,
-        max_bytes_per_s: wire.max_bytes_per_s,
-        dedup_window_ms: wire.dedup_window_ms,
-        dedup_property: wire.dedup_property,
-        lite_idle_ms: wire.lite_idle_ms,
-        compact: wire.compact,
-        compact_after_ms: wire.compact_after_ms,
-        deletes_kept_ms: wire.deletes_kept_ms,
-        tier: wire.tier,
-    })
+    Ok(machine::convert_topic_settings!(wire => TopicSettings))
 }
 
 pub(super) fn wire_retry(policy: &RetryPolicy) -> admin::RetryPolicy {

@@ -13,24 +13,24 @@ use crate::settings::{GroupSettings, TopicSettings};
 /// A consumer group's topic of dead letters has this prefix and the name of the group.
 pub const DEAD_LETTERS_PREFIX: &str = "%DLQ%";
 
-/// Which messages a topic accepts.
+/// Which messages a topic accepts. Rows have the names; the numbers are those of the admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TopicType {
     /// Messages without order.
-    Normal,
+    Normal = 1,
     /// Messages with a message group, delivered in order within it.
-    Fifo,
+    Fifo = 2,
     /// Delayed messages.
-    Delay,
+    Delay = 3,
     /// Half messages that a transaction commits.
-    Transaction,
+    Transaction = 4,
     /// Messages with a priority.
-    Priority,
+    Priority = 5,
     /// Messages of lite topics.
-    Lite,
+    Lite = 6,
     /// Normal, fifo, delay and transaction messages.
-    Mixed,
+    Mixed = 7,
 }
 
 /// A topic in the catalog.

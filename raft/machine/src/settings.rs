@@ -17,49 +17,64 @@ pub const RETRY_LEVELS_MS: [u64; 18] = [
 /// How long a delete marker of a compacted topic stays by default, in milliseconds.
 pub const DELETES_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// Settings of a topic. In a change, `None` keeps a setting, and 0 or an empty text unsets it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct TopicSettings {
+/// Declares [`TopicSettings`], and all code that names each setting.
+macro_rules! topic_settings {
+    ($($(#[$doc:meta])* $name:ident: $value:ty,)*) => {
+        /// Settings of a topic. In a change, `None` keeps a setting, and 0 or an empty text unsets it.
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default)]
+        pub struct TopicSettings {
+            $($(#[$doc])* #[serde(skip_serializing_if = "Option::is_none")] pub $name: Option<$value>,)*
+        }
+
+        impl TopicSettings {
+            /// Applies a change.
+            pub fn change(&mut self, change: TopicSettings) {
+                $(set(&mut self.$name, change.$name);)*
+            }
+        }
+
+        /// Converts between [`TopicSettings`] and the message of the admin API, which this crate does not know. A setting
+        /// that only one of them has does not compile.
+        #[macro_export]
+        macro_rules! convert_topic_settings {
+            ($settings:expr => $to:path) => {{
+                let settings = $settings;
+                $to { $($name: settings.$name,)* }
+            }};
+        }
+    };
+}
+
+// Add new settings at the end: rows have their fields in this order, and replicas compare the bytes.
+topic_settings! {
     /// Retention can delete older messages. In milliseconds of log time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retention_ms: Option<u64>,
+    retention_ms: u64,
     /// Retention can delete the oldest messages while the topic has more bytes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retention_bytes: Option<u64>,
+    retention_bytes: u64,
     /// Time to live: an older message is not delivered. In milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ttl_ms: Option<u64>,
+    ttl_ms: u64,
     /// Maximum messages sent in a second, over the whole cluster.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_messages_per_s: Option<u32>,
+    max_messages_per_s: u32,
     /// Maximum bytes of bodies sent in a second, over the whole cluster.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_bytes_per_s: Option<u64>,
+    max_bytes_per_s: u64,
     /// Deduplication window, in milliseconds; at most [`crate::limits::DEDUP_WINDOW_MS`].
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub dedup_window_ms: Option<u64>,
+    dedup_window_ms: u64,
     /// The property that identifies a message for deduplication, instead of the message id.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub dedup_property: Option<String>,
+    dedup_property: String,
     /// A lite topic is deleted after this time without a new message, read or not. In milliseconds of log time. If
     /// unset, it is deleted when it has no messages.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lite_idle_ms: Option<u64>,
+    lite_idle_ms: u64,
     /// Compaction: the newest message of each key stays for ever, and the others are deleted. Cannot be changed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub compact: Option<bool>,
+    compact: bool,
     /// Compaction deletes no message that is younger than this. In milliseconds of log time. Unset: 0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub compact_after_ms: Option<u64>,
+    compact_after_ms: u64,
     /// A delete marker stays at least this long after it is the only message of its key. In milliseconds of log time.
     /// Unset: [`DELETES_KEPT_MS`].
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub deletes_kept_ms: Option<u64>,
+    deletes_kept_ms: u64,
     /// Old messages are in an object store, and not on the disks of the nodes. Cannot be unset. Needs
     /// [`crate::features::FeatureLevel::TIER`].
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tier: Option<bool>,
+    tier: bool,
 }
 
 impl TopicSettings {
@@ -81,36 +96,6 @@ impl TopicSettings {
     /// Whether nothing is set.
     pub fn is_empty(&self) -> bool {
         *self == TopicSettings::default()
-    }
-
-    /// Applies a change.
-    pub fn change(&mut self, change: TopicSettings) {
-        let TopicSettings {
-            retention_ms,
-            retention_bytes,
-            ttl_ms,
-            max_messages_per_s,
-            max_bytes_per_s,
-            dedup_window_ms,
-            dedup_property,
-            lite_idle_ms,
-            compact,
-            compact_after_ms,
-            deletes_kept_ms,
-            tier,
-        } = change;
-        set(&mut self.retention_ms, retention_ms);
-        set(&mut self.retention_bytes, retention_bytes);
-        set(&mut self.ttl_ms, ttl_ms);
-        set(&mut self.max_messages_per_s, max_messages_per_s);
-        set(&mut self.max_bytes_per_s, max_bytes_per_s);
-        set(&mut self.dedup_window_ms, dedup_window_ms);
-        set(&mut self.dedup_property, dedup_property);
-        set(&mut self.lite_idle_ms, lite_idle_ms);
-        set(&mut self.compact, compact);
-        set(&mut self.compact_after_ms, compact_after_ms);
-        set(&mut self.deletes_kept_ms, deletes_kept_ms);
-        set(&mut self.tier, tier);
     }
 }
 

@@ -209,14 +209,14 @@ impl Sender {
         let request = match self.topics.get(&record.topic) {
             Some(topic) => admin::CreateTopicRequest {
                 name: topic.name.clone(),
-                r#type: kind(topic.kind) as i32,
+                r#type: topic.kind as i32,
                 queues: topic.queues.len() as u32,
                 if_not_exists: true,
-                settings: Some(settings(&topic.settings)),
+                settings: Some(settings(topic)),
             },
             None => admin::CreateTopicRequest {
                 name: record.topic.clone(),
-                r#type: kind(kind_for(record)) as i32,
+                r#type: kind_for(record) as i32,
                 queues: QUEUES,
                 if_not_exists: true,
                 settings: None,
@@ -283,48 +283,10 @@ fn kind_for(record: &MessageRecord) -> TopicType {
     }
 }
 
-fn kind(kind: TopicType) -> admin::TopicType {
-    match kind {
-        TopicType::Normal => admin::TopicType::Normal,
-        TopicType::Fifo => admin::TopicType::Fifo,
-        TopicType::Delay => admin::TopicType::Delay,
-        TopicType::Transaction => admin::TopicType::Transaction,
-        TopicType::Priority => admin::TopicType::Priority,
-        TopicType::Lite => admin::TopicType::Lite,
-        TopicType::Mixed => admin::TopicType::Mixed,
-    }
-}
-
-fn settings(settings: &TopicSettings) -> admin::TopicSettings {
-    let TopicSettings {
-        retention_ms,
-        retention_bytes,
-        ttl_ms,
-        max_messages_per_s,
-        max_bytes_per_s,
-        dedup_window_ms,
-        dedup_property,
-        lite_idle_ms,
-        compact,
-        compact_after_ms,
-        deletes_kept_ms,
-        // The cluster that gets the messages may have no place for tiered topics.
-        tier: _,
-    } = settings.clone();
-    admin::TopicSettings {
-        retention_ms,
-        retention_bytes,
-        ttl_ms,
-        max_messages_per_s,
-        max_bytes_per_s,
-        dedup_window_ms,
-        dedup_property,
-        lite_idle_ms,
-        compact,
-        compact_after_ms,
-        deletes_kept_ms,
-        tier: None,
-    }
+fn settings(topic: &Topic) -> admin::TopicSettings {
+    // The cluster that gets the messages may have no place for tiered topics.
+    let settings = TopicSettings { tier: None, ..topic.settings.clone() };
+    machine::convert_topic_settings!(settings => admin::TopicSettings)
 }
 
 #[cfg(test)]
