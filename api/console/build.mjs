@@ -4,6 +4,7 @@ import { copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "no
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
+import "./types.mjs";
 
 const here = dirname(fileURLToPath(import.meta.url));
 const out = process.argv.indexOf("--out");

@@ -2,7 +2,7 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { timers } from "../api/calls";
 import { useLoad } from "../api/load";
-import type { Transaction, TransactionEnd } from "../api/types";
+import type { Transaction } from "../api/types";
 import { number } from "../format";
 import { useText } from "../i18n";
 import { setQuery, useQueryState } from "../router";
@@ -14,7 +14,8 @@ import {
 } from "../ui";
 
 const SHOWN = 100;
-const ENDS: readonly TransactionEnd[] = ["TRANSACTION_END_COMMIT", "TRANSACTION_END_ROLLBACK"];
+const ENDS = ["TRANSACTION_END_COMMIT", "TRANSACTION_END_ROLLBACK"] as const;
+type TransactionEnd = (typeof ENDS)[number];
 
 const keyOf = (one: Transaction): string => one.transaction_id || one.message_id;
 const isOpen = (one: Transaction): boolean => one.given_up_unix_ms === null || one.given_up_unix_ms === undefined;

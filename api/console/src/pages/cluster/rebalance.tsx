@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
 import { cluster } from "../../api/calls";
 import { useLoad } from "../../api/load";
-import type { ClusterStatusResponse, PlanRebalanceResponse, RebalanceMove } from "../../api/types";
+import type { ClusterStatusResponse, LeaderMove, PlanRebalanceResponse, ReplicaMove } from "../../api/types";
 import { useText } from "../../i18n";
 import { number } from "../../format";
 import { useSay } from "../../said";
@@ -34,7 +34,7 @@ export function Rebalance(props: ActionProps): VNode {
 }
 
 interface Step {
-  move: RebalanceMove;
+  move: LeaderMove | ReplicaMove;
   what: "replica" | "leader";
 }
 

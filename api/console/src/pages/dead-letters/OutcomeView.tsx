@@ -1,11 +1,11 @@
 import type { VNode } from "preact";
-import type { ResendKind } from "../../api/types";
+import type { ResendResultKind } from "../../api/types";
 import { number } from "../../format";
 import { useText } from "../../i18n";
 import { Badge, type Tone } from "../../ui";
 import type { Outcome } from "./resend";
 
-const TONES: Record<ResendKind, Tone> = {
+const TONES: Record<ResendResultKind, Tone> = {
   KIND_RESENT: "ok",
   KIND_ALREADY: "info",
   KIND_UNKNOWN: "warn",
@@ -17,7 +17,7 @@ const TONES: Record<ResendKind, Tone> = {
 /** The number of dead letters that were sent again, and the reasons for the others. */
 export function OutcomeView(props: { outcome: Outcome }): VNode | null {
   const t = useText().deadLettersGroup;
-  const kinds = (Object.keys(TONES) as ResendKind[]).filter((kind) => props.outcome[kind]);
+  const kinds = (Object.keys(TONES) as ResendResultKind[]).filter((kind) => props.outcome[kind]);
   if (kinds.length === 0) return null;
   return (
     <p class="outcome" role="status">

@@ -1,10 +1,10 @@
 import { deadLetters } from "../../api/calls";
 import { nodeTime } from "../../api/clock";
-import type { DeadLetterPlace, ResendKind } from "../../api/types";
+import type { DeadLetterPlace, ResendResultKind } from "../../api/types";
 import type { StepsControl } from "../../ui";
 
 /** The number of results, by kind. */
-export type Outcome = Partial<Record<ResendKind, number>>;
+export type Outcome = Partial<Record<ResendResultKind, number>>;
 
 /** Selects dead letters of a group. */
 export interface Filter {

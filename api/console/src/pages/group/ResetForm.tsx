@@ -5,6 +5,8 @@ import { useText } from "../../i18n";
 import { useQueryState } from "../../router";
 import { Form, NumberField, SelectField, TextField, TimeField } from "../../ui";
 
+export type ResetRequest = ResetOffsetRequest & { topic: string };
+
 const PLACES = ["first", "last", "time", "offset"] as const;
 type Place = (typeof PLACES)[number];
 
@@ -17,7 +19,7 @@ export function ResetForm(props: {
   topics: string[];
   /** Whether only the end of a topic can be chosen. */
   skip: boolean;
-  onPreview: (request: ResetOffsetRequest) => Promise<void>;
+  onPreview: (request: ResetRequest) => Promise<void>;
   /** Called on changes, which make a preview outdated. */
   onChange: () => void;
 }): VNode {
@@ -51,7 +53,7 @@ export function ResetForm(props: {
   const submit = async () => {
     setTried(true);
     if (Object.values(errors).some(Boolean)) return false;
-    const request: ResetOffsetRequest = { topic };
+    const request: ResetRequest = { topic };
     if (place === "first") request.to = "START_FROM_FIRST";
     if (place === "last") request.to = "START_FROM_LAST";
     if (place === "time") Object.assign(request, { to: "START_FROM_TIME", unix_ms: time });

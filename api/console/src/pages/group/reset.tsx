@@ -1,15 +1,15 @@
 import type { VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { groups as calls } from "../../api/calls";
-import type { DescribeGroupResponse, ResetOffsetRequest } from "../../api/types";
+import type { DescribeGroupResponse } from "../../api/types";
 import { number } from "../../format";
 import { useText } from "../../i18n";
 import { Button, Card, Confirm, Notice, Table, toast, type Column } from "../../ui";
 import { movesOf, type Move, type Moves } from "./moves";
-import { ResetForm } from "./ResetForm";
+import { ResetForm, type ResetRequest } from "./ResetForm";
 
 interface Preview {
-  request: ResetOffsetRequest;
+  request: ResetRequest;
   moves: Moves;
 }
 
@@ -28,7 +28,7 @@ export function ResetTab(props: { data: DescribeGroupResponse; reload: () => voi
     changes.current += 1;
     setPreview(null);
   };
-  const look = async (request: ResetOffsetRequest) => {
+  const look = async (request: ResetRequest) => {
     const before = changes.current;
     const [now, then] = await Promise.all([
       calls.offsets(group.name, request.topic),

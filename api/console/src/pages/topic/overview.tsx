@@ -9,6 +9,7 @@ import { defaults } from "../../session";
 import { Time } from "../../time";
 import { Button, Card, Facts, Link, Stat, Stats } from "../../ui";
 import { HistoryCard } from "../parts/History";
+import { kindOf, OF_COMPACTION, plainSettings, textsOf, type Setting } from "../topics/settings";
 import { TypeBadges } from "../topics/TypeBadges";
 import { ChangeTopic } from "./change";
 import { hasMessageGroups, isCounted, messagesIn } from "./parts";
@@ -81,23 +82,26 @@ function Settings(props: { topic: Topic }): VNode {
   const settings = props.topic.settings ?? {};
   const { retention_ms, log_bytes, dedup_window_ms } = defaults();
   const unset = (value: string, note = ""): ComponentChildren => <>{value} <span class="muted">{note}</span></>;
-  const shown = <T,>(value: T | null | undefined, format: (value: T) => string, otherwise: ComponentChildren): ComponentChildren =>
-    value === null || value === undefined ? otherwise : format(value);
-  const facts: [string, ComponentChildren][] = [
-    [t.retention_ms, shown(settings.retention_ms, span, unset(span(retention_ms), t.nodeDefault))],
-    [t.retention_bytes, shown(settings.retention_bytes, bytes, log_bytes ? unset(bytes(log_bytes), t.ofLogs) : t.noLimit)],
-    [t.ttl_ms, shown(settings.ttl_ms, span, t.noLimit)],
-    [t.max_messages_per_s, shown(settings.max_messages_per_s, (n) => t.perSecond(number(n)), t.noLimit)],
-    [t.max_bytes_per_s, shown(settings.max_bytes_per_s, byteRate, t.noLimit)],
-    [t.dedup_window_ms, shown(settings.dedup_window_ms, span, unset(span(dedup_window_ms), t.byDefault))],
-    [t.dedup_property, shown(settings.dedup_property, String, t.messageId)],
-  ];
-  if (props.topic.type === "TOPIC_TYPE_LITE") facts.push([t.lite_idle_ms, shown(settings.lite_idle_ms, span, t.onceEmpty)]);
+  const ifUnset: Partial<Record<Setting, ComponentChildren>> = {
+    retention_ms: settings.compact ? t.newestStays : unset(span(retention_ms), t.nodeDefault),
+    retention_bytes: log_bytes ? unset(bytes(log_bytes), t.ofLogs) : t.noLimit,
+    ttl_ms: t.noLimit,
+    max_messages_per_s: t.noLimit,
+    max_bytes_per_s: t.noLimit,
+    dedup_window_ms: unset(span(dedup_window_ms), t.byDefault),
+    dedup_property: t.messageId,
+    lite_idle_ms: t.onceEmpty,
+    compact_after_ms: t.atOnce,
+    deletes_kept_ms: unset(span(DELETES_KEPT_MS), t.byDefault),
+  };
+  const shown = (key: Setting): ComponentChildren => {
+    const value = settings[key];
+    if (typeof value !== "number") return value?.toString() ?? ifUnset[key] ?? t.byDefault;
+    if (key.endsWith("_per_s")) return kindOf(key) === "size" ? byteRate(value) : t.perSecond(number(value));
+    return kindOf(key) === "time" ? span(value) : kindOf(key) === "size" ? bytes(value) : number(value);
+  };
+  const keys = [...plainSettings(props.topic.type), ...(settings.compact ? OF_COMPACTION : [])];
+  const facts = keys.map((key): [string, ComponentChildren] => [textsOf(key, t).label, shown(key)]);
   if (settings.tier) facts.push([t.oldMessages, <Link to="old-messages">{t.inObjectStore}</Link>]);
-  if (settings.compact) {
-    facts[0] = [t.retention_ms, shown(settings.retention_ms, span, t.newestStays)];
-    facts.push([t.compact_after_ms, shown(settings.compact_after_ms, span, t.atOnce)]);
-    facts.push([t.deletes_kept_ms, shown(settings.deletes_kept_ms, span, unset(span(DELETES_KEPT_MS), t.byDefault))]);
-  }
   return <Facts facts={facts} />;
 }

@@ -4,7 +4,7 @@ import { bytes, span } from "../../format";
 import { useText } from "../../i18n";
 import { defaults, limits } from "../../session";
 import { BytesField, CheckField, DurationField, NumberField, TextField } from "../../ui";
-import { canCompact, type SettingsDraft, type SettingsErrors } from "./settings";
+import { canCompact, kindOf, OF_COMPACTION, plainSettings, textsOf, type Setting, type SettingsDraft, type SettingsErrors } from "./settings";
 import { TierField } from "./TierField";
 
 /** The fields of a topic's settings. Those for lite topics and for compaction are shown only if the topic can have them. */
@@ -21,34 +21,30 @@ export function SettingsFields(props: {
   const { draft, errors } = props;
   const { dedup_window_min_ms, dedup_window_max_ms, lite_idle_min_ms } = limits();
   const { retention_ms, log_bytes, dedup_window_ms } = defaults();
-  const field = <K extends keyof SettingsDraft>(key: K, label: string, hint: string) => ({
-    label,
-    hint,
-    value: draft[key],
-    onChange: (value: SettingsDraft[K]) => props.onChange({ ...draft, [key]: value }),
-    error: errors[key] ?? "",
-  });
+  const hints: Partial<Record<Setting, string>> = {
+    retention_ms: t.retention_msHint(span(retention_ms, true)),
+    retention_bytes: t.retention_bytesHint(log_bytes ? `${bytes(log_bytes)} ${t.ofLogs}` : t.noLimit),
+    dedup_window_ms: t.dedup_window_msHint(span(dedup_window_min_ms, true), span(dedup_window_max_ms, true), span(dedup_window_ms, true)),
+    lite_idle_ms: t.lite_idle_msHint(span(lite_idle_min_ms, true)),
+  };
+  const field = (key: Setting) => {
+    const { label, hint } = textsOf(key, t);
+    const value = draft[key];
+    const onChange = (value: SettingsDraft[Setting]) => props.onChange({ ...draft, [key]: value });
+    const common = { label, hint: hints[key] ?? hint, onChange, error: errors[key] ?? "" };
+    if (typeof value === "boolean") return <CheckField key={key} {...common} value={value} />;
+    if (typeof value === "string") return <TextField key={key} {...common} value={value} mono />;
+    if (kindOf(key) === "time") return <DurationField key={key} {...common} value={value} />;
+    if (kindOf(key) === "size") return <BytesField key={key} {...common} value={value} />;
+    return <NumberField key={key} {...common} value={value} min={0} />;
+  };
   return (
     <fieldset class="fields">
       <legend>{t.title}</legend>
       <p class="hint">{props.lead}</p>
-      <div class="field-row">
-        <DurationField {...field("retention_ms", t.retention_ms, t.retention_msHint(span(retention_ms, true)))} />
-        <BytesField {...field("retention_bytes", t.retention_bytes, t.retention_bytesHint(log_bytes ? `${bytes(log_bytes)} ${t.ofLogs}` : t.noLimit))} />
-        <DurationField {...field("ttl_ms", t.ttl_ms, t.ttl_msHint)} />
-        <NumberField {...field("max_messages_per_s", t.max_messages_per_s, t.max_messages_per_sHint)} min={0} />
-        <BytesField {...field("max_bytes_per_s", t.max_bytes_per_s, t.max_bytes_per_sHint)} />
-        <DurationField {...field("dedup_window_ms", t.dedup_window_ms, t.dedup_window_msHint(span(dedup_window_min_ms, true), span(dedup_window_max_ms, true), span(dedup_window_ms, true)))} />
-        <TextField {...field("dedup_property", t.dedup_property, t.dedup_propertyHint)} mono />
-        {props.type === "TOPIC_TYPE_LITE" && <DurationField {...field("lite_idle_ms", t.lite_idle_ms, t.lite_idle_msHint(span(lite_idle_min_ms, true)))} />}
-      </div>
-      {!props.topic && canCompact(props.type) && <CheckField label={t.compact} hint={t.compactHint} value={draft.compact} onChange={(compact) => props.onChange({ ...draft, compact })} />}
-      {draft.compact && canCompact(props.type) && (
-        <div class="field-row">
-          <DurationField {...field("compact_after_ms", t.compact_after_ms, t.compact_after_msHint)} />
-          <DurationField {...field("deletes_kept_ms", t.deletes_kept_ms, t.deletes_kept_msHint)} />
-        </div>
-      )}
+      <div class="field-row">{plainSettings(props.type).map(field)}</div>
+      {!props.topic && canCompact(props.type) && field("compact")}
+      {draft.compact && canCompact(props.type) && <div class="field-row">{OF_COMPACTION.map(field)}</div>}
       <TierField draft={draft} type={props.type} topic={props.topic} onChange={(tier) => props.onChange({ ...draft, tier })} />
     </fieldset>
   );

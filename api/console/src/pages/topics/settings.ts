@@ -1,50 +1,38 @@
 // A topic's settings in the form, and their conversion for sending.
+import { TOPIC_SETTINGS } from "../../api/admin";
 import type { TopicSettings, TopicType } from "../../api/types";
 import { span } from "../../format";
 import type { Texts } from "../../i18n/en";
 import { limits } from "../../session";
 
-/** null and "" mean: not set. */
-export interface SettingsDraft {
-  retention_ms: number | null;
-  retention_bytes: number | null;
-  ttl_ms: number | null;
-  max_messages_per_s: number | null;
-  max_bytes_per_s: number | null;
-  dedup_window_ms: number | null;
-  dedup_property: string;
-  lite_idle_ms: number | null;
-  compact: boolean;
-  compact_after_ms: number | null;
-  deletes_kept_ms: number | null;
-  tier: boolean;
-}
+export type Setting = keyof typeof TOPIC_SETTINGS;
+const SETTINGS = Object.keys(TOPIC_SETTINGS) as Setting[];
 
-type NumberKey = Exclude<keyof SettingsDraft, "dedup_property" | "compact" | "tier">;
-const NUMBERS: readonly NumberKey[] = [
-  "retention_ms", "retention_bytes", "ttl_ms", "max_messages_per_s", "max_bytes_per_s", "dedup_window_ms", "lite_idle_ms",
-  "compact_after_ms", "deletes_kept_ms",
-];
+/** The value of a setting that is not set, by its type. */
+const UNSET = { number: null as number | null, string: "", boolean: false };
 
-export type SettingsErrors = Partial<Record<keyof SettingsDraft, string>>;
+export type SettingsDraft = { [K in Setting]: (typeof UNSET)[(typeof TOPIC_SETTINGS)[K]["type"]] };
+export type SettingsErrors = Partial<Record<Setting, string>>;
 
 /** Converts settings for editing. */
 export function draftOf(settings: TopicSettings | null | undefined): SettingsDraft {
-  const number = (key: NumberKey) => settings?.[key] ?? null;
-  return {
-    retention_ms: number("retention_ms"),
-    retention_bytes: number("retention_bytes"),
-    ttl_ms: number("ttl_ms"),
-    max_messages_per_s: number("max_messages_per_s"),
-    max_bytes_per_s: number("max_bytes_per_s"),
-    dedup_window_ms: number("dedup_window_ms"),
-    dedup_property: settings?.dedup_property ?? "",
-    lite_idle_ms: number("lite_idle_ms"),
-    compact: settings?.compact ?? false,
-    compact_after_ms: number("compact_after_ms"),
-    deletes_kept_ms: number("deletes_kept_ms"),
-    tier: settings?.tier ?? false,
-  };
+  return Object.fromEntries(SETTINGS.map((key) => [key, settings?.[key] ?? UNSET[TOPIC_SETTINGS[key].type]])) as SettingsDraft;
+}
+
+/** The settings that only a compacted topic has. */
+export const OF_COMPACTION: Setting[] = ["compact_after_ms", "deletes_kept_ms"];
+
+/** The settings of a topic of this type, except compaction and tiering, which have places of their own. */
+export const plainSettings = (type: TopicType): Setting[] =>
+  SETTINGS.filter((key) => (key === "lite_idle_ms" ? type === "TOPIC_TYPE_LITE" : !["compact", "tier", ...OF_COMPACTION].includes(key)));
+
+/** The kind of a setting's value. A number has its unit in its name. */
+export const kindOf = (key: Setting) => (key.endsWith("_ms") ? "time" : key.includes("bytes") ? "size" : TOPIC_SETTINGS[key].type);
+
+/** The label and the hint of a setting. One without texts has its name and its comment from admin.proto. */
+export function textsOf(key: Setting, t: Record<string, unknown>): { label: string; hint: string } {
+  const or = (text: unknown, otherwise: string) => (typeof text === "string" ? text : otherwise);
+  return { label: or(t[key], key), hint: or(t[`${key}Hint`], TOPIC_SETTINGS[key].comment) };
 }
 
 /** Whether a topic of this type can be compacted. */
@@ -67,12 +55,9 @@ export function settingsFor(type: TopicType, draft: SettingsDraft): SettingsDraf
 
 /** The changed settings. Removed ones are 0 or "". The form may ask for an object store that the type excludes. */
 export function changedSettings(before: SettingsDraft, draft: SettingsDraft, type: TopicType): TopicSettings {
-  const change: TopicSettings = {};
-  for (const key of NUMBERS) if ((draft[key] ?? 0) !== (before[key] ?? 0)) change[key] = draft[key] ?? 0;
-  if (draft.dedup_property.trim() !== before.dedup_property) change.dedup_property = draft.dedup_property.trim();
-  if (draft.compact !== before.compact) change.compact = draft.compact;
-  if (draft.tier && !before.tier && canTier(type, draft)) change.tier = true;
-  return change;
+  const wanted = { ...draft, tier: before.tier || (draft.tier && canTier(type, draft)) };
+  const sent = (value: SettingsDraft[Setting]) => (typeof value === "string" ? value.trim() : (value ?? 0));
+  return Object.fromEntries(SETTINGS.filter((key) => sent(wanted[key]) !== (before[key] ?? 0)).map((key) => [key, sent(wanted[key])]));
 }
 
 /**
@@ -81,9 +66,9 @@ export function changedSettings(before: SettingsDraft, draft: SettingsDraft, typ
  */
 export function settingsErrors(before: SettingsDraft, draft: SettingsDraft, type: TopicType, t: Texts["topics"]["settings"]): SettingsErrors {
   const errors: SettingsErrors = {};
-  for (const key of NUMBERS) {
+  for (const key of SETTINGS) {
     const value = draft[key];
-    if (value !== null && value !== before[key] && (!Number.isSafeInteger(value) || value < 0)) errors[key] = t.wholeWrong;
+    if (typeof value === "number" && value !== before[key] && (!Number.isSafeInteger(value) || value < 0)) errors[key] = t.wholeWrong;
   }
   if ((draft.max_messages_per_s ?? 0) > 4_294_967_295) errors.max_messages_per_s = t.messagesWrong;
   const { dedup_window_min_ms: least, dedup_window_max_ms: most, lite_idle_min_ms: shortest } = limits();
