@@ -14,6 +14,7 @@ from pathlib import Path
 
 from install import CACHE, HERE, version
 from processes import BrokerError, Command, Processes, listens, run
+from testbench import cluster as testbench
 from works import LATENCY, PRODUCER, TOPIC, Report, ReportError, Work
 
 NODES = (1, 2, 3)
@@ -115,15 +116,23 @@ class LedgerMQ(Cluster):
     def __init__(self, binary: Path) -> None:
         super().__init__(fsync=False)
         self.binary = binary
+        self.nodes = testbench.Cluster(binary, self.data / "local", self.PORT)
+        self.nodes.environment.pop(testbench.DISK_BOUNDS)
 
     @property
     def name(self) -> str:
         return self.title
 
     def launch(self) -> None:
-        self.processes.start("local", [self.binary, "local", "start", f"--nodes={len(NODES)}", f"--data={self.data}/local",
-                                       f"--base-port={self.PORT}"])
+        try:
+            self.nodes.start_attached(len(NODES))
+        except testbench.ClusterError as error:
+            raise BrokerError(str(error)) from error
         self.processes.wait("LedgerMQ is not ready", START_SECONDS, lambda: all(map(self.is_ready, NODES)))
+
+    def __exit__(self, *_: object) -> None:
+        self.nodes.__exit__()
+        super().__exit__()
 
     def is_ready(self, number: int) -> bool:
         """Whether a node is ready for clients."""

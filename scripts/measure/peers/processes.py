@@ -13,7 +13,6 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 POLL_SECONDS = 0.1
-# `ledgermq local` gives its nodes 15 seconds.
 STOP_SECONDS = 25
 LOG_TAIL_BYTES = 2000
 # From <linux/sockios.h> and <linux/if.h>.
