@@ -1,6 +1,6 @@
 """Tests other features of the official clients: delays, recall, transactions with checks, lite topics.
 
-No node is killed here. `api/tests/cli_waiting.rs` tests delayed messages and transactions through the loss of a leader. Each
+No node is killed here. `api/tests/cli/waiting.rs` tests delayed messages and transactions through the loss of a leader. Each
 client program exits with 0, or prints the error.
 """
 

@@ -1,15 +1,13 @@
 //! Access control from the command line, with a cluster of processes.
 
-mod cli_process;
-
 use std::fs::File;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use cli_process::local::Local;
-use cli_process::ports::free_base_port;
-use cli_process::{Background, Ended, command, ended, ledgermq};
+use crate::cli_process::local::Local;
+use crate::cli_process::ports::free_base_port;
+use crate::cli_process::{Background, Ended, command, ended, ledgermq};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -1,14 +1,12 @@
 //! Settings, paused consumer groups and dead letters, from the command line.
 
-mod cli_process;
-
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use cli_process::ports::free_base_port;
-use cli_process::{Background, Printing, command, ended, ledgermq};
+use crate::cli_process::ports::free_base_port;
+use crate::cli_process::{Background, Printing, command, ended, ledgermq};
 
 fn start(port: u16, data: &Path) -> Background {
     let bind = format!("127.0.0.1:{port}");

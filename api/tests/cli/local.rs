@@ -1,14 +1,12 @@
 //! A local cluster of three processes: started, killed, restarted, stopped.
 
-mod cli_process;
-
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use cli_process::local::Local;
-use cli_process::ports::free_base_port;
-use cli_process::{Printing, command, ledgermq};
+use crate::cli_process::local::Local;
+use crate::cli_process::ports::free_base_port;
+use crate::cli_process::{Printing, command, ledgermq};
 
 #[test]
 fn a_cluster_outlives_its_leader() {

@@ -1,7 +1,5 @@
 //! TLS with a real process: the command line, the HTTP port and the peer port.
 
-mod cli_process;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
@@ -14,8 +12,8 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 
-use cli_process::ports::free_base_port;
-use cli_process::{Background, command, ended, ledgermq};
+use crate::cli_process::ports::free_base_port;
+use crate::cli_process::{Background, command, ended, ledgermq};
 
 /// Starts a node with TLS-only ports. It generates a certificate, unless the configuration in `grpc` names one.
 fn node(scratch: &Path, port: u16, grpc: &str, access: &str) -> Background {

@@ -1,12 +1,10 @@
 //! Output and exit codes of commands without a node.
 
-mod cli_process;
-
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use cli_process::ports::free_base_port;
-use cli_process::{command, ended, ledgermq};
+use crate::cli_process::ports::free_base_port;
+use crate::cli_process::{command, ended, ledgermq};
 use serde_json::Value;
 
 #[test]

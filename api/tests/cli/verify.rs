@@ -1,7 +1,5 @@
 //! `ledgermq verify`: its results for a healthy broker, and its cleanup.
 
-mod cli_process;
-
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -9,9 +7,9 @@ use std::time::{Duration, Instant};
 use checkers::history::{Call, History};
 use serde_json::Value;
 
-use cli_process::local::Local;
-use cli_process::ports::free_base_port;
-use cli_process::{Background, command, ended, ledgermq};
+use crate::cli_process::local::Local;
+use crate::cli_process::ports::free_base_port;
+use crate::cli_process::{Background, command, ended, ledgermq};
 
 fn start(port: u16, data: &Path) -> Background {
     let bind = format!("127.0.0.1:{port}");

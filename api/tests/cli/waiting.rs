@@ -1,11 +1,9 @@
 //! Delayed messages and transactions survive the loss of the leader: three processes, one of them killed.
 
-mod cli_process;
-
 use serde_json::Value;
 
-use cli_process::ledgermq;
-use cli_process::local::Local;
+use crate::cli_process::ledgermq;
+use crate::cli_process::local::Local;
 
 /// The bodies in the output of a receive, sorted.
 fn bodies(lines: &str) -> Vec<String> {

@@ -7,7 +7,7 @@ use crate::site::{Faults, SOURCE, Site, text, until};
 
 /// The commands that take no user, so they have no case here.
 const WITHOUT_USER: &[&str] = &[
-    // They run nodes. `local` keeps the secret of its own cluster: see cli_access.rs.
+    // They run nodes. `local` keeps the secret of its own cluster: see cli/access.rs.
     "dev",
     "serve",
     "local start",
