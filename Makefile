@@ -6,6 +6,7 @@ CARGO ?= cargo
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
 LEDGERMQ := $(CARGO_TARGET_DIR)/release/ledgermq
 JEPSEN := $(CARGO_TARGET_DIR)/release/jepsen
+ORACLE := python3 -B jepsen/oracle/run.py --binary $(LEDGERMQ)
 
 # If a compiled RocksDB is available, it is linked instead of compiled. All builds in a build directory must use the same
 # values: other values compile RocksDB's crate and all crates above it again.
@@ -35,7 +36,7 @@ endif
 
 .DEFAULT_GOAL := help
 .PHONY: $(COMMANDS) $(foreach command,$(WITH_SUITES),$(addprefix $(command)-,$(call suites,$(command))))
-.PHONY: about-run proof-push proof-planted install test-tools format planted interop-checks peers-checks
+.PHONY: about-run proof-push proof-planted install test-tools format planted interop-checks peers-checks oracle-checks
 .PHONY: model simulate kubernetes statefulset machines peers
 
 help: ## List the commands and their suites
@@ -59,17 +60,19 @@ build: install ## Build the ledgermq binary
 # broker with planted bugs that can be switched on, so there everything is built with them.
 CHECKED := $(if $(CI),--features ledgermq/planted-bugs)
 
-test: install test-tools interop-checks peers-checks ## Run all tests of the workspace
+test: install test-tools interop-checks peers-checks oracle-checks ## Run all tests of the workspace, and a few programs of the oracle
 	@$(CARGO) build --release --locked --workspace $(CHECKED)
 	@scripts/check/tests.py --seconds-file $(CARGO_TARGET_DIR)/test-seconds.json -- --release --locked --workspace $(CHECKED)
+	@$(ORACLE)
 
 lint: install format ## Check formatting, Clippy, documents, licences and advisories
 	@scripts/check/lint.sh
 
 proof: $(call chosen,proof,standard) ## Test clusters under faults (default: SUITE=standard)
 
-proof-standard: proof-model proof-simulation build planted test-tools ## Test simulated and real clusters under faults, and that planted bugs are found: half an hour
+proof-standard: proof-model proof-simulation build planted test-tools ## Test simulated and real clusters under faults, and that planted bugs are found: 40 minutes
 	@$(MAKE) --no-print-directory -j2 proof-push proof-planted
+	@$(ORACLE) --minutes 10 --seeds 1
 
 # Both mostly wait for the effects of faults, so they run in parallel.
 proof-push:
@@ -90,6 +93,9 @@ proof-simulation: install ## Test whole clusters in one process, deterministic f
 	@$(if $(ROCKSDB_LIB_DIR),,$(if $(BUILT_ROCKSDB),ROCKSDB_STATIC=1 ROCKSDB_LIB_DIR=$(dir $(BUILT_ROCKSDB)))) \
 	  RUSTFLAGS="$${RUSTFLAGS:-} --cfg tokio_unstable" \
 	  $(CARGO) test --release --locked --workspace --features raft/simulation --test simulation $(ARGS)
+
+proof-oracle: build oracle-checks ## Compare real nodes with a model of the broker, on new random programs: an hour (ARGS="--minutes 5")
+	@$(ORACLE) --minutes 60 $(ARGS)
 
 proof-long: build planted test-tools ## Test every workload under every fault: more than an hour (ARGS="--nodes 5")
 	@$(JEPSEN) suite --tier long --binary $(LEDGERMQ) --out $(CARGO_TARGET_DIR)/jepsen $(ARGS)
@@ -192,6 +198,9 @@ interop-checks:
 
 peers-checks:
 	@cd scripts/measure/peers && python3 -B -m unittest -q test_results
+
+oracle-checks:
+	@cd jepsen/oracle && python3 -B -m unittest -q test_oracle
 
 # Earlier names, which scripts may still use.
 model: proof-model

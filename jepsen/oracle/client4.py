@@ -1,0 +1,109 @@
+"""A producer and pull consumer of RocketMQ 4. It sends no heartbeats, so a consumer group can change its protocol at any step."""
+
+import json
+import socket
+import struct
+import time
+from collections.abc import Iterator
+from io import BytesIO
+from typing import NamedTuple
+
+from messages import Delivery, Message
+from outcomes import Busy, Refused, Unknown, eventually
+
+SEND, PULL, QUERY_OFFSET, COMMIT_OFFSET, SEND_BACK, END_TRANSACTION, RECALL = 10, 11, 14, 15, 36, 37, 370
+SUCCESS, SYSTEM_ERROR, SYSTEM_BUSY, UNAVAILABLE, AT_END, NO_MATCH, OFFSET_MOVED, NO_OFFSET = 0, 1, 2, 14, 19, 20, 21, 22
+PREPARED, COMMIT, ROLLBACK = 4, 8, 12
+IS_ANSWER, WITH_SUBSCRIPTION = 1, 4
+ONE_SECOND_LEVEL, DEAD_LETTER_LEVEL = 1, -1
+# Queue, offset, number, retries and length of the body, in a stored message with IPv4 addresses.
+STORED_HEAD = struct.Struct(">12xI4xQQ36xI8xI")
+
+
+class Answer(NamedTuple):
+    code: int
+    fields: dict[str, str]
+    body: bytes
+
+
+class Client4:
+    def __init__(self, port: int, timeout: float) -> None:
+        self._port, self._timeout = port, timeout
+
+    def send(self, message: Message, padding: int = 0) -> str:
+        """Returns the handle that ends its transaction or recalls it."""
+        is_half = message.kind == "transaction"
+        properties = {"UNIQ_KEY": message.id, "KEYS": message.key, "TAGS": message.tag, "__SHARDINGKEY": message.message_group,
+                      "TIMER_DELIVER_MS": message.due and int(message.due * 1000), "TRAN_MSG": is_half and "true",
+                      "PGROUP": is_half and "oracle"}
+        fields = self._call(SEND, message.body.encode() + bytes(padding), producerGroup="oracle", topic=message.topic,
+                            defaultTopic="TBW102", defaultTopicQueueNums=1, queueId=message.queue, sysFlag=PREPARED if is_half else 0,
+                            bornTimestamp=int(time.time() * 1000), flag=0,
+                            properties="".join(f"{name}\1{value}\2" for name, value in properties.items() if value)).fields
+        return f"{int(fields['msgId'][-16:], 16)} {fields['queueOffset']}" if is_half else fields.get("recallHandle", "")
+
+    def end_transaction(self, message: Message, handle: str, commit: bool) -> None:
+        number, offset = handle.split()
+        self._call(END_TRANSACTION, producerGroup="oracle", msgId=message.id, commitLogOffset=number, tranStateTableOffset=offset,
+                   commitOrRollback=COMMIT if commit else ROLLBACK)
+
+    def recall(self, message: Message, handle: str) -> None:
+        self._call(RECALL, producerGroup="oracle", topic=message.topic, recallHandle=handle)
+
+    def pull(self, group: str, topic: str, queue: int, tag: str | None) -> tuple[list[Delivery], int]:
+        """Reads from the committed offset, or else from the first one, to the end. Also returns the offset to commit."""
+        offset = int(self._call(QUERY_OFFSET, consumerGroup=group, topic=topic, queueId=queue).fields.get("offset", 0))
+        deliveries: list[Delivery] = []
+        while True:
+            answer = self._call(PULL, consumerGroup=group, topic=topic, queueId=queue, queueOffset=offset, maxMsgNums=32,
+                                sysFlag=WITH_SUBSCRIPTION, commitOffset=0, suspendTimeoutMillis=0, subscription=tag or "*",
+                                subVersion=0, expressionType="TAG")
+            if answer.code == SUCCESS:
+                deliveries += _deliveries(answer.body)
+            before, offset = offset, int(answer.fields["nextBeginOffset"])
+            if offset == before:
+                return deliveries, offset
+
+    def commit(self, group: str, topic: str, queue: int, offset: int) -> None:
+        self._call(COMMIT_OFFSET, consumerGroup=group, topic=topic, queueId=queue, commitOffset=offset)
+
+    def send_back(self, group: str, delivery: Delivery, give_up: bool) -> None:
+        self._call(SEND_BACK, group=group, offset=delivery.receipt, delayLevel=DEAD_LETTER_LEVEL if give_up else ONE_SECOND_LEVEL,
+                   maxReconsumeTimes=delivery.attempt)
+
+    def _call(self, code: int, body: bytes = b"", **fields: object) -> Answer:
+        texts = {name: str(value) for name, value in fields.items()}
+        head = json.dumps({"code": code, "language": "JAVA", "version": 413, "opaque": 1, "flag": 0, "extFields": texts}).encode()
+        frame = len(head).to_bytes(4) + head + body
+        return eventually(lambda: self._exchange(frame), self._timeout, despite=Busy)
+
+    def _exchange(self, frame: bytes) -> Answer:
+        with socket.create_connection(("127.0.0.1", self._port), self._timeout) as connection, connection.makefile("rb") as source:
+            connection.sendall(len(frame).to_bytes(4) + frame)
+            while data := source.read(int.from_bytes(source.read(4))):
+                answer = BytesIO(data)
+                head = json.loads(_prefixed(answer, 4))
+                # Transaction checks get no answer, so that only steps end transactions.
+                if head["flag"] & IS_ANSWER:
+                    break
+            else:
+                raise Unknown("the node closed a connection of RocketMQ 4")
+        code = head["code"]
+        if code in (SUCCESS, AT_END, NO_MATCH, OFFSET_MOVED, NO_OFFSET):
+            return Answer(code, head.get("extFields") or {}, answer.read())
+        error = Busy if code == SYSTEM_BUSY else Unknown if code in (SYSTEM_ERROR, UNAVAILABLE) else Refused
+        raise error(f"RocketMQ 4: {code} {head.get('remark')}")
+
+
+def _prefixed(source: BytesIO, length_bytes: int) -> str:
+    return source.read(int.from_bytes(source.read(length_bytes))).decode()
+
+
+def _deliveries(data: bytes) -> Iterator[Delivery]:
+    source = BytesIO(data)
+    while head := source.read(STORED_HEAD.size):
+        queue, offset, number, retries, length = STORED_HEAD.unpack(head)
+        body, _topic = source.read(length).decode(), _prefixed(source, 1)
+        properties = dict(pair.split("\1", 1) for pair in _prefixed(source, 2).split("\2") if pair)
+        yield Delivery(id=properties.get("UNIQ_KEY", ""), body=body, key=properties.get("KEYS"), tag=properties.get("TAGS"),
+                       place=(queue, offset), attempt=retries + 1, receipt=str(number))

@@ -1,0 +1,157 @@
+"""Makes a random program from a seed alone, so that a seed means the same for every binary.
+
+Each program has few names and only some of the features. Then these meet often, and rare steps are not drowned by the rest."""
+
+import random
+from typing import Any
+
+from program import Program, step
+from settings import GROUP_SETTINGS, STARTS, TOPIC_SETTINGS, TOPIC_TYPES
+
+LENGTH = 60
+# The weights of steps: in every program, in some programs, and in some heavy programs.
+BASIC = {"send": 30, "receive": 10, "inspect": 2, "commit": 4}
+OPTIONAL = {"repeat": 3, "recall": 4, "roll-back": 2, "resend": 3, "finish": 2, "pull": 8, "pull-retries": 3, "update-topic": 4,
+            "change-type": 2, "add-queue": 2, "delete-topic": 1, "expire": 3, "update-group": 4, "delete-group": 2, "reset": 3,
+            "unsubscribe": 1, "restart": 2, "restore": 1, "restore-busy": 2, "mirror": 1, "promote": 3}
+HEAVY = {"churn": 2, "fill-disk": 1, "lose-objects": 3, "lose-source": 1}
+REPLICATED = {"failover": 4, "move-replica": 2}
+# Drawn more often, because they change what is delivered.
+MAIN_SETTINGS = ["retention_ms", "dedup_property", "ttl_ms", "compact", "tier"]
+# Seeds with these last digits have the heavy steps.
+HEAVY_DIGITS = {0}
+# These have little for which a promotion may be refused. Otherwise few programs would go on at a copy.
+PORTABLE_DIGITS = {5, 7}
+
+
+def generate(seed: int) -> Program:
+    return _Writer(seed).write()
+
+
+class _Writer:
+    """It only guesses the state. The driver skips the steps for which the guess was wrong."""
+
+    def __init__(self, seed: int) -> None:
+        heavy, self.is_portable = seed % 10 in HEAVY_DIGITS, seed % 10 in PORTABLE_DIGITS
+        self.random = random.Random(seed)
+        self.pick = self.random.choice
+        optional = OPTIONAL | (HEAVY if heavy else {})
+        self.nodes = self.pick([1, 1, 1, 3])
+        self.weights = BASIC | {name: weight for name, weight in optional.items() if self.random.random() < 0.5}
+        self.weights |= REPLICATED if self.nodes > 1 else {}
+        self.settings = [*self.random.sample(MAIN_SETTINGS, 2), self.pick([*TOPIC_SETTINGS])] + (["tier"] if heavy else [])
+        self.protocols = self.pick([[5], [4, 5]])
+        self.verdicts = ["ack", *self.random.sample(["ack", "hold", "fail", "fail", "suspend", "dead"], 3)]
+        self.topics, self.groups = self.pick(["a", "ab"]), self.pick(["g", "gh", "ghi"])
+        if heavy:
+            self.weights["churn"] = HEAVY["churn"]
+        if self.is_portable:
+            self.weights |= {"mirror": 4, "promote": 3}
+            self.settings = [self.pick(["compact", "compact", *self.settings[:1]])]
+            self.verdicts = [verdict for verdict in self.verdicts if verdict != "dead"]
+        self.types: dict[str, str] = {}
+        self.created_groups: set[str] = set()
+        self.program: Program = []
+
+    def write(self) -> Program:
+        self.add("cluster", nodes=self.nodes, broker_groups=self.pick([1, 2]))
+        if self.nodes > 1 and self.sometimes(True, 0.5):
+            self.add("add-broker-group")
+        while len(self.program) < LENGTH:
+            [name] = self.random.choices([*self.weights], [*self.weights.values()])
+            if (arguments := self.arguments(name)) is not None:
+                self.add(name, **arguments)
+                if self.is_portable and arguments.get("kind") == "transaction":
+                    self.add("commit", topic=arguments["topic"], number=arguments["number"])
+        self.add("inspect")
+        return self.program
+
+    def add(self, name: str, **arguments: Any) -> None:
+        self.program.append(step(name, **arguments))
+
+    def sometimes(self, value: Any, chance: float = 0.3) -> Any:
+        return value if self.random.random() < chance else None
+
+    def topic(self) -> str:
+        """Creates it on its first use."""
+        topic = self.pick(self.topics)
+        if topic not in self.types:
+            settings = {name: self.sometimes(self.pick(TOPIC_SETTINGS[name]) or None, 0.4) for name in self.settings}
+            self.types[topic] = self.pick(["normal", "fifo"] if settings.get("compact") else [*TOPIC_TYPES, *["mixed"] * 5])
+            plain = {"topic": topic, "type": self.types[topic], "queues": self.pick([1, 2, 3])}
+            self.add("create-topic", **plain, **settings)
+            # Skipped unless the settings were refused.
+            self.add("create-topic", **plain)
+        return topic
+
+    def group(self) -> str:
+        """Creates it on its first use."""
+        group = self.pick(self.groups)
+        if group not in self.created_groups:
+            self.created_groups.add(group)
+            settings = {name: self.sometimes(self.pick(values)) for name, values in GROUP_SETTINGS.items() if name != "paused"}
+            self.add("create-group", group=group, fifo=self.sometimes(True, 0.4), start=self.sometimes(self.pick(STARTS), 0.4),
+                     tag=self.sometimes("red", 0.15), **settings)
+        return group
+
+    def then(self) -> str:
+        return ",".join(self.random.choices(self.verdicts, k=self.pick([1, 2, 3])))
+
+    def message(self) -> dict[str, Any]:
+        topic = self.topic()
+        kind = self.pick(TOPIC_TYPES[self.types[topic]])
+        return {"topic": topic, "number": len(self.program), "kind": kind,
+                "protocol": self.pick(self.protocols) if kind in TOPIC_TYPES["mixed"] else None,
+                "key": self.sometimes(f"k{self.random.randrange(5)}", 0.8), "tag": self.pick(["red", "red", "blue", None]),
+                "lane": self.random.randrange(3), "soon": self.sometimes(True, 1 if self.is_portable else 0.3) if kind == "delay" else None}
+
+    def recent_message(self, kind: str | None) -> dict[str, Any] | None:
+        sends = [sent for sent in self.program if sent.name == "send" and kind in (None, sent["kind"])]
+        if not sends:
+            return None
+        sent = self.pick(sends[-3:])
+        return {"topic": sent["topic"], "number": sent["number"]}
+
+    def arguments(self, name: str) -> dict[str, Any] | None:
+        """None if the step has nothing to work on."""
+        match name:
+            case "send":
+                return self.message()
+            case "repeat" | "recall" | "commit" | "roll-back":
+                return self.recent_message({"repeat": None, "recall": "delay"}.get(name, "transaction"))
+            case "receive":
+                return {"group": self.group(), "topic": self.topic(), "then": self.then(), "most": self.sometimes(self.pick([1, 2]))}
+            case "finish" | "pull":
+                return {"group": self.group(), "topic": self.topic(), "then": self.then()}
+            case "pull-retries":
+                return {"group": self.group(), "then": self.then()}
+            case "resend":
+                return {"group": self.group()}
+            case "reset":
+                return {"group": self.group(), "topic": self.topic(), "to": self.pick(["first", "last"])}
+            case "unsubscribe" | "restore-busy":
+                return {"group": self.group(), "topic": self.topic()}
+            case "update-group":
+                setting = self.pick([*GROUP_SETTINGS, "paused"])
+                return {"group": self.group(), setting: self.pick(GROUP_SETTINGS[setting])}
+            case "delete-group":
+                self.created_groups.remove(group := self.group())
+                return {"group": group}
+            case "update-topic":
+                setting = self.pick(self.settings)
+                return {"topic": self.topic(), setting: self.pick(TOPIC_SETTINGS[setting])}
+            case "change-type":
+                topic = self.topic()
+                self.types[topic] = self.pick([*TOPIC_TYPES, "mixed"])
+                return {"topic": topic, "type": self.types[topic]}
+            case "delete-topic":
+                self.types.pop(topic := self.topic())
+                return {"topic": topic}
+            case "add-queue" | "expire":
+                return {"topic": self.topic()}
+            case "restart":
+                return {"kill": self.sometimes(True, 0.6)}
+            case "failover":
+                return {"raft_group": self.pick(["meta", "g1", "g1", "g2"])}
+            case _:
+                return {}

@@ -1,0 +1,300 @@
+"""The broker as users see it: which consumer group may get which message, when, and in what order. No I/O and no clock.
+
+The model does not predict the broker's choices. It knows what a consumer group *must* get and what it *may* get, and judges what
+came. It has no logs, replicas or offsets of its own, so a restart or a failover is no event here."""
+
+import math
+from collections import defaultdict
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Any
+
+from messages import Delivery, Message
+from outcomes import Outstanding, expect
+
+# How far the broker's time may be from that of the oracle.
+CLOCK_SECONDS = 0.25
+# Well within the shortest `dedup_window_ms` of a program.
+REPEAT_SECONDS = 150
+
+
+class Stage(Enum):
+    # Also a delayed message that becomes due during the program.
+    QUEUED = "in a queue"
+    DELAYED = "delayed"
+    HALF = "in an open transaction"
+    CANCELLED = "recalled or rolled back"
+
+
+class State(Enum):
+    READY = "ready"
+    LEASED = "leased"
+    ACKNOWLEDGED = "acknowledged"
+    DEAD = "a dead letter"
+    BEFORE_START = "before the group's start"
+    PASSED = "before the group's offset"
+
+
+@dataclass(eq=False)
+class Entry:
+    """A message in a topic. A dead letter that is sent again is another entry for the same message."""
+
+    message: Message
+    stage: Stage
+    # Not later than the broker stored it, and not earlier than it reached its queue.
+    sent: float
+    queued: float = math.inf
+    handle: str = ""
+    # The `generation` of its topic at the send.
+    generation: int = 0
+    # Known from the first delivery or the resend on.
+    place: tuple[int, int] | None = None
+    is_resent: bool = False
+    may_be_deleted: bool = False
+    may_be_expired: bool = False
+
+    @property
+    def order(self) -> str | None:
+        """FIFO consumer groups get entries with the same value in order."""
+        message = self.message
+        if self.is_resent:
+            return None
+        if message.protocol == 4 and message.kind == "normal":
+            return f"queue {message.queue}"
+        return message.message_group or message.lite_topic
+
+
+@dataclass(eq=False)
+class Topic:
+    name: str
+    type: str
+    queues: int
+    settings: dict[str, Any]
+    entries: list[Entry] = field(default_factory=list)
+    # Counts the changes after which a repeated send need not be recognized.
+    generation: int = 0
+
+    def at(self, *stages: Stage) -> list[Entry]:
+        return [entry for entry in self.entries if entry.stage in stages]
+
+    def seconds(self, setting: str) -> float:
+        return float(self.settings.get(setting) or math.inf) / 1000
+
+    def twins(self, key: str | None) -> list[Entry]:
+        """The entries of which a new message with this key may count as a repeat."""
+        live = self.at(Stage.QUEUED, Stage.DELAYED, Stage.HALF) if key and self.settings.get("dedup_property") else []
+        return [entry for entry in live if entry.message.key == key]
+
+    def remembers(self, entry: Entry, now: float) -> bool:
+        """Whether a repeat of the entry must be recognized."""
+        is_kept = not (entry.is_resent or entry.may_be_deleted or entry.may_be_expired)
+        return is_kept and entry.generation == self.generation and now - entry.sent < REPEAT_SECONDS
+
+    def newest(self) -> dict[str | None, Entry]:
+        return {entry.message.key: entry for entry in self.entries}
+
+    def age(self, now: float) -> None:
+        """The marks stay: a longer retention brings nothing back."""
+        compacts, newest = self.settings.get("compact") and not self.settings.get("compact_after_ms"), self.newest()
+        for entry in self.at(Stage.QUEUED):
+            age = now + CLOCK_SECONDS - entry.sent
+            entry.may_be_deleted |= age >= self.seconds("retention_ms") or bool(compacts and newest[entry.message.key] is not entry)
+            entry.may_be_expired |= age >= self.seconds("ttl_ms")
+
+    def identify(self, delivery: Delivery) -> Entry:
+        """The entry of a delivery, which must be in its queue, unchanged, and where it always was."""
+        entries = [entry for entry in self.entries if entry.message.body == delivery.body]
+        expect(entries, "phantom", f"{self.name} delivers {delivery.body}, which it should not have")
+        entry = next((entry for entry in entries if entry.place == delivery.place), entries[0])
+        message = entry.message
+        expect(entry.stage is Stage.QUEUED, "phantom", f"{message.body} is delivered, but is {entry.stage.value}")
+        expect(entry.place in (None, delivery.place), "stored twice", f"{message.body} is at {entry.place} and at {delivery.place}")
+        expect((delivery.id, delivery.key, delivery.tag) == (message.id, message.key, message.tag), "changed", f"{message} is {delivery}")
+        entry.place = delivery.place
+        return entry
+
+
+@dataclass
+class Progress:
+    state: State = State.READY
+    attempts: int = 0
+    lease: Delivery | None = None
+
+
+@dataclass(eq=False)
+class Copy:
+    """A dead letter, or a retry of RocketMQ 4. It outlives the retention of its original."""
+
+    entry: Entry
+    # The topic or the consumer group was deleted, so it may be gone.
+    is_optional: bool = False
+
+
+@dataclass(eq=False)
+class Group:
+    name: str
+    fifo: bool
+    start: str
+    # The filter of all its consumers.
+    tag: str | None
+    settings: dict[str, Any]
+    # What was in a queue at its creation, unless it starts at the first message.
+    before_start: list[Entry] = field(default_factory=list)
+    progress: defaultdict[Entry, Progress] = field(default_factory=lambda: defaultdict(Progress))
+    # The topics that it is known to read, so that reports must have its lag.
+    subscriptions: set[Topic] = field(default_factory=set)
+    retries: list[Copy] = field(default_factory=list)
+
+    def having(self, topic: Topic, *states: State) -> list[Entry]:
+        return [entry for entry in topic.at(Stage.QUEUED) if self.progress[entry].state in states]
+
+    def matches(self, entry: Entry) -> bool:
+        return self.tag in (None, entry.message.tag)
+
+    def is_certain(self, entry: Entry) -> bool:
+        """Whether the entry must still be there for this group. Retention keeps what is leased or waits for a retry."""
+        is_kept = not entry.may_be_deleted or self.progress[entry].attempts > 0
+        return self.matches(entry) and is_kept and not entry.may_be_expired
+
+    def in_flight(self) -> int:
+        return sum(progress.state is State.LEASED for progress in self.progress.values())
+
+    def predecessors(self, topic: Topic, entry: Entry, state: State) -> list[Entry]:
+        earlier = topic.entries[:topic.entries.index(entry)] if self.fifo and entry.order else []
+        return [other for other in earlier if other.order == entry.order and self.progress[other].state is state]
+
+    def owed(self, topic: Topic) -> list[Entry]:
+        """While this is not empty, receives must make progress."""
+        if self.settings.get("paused") or self.in_flight() >= (self.settings.get("in_flight_max") or math.inf):
+            return []
+        ready = filter(self.is_certain, self.having(topic, State.READY))
+        return [entry for entry in ready if not self.predecessors(topic, entry, State.LEASED)]
+
+    def allowed(self, topic: Topic, now: float) -> list[Entry]:
+        """What a receive may deliver, if the limit of messages in flight lets it."""
+        ready = [] if self.settings.get("paused") else filter(self.matches, self.having(topic, State.READY))
+        return [entry for entry in ready if not self.has_expired(topic, entry, now)
+                and not any(map(self.is_certain, self.predecessors(topic, entry, State.LEASED)))]
+
+    def has_expired(self, topic: Topic, entry: Entry, now: float) -> bool:
+        return not self.progress[entry].lease and now - entry.queued > topic.seconds("ttl_ms") + CLOCK_SECONDS
+
+    def lag(self, topic: Topic) -> range:
+        """The possible numbers of unacknowledged messages."""
+        unacknowledged = self.having(topic, State.READY, State.LEASED)
+        return range(sum(map(self.is_certain, unacknowledged)), len(unacknowledged) + 1)
+
+    def begin(self, topic: Topic) -> None:
+        """Forgets all progress in a topic."""
+        self.subscriptions.discard(topic)
+        for entry in topic.entries:
+            self.progress[entry] = Progress(State.BEFORE_START if entry in self.before_start else State.READY)
+
+    def move(self, topic: Topic, state: State) -> None:
+        """Sets the offsets to the start (READY) or to the end (PASSED), which also ends the leases."""
+        self.subscriptions.add(topic)
+        self.progress.update({entry: Progress(state) for entry in topic.at(Stage.QUEUED)})
+
+    def lease(self, topic: Topic, batch: list[Delivery], asked: float, answered: float) -> None:
+        """Judges the answer to a receive."""
+        together: list[Entry] = []
+        for delivery in batch:
+            entry = self._admit(topic, delivery, answered)
+            progress, gets = self.progress[entry], f"{self.name} gets {delivery.body}"
+            expect(progress.state is State.READY, "repeated", f"{gets}, which is {progress.state.value}")
+            expect(delivery.attempt == progress.attempts + 1, "attempts", f"{gets} as attempt {delivery.attempt} after {progress.attempts}")
+            expect(not self.has_expired(topic, entry, asked), "time to live", f"{gets}, which has expired")
+            for other in self.predecessors(topic, entry, State.READY) + self.predecessors(topic, entry, State.LEASED):
+                expect(other in together or not self.is_certain(other), "order", f"{gets} before {other.message.body} is finished")
+            self.progress[entry] = Progress(State.LEASED, delivery.attempt, delivery)
+            self.subscriptions.add(topic)
+            together.append(entry)
+
+    def pulled(self, topic: Topic, deliveries: list[Delivery], answered: float) -> list[Entry]:
+        """Judges what a consumer of RocketMQ 4 read in all queues. It has only one offset in each, and chooses its own start. So it
+        may get what consumers with leases have finished."""
+        entries = [self._admit(topic, delivery, answered) for delivery in deliveries]
+        last: dict[str, int] = {}
+        for entry in entries:
+            gets, position = f"{self.name} pulls {entry.message.body}", topic.entries.index(entry)
+            expect(self.progress[entry].state is not State.PASSED and entries.count(entry) == 1, "repeated", f"{gets} again")
+            if entry.order and entry.place:
+                sequence = f"{entry.order} in {entry.place[0]}"
+                expect(last.get(sequence, -1) < position, "order", f"{gets} after a later message")
+                last[sequence] = position
+        for entry in self.having(topic, State.READY, State.LEASED):
+            if self.is_certain(entry) and not entry.may_be_deleted and entry not in entries:
+                raise Outstanding("lost", f"{self.name} does not pull {entry.message.body} from {topic.name}")
+        return entries
+
+    def _admit(self, topic: Topic, delivery: Delivery, answered: float) -> Entry:
+        entry, gets = topic.identify(delivery), f"{self.name} gets {delivery.body}"
+        expect(not self.settings.get("paused"), "paused", f"{gets} while it is paused")
+        expect(self.matches(entry), "filter", f"{gets}, which has the tag {delivery.tag}")
+        expect((entry.message.due or 0) <= answered + CLOCK_SECONDS, "early", f"{gets} before it is due")
+        return entry
+
+
+@dataclass
+class Model:
+    broker_groups: int = 1
+    topics: dict[str, Topic] = field(default_factory=dict)
+    groups: dict[str, Group] = field(default_factory=dict)
+    # By the name of the consumer group, because they can outlive it.
+    dead_letters: defaultdict[str, list[Copy]] = field(default_factory=lambda: defaultdict(list))
+
+    def at(self, *stages: Stage) -> list[Entry]:
+        return [entry for topic in self.topics.values() for entry in topic.at(*stages)]
+
+    def pairs(self) -> list[tuple[Group, Topic]]:
+        return [(group, topic) for group in self.groups.values() for topic in self.topics.values()]
+
+    def age(self, now: float) -> None:
+        for topic in self.topics.values():
+            topic.age(now)
+
+    def add_group(self, group: Group) -> None:
+        self.groups[group.name] = group
+        if group.start != "first":
+            # In a lite topic, the client's subscription names the start.
+            group.before_start = [entry for entry in self.at(Stage.QUEUED) if not entry.message.lite_topic]
+        for topic in self.topics.values():
+            group.begin(topic)
+
+    def bury(self, group: Group, entry: Entry) -> None:
+        group.progress[entry] = Progress(State.DEAD)
+        self.dead_letters[group.name].append(Copy(entry))
+
+    def bury_exhausted(self, group: Group) -> None:
+        for entry, progress in list(group.progress.items()):
+            if progress.state is State.READY and progress.attempts >= group.settings["max_attempts"]:
+                self.bury(group, entry)
+
+    def delete_topic(self, topic: Topic) -> None:
+        del self.topics[topic.name]
+        for group in self.groups.values():
+            group.begin(topic)
+            for copy in group.retries + self.dead_letters[group.name]:
+                copy.is_optional |= copy.entry in topic.entries
+
+    def delete_group(self, group: Group) -> None:
+        del self.groups[group.name]
+        for letter in self.dead_letters[group.name]:
+            letter.is_optional = True
+
+    def switch(self) -> None:
+        """Clients move to promoted copies. Leases stay behind, with their count of attempts, and times count from the arrival."""
+        for group, topic in self.pairs():
+            group.progress.update({entry: Progress() for entry in group.having(topic, State.READY, State.LEASED)})
+        for entry in self.at(Stage.QUEUED):
+            entry.queued = math.inf
+
+    def free_space(self) -> None:
+        """A full disk may cost the messages that every consumer group of their topic has finished."""
+        for topic in self.topics.values():
+            readers = [group for group in self.groups.values() if topic in group.subscriptions]
+            needed = {entry for group in readers for entry in group.having(topic, State.READY, State.LEASED) if group.matches(entry)}
+            for entry in topic.at(Stage.QUEUED):
+                is_finished = any(not group.matches(entry) or group.progress[entry].state not in (State.READY, State.LEASED)
+                                  for group in self.groups.values())
+                entry.may_be_deleted |= is_finished and entry not in needed

@@ -1,0 +1,54 @@
+"""The settings of topics and consumer groups that the oracle knows, and the values that programs give them.
+
+A new setting belongs here, and its effect on deliveries in model.py. 0 and "" remove a value."""
+
+from typing import Any
+
+SHORT_MS, HOUR_MS, YEAR_MS = 1000, 3_600_000, 365 * 86_400_000
+# The kinds of messages that each type of topic takes.
+TOPIC_TYPES = {
+    **{kind: [kind] for kind in ("normal", "fifo", "delay", "transaction", "priority", "lite")},
+    "mixed": ["normal", "fifo", "delay", "transaction"],
+}
+TOPIC_SETTINGS: dict[str, list[Any]] = {
+    "retention_ms": [SHORT_MS, SHORT_MS, YEAR_MS, 0],
+    "retention_bytes": [1 << 40, 0],
+    "ttl_ms": [SHORT_MS, HOUR_MS, 0],
+    "max_messages_per_s": [100_000, 0],
+    "max_bytes_per_s": [1 << 30, 0],
+    "dedup_window_ms": [300_000, 0],
+    "dedup_property": ["KEYS", "KEYS", "KEYS", ""],
+    "lite_idle_ms": [HOUR_MS, 0],
+    "compact": [True],
+    "compact_after_ms": [HOUR_MS, 0],
+    "deletes_kept_ms": [HOUR_MS, 0],
+    "tier": [True],
+}
+GROUP_SETTINGS: dict[str, list[Any]] = {
+    "max_attempts": [1, 2, 3, 16],
+    "in_flight_max": [2, 0],
+    "paused": [True, False, False],
+    # One pause for all attempts, in milliseconds.
+    "retry": [SHORT_MS, HOUR_MS],
+}
+STARTS = ["first", "last", "time"]
+LITE_TOPICS = ["l1", "l2"]
+
+KNOWN_FIELDS = {
+    "TopicSettings": {*TOPIC_SETTINGS},
+    "CreateTopicRequest": {"name", "type", "queues", "settings", "if_not_exists"},
+    "UpdateTopicRequest": {"name", "type", "queues", "settings"},
+    "CreateGroupRequest": {"name", "fifo", "start_from", "start_unix_ms", "if_not_exists", *GROUP_SETTINGS},
+    "UpdateGroupRequest": {"name", *GROUP_SETTINGS},
+    "RetryPolicy": {"levels_ms", "exponential"},
+}
+KNOWN_VALUES = {("CreateTopicRequest", "type"): {*TOPIC_TYPES}, ("CreateGroupRequest", "start_from"): {*STARTS}}
+
+
+def unknown_settings(schemas: dict[str, Any]) -> list[str]:
+    """What the schemas of a node's OpenAPI description let users set, and this file lacks."""
+    unknown = [f"{name}.{field}" for name, known in KNOWN_FIELDS.items() for field in schemas[name]["properties"] if field not in known]
+    for (name, field), known in KNOWN_VALUES.items():
+        values = schemas[name]["properties"][field]["enum"]
+        unknown += [value for value in values if value.split("_", 2)[2].lower() not in {"unspecified", *known}]
+    return unknown

@@ -1,0 +1,129 @@
+"""Steps that create, change and delete topics and consumer groups."""
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from model import CLOCK_SECONDS, Group, State, Topic
+from outcomes import Refused, expect, require
+from settings import SHORT_MS
+from world import World
+
+
+@contextmanager
+def _refusable(world: World, may_refuse: bool = True) -> Iterator[None]:
+    """The broker decides which combinations make sense. The comparisons after the step show whether a refusal changed anything."""
+    try:
+        yield
+    except Refused as refusal:
+        if not may_refuse:
+            raise
+        world.run.counts["refusals"] += 1
+        if world.run.verbose:
+            print(f"    # {refusal}")
+
+
+def create_topic(world: World, topic: str, type: str = "mixed", queues: int = 1, **settings: Any) -> None:
+    require(topic not in world.model.topics)
+    with _refusable(world, may_refuse=bool(settings)):
+        answer = world.broker.change("POST", "/topics", name=topic, type=f"TOPIC_TYPE_{type.upper()}", queues=queues, settings=settings)
+        world.model.topics[topic] = Topic(topic, type, answer["topic"]["queues"], settings)
+
+
+def update_topic(world: World, topic: str, **settings: Any) -> None:
+    changed = world.topic(topic)
+    require(settings)
+    with _refusable(world):
+        world.broker.change("PATCH", f"/topics/{topic}", settings=settings)
+        # A deletion that was decided by the old settings may still be under way.
+        changed.age(time.time() + SHORT_MS / 1000)
+        changed.settings.update(settings)
+        changed.generation += "dedup_property" in settings
+
+
+def change_type(world: World, topic: str, type: str) -> None:
+    changed = world.topic(topic)
+    with _refusable(world):
+        world.broker.change("PATCH", f"/topics/{topic}", type=f"TOPIC_TYPE_{type.upper()}")
+        changed.type = type
+
+
+def add_queue(world: World, topic: str) -> None:
+    changed = world.topic(topic)
+    with _refusable(world, may_refuse=changed.type in ("priority", "lite") or "compact" in changed.settings):
+        world.broker.change("PATCH", f"/topics/{topic}", queues=changed.queues + 1)
+        changed.queues += 1
+
+
+def delete_topic(world: World, topic: str) -> None:
+    # A mirror keeps the copy of a deleted topic, on purpose.
+    require(not world.copy)
+    world.model.delete_topic(world.topic(topic))
+    world.broker.change("DELETE", f"/topics/{topic}")
+
+
+def expire(world: World, topic: str) -> None:
+    """Lets a short retention or time to live pass."""
+    aged = world.topic(topic)
+    require(aged.entries and SHORT_MS in (aged.settings.get("retention_ms"), aged.settings.get("ttl_ms")))
+    world.await_due()
+    time.sleep(SHORT_MS / 1000 + 2 * CLOCK_SECONDS)
+
+    def check() -> None:
+        queues = world.broker.get(f"/topics/{topic}")["queues"]
+        expect(all(queue["first_offset"] == queue["next_offset"] for queue in queues), "retention", f"{topic} keeps messages: {queues}")
+
+    is_held = any(group.progress[entry].lease for group in world.model.groups.values() for entry in aged.entries)
+    if aged.settings.get("retention_ms") == SHORT_MS and not is_held:
+        world.eventually(check)
+
+
+def _group_fields(settings: dict[str, Any]) -> dict[str, Any]:
+    return {name: {"levels_ms": [value]} if name == "retry" else value for name, value in settings.items()}
+
+
+def create_group(world: World, group: str, fifo: bool = False, start: str = "first", tag: str | None = None, **settings: Any) -> None:
+    require(group not in world.model.groups)
+    fields = _group_fields({"max_attempts": 16, **settings})
+    # Such a start is a time. No message may be so near to it that the clocks could disagree about its side.
+    margin = 0 if start == "first" else CLOCK_SECONDS
+    world.await_due()
+    time.sleep(margin)
+    world.broker.change("POST", "/groups", name=group, fifo=fifo, start_from=f"START_FROM_{start.upper()}",
+                        start_unix_ms=int(time.time() * 1000) if start == "time" else 0, **fields)
+    time.sleep(margin)
+    world.model.add_group(Group(group, fifo, start, tag, fields))
+
+
+def update_group(world: World, group: str, **settings: Any) -> None:
+    require(settings)
+    fields = _group_fields(settings)
+    world.group(group).settings.update(fields)
+    world.broker.change("PATCH", f"/groups/{group}", **fields)
+    world.model.bury_exhausted(world.group(group))
+
+
+def delete_group(world: World, group: str) -> None:
+    require(not world.copy)
+    world.model.delete_group(world.group(group))
+    world.broker.change("DELETE", f"/groups/{group}")
+
+
+def reset(world: World, group: str, topic: str, to: str = "first") -> None:
+    reader, source = world.group(group), world.topic(topic)
+    world.await_due()
+    with _refusable(world, may_refuse=source.type == "lite"):
+        world.broker.change("POST", f"/groups/{group}/reset", topic=topic, to=f"START_FROM_{to.upper()}")
+        reader.move(source, State.READY if to == "first" else State.PASSED)
+
+
+def unsubscribe(world: World, group: str, topic: str) -> None:
+    reader, source = world.group(group), world.topic(topic)
+    require(source in reader.subscriptions)
+    world.broker.command("group", "delete-subscription", group, topic, "--yes")
+    reader.begin(source)
+
+
+STEPS = (create_topic, update_topic, change_type, add_queue, delete_topic, expire, create_group, update_group, delete_group, reset,
+         unsubscribe)

@@ -1,0 +1,156 @@
+"""Steps that must change nothing for users: restarts, failovers, moves, backups and mirrors."""
+
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+from broker import REQUEST_SECONDS
+from model import Stage
+from outcomes import Unknown, eventually, expect, require
+from steps_consumer import pull, pull_retries
+from world import World
+
+MIRROR = "oracle"
+# More than the ten seconds in which a mirror looks at its source.
+MIRROR_ROUND_SECONDS = 15
+
+
+def cluster(world: World, nodes: int = 1, broker_groups: int = 1) -> None:
+    """The first step of every program."""
+    world.model.broker_groups = broker_groups
+    world.broker = world.new_broker(nodes)
+    world.broker.start("--groups", broker_groups)
+
+
+def restart(world: World, kill: bool = False) -> None:
+    """Stops or kills all nodes."""
+    for node in range(world.broker.nodes if kill else 0):
+        world.broker.local("kill", node + 1)
+    world.broker.stop()
+    world.broker.start()
+
+
+def failover(world: World, raft_group: str = "g1") -> None:
+    broker = world.broker
+    require(broker.nodes > 1)
+    leader = next((group["leader"] for group in broker.get("/cluster")["groups"] if group["name"] == raft_group), 0)
+    require(leader)
+    broker.local("kill", leader)
+    broker.local("restart", leader)
+    broker.await_leaders()
+
+
+def add_broker_group(world: World) -> None:
+    """It has one replica, which `move-replica` can move."""
+    world.broker.command("cluster", "add-groups", 1, "--nodes", 1)
+    world.broker.await_leaders()
+    world.model.broker_groups += 1
+
+
+def move_replica(world: World) -> None:
+    broker = world.broker
+    placed = [group for group in broker.get("/cluster")["groups"] if len(group["placement"]) == 1]
+    require(placed and broker.nodes > 1)
+    [node] = placed[0]["placement"]
+    broker.command("cluster", "move-replica", placed[0]["name"], "--from", node, "--to", node % broker.nodes + 1, "--yes")
+    broker.await_leaders()
+
+
+def restore(world: World) -> None:
+    """Makes a backup, and continues with a cluster that is restored from it."""
+    # A mirror refuses a restored source.
+    require(not world.copy)
+    backup = world.new_path()
+    world.broker.command("cluster", "backup", backup)
+    _continue_from(world, backup)
+
+
+def restore_busy(world: World, group: str, topic: str) -> None:
+    """Between the copies of two broker groups, a consumer of RocketMQ 4 fails on all its messages. After the restore each of them
+    must come again: from the topic, as a retry, or both."""
+    reader, source = world.group(group), world.topic(topic)
+    require(not world.copy and world.model.broker_groups > 1 and source.type != "lite" and reader.owed(source))
+    # Whole segments would take too long at this rate.
+    require(not any(past.name in ("churn", "fill-disk") for past in world.history))
+    pull_retries(world, group)
+    backup, nodes = world.new_path(), world.broker.cluster
+    with nodes.spawn("cluster", "backup", backup, "--rate", "64KiB", "--endpoint", nodes.endpoint, stdout=subprocess.DEVNULL,
+                     stderr=subprocess.DEVNULL) as process:
+        try:
+            end = time.monotonic() + REQUEST_SECONDS
+            while process.poll() is None and time.monotonic() < end and not any(backup.glob("groups/g1/log/*")):
+                time.sleep(0.002)
+            process.send_signal(signal.SIGSTOP)
+            pull(world, group, topic, then="fail")
+            process.send_signal(signal.SIGCONT)
+            if process.wait(REQUEST_SECONDS) != 0:
+                raise Unknown(f"the backup exits with {process.returncode}")
+        finally:
+            process.kill()
+    _continue_from(world, backup)
+    repeated = []
+    for queue in range(source.queues):
+        deliveries, offset = world.broker.client4.pull(group, topic, queue, reader.tag)
+        repeated += [source.identify(delivery) for delivery in deliveries]
+        world.broker.client4.commit(group, topic, queue, offset)
+    world.now()
+    for retry in reader.retries:
+        retry.is_optional |= retry.entry in repeated or retry.entry.may_be_deleted or retry.entry.may_be_expired
+    pull_retries(world, group)
+
+
+def _continue_from(world: World, backup: Path) -> None:
+    world.discard(world.broker)
+    broker = world.broker = world.new_broker(world.broker.nodes)
+    broker.cluster.run("cluster", "restore", backup, "--data", broker.cluster.data, "--base-port", broker.port)
+    broker.start()
+
+
+def mirror(world: World) -> None:
+    """Starts a second cluster, which copies everything during the next steps."""
+    require(not world.copy)
+    world.copy = world.new_broker(nodes=1)
+    world.copy.start("--groups", world.model.broker_groups)
+    world.copy.command("mirror", "create", MIRROR, "--from", world.broker.cluster.endpoint, "--topics", "*", "--groups", "*")
+
+
+def promote(world: World) -> None:
+    """A planned switch. If it is refused, the clients stay at the source."""
+    model = world.model
+    require(model.topics)
+    world.await_due()
+    if not world.copy:
+        mirror(world)
+    copy, world.copy = world.copy, None
+    assert copy
+    may_refuse = (model.at(Stage.DELAYED, Stage.HALF) or any(model.dead_letters.values())
+                  or any(group.retries for group in model.groups.values()) or any(topic.type == "lite" for topic in model.topics.values()))
+    seconds = MIRROR_ROUND_SECONDS + (0 if may_refuse else world.run.patience)
+    done = copy.attempt("mirror", "promote", MIRROR, "--yes", "--wait", f"{seconds:.0f}s")
+    if done.returncode == 0:
+        world.discard(world.broker)
+        world.broker = copy
+        model.switch()
+    else:
+        expect(may_refuse and done.stderr, "promotion", f"nothing would stay behind, but it fails: {done.stderr}")
+        world.run.counts["refusals"] += 1
+        world.discard(copy)
+
+
+def lose_source(world: World) -> None:
+    """The source of the mirror is down for a while. The mirror must not look well."""
+    copy = world.copy
+    require(copy)
+
+    def check() -> None:
+        assert copy
+        done = copy.attempt("mirror", "status", MIRROR)
+        expect(done.returncode != 0, "mirror status", f"it exits with 0 while the source is down: {done.stdout[:200]}")
+
+    world.broker.stop()
+    eventually(check, 2 * MIRROR_ROUND_SECONDS + world.run.patience)
+    world.broker.start()
+
+
+STEPS = (cluster, restart, failover, add_broker_group, move_replica, restore, restore_busy, mirror, promote, lose_source)
