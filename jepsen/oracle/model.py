@@ -119,6 +119,8 @@ class Progress:
     state: State = State.READY
     attempts: int = 0
     lease: Delivery | None = None
+    # Retention keeps what is leased or waits for a retry.
+    is_held: bool = False
 
 
 @dataclass(eq=False)
@@ -152,8 +154,8 @@ class Group:
         return self.tag in (None, entry.message.tag)
 
     def is_certain(self, entry: Entry) -> bool:
-        """Whether the entry must still be there for this group. Retention keeps what is leased or waits for a retry."""
-        is_kept = not entry.may_be_deleted or self.progress[entry].attempts > 0
+        """Whether the entry must still be there for this group."""
+        is_kept = not entry.may_be_deleted or self.progress[entry].is_held
         return self.matches(entry) and is_kept and not entry.may_be_expired
 
     def in_flight(self) -> int:
@@ -177,7 +179,7 @@ class Group:
                 and not any(map(self.is_certain, self.predecessors(topic, entry, State.LEASED)))]
 
     def has_expired(self, topic: Topic, entry: Entry, now: float) -> bool:
-        return not self.progress[entry].lease and now - entry.queued > topic.seconds("ttl_ms") + CLOCK_SECONDS
+        return not self.progress[entry].is_held and now - entry.queued > topic.seconds("ttl_ms") + CLOCK_SECONDS
 
     def lag(self, topic: Topic) -> range:
         """The possible numbers of unacknowledged messages."""
@@ -206,7 +208,7 @@ class Group:
             expect(not self.has_expired(topic, entry, asked), "time to live", f"{gets}, which has expired")
             for other in self.predecessors(topic, entry, State.READY) + self.predecessors(topic, entry, State.LEASED):
                 expect(other in together or not self.is_certain(other), "order", f"{gets} before {other.message.body} is finished")
-            self.progress[entry] = Progress(State.LEASED, delivery.attempt, delivery)
+            self.progress[entry] = Progress(State.LEASED, delivery.attempt, delivery, is_held=True)
             self.subscriptions.add(topic)
             together.append(entry)
 
@@ -285,7 +287,11 @@ class Model:
     def switch(self) -> None:
         """Clients move to promoted copies. Leases stay behind, with their count of attempts, and times count from the arrival."""
         for group, topic in self.pairs():
-            group.progress.update({entry: Progress() for entry in group.having(topic, State.READY, State.LEASED)})
+            # Without progress there is nothing to copy, so the group is unknown there until it reads.
+            if not group.having(topic, State.LEASED, State.ACKNOWLEDGED, State.PASSED):
+                group.subscriptions.discard(topic)
+            for entry in group.having(topic, State.READY, State.LEASED):
+                group.progress[entry] = Progress(is_held=group.progress[entry].is_held)
         for entry in self.at(Stage.QUEUED):
             entry.queued = math.inf
 

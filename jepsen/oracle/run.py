@@ -16,7 +16,8 @@ from program import Program, parse
 from shrink import shrink
 from world import Run
 
-QUICK_SEEDS = [1, 2, 3]
+# Short programs that together have most steps. Choose them anew when the generator changes.
+QUICK_SEEDS = [106, 108, 119, 121, 129]
 SHRINKING_PATIENCE_SECONDS = 2
 
 

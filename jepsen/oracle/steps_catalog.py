@@ -74,7 +74,7 @@ def expire(world: World, topic: str) -> None:
         queues = world.broker.get(f"/topics/{topic}")["queues"]
         expect(all(queue["first_offset"] == queue["next_offset"] for queue in queues), "retention", f"{topic} keeps messages: {queues}")
 
-    is_held = any(group.progress[entry].lease for group in world.model.groups.values() for entry in aged.entries)
+    is_held = any(group.progress[entry].is_held for group in world.model.groups.values() for entry in aged.entries)
     if aged.settings.get("retention_ms") == SHORT_MS and not is_held:
         world.eventually(check)
 

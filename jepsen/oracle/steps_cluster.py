@@ -113,6 +113,15 @@ def mirror(world: World) -> None:
     world.copy = world.new_broker(nodes=1)
     world.copy.start("--groups", world.model.broker_groups)
     world.copy.command("mirror", "create", MIRROR, "--from", world.broker.cluster.endpoint, "--topics", "*", "--groups", "*")
+    world.eventually(lambda: _has_begun(world))
+
+
+def _has_begun(world: World) -> None:
+    """Later changes at the source must find copies that exist already."""
+    assert world.copy
+    [status] = world.copy.get("/mirrors")["mirrors"]
+    seen = [copy["topic"] for copy in status["copies"] if copy.get("behind") == 0] + [topic["topic"] for topic in status["refused"]]
+    expect(world.model.topics.keys() <= {*seen}, "mirror", f"a topic is neither copied nor listed as refused: {status}")
 
 
 def promote(world: World) -> None:
@@ -132,6 +141,10 @@ def promote(world: World) -> None:
         world.discard(world.broker)
         world.broker = copy
         model.switch()
+        # Each cluster decides by itself what it keeps in an object store.
+        for topic in copy.get("/topics")["topics"]:
+            if topic["name"] in model.topics:
+                model.topics[topic["name"]].settings["tier"] = (topic.get("settings") or {}).get("tier")
     else:
         expect(may_refuse and done.stderr, "promotion", f"nothing would stay behind, but it fails: {done.stderr}")
         world.run.counts["refusals"] += 1

@@ -51,7 +51,7 @@ def _poll(world: World, group: Group, topic: Topic, most: int) -> bool:
             return False
         raise
     answered = world.now()
-    unread = [entry for entry in group.owed(topic) if not group.progress[entry].lease]
+    unread = [entry for entry in group.owed(topic) if not group.progress[entry].is_held]
     group.lease(topic, batch, asked, answered)
     world.run.counts["deliveries"] += len(batch)
     if world.model.broker_groups == 1:
@@ -116,6 +116,7 @@ def pull(world: World, group: str, topic: str, then: str = "ack") -> None:
 def pull_retries(world: World, group: str, then: str = "ack") -> None:
     reader, client, topic = world.group(group), world.broker.client4, f"%RETRY%{group}"
     require(not reader.settings.get("paused"))
+    world.eventually(lambda: expect(all(timer["topic"] != topic for timer in world.broker.get("/timers")["timers"]), "late", topic))
     awaited, reader.retries = reader.retries, []
 
     def take() -> None:
