@@ -27,7 +27,7 @@ PROCESSORS = sorted(os.sched_getaffinity(0))
 NODES, CLIENT = {PROCESSORS[0]}, {PROCESSORS[-1]}
 
 # The functions that check signatures and access rules, and those that read headers.
-GATE = re.compile(r"edge::access|machine::access|ring::|Caller::source|EdgeState::admit_client")
+GATE = re.compile(r"broker::access|machine::access|ring::|Caller::source|Broker>?::admit")
 HEADERS = re.compile(r"as_header_name|MetadataValue|hpack|header::map|header::name")
 PERF_HZ = 999
 

@@ -2,26 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use edge::caller::Caller;
-use edge::remote;
-use edge::session::report::ClientReport;
-use edge::state::EdgeState;
+use broker::session::report::{ClientReport, ClientType};
+use broker::{Broker, Caller, remote};
 use machine::access::{Action, Target};
 use proto::admin::{Client, ListClientsRequest, ListClientsResponse, Subscription};
-use proto::v2::{ClientType, FilterType};
+use proto::v2::FilterType;
 use tokio::time::Instant;
 
 /// Lists clients by id. The caller must be allowed to list their consumer group, or one of their topics.
 pub(super) async fn list(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: ListClientsRequest,
     deadline: Instant,
 ) -> ListClientsResponse {
     let mut clients: BTreeMap<String, Client> = BTreeMap::new();
-    for (node, reports) in remote::clients_by_node(edge, &request.group, deadline).await {
+    for (node, reports) in remote::clients_by_node(broker, &request.group, deadline).await {
         for report in reports.into_iter().filter(|report| is_wanted(report, &request)) {
-            if !may_be_listed(edge, caller, &report) {
+            if !may_be_listed(broker, caller, &report) {
                 continue;
             }
             let told = wire(report);
@@ -43,11 +41,11 @@ fn is_wanted(report: &ClientReport, request: &ListClientsRequest) -> bool {
 
 /// Whether the caller may list the client's consumer group, or one of its topics. A client with neither, such as one of
 /// RocketMQ 4, is for those who may see the cluster.
-fn may_be_listed(edge: &EdgeState, caller: &Caller, report: &ClientReport) -> bool {
-    let may = |target| edge.access.may(caller, Action::List, target);
+fn may_be_listed(broker: &Broker, caller: &Caller, report: &ClientReport) -> bool {
+    let may = |target| broker.access.may(caller, Action::List, target);
     match report.group.as_str() {
         "" if report.topics.is_empty() => {
-            edge.access.may(caller, Action::Get, Target::cluster(&edge.options.cluster))
+            broker.access.may(caller, Action::Get, Target::cluster(&broker.options.cluster))
         }
         "" => report.topics.iter().any(|topic| may(Target::topic(topic))),
         group => may(Target::group(group)),

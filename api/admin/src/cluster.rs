@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use edge::convert::status::Fault;
-use edge::state::EdgeState;
+use broker::{Broker, Fault};
 use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use placement::zones::{Located, fatal};
@@ -17,8 +16,8 @@ use raft::clock;
 use raft::node::{GroupStatus, NodeStatus};
 use tokio::time::Instant;
 
-pub(super) async fn status(edge: &EdgeState) -> ClusterStatusResponse {
-    let status = edge.node.reports().status().await;
+pub(super) async fn status(broker: &Broker) -> ClusterStatusResponse {
+    let status = broker.node.reports().status().await;
     let (disks, programs) = (status.disks, status.programs);
     let program = |id: NodeId| programs.iter().find(|(of, _)| *of == id).map(|(_, program)| program);
     let disk = |id: NodeId| {
@@ -52,14 +51,14 @@ pub(super) async fn status(edge: &EdgeState) -> ClusterStatusResponse {
     };
     let zones = zones(&status.nodes, &status.groups);
     ClusterStatusResponse {
-        cluster: edge.options.cluster.clone(),
+        cluster: broker.options.cluster.clone(),
         nodes: status.nodes.into_iter().map(node).collect(),
         groups: status.groups.iter().map(wire_group).collect(),
-        feature_level: edge.node.catalog().feature_level.0,
-        spreading: spreading(edge),
-        cluster_id: edge.node.cluster().id().map(|id| id.to_string()).unwrap_or_default(),
+        feature_level: broker.node.catalog().feature_level.0,
+        spreading: spreading(broker),
+        cluster_id: broker.node.cluster().id().map(|id| id.to_string()).unwrap_or_default(),
         zones,
-        given_up: edge.node.catalog().retired.keys().map(ToString::to_string).collect(),
+        given_up: broker.node.catalog().retired.keys().map(ToString::to_string).collect(),
     }
 }
 
@@ -89,8 +88,8 @@ fn zones(nodes: &[NodeStatus], groups: &[GroupStatus]) -> Vec<Zone> {
     zones.into_values().collect()
 }
 
-fn spreading(edge: &EdgeState) -> Vec<SpreadingTopic> {
-    let catalog = edge.node.catalog();
+fn spreading(broker: &Broker) -> Vec<SpreadingTopic> {
+    let catalog = broker.node.catalog();
     let spreading = catalog.topics.values().filter_map(|topic| {
         let for_ms = clock::now_ms().saturating_sub(topic.mapping.spreading?.begun_ms);
         Some(SpreadingTopic { name: topic.name.clone(), for_ms })
@@ -120,76 +119,79 @@ fn wire_group(status: &GroupStatus) -> BrokerGroup {
 }
 
 pub(super) async fn transfer_leader(
-    edge: &EdgeState,
+    broker: &Broker,
     request: TransferLeaderRequest,
     deadline: Instant,
 ) -> Result<TransferLeaderResponse, Fault> {
-    let group = known_group(edge, &request.group)?;
+    let group = known_group(broker, &request.group)?;
     let to = match request.to.as_str() {
         "" => None,
-        name => Some(find_node(edge, name)?),
+        name => Some(find_node(broker, name)?),
     };
     let start = Instant::now();
-    let leader = edge.node.cluster().transfer_leader(group, to, deadline).await?;
+    let leader = broker.node.cluster().transfer_leader(group, to, deadline).await?;
     let took_ms = u32::try_from(start.elapsed().as_millis()).unwrap_or(u32::MAX);
     Ok(TransferLeaderResponse { leader: leader.0, took_ms })
 }
 
 pub(super) async fn change_voters(
-    edge: &EdgeState,
+    broker: &Broker,
     request: ChangeVotersRequest,
     deadline: Instant,
 ) -> Result<ChangeVotersResponse, Fault> {
-    let group = known_group(edge, &request.group)?;
-    let node = find_node(edge, &request.node)?;
-    let change = edge.node.cluster().change_voters(group, node, request.votes, deadline).await?;
+    let group = known_group(broker, &request.group)?;
+    let node = find_node(broker, &request.node)?;
+    let change = broker.node.cluster().change_voters(group, node, request.votes, deadline).await?;
     let voters = change.voters.iter().map(|id| id.0).collect();
     Ok(ChangeVotersResponse { done: change.done, voters, behind: change.behind })
 }
 
 pub(super) async fn remove_node(
-    edge: &EdgeState,
+    broker: &Broker,
     request: RemoveNodeRequest,
     deadline: Instant,
 ) -> Result<RemoveNodeResponse, Fault> {
-    let node = match find_node(edge, &request.node) {
+    let node = match find_node(broker, &request.node) {
         Ok(node) => node,
         // The command was repeated with the id of a node that is already removed.
         Err(fault) => match request.node.parse().map(NodeId) {
-            Ok(id) if edge.node.catalog().removed_nodes.contains(&id) => id,
+            Ok(id) if broker.node.catalog().removed_nodes.contains(&id) => id,
             _ => return Err(fault),
         },
     };
-    let removal = edge.node.cluster().remove_node(node, deadline).await?;
+    let removal = broker.node.cluster().remove_node(node, deadline).await?;
     Ok(RemoveNodeResponse { done: removal.done, groups_done: removal.groups_done, groups: removal.groups })
 }
 
-pub(super) async fn drain(edge: &EdgeState, deadline: Instant) -> Result<DrainNodeResponse, Fault> {
-    let groups = edge.node.cluster().drain(deadline).await?;
+pub(super) async fn drain(broker: &Broker, deadline: Instant) -> Result<DrainNodeResponse, Fault> {
+    let groups = broker.node.cluster().drain(deadline).await?;
     Ok(DrainNodeResponse { groups: groups.iter().map(ToString::to_string).collect() })
 }
 
 pub(super) async fn raise_feature_level(
-    edge: &EdgeState,
+    broker: &Broker,
     request: RaiseFeatureLevelRequest,
     deadline: Instant,
 ) -> Result<RaiseFeatureLevelResponse, Fault> {
-    let before = edge.node.catalog().feature_level.0;
+    let before = broker.node.catalog().feature_level.0;
     let to = (request.to != 0).then_some(FeatureLevel(request.to));
-    let level = edge.node.cluster().raise_feature_level(to, deadline).await?.0;
+    let level = broker.node.cluster().raise_feature_level(to, deadline).await?.0;
     Ok(RaiseFeatureLevelResponse { before, level })
 }
 
 pub(super) async fn add_broker_groups(
-    edge: &EdgeState,
+    broker: &Broker,
     request: AddBrokerGroupsRequest,
     deadline: Instant,
 ) -> Result<AddBrokerGroupsResponse, Fault> {
-    let nodes: Result<Vec<NodeId>, Fault> = request.nodes.iter().map(|name| find_node(edge, name)).collect();
+    let nodes: Result<Vec<NodeId>, Fault> =
+        request.nodes.iter().map(|name| find_node(broker, name)).collect();
     let nodes = Some(nodes?).filter(|nodes| !nodes.is_empty());
     let groups = match (request.replicas as usize, nodes) {
-        (0, nodes) => edge.node.cluster().add_groups(request.count, nodes, deadline).await?,
-        (replicas, None) => edge.node.cluster().add_spread_groups(request.count, replicas, deadline).await?,
+        (0, nodes) => broker.node.cluster().add_groups(request.count, nodes, deadline).await?,
+        (replicas, None) => {
+            broker.node.cluster().add_spread_groups(request.count, replicas, deadline).await?
+        }
         (_, Some(_)) => {
             return Err(Fault::BadRequest("either name the nodes, or give a number of replicas".to_owned()));
         }
@@ -198,23 +200,23 @@ pub(super) async fn add_broker_groups(
 }
 
 pub(super) async fn move_replica(
-    edge: &EdgeState,
+    broker: &Broker,
     request: MoveReplicaRequest,
     deadline: Instant,
 ) -> Result<MoveReplicaResponse, Fault> {
-    let group = known_group(edge, &request.group)?;
-    let (from, to) = (find_node(edge, &request.from)?, find_node(edge, &request.to)?);
-    let moved = edge.node.cluster().move_replica(group, from, to, deadline).await?;
+    let group = known_group(broker, &request.group)?;
+    let (from, to) = (find_node(broker, &request.from)?, find_node(broker, &request.to)?);
+    let moved = broker.node.cluster().move_replica(group, from, to, deadline).await?;
     Ok(MoveReplicaResponse { done: moved.done, behind: moved.behind })
 }
 
 /// Parses the name of a Raft group, and checks that it exists.
-fn known_group(edge: &EdgeState, name: &str) -> Result<RaftGroupId, Fault> {
+fn known_group(broker: &Broker, name: &str) -> Result<RaftGroupId, Fault> {
     let group = parse_group(name)?;
-    if let Some(successor) = edge.node.catalog().successor_of(group) {
+    if let Some(successor) = broker.node.catalog().successor_of(group) {
         return Err(Fault::BadRequest(format!("{group} was given up: its queues are in {successor} now")));
     }
-    match edge.node.groups().contains(&group) {
+    match broker.node.groups().contains(&group) {
         true => Ok(group),
         false => Err(Fault::BadRequest(format!("there is no Raft group {name}"))),
     }
@@ -232,8 +234,8 @@ pub(super) fn parse_group(name: &str) -> Result<RaftGroupId, Fault> {
 }
 
 /// Finds a node by name or id. A name can be ambiguous: a node that lost its data has the name of the node it replaces.
-fn find_node(edge: &EdgeState, name: &str) -> Result<NodeId, Fault> {
-    let members = edge.node.cluster().members();
+fn find_node(broker: &Broker, name: &str) -> Result<NodeId, Fault> {
+    let members = broker.node.cluster().members();
     let id = name.parse().ok().map(NodeId);
     if let Some(node) = members.iter().find(|node| Some(node.id) == id) {
         return Ok(node.id);

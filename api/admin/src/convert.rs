@@ -1,6 +1,6 @@
 //! Converts topics and consumer groups to and from messages of the admin API.
 
-use edge::convert::status::Fault;
+use broker::Fault;
 use machine::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
 use proto::admin;
 

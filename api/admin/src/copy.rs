@@ -4,11 +4,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use edge::access::permissions::WholeReplica;
-use edge::caller::Caller;
-use edge::convert::redact_paths::without_paths;
-use edge::state::EdgeState;
+use broker::access::permission::RequiredPermission::Admin;
+use broker::redact_paths::without_paths;
+use broker::{Broker, Caller};
 use futures::Stream;
+use grpc::convert::status::ToStatus;
 use proto::admin::copy_request::{Begin, Frames, Step};
 use proto::admin::copy_response::{Data, End, File, Part, Snapshot, Stretch};
 use proto::admin::{CopyMark, CopyRequest, CopyResponse};
@@ -28,14 +28,14 @@ pub(super) type Answers = Pin<Box<dyn Stream<Item = Result<CopyResponse, Status>
 type Sender = mpsc::Sender<Result<CopyResponse, Status>>;
 
 /// Answers the steps of a copy in order. It stops when the caller loses the permission.
-pub(super) fn answer(edge: Arc<EdgeState>, caller: Caller, mut steps: Streaming<CopyRequest>) -> Answers {
+pub(super) fn answer(broker: Arc<Broker>, caller: Caller, mut steps: Streaming<CopyRequest>) -> Answers {
     let (sender, receiver) = mpsc::channel(COPY_PARTS_IN_FLIGHT_MAX);
     tokio::spawn(async move {
         let worked = tokio::select! {
-            worked = work(&edge, &mut steps, &sender) => worked,
+            worked = work(&broker, &mut steps, &sender) => worked,
             // The client disconnected.
             () = sender.closed() => return,
-            fault = edge.access.until_refused(&caller, &WholeReplica), if edge.access.authorizer.is_closed() => Err(fault.grpc()),
+            fault = broker.access.until_refused(&caller, &[Admin]), if broker.access.authorizer.is_closed() => Err(fault.grpc()),
         };
         if let Err(status) = worked {
             let _ = sender.send(Err(status)).await;
@@ -44,12 +44,12 @@ pub(super) fn answer(edge: Arc<EdgeState>, caller: Caller, mut steps: Streaming<
     Box::pin(ReceiverStream::new(receiver))
 }
 
-async fn work(edge: &EdgeState, steps: &mut Streaming<CopyRequest>, sender: &Sender) -> Result<(), Status> {
+async fn work(broker: &Broker, steps: &mut Streaming<CopyRequest>, sender: &Sender) -> Result<(), Status> {
     let first = steps.message().await?.and_then(|request| request.step);
     let Some(Step::Begin(begin)) = first else {
         return Err(Status::invalid_argument("the first step of a copy must be Begin"));
     };
-    let mut copying = begun(edge, begin, sender.clone()).await?;
+    let mut copying = begun(broker, begin, sender.clone()).await?;
     copying.range().await?;
     while let Some(request) = steps.message().await? {
         copying.bytes_wanted = !request.only_checksum;
@@ -64,15 +64,15 @@ async fn work(edge: &EdgeState, steps: &mut Streaming<CopyRequest>, sender: &Sen
     Ok(())
 }
 
-async fn begun(edge: &EdgeState, begin: Begin, sender: Sender) -> Result<Copying, Status> {
+async fn begun(broker: &Broker, begin: Begin, sender: Sender) -> Result<Copying, Status> {
     let group = parse_group(&begin.group).map_err(|fault| fault.grpc())?;
     let deadline = Instant::now() + Duration::from_millis(begin.timeout_ms).min(COPY_WAIT_MAX);
-    let copy = edge.node.reports().copy_replica(group, begin.at_least, deadline).await.map_err(refused)?;
+    let copy = broker.node.reports().copy_replica(group, begin.at_least, deadline).await.map_err(refused)?;
     Ok(Copying {
         copy,
         snapshot: None,
-        cluster: edge.options.cluster.clone(),
-        node: edge.node.id().0,
+        cluster: broker.options.cluster.clone(),
+        node: broker.node.id().0,
         bytes_wanted: true,
         sender,
     })

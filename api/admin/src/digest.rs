@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use edge::convert::status::Fault;
-use edge::state::EdgeState;
+use broker::{Broker, Fault};
 use machine::names::{NodeId, RaftGroupId};
 use proto::admin::{DigestReplicasRequest, DigestReplicasResponse, ReplicaDigest};
 use raft::limits::DIGEST_TIME_MAX;
@@ -13,11 +12,11 @@ use super::cluster::parse_group;
 use crate::limits::DIGEST_TIMEOUT;
 
 pub(super) async fn digest(
-    edge: &EdgeState,
+    broker: &Broker,
     request: &DigestReplicasRequest,
 ) -> Result<DigestReplicasResponse, Fault> {
     let groups = match request.group.as_str() {
-        "" => edge.node.groups(),
+        "" => broker.node.groups(),
         name => vec![parse_group(name)?],
     };
     let timeout = match request.timeout_ms {
@@ -28,7 +27,7 @@ pub(super) async fn digest(
     let mut replicas = Vec::new();
     // One group after the other, because a node computes one digest at a time.
     for group in groups {
-        let digests = edge.node.reports().digests(group, deadline).await?;
+        let digests = broker.node.reports().digests(group, deadline).await?;
         replicas.extend(digests.into_iter().map(|(node, digest)| wire(group, node, digest)));
     }
     Ok(DigestReplicasResponse { replicas })

@@ -1,10 +1,9 @@
 //! Findings of the doctor, and the plan for a rebalance.
 
+use broker::{Broker, Caller};
 use doctor::cluster_view::ClusterView;
 use doctor::rebalance::{Plan, leaders, replicas};
 use doctor::{Level, certificate};
-use edge::caller::Caller;
-use edge::state::EdgeState;
 use futures::future::join_all;
 use proto::admin::{
     ClusterStatusResponse, DoctorResponse, Finding, LeaderMove, LeftAlone, ListClientsRequest, NodeLeads,
@@ -15,14 +14,14 @@ use tokio::time::Instant;
 use super::{clients, cluster, lags, log_time, stuck, tier};
 
 /// Runs all checks that need no access to a data directory, like `ledgermq cluster doctor` without `--data`.
-pub(super) async fn examine(edge: &EdgeState, caller: &Caller, deadline: Instant) -> DoctorResponse {
+pub(super) async fn examine(broker: &Broker, caller: &Caller, deadline: Instant) -> DoctorResponse {
     let (status, lags, stuck, tier, times, listed) = tokio::join!(
-        cluster::status(edge),
-        lags::all(edge, deadline, |_| true),
-        stuck::all(edge, deadline),
-        tier::get(edge, deadline),
-        log_time::get(edge, deadline),
-        clients::list(edge, caller, ListClientsRequest::default(), deadline)
+        cluster::status(broker),
+        lags::all(broker, deadline, |_| true),
+        stuck::all(broker, deadline),
+        tier::get(broker, deadline),
+        log_time::get(broker, deadline),
+        clients::list(broker, caller, ListClientsRequest::default(), deadline)
     );
     let mut findings = doctor::cluster::findings(&status);
     findings.extend(doctor::consumers::findings(&lags));
@@ -59,8 +58,8 @@ fn wire(finding: doctor::Finding) -> Finding {
 }
 
 /// The plan of `ledgermq cluster rebalance`.
-pub(super) async fn plan(edge: &EdgeState, request: PlanRebalanceRequest) -> PlanRebalanceResponse {
-    let plan = Plan::of(&ClusterView::from(cluster::status(edge).await), request.leaders_only);
+pub(super) async fn plan(broker: &Broker, request: PlanRebalanceRequest) -> PlanRebalanceResponse {
+    let plan = Plan::of(&ClusterView::from(cluster::status(broker).await), request.leaders_only);
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     let nodes = plan.leaders.nodes.iter().map(|it| {
         let placed = plan.placed(it.node);

@@ -1,7 +1,6 @@
 //! Gives up a lost broker group, and lists what is lost with it.
 
-use edge::convert::status::Fault;
-use edge::state::EdgeState;
+use broker::{Broker, Fault};
 use machine::catalog::{Catalog, DEAD_LETTERS_PREFIX, Topic};
 use machine::names::RaftGroupId;
 use proto::admin::{GiveUpBrokerGroupRequest, GiveUpBrokerGroupResponse, LostQueues, SurvivingReplica};
@@ -10,12 +9,12 @@ use tokio::time::Instant;
 use crate::cluster::parse_group;
 
 pub(super) async fn give_up(
-    edge: &EdgeState,
+    broker: &Broker,
     request: GiveUpBrokerGroupRequest,
     deadline: Instant,
 ) -> Result<GiveUpBrokerGroupResponse, Fault> {
     let group = parse_group(&request.group)?;
-    let (cluster, catalog) = (edge.node.cluster(), edge.node.catalog());
+    let (cluster, catalog) = (broker.node.cluster(), broker.node.catalog());
     let mut answer = losses(&catalog, group);
     if !request.dry_run {
         answer.successor = cluster.give_up_group(group, deadline).await?.to_string();

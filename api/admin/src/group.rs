@@ -1,11 +1,7 @@
 //! Creates, changes, deletes and describes consumer groups.
 
-use edge::caller::Caller;
-use edge::check;
-use edge::convert::status::Fault;
-use edge::remote;
-use edge::session::report::ClientReport;
-use edge::state::EdgeState;
+use broker::session::report::ClientReport;
+use broker::{Broker, Caller, Fault, check, remote};
 use machine::access::{Action, Target};
 use machine::catalog::{ConsumerGroup, Topic};
 use machine::request::{NewConsumerGroup, Rejection};
@@ -22,13 +18,13 @@ use super::settings::retry_policy;
 use crate::limits::{ATTEMPTS_MAX, DESCRIBED_TOPICS_MAX};
 
 pub(super) async fn create(
-    edge: &EdgeState,
+    broker: &Broker,
     request: CreateGroupRequest,
     deadline: Instant,
 ) -> Result<GroupResponse, Fault> {
     check::name::group(&request.name)?;
     let max_attempts = match request.max_attempts {
-        0 => edge.options.default_max_attempts,
+        0 => broker.options.default_max_attempts,
         attempts => check_attempts(attempts)?,
     };
     let settings = GroupSettings {
@@ -40,17 +36,17 @@ pub(super) async fn create(
         name: request.name,
         fifo: request.fifo,
         max_attempts,
-        start: start_from(request.start_from, request.start_unix_ms)?.unwrap_or(edge.options.default_start),
+        start: start_from(request.start_from, request.start_unix_ms)?.unwrap_or(broker.options.default_start),
         if_not_exists: request.if_not_exists,
         settings,
     };
-    let group = edge.node.topics().create_group(new, deadline).await?;
+    let group = broker.node.topics().create_group(new, deadline).await?;
     Ok(GroupResponse { group: Some(wire_group(&group)) })
 }
 
 /// Changes the given settings. All others keep their values.
 pub(super) async fn update(
-    edge: &EdgeState,
+    broker: &Broker,
     request: UpdateGroupRequest,
     deadline: Instant,
 ) -> Result<GroupResponse, Fault> {
@@ -60,7 +56,7 @@ pub(super) async fn update(
         paused: request.paused,
         in_flight_max: request.in_flight_max,
     };
-    let group = edge.node.topics().update_group(&request.name, change, deadline).await?;
+    let group = broker.node.topics().update_group(&request.name, change, deadline).await?;
     Ok(GroupResponse { group: Some(wire_group(&group)) })
 }
 
@@ -72,35 +68,35 @@ fn check_attempts(attempts: u32) -> Result<u16, Fault> {
 }
 
 pub(super) async fn delete(
-    edge: &EdgeState,
+    broker: &Broker,
     request: DeleteGroupRequest,
     deadline: Instant,
 ) -> Result<DeleteGroupResponse, Fault> {
-    edge.node.topics().delete_group(&request.name, deadline).await?;
+    broker.node.topics().delete_group(&request.name, deadline).await?;
     Ok(DeleteGroupResponse {})
 }
 
 /// Lists the consumer groups that the caller may list.
-pub(super) fn list(edge: &EdgeState, caller: &Caller) -> ListGroupsResponse {
-    let catalog = edge.node.catalog();
-    let listed = |group: &&ConsumerGroup| edge.access.may(caller, Action::List, Target::group(&group.name));
+pub(super) fn list(broker: &Broker, caller: &Caller) -> ListGroupsResponse {
+    let catalog = broker.node.catalog();
+    let listed = |group: &&ConsumerGroup| broker.access.may(caller, Action::List, Target::group(&group.name));
     ListGroupsResponse { groups: catalog.consumers.values().filter(listed).map(wire_group).collect() }
 }
 
 /// Describes a consumer group. Its topics are not stored, so they are collected: topics that its clients subscribe to on any
 /// node, and topics where it has a cursor.
 pub(super) async fn describe(
-    edge: &EdgeState,
+    broker: &Broker,
     request: &DescribeGroupRequest,
     deadline: Instant,
 ) -> Result<DescribeGroupResponse, Fault> {
-    let catalog = edge.node.catalog();
+    let catalog = broker.node.catalog();
     let group = known(catalog.consumers.get(&request.name), &request.name)?;
-    let clients = remote::clients_of(edge, &group.name, deadline).await;
+    let clients = remote::clients_of(broker, &group.name, deadline).await;
     let subscribes = |topic: &Topic| clients.iter().any(|client| client.topics.contains(&topic.name));
     let mut queues = Vec::new();
     for topic in catalog.topics.values().take(DESCRIBED_TOPICS_MAX) {
-        let places = edge.node.offsets().local_cursors(topic, Some(group.id), deadline).await?;
+        let places = broker.node.offsets().local_cursors(topic, Some(group.id), deadline).await?;
         if places.iter().any(|place| place.begun) || subscribes(topic) {
             queues.extend(queue_statuses(topic, &places));
         }

@@ -2,23 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use edge::convert::status::Fault;
-use edge::history;
-use edge::history::Subject;
-use edge::remote;
-use edge::state::EdgeState;
-use edge::traffic::HISTORY_INTERVAL_MS;
+use broker::meters::history::{self, Subject};
+use broker::meters::traffic::HISTORY_INTERVAL_MS;
+use broker::{Broker, Fault, remote};
 use machine::request::Rejection;
 use proto::admin::{HistoryRequest, HistoryResponse, HistorySample};
 use tokio::time::Instant;
 
 /// Collects the samples of all nodes that answer.
 pub(super) async fn history(
-    edge: &EdgeState,
+    broker: &Broker,
     request: HistoryRequest,
     deadline: Instant,
 ) -> Result<HistoryResponse, Fault> {
-    let catalog = edge.node.catalog();
+    let catalog = broker.node.catalog();
     let (topic, group) = (request.topic, request.group);
     let subject = Subject {
         topic: catalog.topics.get(&topic).map(|topic| topic.id),
@@ -37,9 +34,9 @@ pub(super) async fn history(
         _ => {}
     }
     let since_ms = u64::try_from(request.since_unix_ms).unwrap_or(0);
-    let nodes = remote::history(edge, subject, since_ms, deadline).await;
+    let nodes = remote::history(broker, subject, since_ms, deadline).await;
     // The first one is `meta`.
-    let broker_groups = edge.node.groups().len().saturating_sub(1);
+    let broker_groups = broker.node.groups().len().saturating_sub(1);
     Ok(HistoryResponse { samples: added_up(&nodes, broker_groups) })
 }
 

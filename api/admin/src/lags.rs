@@ -1,10 +1,8 @@
 //! Lags of consumer groups, summed over all nodes.
 
-use edge::caller::Caller;
-use edge::messaging::remark::lacks_order;
-use edge::remote;
-use edge::remote::LagTotals;
-use edge::state::EdgeState;
+use broker::remote::{self, LagTotals};
+use broker::resolve::lacks_order;
+use broker::{Broker, Caller};
 use machine::access::{Action, Target};
 use machine::catalog::Catalog;
 use proto::admin::{Lag, ListLagsRequest, ListLagsResponse};
@@ -12,7 +10,7 @@ use tokio::time::Instant;
 
 /// Lists the lags of consumer groups and topics that the caller may list, the largest first.
 pub(super) async fn list(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: ListLagsRequest,
     deadline: Instant,
@@ -20,10 +18,10 @@ pub(super) async fn list(
     let wanted = |lag: &LagTotals| {
         (request.group.is_empty() || request.group == lag.group)
             && (request.topic.is_empty() || request.topic == lag.topic)
-            && edge.access.may(caller, Action::List, Target::group(&lag.group))
-            && edge.access.may(caller, Action::List, Target::topic(&lag.topic))
+            && broker.access.may(caller, Action::List, Target::group(&lag.group))
+            && broker.access.may(caller, Action::List, Target::topic(&lag.topic))
     };
-    let mut lags = all(edge, deadline, wanted).await;
+    let mut lags = all(broker, deadline, wanted).await;
     let mut total = Lag::default();
     for lag in &lags {
         total.messages += lag.messages;
@@ -39,13 +37,9 @@ pub(super) async fn list(
 }
 
 /// All lags that are `wanted`. It does not check permissions.
-pub(super) async fn all(
-    edge: &EdgeState,
-    deadline: Instant,
-    wanted: impl Fn(&LagTotals) -> bool,
-) -> Vec<Lag> {
-    let told = remote::lags(edge, deadline).await;
-    let catalog = edge.node.catalog();
+pub(super) async fn all(broker: &Broker, deadline: Instant, wanted: impl Fn(&LagTotals) -> bool) -> Vec<Lag> {
+    let told = remote::lags(broker, deadline).await;
+    let catalog = broker.node.catalog();
     told.into_iter().filter(wanted).map(|lag| wire(&catalog, lag)).collect()
 }
 

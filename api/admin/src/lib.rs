@@ -27,8 +27,8 @@ mod traffic;
 mod usage;
 mod users;
 
-use edge::limits::OUTBOUND_MESSAGE_BYTES_MAX;
-use edge::server::{MakeServices, MoreServices};
+use grpc::limits::OUTBOUND_MESSAGE_BYTES_MAX;
+use grpc::server::{MakeServices, MoreServices};
 use proto::admin::admin_server::AdminServer;
 use proto::v2;
 use tonic::server::NamedService;
@@ -41,9 +41,9 @@ pub use service::AdminService;
 
 /// The two admin services of the client port: LedgerMQ's own and RocketMQ's.
 pub fn services(change_level: ChangeLevel) -> MakeServices {
-    Box::new(move |edge| {
-        let ours = AdminServer::new(AdminService::new(edge.clone()));
-        let public = v2::admin_server::AdminServer::new(RocketmqAdmin::new(edge, change_level))
+    Box::new(move |broker| {
+        let ours = AdminServer::new(AdminService::new(broker.clone()));
+        let public = v2::admin_server::AdminServer::new(RocketmqAdmin::new(broker, change_level))
             .max_decoding_message_size(INBOUND_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(OUTBOUND_MESSAGE_BYTES_MAX);
         let names = vec![name_of(&ours), name_of(&public)];

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use edge::convert::status::Fault;
-use edge::remote;
-use edge::state::EdgeState;
+use broker::{Broker, Fault, remote};
 use futures::future::join_all;
 use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
@@ -15,9 +13,9 @@ use raft::node::ClusterStatus;
 use tokio::time::Instant;
 
 /// The clocks of all nodes, and the log time of each Raft group that has a replica on a node that answers.
-pub(super) async fn get(edge: &EdgeState, deadline: Instant) -> GetLogTimeResponse {
-    let reports = remote::clocks(edge, deadline).await;
-    let catalog = edge.node.catalog();
+pub(super) async fn get(broker: &Broker, deadline: Instant) -> GetLogTimeResponse {
+    let reports = remote::clocks(broker, deadline).await;
+    let catalog = broker.node.catalog();
     let nodes: Vec<NodeClock> = (catalog.nodes.values())
         .map(|info| {
             let report = reports.iter().find(|(id, _)| *id == info.id).map(|(_, report)| report);
@@ -58,15 +56,15 @@ pub(super) async fn get(edge: &EdgeState, deadline: Instant) -> GetLogTimeRespon
 }
 
 /// Sets the clock of each node to its wall clock, and then sets back the logs. It can be repeated.
-pub(super) async fn set(edge: &EdgeState, deadline: Instant) -> Result<SetLogTimeResponse, Fault> {
-    let (status, before) = tokio::join!(edge.node.reports().status(), get(edge, deadline));
+pub(super) async fn set(broker: &Broker, deadline: Instant) -> Result<SetLogTimeResponse, Fault> {
+    let (status, before) = tokio::join!(broker.node.reports().status(), get(broker, deadline));
     check_wall_clocks(&status)?;
     let goes_back = before.ahead_ms > 0;
     if goes_back {
-        check_way_back(edge, &before)?;
+        check_way_back(broker, &before)?;
     }
     if goes_back || before.behind_ms > 0 {
-        let answers = remote::take_wall_clocks(edge, deadline).await;
+        let answers = remote::take_wall_clocks(broker, deadline).await;
         for node in before.nodes.iter().filter(|node| node.wall_unix_ms.is_some()) {
             let answer = answers.iter().find(|(id, _)| id.0 == node.id).map(|(_, answer)| answer.clone());
             if let Err(why) = answer.unwrap_or_else(|| Err("it does not answer".to_owned())) {
@@ -77,9 +75,9 @@ pub(super) async fn set(edge: &EdgeState, deadline: Instant) -> Result<SetLogTim
     }
     if goes_back {
         // `meta` is first: a consumer group must not look younger than the messages that were sent after its creation.
-        let cluster = edge.node.cluster();
+        let cluster = broker.node.cluster();
         cluster.set_log_time_back(RaftGroupId::META, deadline).await?;
-        let groups = edge.node.catalog().groups.clone();
+        let groups = broker.node.catalog().groups.clone();
         let all = groups.into_iter().map(|group| cluster.set_log_time_back(group, deadline));
         join_all(all).await.into_iter().collect::<Result<(), _>>()?;
     }
@@ -103,8 +101,8 @@ fn check_wall_clocks(status: &ClusterStatus) -> Result<(), Fault> {
 }
 
 /// A node that misses the step back would write the old time again.
-fn check_way_back(edge: &EdgeState, times: &GetLogTimeResponse) -> Result<(), Fault> {
-    let (level, now) = (FeatureLevel::LIFE_CYCLE, edge.node.catalog().feature_level);
+fn check_way_back(broker: &Broker, times: &GetLogTimeResponse) -> Result<(), Fault> {
+    let (level, now) = (FeatureLevel::LIFE_CYCLE, broker.node.catalog().feature_level);
     if now < level {
         return Err(Fault::BadRequest(format!(
             "this needs feature level {level}, but the cluster is at {now}. If no node will run an older version \

@@ -5,11 +5,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use edge::caller::Caller;
-use edge::check;
-use edge::convert::status::Fault;
-use edge::port::usage::LimitedResource;
-use edge::state::EdgeState;
+use broker::connections::usage::LimitedResource;
+use broker::{Broker, Caller, Fault, check};
 use futures::future::join_all;
 use machine::access::{Action, Target};
 use machine::catalog::{Catalog, Topic, TopicType};
@@ -41,17 +38,17 @@ struct Wanted {
 }
 
 pub(super) async fn describe(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: DescribeSourceRequest,
     deadline: Instant,
 ) -> Result<DescribeSourceResponse, Fault> {
-    let id = id(edge, deadline).await?;
-    let catalog = edge.node.catalog();
+    let id = id(broker, deadline).await?;
+    let catalog = broker.node.catalog();
     let is_wanted = |topic: &&Topic| {
         matches(&request.topics, &topic.name)
             && !check::name::is_system_topic(&topic.name)
-            && edge.access.may(caller, Action::Subscribe, Target::topic(&topic.name))
+            && broker.access.may(caller, Action::Subscribe, Target::topic(&topic.name))
     };
     let (mut topics, mut refused) = (Vec::new(), Vec::new());
     for topic in catalog.topics.values().filter(is_wanted) {
@@ -67,23 +64,23 @@ pub(super) async fn describe(
     }
     let groups = catalog.consumers.values().filter(|group| {
         matches(&request.groups, &group.name)
-            && edge.access.may(caller, Action::Get, Target::group(&group.name))
+            && broker.access.may(caller, Action::Get, Target::group(&group.name))
     });
     Ok(DescribeSourceResponse {
         cluster_id: id.to_string(),
-        cluster: edge.options.cluster.clone(),
-        nodes: edge.live_nodes().iter().map(|node| node.grpc.clone()).collect(),
+        cluster: broker.options.cluster.clone(),
+        nodes: broker.live_nodes().iter().map(|node| node.grpc.clone()).collect(),
         topics,
         groups: groups.map(wire_group).collect(),
         refused,
-        waiting: waiting(edge, caller, deadline).await,
+        waiting: waiting(broker, caller, deadline).await,
     })
 }
 
 /// The id of this cluster. Mirrors check it in each answer: a cluster that was restored from a backup has the same addresses
 /// and topics, and other messages.
-async fn id(edge: &EdgeState, deadline: Instant) -> Result<ClusterId, Fault> {
-    match edge.node.cluster().known_id(deadline).await {
+async fn id(broker: &Broker, deadline: Instant) -> Result<ClusterId, Fault> {
+    match broker.node.cluster().known_id(deadline).await {
         Err(RequestError::Rejected(_)) => Err(Fault::BadRequest(
             "the source has no cluster id, which mirrors need: run `ledgermq cluster feature-level --raise` there".into(),
         )),
@@ -92,37 +89,38 @@ async fn id(edge: &EdgeState, deadline: Instant) -> Result<ClusterId, Fault> {
 }
 
 /// The number of delayed messages and open transactions, if the caller may list all topics.
-async fn waiting(edge: &EdgeState, caller: &Caller, deadline: Instant) -> Option<u64> {
-    if !edge.access.may(caller, Action::List, Target::topic("")) {
+async fn waiting(broker: &Broker, caller: &Caller, deadline: Instant) -> Option<u64> {
+    if !broker.access.may(caller, Action::List, Target::topic("")) {
         return None;
     }
     let wanted = TimersWanted { topic: None, from_ms: 0, max: 1 };
-    let timers = edge.node.search().timers(wanted, deadline).await.ok()?.total;
-    let open = edge.node.search().transactions(raft::limits::TRANSACTIONS_LISTED_MAX, deadline).await.ok()?;
+    let timers = broker.node.search().timers(wanted, deadline).await.ok()?.total;
+    let open =
+        broker.node.search().transactions(raft::limits::TRANSACTIONS_LISTED_MAX, deadline).await.ok()?;
     let open = open.iter().filter(|half| half.place.given_up_ms.is_none()).count();
     Some(timers + open as u64)
 }
 
 pub(super) async fn read(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: ReadQueuesRequest,
     deadline: Instant,
 ) -> Result<ReadQueuesResponse, Fault> {
-    let cluster_id = id(edge, deadline).await?.to_string();
+    let cluster_id = id(broker, deadline).await?.to_string();
     let wait = Duration::from_millis(u64::from(request.wait_ms)).min(SOURCE_WAIT_MAX);
     let until = (Instant::now() + wait).min(deadline);
     let max_bytes = request.max_bytes.min(SOURCE_BYTES_MAX);
     let mut pause = SOURCE_LOOK_EVERY_MIN;
     loop {
-        let (topics, is_new) = look(edge, caller, &request.topics, max_bytes, deadline).await?;
+        let (topics, is_new) = look(broker, caller, &request.topics, max_bytes, deadline).await?;
         let answer = ReadQueuesResponse { topics, cluster_id: cluster_id.clone() };
         if is_new || max_bytes == 0 || Instant::now() >= until {
             return Ok(answer);
         }
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
-            () = edge.stopping.cancelled() => return Ok(answer),
+            () = broker.stopping.cancelled() => return Ok(answer),
         }
         pause = (pause * 2).min(SOURCE_LOOK_EVERY_MAX);
     }
@@ -130,15 +128,15 @@ pub(super) async fn read(
 
 /// Reads the queues once. Also returns whether there was something to read.
 async fn look(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     asked: &[SourceQueues],
     max_bytes: u64,
     deadline: Instant,
 ) -> Result<(Vec<ReadTopic>, bool), Fault> {
-    let catalog = edge.node.catalog();
-    let (mut topics, wanted) = resolve(edge, caller, &catalog, asked);
-    let ends = ends(edge, &wanted, deadline).await;
+    let catalog = broker.node.catalog();
+    let (mut topics, wanted) = resolve(broker, caller, &catalog, asked);
+    let ends = ends(broker, &wanted, deadline).await;
     let mut behind = VecDeque::new();
     for it in wanted {
         let queue = &mut topics[it.place.0].queues[it.place.1];
@@ -158,13 +156,13 @@ async fn look(
         return Ok((topics, false));
     }
     let room = usize::try_from(max_bytes).unwrap_or(usize::MAX);
-    let _reserved = edge.usage.reserve(caller.peer(), LimitedResource::AnswerBytes, room)?;
+    let _reserved = broker.usage.reserve(caller.peer(), LimitedResource::AnswerBytes, room)?;
     // A queue that still has messages after its turn gets another one, so one queue alone can fill the answer.
     let (mut room, mut is_new) = (max_bytes, false);
     while room > 0 && !behind.is_empty() {
         let some: Vec<Wanted> = behind.drain(..behind.len().min(SOURCE_READS_AT_ONCE)).collect();
         let share = (room / some.len() as u64).max(1);
-        let found = join_all(some.iter().map(|it| pull(edge, it, share, deadline))).await;
+        let found = join_all(some.iter().map(|it| pull(broker, it, share, deadline))).await;
         for (mut it, found) in some.into_iter().zip(found) {
             let Some(found) = found.filter(|found| found.found.next > it.offset) else { continue };
             let bytes: u64 = found.records.iter().map(|record| record.len() as u64 + RECORD_OVERHEAD).sum();
@@ -195,11 +193,11 @@ async fn look(
 type Ends = Result<BTreeMap<QueueKey, QueuePlace>, String>;
 
 /// Asks the leaders of all broker groups where the queues end. One without a leader does not hold up the others.
-async fn ends(edge: &EdgeState, wanted: &[Wanted], deadline: Instant) -> BTreeMap<RaftGroupId, Ends> {
+async fn ends(broker: &Broker, wanted: &[Wanted], deadline: Instant) -> BTreeMap<RaftGroupId, Ends> {
     let groups = by_group(wanted);
     let deadline = deadline.min(Instant::now() + SOURCE_LEADER_WAIT_MAX);
     let asked = groups.iter().map(|(group, queues)| async move {
-        let found = edge.node.mirrors().ends(queues, deadline).await;
+        let found = broker.node.mirrors().ends(queues, deadline).await;
         (*group, found.map_err(|error| format!("the source cannot read {group}: {error}")))
     });
     join_all(asked.collect::<Vec<_>>()).await.into_iter().collect()
@@ -215,7 +213,7 @@ fn by_group(wanted: &[Wanted]) -> BTreeMap<RaftGroupId, Vec<(RaftGroupId, QueueK
 
 /// Reads a queue: from this node's replica, or from the leader if the replica lacks the messages. Without an answer, the next
 /// request reads it.
-async fn pull(edge: &EdgeState, wanted: &Wanted, max_bytes: u64, deadline: Instant) -> Option<Pulled> {
+async fn pull(broker: &Broker, wanted: &Wanted, max_bytes: u64, deadline: Instant) -> Option<Pulled> {
     for from_replica in [true, false] {
         let pull = Pull {
             queue: wanted.queue,
@@ -227,7 +225,7 @@ async fn pull(edge: &EdgeState, wanted: &Wanted, max_bytes: u64, deadline: Insta
             max_bytes: Some(max_bytes),
         };
         let deadline = deadline.min(Instant::now() + SOURCE_LEADER_WAIT_MAX);
-        match edge.node.messages().pull(pull, Instant::now(), deadline).await {
+        match broker.node.messages().pull(pull, Instant::now(), deadline).await {
             Ok(pulled) if pulled.found.next > wanted.offset => return Some(pulled),
             Ok(_) => {}
             Err(error) => tracing::debug!(%error, "a queue cannot be read for a mirror"),
@@ -238,7 +236,7 @@ async fn pull(edge: &EdgeState, wanted: &Wanted, max_bytes: u64, deadline: Insta
 
 /// An answer with a place for each requested queue, and the queues that can be read.
 fn resolve(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     catalog: &Catalog,
     asked: &[SourceQueues],
@@ -246,7 +244,7 @@ fn resolve(
     let (mut topics, mut wanted) = (Vec::new(), Vec::new());
     for (at, asked) in asked.iter().enumerate() {
         let queues = vec![ReadQueue::default(); asked.queues.len()];
-        let (refusal, queue_count) = match readable(edge, caller, catalog, asked) {
+        let (refusal, queue_count) = match readable(broker, caller, catalog, asked) {
             Err(refusal) => (refusal, 0),
             Ok(topic) => {
                 let offsets = asked.offsets.iter().copied().chain(std::iter::repeat(0));
@@ -265,13 +263,13 @@ fn resolve(
 
 /// The topic of the queues, if all of them exist and the caller may read it; or else the reason.
 fn readable<'c>(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     catalog: &'c Catalog,
     asked: &SourceQueues,
 ) -> Result<&'c Topic, String> {
     let name = &asked.topic;
-    if !edge.access.may(caller, Action::Subscribe, Target::topic(name)) {
+    if !broker.access.may(caller, Action::Subscribe, Target::topic(name)) {
         return Err(format!("the user of the mirror may not read topic {name} at the source"));
     }
     let topic = catalog.topics.get(name).ok_or_else(|| format!("topic {name} was deleted at the source"))?;
@@ -285,25 +283,25 @@ fn readable<'c>(
 }
 
 pub(super) async fn cursors(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: ReadCursorsRequest,
     deadline: Instant,
 ) -> Result<ReadCursorsResponse, Fault> {
-    let id = id(edge, deadline).await?;
-    let catalog = edge.node.catalog();
+    let id = id(broker, deadline).await?;
+    let catalog = broker.node.catalog();
     let groups = catalog.consumers.values().filter(|group| {
         matches(&request.groups, &group.name)
-            && edge.access.may(caller, Action::Get, Target::group(&group.name))
+            && broker.access.may(caller, Action::Get, Target::group(&group.name))
     });
     let names: BTreeMap<_, _> = groups.map(|group| (group.id, &group.name)).collect();
-    let (_, wanted) = resolve(edge, caller, &catalog, &request.topics);
+    let (_, wanted) = resolve(broker, caller, &catalog, &request.topics);
     let topics: BTreeMap<_, _> =
         wanted.iter().map(|it| (it.queue, &request.topics[it.place.0].topic)).collect();
     let consumers: Vec<_> = names.keys().copied().collect();
     let groups = by_group(&wanted);
     let deadline = deadline.min(Instant::now() + SOURCE_LEADER_WAIT_MAX);
-    let asked = groups.values().map(|queues| edge.node.mirrors().cursors(queues, &consumers, deadline));
+    let asked = groups.values().map(|queues| broker.node.mirrors().cursors(queues, &consumers, deadline));
     // Cursors in a broker group without a leader follow later, and do not hold up the others.
     let found = join_all(asked.collect::<Vec<_>>()).await.into_iter().filter_map(Result::ok);
     let cursors = found.flatten().filter_map(|place| {

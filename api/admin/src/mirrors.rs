@@ -2,11 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use edge::caller::Caller;
-use edge::check;
-use edge::convert::status::Fault;
-use edge::remote;
-use edge::state::EdgeState;
+use broker::{Broker, Caller, Fault, check, remote};
 use machine::MirrorAction;
 use machine::catalog::Catalog;
 use machine::mirror::{CopyState, Mirror, MirrorSource, NewMirror};
@@ -27,7 +23,7 @@ pub fn secret_owner(mirror: &str) -> String {
 }
 
 pub(super) async fn create(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: CreateMirrorRequest,
     deadline: Instant,
@@ -42,14 +38,14 @@ pub(super) async fn create(
     let source = MirrorSource {
         endpoints: request.from,
         access_key: request.access_key,
-        secret: encrypted(edge, &name, &request.secret)?,
+        secret: encrypted(broker, &name, &request.secret)?,
         tls_ca: request.tls_ca,
         tls_server_name: request.tls_server_name,
     };
     let (topics, groups) = (request.topics, request.groups);
     let mut link = NewMirror { name: name.clone(), source, cluster: ClusterId(0), topics, groups };
-    let facts = edge.node.mirrors().describe(&link).await.map_err(Fault::BadRequest)?;
-    let own = edge.node.cluster().known_id(deadline).await?;
+    let facts = broker.node.mirrors().describe(&link).await.map_err(Fault::BadRequest)?;
+    let own = broker.node.cluster().known_id(deadline).await?;
     if let Some(topic) = facts.topics.iter().find(|topic| topic.via.contains(&own)) {
         return Err(Fault::BadRequest(format!(
             "topic {} of {} came from this cluster: a mirror back would be a loop. Leave it out of --topics",
@@ -57,38 +53,38 @@ pub(super) async fn create(
         )));
     }
     link.cluster = facts.cluster;
-    edge.node.mirrors().change(MirrorAction::Create(link), deadline).await?;
-    audit(edge, caller, format!("created mirror {name} of {}", facts.name));
-    response(edge, &name, deadline).await
+    broker.node.mirrors().change(MirrorAction::Create(link), deadline).await?;
+    audit(broker, caller, format!("created mirror {name} of {}", facts.name));
+    response(broker, &name, deadline).await
 }
 
 pub(super) async fn update(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: UpdateMirrorRequest,
     deadline: Instant,
 ) -> Result<MirrorResponse, Fault> {
-    let before = known(edge, &request.name)?.link;
+    let before = known(broker, &request.name)?.link;
     let name = before.name.clone();
     check_patterns(&request.topics, &request.groups)?;
     if request.access_key.is_empty() != request.secret.is_empty() {
         let why = "a user at the source has a name and a secret: set access_key and secret, or neither";
         return Err(Fault::BadRequest(why.into()));
     }
-    if with_changes(edge, before.clone(), &request)? == before {
+    if with_changes(broker, before.clone(), &request)? == before {
         return Err(Fault::BadRequest(format!("specify what to change of mirror {name}")));
     }
     let request = &request;
     let check = |before: NewMirror| async move {
-        let mut link = with_changes(edge, before, request)?;
+        let mut link = with_changes(broker, before, request)?;
         // A wrong address or secret would stop the mirror.
-        link.cluster = edge.node.mirrors().describe(&link).await.map_err(Fault::BadRequest)?.cluster;
+        link.cluster = broker.node.mirrors().describe(&link).await.map_err(Fault::BadRequest)?.cluster;
         Ok::<_, Fault>(link)
     };
-    let link = based_on_latest(|| Ok(known(edge, &request.name)?.link), check).await?;
-    edge.node.mirrors().change(MirrorAction::Update(link), deadline).await?;
-    audit(edge, caller, format!("changed mirror {name}"));
-    response(edge, &name, deadline).await
+    let link = based_on_latest(|| Ok(known(broker, &request.name)?.link), check).await?;
+    broker.node.mirrors().change(MirrorAction::Update(link), deadline).await?;
+    audit(broker, caller, format!("changed mirror {name}"));
+    response(broker, &name, deadline).await
 }
 
 /// Makes a change and checks it at the source, which can take seconds. If another operator has changed the mirror meanwhile,
@@ -113,13 +109,13 @@ where
 
 /// A mirror with the values that a request sets.
 fn with_changes(
-    edge: &EdgeState,
+    broker: &Broker,
     mut link: NewMirror,
     request: &UpdateMirrorRequest,
 ) -> Result<NewMirror, Fault> {
     let source = &mut link.source;
     if !request.secret.is_empty() {
-        source.secret = encrypted(edge, &link.name, &request.secret)?;
+        source.secret = encrypted(broker, &link.name, &request.secret)?;
     }
     replace(&mut source.access_key, &request.access_key, String::is_empty);
     replace(&mut source.endpoints, &request.from, Vec::is_empty);
@@ -138,11 +134,11 @@ fn replace<T: Clone>(value: &mut T, new: &T, is_empty: impl Fn(&T) -> bool) {
 }
 
 /// The secret of a mirror's user, encrypted with this cluster's key.
-fn encrypted(edge: &EdgeState, mirror: &str, secret: &str) -> Result<Vec<u8>, Fault> {
+fn encrypted(broker: &Broker, mirror: &str, secret: &str) -> Result<Vec<u8>, Fault> {
     if secret.is_empty() {
         return Ok(Vec::new());
     }
-    let sealed = key(edge)?.seal(&secret_owner(mirror), secret.as_bytes());
+    let sealed = key(broker)?.seal(&secret_owner(mirror), secret.as_bytes());
     sealed.map_err(|error| Fault::BadRequest(error.to_string()))
 }
 
@@ -159,69 +155,69 @@ fn check_patterns(topics: &[String], groups: &[String]) -> Result<(), Fault> {
 }
 
 pub(super) async fn pause(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: PauseMirrorRequest,
     deadline: Instant,
 ) -> Result<MirrorResponse, Fault> {
-    let (name, paused) = (known(edge, &request.name)?.link.name, !request.resume);
-    edge.node.mirrors().change(MirrorAction::Pause { name: name.clone(), paused }, deadline).await?;
-    audit(edge, caller, format!("{} mirror {name}", if paused { "paused" } else { "resumed" }));
-    response(edge, &name, deadline).await
+    let (name, paused) = (known(broker, &request.name)?.link.name, !request.resume);
+    broker.node.mirrors().change(MirrorAction::Pause { name: name.clone(), paused }, deadline).await?;
+    audit(broker, caller, format!("{} mirror {name}", if paused { "paused" } else { "resumed" }));
+    response(broker, &name, deadline).await
 }
 
 pub(super) async fn promote(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: PromoteMirrorRequest,
     deadline: Instant,
 ) -> Result<MirrorResponse, Fault> {
-    let name = known(edge, &request.name)?.link.name;
+    let name = known(broker, &request.name)?.link.name;
     let topic = (!request.topic.is_empty()).then_some(request.topic);
     let what = topic.clone().map_or_else(|| "all topics".to_owned(), |topic| format!("topic {topic}"));
     let action = MirrorAction::Promote { name: name.clone(), topic, now: request.now };
-    edge.node.mirrors().change(action, deadline).await?;
-    audit(edge, caller, format!("promoted {what} of mirror {name}"));
-    response(edge, &name, deadline).await
+    broker.node.mirrors().change(action, deadline).await?;
+    audit(broker, caller, format!("promoted {what} of mirror {name}"));
+    response(broker, &name, deadline).await
 }
 
 pub(super) async fn delete(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: DeleteMirrorRequest,
     deadline: Instant,
 ) -> Result<DeleteMirrorResponse, Fault> {
-    let name = known(edge, &request.name)?.link.name;
-    edge.node.mirrors().change(MirrorAction::Delete { name: name.clone() }, deadline).await?;
-    audit(edge, caller, format!("deleted mirror {name}"));
+    let name = known(broker, &request.name)?.link.name;
+    broker.node.mirrors().change(MirrorAction::Delete { name: name.clone() }, deadline).await?;
+    audit(broker, caller, format!("deleted mirror {name}"));
     Ok(DeleteMirrorResponse {})
 }
 
 pub(super) async fn list(
-    edge: &EdgeState,
+    broker: &Broker,
     request: &ListMirrorsRequest,
     deadline: Instant,
 ) -> Result<ListMirrorsResponse, Fault> {
-    let catalog = edge.node.catalog();
+    let catalog = broker.node.catalog();
     let mirrors: Vec<Mirror> = match request.name.as_str() {
         "" => catalog.mirrors.values().cloned().collect(),
-        name => vec![known(edge, name)?],
+        name => vec![known(broker, name)?],
     };
     if mirrors.is_empty() {
         return Ok(ListMirrorsResponse::default());
     }
-    let reports = remote::mirrors(edge, deadline).await;
+    let reports = remote::mirrors(broker, deadline).await;
     let mirrors = mirrors.iter().map(|mirror| wire_mirror(&catalog, mirror, &reports)).collect();
     Ok(ListMirrorsResponse { mirrors })
 }
 
-async fn response(edge: &EdgeState, name: &str, deadline: Instant) -> Result<MirrorResponse, Fault> {
-    let found = list(edge, &ListMirrorsRequest { name: name.to_owned() }, deadline).await?;
+async fn response(broker: &Broker, name: &str, deadline: Instant) -> Result<MirrorResponse, Fault> {
+    let found = list(broker, &ListMirrorsRequest { name: name.to_owned() }, deadline).await?;
     Ok(MirrorResponse { mirror: found.mirrors.into_iter().next() })
 }
 
-fn known(edge: &EdgeState, name: &str) -> Result<Mirror, Fault> {
-    let mirror = edge.node.catalog().mirrors.get(name).cloned();
+fn known(broker: &Broker, name: &str) -> Result<Mirror, Fault> {
+    let mirror = broker.node.catalog().mirrors.get(name).cloned();
     mirror.ok_or_else(|| Fault::NotFound(format!("there is no mirror {name}")))
 }
 

@@ -1,8 +1,7 @@
 //! Shows and resets the offsets of consumer groups.
 
-use edge::convert::status::Fault;
-use edge::messaging::offsets::shared::within;
-use edge::state::EdgeState;
+use broker::operations::offsets::within;
+use broker::{Broker, Fault};
 use machine::catalog::{ConsumerGroup, StartFrom, Topic};
 use machine::command::OffsetTarget;
 use machine::query::QueuePlace;
@@ -16,41 +15,41 @@ use super::convert::start_from;
 use super::group::known;
 
 pub(super) async fn group_offsets(
-    edge: &EdgeState,
+    broker: &Broker,
     request: GroupOffsetsRequest,
     deadline: Instant,
 ) -> Result<GroupOffsetsResponse, Fault> {
-    let (group, topic) = named(edge, &request.group, request.topic)?;
-    let places = edge.node.offsets().cursors(&topic, Some(group.id), deadline).await?;
+    let (group, topic) = named(broker, &request.group, request.topic)?;
+    let places = broker.node.offsets().cursors(&topic, Some(group.id), deadline).await?;
     Ok(GroupOffsetsResponse { queues: queue_statuses(&topic, &places).collect() })
 }
 
 pub(super) async fn reset_offset(
-    edge: &EdgeState,
+    broker: &Broker,
     request: ResetOffsetRequest,
     deadline: Instant,
 ) -> Result<ResetOffsetResponse, Fault> {
     let to = start_from(request.to, request.unix_ms)?;
-    let (group, topic) = named(edge, &request.group, request.topic)?;
+    let (group, topic) = named(broker, &request.group, request.topic)?;
     if request.preview {
         let target = match (to, request.queue, request.offset) {
             (Some(to), _, None) => OffsetTarget::Start(to),
             (None, Some(_), Some(offset)) => OffsetTarget::Offset(offset),
             _ => return Err(nowhere()),
         };
-        return preview(edge, &group, &topic, (request.queue, target), deadline).await;
+        return preview(broker, &group, &topic, (request.queue, target), deadline).await;
     }
     match (to, request.queue, request.offset) {
-        (Some(to), queue, None) => move_all(edge, &group, &topic, queue, to, deadline).await?,
+        (Some(to), queue, None) => move_all(broker, &group, &topic, queue, to, deadline).await?,
         (None, Some(queue), Some(offset)) => {
-            let end = edge.node.offsets().cursor(&topic, queue, None, deadline).await?.state.end;
+            let end = broker.node.offsets().cursor(&topic, queue, None, deadline).await?.state.end;
             within(offset, queue, end)?;
             let to = OffsetTarget::Offset(offset);
-            edge.node.offsets().move_to(group.id, &topic, queue, to, deadline).await?;
+            broker.node.offsets().move_to(group.id, &topic, queue, to, deadline).await?;
         }
         _ => return Err(nowhere()),
     }
-    let places = edge.node.offsets().cursors(&topic, Some(group.id), deadline).await?;
+    let places = broker.node.offsets().cursors(&topic, Some(group.id), deadline).await?;
     Ok(ResetOffsetResponse { queues: queue_statuses(&topic, &places).collect() })
 }
 
@@ -60,13 +59,13 @@ fn nowhere() -> Fault {
 
 /// Returns the offsets that a reset would set now, without changing them.
 async fn preview(
-    edge: &EdgeState,
+    broker: &Broker,
     group: &ConsumerGroup,
     topic: &Topic,
     (only, target): (Option<u32>, OffsetTarget),
     deadline: Instant,
 ) -> Result<ResetOffsetResponse, Fault> {
-    let mut places = edge.node.offsets().cursors(topic, Some(group.id), deadline).await?;
+    let mut places = broker.node.offsets().cursors(topic, Some(group.id), deadline).await?;
     if let Some(queue) = only.filter(|queue| *queue as usize >= places.len()) {
         let (name, last) = (&topic.name, places.len().saturating_sub(1));
         return Err(Fault::BadRequest(format!("topic {name} has the queues 0 to {last}, not {queue}")));
@@ -80,7 +79,7 @@ async fn preview(
             OffsetTarget::Start(StartFrom::First) => state.first,
             OffsetTarget::Start(StartFrom::Last) => state.end,
             OffsetTarget::Start(StartFrom::Time(time_ms)) => {
-                edge.node.offsets().offset_at(topic, number, time_ms, deadline).await?
+                broker.node.offsets().offset_at(topic, number, time_ms, deadline).await?
             }
             OffsetTarget::Offset(offset) => {
                 within(offset, number, state.end)?;
@@ -94,7 +93,7 @@ async fn preview(
 
 /// Resets one queue, or all queues of a topic.
 async fn move_all(
-    edge: &EdgeState,
+    broker: &Broker,
     group: &ConsumerGroup,
     topic: &Topic,
     queue: Option<u32>,
@@ -103,15 +102,15 @@ async fn move_all(
 ) -> Result<(), Fault> {
     match queue {
         Some(queue) => {
-            edge.node.offsets().move_to(group.id, topic, queue, OffsetTarget::Start(to), deadline).await?;
+            broker.node.offsets().move_to(group.id, topic, queue, OffsetTarget::Start(to), deadline).await?;
         }
-        None => edge.node.offsets().reset(group.id, topic, to, deadline).await?,
+        None => broker.node.offsets().reset(group.id, topic, to, deadline).await?,
     }
     Ok(())
 }
 
-fn named(edge: &EdgeState, group: &str, topic: String) -> Result<(ConsumerGroup, Topic), Fault> {
-    let catalog = edge.node.catalog();
+fn named(broker: &Broker, group: &str, topic: String) -> Result<(ConsumerGroup, Topic), Fault> {
+    let catalog = broker.node.catalog();
     let group = known(catalog.consumers.get(group), group)?;
     let Some(topic) = catalog.topics.get(&topic) else {
         return Err(Rejection::TopicNotFound { name: topic }.into());

@@ -1,468 +1,230 @@
-//! The service `ledgermq.admin.v1.Admin`, for the command line, the HTTP API and the console.
-//!
-//! Errors are gRPC statuses.
+//! Every method of LedgerMQ's admin service: the permissions that it needs, and its answer. The HTTP API calls the same methods.
 
-use std::any::Any;
 use std::sync::Arc;
 
-use edge::access::permission::NeedsPermission;
-use edge::access::permissions::WholeReplica;
-use edge::caller::Caller;
-use edge::convert::status::Fault;
-use edge::state::EdgeState;
-use proto::admin::admin_server::Admin;
-use proto::admin::{
-    AddBrokerGroupsRequest, AddBrokerGroupsResponse, ChangeVotersRequest, ChangeVotersResponse,
-    ClusterStatusRequest, ClusterStatusResponse, CompareTierRequest, CompareTierResponse, CopyRequest,
-    CreateGroupRequest, CreateMirrorRequest, CreateTopicRequest, CreateUserRequest, DeleteGroupRequest,
-    DeleteGroupResponse, DeleteMirrorRequest, DeleteMirrorResponse, DeleteRulesRequest, DeleteRulesResponse,
-    DeleteTopicRequest, DeleteTopicResponse, DeleteUserRequest, DeleteUserResponse, DescribeGroupRequest,
-    DescribeGroupResponse, DescribeSourceRequest, DescribeSourceResponse, DescribeTopicRequest,
-    DescribeTopicResponse, DigestReplicasRequest, DigestReplicasResponse, DoctorRequest, DoctorResponse,
-    DrainNodeRequest, DrainNodeResponse, EndTransactionRequest, EndTransactionResponse,
-    ExplainDeliveryRequest, ExplainDeliveryResponse, GetByKeyRequest, GetByKeyResponse, GetTierRequest,
-    GetTierResponse, GroupOffsetsRequest, GroupOffsetsResponse, GroupResponse, HistoryRequest,
-    HistoryResponse, ListClientsRequest, ListClientsResponse, ListDeadLettersRequest,
-    ListDeadLettersResponse, ListGroupsRequest, ListGroupsResponse, ListLagsRequest, ListLagsResponse,
-    ListMessagesRequest, ListMessagesResponse, ListMirrorsRequest, ListMirrorsResponse, ListStuckRequest,
-    ListStuckResponse, ListTimersRequest, ListTimersResponse, ListTopicsRequest, ListTopicsResponse,
-    ListTransactionsRequest, ListTransactionsResponse, ListUsageRequest, ListUsageResponse, ListUsersRequest,
-    ListUsersResponse, MirrorResponse, MoveReplicaRequest, MoveReplicaResponse, PauseMirrorRequest,
-    PlanRebalanceRequest, PlanRebalanceResponse, PromoteMirrorRequest, QueryMessagesRequest,
-    QueryMessagesResponse, RaiseFeatureLevelRequest, RaiseFeatureLevelResponse, ReadCursorsRequest,
-    ReadCursorsResponse, ReadQueuesRequest, ReadQueuesResponse, RecallTimerRequest, RecallTimerResponse,
-    RemoveNodeRequest, RemoveNodeResponse, ResendDeadLettersRequest, ResendDeadLettersResponse,
-    ResendMessageRequest, ResetOffsetRequest, ResetOffsetResponse, SendMessageRequest, SendMessageResponse,
-    SetRuleRequest, SetRuleResponse, SpreadTopicRequest, StepAsideRequest, StepAsideResponse,
-    TestAccessRequest, TestAccessResponse, TopicResponse, TraceMessageRequest, TraceMessageResponse,
-    TrafficRequest, TrafficResponse, TransferLeaderRequest, TransferLeaderResponse, UpdateGroupRequest,
-    UpdateMirrorRequest, UpdateTopicRequest, UpdateUserRequest, UserResponse, VerifyMessageRequest,
-    VerifyMessageResponse,
-};
+use broker::access::permission::RequiredPermission::{self, Admin, Cluster};
+use broker::access::permission::{group, topic};
+use broker::{Broker, Caller, Fault};
+use grpc::convert::status::ToStatus;
+use machine::access::Action::{Create, Delete, Get, Subscribe, Update};
+use proto::admin as api;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 use wire::old_names;
 
 use crate::limits::ADMIN_TIMEOUT;
 use crate::{
-    clients, cluster, copy, digest, doctor, group, history, lags, lookups, mirror_source, mirrors, offsets,
-    stuck, test_messages, tier, topic, traffic, usage, users,
+    clients, cluster, copy, digest, doctor, give_up, group, history, lags, log_time, lookups, mirror_source,
+    mirrors, offsets, stuck, test_messages, tier, topic, traffic, usage, users,
 };
+
+/// The request must be signed, and the answer has only the entries that its user may see.
+const FILTERED: [RequiredPermission<'static>; 0] = [];
+/// The request must be signed, and the broker checks the rest: the answer calls one of [`broker::operations`].
+const BY_PERMIT: [RequiredPermission<'static>; 0] = [];
 
 /// The admin service of LedgerMQ.
 #[derive(Clone)]
 pub struct AdminService {
-    edge: Arc<EdgeState>,
+    broker: Arc<Broker>,
 }
 
 impl AdminService {
     /// The service of this node.
-    pub fn new(edge: Arc<EdgeState>) -> AdminService {
-        AdminService { edge }
-    }
-
-    /// Splits a request into caller and message, after checking the caller's permissions.
-    fn admitted<R: NeedsPermission>(&self, request: Request<R>) -> Result<(Caller, R), Status> {
-        let (caller, request) = Caller::of(request);
-        // Permissions are checked for the names in the request. With a namespace, it could reach another topic.
-        let caller = caller.with_full_names();
-        self.edge.access.admit(&caller, &request).map_err(|fault| fault.grpc())?;
-        Ok((caller, request))
+    pub fn new(broker: Arc<Broker>) -> AdminService {
+        AdminService { broker }
     }
 }
 
 /// The deadline of a request: the client's own, or [`ADMIN_TIMEOUT`].
-fn deadline(caller: &Caller) -> Instant {
-    match caller.timeout() {
+pub(crate) fn deadline(caller: &Caller) -> Instant {
+    match caller.timeout {
         Some(_) => caller.deadline(),
         None => Instant::now() + ADMIN_TIMEOUT,
     }
 }
 
-type Answer<T> = Result<Response<T>, Status>;
+/// Rows of `method(Request) -> Response: permissions => answer;`, after the names that they use.
+macro_rules! methods {
+    (
+        |$broker:ident, $caller:ident, $it:ident, $deadline:ident|
+        $($method:ident($request:ident) -> $response:ident: $needs:expr => $answer:expr;)*
+    ) => {
+        #[tonic::async_trait]
+        #[allow(unused_variables, reason = "a row uses only some of the names")]
+        impl api::admin_server::Admin for AdminService {
+            $(async fn $method(&self, request: Request<api::$request>) -> Result<Response<api::$response>, Status> {
+                let (mut caller, $it) = grpc::caller::split(request);
+                // Permissions are checked for the names in the request. With a namespace, it could reach another topic.
+                caller.namespace.clear();
+                let ($broker, $caller, $deadline) = (&self.broker, &caller, deadline(&caller));
+                $broker.access.admit($caller, &Vec::from_iter($needs)).map_err(|fault| fault.grpc())?;
+                let mut answer = $answer.map_err(|fault: Fault| fault.grpc())?;
+                old_names::fill(&mut answer);
+                Ok(Response::new(answer))
+            })*
 
-fn answer<T: Any>(result: Result<T, Fault>) -> Answer<T> {
-    let mut answer = result.map_err(|fault| fault.grpc())?;
-    old_names::fill(&mut answer);
-    Ok(Response::new(answer))
+            type CopyReplicaStream = copy::Answers;
+
+            async fn copy_replica(&self, request: Request<Streaming<api::CopyRequest>>) -> Result<Response<copy::Answers>, Status> {
+                let (caller, steps) = grpc::caller::split(request);
+                self.broker.access.admit(&caller, &[Admin]).map_err(|fault| fault.grpc())?;
+                Ok(Response::new(copy::answer(self.broker.clone(), caller, steps)))
+            }
+        }
+    };
 }
 
-#[tonic::async_trait]
-impl Admin for AdminService {
-    async fn create_topic(&self, request: Request<CreateTopicRequest>) -> Answer<TopicResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(topic::create(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn update_topic(&self, request: Request<UpdateTopicRequest>) -> Answer<TopicResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(topic::update(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn delete_topic(&self, request: Request<DeleteTopicRequest>) -> Answer<DeleteTopicResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(topic::delete(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn describe_topic(&self, request: Request<DescribeTopicRequest>) -> Answer<DescribeTopicResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(topic::describe(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn spread_topic(&self, request: Request<SpreadTopicRequest>) -> Answer<TopicResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(topic::spread(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn create_group(&self, request: Request<CreateGroupRequest>) -> Answer<GroupResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(group::create(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn update_group(&self, request: Request<UpdateGroupRequest>) -> Answer<GroupResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(group::update(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn delete_group(&self, request: Request<DeleteGroupRequest>) -> Answer<DeleteGroupResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(group::delete(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn describe_group(&self, request: Request<DescribeGroupRequest>) -> Answer<DescribeGroupResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(group::describe(&self.edge, &request, deadline(&caller)).await)
-    }
-
-    async fn reset_offset(&self, request: Request<ResetOffsetRequest>) -> Answer<ResetOffsetResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(offsets::reset_offset(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn group_offsets(&self, request: Request<GroupOffsetsRequest>) -> Answer<GroupOffsetsResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(offsets::group_offsets(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn query_messages(&self, request: Request<QueryMessagesRequest>) -> Answer<QueryMessagesResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::find::query(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn list_messages(&self, request: Request<ListMessagesRequest>) -> Answer<ListMessagesResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::newest::list(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn get_by_key(&self, request: Request<GetByKeyRequest>) -> Answer<GetByKeyResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::value::get(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn trace_message(&self, request: Request<TraceMessageRequest>) -> Answer<TraceMessageResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::trace::trace(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn explain_delivery(
-        &self,
-        request: Request<ExplainDeliveryRequest>,
-    ) -> Answer<ExplainDeliveryResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::why::explain(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn list_transactions(
-        &self,
-        request: Request<ListTransactionsRequest>,
-    ) -> Answer<ListTransactionsResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::transactions::list(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn end_transaction(
-        &self,
-        request: Request<EndTransactionRequest>,
-    ) -> Answer<EndTransactionResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::transactions::end(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn list_dead_letters(
-        &self,
-        request: Request<ListDeadLettersRequest>,
-    ) -> Answer<ListDeadLettersResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::dead_letters::list(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn resend_dead_letters(
-        &self,
-        request: Request<ResendDeadLettersRequest>,
-    ) -> Answer<ResendDeadLettersResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::dead_letters::resend(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn transfer_leader(
-        &self,
-        request: Request<TransferLeaderRequest>,
-    ) -> Answer<TransferLeaderResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(cluster::transfer_leader(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn change_voters(&self, request: Request<ChangeVotersRequest>) -> Answer<ChangeVotersResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(cluster::change_voters(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn remove_node(&self, request: Request<RemoveNodeRequest>) -> Answer<RemoveNodeResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(cluster::remove_node(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn drain_node(&self, request: Request<DrainNodeRequest>) -> Answer<DrainNodeResponse> {
-        let (caller, _) = self.admitted(request)?;
-        answer(cluster::drain(&self.edge, deadline(&caller)).await)
-    }
-
-    async fn step_aside(&self, request: Request<StepAsideRequest>) -> Answer<StepAsideResponse> {
-        let drained = self.drain_node(request.map(|_| DrainNodeRequest {})).await?;
-        Ok(drained.map(|DrainNodeResponse { groups }| StepAsideResponse { groups }))
-    }
-
-    async fn raise_feature_level(
-        &self,
-        request: Request<RaiseFeatureLevelRequest>,
-    ) -> Answer<RaiseFeatureLevelResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(cluster::raise_feature_level(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn get_log_time(
-        &self,
-        request: Request<proto::admin::GetLogTimeRequest>,
-    ) -> Answer<proto::admin::GetLogTimeResponse> {
-        let (caller, _) = self.admitted(request)?;
-        answer(Ok(crate::log_time::get(&self.edge, deadline(&caller)).await))
-    }
-
-    async fn set_log_time(
-        &self,
-        request: Request<proto::admin::SetLogTimeRequest>,
-    ) -> Answer<proto::admin::SetLogTimeResponse> {
-        let (caller, _) = self.admitted(request)?;
-        answer(crate::log_time::set(&self.edge, deadline(&caller)).await)
-    }
-
-    async fn add_broker_groups(
-        &self,
-        request: Request<AddBrokerGroupsRequest>,
-    ) -> Answer<AddBrokerGroupsResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(cluster::add_broker_groups(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn move_replica(&self, request: Request<MoveReplicaRequest>) -> Answer<MoveReplicaResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(cluster::move_replica(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn give_up_broker_group(
-        &self,
-        request: Request<proto::admin::GiveUpBrokerGroupRequest>,
-    ) -> Answer<proto::admin::GiveUpBrokerGroupResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(crate::give_up::give_up(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn digest_replicas(
-        &self,
-        request: Request<DigestReplicasRequest>,
-    ) -> Answer<DigestReplicasResponse> {
-        let (_, request) = self.admitted(request)?;
-        answer(digest::digest(&self.edge, &request).await)
-    }
-
-    async fn list_topics(&self, request: Request<ListTopicsRequest>) -> Answer<ListTopicsResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(Ok(topic::list(&self.edge, &caller, &request)))
-    }
-
-    async fn list_groups(&self, request: Request<ListGroupsRequest>) -> Answer<ListGroupsResponse> {
-        let (caller, _) = self.admitted(request)?;
-        answer(Ok(group::list(&self.edge, &caller)))
-    }
-
-    async fn cluster_status(&self, request: Request<ClusterStatusRequest>) -> Answer<ClusterStatusResponse> {
-        self.admitted(request)?;
-        answer(Ok(cluster::status(&self.edge).await))
-    }
-
-    async fn list_mirrors(&self, request: Request<ListMirrorsRequest>) -> Answer<ListMirrorsResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(mirrors::list(&self.edge, &request, deadline(&caller)).await)
-    }
-
-    async fn create_mirror(&self, request: Request<CreateMirrorRequest>) -> Answer<MirrorResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(mirrors::create(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn update_mirror(&self, request: Request<UpdateMirrorRequest>) -> Answer<MirrorResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(mirrors::update(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn pause_mirror(&self, request: Request<PauseMirrorRequest>) -> Answer<MirrorResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(mirrors::pause(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn promote_mirror(&self, request: Request<PromoteMirrorRequest>) -> Answer<MirrorResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(mirrors::promote(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn delete_mirror(&self, request: Request<DeleteMirrorRequest>) -> Answer<DeleteMirrorResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(mirrors::delete(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn describe_source(
-        &self,
-        request: Request<DescribeSourceRequest>,
-    ) -> Answer<DescribeSourceResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(mirror_source::describe(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn read_queues(&self, request: Request<ReadQueuesRequest>) -> Answer<ReadQueuesResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(mirror_source::read(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn read_cursors(&self, request: Request<ReadCursorsRequest>) -> Answer<ReadCursorsResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(mirror_source::cursors(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn get_tier(&self, request: Request<GetTierRequest>) -> Answer<GetTierResponse> {
-        let (caller, _) = self.admitted(request)?;
-        answer(Ok(tier::get(&self.edge, deadline(&caller)).await))
-    }
-
-    async fn compare_tier(&self, request: Request<CompareTierRequest>) -> Answer<CompareTierResponse> {
-        let (_, request) = self.admitted(request)?;
-        answer(tier::compare(&self.edge, &request).await)
-    }
-
-    async fn create_user(&self, request: Request<CreateUserRequest>) -> Answer<UserResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(users::create(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn update_user(&self, request: Request<UpdateUserRequest>) -> Answer<UserResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(users::update(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn delete_user(&self, request: Request<DeleteUserRequest>) -> Answer<DeleteUserResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(users::delete(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn list_users(&self, request: Request<ListUsersRequest>) -> Answer<ListUsersResponse> {
-        let (_, request) = self.admitted(request)?;
-        answer(users::list(&self.edge, &request))
-    }
-
-    async fn set_rule(&self, request: Request<SetRuleRequest>) -> Answer<SetRuleResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(users::set_rule(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn delete_rules(&self, request: Request<DeleteRulesRequest>) -> Answer<DeleteRulesResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(users::delete_rules(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn test_access(&self, request: Request<TestAccessRequest>) -> Answer<TestAccessResponse> {
-        let (_, request) = self.admitted(request)?;
-        answer(users::test(&self.edge, &request))
-    }
-
-    async fn traffic(&self, request: Request<TrafficRequest>) -> Answer<TrafficResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(Ok(traffic::traffic(&self.edge, request, deadline(&caller)).await))
-    }
-
-    async fn history(&self, request: Request<HistoryRequest>) -> Answer<HistoryResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(history::history(&self.edge, request, deadline(&caller)).await)
-    }
-
-    async fn list_usage(&self, request: Request<ListUsageRequest>) -> Answer<ListUsageResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(Ok(usage::list(&self.edge, &caller, &request, deadline(&caller)).await))
-    }
-
-    async fn list_lags(&self, request: Request<ListLagsRequest>) -> Answer<ListLagsResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(Ok(lags::list(&self.edge, &caller, request, deadline(&caller)).await))
-    }
-
-    async fn list_stuck(&self, request: Request<ListStuckRequest>) -> Answer<ListStuckResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(stuck::list(&self.edge, &caller, &request, deadline(&caller)).await)
-    }
-
-    async fn list_clients(&self, request: Request<ListClientsRequest>) -> Answer<ListClientsResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(Ok(clients::list(&self.edge, &caller, request, deadline(&caller)).await))
-    }
-
-    async fn doctor(&self, request: Request<DoctorRequest>) -> Answer<DoctorResponse> {
-        let (caller, _) = self.admitted(request)?;
-        answer(Ok(doctor::examine(&self.edge, &caller, deadline(&caller)).await))
-    }
-
-    async fn plan_rebalance(&self, request: Request<PlanRebalanceRequest>) -> Answer<PlanRebalanceResponse> {
-        let (_, request) = self.admitted(request)?;
-        answer(Ok(doctor::plan(&self.edge, request).await))
-    }
-
-    async fn send_message(&self, request: Request<SendMessageRequest>) -> Answer<SendMessageResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(test_messages::send(&self.edge, &caller, request).await)
-    }
-
-    async fn resend_message(&self, request: Request<ResendMessageRequest>) -> Answer<SendMessageResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(test_messages::resend(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn verify_message(&self, request: Request<VerifyMessageRequest>) -> Answer<VerifyMessageResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(test_messages::verify(&self.edge, &caller, request).await)
-    }
-
-    async fn list_timers(&self, request: Request<ListTimersRequest>) -> Answer<ListTimersResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::timers::list(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    async fn recall_timer(&self, request: Request<RecallTimerRequest>) -> Answer<RecallTimerResponse> {
-        let (caller, request) = self.admitted(request)?;
-        answer(lookups::timers::recall(&self.edge, &caller, request, deadline(&caller)).await)
-    }
-
-    type CopyReplicaStream = copy::Answers;
-
-    async fn copy_replica(&self, request: Request<Streaming<CopyRequest>>) -> Answer<copy::Answers> {
-        let (caller, steps) = Caller::of(request);
-        self.edge.access.admit(&caller, &WholeReplica).map_err(|fault| fault.grpc())?;
-        Ok(Response::new(copy::answer(self.edge.clone(), caller, steps)))
-    }
+methods! {
+    |broker, caller, it, deadline|
+
+    create_topic(CreateTopicRequest) -> TopicResponse: [topic(&it.name, &[Create])]
+        => topic::create(broker, it, deadline).await;
+    update_topic(UpdateTopicRequest) -> TopicResponse: [topic(&it.name, &[Update])]
+        => topic::update(broker, it, deadline).await;
+    delete_topic(DeleteTopicRequest) -> DeleteTopicResponse: [topic(&it.name, &[Delete])]
+        => topic::delete(broker, it, deadline).await;
+    describe_topic(DescribeTopicRequest) -> DescribeTopicResponse: [topic(&it.name, &[Get])]
+        => topic::describe(broker, it, deadline).await;
+    spread_topic(SpreadTopicRequest) -> TopicResponse: [topic(&it.name, &[Update])]
+        => topic::spread(broker, it, deadline).await;
+    create_group(CreateGroupRequest) -> GroupResponse: [group(&it.name, &[Create])]
+        => group::create(broker, it, deadline).await;
+    update_group(UpdateGroupRequest) -> GroupResponse: [group(&it.name, &[Update])]
+        => group::update(broker, it, deadline).await;
+    delete_group(DeleteGroupRequest) -> DeleteGroupResponse: [group(&it.name, &[Delete])]
+        => group::delete(broker, it, deadline).await;
+    describe_group(DescribeGroupRequest) -> DescribeGroupResponse: [group(&it.name, &[Get])]
+        => group::describe(broker, &it, deadline).await;
+    reset_offset(ResetOffsetRequest) -> ResetOffsetResponse: [topic(&it.topic, &[Subscribe]), group(&it.group, &[Update])]
+        => offsets::reset_offset(broker, it, deadline).await;
+    group_offsets(GroupOffsetsRequest) -> GroupOffsetsResponse: [topic(&it.topic, &[Get, Subscribe]), group(&it.group, &[Get])]
+        => offsets::group_offsets(broker, it, deadline).await;
+    // Message contents need the permission to receive them.
+    query_messages(QueryMessagesRequest) -> QueryMessagesResponse: [topic(&it.topic, &[Subscribe])]
+        => lookups::find::query(broker, it, deadline).await;
+    list_messages(ListMessagesRequest) -> ListMessagesResponse: [topic(&it.topic, &[Subscribe])]
+        => lookups::newest::list(broker, it, deadline).await;
+    get_by_key(GetByKeyRequest) -> GetByKeyResponse: [topic(&it.topic, &[Subscribe])]
+        => lookups::value::get(broker, it, deadline).await;
+    trace_message(TraceMessageRequest) -> TraceMessageResponse: of_topic(&it.topic)
+        => lookups::trace::trace(broker, caller, it, deadline).await;
+    explain_delivery(ExplainDeliveryRequest) -> ExplainDeliveryResponse:
+        of_topic(&it.topic).into_iter().chain([group(&it.group, &[Get])])
+        => lookups::why::explain(broker, caller, it, deadline).await;
+    list_transactions(ListTransactionsRequest) -> ListTransactionsResponse: [Cluster(Get)]
+        => lookups::transactions::list(broker, it, deadline).await;
+    end_transaction(EndTransactionRequest) -> EndTransactionResponse: BY_PERMIT
+        => lookups::transactions::end(broker, caller, it, deadline).await;
+    list_dead_letters(ListDeadLettersRequest) -> ListDeadLettersResponse: [group(&it.group, &[Subscribe])]
+        => lookups::dead_letters::list(broker, it, deadline).await;
+    resend_dead_letters(ResendDeadLettersRequest) -> ResendDeadLettersResponse: [group(&it.group, &[Update])]
+        => lookups::dead_letters::resend(broker, it, deadline).await;
+    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse: [Cluster(Update)]
+        => cluster::transfer_leader(broker, it, deadline).await;
+    change_voters(ChangeVotersRequest) -> ChangeVotersResponse: [Cluster(Update)]
+        => cluster::change_voters(broker, it, deadline).await;
+    remove_node(RemoveNodeRequest) -> RemoveNodeResponse: [Cluster(Update)]
+        => cluster::remove_node(broker, it, deadline).await;
+    drain_node(DrainNodeRequest) -> DrainNodeResponse: [Cluster(Update)]
+        => cluster::drain(broker, deadline).await;
+    step_aside(StepAsideRequest) -> StepAsideResponse: [Cluster(Update)]
+        => cluster::drain(broker, deadline).await.map(|drained| api::StepAsideResponse { groups: drained.groups });
+    raise_feature_level(RaiseFeatureLevelRequest) -> RaiseFeatureLevelResponse: [Cluster(Update)]
+        => cluster::raise_feature_level(broker, it, deadline).await;
+    get_log_time(GetLogTimeRequest) -> GetLogTimeResponse: [Cluster(Get)]
+        => Ok(log_time::get(broker, deadline).await);
+    set_log_time(SetLogTimeRequest) -> SetLogTimeResponse: [Cluster(Update)]
+        => log_time::set(broker, deadline).await;
+    add_broker_groups(AddBrokerGroupsRequest) -> AddBrokerGroupsResponse: [Cluster(Update)]
+        => cluster::add_broker_groups(broker, it, deadline).await;
+    move_replica(MoveReplicaRequest) -> MoveReplicaResponse: [Cluster(Update)]
+        => cluster::move_replica(broker, it, deadline).await;
+    give_up_broker_group(GiveUpBrokerGroupRequest) -> GiveUpBrokerGroupResponse: [Cluster(Update)]
+        => give_up::give_up(broker, it, deadline).await;
+    digest_replicas(DigestReplicasRequest) -> DigestReplicasResponse: [Cluster(Get)]
+        => digest::digest(broker, &it).await;
+    list_topics(ListTopicsRequest) -> ListTopicsResponse: FILTERED
+        => Ok(topic::list(broker, caller, &it));
+    list_groups(ListGroupsRequest) -> ListGroupsResponse: FILTERED
+        => Ok(group::list(broker, caller));
+    cluster_status(ClusterStatusRequest) -> ClusterStatusResponse: [Cluster(Get)]
+        => Ok(cluster::status(broker).await);
+    list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse: [Cluster(Get)]
+        => mirrors::list(broker, &it, deadline).await;
+    create_mirror(CreateMirrorRequest) -> MirrorResponse: [Cluster(Update)]
+        => mirrors::create(broker, caller, it, deadline).await;
+    update_mirror(UpdateMirrorRequest) -> MirrorResponse: [Cluster(Update)]
+        => mirrors::update(broker, caller, it, deadline).await;
+    pause_mirror(PauseMirrorRequest) -> MirrorResponse: [Cluster(Update)]
+        => mirrors::pause(broker, caller, it, deadline).await;
+    promote_mirror(PromoteMirrorRequest) -> MirrorResponse: [Cluster(Update)]
+        => mirrors::promote(broker, caller, it, deadline).await;
+    delete_mirror(DeleteMirrorRequest) -> DeleteMirrorResponse: [Cluster(Update)]
+        => mirrors::delete(broker, caller, it, deadline).await;
+    describe_source(DescribeSourceRequest) -> DescribeSourceResponse: FILTERED
+        => mirror_source::describe(broker, caller, it, deadline).await;
+    read_queues(ReadQueuesRequest) -> ReadQueuesResponse: FILTERED
+        => mirror_source::read(broker, caller, it, deadline).await;
+    read_cursors(ReadCursorsRequest) -> ReadCursorsResponse: FILTERED
+        => mirror_source::cursors(broker, caller, it, deadline).await;
+    get_tier(GetTierRequest) -> GetTierResponse: [Cluster(Get)]
+        => Ok(tier::get(broker, deadline).await);
+    compare_tier(CompareTierRequest) -> CompareTierResponse: [Cluster(Get)]
+        => tier::compare(broker, &it).await;
+    // A user that may grant permissions has every permission.
+    create_user(CreateUserRequest) -> UserResponse: [Admin]
+        => users::create(broker, caller, it, deadline).await;
+    update_user(UpdateUserRequest) -> UserResponse: [Admin]
+        => users::update(broker, caller, it, deadline).await;
+    delete_user(DeleteUserRequest) -> DeleteUserResponse: [Admin]
+        => users::delete(broker, caller, it, deadline).await;
+    list_users(ListUsersRequest) -> ListUsersResponse: [Admin]
+        => users::list(broker, &it);
+    set_rule(SetRuleRequest) -> SetRuleResponse: [Admin]
+        => users::set_rule(broker, caller, it, deadline).await;
+    delete_rules(DeleteRulesRequest) -> DeleteRulesResponse: [Admin]
+        => users::delete_rules(broker, caller, it, deadline).await;
+    test_access(TestAccessRequest) -> TestAccessResponse: [Admin]
+        => users::test(broker, &it);
+    traffic(TrafficRequest) -> TrafficResponse: [Cluster(Get)]
+        => Ok(traffic::traffic(broker, it, deadline).await);
+    history(HistoryRequest) -> HistoryResponse: of_history(&it)
+        => history::history(broker, it, deadline).await;
+    list_usage(ListUsageRequest) -> ListUsageResponse: FILTERED
+        => Ok(usage::list(broker, caller, &it, deadline).await);
+    list_lags(ListLagsRequest) -> ListLagsResponse: FILTERED
+        => Ok(lags::list(broker, caller, it, deadline).await);
+    list_stuck(ListStuckRequest) -> ListStuckResponse: FILTERED
+        => stuck::list(broker, caller, &it, deadline).await;
+    list_clients(ListClientsRequest) -> ListClientsResponse: FILTERED
+        => Ok(clients::list(broker, caller, it, deadline).await);
+    doctor(DoctorRequest) -> DoctorResponse: [Cluster(Get)]
+        => Ok(doctor::examine(broker, caller, deadline).await);
+    plan_rebalance(PlanRebalanceRequest) -> PlanRebalanceResponse: [Cluster(Get)]
+        => Ok(doctor::plan(broker, it).await);
+    send_message(SendMessageRequest) -> SendMessageResponse: BY_PERMIT
+        => test_messages::send(broker, caller, it).await;
+    // The broker checks the permission to publish.
+    resend_message(ResendMessageRequest) -> SendMessageResponse: of_topic(&it.topic)
+        => test_messages::resend(broker, caller, it, deadline).await;
+    verify_message(VerifyMessageRequest) -> VerifyMessageResponse:
+        [topic(&it.topic, &[Subscribe]), group(&it.group, &[Update]), Cluster(Update)]
+        => test_messages::verify(broker, caller, it).await;
+    list_timers(ListTimersRequest) -> ListTimersResponse: FILTERED
+        => lookups::timers::list(broker, caller, it, deadline).await;
+    recall_timer(RecallTimerRequest) -> RecallTimerResponse: BY_PERMIT
+        => lookups::timers::recall(broker, caller, it, deadline).await;
+}
+
+/// Without a topic nothing is required here: the result has only messages of topics that the caller may read.
+fn of_topic(name: &str) -> Option<RequiredPermission<'_>> {
+    (!name.is_empty()).then(|| topic(name, &[Subscribe]))
+}
+
+fn of_history(request: &api::HistoryRequest) -> impl Iterator<Item = RequiredPermission<'_>> {
+    let of_topic = (!request.topic.is_empty()).then(|| topic(&request.topic, &[Get]));
+    let of_group = (!request.group.is_empty()).then(|| group(&request.group, &[Get]));
+    let of_all = (of_topic.is_none() && of_group.is_none()).then_some(Cluster(Get));
+    [of_topic, of_group, of_all].into_iter().flatten()
 }

@@ -1,6 +1,6 @@
 //! Converts settings of topics and consumer groups to and from messages of the admin API.
 
-use edge::convert::status::Fault;
+use broker::Fault;
 use machine::limits::DEDUP_WINDOW_MS;
 use machine::settings::{RetryPolicy, TopicSettings};
 use proto::admin;

@@ -2,11 +2,9 @@
 
 use std::time::Duration;
 
-use edge::convert::status::Fault;
-use edge::limits::EDGE_ANSWER_WAIT;
-use edge::remote;
-use edge::state::EdgeState;
-use edge::tier::TierReport;
+use broker::limits::EDGE_ANSWER_WAIT;
+use broker::reports::tier::TierReport;
+use broker::{Broker, Fault, remote};
 use machine::catalog::{Catalog, NodeInfo};
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
@@ -19,18 +17,18 @@ use super::cluster::parse_group;
 use crate::limits::{COMPARE_TIME_MAX, COMPARE_TIMEOUT, COMPARED_OBJECTS_MAX};
 
 /// The state of all broker groups and nodes that answer. It never fails: it is needed most when something is wrong.
-pub(super) async fn get(edge: &EdgeState, deadline: Instant) -> GetTierResponse {
+pub(super) async fn get(broker: &Broker, deadline: Instant) -> GetTierResponse {
     let until = deadline.min(Instant::now() + EDGE_ANSWER_WAIT);
-    let (groups, nodes) = tokio::join!(edge.node.tier().status(until), remote::tier(edge, until));
+    let (groups, nodes) = tokio::join!(broker.node.tier().status(until), remote::tier(broker, until));
     // If a broker group has no leader, the leaders of the others have reported theirs.
     let groups = groups.unwrap_or_else(|error| {
         tracing::debug!(%error, "cannot read the state of tiered storage from all leaders");
         nodes.iter().flat_map(|(_, report)| report.groups.clone()).collect()
     });
-    let catalog = edge.node.catalog();
-    let members = edge.node.cluster().members();
+    let catalog = broker.node.catalog();
+    let members = broker.node.cluster().members();
     GetTierResponse {
-        place: edge.node.tier().place().unwrap_or_default(),
+        place: broker.node.tier().place().unwrap_or_default(),
         groups: groups.into_iter().map(|group| wire_group(&catalog, group)).collect(),
         nodes: nodes.into_iter().map(|(id, report)| wire_node(&members, id, report)).collect(),
     }
@@ -74,19 +72,19 @@ fn wire_node(members: &[NodeInfo], id: NodeId, report: TierReport) -> admin::Tie
 }
 
 pub(super) async fn compare(
-    edge: &EdgeState,
+    broker: &Broker,
     request: &CompareTierRequest,
 ) -> Result<CompareTierResponse, Fault> {
     let name = &request.group;
     let group = parse_group(name)?;
-    if group == RaftGroupId::META || !edge.node.groups().contains(&group) {
+    if group == RaftGroupId::META || !broker.node.groups().contains(&group) {
         return Err(Fault::BadRequest(format!("there is no broker group {name} in this cluster")));
     }
     let timeout = match request.timeout_ms {
         0 => COMPARE_TIMEOUT,
         timeout_ms => Duration::from_millis(timeout_ms).min(COMPARE_TIME_MAX),
     };
-    match edge.node.tier().compare(group, Instant::now() + timeout).await {
+    match broker.node.tier().compare(group, Instant::now() + timeout).await {
         Ok(found) => Ok(wire_comparison(found)),
         // It only reads, so nothing has an unknown outcome.
         Err(RequestError::Unknown { reason }) => {

@@ -2,11 +2,8 @@
 
 use std::time::Duration;
 
-use edge::caller::Caller;
-use edge::check;
-use edge::convert::status::Fault;
-use edge::limits::QUEUES_MAX;
-use edge::state::EdgeState;
+use broker::limits::QUEUES_MAX;
+use broker::{Broker, Caller, Fault, check};
 use machine::access::{Action, Target};
 use machine::catalog::TopicType;
 use machine::request::{NewTopic, Rejection};
@@ -23,7 +20,7 @@ use super::settings::topic_settings;
 use crate::limits::SPREAD_WITHIN;
 
 pub(super) async fn create(
-    edge: &EdgeState,
+    broker: &Broker,
     request: CreateTopicRequest,
     deadline: Instant,
 ) -> Result<TopicResponse, Fault> {
@@ -32,38 +29,38 @@ pub(super) async fn create(
     let default = match settings.is_compacted() {
         // The usual default accepts delayed messages, too.
         true => TopicType::Normal,
-        false => edge.options.default_topic_type,
+        false => broker.options.default_topic_type,
     };
     let kind = topic_type(request.r#type)?.unwrap_or(default);
     let queues = match request.queues {
-        0 => edge.options.queues_of(kind),
+        0 => broker.options.queues_of(kind),
         queues => check_queues(queues)?,
     };
     check_lite(&request.name, kind, &settings)?;
     let if_not_exists = request.if_not_exists;
     let new = NewTopic { name: request.name, kind, queues, if_not_exists, settings };
-    let topic = edge.node.topics().create(new, deadline).await?;
+    let topic = broker.node.topics().create(new, deadline).await?;
     Ok(TopicResponse { topic: Some(wire_topic(&topic)) })
 }
 
 pub(super) async fn update(
-    edge: &EdgeState,
+    broker: &Broker,
     request: UpdateTopicRequest,
     deadline: Instant,
 ) -> Result<TopicResponse, Fault> {
     let kind = request.r#type.map(topic_type).transpose()?.flatten();
     let queues = request.queues.map(check_queues).transpose()?;
     let settings = topic_settings(request.settings)?;
-    let known = edge.node.catalog().topics.get(&request.name).map(|topic| topic.kind);
+    let known = broker.node.catalog().topics.get(&request.name).map(|topic| topic.kind);
     if let Some(kind) = kind.or(known) {
         check_lite(&request.name, kind, &settings)?;
     }
-    let topic = edge.node.topics().update(&request.name, kind, queues, settings, deadline).await?;
+    let topic = broker.node.topics().update(&request.name, kind, queues, settings, deadline).await?;
     Ok(TopicResponse { topic: Some(wire_topic(&topic)) })
 }
 
 pub(super) async fn spread(
-    edge: &EdgeState,
+    broker: &Broker,
     request: SpreadTopicRequest,
     deadline: Instant,
 ) -> Result<TopicResponse, Fault> {
@@ -72,8 +69,8 @@ pub(super) async fn spread(
         within_ms => Duration::from_millis(within_ms),
     };
     let topic = match request.give_up {
-        false => edge.node.topics().spread(&request.name, within, deadline).await?,
-        true => edge.node.topics().cancel_spread(&request.name, deadline).await?,
+        false => broker.node.topics().spread(&request.name, within, deadline).await?,
+        true => broker.node.topics().cancel_spread(&request.name, deadline).await?,
     };
     Ok(TopicResponse { topic: Some(wire_topic(&topic)) })
 }
@@ -96,47 +93,47 @@ fn check_queues(queues: u32) -> Result<u32, Fault> {
 }
 
 pub(super) async fn delete(
-    edge: &EdgeState,
+    broker: &Broker,
     request: DeleteTopicRequest,
     deadline: Instant,
 ) -> Result<DeleteTopicResponse, Fault> {
-    edge.node.topics().delete(&request.name, deadline).await?;
+    broker.node.topics().delete(&request.name, deadline).await?;
     Ok(DeleteTopicResponse {})
 }
 
 pub(super) async fn describe(
-    edge: &EdgeState,
+    broker: &Broker,
     request: DescribeTopicRequest,
     deadline: Instant,
 ) -> Result<DescribeTopicResponse, Fault> {
-    let catalog = edge.node.catalog();
+    let catalog = broker.node.catalog();
     let Some(topic) = catalog.topics.get(&request.name) else {
         return Err(Rejection::TopicNotFound { name: request.name }.into());
     };
-    let places = edge.node.offsets().cursors(topic, None, deadline).await?;
+    let places = broker.node.offsets().cursors(topic, None, deadline).await?;
     let status =
         |(queue, (group, place)): (usize, (&machine::names::RaftGroupId, machine::query::QueuePlace))| {
             QueueStatus {
                 queue: queue as u32,
                 broker_group: group.to_string(),
-                leader_node: edge.node.leader_of(*group).map_or(0, |leader| leader.0),
+                leader_node: broker.node.leader_of(*group).map_or(0, |leader| leader.0),
                 first_offset: place.state.first,
                 next_offset: place.state.end,
                 messages: Some(place.state.messages()),
             }
         };
     let queues = topic.queues.iter().zip(places).enumerate().map(status).collect();
-    let behind = edge.node.search().behind_spread(topic, deadline).await?.into_iter();
+    let behind = broker.node.search().behind_spread(topic, deadline).await?.into_iter();
     let behind_spread = behind.map(|(group, messages)| GroupBehindSpread { group, messages }).collect();
     Ok(DescribeTopicResponse { topic: Some(wire_topic(topic)), queues, behind_spread })
 }
 
 /// Lists the topics that the caller may list.
-pub(super) fn list(edge: &EdgeState, caller: &Caller, request: &ListTopicsRequest) -> ListTopicsResponse {
-    let catalog = edge.node.catalog();
+pub(super) fn list(broker: &Broker, caller: &Caller, request: &ListTopicsRequest) -> ListTopicsResponse {
+    let catalog = broker.node.catalog();
     let listed = |name: &str| {
         (request.all || !check::name::is_system_topic(name))
-            && edge.access.may(caller, Action::List, Target::topic(name))
+            && broker.access.may(caller, Action::List, Target::topic(name))
     };
     let topics = catalog.topics.values().filter(|topic| listed(&topic.name)).map(wire_topic).collect();
     ListTopicsResponse { topics }

@@ -1,16 +1,15 @@
 //! Message rates of the cluster.
 
-use edge::remote;
-use edge::remote::NodeRates;
-use edge::state::EdgeState;
-use edge::traffic::Sample;
+use broker::Broker;
+use broker::meters::traffic::Sample;
+use broker::remote::{self, NodeRates};
 use proto::admin::{NodeTraffic, TrafficRequest, TrafficResponse, TrafficSample};
 use tokio::time::Instant;
 
 /// Collects the rates of all nodes that answer.
-pub(super) async fn traffic(edge: &EdgeState, request: TrafficRequest, deadline: Instant) -> TrafficResponse {
+pub(super) async fn traffic(broker: &Broker, request: TrafficRequest, deadline: Instant) -> TrafficResponse {
     let since_ms = u64::try_from(request.since_unix_ms).unwrap_or(0);
-    let told = remote::traffic(edge, since_ms, deadline).await;
+    let told = remote::traffic(broker, since_ms, deadline).await;
     let nodes = told.into_iter().map(|(node, told)| wire(node.0, &told)).collect();
     TrafficResponse { nodes }
 }

@@ -1,24 +1,22 @@
 //! The messages, bytes and rates of topics, summed over all nodes.
 
-use edge::caller::Caller;
-use edge::remote;
-use edge::state::EdgeState;
+use broker::{Broker, Caller, remote};
 use machine::access::{Action, Target};
 use proto::admin::{ListUsageRequest, ListUsageResponse, TopicUsage};
 use tokio::time::Instant;
 
 /// Lists the topics that the caller may list, by name.
 pub(super) async fn list(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: &ListUsageRequest,
     deadline: Instant,
 ) -> ListUsageResponse {
-    let totals = remote::usage(edge, deadline).await;
-    let catalog = edge.node.catalog();
+    let totals = remote::usage(broker, deadline).await;
+    let catalog = broker.node.catalog();
     let listed = catalog.topics.values().filter(|topic| {
         (request.topic.is_empty() || request.topic == topic.name)
-            && edge.access.may(caller, Action::List, Target::topic(&topic.name))
+            && broker.access.may(caller, Action::List, Target::topic(&topic.name))
     });
     let topics = listed.filter_map(|topic| {
         let total = totals.get(&topic.id)?;

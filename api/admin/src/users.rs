@@ -2,12 +2,9 @@
 
 use std::net::IpAddr;
 
+use broker::{Broker, Caller, Fault, check};
 use credentials::secret;
 use credentials::secrets_key::SecretsKey;
-use edge::caller::Caller;
-use edge::check;
-use edge::convert::status::Fault;
-use edge::state::EdgeState;
 use machine::AccessAction;
 use machine::access::{Action, Asked, Decision, Effect, Kind, Pattern, Resource, Role, Rule, Target, User};
 use machine::request::{Rejection, RequestError};
@@ -22,7 +19,7 @@ use tokio::time::Instant;
 const HERE: &str = "127.0.0.1";
 
 pub(super) async fn create(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: CreateUserRequest,
     deadline: Instant,
@@ -33,22 +30,22 @@ pub(super) async fn create(
         true => (secret::new(), true),
         false => (checked(request.secret)?, false),
     };
-    let sealed = seal(key(edge)?, &name, &secret)?;
+    let sealed = seal(key(broker)?, &name, &secret)?;
     let role = role(request.admin);
     let action = AccessAction::CreateUser { name: name.clone(), secret: sealed, role, first: false };
-    edge.node.topics().change_access(action, deadline).await?;
-    audit(edge, caller, format!("created user {name}, {}", role_name(role)));
-    Ok(UserResponse { user: Some(wire_user(&known(edge, &name)?)), secret: shown(secret, made) })
+    broker.node.topics().change_access(action, deadline).await?;
+    audit(broker, caller, format!("created user {name}, {}", role_name(role)));
+    Ok(UserResponse { user: Some(wire_user(&known(broker, &name)?)), secret: shown(secret, made) })
 }
 
 pub(super) async fn update(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: UpdateUserRequest,
     deadline: Instant,
 ) -> Result<UserResponse, Fault> {
     let name = request.name;
-    known(edge, &name)?;
+    known(broker, &name)?;
     let (secret, made) = match (request.secret.is_empty(), request.new_secret) {
         (false, true) => return Err(Fault::BadRequest("set either secret or new_secret, not both".into())),
         (true, true) => (secret::new(), true),
@@ -57,7 +54,7 @@ pub(super) async fn update(
     };
     let sealed = match secret.is_empty() {
         true => Vec::new(),
-        false => seal(key(edge)?, &name, &secret)?,
+        false => seal(key(broker)?, &name, &secret)?,
     };
     let changed: Vec<String> = [
         (!secret.is_empty()).then(|| "its secret".to_owned()),
@@ -72,38 +69,38 @@ pub(super) async fn update(
     }
     let (role, enabled) = (request.admin.map(role), request.enabled);
     let action = AccessAction::UpdateUser { name: name.clone(), secret: sealed, role, enabled };
-    edge.node.topics().change_access(action, deadline).await?;
-    audit(edge, caller, format!("changed user {name}: {}", changed.join(", ")));
-    Ok(UserResponse { user: Some(wire_user(&known(edge, &name)?)), secret: shown(secret, made) })
+    broker.node.topics().change_access(action, deadline).await?;
+    audit(broker, caller, format!("changed user {name}: {}", changed.join(", ")));
+    Ok(UserResponse { user: Some(wire_user(&known(broker, &name)?)), secret: shown(secret, made) })
 }
 
 pub(super) async fn delete(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: DeleteUserRequest,
     deadline: Instant,
 ) -> Result<DeleteUserResponse, Fault> {
     let action = AccessAction::DeleteUser { name: request.name.clone() };
-    delete_at_leader(edge, &request.name, action, deadline).await?;
-    audit(edge, caller, format!("deleted user {}", request.name));
+    delete_at_leader(broker, &request.name, action, deadline).await?;
+    audit(broker, caller, format!("deleted user {}", request.name));
     Ok(DeleteUserResponse {})
 }
 
-pub(super) fn list(edge: &EdgeState, request: &ListUsersRequest) -> Result<ListUsersResponse, Fault> {
+pub(super) fn list(broker: &Broker, request: &ListUsersRequest) -> Result<ListUsersResponse, Fault> {
     let users = match request.name.as_str() {
-        "" => edge.node.catalog().users.values().map(wire_user).collect(),
-        name => vec![wire_user(&known(edge, name)?)],
+        "" => broker.node.catalog().users.values().map(wire_user).collect(),
+        name => vec![wire_user(&known(broker, name)?)],
     };
     Ok(ListUsersResponse { users })
 }
 
 pub(super) async fn set_rule(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: SetRuleRequest,
     deadline: Instant,
 ) -> Result<SetRuleResponse, Fault> {
-    let user = known(edge, &request.user)?;
+    let user = known(broker, &request.user)?;
     let rule = rule(&request.rule.unwrap_or_default())?;
     let is_it = |it: &Rule| it.resource == rule.resource && it.effect == rule.effect;
     let exists = user.rules.iter().any(is_it);
@@ -124,13 +121,13 @@ pub(super) async fn set_rule(
         )));
     }
     let told = format!("gave user {} the rule: {}", user.name, told(&rule));
-    edge.node.topics().change_access(AccessAction::SetRule { user: user.name, rule }, deadline).await?;
-    audit(edge, caller, told);
+    broker.node.topics().change_access(AccessAction::SetRule { user: user.name, rule }, deadline).await?;
+    audit(broker, caller, told);
     Ok(SetRuleResponse {})
 }
 
 pub(super) async fn delete_rules(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: DeleteRulesRequest,
     deadline: Instant,
@@ -138,18 +135,19 @@ pub(super) async fn delete_rules(
     let resource = resource(&request.resource)?;
     let effect = request.deny.map(effect);
     let goes = |rule: &&Rule| rule.resource == resource && effect.is_none_or(|effect| effect == rule.effect);
-    let deleted = known(edge, &request.user).map_or(0, |user| user.rules.iter().filter(goes).count() as u32);
+    let deleted =
+        known(broker, &request.user).map_or(0, |user| user.rules.iter().filter(goes).count() as u32);
     let action = AccessAction::DeleteRules { user: request.user.clone(), resource: resource.clone(), effect };
-    delete_at_leader(edge, &request.user, action, deadline).await?;
-    audit(edge, caller, format!("took {deleted} rules on {resource} from user {}", request.user));
+    delete_at_leader(broker, &request.user, action, deadline).await?;
+    audit(broker, caller, format!("took {deleted} rules on {resource} from user {}", request.user));
     if deleted == 0 {
         return Err(Fault::NotFound(format!("user {} has no such rule on {resource}", request.user)));
     }
     Ok(DeleteRulesResponse { deleted })
 }
 
-pub(super) fn test(edge: &EdgeState, request: &TestAccessRequest) -> Result<TestAccessResponse, Fault> {
-    let user = known(edge, &request.user)?;
+pub(super) fn test(broker: &Broker, request: &TestAccessRequest) -> Result<TestAccessResponse, Fault> {
+    let user = known(broker, &request.user)?;
     let action = action(&request.action)?;
     let source = if request.source.is_empty() { HERE } else { &request.source };
     let source: IpAddr = source
@@ -184,27 +182,27 @@ pub(super) fn test(edge: &EdgeState, request: &TestAccessRequest) -> Result<Test
 /// Deletes a user or its rules. The leader is asked even if this node knows none: its catalog may be old, and a tool must not
 /// report as deleted what still exists.
 async fn delete_at_leader(
-    edge: &EdgeState,
+    broker: &Broker,
     user: &str,
     action: AccessAction,
     deadline: Instant,
 ) -> Result<(), Fault> {
-    let user = known(edge, user);
-    match edge.node.topics().change_access(action, deadline).await {
+    let user = known(broker, user);
+    match broker.node.topics().change_access(action, deadline).await {
         Err(RequestError::Rejected(Rejection::Invalid(_))) if user.is_err() => user.map(drop),
         changed => changed.map_err(Fault::from),
     }
 }
 
-fn known(edge: &EdgeState, name: &str) -> Result<User, Fault> {
-    let user = edge.node.catalog().users.get(name).cloned();
+fn known(broker: &Broker, name: &str) -> Result<User, Fault> {
+    let user = broker.node.catalog().users.get(name).cloned();
     user.ok_or_else(|| Fault::NotFound(format!("there is no user {name}")))
 }
 
-pub(super) fn key(edge: &EdgeState) -> Result<&SecretsKey, Fault> {
+pub(super) fn key(broker: &Broker) -> Result<&SecretsKey, Fault> {
     let off =
         "this node has no secrets key: set access.secrets_key to the same file on every node, and restart it";
-    edge.access.authorizer.key().ok_or_else(|| Fault::BadRequest(off.into()))
+    broker.access.authorizer.key().ok_or_else(|| Fault::BadRequest(off.into()))
 }
 
 fn seal(key: &SecretsKey, user: &str, secret: &str) -> Result<Vec<u8>, Fault> {
@@ -295,8 +293,8 @@ fn wire_user(user: &User) -> admin::User {
     }
 }
 
-pub(super) fn audit(edge: &EdgeState, caller: &Caller, what: String) {
+pub(super) fn audit(broker: &Broker, caller: &Caller, what: String) {
     let source = caller.source().map(|source| source.to_string()).unwrap_or_default();
-    let user = edge.access.authorizer.name_of(caller).unwrap_or_default();
+    let user = broker.access.authorizer.name_of(caller).unwrap_or_default();
     tracing::info!(target: "audit", user, source, what, "changed");
 }

@@ -5,6 +5,6 @@ use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {
     if let Some((first, bytes)) = data.split_first() {
-        edge::fuzzing::http2(bytes, first % 4 != 0);
+        grpc::fuzzing::http2(bytes, first % 4 != 0);
     }
 });

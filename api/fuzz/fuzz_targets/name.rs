@@ -1,7 +1,7 @@
 //! Names of topics, consumer groups, lite topics and groups of replicas.
 #![no_main]
 
-use edge::check::{message, name};
+use broker::check::{message, name};
 use libfuzzer_sys::fuzz_target;
 use machine::names::RaftGroupId;
 

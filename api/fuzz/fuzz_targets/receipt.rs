@@ -1,8 +1,8 @@
 //! What clients bring back: receipts, recall handles, transaction ids.
 #![no_main]
 
-use edge::convert::receipt::Handle;
-use edge::convert::waiting::{read_recall_handle, read_transaction_id};
+use broker::handles::receipt::Handle;
+use broker::handles::waiting::{read_recall_handle, read_transaction_id};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {

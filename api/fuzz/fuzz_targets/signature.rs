@@ -8,14 +8,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use edge::access::authorizer::{AccessControl, Authorizer};
+use broker::Fault;
+use broker::access::authorizer::{AccessControl, Authorizer};
+use broker::check::name;
 use credentials::secrets_key::SecretsKey;
 use credentials::signature::{AUTHORIZATION, DATE_TIME, Signature, key, sign};
-use edge::check::name;
-use edge::convert::status::Fault;
-use edge::fuzzing::Calling;
+use grpc::fuzzing::Calling;
 use libfuzzer_sys::fuzz_target;
-use proto::v2::SendMessageRequest;
 use machine::access::{Role, User};
 use machine::catalog::Catalog;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -91,7 +90,7 @@ fn is_known(gate: &Authorizer, calling: &Calling, user: &User, authorization: &[
     }
     let admit = |calling: &Calling| {
         let caller = calling.with(headers.clone());
-        let admitted = gate.admit(&catalog, "c", &caller, &SendMessageRequest::default());
+        let admitted = gate.admit(&catalog, "c", &caller, &[]);
         if let Ok(known) = admitted {
             assert_eq!(known, Some(user).filter(|_| gate.name_of(&caller) == Some(&*user.name)));
         }

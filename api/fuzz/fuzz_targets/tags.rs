@@ -1,13 +1,13 @@
 //! Tag filters.
 #![no_main]
 
-use edge::delivery::filter;
+use broker::delivery::filter;
 use libfuzzer_sys::fuzz_target;
-use proto::v2::{FilterExpression, FilterType};
+use broker::delivery::filter::Expression;
 
 fuzz_target!(|text: &str| {
-    let wrapped = FilterExpression { r#type: FilterType::Tag.into(), expression: text.to_owned() };
-    if filter::parse(Some(&wrapped)).is_ok() {
+    let wrapped = Expression { is_sql: false, text: text.to_owned() };
+    if filter::parse(&wrapped).is_ok() {
         let _ = filter::lets_through(&wrapped, 7, &bytes::Bytes::new());
     }
 });

@@ -1,14 +1,14 @@
 //! The older protocol of RocketMQ ("remoting"), which clients of version 4 speak: a name server and a broker on every node.
 //!
 //! [`frame`] has the bytes of requests and answers, [`commands`] their fields, [`message`] the form of messages. [`server`] reads
-//! and writes connections. [`names`] answers which brokers a topic has, [`broker`] everything else. Messages take the same way
-//! through the client edge as those of gRPC clients. [`source`] is the other side: it reads a cluster of RocketMQ for a mirror.
+//! and writes connections. [`names`] answers which brokers a topic has, [`handlers`] everything else. They call the same
+//! [`broker`] as gRPC does. [`source`] is the other side: it reads a cluster of RocketMQ for a mirror.
 
-mod broker;
 mod commands;
 mod frame;
 #[cfg(fuzzing)]
 pub mod fuzzing;
+mod handlers;
 mod limits;
 mod message;
 mod names;
@@ -20,16 +20,15 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use edge::EdgeError;
-use edge::client_port;
-use edge::port::gateways::BrokerPorts;
-use edge::state::EdgeState;
-use edge::tls::PortTls;
+use broker::Broker;
+use broker::connections::gateways::BrokerPorts;
 use futures::future::BoxFuture;
+use port::tls::PortTls;
+use port::{EdgeError, client_port};
 use tokio::net::TcpListener;
 use tokio::task::{JoinHandle, JoinSet};
 
-use broker::Broker;
+use handlers::Handler;
 
 /// Clients before 4.5.1 send most requests to the port that is lower by this than the broker's.
 const OLD_PORT_DISTANCE: u16 = 2;
@@ -62,14 +61,14 @@ pub struct Remoting {
 /// When an address or the certificate cannot be used.
 #[inline(never)]
 pub fn serve(
-    edge: Arc<EdgeState>,
+    broker: Arc<Broker>,
     options: RemotingOptions,
 ) -> BoxFuture<'static, Result<Remoting, EdgeError>> {
-    Box::pin(start(edge, options))
+    Box::pin(start(broker, options))
 }
 
-async fn start(edge: Arc<EdgeState>, options: RemotingOptions) -> Result<Remoting, EdgeError> {
-    let tls = Arc::new(PortTls::read(&edge.options.tls)?);
+async fn start(broker: Arc<Broker>, options: RemotingOptions) -> Result<Remoting, EdgeError> {
+    let tls = Arc::new(PortTls::read(&broker.options.tls)?);
     let acceptor = tls.acceptor(&[])?;
     let (names_listener, name_server) = listen(options.name_server_bind)?;
     let (broker_listener, address) = listen(options.broker_bind)?;
@@ -82,28 +81,28 @@ async fn start(edge: Arc<EdgeState>, options: RemotingOptions) -> Result<Remotin
     };
     let bound = address.port();
     let port = advertised.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-    edge.gateways.set_broker_ports(BrokerPorts { bound, advertised: port.unwrap_or(bound) });
-    let broker = Arc::new(Broker::new(edge.clone(), advertised));
-    let clients: Weak<Broker> = Arc::downgrade(&broker);
-    edge.clients.remoting.set(clients);
-    tokio::spawn(tls.keep_fresh(edge.stopping.clone()));
+    broker.gateways.set_broker_ports(BrokerPorts { bound, advertised: port.unwrap_or(bound) });
+    let handler = Arc::new(Handler::new(broker.clone(), advertised));
+    let clients: Weak<Handler> = Arc::downgrade(&handler);
+    broker.clients.protocols.add(clients);
+    tokio::spawn(tls.keep_fresh(broker.stopping.clone()));
     // All listeners serve all requests: a request code belongs to the name server or to the broker.
     let mut serving = JoinSet::new();
     for listener in listeners {
-        serving.spawn(server::serve(listener, acceptor.clone(), broker.clone()));
+        serving.spawn(server::serve(listener, acceptor.clone(), handler.clone()));
     }
     let task = tokio::spawn(async move {
         let serve_all = async { while serving.join_next().await.is_some() {} };
         tokio::join!(
             serve_all,
-            broker.commits.run(&edge),
-            broker.brokers.keep_current(&edge, &broker.address),
-            broker.settle(),
-            broker.share_changes(),
-            broker.learn_locks(),
-            broker.administration.days.count(&edge)
+            broker.commits.run(&broker),
+            handler.brokers.keep_current(&broker, &handler.address),
+            handler.settle(),
+            handler.share_changes(),
+            handler.learn_locks(),
+            handler.administration.days.count(&broker)
         );
-        broker.commits.write_all(&edge).await;
+        broker.commits.write_all(&broker).await;
     });
     Ok(Remoting { name_server, broker: address, task })
 }

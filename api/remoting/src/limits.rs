@@ -1,4 +1,4 @@
-//! Limits of the older protocol (rule R9). The limits of the client port apply, too: see [`edge::limits`].
+//! Limits of the older protocol (rule R9). The limits of the client port apply, too: see [`broker::limits`].
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ pub const CLOSING_WAIT_MAX: Duration = Duration::from_secs(8);
 
 /// All properties of a message as text, as the clients limit it.
 pub const PROPERTIES_BYTES_MAX: usize = 32_767;
-/// Properties with reserved names. The other ones have limits in [`edge::limits`].
+/// Properties with reserved names. The other ones have limits in [`broker::limits`].
 pub const RESERVED_PROPERTIES_BYTES_MAX: usize = 8_192;
 /// Bodies with another compression that are converted at the same time. Each one needs memory for its content.
 pub const CONVERSIONS_MAX: usize = 4;
@@ -72,20 +72,10 @@ pub const SUBSCRIPTION_WAIT: Duration = Duration::from_secs(1);
 pub const RECONNECT_WAIT: Duration = Duration::from_secs(5);
 /// Time for other nodes to answer about their clients.
 pub const NEIGHBOUR_WAIT: Duration = Duration::from_secs(1);
-/// Time for an answer about an offset. Clients ask again after 5 s.
-pub const OFFSET_WAIT: Duration = Duration::from_secs(10);
 /// A consumer group without an offset reads a queue from its start if the queue has all of its messages, and at most this many.
 pub const YOUNG_QUEUE_MESSAGES: u64 = 1 << 20;
-/// Offsets that wait to be written. At this number, a commit waits until its own is written.
-pub const COMMITS_MAX: usize = 100_000;
-/// Offsets that are written at the same time, in each broker group.
-pub const COMMITS_AT_ONCE: usize = 64;
-/// An offset that comes with a pull is written after at most this time, or twice this time while a broker group has no leader.
-pub const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Time to write the offsets of a client that ends. It waits 3 s for the answer.
 pub const LAST_COMMITS_WAIT: Duration = Duration::from_secs(2);
-/// A written offset is remembered for this time, so that a repeated commit costs nothing.
-pub const COMMIT_KEPT: Duration = Duration::from_secs(60);
 /// A queue is locked for this time. Clients renew the lock every 20 s, and rely on it for 30 s.
 pub const LOCK_TIME: Duration = Duration::from_secs(60);
 /// Time for the answer to a lock: after 1 s the client gives up.

@@ -6,10 +6,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use broker::access::authorizer::AccessControl;
 use config::Options;
 use credentials::secret::FIRST_ADMINISTRATOR;
 use credentials::secrets_key::SecretsKey;
-use edge::access::authorizer::AccessControl;
 use raft::node::Node;
 use terminal::exit::Failure;
 use terminal::output::try_line;

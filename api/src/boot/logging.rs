@@ -19,14 +19,15 @@ const NODE_FILTER: &str = "info,openraft=error,rustls=error";
 const AFTER_OUTPUT: usize = 900;
 
 /// Names in filters that mean several crates: scripts of users contain filters such as `--log raft=debug`.
-const NAMES: [(&str, &[&str]); 2] = [
+const NAMES: [(&str, &[&str]); 3] = [
     (
         "api",
         &[
-            "ledgermq", "admin", "bench", "client", "config", "doctor", "edge", "gateway", "messages",
-            "objects", "remoting", "operate", "terminal", "web", "wire",
+            "ledgermq", "admin", "bench", "client", "config", "doctor", "broker", "grpc", "port", "gateway",
+            "messages", "objects", "remoting", "operate", "terminal", "web", "wire",
         ],
     ),
+    ("edge", &["broker", "grpc", "port"]),
     ("raft", &["raft", "machine", "replication"]),
 ];
 
@@ -137,7 +138,8 @@ mod tests {
     #[test]
     fn a_name_in_a_filter_stands_for_all_of_its_crates() {
         assert_eq!(with_all_crates("raft=debug,info"), "raft=debug,machine=debug,replication=debug,info");
-        assert!(with_all_crates("warn,api=trace").contains(",edge=trace,"));
+        assert!(with_all_crates("warn,api=trace").contains(",broker=trace,"));
+        assert_eq!(with_all_crates("edge=debug"), "broker=debug,grpc=debug,port=debug");
         assert_eq!(with_all_crates("openraft=error,raft::node=debug"), "openraft=error,raft::node=debug");
     }
 }

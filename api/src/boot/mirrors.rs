@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use admin::mirror_source::{consumer_group, original};
+use broker::message::mirrored::mirrored;
 use credentials::secrets_key::SecretsKey;
-use edge::convert::mirrored::mirrored;
 use futures::future::BoxFuture;
 use machine::catalog::Catalog;
 use machine::mirror::NewMirror;

@@ -16,12 +16,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use config::{DefaultStart, Member, Options};
-use edge::Edge;
-use edge::access::authorizer::AccessControl;
-use edge::options::{EdgeOptions, TlsOptions};
-use edge::traces::{TraceOptions, Traces};
-use machine::catalog::StartFrom;
+use broker::access::authorizer::AccessControl;
+use broker::options::{EdgeOptions, TlsOptions};
+use broker::traces::{TraceOptions, Traces};
+use config::{Member, Options};
+use grpc::Edge;
 use machine::features::FeatureLevel;
 use machine::names::NodeId;
 use raft::node::{DataLock, Node, NodeOptions, StartError, TierOptions, TransactionChecks, Tuning};
@@ -71,7 +70,7 @@ pub async fn run(options: Options, announce: impl FnOnce(&Options)) -> Result<()
         let http = web::serve(node.clone(), exporter.clone(), http_options).await?;
         let edge_options = EdgeOptions { traces: traces.clone(), access: control, ..edge_options(&options)? };
         let edge =
-            edge::serve(node.clone(), edge_options, admin::services(logging::change_level), shutdown).await?;
+            grpc::serve(node.clone(), edge_options, admin::services(logging::change_level), shutdown).await?;
         exporter.watch(&edge);
         let remoting = serve_remoting(&options, &edge).await?;
         anyhow::Ok((http, edge, remoting))
@@ -231,15 +230,7 @@ fn edge_options(options: &Options) -> anyhow::Result<EdgeOptions> {
             .map(|neighbour| address("grpc.takeover_binds", neighbour))
             .collect::<anyhow::Result<_>>()?,
         tls: TlsOptions { only: options.grpc.tls_only, ..certificate(options) },
-        auto_create_topics: messaging.auto_create_topics,
-        auto_create_groups: messaging.auto_create_groups,
-        default_queues: messaging.default_queues,
-        default_max_attempts: messaging.default_max_attempts,
-        default_start: match messaging.default_start {
-            DefaultStart::First => StartFrom::First,
-            DefaultStart::Last => StartFrom::Last,
-        },
-        max_delay_days: messaging.max_delay_days,
+
         limits: EdgeLimits {
             connections: open_files::room_for_connections(options.limits.connections),
             ..options.limits.over(EdgeLimits {
@@ -251,7 +242,7 @@ fn edge_options(options: &Options) -> anyhow::Result<EdgeOptions> {
         transaction_check_after: options.transactions.check_after_ms.duration(),
         cluster: options.cluster.name.clone(),
         advertises_nothing: options.advertises_nothing(),
-        ..EdgeOptions::default()
+        ..EdgeOptions::from(messaging)
     })
 }
 

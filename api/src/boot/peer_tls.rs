@@ -1,6 +1,6 @@
 //! TLS between nodes: loads the files again when they change.
 
-use edge::tls;
+use port::tls;
 use raft::tls::PeerTls;
 use tokio_util::sync::CancellationToken;
 

@@ -18,6 +18,7 @@ mod ports;
 mod remote_clients;
 mod rocketmq4;
 mod rocketmq_admin;
+mod rules;
 mod send_receive;
 mod sessions;
 mod sql;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use edge::TlsOptions;
-use edge::access::authorizer::AccessControl;
+use broker::TlsOptions;
+use broker::access::authorizer::AccessControl;
 use machine::catalog::TopicType;
 use machine::names::RaftGroupId;
 use proto::v2::{

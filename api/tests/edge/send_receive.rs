@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use edge::port::usage::LimitedResource;
+use broker::connections::usage::LimitedResource;
 use machine::catalog::{StartFrom, TopicType};
 use proto::v2::{ChangeInvisibleDurationRequest, Code, Encoding, Message, QueryRouteRequest};
 use tokio::time::Instant;

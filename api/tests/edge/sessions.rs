@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use edge::port::usage::LimitedResource;
+use broker::connections::usage::LimitedResource;
 use machine::catalog::StartFrom;
 use machine::request::NewConsumerGroup;
 use proto::v2::retry_policy::Strategy;

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use edge::{Edge, EdgeOptions, TlsOptions};
+use broker::{EdgeOptions, TlsOptions};
+use grpc::Edge;
 use machine::catalog::{NodeInfo, TopicType};
 use machine::features::FeatureLevel;
 use machine::names::NodeId;
@@ -115,7 +116,7 @@ impl Server {
         change(&mut options);
         let (stop, stopped) = oneshot::channel::<()>();
         let shutdown = async move { drop(stopped.await) };
-        let edge = edge::serve(
+        let edge = grpc::serve(
             node.clone(),
             options,
             admin::services(|_| Err("this process has not installed a log".into())),

@@ -12,12 +12,11 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use broker::Fault;
+use broker::access::authorizer::{AccessControl, Authorizer};
+use broker::access::permission::RequiredPermission::Cluster;
+use broker::connections::Peer;
 use credentials::signature::{DATE_TIME, sign};
-use edge::access::authorizer::{AccessControl, Authorizer};
-use edge::access::permission::{Names, NeedsPermission, RequiredPermission};
-use edge::caller::Caller;
-use edge::convert::status::Fault;
-use edge::port::Peer;
 use machine::access::Action;
 use raft::node::Node;
 
@@ -29,15 +28,6 @@ pub(super) struct Guard {
     authorizer: Authorizer,
     node: Node,
     cluster: String,
-}
-
-/// The permission to read the metrics.
-struct ReadMetrics;
-
-impl NeedsPermission for ReadMetrics {
-    fn permissions<'a>(&'a self, _: &Names<'a>) -> Vec<RequiredPermission<'a>> {
-        vec![RequiredPermission::Cluster(Action::Get)]
-    }
 }
 
 impl Guard {
@@ -52,9 +42,10 @@ impl Guard {
         request: Request,
         next: Next,
     ) -> Response {
-        let caller = Caller::over_http(signed(request.headers()).into_owned(), peer);
+        let caller = grpc::caller::of_headers(&signed(request.headers()), Some(peer));
         let catalog = guard.node.catalog();
-        let admitted = guard.authorizer.admit(&catalog, &guard.cluster, &caller, &ReadMetrics).map(drop);
+        let admitted =
+            guard.authorizer.admit(&catalog, &guard.cluster, &caller, &[Cluster(Action::Get)]).map(drop);
         match admitted {
             Ok(()) => next.run(request).await,
             Err(Fault::Forbidden(why)) => (StatusCode::FORBIDDEN, format!("{why}\n")).into_response(),

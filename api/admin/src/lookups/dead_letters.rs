@@ -1,13 +1,11 @@
 //! Lists and resends dead letters.
 
-use edge::convert::name::DEAD_LETTERS;
-use edge::convert::status::Fault;
-use edge::state::EdgeState;
+use broker::names::DEAD_LETTERS;
+use broker::{Broker, Fault};
 use machine::catalog::{Catalog, Topic};
 use machine::limits::{DEAD_LETTERS_PAGE_MAX, RESEND_MAX};
 use machine::names::QueueKey;
-use machine::request;
-use machine::request::{DeadLettersWanted, Rejection};
+use machine::request::{self, DeadLettersWanted, Rejection};
 use proto::admin::{
     DeadLetter, ListDeadLettersRequest, ListDeadLettersResponse, ResendDeadLettersRequest,
     ResendDeadLettersResponse, ResendResult, resend_result,
@@ -26,11 +24,11 @@ fn dead_letters_of<'a>(catalog: &'a Catalog, group: &str) -> Result<&'a Topic, F
 /// Returns one page of dead letters, starting at the page token. The page ends when it is full or has
 /// [`DEAD_LETTERS_BYTES_MAX`], or after [`DEAD_LETTERS_PAGE_MAX`] dead letters have been scanned.
 pub async fn list(
-    edge: &EdgeState,
+    broker: &Broker,
     request: ListDeadLettersRequest,
     deadline: Instant,
 ) -> Result<ListDeadLettersResponse, Fault> {
-    let catalog = edge.node.catalog();
+    let catalog = broker.node.catalog();
     let topic = dead_letters_of(&catalog, &request.group)?;
     let (mut queue, mut from) = read_cursor(&request.cursor)?;
     let limit = match request.limit as usize {
@@ -49,7 +47,7 @@ pub async fn list(
             max: if by_record { DEAD_LETTERS_PAGE_MAX } else { limit - letters.len() },
             with_records: by_record || !request.places_only,
         };
-        let page = edge.node.search().dead_letters(&wanted, deadline).await?;
+        let page = broker.node.search().dead_letters(&wanted, deadline).await?;
         let Some(last) = page.last() else {
             (queue, from) = (queue + 1, 0);
             continue;
@@ -127,11 +125,11 @@ fn read_cursor(cursor: &str) -> Result<(u32, u64), Fault> {
 
 /// Resends dead letters. A dead letter is resent only once, even if the request is repeated.
 pub async fn resend(
-    edge: &EdgeState,
+    broker: &Broker,
     request: ResendDeadLettersRequest,
     deadline: Instant,
 ) -> Result<ResendDeadLettersResponse, Fault> {
-    let catalog = edge.node.catalog();
+    let catalog = broker.node.catalog();
     let topic = dead_letters_of(&catalog, &request.group)?;
     if request.places.len() > RESEND_MAX {
         let count = request.places.len();
@@ -147,7 +145,7 @@ pub async fn resend(
             continue;
         }
         let queue = QueueKey { topic: topic.id, number: number as u32 };
-        let outcomes = edge.node.search().resend_dead_letters(*group, queue, &offsets, deadline).await?;
+        let outcomes = broker.node.search().resend_dead_letters(*group, queue, &offsets, deadline).await?;
         for (at, outcome) in at.into_iter().zip(outcomes) {
             results[at] = wire_result(outcome);
         }

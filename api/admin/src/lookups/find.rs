@@ -1,11 +1,9 @@
 //! Finds messages by id, key, time or offset.
 
-use edge::caller::Caller;
-use edge::convert::mark::{mark_text, read_mark};
-use edge::convert::message_id::by_id;
-use edge::convert::name::{DEAD_LETTERS, RETRIES};
-use edge::convert::status::Fault;
-use edge::state::EdgeState;
+use broker::handles::mark::{mark_text, read_mark};
+use broker::message::id::by_id;
+use broker::names::{DEAD_LETTERS, RETRIES};
+use broker::{Broker, Caller, Fault};
 use machine::access::{Action, Target};
 use machine::catalog::{Topic, TopicType};
 use machine::hash::hash64;
@@ -22,12 +20,12 @@ use tokio::time::{Instant, timeout_at};
 use crate::limits::{FOUND_MESSAGES_DEFAULT, FOUND_MESSAGES_MAX, SEARCHED_TOPICS_MAX};
 
 pub async fn query(
-    edge: &EdgeState,
+    broker: &Broker,
     request: QueryMessagesRequest,
     deadline: Instant,
 ) -> Result<QueryMessagesResponse, Fault> {
-    let _room = room(edge, deadline).await?;
-    let topic = known_topic(edge, &request.topic)?;
+    let _room = room(broker, deadline).await?;
+    let topic = known_topic(broker, &request.topic)?;
     let by = match request.by {
         None => {
             return Err(Fault::BadRequest("specify an id, a key, a time or an offset to search for".into()));
@@ -49,7 +47,7 @@ pub async fn query(
     };
     let after = read_mark(&request.continuation)?;
     let query = MessageQuery { topic: topic.clone(), by, after, limit, from_replica: request.from_replica };
-    let page = edge.node.search().messages(query, deadline).await?;
+    let page = broker.node.search().messages(query, deadline).await?;
     let messages = page.messages.iter().filter_map(|found| wire_message(&topic, found)).collect();
     let continuation = page.next.map(mark_text).unwrap_or_default();
     Ok(QueryMessagesResponse { messages, continuation, incomplete: page.cut, ..Default::default() })
@@ -66,8 +64,8 @@ pub(super) fn check_queue(topic: &Topic, queue: u32) -> Result<(), Fault> {
 }
 
 /// Waits until another search may run.
-pub(super) async fn room(edge: &EdgeState, deadline: Instant) -> Result<SemaphorePermit<'_>, Fault> {
-    match timeout_at(deadline, edge.searches.acquire()).await {
+pub(super) async fn room(broker: &Broker, deadline: Instant) -> Result<SemaphorePermit<'_>, Fault> {
+    match timeout_at(deadline, broker.searches.acquire()).await {
         Ok(Ok(permit)) => Ok(permit),
         Ok(Err(_)) | Err(_) => Err(RequestError::Overloaded { what: "searches on this node" }.into()),
     }
@@ -77,8 +75,8 @@ pub(super) fn unix_ms(ms: i64) -> Result<u64, Fault> {
     u64::try_from(ms).map_err(|_| Fault::BadRequest(format!("the time {ms} is before 1970")))
 }
 
-pub(super) fn known_topic(edge: &EdgeState, name: &str) -> Result<Topic, Fault> {
-    let catalog = edge.node.catalog();
+pub(super) fn known_topic(broker: &Broker, name: &str) -> Result<Topic, Fault> {
+    let catalog = broker.node.catalog();
     let topic = catalog.topics.get(name).cloned();
     topic.ok_or_else(|| Rejection::TopicNotFound { name: name.to_owned() }.into())
 }
@@ -86,21 +84,21 @@ pub(super) fn known_topic(edge: &EdgeState, name: &str) -> Result<Topic, Fault> 
 /// Finds the copies of a message, in one topic or in all topics that the caller may receive from. The second value is true if
 /// the search was incomplete.
 pub async fn copies(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     id: &str,
     topic: &str,
     deadline: Instant,
 ) -> Result<(Vec<(Topic, FoundMessage)>, bool), Fault> {
-    let _room = room(edge, deadline).await?;
-    let catalog = edge.node.catalog();
+    let _room = room(broker, deadline).await?;
+    let catalog = broker.node.catalog();
     let topics: Vec<Topic> = match topic {
         "" => {
             let may_see =
-                |topic: &&Topic| edge.access.may(caller, Action::Subscribe, Target::topic(&topic.name));
+                |topic: &&Topic| broker.access.may(caller, Action::Subscribe, Target::topic(&topic.name));
             catalog.topics.values().filter(may_see).take(SEARCHED_TOPICS_MAX).cloned().collect()
         }
-        name => vec![known_topic(edge, name)?],
+        name => vec![known_topic(broker, name)?],
     };
     let mut cut = topic.is_empty() && catalog.topics.len() > SEARCHED_TOPICS_MAX;
     let mut found = Vec::new();
@@ -112,7 +110,7 @@ pub async fn copies(
             limit: FOUND_MESSAGES_DEFAULT,
             from_replica: false,
         };
-        let page: MessagePage = edge.node.search().messages(query, deadline).await?;
+        let page: MessagePage = broker.node.search().messages(query, deadline).await?;
         cut |= page.cut;
         found.extend(page.messages.into_iter().map(|message| (topic.clone(), message)));
     }

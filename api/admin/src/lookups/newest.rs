@@ -1,13 +1,11 @@
 //! Lists the newest messages of a topic.
 
-use edge::convert::mark::{mark_text, read_mark};
-use edge::convert::status::Fault;
-use edge::delivery::filter;
-use edge::state::EdgeState;
+use broker::delivery::filter;
+use broker::handles::mark::{mark_text, read_mark};
+use broker::{Broker, Fault};
 use machine::catalog::Topic;
 use machine::query::Mark;
 use proto::admin::{FoundMessage, ListMessagesRequest, ListMessagesResponse};
-use proto::v2::{FilterExpression, FilterType};
 use raft::clock;
 use raft::node::{NewestMessage, NewestQuery};
 use tokio::time::Instant;
@@ -17,17 +15,17 @@ use crate::limits::{FOUND_MESSAGES_DEFAULT, FOUND_MESSAGES_MAX, LISTED_BODY_BYTE
 
 /// Searches from the ends of the queues back, and reads no more messages than necessary.
 pub async fn list(
-    edge: &EdgeState,
+    broker: &Broker,
     request: ListMessagesRequest,
     deadline: Instant,
 ) -> Result<ListMessagesResponse, Fault> {
-    let _room = room(edge, deadline).await?;
+    let _room = room(broker, deadline).await?;
     let begun_ms = clock::now_ms();
-    let topic = known_topic(edge, &request.topic)?;
+    let topic = known_topic(broker, &request.topic)?;
     if let Some(queue) = request.queue {
         check_queue(&topic, queue)?;
     }
-    let tags = FilterExpression { r#type: FilterType::Tag as i32, expression: request.tag };
+    let tags = filter::Expression { is_sql: false, text: request.tag };
     let query = NewestQuery {
         topic: topic.clone(),
         queue: request.queue,
@@ -37,7 +35,7 @@ pub async fn list(
             0 => FOUND_MESSAGES_DEFAULT,
             limit => limit.min(FOUND_MESSAGES_MAX),
         },
-        tags: filter::parse(Some(&tags))?,
+        tags: filter::parse(&tags)?,
         key: Some(request.key).filter(|key| !key.is_empty()),
         text: Some(request.contains).filter(|text| !text.is_empty()),
         body_bytes: match request.body_bytes as usize {
@@ -45,7 +43,7 @@ pub async fn list(
             bytes => bytes,
         },
     };
-    let page = edge.node.search().newest(query, deadline).await?;
+    let page = broker.node.search().newest(query, deadline).await?;
     Ok(ListMessagesResponse {
         messages: page.messages.iter().filter_map(|message| listed(&topic, message)).collect(),
         continuation: page.next.map(mark_text).unwrap_or_default(),

@@ -1,10 +1,8 @@
 //! Lists and recalls delayed messages.
 
-use edge::caller::Caller;
-use edge::convert::status::Fault;
-use edge::convert::waiting::recall_handle;
-use edge::messaging::recall_message::by_handle;
-use edge::state::EdgeState;
+use broker::handles::waiting::recall_handle;
+use broker::{Broker, Caller, Fault};
+
 use machine::access::{Action, Target};
 use machine::query::TimersWanted;
 use proto::admin::{ListTimersRequest, ListTimersResponse, RecallTimerRequest, RecallTimerResponse, Timer};
@@ -21,25 +19,25 @@ const LISTED_MAX: usize = 1_000;
 
 /// Lists the delayed messages of topics that the caller may list.
 pub async fn list(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: ListTimersRequest,
     deadline: Instant,
 ) -> Result<ListTimersResponse, Fault> {
     let topic = match request.topic.as_str() {
         "" => None,
-        name => Some(known_topic(edge, name)?.id),
+        name => Some(known_topic(broker, name)?.id),
     };
     let max = match request.limit as usize {
         0 => LISTED,
         limit => limit.min(LISTED_MAX),
     };
     let from_ms = u64::try_from(request.from_unix_ms).unwrap_or(0);
-    let waiting = edge.node.search().timers(TimersWanted { topic, from_ms, max }, deadline).await?;
-    let may_be_listed = |timer: &Timer| edge.access.may(caller, Action::List, Target::topic(&timer.topic));
+    let waiting = broker.node.search().timers(TimersWanted { topic, from_ms, max }, deadline).await?;
+    let may_be_listed = |timer: &Timer| broker.access.may(caller, Action::List, Target::topic(&timer.topic));
     let timers = waiting.messages.iter().map(wire).filter(may_be_listed).collect();
     // Only a caller who may list all topics may list the empty name.
-    let all = edge.access.may(caller, Action::List, Target::topic(""));
+    let all = broker.access.may(caller, Action::List, Target::topic(""));
     Ok(ListTimersResponse { timers, total: all.then_some(waiting.total), more: waiting.more })
 }
 
@@ -57,12 +55,12 @@ fn wire(waiting: &WaitingMessage) -> Timer {
 
 /// Recalls a delayed message, so that it is never delivered.
 pub async fn recall(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: RecallTimerRequest,
     deadline: Instant,
 ) -> Result<RecallTimerResponse, Fault> {
     let message_id =
-        by_handle(&edge.access, &edge.node, caller, &request.topic, &request.recall_handle, deadline).await?;
+        broker.producer(caller, request.topic.into())?.recall(&request.recall_handle, deadline).await?;
     Ok(RecallTimerResponse { message_id })
 }

@@ -1,8 +1,6 @@
 //! Traces a message: when it was sent, stored and committed, and its deliveries to each consumer group.
 
-use edge::caller::Caller;
-use edge::convert::status::Fault;
-use edge::state::EdgeState;
+use broker::{Broker, Caller, Fault};
 use machine::catalog::{Catalog, Topic};
 use machine::names::ConsumerGroupId;
 use machine::query::{DeliveryEventKind, FrameFacts, JournalEvent};
@@ -13,15 +11,15 @@ use tokio::time::Instant;
 use super::find::{copies, wire_message};
 
 pub async fn trace(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: TraceMessageRequest,
     deadline: Instant,
 ) -> Result<TraceMessageResponse, Fault> {
-    let (found, mut cut) = copies(edge, caller, &request.id, &request.topic, deadline).await?;
+    let (found, mut cut) = copies(broker, caller, &request.id, &request.topic, deadline).await?;
     let mut messages = Vec::with_capacity(found.len());
     for (topic, message) in found {
-        let (traced, events_cut) = trace_copy(edge, &topic, &message, deadline).await?;
+        let (traced, events_cut) = trace_copy(broker, &topic, &message, deadline).await?;
         cut |= events_cut;
         messages.push(traced);
     }
@@ -29,13 +27,13 @@ pub async fn trace(
 }
 
 async fn trace_copy(
-    edge: &EdgeState,
+    broker: &Broker,
     topic: &Topic,
     found: &FoundMessage,
     deadline: Instant,
 ) -> Result<(TracedMessage, bool), Fault> {
     let place = &found.place;
-    let (frame, original) = frames(edge, topic, found, deadline).await?;
+    let (frame, original) = frames(broker, topic, found, deadline).await?;
     let mut traced = TracedMessage {
         message: wire_message(topic, found),
         term: frame.map(|frame| frame.term),
@@ -49,22 +47,22 @@ async fn trace_copy(
         return Ok((traced, false));
     }
     let at = (place.queue, place.number);
-    let journal = edge.node.search().deliveries(found.group, at, None, place.stored_ms, deadline).await?;
-    let catalog = edge.node.catalog();
-    traced.events = journal.events.iter().map(|event| wire_event(edge, &catalog, event)).collect();
+    let journal = broker.node.search().deliveries(found.group, at, None, place.stored_ms, deadline).await?;
+    let catalog = broker.node.catalog();
+    traced.events = journal.events.iter().map(|event| wire_event(broker, &catalog, event)).collect();
     traced.events_since_unix_ms = journal.since_ms.map(|ms| ms as i64);
     Ok((traced, journal.cut))
 }
 
 /// The frame that added a message to its queue, and the frame of the original message if that is another one.
 async fn frames(
-    edge: &EdgeState,
+    broker: &Broker,
     topic: &Topic,
     found: &FoundMessage,
     deadline: Instant,
 ) -> Result<(Option<FrameFacts>, Option<FrameFacts>), Fault> {
     let place = &found.place;
-    let of_record = edge.node.search().frame_of(found.group, place.position, deadline).await?;
+    let of_record = broker.node.search().frame_of(found.group, place.position, deadline).await?;
     if !place.held {
         return Ok((of_record, None));
     }
@@ -74,7 +72,7 @@ async fn frames(
         // Compaction pins its messages. They are no copies.
         return Ok((original, None));
     }
-    let put = edge.node.search().frame_that_put(found, deadline).await?;
+    let put = broker.node.search().frame_that_put(found, deadline).await?;
     // A leader of an older version only returns the frame of the record.
     Ok((put.filter(|_| put != of_record), original))
 }
@@ -88,7 +86,7 @@ fn log_entry(frame: FrameFacts) -> LogEntry {
     }
 }
 
-fn wire_event(edge: &EdgeState, catalog: &Catalog, event: &JournalEvent) -> DeliveryEvent {
+fn wire_event(broker: &Broker, catalog: &Catalog, event: &JournalEvent) -> DeliveryEvent {
     let what = match event.what {
         DeliveryEventKind::Leased => "leased",
         DeliveryEventKind::Settled => "settled",
@@ -103,7 +101,7 @@ fn wire_event(edge: &EdgeState, catalog: &Catalog, event: &JournalEvent) -> Deli
         what: what.to_owned(),
         group: group_name(catalog, event.consumer),
         attempt: u32::from(event.attempt),
-        client: client_name(edge, event.client),
+        client: client_name(broker, event.client),
         until_unix_ms: holds.then_some(event.until_ms as i64),
     }
 }
@@ -114,9 +112,9 @@ fn group_name(catalog: &Catalog, id: ConsumerGroupId) -> String {
 }
 
 /// The client's id if this node knows it, otherwise its hash. Empty if there is no client.
-pub(crate) fn client_name(edge: &EdgeState, hash: u64) -> String {
+pub(crate) fn client_name(broker: &Broker, hash: u64) -> String {
     match hash {
         0 => String::new(),
-        hash => edge.clients.sessions.name_of(hash).unwrap_or_else(|| format!("{hash:016x}")),
+        hash => broker.clients.sessions.name_of(hash).unwrap_or_else(|| format!("{hash:016x}")),
     }
 }

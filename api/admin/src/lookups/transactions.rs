@@ -1,18 +1,13 @@
 //! Lists and ends open transactions.
 
-use edge::caller::Caller;
-use edge::convert::message_id::dedup_key;
-use edge::convert::name::resource_of;
-use edge::convert::status::Fault;
-use edge::convert::waiting::transaction_id;
-use edge::messaging::end_transaction::end_admitted;
-use edge::state::EdgeState;
+use broker::handles::waiting::transaction_id;
+use broker::message::id::dedup_key;
+use broker::{Broker, Caller, Fault};
 use machine::request;
 use proto::admin::{
     EndTransactionRequest, EndTransactionResponse, ListTransactionsRequest, ListTransactionsResponse,
     Transaction, TransactionEnd,
 };
-use proto::v2;
 use raft::node::HalfMessage;
 use store::record::MessageRecord;
 use tokio::time::Instant;
@@ -22,7 +17,7 @@ const LISTED: usize = 100;
 
 /// Lists open transactions, and those that expired recently.
 pub async fn list(
-    edge: &EdgeState,
+    broker: &Broker,
     request: ListTransactionsRequest,
     deadline: Instant,
 ) -> Result<ListTransactionsResponse, Fault> {
@@ -30,34 +25,30 @@ pub async fn list(
         0 => LISTED,
         limit => limit,
     };
-    let found = edge.node.search().transactions(max, deadline).await?;
+    let found = broker.node.search().transactions(max, deadline).await?;
     Ok(ListTransactionsResponse { transactions: found.iter().map(transaction).collect() })
 }
 
 /// Commits a transaction, or rolls it back.
 pub async fn end(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: EndTransactionRequest,
     deadline: Instant,
 ) -> Result<EndTransactionResponse, Fault> {
+    let producer = broker.producer(caller, (&request.topic).into())?;
     let resolution = match request.end() {
-        TransactionEnd::Commit => v2::TransactionResolution::Commit,
-        TransactionEnd::Rollback => v2::TransactionResolution::Rollback,
+        TransactionEnd::Commit => request::Resolution::Commit,
+        TransactionEnd::Rollback => request::Resolution::Rollback,
         TransactionEnd::Unspecified => {
             return Err(Fault::BadRequest(
                 "specify whether to commit the transaction or roll it back".into(),
             ));
         }
     };
-    let public = v2::EndTransactionRequest {
-        topic: Some(resource_of(&request.topic)),
-        message_id: request.message_id,
-        transaction_id: request.transaction_id,
-        resolution: resolution as i32,
-        ..Default::default()
-    };
-    end_admitted(&edge.access, &edge.node, caller, public, deadline).await?;
+    producer
+        .end_transaction(&request.transaction_id, &request.message_id, resolution, None, deadline)
+        .await?;
     Ok(EndTransactionResponse {})
 }
 

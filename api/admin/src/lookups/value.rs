@@ -1,8 +1,7 @@
 //! The newest value of a key in a compacted topic.
 
-use edge::convert::message::deletes_key;
-use edge::convert::status::Fault;
-use edge::state::EdgeState;
+use broker::message::publish::deletes_key;
+use broker::{Broker, Fault};
 use machine::hash::hash128;
 use machine::query::By;
 use proto::admin::{GetByKeyRequest, GetByKeyResponse};
@@ -14,11 +13,11 @@ use super::find::{known_topic, wire_message};
 
 /// Asks the broker group that has the key.
 pub async fn get(
-    edge: &EdgeState,
+    broker: &Broker,
     request: GetByKeyRequest,
     deadline: Instant,
 ) -> Result<GetByKeyResponse, Fault> {
-    let topic = known_topic(edge, &request.topic)?;
+    let topic = known_topic(broker, &request.topic)?;
     if !topic.settings.is_compacted() {
         return Err(Fault::BadRequest(format!(
             "topic {} is not compacted, so a key has no newest value: search for its messages instead",
@@ -27,7 +26,7 @@ pub async fn get(
     }
     let by = By::NewestOfKey { hash: hash128(request.key.as_bytes()), key: request.key };
     let query = MessageQuery { topic: topic.clone(), by, after: None, limit: 1, from_replica: false };
-    let page = edge.node.search().messages(query, deadline).await?;
+    let page = broker.node.search().messages(query, deadline).await?;
     let message = page.messages.first().and_then(|found| wire_message(&topic, found));
     let deleted = message
         .as_ref()

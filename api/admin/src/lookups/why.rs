@@ -2,19 +2,15 @@
 //!
 //! The state of the message comes from the leader. The connected clients and their filters come from all nodes that answer.
 
-use edge::caller::Caller;
-use edge::convert::name::DEAD_LETTERS;
-use edge::convert::status::Fault;
-use edge::delivery::filter;
-use edge::remote;
-use edge::session::report::ClientReport;
-use edge::state::EdgeState;
+use broker::delivery::filter::{self, Expression};
+use broker::names::DEAD_LETTERS;
+use broker::session::report::ClientReport;
+use broker::{Broker, Caller, Fault, remote};
 use machine::catalog::{ConsumerGroup, StartFrom, Topic};
 use machine::hash::hash64;
 use machine::names::QueueKey;
 use machine::query::{By, Delivery, DeliveryEventKind, DeliveryState, JournalFound, Wait};
 use proto::admin::{ExplainDeliveryRequest, ExplainDeliveryResponse};
-use proto::v2::FilterExpression;
 use raft::node::{FoundMessage, MessageQuery};
 use store::record::MessageRecord;
 use tokio::time::Instant;
@@ -25,19 +21,19 @@ use super::trace::client_name;
 use crate::group::known;
 
 pub async fn explain(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: ExplainDeliveryRequest,
     deadline: Instant,
 ) -> Result<ExplainDeliveryResponse, Fault> {
-    let catalog = edge.node.catalog();
+    let catalog = broker.node.catalog();
     let group = known(catalog.consumers.get(&request.group), &request.group)?.clone();
-    let (found, cut) = copies(edge, caller, &request.id, &request.topic, deadline).await?;
+    let (found, cut) = copies(broker, caller, &request.id, &request.topic, deadline).await?;
     let dead_letters = format!("{DEAD_LETTERS}{}", group.name);
     let buried = found.iter().any(|(topic, _)| topic.name == dead_letters);
     let Some((topic, message)) = found.into_iter().next() else { return Ok(not_found(&request, cut)) };
-    let clients = remote::clients_of(edge, &group.name, deadline).await;
-    let case = Case { edge, group, topic, message, clients, deadline };
+    let clients = remote::clients_of(broker, &group.name, deadline).await;
+    let case = Case { broker, group, topic, message, clients, deadline };
     let mut answer = case.explain().await?;
     if buried && answer.reason == "passed_over" {
         // The delivery journal does not reach back that far.
@@ -89,7 +85,7 @@ fn reason(reason: &str, sentence: LocalizedText) -> ExplainDeliveryResponse {
 
 /// A message, and the consumer group that did not get it.
 struct Case<'a> {
-    edge: &'a EdgeState,
+    broker: &'a Broker,
     group: ConsumerGroup,
     topic: Topic,
     message: FoundMessage,
@@ -129,7 +125,8 @@ impl Case<'_> {
         let order_hash = if self.group.fifo { place.order_hash } else { 0 };
         let at = (place.queue, place.number);
         let (holder, id) = (self.message.group, self.group.id);
-        let state = self.edge.node.search().delivery_state(holder, id, at, order_hash, self.deadline).await?;
+        let state =
+            self.broker.node.search().delivery_state(holder, id, at, order_hash, self.deadline).await?;
         match state.delivery {
             Delivery::Settled | Delivery::Gone => self.explain_past(&state).await,
             Delivery::Leased { client, attempt, until_ms, changed, renewed, .. } => {
@@ -147,8 +144,12 @@ impl Case<'_> {
         let place = &self.message.place;
         let at = (place.queue, place.number);
         let (holder, consumer) = (self.message.group, Some(self.group.id));
-        let journal =
-            self.edge.node.search().deliveries(holder, at, consumer, place.stored_ms, self.deadline).await?;
+        let journal = self
+            .broker
+            .node
+            .search()
+            .deliveries(holder, at, consumer, place.stored_ms, self.deadline)
+            .await?;
         let name = &self.group.name;
         let ended =
             journal.events.iter().rev().find(|event| {
@@ -251,7 +252,7 @@ impl Case<'_> {
         }
         let record = MessageRecord::decode(&self.message.record).ok();
         if let Some(lite) = record.and_then(|record| record.lite_topic)
-            && !self.edge.clients.lite.is_read(self.topic.id, self.group.id, hash64(lite.as_bytes()))
+            && !self.broker.clients.lite.is_read(self.topic.id, self.group.id, hash64(lite.as_bytes()))
         {
             let sentence = LocalizedText::new(
                 "not_subscribed",
@@ -292,7 +293,7 @@ impl Case<'_> {
         (changed, renewed): (bool, bool),
     ) -> ExplainDeliveryResponse {
         let known = self.clients.iter().find(|known| hash64(known.client_id.as_bytes()) == client);
-        let client = known.map_or_else(|| client_name(self.edge, client), |known| known.client_id.clone());
+        let client = known.map_or_else(|| client_name(self.broker, client), |known| known.client_id.clone());
         let sentence = match (changed, renewed) {
             (true, _) => LocalizedText::new(
                 "leased_changed",
@@ -326,7 +327,7 @@ impl Case<'_> {
         // Each broker group has its own numbers for the queues of lite topics.
         let limit = topic.groups().len();
         let query = MessageQuery { topic, by, after: None, limit, from_replica: false };
-        let page = self.edge.node.search().messages(query, self.deadline).await?;
+        let page = self.broker.node.search().messages(query, self.deadline).await?;
         let id = page
             .messages
             .iter()
@@ -365,10 +366,10 @@ impl Case<'_> {
 
     /// Explains a message that the filters of all connected clients exclude.
     fn excluded(&self) -> Option<LocalizedText> {
-        let filters: Vec<FilterExpression> =
+        let filters: Vec<Expression> =
             self.clients.iter().filter_map(|client| client.filter(&self.topic.name)).collect();
         let (tag_hash, record) = (self.message.place.tag_hash, &self.message.record);
-        let wants = |expression: &FilterExpression| filter::lets_through(expression, tag_hash, record);
+        let wants = |expression: &Expression| filter::lets_through(expression, tag_hash, record);
         if filters.is_empty() || filters.iter().any(wants) {
             return None;
         }
@@ -384,7 +385,7 @@ impl Case<'_> {
                 "The filter {filter} of {group} excludes it: it has no tag.",
             ),
         };
-        Some(sentence.with("group", &self.group.name).with("filter", format!("{:?}", filters[0].expression)))
+        Some(sentence.with("group", &self.group.name).with("filter", format!("{:?}", filters[0].text)))
     }
 
     /// Explains a message from before the start of the consumer group.

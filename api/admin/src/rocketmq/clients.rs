@@ -3,19 +3,19 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 
-use edge::check::message::lite_topic;
-use edge::convert::route::assignments;
-use edge::convert::status::Fault;
-use edge::remote;
-use edge::remote::{ClientCommand, ClientCommandError, Done};
-use edge::session::report::ClientReport;
+use broker::Fault;
+use broker::check::message::lite_topic;
+use broker::remote::{self, ClientCommand, ClientCommandError, Done};
+use broker::session::report::{ClientReport, ClientType};
+use grpc::convert::filter::wire_expression;
+use grpc::convert::route::assignments;
 use machine::hash::hash64;
 use prost::Message as _;
 use proto::v2::{
-    ClientInfo, ClientType, ConsumerRunningInfo, FilterExpression, GetConsumerRunningInfoRequest,
-    GetConsumerRunningInfoResponse, ListConsumerConnectionRequest, ListConsumerConnectionResponse,
-    MessageModel, MessageQueueItem, PrintThreadStackTraceRequest, PrintThreadStackTraceResponse,
-    ProcessQueueInfo, Resource, Status, VerifyMessageRequest,
+    ClientInfo, ConsumerRunningInfo, GetConsumerRunningInfoRequest, GetConsumerRunningInfoResponse,
+    ListConsumerConnectionRequest, ListConsumerConnectionResponse, MessageModel, MessageQueueItem,
+    PrintThreadStackTraceRequest, PrintThreadStackTraceResponse, ProcessQueueInfo, Resource, Status,
+    VerifyMessageRequest,
 };
 
 use super::{Call, messages};
@@ -30,7 +30,7 @@ pub(super) async fn connections(
         Some(_) => Some(call.topic(request.topic.as_ref())?),
         None => None,
     };
-    let clients = remote::clients_of(call.edge, &group.name, call.deadline).await;
+    let clients = remote::clients_of(call.broker, &group.name, call.deadline).await;
     let lite = match (request.lite_topic.as_deref(), topic) {
         (None, _) => None,
         (Some(_), None) => return Err(Fault::BadRequest("specify the topic of the lite topic".into())),
@@ -41,7 +41,7 @@ pub(super) async fn connections(
     };
     let reads = |client: &&ClientReport| match (lite, topic) {
         (Some((topic, hash)), _) => {
-            let starts = call.edge.clients.lite.of(&client.client_id, topic, group.id).by_start();
+            let starts = call.broker.clients.lite.of(&client.client_id, topic, group.id).by_start();
             starts.iter().any(|(_, hashes)| hashes.contains(&hash))
         }
         (None, Some(topic)) => client.filters.contains_key(&topic.name),
@@ -74,13 +74,16 @@ pub(super) async fn running_info(
     request: GetConsumerRunningInfoRequest,
 ) -> Result<GetConsumerRunningInfoResponse, Fault> {
     let group = call.group(request.group.as_ref())?;
-    let clients = remote::clients_of(call.edge, &group.name, call.deadline).await;
+    let clients = remote::clients_of(call.broker, &group.name, call.deadline).await;
     let client = clients.iter().find(|client| client.client_id == request.client_id);
     let client = client.ok_or_else(|| not_done(ClientCommandError::NotConnected, &request.client_id))?;
     let properties: HashMap<String, String> = [
         ("client_id", client.client_id.clone()),
         ("consumer_group", group.name.clone()),
-        ("client_type", client.client_type().as_str_name().to_owned()),
+        (
+            "client_type",
+            proto::v2::ClientType::try_from(client.kind).unwrap_or_default().as_str_name().to_owned(),
+        ),
         ("language", client.language.clone()),
         ("version", client.version.clone()),
         ("address", client.address.clone()),
@@ -92,13 +95,13 @@ pub(super) async fn running_info(
     .collect();
     let mut info = ConsumerRunningInfo { properties, ..Default::default() };
     for name in client.filters.keys() {
-        let filter: FilterExpression = client.filter(name).unwrap_or_default();
+        let filter = client.filter(name).map(wire_expression).unwrap_or_default();
         info.subscriptions.insert(name.clone(), filter);
         let Some(topic) = call.catalog.topics.get(name) else { continue };
         let resource = Resource { resource_namespace: String::new(), name: name.clone() };
-        let places = call.edge.node.offsets().local_cursors(topic, Some(group.id), call.deadline).await?;
+        let places = call.broker.node.offsets().local_cursors(topic, Some(group.id), call.deadline).await?;
         let settled = |queue: i32| usize::try_from(queue).ok().and_then(|at| places.get(at));
-        for assignment in assignments(topic, &resource, &call.edge.live_nodes(), group.fifo) {
+        for assignment in assignments(topic, &resource, &call.broker.live_nodes(), group.fifo) {
             let queue = assignment.message_queue.as_ref().map_or(-1, |queue| queue.id);
             let process = ProcessQueueInfo {
                 commit_offset: settled(queue).map_or(-1, |place| place.state.settled as i64),
@@ -119,7 +122,8 @@ pub(super) async fn stack_trace(
     call: &Call<'_>,
     request: PrintThreadStackTraceRequest,
 ) -> Result<PrintThreadStackTraceResponse, Fault> {
-    let done = remote::command(call.edge, &request.client_id, ClientCommand::StackTrace, call.deadline).await;
+    let done =
+        remote::command(call.broker, &request.client_id, ClientCommand::StackTrace, call.deadline).await;
     match done.map_err(|why| not_done(why, &request.client_id))? {
         Done::StackTrace(trace) => {
             Ok(PrintThreadStackTraceResponse { thread_stack_trace: Some(trace), ..Default::default() })
@@ -135,7 +139,7 @@ pub(super) async fn verify(call: &Call<'_>, request: VerifyMessageRequest) -> Re
     let resource = request.topic.clone().unwrap_or_default();
     let message = messages::by_its_id(call, topic, &resource, &request.message_id).await?;
     let command = ClientCommand::Verify(message.encode_to_vec());
-    let done = remote::command(call.edge, &request.client_id, command, call.deadline).await;
+    let done = remote::command(call.broker, &request.client_id, command, call.deadline).await;
     match done.map_err(|why| not_done(why, &request.client_id))? {
         Done::Verified { code, message } => Ok(Status { code, message }),
         Done::StackTrace(_) => Err(not_done(ClientCommandError::Silent, &request.client_id)),

@@ -1,19 +1,18 @@
 //! Finds messages by id, key, time, lite topic or consumer group.
 
-use edge::check::message::lite_topic;
-use edge::convert::delivered::AskedTopic;
-use edge::convert::mark::{mark_text, read_mark};
-use edge::convert::message_id::by_id;
-use edge::convert::pulled::pulled;
-use edge::convert::status::Fault;
-use edge::convert::time::unix_ms;
-use edge::delivery::filter;
-use edge::remote;
+use broker::check::message::lite_topic;
+use broker::delivery::filter::{self, Expression};
+use broker::handles::mark::{mark_text, read_mark};
+use broker::message::id::by_id;
+use broker::operations::pull::decoded;
+use broker::{Fault, remote};
+use grpc::convert::delivered::{AskedTopic, queued};
+use grpc::convert::time::unix_ms;
 use machine::catalog::{Topic, TopicType};
 use machine::hash::hash64;
-use machine::query::{By, Mark, MessagePlace};
+use machine::query::{By, Mark};
 use proto::v2::list_message_request::SearchKey;
-use proto::v2::{FilterExpression, ListMessageRequest, ListMessageResponse, Message, Resource};
+use proto::v2::{ListMessageRequest, ListMessageResponse, Message, Resource};
 use raft::clock;
 use raft::node::{FoundMessage, MessageQuery};
 
@@ -88,10 +87,10 @@ fn by(topic: &Topic, request: &ListMessageRequest) -> Result<By, Fault> {
 
 /// The filters of a consumer group's connected clients for a topic. A message belongs to the subscription if one of them
 /// matches. Without filters all messages belong to it.
-async fn filters_of(call: &Call<'_>, group: &str, topic: &Topic) -> Result<Vec<FilterExpression>, Fault> {
+async fn filters_of(call: &Call<'_>, group: &str, topic: &Topic) -> Result<Vec<Expression>, Fault> {
     let resource = Resource { resource_namespace: String::new(), name: group.to_owned() };
     let group = call.group(Some(&resource))?;
-    let clients = remote::clients_of(call.edge, &group.name, call.deadline).await;
+    let clients = remote::clients_of(call.broker, &group.name, call.deadline).await;
     Ok(clients.iter().filter_map(|client| client.filter(&topic.name)).collect())
 }
 
@@ -102,7 +101,7 @@ async fn search(
     limit: usize,
 ) -> Result<(Vec<FoundMessage>, Option<Mark>), Fault> {
     let query = MessageQuery { topic: topic.clone(), by, after, limit, from_replica: false };
-    let page = call.edge.node.search().messages(query, call.deadline).await?;
+    let page = call.broker.node.search().messages(query, call.deadline).await?;
     Ok((page.messages, page.next))
 }
 
@@ -122,13 +121,7 @@ pub(super) async fn by_its_id(
 
 /// Converts a message for RocketMQ's API. `None` if its record cannot be decoded.
 fn wire(found: &FoundMessage, asked: &AskedTopic) -> Option<Message> {
-    let place = MessagePlace {
-        offset: found.place.number,
-        stored_ms: found.place.stored_ms,
-        position: found.place.position,
-        length: found.place.length,
-    };
-    pulled(found.place.queue, &place, found.record.clone(), asked)
-        .inspect_err(|error| tracing::error!(place = ?found.place, %error, "cannot decode a message"))
-        .ok()
+    let (queue, offset) = (found.place.queue, found.place.number);
+    let record = decoded(queue, offset, &found.record)?;
+    Some(queued(record, (queue.number, offset), found.place.stored_ms, asked))
 }

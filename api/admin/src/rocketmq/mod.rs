@@ -11,34 +11,24 @@ mod topics;
 
 use std::sync::Arc;
 
-use edge::caller::Caller;
-use edge::convert::name::full_name;
-use edge::convert::status::{Fault, ok};
-use edge::state::EdgeState;
+use broker::access::permission::RequiredPermission::{self, Cluster};
+use broker::access::permission::{group, route, topic};
+use broker::{Broker, Caller, Fault};
+use grpc::caller::split;
+use grpc::convert::name::{full_name, named};
+use grpc::convert::status::{ToStatus, ok};
+use machine::access::Action::{Get, Subscribe, Update};
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::request::Rejection;
 use proto::v2::admin_server::Admin;
-use proto::v2::{
-    AdminSendMessageRequest, AdminSendMessageResponse, ChangeLogLevelRequest, ChangeLogLevelResponse,
-    DeleteSubscriptionRequest, DeleteSubscriptionResponse, DescribeGroupAccumulationRequest,
-    DescribeGroupAccumulationResponse, DescribeSubscriptionRequest, DescribeSubscriptionResponse,
-    DescribeTopicStatusRequest, DescribeTopicStatusResponse, GetConsumerRunningInfoRequest,
-    GetConsumerRunningInfoResponse, GetProxyRuntimeStatsRequest, GetProxyRuntimeStatsResponse,
-    GetTopicRouteRequest, GetTopicRouteResponse, ListConsumerConnectionRequest,
-    ListConsumerConnectionResponse, ListMessageRequest, ListMessageResponse, ListSubscriptionRequest,
-    ListSubscriptionResponse, PrintThreadStackTraceRequest, PrintThreadStackTraceResponse,
-    QueryTimeSpanRequest, QueryTimeSpanResponse, ResetGroupOffsetRequest, ResetGroupOffsetResponse, Resource,
-    Status, VerifyMessageRequest, VerifyMessageResponse,
-};
+use proto::v2::{self, Resource, Status, VerifyMessageRequest};
 use tokio::time::Instant;
 use tonic::{Request, Response};
-
-use crate::limits::ADMIN_TIMEOUT;
 
 /// The admin service of RocketMQ's protocol.
 #[derive(Clone)]
 pub struct RocketmqAdmin {
-    edge: Arc<EdgeState>,
+    broker: Arc<Broker>,
     change_level: ChangeLevel,
 }
 
@@ -47,31 +37,28 @@ pub type ChangeLevel = fn(&str) -> Result<(), String>;
 
 impl RocketmqAdmin {
     /// The service of this node.
-    pub fn new(edge: Arc<EdgeState>, change_level: ChangeLevel) -> RocketmqAdmin {
-        RocketmqAdmin { edge, change_level }
+    pub fn new(broker: Arc<Broker>, change_level: ChangeLevel) -> RocketmqAdmin {
+        RocketmqAdmin { broker, change_level }
     }
 }
 
 /// The context of a request.
 struct Call<'a> {
-    edge: &'a EdgeState,
+    broker: &'a Broker,
     caller: &'a Caller,
     catalog: Arc<Catalog>,
     deadline: Instant,
 }
 
 impl<'a> Call<'a> {
-    fn new(edge: &'a EdgeState, caller: &'a Caller) -> Call<'a> {
-        let deadline = match caller.timeout() {
-            Some(_) => caller.deadline(),
-            None => Instant::now() + ADMIN_TIMEOUT,
-        };
-        Call { edge, caller, catalog: edge.node.catalog(), deadline }
+    fn new(broker: &'a Broker, caller: &'a Caller) -> Call<'a> {
+        let deadline = crate::service::deadline(caller);
+        Call { broker, caller, catalog: broker.node.catalog(), deadline }
     }
 
     /// The resource's name in the catalog.
     fn name(&self, resource: &Resource) -> String {
-        full_name(resource, self.caller.namespace()).into_owned()
+        full_name(resource, &self.caller.namespace).into_owned()
     }
 
     fn topic(&self, resource: Option<&Resource>) -> Result<&Topic, Fault> {
@@ -87,167 +74,110 @@ impl<'a> Call<'a> {
         let found = self.catalog.consumers.get(&name);
         found.ok_or_else(|| Rejection::ConsumerNotFound { name }.into())
     }
-
-    fn refusal(&self, fault: &Fault) -> Option<Status> {
-        Some(fault.status(self.caller.language()))
-    }
 }
 
 /// Makes a connected consumer consume a message now, and returns the consumer's status.
 ///
 /// # Errors
 /// [`Fault`] if the consumer did not try the message.
-pub async fn verify_message(
-    edge: &EdgeState,
+pub(crate) async fn verify_message(
+    broker: &Broker,
     caller: &Caller,
     request: VerifyMessageRequest,
 ) -> Result<Status, Fault> {
-    edge.access.admit(caller, &request)?;
-    clients::verify(&Call::new(edge, caller), request).await
-}
-
-/// Handles a method whose answer has a status: checks permissions, calls, and sets the status.
-macro_rules! answer {
-    ($self:ident, $request:ident, $response:ident, $call:path) => {{
-        let (caller, request) = Caller::of($request);
-        let call = Call::new(&$self.edge, &caller);
-        let answered = match $self.edge.access.admit(&caller, &request) {
-            Ok(()) => $call(&call, request).await,
-            Err(fault) => Err(fault),
-        };
-        let (status, mut response): (_, $response) = match answered {
-            Ok(response) => (Some(ok()), response),
-            Err(fault) => (call.refusal(&fault), Default::default()),
-        };
-        response.status = status;
-        Ok(Response::new(response))
-    }};
+    clients::verify(&Call::new(broker, caller), request).await
 }
 
 type Answer<T> = Result<Response<T>, tonic::Status>;
 
-#[tonic::async_trait]
-impl Admin for RocketmqAdmin {
-    async fn change_log_level(
-        &self,
-        request: Request<ChangeLogLevelRequest>,
-    ) -> Answer<ChangeLogLevelResponse> {
-        let (caller, request) = Caller::of(request);
-        Ok(Response::new(match self.edge.access.admit(&caller, &request) {
-            Ok(()) => node::change_log_level(&request, self.change_level),
-            // This answer has no status field.
-            Err(fault) => {
-                ChangeLogLevelResponse { remark: format!("the log level was not changed: {fault}") }
+/// Rows of `method(Request) -> Response: permissions => answer;`, after the names that they use. An answer without a status is OK.
+macro_rules! methods {
+    (|$call:ident, $caller:ident, $it:ident| $($method:ident($request:ident) -> $response:ident: $needs:expr => $answer:expr;)*) => {
+        #[tonic::async_trait]
+        #[allow(unused_variables, reason = "a row uses only some of the names")]
+        impl Admin for RocketmqAdmin {
+            $(async fn $method(&self, request: Request<v2::$request>) -> Answer<v2::$response> {
+                let (ref $caller, $it) = split(request);
+                let $call = &Call::new(&self.broker, $caller);
+                let admitted = self.broker.access.admit($caller, &$needs);
+                let answered = match admitted {
+                    Ok(()) => $answer,
+                    Err(fault) => Err(fault),
+                };
+                let refusal = answered.as_ref().err().map(|fault| fault.status($caller.language));
+                let mut response = answered.unwrap_or_default();
+                response.status.get_or_insert_with(|| refusal.unwrap_or_else(ok));
+                Ok(Response::new(response))
+            })*
+
+            async fn change_log_level(&self, request: Request<v2::ChangeLogLevelRequest>) -> Answer<v2::ChangeLogLevelResponse> {
+                let (caller, request) = split(request);
+                Ok(Response::new(match self.broker.access.admit(&caller, &[Cluster(Update)]) {
+                    Ok(()) => node::change_log_level(&request, self.change_level),
+                    // This answer has no status field.
+                    Err(fault) => v2::ChangeLogLevelResponse { remark: format!("the log level was not changed: {fault}") },
+                }))
             }
-        }))
-    }
 
-    async fn describe_topic_status(
-        &self,
-        request: Request<DescribeTopicStatusRequest>,
-    ) -> Answer<DescribeTopicStatusResponse> {
-        answer!(self, request, DescribeTopicStatusResponse, topics::status)
-    }
-
-    async fn list_subscription(
-        &self,
-        request: Request<ListSubscriptionRequest>,
-    ) -> Answer<ListSubscriptionResponse> {
-        answer!(self, request, ListSubscriptionResponse, subscriptions::list)
-    }
-
-    async fn describe_subscription(
-        &self,
-        request: Request<DescribeSubscriptionRequest>,
-    ) -> Answer<DescribeSubscriptionResponse> {
-        answer!(self, request, DescribeSubscriptionResponse, subscriptions::describe)
-    }
-
-    async fn delete_subscription(
-        &self,
-        request: Request<DeleteSubscriptionRequest>,
-    ) -> Answer<DeleteSubscriptionResponse> {
-        answer!(self, request, DeleteSubscriptionResponse, subscriptions::delete)
-    }
-
-    async fn describe_group_accumulation(
-        &self,
-        request: Request<DescribeGroupAccumulationRequest>,
-    ) -> Answer<DescribeGroupAccumulationResponse> {
-        answer!(self, request, DescribeGroupAccumulationResponse, progress::accumulation)
-    }
-
-    async fn list_consumer_connection(
-        &self,
-        request: Request<ListConsumerConnectionRequest>,
-    ) -> Answer<ListConsumerConnectionResponse> {
-        answer!(self, request, ListConsumerConnectionResponse, clients::connections)
-    }
-
-    async fn reset_group_offset(
-        &self,
-        request: Request<ResetGroupOffsetRequest>,
-    ) -> Answer<ResetGroupOffsetResponse> {
-        answer!(self, request, ResetGroupOffsetResponse, progress::reset)
-    }
-
-    async fn query_message(&self, request: Request<ListMessageRequest>) -> Answer<ListMessageResponse> {
-        answer!(self, request, ListMessageResponse, messages::query)
-    }
-
-    async fn print_thread_stack_trace(
-        &self,
-        request: Request<PrintThreadStackTraceRequest>,
-    ) -> Answer<PrintThreadStackTraceResponse> {
-        answer!(self, request, PrintThreadStackTraceResponse, clients::stack_trace)
-    }
-
-    async fn verify_message(&self, request: Request<VerifyMessageRequest>) -> Answer<VerifyMessageResponse> {
-        let (caller, request) = Caller::of(request);
-        let call = Call::new(&self.edge, &caller);
-        // The client's own status is the answer.
-        let status = match verify_message(&self.edge, &caller, request).await {
-            Ok(status) => Some(status),
-            Err(fault) => call.refusal(&fault),
-        };
-        Ok(Response::new(VerifyMessageResponse { status }))
-    }
-
-    async fn admin_send_message(
-        &self,
-        request: Request<AdminSendMessageRequest>,
-    ) -> Answer<AdminSendMessageResponse> {
-        let (caller, request) = Caller::of(request);
-        // `send` checks the permissions, as for any message.
-        Ok(Response::new(topics::send(&self.edge, &caller, request).await))
-    }
-
-    async fn get_consumer_running_info(
-        &self,
-        request: Request<GetConsumerRunningInfoRequest>,
-    ) -> Answer<GetConsumerRunningInfoResponse> {
-        answer!(self, request, GetConsumerRunningInfoResponse, clients::running_info)
-    }
-
-    async fn get_topic_route(&self, request: Request<GetTopicRouteRequest>) -> Answer<GetTopicRouteResponse> {
-        answer!(self, request, GetTopicRouteResponse, topics::route)
-    }
-
-    async fn query_time_span(&self, request: Request<QueryTimeSpanRequest>) -> Answer<QueryTimeSpanResponse> {
-        answer!(self, request, QueryTimeSpanResponse, progress::time_span)
-    }
-
-    async fn get_proxy_runtime_stats(
-        &self,
-        request: Request<GetProxyRuntimeStatsRequest>,
-    ) -> Answer<GetProxyRuntimeStatsResponse> {
-        let (caller, request) = Caller::of(request);
-        Ok(Response::new(match self.edge.access.admit(&caller, &request) {
-            Ok(()) => node::stats(&self.edge),
-            Err(fault) => {
-                let status = Some(fault.status(caller.language()));
-                GetProxyRuntimeStatsResponse { status, ..Default::default() }
+            async fn admin_send_message(&self, request: Request<v2::AdminSendMessageRequest>) -> Answer<v2::AdminSendMessageResponse> {
+                let (caller, request) = split(request);
+                // The broker checks the permissions, as for any message.
+                Ok(Response::new(topics::send(&self.broker, &caller, request).await))
             }
-        }))
-    }
+        }
+    };
+}
+
+methods! {
+    |call, caller, it|
+
+    describe_topic_status(DescribeTopicStatusRequest) -> DescribeTopicStatusResponse: [topic(named(&it.topic, caller), &[Get])]
+        => topics::status(call, it).await;
+    list_subscription(ListSubscriptionRequest) -> ListSubscriptionResponse: of_subscriptions(&it.topic, &it.group, caller)
+        => subscriptions::list(call, it).await;
+    describe_subscription(DescribeSubscriptionRequest) -> DescribeSubscriptionResponse:
+        of_subscriptions(&it.topic, &it.group, caller)
+        => subscriptions::describe(call, it).await;
+    delete_subscription(DeleteSubscriptionRequest) -> DeleteSubscriptionResponse:
+        [topic(named(&it.topic, caller), &[Subscribe]), group(named(&it.group, caller), &[Update])]
+        => subscriptions::delete(call, it).await;
+    describe_group_accumulation(DescribeGroupAccumulationRequest) -> DescribeGroupAccumulationResponse:
+        [group(named(&it.group, caller), &[Get])]
+        => progress::accumulation(call, it).await;
+    list_consumer_connection(ListConsumerConnectionRequest) -> ListConsumerConnectionResponse:
+        [group(named(&it.group, caller), &[Get])]
+        => clients::connections(call, it).await;
+    reset_group_offset(ResetGroupOffsetRequest) -> ResetGroupOffsetResponse:
+        [topic(named(&it.topic, caller), &[Subscribe]), group(named(&it.group, caller), &[Update])]
+        => progress::reset(call, it).await;
+    query_message(ListMessageRequest) -> ListMessageResponse: [topic(named(&it.topic, caller), &[Subscribe])]
+        => messages::query(call, it).await;
+    // It reaches any connected client.
+    print_thread_stack_trace(PrintThreadStackTraceRequest) -> PrintThreadStackTraceResponse: [Cluster(Get)]
+        => clients::stack_trace(call, it).await;
+    get_consumer_running_info(GetConsumerRunningInfoRequest) -> GetConsumerRunningInfoResponse:
+        [group(named(&it.group, caller), &[Get])]
+        => clients::running_info(call, it).await;
+    get_topic_route(GetTopicRouteRequest) -> GetTopicRouteResponse: [route(named(&it.topic, caller))]
+        => topics::route(call, it).await;
+    query_time_span(QueryTimeSpanRequest) -> QueryTimeSpanResponse: [group(named(&it.group, caller), &[Get])]
+        => progress::time_span(call, it).await;
+    get_proxy_runtime_stats(GetProxyRuntimeStatsRequest) -> GetProxyRuntimeStatsResponse: [Cluster(Get)]
+        => Ok(node::stats(call.broker));
+    // It sends a message of the topic to a client of any consumer group.
+    verify_message(VerifyMessageRequest) -> VerifyMessageResponse:
+        [topic(named(&it.topic, caller), &[Subscribe]), group(named(&it.group, caller), &[Update]), Cluster(Update)]
+        => clients::verify(call, it).await.map(|status| v2::VerifyMessageResponse { status: Some(status) });
+}
+
+/// Subscriptions of a topic, of a consumer group, or of both. All subscriptions need a permission on the cluster.
+fn of_subscriptions<'a>(
+    read: &'a Option<Resource>,
+    reader: &'a Option<Resource>,
+    caller: &Caller,
+) -> Vec<RequiredPermission<'a>> {
+    let of_topic = read.is_some().then(|| topic(named(read, caller), &[Get]));
+    let of_group = reader.is_some().then(|| group(named(reader, caller), &[Get]));
+    let of_all = (read.is_none() && reader.is_none()).then_some(Cluster(Get));
+    [of_topic, of_group, of_all].into_iter().flatten().collect()
 }

@@ -1,10 +1,11 @@
 //! The log level and the message rates of this node.
 
-use edge::convert::status::ok;
-use edge::port::usage::LimitedResource;
-use edge::state::EdgeState;
+use broker::Broker;
+use broker::connections::usage::LimitedResource;
+use broker::session::report::ClientType;
+use grpc::convert::status::ok;
 use proto::v2::change_log_level_request::Level;
-use proto::v2::{ChangeLogLevelRequest, ChangeLogLevelResponse, ClientType, GetProxyRuntimeStatsResponse};
+use proto::v2::{ChangeLogLevelRequest, ChangeLogLevelResponse, GetProxyRuntimeStatsResponse};
 
 use super::ChangeLevel;
 
@@ -35,22 +36,24 @@ pub(super) fn change_log_level(
 }
 
 /// Current message rates and connections of this node.
-pub(super) fn stats(edge: &EdgeState) -> GetProxyRuntimeStatsResponse {
-    let rates = edge.traffic.now().per_second;
+pub(super) fn stats(broker: &Broker) -> GetProxyRuntimeStatsResponse {
+    let rates = broker.traffic.now().per_second;
     let (in_tps, out_tps) = (rates.messages_in, rates.messages_out);
     let count = |producers: bool| {
-        edge.clients
+        broker
+            .clients
             .sessions
             .count(|kind| (kind == ClientType::Producer) == producers && kind != ClientType::Unspecified)
     };
-    let name = edge.live_nodes().iter().find(|node| node.id == edge.node.id()).map(|node| node.name.clone());
+    let name =
+        broker.live_nodes().iter().find(|node| node.id == broker.node.id()).map(|node| node.name.clone());
     GetProxyRuntimeStatsResponse {
         status: Some(ok()),
-        proxy_name: name.unwrap_or_else(|| format!("node {}", edge.node.id())),
+        proxy_name: name.unwrap_or_else(|| format!("node {}", broker.node.id())),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         in_tps,
         out_tps,
-        connections: edge.usage.held(LimitedResource::Connections) as i64,
+        connections: broker.usage.held(LimitedResource::Connections) as i64,
         producers: count(true) as i64,
         consumers: count(false) as i64,
     }

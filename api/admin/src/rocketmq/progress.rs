@@ -2,20 +2,17 @@
 
 use std::time::Duration;
 
-use edge::access::permissions::TopicProgress;
-use edge::check::message::lite_topic;
-use edge::convert::name::client_name;
-use edge::convert::status::Fault;
-use edge::convert::time;
-use edge::convert::time::wire_duration;
-use edge::remote;
+use broker::access::permission;
+use broker::check::message::lite_topic;
+use broker::names::client_name;
+use broker::{Fault, remote};
 use futures::future::try_join_all;
+use grpc::convert::time::{self, wire_duration};
 use machine::access::{Action, Target};
 use machine::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
 use machine::hash::hash64;
 use machine::names::{QueueKey, RaftGroupId};
-use machine::query::{By, Pull, QueuePlace};
-use machine::request::Filter;
+use machine::query::{By, QueuePlace};
 use proto::v2::describe_group_accumulation_response::GroupAccumulation;
 use proto::v2::query_time_span_response::QueueTimeSpan;
 use proto::v2::{
@@ -24,7 +21,6 @@ use proto::v2::{
 };
 use raft::clock;
 use raft::node::MessageQuery;
-use tokio::time::Instant;
 
 use super::Call;
 use crate::limits::DESCRIBED_TOPICS_MAX;
@@ -40,7 +36,7 @@ pub(super) async fn accumulation(
     let mut total = Accumulation::default();
     let topics = topics_of(call, group, &request.topics).await?;
     for topic in &topics {
-        let places = call.edge.node.offsets().cursors(topic, Some(group.id), call.deadline).await?;
+        let places = call.broker.node.offsets().cursors(topic, Some(group.id), call.deadline).await?;
         let mut sum = Accumulation::default();
         for (number, place) in places.iter().enumerate() {
             let mut of_queue = Accumulation::of(place, group.start);
@@ -50,7 +46,7 @@ pub(super) async fn accumulation(
             sum.add(&of_queue);
         }
         total.add(&sum);
-        let name = client_name(&topic.name, call.caller.namespace()).into_owned();
+        let name = client_name(&topic.name, &call.caller.namespace).into_owned();
         response.topic_accumulation.insert(name, sum.wire());
     }
     if let Some(name) = &request.lite_topic {
@@ -76,11 +72,11 @@ async fn of_lite_topic(
         let by = By::LiteTopic { name: name.to_owned(), hash, from_ms: 0, to_ms: u64::MAX };
         // Any message of the lite topic shows its queue.
         let query = MessageQuery { topic: (*topic).clone(), by, after: None, limit: 1, from_replica: false };
-        let page = call.edge.node.search().messages(query, call.deadline).await?;
+        let page = call.broker.node.search().messages(query, call.deadline).await?;
         let Some(found) = page.messages.first() else { continue };
         let queue = (found.group, found.place.queue);
         let place =
-            call.edge.node.offsets().cursor_in(queue.0, queue.1, Some(group.id), call.deadline).await?;
+            call.broker.node.offsets().cursor_in(queue.0, queue.1, Some(group.id), call.deadline).await?;
         let mut of_queue = Accumulation::of(&place, group.start);
         if of_queue.accumulation > 0 {
             of_queue.oldest_ms = stored_at(call, queue, oldest(&place)).await?;
@@ -113,7 +109,7 @@ async fn named_topics<'a>(
     let topics = named.iter().map(|topic| call.topic(Some(topic))).collect::<Result<Vec<_>, _>>()?;
     let mut hidden = topics.clone();
     hidden.retain(|topic| {
-        let may = |action| call.edge.access.may(call.caller, action, Target::topic(&topic.name));
+        let may = |action| call.broker.access.may(call.caller, action, Target::topic(&topic.name));
         !may(Action::Get) && !may(Action::Subscribe)
     });
     if hidden.is_empty() {
@@ -124,7 +120,11 @@ async fn named_topics<'a>(
         None => Vec::new(),
     };
     match hidden.iter().find(|topic| !read.iter().any(|other| other.id == topic.id)) {
-        Some(topic) => call.edge.access.admit(call.caller, &TopicProgress(&topic.name)).map(|()| topics),
+        Some(topic) => call
+            .broker
+            .access
+            .admit(call.caller, &[permission::topic(&topic.name, &[Action::Get, Action::Subscribe])])
+            .map(|()| topics),
         None => Ok(topics),
     }
 }
@@ -135,11 +135,11 @@ async fn read_by<'a>(
     group: &ConsumerGroup,
     among: &[&'a Topic],
 ) -> Result<Vec<&'a Topic>, Fault> {
-    let clients = remote::clients_of(call.edge, &group.name, call.deadline).await;
+    let clients = remote::clients_of(call.broker, &group.name, call.deadline).await;
     let mut topics = Vec::new();
     for topic in among.iter().copied() {
         let subscribed = clients.iter().any(|client| client.filters.contains_key(&topic.name));
-        let places = call.edge.node.offsets().local_cursors(topic, Some(group.id), call.deadline).await?;
+        let places = call.broker.node.offsets().local_cursors(topic, Some(group.id), call.deadline).await?;
         if subscribed || places.iter().any(|place| place.begun) {
             topics.push(topic);
         }
@@ -201,10 +201,7 @@ async fn stored_at(
     (group, queue): (RaftGroupId, QueueKey),
     offset: u64,
 ) -> Result<Option<u64>, Fault> {
-    let pull =
-        Pull { queue, group, offset, max: 1, filter: Filter::All, from_replica: false, max_bytes: None };
-    let pulled = call.edge.node.messages().pull(pull, Instant::now(), call.deadline).await?;
-    Ok(pulled.found.places.first().map(|place| place.stored_ms))
+    Ok(call.broker.place_from((group, queue), offset, call.deadline).await?.map(|place| place.stored_ms))
 }
 
 /// Moves a consumer group in every queue of a topic to the first message stored at this time or later; without a time, to
@@ -218,7 +215,7 @@ pub(super) async fn reset(
         None => StartFrom::Last,
         Some(timestamp) => StartFrom::Time(time::unix_ms(timestamp)),
     };
-    call.edge.node.offsets().reset(group.id, topic, to, call.deadline).await?;
+    call.broker.node.offsets().reset(group.id, topic, to, call.deadline).await?;
     Ok(ResetGroupOffsetResponse::default())
 }
 
@@ -238,7 +235,7 @@ pub(super) async fn time_span(
     };
     for topic in topics {
         let places =
-            call.edge.node.offsets().cursors(topic, group.map(|group| group.id), call.deadline).await?;
+            call.broker.node.offsets().cursors(topic, group.map(|group| group.id), call.deadline).await?;
         let of_queues = places.iter().enumerate().map(|(number, place)| span(call, topic, number, place));
         spans.extend(try_join_all(of_queues).await?);
     }
@@ -261,7 +258,7 @@ async fn span(
         true => stored_at(call, queue, oldest(place)).await?,
         false => min,
     };
-    let namespace = call.caller.namespace();
+    let namespace = &call.caller.namespace;
     let resource = Resource {
         resource_namespace: namespace.to_owned(),
         name: client_name(&topic.name, namespace).into_owned(),

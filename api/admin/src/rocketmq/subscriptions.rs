@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use edge::convert::name::client_name;
-use edge::convert::status::Fault;
-use edge::convert::time::wire_timestamp;
-use edge::remote;
-use edge::session::report::ClientReport;
+use broker::names::client_name;
+use broker::session::report::ClientReport;
+use broker::{Fault, remote};
+use grpc::convert::filter::wire_expression;
+use grpc::convert::time::wire_timestamp;
 use machine::catalog::{ConsumerGroup, Topic};
 use proto::v2::describe_subscription_response::ClientSubscriptionInfo;
 use proto::v2::{
@@ -43,7 +43,7 @@ async fn asked<'a>(
     };
     let one = if groups.len() == 1 { groups[0].name.as_str() } else { "" };
     let mut clients: BTreeMap<String, Vec<ClientReport>> = BTreeMap::new();
-    for client in remote::clients_of(call.edge, one, call.deadline).await {
+    for client in remote::clients_of(call.broker, one, call.deadline).await {
         clients.entry(client.group.clone()).or_default().push(client);
     }
     Ok(Asked { groups, topics, clients })
@@ -65,7 +65,8 @@ pub(super) async fn list(
     for group in &asked.groups {
         let clients = asked.clients_of(&group.name);
         for topic in &asked.topics {
-            let filters: Vec<_> = clients.iter().filter_map(|client| client.filter(&topic.name)).collect();
+            let filters: Vec<_> =
+                clients.iter().filter_map(|client| client.filter(&topic.name).map(wire_expression)).collect();
             if filters.is_empty() && !has_read(call, group, topic).await? {
                 continue;
             }
@@ -86,7 +87,7 @@ pub(super) async fn describe(
         let clients = asked.clients_of(&group.name);
         for client in clients {
             for topic in &asked.topics {
-                let Some(filter) = client.filter(&topic.name) else { continue };
+                let Some(filter) = client.filter(&topic.name).map(wire_expression) else { continue };
                 found.push(ClientSubscriptionInfo {
                     client_info: Some(client_info(client)),
                     subscription_info: Some(info(call, group, topic, Some(&filter), clients)),
@@ -104,19 +105,19 @@ pub(super) async fn delete(
     request: DeleteSubscriptionRequest,
 ) -> Result<DeleteSubscriptionResponse, Fault> {
     let (group, topic) = (call.group(request.group.as_ref())?, call.topic(request.topic.as_ref())?);
-    let clients = remote::clients_of(call.edge, &group.name, call.deadline).await;
+    let clients = remote::clients_of(call.broker, &group.name, call.deadline).await;
     if let Some(client) = clients.iter().find(|client| client.filters.contains_key(&topic.name)) {
         return Err(Fault::BadRequest(format!(
             "client {} of consumer group {} subscribes to topic {}: stop it first",
             client.client_id, group.name, topic.name
         )));
     }
-    call.edge.node.offsets().delete_subscription(group.id, topic, call.deadline).await?;
+    call.broker.node.offsets().delete_subscription(group.id, topic, call.deadline).await?;
     Ok(DeleteSubscriptionResponse::default())
 }
 
 async fn has_read(call: &Call<'_>, group: &ConsumerGroup, topic: &Topic) -> Result<bool, Fault> {
-    let places = call.edge.node.offsets().local_cursors(topic, Some(group.id), call.deadline).await?;
+    let places = call.broker.node.offsets().local_cursors(topic, Some(group.id), call.deadline).await?;
     Ok(places.iter().any(|place| {
         let state = &place.state;
         place.begun && (state.next > state.first || state.unsettled > 0)
@@ -130,7 +131,7 @@ fn info(
     filter: Option<&FilterExpression>,
     clients: &[ClientReport],
 ) -> SubscriptionInfo {
-    let namespace = call.caller.namespace();
+    let namespace = &call.caller.namespace;
     let resource = |name: &str| Resource {
         resource_namespace: namespace.to_owned(),
         name: client_name(name, namespace).into_owned(),

@@ -2,11 +2,9 @@
 
 use std::collections::HashMap;
 
-use edge::caller::Caller;
-use edge::convert::status::Fault;
-use edge::convert::time::wire_timestamp;
-use edge::messaging::send_message::send_message;
-use edge::state::EdgeState;
+use broker::{Broker, Caller, Fault};
+use grpc::convert::time::wire_timestamp;
+use grpc::messaging::send_message::send_message;
 use machine::catalog::TopicType;
 use proto::v2::{
     AdminSendMessageRequest, AdminSendMessageResponse, DescribeTopicStatusRequest,
@@ -65,10 +63,10 @@ pub(super) async fn route(
     /// Readable and writable.
     const PERMISSION: u32 = 6;
     let topic = call.topic(request.topic.as_ref())?;
-    let nodes = call.edge.live_nodes();
+    let nodes = call.broker.live_nodes();
     let brokers = nodes.iter().map(|node| {
         json!({
-            "brokerName": node.name, "cluster": call.edge.options.cluster,
+            "brokerName": node.name, "cluster": call.broker.options.cluster,
             "brokerAddrs": { "0": node.grpc },
         })
     });
@@ -87,7 +85,7 @@ pub(super) async fn route(
 
 /// Sends a message with the same checks and quotas as for producers.
 pub(super) async fn send(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: AdminSendMessageRequest,
 ) -> AdminSendMessageResponse {
@@ -110,6 +108,6 @@ pub(super) async fn send(
         system_properties: Some(system),
         body: request.body,
     };
-    let sent = send_message(edge, caller, SendMessageRequest { messages: vec![message] }).await;
+    let sent = send_message(broker, caller, SendMessageRequest { messages: vec![message] }).await;
     AdminSendMessageResponse { status: sent.into_inner().status, message_id }
 }

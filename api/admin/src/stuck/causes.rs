@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use edge::remote::LagTotals;
-use edge::session::stuck::{DeadLetters, HeldMessage, Overdue, Transactions};
+use broker::remote::LagTotals;
+use broker::reports::stuck::{DeadLetters, HeldMessage, Overdue, Transactions};
 use machine::limits::RECEIVE_SCAN_MAX;
 use proto::admin::Stuck;
 use raft::limits::STUCK_LEASE;

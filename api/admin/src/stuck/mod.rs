@@ -8,11 +8,10 @@ mod causes;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use edge::caller::Caller;
-use edge::convert::status::Fault;
-use edge::remote::{self, LagTotals};
-use edge::session::stuck::{DeadLetters, HeldMessage, Overdue, StuckReport, Transactions};
-use edge::state::EdgeState;
+use self::causes::{Patience, Subscriber};
+use broker::remote::{self, LagTotals};
+use broker::reports::stuck::{DeadLetters, HeldMessage, Overdue, StuckReport, Transactions};
+use broker::{Broker, Caller, Fault};
 use futures::future::join_all;
 use machine::access::{Action, Target};
 use machine::hash::hash64;
@@ -23,7 +22,6 @@ use raft::clock;
 use raft::limits::STUCK_ATTEMPTS;
 use tokio::time::Instant;
 
-use self::causes::{Patience, Subscriber};
 use crate::limits::{STUCK_LISTED_DEFAULT, STUCK_LISTED_MAX};
 use crate::lookups::trace::client_name;
 use crate::{lags, tier};
@@ -33,13 +31,13 @@ use crate::{lags, tier};
 /// # Errors
 /// The consumer group or the topic of the request does not exist.
 pub(super) async fn list(
-    edge: &EdgeState,
+    broker: &Broker,
     caller: &Caller,
     request: &ListStuckRequest,
     deadline: Instant,
 ) -> Result<ListStuckResponse, Fault> {
-    let (catalog, group, topic) = (edge.node.catalog(), &request.group, &request.topic);
-    let may_list = |target: Target<'_>| edge.access.may(caller, Action::List, target);
+    let (catalog, group, topic) = (broker.node.catalog(), &request.group, &request.topic);
+    let may_list = |target: Target<'_>| broker.access.may(caller, Action::List, target);
     // A misspelled name would otherwise look as if nothing were stuck.
     let knows_group = catalog.consumers.contains_key(group) && may_list(Target::group(group));
     if !group.is_empty() && !knows_group {
@@ -59,34 +57,34 @@ pub(super) async fn list(
     // Only a caller who may list all topics may list the empty name.
     let sees_all = may_list(Target::topic(""));
     let is_whole = group.is_empty() && topic.is_empty();
-    let mut answer = find(edge, request, wanted, sees_all && is_whole, deadline).await;
+    let mut answer = find(broker, request, wanted, sees_all && is_whole, deadline).await;
     answer.timers = answer.timers.filter(|_| sees_all);
     Ok(answer)
 }
 
 /// All causes, for the doctor. It does not check permissions.
-pub(super) async fn all(edge: &EdgeState, deadline: Instant) -> ListStuckResponse {
-    find(edge, &ListStuckRequest::default(), |_, _| true, true, deadline).await
+pub(super) async fn all(broker: &Broker, deadline: Instant) -> ListStuckResponse {
+    find(broker, &ListStuckRequest::default(), |_, _| true, true, deadline).await
 }
 
 /// `wanted`: whether to list causes of a consumer group and a topic; both may be empty. `counts_all`: whether to count messages
 /// that the nodes did not name.
 async fn find(
-    edge: &EdgeState,
+    broker: &Broker,
     request: &ListStuckRequest,
     wanted: impl Fn(&str, &str) -> bool,
     counts_all: bool,
     deadline: Instant,
 ) -> ListStuckResponse {
     let (lags, reports, faults) = tokio::join!(
-        remote::lags(edge, deadline),
-        remote::stuck(edge, deadline),
-        store_faults(edge, deadline)
+        remote::lags(broker, deadline),
+        remote::stuck(broker, deadline),
+        store_faults(broker, deadline)
     );
-    let (catalog, now_ms) = (edge.node.catalog(), clock::now_ms());
+    let (catalog, now_ms) = (broker.node.catalog(), clock::now_ms());
     let patience = Patience::of(request.longer_than_ms);
     // A node that does not answer may serve consumers.
-    let idle = Idle::of(&reports).filter(|_| reports.len() >= edge.live_nodes().len());
+    let idle = Idle::of(&reports).filter(|_| reports.len() >= broker.live_nodes().len());
     let limit = match request.limit as usize {
         0 => STUCK_LISTED_DEFAULT,
         limit => limit.min(STUCK_LISTED_MAX),
@@ -103,7 +101,7 @@ async fn find(
     held.sort_by_key(|message| (Reverse(message.behind), Reverse(message.attempt), message.held_since_ms));
     found.left_out += held.len().saturating_sub(limit) as u64;
     held.truncate(limit);
-    let clients = clients_of(edge, &held, deadline).await;
+    let clients = clients_of(broker, &held, deadline).await;
     let held = held.into_iter().zip(&clients).map(|(message, client)| causes::held(message, client));
     found.add(held.collect());
     if counts_all {
@@ -147,18 +145,18 @@ async fn find(
     ListStuckResponse {
         stuck: found.stuck,
         left_out: found.left_out,
-        silent_groups: silent_groups(edge, &reports),
+        silent_groups: silent_groups(broker, &reports),
         timers: Some(reports.iter().map(|report| report.timers).sum()),
         lags: largest,
     }
 }
 
 /// Why the object store fails, for each tiered topic with old messages that it keeps from their consumers.
-async fn store_faults(edge: &EdgeState, deadline: Instant) -> BTreeMap<String, String> {
-    if !edge.node.catalog().topics.values().any(|topic| topic.settings.is_tiered()) {
+async fn store_faults(broker: &Broker, deadline: Instant) -> BTreeMap<String, String> {
+    if !broker.node.catalog().topics.values().any(|topic| topic.settings.is_tiered()) {
         return BTreeMap::new();
     }
-    let groups = tier::get(edge, deadline).await.groups.into_iter();
+    let groups = tier::get(broker, deadline).await.groups.into_iter();
     let failing = groups.filter_map(|group| Some((group.topics, group.fault?.text)));
     let by_topic = failing.flat_map(|(topics, fault)| {
         topics.into_iter().filter(|it| it.objects > 0).map(move |it| (it.topic, fault.clone()))
@@ -215,9 +213,9 @@ impl<'a> Idle<'a> {
 }
 
 /// The names of the clients that got these messages last.
-async fn clients_of(edge: &EdgeState, held: &[&HeldMessage], deadline: Instant) -> Vec<String> {
+async fn clients_of(broker: &Broker, held: &[&HeldMessage], deadline: Instant) -> Vec<String> {
     let groups: BTreeSet<&str> = held.iter().map(|message| message.group.as_str()).collect();
-    let asked = groups.into_iter().map(|group| remote::clients_of(edge, group, deadline));
+    let asked = groups.into_iter().map(|group| remote::clients_of(broker, group, deadline));
     let known: HashMap<u64, String> = join_all(asked)
         .await
         .into_iter()
@@ -226,7 +224,7 @@ async fn clients_of(edge: &EdgeState, held: &[&HeldMessage], deadline: Instant) 
         .collect();
     let name = |message: &&HeldMessage| match known.get(&message.client) {
         Some(name) => name.clone(),
-        None => client_name(edge, message.client),
+        None => client_name(broker, message.client),
     };
     held.iter().map(name).collect()
 }
@@ -271,8 +269,8 @@ fn overdue(reports: &[StuckReport]) -> BTreeMap<&str, Overdue> {
 }
 
 /// The broker groups that no report covers.
-fn silent_groups(edge: &EdgeState, reports: &[StuckReport]) -> Vec<String> {
+fn silent_groups(broker: &Broker, reports: &[StuckReport]) -> Vec<String> {
     let covered: BTreeSet<u32> = reports.iter().flat_map(|report| &report.groups).copied().collect();
-    let groups = edge.node.groups().into_iter().filter(|group| *group != RaftGroupId::META);
+    let groups = broker.node.groups().into_iter().filter(|group| *group != RaftGroupId::META);
     groups.filter(|group| !covered.contains(&group.0)).map(|group| group.to_string()).collect()
 }

@@ -7,10 +7,10 @@ pub mod send;
 use std::fmt::Display;
 use std::str::FromStr;
 
+use broker::Fault;
+use broker::connections::usage::Reservation;
+use broker::redact_paths::without_paths;
 use bytes::Bytes;
-use edge::convert::redact_paths::without_paths;
-use edge::convert::status::Fault;
-use edge::port::usage::Reservation;
 use machine::request::{Rejection, RequestError};
 
 use crate::frame::Fields;
@@ -190,6 +190,7 @@ impl From<Fault> for Refusal {
                 _ => Code::MessageIllegal,
             },
             Fault::Request(_) | Fault::TooManyRequests(_) => Code::ServiceNotAvailable,
+            Fault::IllegalQueue(_) => Code::InvalidParameter,
             Fault::IllegalFilter(_) => Code::SubscriptionParseFailed,
             _ => Code::MessageIllegal,
         };

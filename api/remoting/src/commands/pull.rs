@@ -1,8 +1,8 @@
 //! Requests that read messages, and their answers.
 
+use broker::connections::usage::Reservation;
+use broker::delivery::filter::Expression;
 use bytes::Bytes;
-use edge::port::usage::Reservation;
-use proto::v2::{FilterExpression, FilterType};
 
 use super::{Code, Refusal, Reply, name, number, number_or, offset};
 use crate::frame::Fields;
@@ -35,7 +35,7 @@ pub struct PullHeader {
     /// How long the answer may wait for a message, in milliseconds.
     pub wait_ms: u64,
     /// The filter. `None`: that of the consumer group's heartbeats.
-    pub filter: Option<FilterExpression>,
+    pub filter: Option<Expression>,
     /// Whether the filter is one of SQL. Clients repeat filters by tags themselves.
     pub is_sql: bool,
     /// The version of the consumer group's subscription that the client has.
@@ -71,9 +71,8 @@ impl PullHeader {
 }
 
 /// A filter as in the newer protocol.
-pub fn filter(kind: &str, expression: &str) -> FilterExpression {
-    let kind = if kind == SQL { FilterType::Sql } else { FilterType::Tag };
-    FilterExpression { r#type: kind as i32, expression: expression.to_owned() }
+pub fn filter(kind: &str, expression: &str) -> Expression {
+    Expression { is_sql: kind == SQL, text: expression.to_owned() }
 }
 
 /// The offsets in the answer to a pull.

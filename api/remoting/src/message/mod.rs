@@ -8,7 +8,7 @@ pub mod sent;
 pub mod stored;
 pub mod zstd;
 
-/// Names of properties with a meaning for clients or brokers. [`edge::check::reserved`] has all reserved names.
+/// Names of properties with a meaning for clients or brokers. [`broker::check::reserved`] has all reserved names.
 pub mod names {
     /// The message id that the client created.
     pub const UNIQUE_KEY: &str = "UNIQ_KEY";

@@ -1,16 +1,14 @@
-//! A message of a producer, converted into one of the newer protocol. So it passes the same checks, and clients of both protocols
-//! get it.
+//! Converts the message of a producer.
 
-use std::collections::HashMap;
 use std::str::FromStr;
 use std::time::Duration;
 
+use broker::check::reserved;
+use broker::message::new::NewMessage;
+use broker::names::RETRIES;
 use bytes::Bytes;
-use edge::check::reserved;
-use edge::convert::name::RETRIES;
-use edge::convert::time::{wire_duration, wire_timestamp};
 use machine::settings::RETRY_LEVELS_MS;
-use proto::v2::{Encoding, Message, MessageType, Resource, SystemProperties};
+use store::record::{BodyEncoding, MessageRecord};
 use wire::properties::SHARDING_KEY;
 
 use super::{bits, names};
@@ -49,8 +47,8 @@ pub struct Sent {
     pub body: Bytes,
 }
 
-/// Converts a message. Returns it with those of its properties whose names are reserved. `properties`: of two with the same name, the
-/// last one counts; `from`: the address of the producer; `new_id`: creates the message id, if the message has none.
+/// Converts a message.  `properties`: of two with the same name, the last one counts; `from`: the address of the producer;
+/// `new_id`: creates the message id, if the message has none.
 ///
 /// # Errors
 /// If a delay is not a number, or the reserved properties are too long.
@@ -60,21 +58,21 @@ pub fn convert<'p>(
     from: String,
     now_ms: u64,
     new_id: impl FnOnce() -> String,
-) -> Result<(Message, Vec<(String, String)>), Refusal> {
+) -> Result<NewMessage, Refusal> {
     let Sent { topic, flag, sys_flag, born_ms, reconsume_times, body } = sent;
     let mut delays = Delays::default();
     let (mut message_id, mut check_after, mut is_half) = (None, None, false);
-    let mut system = SystemProperties::default();
-    let (mut user, mut reserved) = (HashMap::new(), Vec::new());
+    let mut record = MessageRecord::default();
+    let mut reserved = Vec::new();
     // A copy for the consumer group keeps the first place of its message.
     let is_kept = |name: &str| name == names::PLACE && topic.starts_with(RETRIES);
     for (name, value) in properties {
         match name {
             names::UNIQUE_KEY => message_id = Some(value.to_owned()),
-            names::TAGS => system.tag = Some(value.to_owned()),
-            names::KEYS => system.keys = value.split_whitespace().map(str::to_owned).collect(),
-            SHARDING_KEY => system.message_group = Some(value.to_owned()),
-            names::TRACE_CONTEXT => system.trace_context = Some(value.to_owned()),
+            names::TAGS => record.tag = Some(value.to_owned()),
+            names::KEYS => record.keys = value.split_whitespace().map(str::to_owned).collect(),
+            SHARDING_KEY => record.message_group = Some(value.to_owned()),
+            names::TRACE_CONTEXT => record.trace_context = Some(value.to_owned()),
             // A copy of a message that a consumer group failed to process is no half message.
             names::HALF => is_half = value == "true" && reconsume_times == 0,
             names::CHECK_AFTER_SECONDS => check_after = Some(value),
@@ -84,25 +82,26 @@ pub fn convert<'p>(
             names::DUE_MS => delays.due_ms = Some(value),
             name if NOT_STORED.contains(&name) && !is_kept(name) => {}
             name if reserved::is_property_name(name) => replace(&mut reserved, name, value),
-            name => drop(user.insert(name.to_owned(), value.to_owned())),
+            name => record.properties.push((name.to_owned(), value.to_owned())),
         }
     }
     let due_ms = delays.due_ms(now_ms)?;
     let check_after: Option<u64> = number(names::CHECK_AFTER_SECONDS, check_after)?;
     let is_gzip = sys_flag & bits::COMPRESSED != 0 && is_zlib(sys_flag);
-    let kind = if is_half { MessageType::Transaction } else { MessageType::Normal };
-    let system = SystemProperties {
+    // The sort is stable, so the last of two properties with the same name stays.
+    record.properties.reverse();
+    record.properties.sort_by(|(one, _), (other, _)| one.cmp(other));
+    record.properties.dedup_by(|(later, _), (first, _)| later == first);
+    let record = MessageRecord {
         message_id: message_id.unwrap_or_else(new_id),
-        message_type: kind as i32,
-        body_encoding: if is_gzip { Encoding::Gzip } else { Encoding::Identity } as i32,
-        born_timestamp: Some(wire_timestamp(born_ms)),
+        half: is_half,
+        body_encoding: if is_gzip { BodyEncoding::Gzip } else { BodyEncoding::Identity },
+        born_ms,
         born_host: from,
         // Old producers leave a delay in a half message.
-        delivery_timestamp: due_ms.filter(|_| !is_half).map(wire_timestamp),
-        orphaned_transaction_recovery_duration: check_after
-            .filter(|_| is_half)
-            .map(|seconds| wire_duration(Duration::from_secs(seconds))),
-        ..system
+        due_ms: due_ms.filter(|_| !is_half),
+        body,
+        ..record
     };
     reserved.extend(fields(flag, sys_flag, reconsume_times));
     let bytes: usize = reserved.iter().map(|(name, value)| name.len() + value.len()).sum();
@@ -111,13 +110,8 @@ pub fn convert<'p>(
             "the message's system properties have {bytes} bytes; at most {RESERVED_PROPERTIES_BYTES_MAX} are allowed"
         )));
     }
-    let message = Message {
-        topic: Some(Resource { resource_namespace: String::new(), name: topic }),
-        user_properties: user,
-        system_properties: Some(system),
-        body,
-    };
-    Ok((message, reserved))
+    let check_after = check_after.filter(|_| is_half).map(Duration::from_secs);
+    Ok(NewMessage { record, reserved, check_after, ..NewMessage::default() })
 }
 
 /// Adds a property, or replaces the one of the same name.
@@ -200,7 +194,7 @@ mod tests {
         }
     }
 
-    fn converted(sent: Sent, properties: &[(&str, &str)]) -> (Message, Vec<(String, String)>) {
+    fn converted(sent: Sent, properties: &[(&str, &str)]) -> NewMessage {
         let properties = properties.iter().copied();
         convert(sent, properties, "10.0.0.9:4711".to_owned(), NOW_MS, || "new".to_owned()).unwrap()
     }
@@ -211,29 +205,30 @@ mod tests {
             ("UNIQ_KEY", "ID1"),
             ("KEYS", "k1 k2"),
             ("TAGS", "red"),
+            ("colour", "replaced"),
             ("WAIT", "true"),
             ("colour", "red"),
             ("RETRY_TOPIC", "first"),
             ("MIN_OFFSET", "3"),
             ("__SHARDINGKEY", "customer-7"),
         ];
-        let (message, reserved) = converted(Sent { flag: 7, ..sent() }, &all);
-        let system = message.system_properties.unwrap();
-        assert_eq!((system.message_id.as_str(), system.tag.as_deref()), ("ID1", Some("red")));
-        assert_eq!(system.keys, ["k1", "k2"]);
-        assert_eq!(system.message_group.as_deref(), Some("customer-7"));
-        assert_eq!((system.born_host.as_str(), system.delivery_timestamp), ("10.0.0.9:4711", None));
-        let user = std::collections::HashMap::from([("colour".to_owned(), "red".to_owned())]);
-        assert_eq!(message.user_properties, user);
+        let NewMessage { record, reserved, .. } = converted(Sent { flag: 7, ..sent() }, &all);
+
+        assert_eq!((record.message_id.as_str(), record.tag.as_deref()), ("ID1", Some("red")));
+        assert_eq!(record.keys, ["k1", "k2"]);
+        assert_eq!(record.message_group.as_deref(), Some("customer-7"));
+        assert_eq!((record.born_host.as_str(), record.due_ms), ("10.0.0.9:4711", None));
+        assert_eq!(record.properties, [("colour".to_owned(), "red".to_owned())]);
         let expected = [("RETRY_TOPIC", "first"), ("MQ2_FLAG", "7 0")];
         assert_eq!(reserved, expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        assert_eq!(converted(sent(), &[]).0.system_properties.unwrap().message_id, "new");
+        assert_eq!(converted(sent(), &[]).record.message_id, "new");
     }
 
     #[test]
     fn a_copy_for_a_consumer_group_keeps_the_place_of_its_message() {
-        let reserved =
-            |topic: &str| converted(Sent { topic: topic.to_owned(), ..sent() }, &[("DUP_INFO", "77")]).1;
+        let reserved = |topic: &str| {
+            converted(Sent { topic: topic.to_owned(), ..sent() }, &[("DUP_INFO", "77")]).reserved
+        };
         assert_eq!(reserved("%RETRY%g"), [("DUP_INFO".to_owned(), "77".to_owned())]);
         assert_eq!(reserved("orders"), []);
     }
@@ -241,8 +236,8 @@ mod tests {
     #[test]
     fn a_delay_is_a_level_or_a_time() {
         let due = |properties: &[(&str, &str)]| {
-            let due = converted(sent(), properties).0.system_properties.unwrap().delivery_timestamp;
-            due.map(|due| edge::convert::time::unix_ms(&due) as i64 - NOW_MS as i64)
+            let due = converted(sent(), properties).record.due_ms;
+            due.map(|due| due as i64 - NOW_MS as i64)
         };
         assert_eq!(due(&[("DELAY", "3")]), Some(10_000));
         assert_eq!(due(&[("DELAY", "99"), ("TIMER_DELAY_MS", "1")]), Some(7_200_000));
@@ -258,25 +253,25 @@ mod tests {
     #[test]
     fn only_a_first_send_is_a_half_message() {
         let half = [("TRAN_MSG", "true"), ("PGROUP", "p"), ("CHECK_IMMUNITY_TIME_IN_SECONDS", "9")];
-        let (message, reserved) = converted(sent(), &half);
-        let system = message.system_properties.unwrap();
-        assert_eq!(system.message_type(), MessageType::Transaction);
-        assert_eq!(system.orphaned_transaction_recovery_duration.unwrap().seconds, 9);
+        let NewMessage { record, reserved, check_after, .. } = converted(sent(), &half);
+
+        assert_eq!((record.half, check_after), (true, Some(Duration::from_secs(9))));
         assert_eq!(reserved, [("PGROUP".to_owned(), "p".to_owned())]);
-        let (copy, reserved) = converted(Sent { reconsume_times: 2, ..sent() }, &half);
-        assert_eq!(copy.system_properties.unwrap().message_type(), MessageType::Normal);
+        let NewMessage { record: copy, reserved, .. } =
+            converted(Sent { reconsume_times: 2, ..sent() }, &half);
+        assert!(!copy.half);
         assert!(reserved.contains(&("RECONSUME_TIME".to_owned(), "2".to_owned())));
     }
 
     #[test]
     fn only_zlib_is_known_to_newer_clients() {
         let encoding = |flags: i32| {
-            let (message, reserved) = converted(Sent { sys_flag: flags, ..sent() }, &[]);
-            (message.system_properties.unwrap().body_encoding(), reserved)
+            let NewMessage { record, reserved, .. } = converted(Sent { sys_flag: flags, ..sent() }, &[]);
+            (record.body_encoding, reserved)
         };
-        assert_eq!(encoding(1), (Encoding::Gzip, Vec::new()));
-        assert_eq!(encoding(0x301), (Encoding::Gzip, Vec::new()));
+        assert_eq!(encoding(1), (BodyEncoding::Gzip, Vec::new()));
+        assert_eq!(encoding(0x301), (BodyEncoding::Gzip, Vec::new()));
         let flags = |flags: &str| vec![("MQ2_FLAG".to_owned(), flags.to_owned())];
-        assert_eq!(encoding(0x101), (Encoding::Identity, flags("0 257")));
+        assert_eq!(encoding(0x101), (BodyEncoding::Identity, flags("0 257")));
     }
 }

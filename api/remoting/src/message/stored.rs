@@ -17,8 +17,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use edge::convert::name::DEAD_LETTERS;
-use edge::convert::sent::{ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
+use broker::message::new::{ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
+use broker::names::DEAD_LETTERS;
 use store::record::{BodyEncoding, MessageRecord};
 use wire::properties::SHARDING_KEY;
 
@@ -86,7 +86,7 @@ pub fn put(out: &mut Vec<u8>, record: &MessageRecord, place: &Place<'_>) {
     if place.store_host.is_ipv6() {
         sys_flag |= bits::STORE_HOST_V6;
     }
-    // Longer names cannot be created: see `edge::check::name`.
+    // Longer names cannot be created: see `broker::check::name`.
     let topic = &place.topic.as_bytes()[..place.topic.len().min(i8::MAX as usize)];
     let properties = properties(record, place);
     let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, &record.body) as u32;

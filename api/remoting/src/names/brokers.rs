@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 
-use edge::state::EdgeState;
+use broker::Broker;
 use machine::names::NodeId;
 use raft::latest::TakeLatest;
 use tokio::time::{Instant, timeout};
 
-use crate::broker::neighbours::{Question, Told, ask_others};
+use crate::handlers::neighbours::{Question, Told, ask_others};
 use crate::limits::{ADDRESSES_LOOK_EVERY, ADDRESSES_LOOK_SOON, NEIGHBOUR_WAIT};
 
 /// The addresses of the living brokers, by node.
@@ -17,20 +17,20 @@ pub struct Brokers(RwLock<BTreeMap<NodeId, String>>);
 
 impl Brokers {
     /// Asks the living nodes for their addresses until the edge stops. `own`: that of this node.
-    pub async fn keep_current(&self, edge: &EdgeState, own: &str) {
-        let mut live = edge.node.live_nodes();
+    pub async fn keep_current(&self, broker: &Broker, own: &str) {
+        let mut live = broker.node.live_nodes();
         loop {
             let nodes = live.take_latest().len();
-            let told = ask_others(edge, &Question::Address, Instant::now() + NEIGHBOUR_WAIT).await;
+            let told = ask_others(broker, &Question::Address, Instant::now() + NEIGHBOUR_WAIT).await;
             let others = told.into_iter().filter_map(|(node, told)| match told {
                 Told::Address(address) => Some((node, address)),
                 _ => None,
             });
-            let all: BTreeMap<NodeId, String> = others.chain([(edge.node.id(), own.to_owned())]).collect();
+            let all: BTreeMap<NodeId, String> = others.chain([(broker.node.id(), own.to_owned())]).collect();
             let pause = if all.len() < nodes { ADDRESSES_LOOK_SOON } else { ADDRESSES_LOOK_EVERY };
             *self.0.write().unwrap_or_else(PoisonError::into_inner) = all;
             let changed = timeout(pause, live.changed());
-            match edge.stopping.run_until_cancelled(changed).await {
+            match broker.stopping.run_until_cancelled(changed).await {
                 // The node has stopped.
                 None | Some(Ok(Err(_))) => return,
                 Some(_) => {}
@@ -46,21 +46,21 @@ impl Brokers {
 
     /// The other nodes that clients may reach at the same address as this one: at `address`, or at that of a gateway. Such a
     /// client is connected to one of them only.
-    pub fn sharing(&self, edge: &EdgeState, address: &str) -> Vec<NodeId> {
-        let (own, has_gateway) = (edge.node.id(), edge.gateways.has_any());
+    pub fn sharing(&self, broker: &Broker, address: &str) -> Vec<NodeId> {
+        let (own, has_gateway) = (broker.node.id(), broker.gateways.has_any());
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let others = known.iter().filter(|(node, other)| **node != own && (has_gateway || *other == address));
         others.map(|(node, _)| *node).collect()
     }
 
     /// All nodes of the cluster by name. One without a known broker has the address of another one.
-    pub fn by_name(&self, edge: &EdgeState) -> Vec<(String, String)> {
+    pub fn by_name(&self, broker: &Broker) -> Vec<(String, String)> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let live: Vec<&String> = known.values().collect();
         if live.is_empty() {
             return Vec::new();
         }
-        let members = edge.node.cluster().members();
+        let members = broker.node.cluster().members();
         let address = |at: usize, id: &NodeId| known.get(id).unwrap_or(live[at % live.len()]).clone();
         members.iter().enumerate().map(|(at, node)| (node.name.clone(), address(at, &node.id))).collect()
     }

@@ -13,18 +13,15 @@ mod brokers;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use edge::caller::Caller;
-use edge::check;
-use edge::convert::name::RETRIES;
-use edge::messaging::resolve;
-use edge::state::EdgeState;
+use broker::names::RETRIES;
+use broker::{Broker, Caller, check, resolve};
 use serde::Serialize;
 
-use crate::broker::Broker;
-use crate::broker::own_topics::{RETRY_QUEUES, TRACES, create_trace_topic};
-use crate::broker::reply::is_reply_topic;
 use crate::commands::{Refusal, Reply, text};
 use crate::frame::Fields;
+use crate::handlers::Handler;
+use crate::handlers::own_topics::{RETRY_QUEUES, TRACES, create_trace_topic};
+use crate::handlers::reply::is_reply_topic;
 
 pub use brokers::Brokers;
 
@@ -75,23 +72,23 @@ pub fn is_no_topic(name: &str, cluster: &str) -> bool {
 /// # Errors
 /// If the topic does not exist.
 pub async fn route(
-    broker: &Broker,
+    handler: &Handler,
     caller: &Caller,
     fields: &Fields,
     is_admitted: bool,
 ) -> Result<Reply, Refusal> {
-    let (edge, name) = (&broker.edge, text(fields, "topic")?);
-    let is_reply = is_reply_topic(name, &edge.options.cluster);
-    let dialled = dialled(broker, caller);
-    let own = (edge.options.cluster.as_str(), dialled.as_deref().unwrap_or(&broker.address));
+    let (broker, name) = (&handler.broker, text(fields, "topic")?);
+    let is_reply = is_reply_topic(name, &broker.options.cluster);
+    let dialled = dialled(handler, caller);
+    let own = (broker.options.cluster.as_str(), dialled.as_deref().unwrap_or(&handler.address));
     if !is_admitted {
-        return Ok(encoded(&listed(own, &[], edge.options.default_queues)));
+        return Ok(encoded(&listed(own, &[], broker.options.default_queues)));
     }
     if name == TRACES {
-        create_trace_topic(broker, caller).await?;
+        create_trace_topic(handler, caller).await?;
     }
-    let queues = if is_reply { REPLY_QUEUES } else { queues(edge, caller, name).await? };
-    let others = broker.brokers.by_name(edge);
+    let queues = if is_reply { REPLY_QUEUES } else { queues(broker, caller, name).await? };
+    let others = handler.brokers.by_name(broker);
     let others: Vec<(&str, &str)> =
         others.iter().map(|(name, address)| (name.as_str(), dialled.as_deref().unwrap_or(address))).collect();
     Ok(encoded(&listed(own, &others, queues)))
@@ -99,13 +96,13 @@ pub async fn route(
 
 /// The address of all brokers for this caller, if it is not the advertised one. Requests do not say what their client has dialled,
 /// so a single node names the IP address at which it was reached.
-fn dialled(broker: &Broker, caller: &Caller) -> Option<String> {
+fn dialled(handler: &Handler, caller: &Caller) -> Option<String> {
     let peer = caller.peer()?;
-    if let Some(gateway) = peer.gateway() {
+    if let Some(gateway) = peer.gateway.as_deref() {
         return Some(gateway.as_str().to_owned());
     }
-    let reached = peer.local_address().filter(|_| broker.edge.is_alone_without_address())?;
-    let port = broker.address.parse::<SocketAddr>().ok()?.port();
+    let reached = peer.local_address.filter(|_| handler.broker.is_alone_without_address())?;
+    let port = handler.address.parse::<SocketAddr>().ok()?.port();
     Some(SocketAddr::new(reached.ip().to_canonical(), port).to_string())
 }
 
@@ -117,12 +114,12 @@ fn encoded(route: &Route<'_>) -> Reply {
 ///
 /// # Errors
 /// If there is no such topic.
-pub async fn queues(edge: &EdgeState, caller: &Caller, name: &str) -> Result<u32, Refusal> {
+pub async fn queues(broker: &Broker, caller: &Caller, name: &str) -> Result<u32, Refusal> {
     match name {
-        TOPIC_OF_NEW if edge.options.auto_create_topics => Ok(edge.options.default_queues),
+        TOPIC_OF_NEW if broker.options.auto_create_topics => Ok(broker.options.default_queues),
         // Its first heartbeat creates the consumer group, and this topic with it.
         name if name.starts_with(RETRIES) && check::name::topic(name).is_ok() => Ok(RETRY_QUEUES),
-        name => match resolve::known_topic(&edge.node, name, caller.deadline()).await {
+        name => match resolve::known_topic(&broker.node, name, caller.deadline()).await {
             Ok(topic) => Ok(topic.queues.len() as u32),
             Err(fault) => {
                 tracing::debug!(topic = name, %fault, "no route for an older client");

@@ -4,17 +4,17 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use broker::connections::Peer;
+use broker::connections::usage::{LimitedResource, Reservation, ResourceUsage};
 use bytes::Bytes;
-use edge::port::Peer;
-use edge::port::usage::{LimitedResource, Reservation, ResourceUsage};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::broker::awaited::AwaitedReplies;
-use crate::broker::callers::LastCaller;
-use crate::broker::locking::Unlocks;
 use crate::frame::{Fields, Frame};
+use crate::handlers::awaited::AwaitedReplies;
+use crate::handlers::callers::LastCaller;
+use crate::handlers::locking::Unlocks;
 use crate::limits::{LANGUAGE_LETTERS_MAX, QUESTIONS_PER_CLIENT_MAX, SILENCE_MAX};
 
 /// A frame for a client.
@@ -78,7 +78,7 @@ impl Client {
     /// A new connection; `outgoing` writes to it.
     pub fn new(peer: Peer, usage: Arc<ResourceUsage>, outgoing: mpsc::Sender<Outgoing>) -> Client {
         Client {
-            address: peer.address().to_string(),
+            address: peer.address.to_string(),
             peer,
             gone: CancellationToken::new(),
             producer_groups: AtomicUsize::new(0),

@@ -7,11 +7,11 @@ mod sends;
 
 use std::sync::Arc;
 
+use broker::connections::usage::Reservation;
 use bytes::Bytes;
-use edge::limits::READY_CONNECTIONS_MAX;
-use edge::port::usage::Reservation;
-use edge::port::{Accepting, Connection};
 use futures::future::BoxFuture;
+use port::accept::{Accepting, Connection};
+use port::limits::READY_CONNECTIONS_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -19,28 +19,28 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use crate::broker::Broker;
 use crate::commands::request;
 use crate::frame::Frame;
+use crate::handlers::Handler;
 use crate::limits;
 use client::{Client, Outgoing};
 use requests::Requests;
 use sends::Sends;
 
 /// Serves the connections of a listener until the edge stops, and answers their last requests.
-pub async fn serve(listener: TcpListener, acceptor: TlsAcceptor, broker: Arc<Broker>) {
-    let edge = &broker.edge;
+pub async fn serve(listener: TcpListener, acceptor: TlsAcceptor, handler: Arc<Handler>) {
+    let broker = &handler.broker;
     let (ready, mut connections) = mpsc::channel(READY_CONNECTIONS_MAX);
     let accepting = Accepting {
         listener,
         acceptor,
-        tls_only: edge.options.tls.only,
+        tls_only: broker.options.tls.only,
         ready,
-        usage: edge.usage.clone(),
-        cuts: edge.cuts.clone(),
+        usage: broker.usage.clone(),
+        cuts: broker.cuts.clone(),
         is_http2: false,
-        gateways: Some(edge.gateways.clone()),
-        closing: edge.closing.clone(),
+        gateways: Some(broker.gateways.clone()),
+        closing: broker.closing.clone(),
     };
     let accepting = tokio::spawn(accepting.run());
     let mut serving = JoinSet::new();
@@ -48,7 +48,7 @@ pub async fn serve(listener: TcpListener, acceptor: TlsAcceptor, broker: Arc<Bro
     while let Some(connection) = connections.recv().await {
         while serving.try_join_next().is_some() {}
         if let Ok(connection) = connection {
-            serving.spawn(serve_one(connection, broker.clone()));
+            serving.spawn(serve_one(connection, handler.clone()));
         }
     }
     // The task never fails: it only ends.
@@ -57,14 +57,14 @@ pub async fn serve(listener: TcpListener, acceptor: TlsAcceptor, broker: Arc<Bro
     let _ = timeout(limits::CLOSING_WAIT_MAX, answered).await;
 }
 
-async fn serve_one(connection: Connection, broker: Arc<Broker>) {
-    let (peer, usage) = (connection.peer(), &broker.edge.usage);
+async fn serve_one(connection: Connection, handler: Arc<Handler>) {
+    let (peer, usage) = (connection.peer(), &handler.broker.usage);
     let (read, write) = tokio::io::split(connection);
     let mut requests = Requests::new(read, usage.clone(), peer.holder.clone());
     let (outgoing, queue) = mpsc::channel(limits::ANSWERS_QUEUED_MAX);
     let writing = tokio::spawn(write_all(write, queue));
     let client = Arc::new(Client::new(peer, usage.clone(), outgoing));
-    answer_all(&mut requests, &client, &broker).await;
+    answer_all(&mut requests, &client, &handler).await;
     drop(client);
     let mut read = requests.into_read();
     // The task reports nothing: it ends once everything is written, or cannot be.
@@ -77,11 +77,11 @@ async fn serve_one(connection: Connection, broker: Arc<Broker>) {
 async fn answer_all(
     requests: &mut Requests<impl AsyncRead + Unpin>,
     client: &Arc<Client>,
-    broker: &Arc<Broker>,
+    handler: &Arc<Handler>,
 ) {
     let (mut sends, mut others) = (Sends::new(), JoinSet::new());
     let going_away = async {
-        broker.edge.stopping.cancelled().await;
+        handler.broker.stopping.cancelled().await;
         // Long polls end.
         client.gone.cancel();
         sleep(limits::GOING_AWAY_WAIT).await;
@@ -111,11 +111,11 @@ async fn answer_all(
                 client.answered(frame);
             } else if request::is_send(frame.code) && frame.body.len() <= limits::SEND_HERE_BYTES_MAX {
                 client.note_program(&frame);
-                sends.push(answer_send(broker.clone(), client.clone(), frame, room));
+                sends.push(answer_send(handler.clone(), client.clone(), frame, room));
             } else {
                 client.note_program(&frame);
                 // Called here, not in the task: commits of an offset take effect in the order of the connection.
-                let answer = broker.clone().respond(client.clone(), frame);
+                let answer = handler.clone().respond(client.clone(), frame);
                 let client = client.clone();
                 others.spawn(async move {
                     let _room = room;
@@ -130,7 +130,7 @@ async fn answer_all(
     }
     // Sends go on: a producer may close its connection right after a send without an answer.
     client.gone.cancel();
-    broker.disconnected(client);
+    handler.disconnected(client);
     while sends.count() > 0 {
         sends.ended().await;
     }
@@ -139,14 +139,14 @@ async fn answer_all(
 
 /// Answers a request that stores messages. `room` counts its bytes.
 fn answer_send(
-    broker: Arc<Broker>,
+    handler: Arc<Handler>,
     client: Arc<Client>,
     frame: Frame,
     room: Reservation,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let _room = room;
-        if let Some(outgoing) = broker.respond_to_send(&client, frame).await {
+        if let Some(outgoing) = handler.respond_to_send(&client, frame).await {
             client.send(outgoing).await;
         }
     })

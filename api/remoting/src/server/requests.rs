@@ -4,8 +4,8 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use broker::connections::usage::{AddressUsage, LimitedResource, Reservation, ResourceUsage};
 use bytes::{Buf, Bytes, BytesMut};
-use edge::port::usage::{AddressUsage, LimitedResource, Reservation, ResourceUsage};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::{Instant, Sleep, sleep};

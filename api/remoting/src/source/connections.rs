@@ -16,8 +16,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::codegen::http::Uri;
 
-use crate::broker::{ACCESS_KEY, SIGNATURE, signed_content};
 use crate::frame::{self, Fields, Frame, LENGTH_BYTES};
+use crate::handlers::{ACCESS_KEY, SIGNATURE, signed_content};
 use crate::limits::{
     SOURCE_ANSWER_WAIT, SOURCE_ANSWERS_BYTES_MAX, SOURCE_CONNECT_WAIT, SOURCE_IDLE_MAX,
     SOURCE_REQUESTS_AT_ONCE,

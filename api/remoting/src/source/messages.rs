@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
+use broker::message::mirrored::mirrored;
+
 use bytes::Bytes;
-use edge::convert::message::{Accepting, Chosen, publish};
-use edge::convert::mirrored::mirrored;
 use machine::catalog::Topic;
 use machine::command::MirroredMessage;
 use wire::limits::BODY_BYTES_MAX;
@@ -152,18 +152,14 @@ impl StoredMessage {
             body,
         };
         let new_id = || number::message_id(self.store_host, self.position);
-        let (message, properties) =
-            sent::convert(sent, properties, self.born_host.to_string(), now_ms, new_id).map_err(
-                |refusal| match refusal {
-                    Refusal::Error(_, why) => why,
-                    Refusal::Silence => "it cannot be converted".to_owned(),
-                },
-            )?;
-        // The queue and the number for repeated sends are the mirror's.
-        let chosen = Chosen { queue: 0, send_id: 1, queues_of_new: 1, properties };
-        let node = Accepting { store_host: &self.store_host.to_string(), ..Accepting::default() };
-        let sent = publish(message, Some(chosen), topic, node);
-        mirrored(self.offset, sent.record, &topic.settings, now_ms).map_err(|error| error.to_string())
+        let message = sent::convert(sent, properties, self.born_host.to_string(), now_ms, new_id).map_err(
+            |refusal| match refusal {
+                Refusal::Error(_, why) => why,
+                Refusal::Silence => "it cannot be converted".to_owned(),
+            },
+        )?;
+        let record = message.into_record(&topic.name, &self.store_host.to_string());
+        mirrored(self.offset, record.encode(), &topic.settings, now_ms).map_err(|error| error.to_string())
     }
 }
 

@@ -13,9 +13,9 @@ mod tables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use broker::check;
 use client::credentials::Credentials;
 use client::tls::ClientTls;
-use edge::check;
 use futures::future::join_all;
 use machine::catalog::{Catalog, StartFrom, TopicType};
 use machine::hash::hash128;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use broker::access::authorizer::AccessControl;
 use bytes::{Buf, BufMut, Bytes};
 use credentials::secrets_key::SecretsKey;
 use credentials::signature::sign;
-use edge::access::authorizer::AccessControl;
 use machine::AccessAction;
 use machine::access::{Action, Effect, Role, Rule};
 use prost::Message;

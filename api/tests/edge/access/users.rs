@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use broker::connections::usage::LimitedResource;
 use credentials::signature::sign;
-use edge::port::usage::LimitedResource;
 use machine::AccessAction;
 use machine::access::{Effect, Role};
 use machine::catalog::TopicType;

@@ -1,6 +1,6 @@
 //! Half messages and delayed messages belong to the publishers of their topic, whatever an id or a handle says.
 
-use edge::convert::waiting::{read_recall_handle, read_transaction_id, recall_handle, transaction_id};
+use broker::handles::waiting::{read_recall_handle, read_transaction_id, recall_handle, transaction_id};
 use machine::AccessAction;
 use machine::access::Role;
 use machine::catalog::TopicType;

@@ -7,7 +7,7 @@ use proto::v2::{Code, Message, SendMessageResponse};
 
 use crate::support::*;
 
-pub(super) async fn group(server: &Server, name: &str, settings: GroupSettings) {
+pub(crate) async fn group(server: &Server, name: &str, settings: GroupSettings) {
     let consumer = NewConsumerGroup {
         name: name.into(),
         fifo: false,

@@ -2,10 +2,10 @@
 
 mod consumers;
 pub(crate) mod dead_letters;
-mod flow;
+pub(crate) mod flow;
 mod lite;
 mod priority;
-mod pull;
+pub(crate) mod pull;
 mod receipts;
 mod retries;
 mod stuck;

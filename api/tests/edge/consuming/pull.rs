@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use edge::port::usage::LimitedResource;
+use broker::connections::usage::LimitedResource;
 use machine::catalog::TopicType;
 use machine::settings::{GroupSettings, TopicSettings};
 use proto::admin::admin_client::AdminClient;
@@ -21,7 +21,7 @@ fn queue(topic: &str, id: i32) -> Option<MessageQueue> {
     Some(MessageQueue { topic: Some(resource(topic)), id, ..MessageQueue::default() })
 }
 
-fn pull(topic: &str, id: i32, offset: i64, wait_ms: i64) -> PullMessageRequest {
+pub(crate) fn pull(topic: &str, id: i32, offset: i64, wait_ms: i64) -> PullMessageRequest {
     let like = receive(topic, "g", wait_ms);
     PullMessageRequest {
         group: Some(resource("g")),
@@ -34,7 +34,10 @@ fn pull(topic: &str, id: i32, offset: i64, wait_ms: i64) -> PullMessageRequest {
 }
 
 /// Pulls messages, and checks the format of the stream. Returns the status, the messages and the next offset.
-async fn pulled(client: &Client, request: PullMessageRequest) -> (Status, Vec<Message>, Option<i64>) {
+pub(crate) async fn pulled(
+    client: &Client,
+    request: PullMessageRequest,
+) -> (Status, Vec<Message>, Option<i64>) {
     pulled_with(client, client.request(request)).await
 }
 
@@ -165,8 +168,8 @@ async fn offsets_and_queues_that_are_not_there_are_refused_with_a_sentence() {
     let refused = [
         (pull("demo", 0, -1, 0), Code::IllegalOffset, "negative"),
         (pull("demo", 0, 1, 0), Code::IllegalOffset, "beyond the end of queue 0"),
-        (pull("demo", 2, 0, 0), Code::BadRequest, "has the queues 0 to 1; 2 is not one of them"),
-        (pull("demo", -1, 0, 0), Code::BadRequest, "-1 is not one of them"),
+        (pull("demo", 2, 0, 0), Code::BadRequest, "has the queues 0 to 1, not 2"),
+        (pull("demo", -1, 0, 0), Code::BadRequest, "not -1"),
         (pull("TBW102", 0, 0, 0), Code::IllegalTopic, ""),
     ];
     for (request, code, sentence) in refused {

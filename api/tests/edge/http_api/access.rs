@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use broker::access::authorizer::AccessControl;
 use credentials::secrets_key::SecretsKey;
-use edge::access::authorizer::AccessControl;
 use machine::AccessAction;
 use machine::access::{Effect, Role};
 use serde_json::json;

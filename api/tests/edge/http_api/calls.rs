@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use edge::access::authorizer::AccessControl;
+use broker::access::authorizer::AccessControl;
 use machine::catalog::TopicType;
 use proto::v2::Encoding;
 use serde_json::{Value, json};

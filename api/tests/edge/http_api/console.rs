@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use edge::access::authorizer::AccessControl;
+use broker::access::authorizer::AccessControl;
 use machine::catalog::TopicType;
 use proto::v2::{Code, MessageType, SendResultEntry};
 use raft::clock;

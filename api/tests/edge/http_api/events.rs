@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker::access::authorizer::AccessControl;
 use credentials::secrets_key::SecretsKey;
-use edge::access::authorizer::AccessControl;
 use machine::AccessAction;
 use machine::access::Role;
 use raft::clock;

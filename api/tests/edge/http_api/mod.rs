@@ -6,4 +6,4 @@ mod console;
 mod events;
 mod page;
 mod refusals;
-mod support;
+pub mod support;

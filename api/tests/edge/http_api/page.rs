@@ -1,6 +1,6 @@
 //! The files of the console.
 
-use edge::access::authorizer::AccessControl;
+use broker::access::authorizer::AccessControl;
 
 use super::support::Port;
 use crate::support::*;

@@ -1,6 +1,6 @@
 //! Invalid requests and requests from other websites are rejected with an error message.
 
-use edge::access::authorizer::AccessControl;
+use broker::access::authorizer::AccessControl;
 
 use super::support::Port;
 use crate::support::*;

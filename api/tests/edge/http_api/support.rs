@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use edge::TlsOptions;
-use edge::access::authorizer::AccessControl;
+use broker::TlsOptions;
+use broker::access::authorizer::AccessControl;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

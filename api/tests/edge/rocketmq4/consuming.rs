@@ -376,8 +376,8 @@ async fn all_nodes_know_the_clients_and_their_locks() {
         let mut leaders = 0;
         for server in &servers {
             let edge = server.edge.as_ref().and_then(|edge| edge.state.upgrade()).expect("the edge runs");
-            let clients = edge.clients.remoting.clients().expect("the older protocol is served");
-            leaders += usize::from(clients.answer(wish.clone()).await.contains("orders"));
+            let clients = edge.clients.protocols.all().pop().expect("the older protocol is served");
+            leaders += usize::from(clients.answer(&wish).expect("a known question").await.contains("orders"));
         }
         if leaders == 1 {
             break;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use edge::port::usage::LimitedResource;
+use broker::connections::usage::LimitedResource;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -15,7 +15,7 @@ const LARGEST: usize = 16 << 20;
 
 #[tokio::test]
 async fn unfinished_frames_use_limited_memory() {
-    let change = |options: &mut edge::EdgeOptions| {
+    let change = |options: &mut broker::EdgeOptions| {
         options.limits.request_bytes = LARGEST;
         options.limits.address_share_percent = 100;
     };

@@ -7,5 +7,5 @@ mod limits;
 mod permissions;
 mod producing;
 mod requests;
-mod traces;
+pub mod traces;
 mod users;

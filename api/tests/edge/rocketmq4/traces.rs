@@ -1,6 +1,6 @@
 //! Sends are traced like those of gRPC clients.
 
-use edge::traces::{TraceOptions, Traces};
+use broker::traces::{TraceOptions, Traces};
 use machine::catalog::TopicType;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
@@ -35,21 +35,26 @@ impl TraceService for Collector {
     }
 }
 
-#[tokio::test]
-async fn a_send_of_rocketmq_4_continues_the_trace_of_its_message() {
+/// Traces for a server, and the spans that they export.
+pub async fn collected(sample_ratio: f64) -> (std::sync::Arc<Traces>, mpsc::UnboundedReceiver<Span>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let options = TraceOptions {
         endpoint: format!("http://{}", listener.local_addr().expect("its address")),
-        sample_ratio: 0.0,
+        sample_ratio,
         service: "ledgermq".into(),
         node: "node1".into(),
         cluster: "test".into(),
     };
-    let (sender, mut spans) = mpsc::unbounded_channel();
+    let (sender, spans) = mpsc::unbounded_channel();
     let collector =
         tonic::transport::Server::builder().add_service(TraceServiceServer::new(Collector(sender)));
     tokio::spawn(collector.serve_with_incoming(TcpIncoming::from(listener)));
-    let traces = Traces::start(&options).expect("a valid endpoint");
+    (Traces::start(&options).expect("a valid endpoint"), spans)
+}
+
+#[tokio::test]
+async fn a_send_of_rocketmq_4_continues_the_trace_of_its_message() {
+    let (traces, mut spans) = collected(0.0).await;
     let server = Server::start_with(1, |options| options.traces = Some(traces)).await;
     server.topic("orders", TopicType::Mixed, 1).await;
     let mut client = Older::connect(serve(&server).await.broker, "c").await;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use broker::access::authorizer::AccessControl;
 use credentials::secrets_key::SecretsKey;
-use edge::access::authorizer::AccessControl;
 use machine::access::Role;
 use machine::catalog::TopicType;
 use machine::hash::hash64;

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use broker::connections::Peer;
 use credentials::secrets_key::SecretsKey;
 use credentials::signature::{DATE_TIME, sign};
-use edge::port::Peer;
 use raft::clock;
 use tonic::Extensions;
 use tonic::metadata::MetadataMap;

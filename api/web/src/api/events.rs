@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::sse::{Event, KeepAlive, Sse};
+use broker::access::permission::RequiredPermission::Cluster;
 use bytes::Bytes;
 use futures::Stream;
-use proto::admin::ClusterStatusRequest;
+use grpc::convert::status::ToStatus;
+use machine::access::Action;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, interval, sleep};
 use tokio_stream::wrappers::ReceiverStream;
@@ -152,7 +154,7 @@ async fn asked(api: &Api, asking: &Asking, at: usize) -> Result<Arc<str>, ApiErr
     if !topic.is_same {
         return perform.await;
     }
-    api.edge()?.access.admit(&caller(asking), &ClusterStatusRequest {}).map_err(|fault| fault.grpc())?;
+    api.edge()?.access.admit(&caller(asking), &[Cluster(Action::Get)]).map_err(|fault| fault.grpc())?;
     let mut kept = api.shared.0[at].lock().await;
     let fresh = TICK * topic.ticks * 4 / 5;
     if let Some((_, json)) = kept.as_ref().filter(|(since, _)| since.elapsed() < fresh) {

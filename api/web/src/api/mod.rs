@@ -28,11 +28,11 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on};
 use axum::{Extension, Json, Router};
+use broker::connections::Peer;
+use broker::{Broker, Caller};
 use bytes::Bytes;
 use credentials::signature::AUTHORIZATION;
-use edge::caller::Caller;
-use edge::port::Peer;
-use edge::state::EdgeState;
+use grpc::convert::status::ToStatus;
 use machine::access::{Action, User};
 use prost::Message as _;
 use proto::admin::TraceMessageResponse;
@@ -87,7 +87,7 @@ impl Api {
         Api { exporter, trusts_all, bodies, shared: Arc::default(), ended: Arc::default(), closing }
     }
 
-    fn edge(&self) -> Result<Arc<EdgeState>, ApiError> {
+    fn edge(&self) -> Result<Arc<Broker>, ApiError> {
         self.exporter
             .edge()
             .ok_or_else(|| ApiError::unavailable("this node is starting, or stopping: try again"))
@@ -149,7 +149,7 @@ async fn guarded(State(api): State<Api>, peer: ConnectInfo<Peer>, request: Reque
 }
 
 /// The session with its new cookie, if the old one needs renewal.
-fn renewed(edge: &EdgeState, headers: &HeaderMap, peer: &Peer) -> Option<(Session, HeaderValue)> {
+fn renewed(edge: &Broker, headers: &HeaderMap, peer: &Peer) -> Option<(Session, HeaderValue)> {
     let key = edge.access.authorizer.key()?;
     let session = Session::of_headers(headers, key, clock::now_ms())?.used(clock::now_ms())?;
     let cookie = session.set_cookie(key, peer.is_tls)?.parse().ok()?;
@@ -257,8 +257,7 @@ async fn whole(body: Body, bytes_max: usize, wait_max: Duration) -> Result<Bytes
 }
 
 fn caller(asking: &Asking) -> Caller {
-    let request = tonic::Request::from_parts(asking.headers.clone(), asking.extensions.clone(), ());
-    Caller::of(request).0
+    grpc::caller::of_headers(asking.headers.as_ref(), asking.extensions.get().cloned())
 }
 
 /// Describes the session and this node.
@@ -278,7 +277,7 @@ async fn session_now(
 }
 
 /// The user of a request; `None` without access control. A disabled user cannot have a session.
-fn known(edge: &EdgeState, asking: &Asking) -> Result<Option<User>, ApiError> {
+fn known(edge: &Broker, asking: &Asking) -> Result<Option<User>, ApiError> {
     let catalog = edge.node.catalog();
     let user = edge.access.authorizer.identify(&catalog, &caller(asking)).map_err(|fault| fault.grpc())?;
     match user.is_some_and(|user| !user.enabled) {
@@ -288,7 +287,7 @@ fn known(edge: &EdgeState, asking: &Asking) -> Result<Option<User>, ApiError> {
 }
 
 /// The session and the node, as JSON.
-fn describe_session(edge: &EdgeState, asking: &Asking, session: Option<&Session>) -> Result<Value, ApiError> {
+fn describe_session(edge: &Broker, asking: &Asking, session: Option<&Session>) -> Result<Value, ApiError> {
     let user = known(edge, asking)?;
     let id = edge.node.id();
     let name = edge.live_nodes().iter().find(|node| node.id == id).map(|node| node.name.clone());

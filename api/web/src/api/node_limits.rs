@@ -4,18 +4,18 @@
 use std::time::Duration;
 
 use admin::limits::{ATTEMPTS_MAX, DEDUP_WINDOW_MIN, LITE_IDLE_MIN};
-use edge::limits::{
+use broker::Broker;
+use broker::limits::{
     GROUP_NAME_BYTES_MAX, LITE_TOPIC_BYTES_MAX, MESSAGE_GROUP_BYTES_END, PROPERTIES_BYTES_MAX,
     PROPERTIES_MAX, QUEUES_MAX, TOPIC_NAME_BYTES_MAX, USER_NAME_BYTES_MAX,
 };
-use edge::state::EdgeState;
 use machine::catalog::{StartFrom, TopicType};
 use machine::limits::{BROKER_GROUPS_MAX, DEDUP_WINDOW_MS, RETRY_LEVELS_MAX, RETRY_PAUSE_MS_MAX};
 use raft::limits::TRANSACTIONS_LISTED_MAX;
 use serde_json::{Value, json};
 
 /// The largest and smallest values that this node accepts.
-pub fn limits(edge: &EdgeState) -> Value {
+pub fn limits(edge: &Broker) -> Value {
     json!({
         "topic_name_bytes": TOPIC_NAME_BYTES_MAX,
         "group_name_bytes": GROUP_NAME_BYTES_MAX,
@@ -40,7 +40,7 @@ pub fn limits(edge: &EdgeState) -> Value {
 }
 
 /// The values of settings that are not set.
-pub fn defaults(edge: &EdgeState) -> Value {
+pub fn defaults(edge: &Broker) -> Value {
     let retention = edge.node.reports().retention();
     json!({
         "retention_ms": millis(retention.keep),

@@ -264,7 +264,7 @@ const KNOWN: &[(&str, &str)] = &[
 
 #[cfg(test)]
 mod tests {
-    use edge::convert::status::Fault;
+    use broker::Fault;
     use machine::request::{Rejection, RequestError};
 
     use super::*;

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use edge::port::disconnects::{DISCONNECT_REASONS, DisconnectReason};
-use edge::port::usage::{LIMITED_RESOURCES, LimitedResource};
-use edge::state::EdgeState;
+use broker::Broker;
+use broker::connections::disconnects::{DISCONNECT_REASONS, DisconnectReason};
+use broker::connections::usage::{LIMITED_RESOURCES, LimitedResource};
+use broker::session::report::ClientType;
 use machine::names::{ConsumerGroupId, TopicId};
-use proto::v2::ClientType;
 use raft::measure::{Counted, Distribution};
 use tokio::time::Instant;
 
@@ -31,7 +31,7 @@ pub(super) struct EdgeScrape {
 }
 
 impl EdgeScrape {
-    pub(super) fn of(edge: &EdgeState) -> EdgeScrape {
+    pub(super) fn of(edge: &Broker) -> EdgeScrape {
         let (incoming, outgoing, sends_us) = edge.counts.read();
         let mut readers = edge.readers.idle(Instant::now());
         readers.iter_mut().for_each(|readers| readers.sort_unstable());

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use edge::counts::MessageKind;
+use broker::meters::counts::MessageKind;
 use machine::names::{ConsumerGroupId, TopicId};
 use raft::measure::{Counted, tally};
 

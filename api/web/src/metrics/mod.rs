@@ -29,8 +29,8 @@ use prometheus_client::encoding::{prometheus_text, text};
 use prometheus_client::registry::Registry;
 use raft::node::Node;
 
-use ::edge::Edge;
-use ::edge::state::EdgeState;
+use broker::Broker;
+use grpc::Edge;
 use names::KnownNames;
 use scrape::Scrape;
 
@@ -69,7 +69,7 @@ pub struct Exporter {
     name: String,
     started_s: f64,
     names: KnownNames,
-    edge: OnceLock<Weak<EdgeState>>,
+    edge: OnceLock<Weak<Broker>>,
 }
 
 impl Exporter {
@@ -92,7 +92,7 @@ impl Exporter {
     }
 
     /// The edge, if it is running.
-    pub fn edge(&self) -> Option<Arc<EdgeState>> {
+    pub fn edge(&self) -> Option<Arc<Broker>> {
         self.edge.get().and_then(Weak::upgrade)
     }
 

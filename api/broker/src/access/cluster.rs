@@ -1,0 +1,114 @@
+//! Admits callers: the [`Authorizer`] with the current users and rules of this node's cluster.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use machine::access::{Action, Target};
+use raft::latest::TakeLatest;
+use raft::node::Node;
+
+use super::authorizer::{AccessControl, Authorizer, source};
+use super::known_user::KnownUser;
+use super::permission::RequiredPermission;
+use crate::{Caller, Fault};
+
+/// Checks callers against the users and rules of the cluster.
+pub struct ClusterAccess {
+    node: Node,
+    cluster: String,
+    /// Checks permissions.
+    pub authorizer: Authorizer,
+}
+
+impl ClusterAccess {
+    /// `cluster`: the cluster's name, which permissions contain.
+    pub fn new(node: Node, cluster: String, control: AccessControl) -> ClusterAccess {
+        ClusterAccess { node, cluster, authorizer: Authorizer::new(control) }
+    }
+
+    /// Checks that the caller has all permissions that the request requires.
+    ///
+    /// # Errors
+    /// [`Fault::Unauthorized`], [`Fault::Forbidden`].
+    pub fn admit(&self, caller: &Caller, needs: &[RequiredPermission<'_>]) -> Result<(), Fault> {
+        match self.authorizer.is_closed() {
+            true => self.authorizer.admit(&self.node.catalog(), &self.cluster, caller, needs).map(drop),
+            false => Ok(()),
+        }
+    }
+
+    /// As [`ClusterAccess::admit`], and returns the client's id. With access control the id also has the user's name, so a user
+    /// cannot act as a client of another user.
+    pub(crate) fn admit_client<'c>(
+        &self,
+        caller: &'c Caller,
+        needs: &[RequiredPermission<'_>],
+    ) -> Result<Cow<'c, str>, Fault> {
+        if !self.authorizer.is_closed() {
+            return Ok(Cow::Borrowed(&caller.client_id));
+        }
+        let catalog = self.node.catalog();
+        let user = self.authorizer.admit(&catalog, &self.cluster, caller, needs)?;
+        let id = caller.client_id.as_str();
+        Ok(user.map_or(id.into(), |user| [&user.name, id].join("/").into()))
+    }
+
+    /// The user of a caller that [`ClusterAccess::admit`] accepted. `None` without access control.
+    pub fn user_of(&self, caller: &Caller) -> Option<KnownUser> {
+        // No user has the empty name, so a caller without a name may do nothing.
+        let name = || self.authorizer.name_of(caller).unwrap_or_default().to_owned();
+        self.authorizer.is_closed().then(|| KnownUser { name: name(), source: source(caller) })
+    }
+
+    /// Whether rules can keep the caller from something: there is access control, and its user is no administrator.
+    pub fn restricts(&self, caller: &Caller) -> bool {
+        self.authorizer.is_closed() && {
+            let catalog = self.node.catalog();
+            !matches!(self.authorizer.identify(&catalog, caller), Ok(Some(user)) if user.is_acting_admin())
+        }
+    }
+
+    /// Runs `work` while the caller has the permissions that the request requires. They are checked again whenever users or
+    /// rules change.
+    ///
+    /// # Errors
+    /// The errors of `work`, or as [`ClusterAccess::admit`].
+    pub async fn while_admitted<T, E: Into<Fault>>(
+        &self,
+        caller: &Caller,
+        needs: &[RequiredPermission<'_>],
+        work: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, Fault> {
+        if !self.authorizer.is_closed() {
+            return work.await.map_err(Into::into);
+        }
+        tokio::select! {
+            biased;
+            done = work => done.map_err(Into::into),
+            refused = self.until_refused(caller, needs) => Err(refused),
+        }
+    }
+
+    /// Waits until the caller lacks a permission that the request requires.
+    pub async fn until_refused(&self, caller: &Caller, needs: &[RequiredPermission<'_>]) -> Fault {
+        let mut changes = self.node.catalog_changes();
+        let mut users = changes.take_latest().users.clone();
+        loop {
+            // This check also covers changes since the first check.
+            if let Err(fault) = self.admit(caller, needs) {
+                return fault;
+            }
+            let other = changes.wait_for(|catalog| !Arc::ptr_eq(&catalog.users, &users));
+            match other.await.map(|catalog| catalog.users.clone()) {
+                Ok(changed) => users = changed,
+                // The node stops, and ends the waiting work itself.
+                Err(_) => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Whether the caller may perform `action` on `target`.
+    pub fn may(&self, caller: &Caller, action: Action, target: Target<'_>) -> bool {
+        !self.authorizer.is_closed() || self.authorizer.may(&self.node.catalog(), caller, action, target)
+    }
+}

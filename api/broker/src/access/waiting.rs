@@ -1,0 +1,94 @@
+//! Finds out whether a half message or a delayed message belongs to a topic.
+//!
+//! A permission is for a topic, but the state machine knows a waiting message by its number alone. The topic in a transaction id or
+//! a recall handle is only a claim: anyone can write one. So the message is looked up in the topic before the command is sent.
+
+use machine::catalog::Topic;
+use machine::features::FeatureLevel;
+use machine::limits::TIMERS_LISTED_MAX;
+use machine::names::RaftGroupId;
+use machine::query::{By, TimersWanted};
+use machine::request::{RequestError, Timer, Transaction};
+use raft::limits::FIND_MESSAGES_MAX;
+use raft::node::{FoundMessage, MessageQuery, Node};
+use tokio::time::Instant;
+
+use crate::message::id::index_hash;
+
+/// The result of a search for a message in a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InTopic {
+    /// The message itself. It still waits, or has entered its queue.
+    Message,
+    /// Only other messages with its message id, or the search was not complete.
+    Unclear,
+    /// No message with its message id.
+    Nothing,
+}
+
+/// Looks for the half message of a transaction.
+///
+/// # Errors
+/// If a broker group of the topic has no leader until the deadline.
+pub async fn half_message(
+    node: &Node,
+    topic: &Topic,
+    transaction: &Transaction,
+    message_id: &str,
+    deadline: Instant,
+) -> Result<InTopic, RequestError> {
+    find(node, topic, (transaction.group, transaction.number), (message_id, transaction.id), deadline).await
+}
+
+/// Whether a topic has a delayed message.
+///
+/// # Errors
+/// If a broker group has no leader until the deadline.
+pub async fn has_timer(
+    node: &Node,
+    topic: &Topic,
+    timer: &Timer,
+    message_id: &str,
+    deadline: Instant,
+) -> Result<bool, RequestError> {
+    let found = find(node, topic, (timer.group, timer.number), (message_id, timer.id), deadline).await?;
+    if found != InTopic::Unclear {
+        return Ok(found == InTopic::Message);
+    }
+    // Producers of RocketMQ 4 send one message id to several queues, and a search ends at the first one.
+    let wanted = TimersWanted { topic: Some(topic.id), from_ms: timer.due_ms, max: TIMERS_LISTED_MAX };
+    let listed = node.search().timers(wanted, deadline).await?.messages;
+    Ok(listed.iter().any(|it| (it.timer.group, it.timer.number) == (timer.group, timer.number)))
+}
+
+async fn find(
+    node: &Node,
+    topic: &Topic,
+    (group, number): (RaftGroupId, u64),
+    (message_id, dedup): (&str, u128),
+    deadline: Instant,
+) -> Result<InTopic, RequestError> {
+    let search = |from_replica| {
+        let hash = index_hash(message_id, FeatureLevel::FIRST);
+        // Every message that has waited is in the index.
+        let by = By::Id { id: message_id.to_owned(), dedup, hash, born_ms: None };
+        let query =
+            MessageQuery { topic: topic.clone(), by, after: None, limit: FIND_MESSAGES_MAX, from_replica };
+        node.search().messages(query, deadline)
+    };
+    // The number of a waiting message is the first position of its record.
+    let is_it = |found: &FoundMessage| {
+        let own = if found.place.wait.is_some() { found.place.number } else { found.place.position.0 };
+        (found.group, own) == (group, number)
+    };
+    // A message never changes its topic. So this node's replica can confirm it, without a quorum.
+    if search(true).await.is_ok_and(|page| page.messages.iter().any(is_it)) {
+        return Ok(InTopic::Message);
+    }
+    let page = search(false).await?;
+    Ok(match page.messages.as_slice() {
+        [] if !page.cut => InTopic::Nothing,
+        found if found.iter().any(is_it) => InTopic::Message,
+        _ => InTopic::Unclear,
+    })
+}

@@ -1,0 +1,272 @@
+//! Checks a message against the limits and against its topic's type.
+
+use std::time::Duration;
+
+use machine::catalog::TopicType;
+use raft::clock;
+use store::record::MessageRecord;
+
+use crate::Fault;
+use crate::check::reserved;
+use crate::limits::{
+    LITE_TOPIC_BYTES_MAX, MESSAGE_GROUP_BYTES_END, MESSAGE_ID_BYTES_MAX, ORPHAN_RECOVERY_MAX,
+    PROPERTIES_BYTES_MAX, PROPERTIES_MAX,
+};
+use crate::message::new::NewMessage;
+use crate::meters::counts::MessageKind;
+
+/// The configurable limits.
+#[derive(Clone, Copy, Debug)]
+pub struct MessageLimits {
+    /// Longest body, in bytes.
+    pub body_bytes: usize,
+    /// Longest delay of a message.
+    pub max_delay: Duration,
+    /// Whether a body can be empty: in a compacted topic such a message deletes its key.
+    pub empty_body: bool,
+}
+
+/// Checks a message and returns its kind.
+///
+/// # Errors
+/// The first limit that the message exceeds.
+pub fn message(message: &NewMessage, limits: MessageLimits) -> Result<MessageKind, Fault> {
+    let record = &message.record;
+    body(record.body.len(), limits)?;
+    message_id(&record.message_id)?;
+    tag(record)?;
+    keys(record)?;
+    properties(record)?;
+    message_group(record)?;
+    times(message, limits.max_delay)?;
+    kind(record)
+}
+
+fn body(bytes: usize, limits: MessageLimits) -> Result<(), Fault> {
+    let max = limits.body_bytes;
+    match bytes {
+        0 if !limits.empty_body => Err(Fault::BodyEmpty),
+        bytes if bytes > max => Err(Fault::BodyTooLarge { bytes, max }),
+        _ => Ok(()),
+    }
+}
+
+fn message_id(id: &str) -> Result<(), Fault> {
+    if id.trim().is_empty() {
+        return Err(Fault::IllegalMessageId("the message id is blank".into()));
+    }
+    if id.len() > MESSAGE_ID_BYTES_MAX {
+        let length = id.len();
+        return Err(Fault::IllegalMessageId(format!(
+            "the message id has {length} bytes; at most {MESSAGE_ID_BYTES_MAX} are allowed"
+        )));
+    }
+    Ok(())
+}
+
+fn tag(record: &MessageRecord) -> Result<(), Fault> {
+    let Some(tag) = &record.tag else { return Ok(()) };
+    if tag.trim().is_empty() {
+        return Err(Fault::IllegalTag("the tag is blank".into()));
+    }
+    if tag.contains('|') {
+        return Err(Fault::IllegalTag("the tag contains '|', which separates tags in a filter".into()));
+    }
+    if has_control(tag) {
+        return Err(Fault::IllegalTag("the tag contains a control character".into()));
+    }
+    Ok(())
+}
+
+fn keys(record: &MessageRecord) -> Result<(), Fault> {
+    for key in &record.keys {
+        if key.trim().is_empty() {
+            return Err(Fault::IllegalKey("a message key is blank".into()));
+        }
+        if has_control(key) {
+            return Err(Fault::IllegalKey("a message key contains a control character".into()));
+        }
+    }
+    Ok(())
+}
+
+fn properties(record: &MessageRecord) -> Result<(), Fault> {
+    let count = record.properties.len();
+    if count > PROPERTIES_MAX {
+        return Err(Fault::PropertiesTooLarge(format!(
+            "the message has {count} user properties; at most {PROPERTIES_MAX} are allowed"
+        )));
+    }
+    let mut bytes = record.tag.as_ref().map_or(0, String::len);
+    bytes += record.keys.iter().map(String::len).sum::<usize>();
+    for (key, value) in &record.properties {
+        if key.trim().is_empty() {
+            return Err(Fault::IllegalProperty("a user property has a blank name".into()));
+        }
+        if reserved::is_property_name(key) {
+            return Err(Fault::IllegalProperty(format!("the property name {key} is reserved")));
+        }
+        if has_control(key) || has_control(value) {
+            return Err(Fault::IllegalProperty("a user property contains a control character".into()));
+        }
+        bytes += key.len() + value.len();
+    }
+    if bytes > PROPERTIES_BYTES_MAX {
+        return Err(Fault::PropertiesTooLarge(format!(
+            "user properties, tag and keys have {bytes} bytes; at most {PROPERTIES_BYTES_MAX} are allowed"
+        )));
+    }
+    Ok(())
+}
+
+fn message_group(record: &MessageRecord) -> Result<(), Fault> {
+    let Some(group) = &record.message_group else { return Ok(()) };
+    let illegal = |why: String| Err(Fault::IllegalMessageGroup(why));
+    if group.trim().is_empty() {
+        return illegal("the message group is blank".into());
+    }
+    if group.len() >= MESSAGE_GROUP_BYTES_END {
+        let length = group.len();
+        return illegal(format!(
+            "the message group has {length} bytes; it must have fewer than {MESSAGE_GROUP_BYTES_END}"
+        ));
+    }
+    if has_control(group) {
+        return illegal("the message group contains a control character".into());
+    }
+    Ok(())
+}
+
+fn times(message: &NewMessage, max_delay: Duration) -> Result<(), Fault> {
+    if let Some(due_ms) = message.record.due_ms {
+        let ahead_ms = due_ms.saturating_sub(clock::now_ms());
+        if Duration::from_millis(ahead_ms) > max_delay {
+            let (hours, most) = (ahead_ms / 3_600_000, max_delay.as_secs() / 3_600);
+            return Err(Fault::IllegalDeliveryTime(format!(
+                "the delivery time is {hours} hours ahead; at most {most} are allowed"
+            )));
+        }
+    }
+    if message.check_after.is_some_and(|after| after > ORPHAN_RECOVERY_MAX) {
+        return Err(Fault::BadRequest(format!(
+            "the recovery time of an orphaned transaction must be between 0 and {} s",
+            ORPHAN_RECOVERY_MAX.as_secs()
+        )));
+    }
+    Ok(())
+}
+
+fn kind(record: &MessageRecord) -> Result<MessageKind, Fault> {
+    let delayed = record.due_ms.is_some();
+    let ordered = record.message_group.is_some();
+    let conflict = |why: &str| Err(Fault::TypeConflict(why.into()));
+    if let Some(lite) = &record.lite_topic {
+        lite_topic(lite)?;
+    }
+    if record.priority.is_some() && (delayed || ordered || record.lite_topic.is_some()) {
+        return conflict("a priority cannot be used with a message group, delivery time or lite topic");
+    }
+    let transaction = record.half;
+    if delayed && ordered {
+        return conflict("a delivery time cannot be used with a message group: it would break the order");
+    }
+    if transaction && delayed {
+        return conflict("a message of a transaction cannot have a delivery time");
+    }
+    if record.lite_topic.is_some() && (delayed || ordered || transaction) {
+        return conflict("a lite topic cannot be used with a message group, delivery time or transaction");
+    }
+    Ok(MessageKind::of(record))
+}
+
+/// Reads a priority that a protocol has as a signed number.
+///
+/// # Errors
+/// [`Fault::BadRequest`] for a negative one.
+pub fn priority(priority: Option<i32>) -> Result<Option<u32>, Fault> {
+    let negative = |priority| Fault::BadRequest(format!("the priority {priority} is negative"));
+    priority.map(|priority| u32::try_from(priority).map_err(|_| negative(priority))).transpose()
+}
+
+/// Whether a lite topic may have this name.
+///
+/// # Errors
+/// [`Fault::IllegalLiteTopic`] with the reason.
+pub fn lite_topic(name: &str) -> Result<(), Fault> {
+    let letters = name.chars().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-'));
+    if name.is_empty() || name.len() > LITE_TOPIC_BYTES_MAX || !letters {
+        return Err(Fault::IllegalLiteTopic(format!(
+            "a lite topic's name has 1 to {LITE_TOPIC_BYTES_MAX} letters, digits, '_' or '-'"
+        )));
+    }
+    Ok(())
+}
+
+/// Whether a topic accepts messages of this type.
+///
+/// # Errors
+/// [`Fault::TypeConflict`] with the reason.
+pub fn fits(kind: MessageKind, topic: TopicType, topic_name: &str) -> Result<(), Fault> {
+    if takes(topic, kind) {
+        return Ok(());
+    }
+    let (is, wants) = (kind.name().to_uppercase(), format!("{topic:?}").to_uppercase());
+    Err(Fault::TypeConflict(format!("topic {topic_name} accepts {wants} messages; this one is {is}")))
+}
+
+/// The type of the topic that a message creates: the default if it accepts the message, else the message's own type.
+pub fn topic_type(kind: MessageKind, default: TopicType) -> TopicType {
+    if takes(default, kind) {
+        return default;
+    }
+    match kind {
+        MessageKind::Fifo => TopicType::Fifo,
+        MessageKind::Delay => TopicType::Delay,
+        MessageKind::Transaction => TopicType::Transaction,
+        MessageKind::Priority => TopicType::Priority,
+        MessageKind::Lite => TopicType::Lite,
+        MessageKind::Normal => TopicType::Normal,
+    }
+}
+
+fn takes(topic: TopicType, kind: MessageKind) -> bool {
+    match topic {
+        TopicType::Normal => kind == MessageKind::Normal,
+        TopicType::Fifo => kind == MessageKind::Fifo,
+        TopicType::Delay => kind == MessageKind::Delay,
+        TopicType::Transaction => kind == MessageKind::Transaction,
+        TopicType::Priority => kind == MessageKind::Priority,
+        TopicType::Lite => kind == MessageKind::Lite,
+        TopicType::Mixed => matches!(
+            kind,
+            MessageKind::Normal | MessageKind::Fifo | MessageKind::Delay | MessageKind::Transaction
+        ),
+    }
+}
+
+fn has_control(text: &str) -> bool {
+    text.chars().any(char::is_control)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_message_decides_the_type_where_the_default_does_not_take_it() {
+        assert_eq!(topic_type(MessageKind::Fifo, TopicType::Mixed), TopicType::Mixed);
+        assert_eq!(topic_type(MessageKind::Priority, TopicType::Mixed), TopicType::Priority);
+        assert_eq!(topic_type(MessageKind::Lite, TopicType::Mixed), TopicType::Lite);
+        assert_eq!(topic_type(MessageKind::Delay, TopicType::Normal), TopicType::Delay);
+    }
+
+    #[test]
+    fn a_topic_takes_only_its_type_unless_it_is_mixed() {
+        assert_eq!(fits(MessageKind::Fifo, TopicType::Fifo, "t"), Ok(()));
+        assert_eq!(fits(MessageKind::Fifo, TopicType::Mixed, "t"), Ok(()));
+        let refused = fits(MessageKind::Normal, TopicType::Fifo, "orders").unwrap_err();
+        assert_eq!(refused.to_string(), "topic orders accepts FIFO messages; this one is NORMAL");
+        assert_eq!(refused.code().0, 40014);
+        assert!(fits(MessageKind::Priority, TopicType::Mixed, "t").is_err());
+    }
+}

@@ -1,0 +1,425 @@
+//! Limits the resources that callers use on a node (rule R9), in total and for each address.
+//!
+//! Everything that a caller can make this node store is counted here, and has a limit. One address may use only a share of each
+//! limit, so that it leaves room for others. IPv6 addresses count by their /64 network: its owner has all addresses in it.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use machine::request::RequestError;
+use wire::edge_limits::EdgeLimits;
+
+use super::Peer;
+use super::bucket::Bucket;
+use crate::Fault;
+use crate::limits::RECORD_BYTES_MAX;
+
+/// A limited resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LimitedResource {
+    /// Connections.
+    Connections,
+    /// Requests in flight, including streams and long polls.
+    Requests,
+    /// Bytes of requests that are not completely read.
+    RequestBytes,
+    /// Receives and pulls in flight.
+    LongPolls,
+    /// Bytes of message bodies in sends without a response.
+    SendBytes,
+    /// Bytes of received messages that the client has not read yet.
+    AnswerBytes,
+    /// Topics and consumer groups that their first use is creating.
+    Creates,
+}
+
+/// All resources, in the order of their numbers.
+pub const LIMITED_RESOURCES: [LimitedResource; 7] = [
+    LimitedResource::Connections,
+    LimitedResource::Requests,
+    LimitedResource::RequestBytes,
+    LimitedResource::LongPolls,
+    LimitedResource::SendBytes,
+    LimitedResource::AnswerBytes,
+    LimitedResource::Creates,
+];
+
+impl LimitedResource {
+    /// The name in metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            LimitedResource::Connections => "connections",
+            LimitedResource::Requests => "requests",
+            LimitedResource::RequestBytes => "request_bytes",
+            LimitedResource::LongPolls => "long_polls",
+            LimitedResource::SendBytes => "send_bytes",
+            LimitedResource::AnswerBytes => "answer_bytes",
+            LimitedResource::Creates => "creates",
+        }
+    }
+
+    /// The name in error texts, after "too many".
+    pub fn sentence(self) -> &'static str {
+        match self {
+            LimitedResource::Connections => "connections to this node",
+            LimitedResource::Requests => "requests on this node",
+            LimitedResource::RequestBytes => "bytes of requests on this node",
+            LimitedResource::LongPolls => "long polls on this node",
+            LimitedResource::SendBytes => "bytes of sends on this node",
+            LimitedResource::AnswerBytes => "bytes of received messages that clients have not read yet",
+            LimitedResource::Creates => "topics and consumer groups being created",
+        }
+    }
+}
+
+type Counts = [AtomicUsize; LIMITED_RESOURCES.len()];
+
+/// The resources of one address. All its connections share this value.
+#[derive(Debug, Default)]
+pub struct AddressUsage {
+    counts: Counts,
+    log_lines: Mutex<Bucket>,
+    suppressed: AtomicU64,
+    misbehaviour: Mutex<Misbehaviour>,
+}
+
+/// The connections of an address that this node closed for their behaviour, and the end of its blocked time.
+#[derive(Debug, Default)]
+struct Misbehaviour {
+    allowed: Bucket,
+    blocked_until: Option<Instant>,
+}
+
+impl AddressUsage {
+    /// Records that this node closed a connection for its behaviour. An address that repeats this is blocked for a while:
+    /// opening connections costs it nothing, but costs the node work until it closes them.
+    pub fn misbehaved(&self) {
+        let mut misbehaviour = self.misbehaviour.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        if !misbehaviour.allowed.take_at(now, DISCONNECT_TOKENS, DISCONNECTS_BURST * DISCONNECT_TOKENS, 1) {
+            misbehaviour.blocked_until = Some(now + BLOCKED_FOR);
+        }
+    }
+
+    /// Whether the address is blocked now.
+    fn is_blocked(&self) -> bool {
+        let misbehaviour = self.misbehaviour.lock().unwrap_or_else(PoisonError::into_inner);
+        misbehaviour.blocked_until.is_some_and(|until| Instant::now() < until)
+    }
+
+    /// Whether the log may have another line about this address. `Some` has the number of suppressed lines since the last one.
+    /// This keeps an address with many refusals from filling the disk.
+    pub fn may_log(&self) -> Option<u64> {
+        let mut log_lines = self.log_lines.lock().unwrap_or_else(PoisonError::into_inner);
+        match log_lines.take(1, LOG_LINES_BURST, LOG_LINES_PER_SECOND) {
+            true => Some(self.suppressed.swap(0, Ordering::Relaxed)),
+            false => {
+                self.suppressed.fetch_add(1, Ordering::Relaxed);
+                None
+            }
+        }
+    }
+}
+
+/// Such connections that an address may have at once; then one every ten seconds.
+const DISCONNECTS_BURST: u32 = 8;
+const DISCONNECT_TOKENS: u32 = 10;
+/// Time for which an address beyond that is blocked.
+const BLOCKED_FOR: Duration = Duration::from_secs(10);
+
+/// Log lines about one address: a burst, and then a rate.
+const LOG_LINES_BURST: u32 = 10;
+const LOG_LINES_PER_SECOND: u32 = 1;
+
+/// The resources of all callers.
+#[derive(Debug)]
+pub struct ResourceUsage {
+    total: Counts,
+    refused: [AtomicU64; LIMITED_RESOURCES.len()],
+    bounds: [usize; LIMITED_RESOURCES.len()],
+    share_percent: usize,
+    // Addresses that use nothing stay for a while: their record must outlive their last connection.
+    holders: Mutex<HashMap<IpAddr, Arc<AddressUsage>>>,
+}
+
+/// A used amount of a resource. It is released when this is dropped.
+#[derive(Debug)]
+pub struct Reservation {
+    usage: Arc<ResourceUsage>,
+    holder: Arc<AddressUsage>,
+    what: LimitedResource,
+    amount: usize,
+}
+
+impl ResourceUsage {
+    /// Creates the counters; nothing is in use.
+    pub fn new(limits: &EdgeLimits) -> Arc<ResourceUsage> {
+        let bounds = LIMITED_RESOURCES.map(|what| match what {
+            LimitedResource::Connections => limits.connections,
+            LimitedResource::Requests => limits.requests,
+            LimitedResource::RequestBytes => limits.request_bytes,
+            LimitedResource::LongPolls => limits.long_polls,
+            LimitedResource::SendBytes => limits.send_bytes,
+            LimitedResource::AnswerBytes => limits.answer_bytes,
+            LimitedResource::Creates => limits.creates,
+        });
+        let share_percent = usize::from(limits.address_share_percent);
+        let (total, refused, holders) = Default::default();
+        Arc::new(ResourceUsage { total, refused, bounds, share_percent, holders })
+    }
+
+    /// The usage of an address.
+    pub fn holder(&self, address: IpAddr) -> Arc<AddressUsage> {
+        let mut holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner);
+        if holders.len() > 2 * self.bounds[LimitedResource::Connections as usize] {
+            holders.retain(|_, holder| Arc::strong_count(holder) > 1 || holder.is_blocked());
+        }
+        holders.entry(counted_as(address)).or_default().clone()
+    }
+
+    /// Reserves an amount for this address. `None`, and a counted refusal, if its share or the total limit is reached.
+    pub fn take(
+        self: &Arc<Self>,
+        holder: &Arc<AddressUsage>,
+        what: LimitedResource,
+        amount: usize,
+    ) -> Option<Reservation> {
+        let mut taken = Reservation { usage: self.clone(), holder: holder.clone(), what, amount: 0 };
+        taken.grow(amount).then_some(taken)
+    }
+
+    /// Reserves an amount for a caller, until the returned value is dropped.
+    ///
+    /// # Errors
+    /// [`RequestError::Overloaded`] when the share of the caller's address or the total limit is reached.
+    pub fn reserve(
+        self: &Arc<Self>,
+        peer: Option<&Peer>,
+        what: LimitedResource,
+        amount: usize,
+    ) -> Result<Reservation, Fault> {
+        let taken = self.take(&self.holder_of(peer), what, amount);
+        taken.ok_or_else(|| RequestError::Overloaded { what: what.sentence() }.into())
+    }
+
+    /// The number of messages that a caller may request now: as many of the largest size as fit into its remaining limit for
+    /// unread bytes, and at least one.
+    ///
+    /// # Errors
+    /// [`RequestError::Overloaded`] when the limit is reached.
+    pub fn messages_unread(&self, peer: Option<&Peer>) -> Result<i32, Fault> {
+        match self.room(&self.holder_of(peer), LimitedResource::AnswerBytes) {
+            0 => Err(RequestError::Overloaded { what: LimitedResource::AnswerBytes.sentence() }.into()),
+            room => Ok(i32::try_from(room / RECORD_BYTES_MAX).unwrap_or(i32::MAX).max(1)),
+        }
+    }
+
+    /// The usage of a caller's address.
+    fn holder_of(&self, peer: Option<&Peer>) -> Arc<AddressUsage> {
+        match peer {
+            Some(peer) => peer.holder.clone(),
+            None => self.holder(Ipv4Addr::UNSPECIFIED.into()),
+        }
+    }
+
+    /// Reserves a connection; `None` for a blocked address.
+    pub fn take_connection(self: &Arc<Self>, holder: &Arc<AddressUsage>) -> Option<Reservation> {
+        if holder.is_blocked() {
+            self.count_refusal(LimitedResource::Connections);
+            return None;
+        }
+        self.take(holder, LimitedResource::Connections, 1)
+    }
+
+    /// As [`ResourceUsage::take`], but without a limit: for amounts that are counted before they grow.
+    pub fn keep(
+        self: &Arc<Self>,
+        holder: &Arc<AddressUsage>,
+        what: LimitedResource,
+        amount: usize,
+    ) -> Reservation {
+        self.total[what as usize].fetch_add(amount, Ordering::Relaxed);
+        holder.counts[what as usize].fetch_add(amount, Ordering::Relaxed);
+        Reservation { usage: self.clone(), holder: holder.clone(), what, amount }
+    }
+
+    /// The amount that this address may still reserve. 0 counts as a refusal.
+    pub fn room(&self, holder: &AddressUsage, what: LimitedResource) -> usize {
+        let at = what as usize;
+        let of_all = self.bounds[at].saturating_sub(self.total[at].load(Ordering::Relaxed));
+        let of_share = self.share(what).saturating_sub(holder.counts[at].load(Ordering::Relaxed));
+        let room = of_all.min(of_share);
+        if room == 0 {
+            self.count_refusal(what);
+        }
+        room
+    }
+
+    /// The amount in use by all addresses.
+    pub fn held(&self, what: LimitedResource) -> usize {
+        self.total[what as usize].load(Ordering::Relaxed)
+    }
+
+    /// Refusals since the start of the process.
+    pub fn refused(&self, what: LimitedResource) -> u64 {
+        self.refused[what as usize].load(Ordering::Relaxed)
+    }
+
+    /// The share of one address, at least 1.
+    fn share(&self, what: LimitedResource) -> usize {
+        let bound = self.bounds[what as usize];
+        (bound.saturating_mul(self.share_percent) / 100).clamp(1, bound.max(1))
+    }
+
+    fn count_refusal(&self, what: LimitedResource) {
+        self.refused[what as usize].fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Adds an amount if the sum stays within the limit.
+fn add(count: &AtomicUsize, amount: usize, bound: usize) -> bool {
+    let within = |held: usize| held.checked_add(amount).filter(|sum| *sum <= bound);
+    count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, within).is_ok()
+}
+
+impl Reservation {
+    /// Reserves more. Returns `false` and reserves nothing if a limit is reached.
+    pub fn grow(&mut self, amount: usize) -> bool {
+        let at = self.what as usize;
+        let usage = &self.usage;
+        let mine = &self.holder.counts[at];
+        if !add(mine, amount, usage.share(self.what)) {
+            usage.count_refusal(self.what);
+            return false;
+        }
+        if !add(&usage.total[at], amount, usage.bounds[at]) {
+            mine.fetch_sub(amount, Ordering::Relaxed);
+            usage.count_refusal(self.what);
+            return false;
+        }
+        self.amount += amount;
+        true
+    }
+
+    /// Releases an amount, or all if there is less.
+    pub fn shrink(&mut self, amount: usize) {
+        let (at, amount) = (self.what as usize, amount.min(self.amount));
+        if amount == 0 {
+            return;
+        }
+        self.holder.counts[at].fetch_sub(amount, Ordering::Relaxed);
+        self.usage.total[at].fetch_sub(amount, Ordering::Relaxed);
+        self.amount -= amount;
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.shrink(self.amount);
+    }
+}
+
+fn counted_as(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
+        address @ IpAddr::V4(_) => address,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn usage(connections: usize, share_percent: u8) -> Arc<ResourceUsage> {
+        let limits =
+            EdgeLimits { connections, address_share_percent: share_percent, ..EdgeLimits::default() };
+        ResourceUsage::new(&limits)
+    }
+
+    fn holder(usage: &ResourceUsage, address: &str) -> Arc<AddressUsage> {
+        usage.holder(address.parse().unwrap())
+    }
+
+    #[test]
+    fn one_address_leaves_room_for_others() {
+        let usage = usage(10, 60);
+        let (one, other) = (holder(&usage, "10.0.0.1"), holder(&usage, "10.0.0.2"));
+        let take = |holder: &Arc<AddressUsage>| usage.take(holder, LimitedResource::Connections, 1);
+        let ones: Vec<_> = std::iter::from_fn(|| take(&one)).collect();
+        assert_eq!((ones.len(), usage.refused(LimitedResource::Connections)), (6, 1));
+        let others: Vec<_> = std::iter::from_fn(|| take(&other)).collect();
+        assert_eq!((others.len(), usage.held(LimitedResource::Connections)), (4, 10));
+        drop(ones);
+        assert_eq!(usage.held(LimitedResource::Connections), 4);
+        assert!(take(&other).is_some() && take(&one).is_some());
+    }
+
+    #[test]
+    fn what_grows_is_given_back_as_a_whole() {
+        let limits = EdgeLimits { request_bytes: 100, address_share_percent: 100, ..EdgeLimits::default() };
+        let usage = ResourceUsage::new(&limits);
+        let holder = holder(&usage, "::1");
+        let mut taken = usage.take(&holder, LimitedResource::RequestBytes, 40).unwrap();
+        assert!(taken.grow(60) && !taken.grow(1));
+        assert_eq!(
+            (usage.held(LimitedResource::RequestBytes), usage.room(&holder, LimitedResource::RequestBytes)),
+            (100, 0)
+        );
+        taken.shrink(30);
+        assert_eq!(usage.room(&holder, LimitedResource::RequestBytes), 30);
+        let kept = usage.keep(&holder, LimitedResource::RequestBytes, 50);
+        assert_eq!(usage.held(LimitedResource::RequestBytes), 120, "`keep` may exceed the limit");
+        drop((taken, kept));
+        assert_eq!(
+            (usage.held(LimitedResource::RequestBytes), usage.refused(LimitedResource::RequestBytes)),
+            (0, 2)
+        );
+    }
+
+    #[test]
+    fn a_network_of_one_owner_is_one_address() {
+        let usage = usage(10, 50);
+        let same = |one, other| Arc::ptr_eq(&holder(&usage, one), &holder(&usage, other));
+        let _here = [holder(&usage, "2001:db8::1"), holder(&usage, "10.0.0.1")];
+        assert!(same("2001:db8::1", "2001:db8::ffff:1") && same("10.0.0.1", "::ffff:10.0.0.1"));
+        assert!(!same("2001:db8::1", "2001:db8:0:1::1") && !same("10.0.0.1", "10.0.0.2"));
+    }
+
+    #[test]
+    fn addresses_that_are_gone_are_forgotten() {
+        let usage = usage(10, 50);
+        for number in 0..10_000_u32 {
+            usage.holder(std::net::Ipv4Addr::from_bits(number).into());
+        }
+        assert!(usage.holders.lock().unwrap().len() < 30);
+    }
+
+    #[test]
+    fn who_is_cut_again_and_again_is_shut_out() {
+        let holder = AddressUsage::default();
+        for _ in 0..DISCONNECTS_BURST {
+            holder.misbehaved();
+        }
+        assert!(!holder.is_blocked());
+        holder.misbehaved();
+        assert!(holder.is_blocked());
+
+        let (usage, holder) = (usage(10, 100), Arc::new(holder));
+        assert!(usage.take_connection(&holder).is_none());
+        assert_eq!(
+            (usage.held(LimitedResource::Connections), usage.refused(LimitedResource::Connections)),
+            (0, 1)
+        );
+    }
+
+    #[test]
+    fn who_is_refused_on_and_on_does_not_fill_the_log() {
+        let holder = AddressUsage::default();
+        let log_lines: Vec<_> = (0..1_000).filter_map(|_| holder.may_log()).collect();
+        assert_eq!(log_lines.len() as u32, LOG_LINES_BURST);
+        assert_eq!(holder.suppressed.load(Ordering::Relaxed), 1_000 - u64::from(LOG_LINES_BURST));
+    }
+}

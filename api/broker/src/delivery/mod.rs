@@ -1,0 +1,9 @@
+//! Delivers messages to consumers: filters, long polls, receives from several broker groups, and messages that do not arrive.
+
+pub mod commits;
+pub(crate) mod dead_letter_origin;
+pub mod filter;
+pub(crate) mod groups;
+pub mod long_poll;
+pub mod readers;
+pub(crate) mod undelivered;

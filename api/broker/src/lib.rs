@@ -1,0 +1,34 @@
+//! The broker behind every protocol: what a client may do, and what happens then.
+//!
+//! A protocol reads a request into a [`Caller`], asks the [`Broker`] for a permit, calls one of its [`operations`], and encodes
+//! the result. Permissions, pauses, limits, quotas, counts and traces are all here, so they are the same for every protocol.
+//! This crate knows no protocol's types, and sees the cluster as a [`raft::node::Node`].
+
+pub mod access;
+pub mod caller;
+pub mod check;
+pub mod connections;
+mod creating;
+pub mod delivery;
+mod fault;
+pub mod handles;
+pub mod limits;
+pub mod message;
+pub mod meters;
+pub mod names;
+pub mod operations;
+pub mod options;
+pub mod protocol;
+mod quota;
+pub mod redact_paths;
+pub mod remote;
+pub mod reports;
+pub mod resolve;
+pub mod session;
+mod state;
+pub mod traces;
+
+pub use caller::Caller;
+pub use fault::Fault;
+pub use options::{EdgeOptions, TlsOptions};
+pub use state::Broker;

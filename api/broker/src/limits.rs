@@ -1,0 +1,160 @@
+//! Limits of the broker (rule R9), and limits that the public protocol promises.
+
+use std::time::Duration;
+
+use wire::limits::{BODY_BYTES_MAX, INBOUND_MESSAGE_BYTES_MAX};
+
+// Gateways.
+
+/// A gateway that asks for no report within this time is gone.
+pub const GATEWAY_SILENCE_MAX: Duration = Duration::from_secs(20);
+/// Minimum time between two reports on one connection of a gateway.
+pub const GATEWAY_REPORT_PAUSE: Duration = Duration::from_millis(20);
+
+// Clients.
+
+/// Maximum client sessions of this node.
+pub const SESSIONS_MAX: usize = 100_000;
+/// A client that is silent for this time is removed.
+pub const SESSION_EXPIRY: Duration = Duration::from_secs(120);
+/// The same for a client whose last telemetry stream is closed. Heartbeats come every 10 s; the Rust client's every 30 s.
+pub const SESSION_LOST_EXPIRY: Duration = Duration::from_secs(35);
+/// Interval between removals of silent clients.
+pub const SESSION_SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// Time for a client to answer a command.
+pub const CLIENT_ANSWER_WAIT: Duration = Duration::from_secs(5);
+/// Time for another node to answer with its clients.
+pub const EDGE_ANSWER_WAIT: Duration = Duration::from_secs(2);
+/// Commands to clients that wait for a response.
+pub const PENDING_COMMANDS_MAX: usize = 1_000;
+/// Quotas that one node tracks.
+pub const QUOTA_BUCKETS_MAX: usize = 100_000;
+
+// Receives.
+
+/// Messages of one receive.
+pub const RECEIVE_BATCH_MAX: i32 = 32;
+/// Lease of a message that the server renews for its consumer.
+pub const AUTO_RENEW_LEASE: Duration = Duration::from_secs(60);
+/// Shortest lease that a receive may ask for.
+pub const INVISIBLE_MIN: Duration = Duration::from_secs(10);
+/// Longest lease.
+pub const INVISIBLE_MAX: Duration = Duration::from_secs(12 * 3600);
+/// Time to lease messages and respond after a receive's wait has ended.
+pub const RECEIVE_GRACE: Duration = Duration::from_secs(3);
+/// Time limit for one broker group's response while other groups may have messages of the topic.
+pub const GROUP_TRY_TIMEOUT: Duration = Duration::from_millis(500);
+/// The same for a group that may have leased messages. They go to the client only if the group responds.
+pub const GROUP_DOUBT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pairs of a consumer group and a topic whose readers a node remembers. With more pairs it cannot tell who reads.
+pub const READERS_MAX: usize = 1 << 16;
+/// How long a node remembers a reader after its last receive.
+pub const READERS_KEPT: Duration = Duration::from_secs(10 * 60);
+/// Interval between measurements of the lag that no scrape asks for. The growth of a lag needs them.
+pub const LAG_MEASURED_EVERY: Duration = Duration::from_secs(60);
+/// Tags in one filter.
+pub const FILTER_TAGS_MAX: usize = 256;
+/// Entries of one acknowledgement.
+pub const ACK_ENTRIES_MAX: usize = 4_096;
+/// Time limit for releasing the leases of a client that disconnects.
+pub const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Clients whose leases are released at the same time. The same number of polls may release undelivered messages.
+pub const RELEASES_MAX: usize = 1_024;
+/// Time limit for releasing the leases of undelivered messages. The log may be slow, which is why they were not delivered.
+pub const UNDELIVERED_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+
+// Offsets.
+
+/// Time for an answer about an offset. Clients ask again after 5 s.
+pub const OFFSET_WAIT: Duration = Duration::from_secs(10);
+/// Offsets that wait to be written. At this number, a commit waits until its own is written.
+pub const COMMITS_MAX: usize = 100_000;
+/// Offsets that are written at the same time, in each broker group.
+pub const COMMITS_AT_ONCE: usize = 64;
+/// An offset that comes with a pull is written after at most this time, or twice this time while a broker group has no leader.
+pub const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+/// A written offset is remembered for this time, so that a repeated commit costs nothing.
+pub const COMMIT_KEPT: Duration = Duration::from_secs(60);
+
+// Requests.
+
+/// Time limit of a request that has none. It is the clients' default.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longest time limit of a request.
+pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(30);
+/// A request is answered this long before its deadline, or a tenth of its time before if that is more. A late response is an
+/// error for the client.
+pub const DEADLINE_MARGIN_MIN: Duration = Duration::from_millis(100);
+/// Time that a request for an unknown topic or consumer group waits for the catalog: another node may have created it a moment
+/// ago.
+pub const CATALOG_CATCH_UP: Duration = Duration::from_millis(300);
+/// Searches for messages that run at the same time on one node. Others wait.
+pub const SEARCHES_MAX: usize = 8;
+
+// Messages and names.
+
+/// Messages of one send.
+pub const SEND_BATCH_MAX: usize = 4_096;
+/// Largest record: a body, its properties, and the fields that the broker adds.
+pub const RECORD_BYTES_MAX: usize = BODY_BYTES_MAX + PROPERTIES_BYTES_MAX + 4_096;
+/// User properties of a message.
+pub const PROPERTIES_MAX: usize = 128;
+/// Keys and values of the user properties, the tag and the message keys, together.
+pub const PROPERTIES_BYTES_MAX: usize = 16_384;
+/// Indexed keys of a message: a search finds it by them. Further keys are only stored.
+pub const KEYS_INDEXED_MAX: usize = 64;
+/// Longest message id.
+pub const MESSAGE_ID_BYTES_MAX: usize = 255;
+/// The name of a message group is shorter than this.
+pub const MESSAGE_GROUP_BYTES_END: usize = 64;
+/// Longest topic name.
+pub const TOPIC_NAME_BYTES_MAX: usize = 127;
+/// Longest name of a retry or dead-letter topic.
+pub const SYSTEM_TOPIC_NAME_BYTES_MAX: usize = 255;
+/// Longest name of a consumer group.
+pub const GROUP_NAME_BYTES_MAX: usize = 120;
+/// Longest name of a user.
+pub const USER_NAME_BYTES_MAX: usize = 64;
+/// Longest name of a mirror.
+pub const MIRROR_NAME_BYTES_MAX: usize = 64;
+/// Queues of a topic.
+pub const QUEUES_MAX: u32 = machine::limits::QUEUES_MAX;
+/// Fewest queues that a priority topic gets by default: priorities 0 to 9, as in JMS.
+pub const PRIORITIES_MIN: u32 = 10;
+/// Longest time until the first check of an open transaction.
+pub const ORPHAN_RECOVERY_MAX: Duration = Duration::from_secs(3600);
+
+// Lite topics.
+
+/// Lite topics of one topic that one client may subscribe to, for one consumer group.
+pub const LITE_SUBSCRIPTION_QUOTA: usize = 1_000;
+/// A subscription to lite topics expires if the client does not repeat it within this time. Official clients repeat it every 30
+/// s.
+pub const LITE_SILENCE_MAX: Duration = Duration::from_secs(120);
+/// Longest name of a lite topic.
+pub const LITE_TOPIC_BYTES_MAX: usize = 64;
+
+// Metrics and traces.
+
+/// Size of the message counters: topics by message type, and pairs of a topic and a consumer group. A power of two.
+pub const MESSAGE_COUNTS: usize = 8_192;
+/// Samples of the traffic history, one for each ten seconds: an hour.
+pub const HISTORY_SAMPLES: usize = 360;
+/// Topics, and pairs of a topic and a consumer group, of one sample. All samples together have at most 5 MB.
+pub const HISTORY_ROWS_MAX: usize = 256;
+/// The history measures the lag again after this many times the duration of the last measurement: it uses at most half a percent of
+/// one core.
+pub const HISTORY_LAG_COST: u32 = 200;
+/// Ended spans that wait for the trace collector.
+pub const SPANS_QUEUED_MAX: usize = 8_192;
+/// Spans of one call to the trace collector.
+pub const SPANS_BATCH_MAX: usize = 512;
+/// Time to send the last spans to the trace collector when a node stops.
+pub const SPANS_FLUSH_WAIT: Duration = Duration::from_secs(2);
+/// Messages of one call that get a span of their own.
+pub const TRACED_MESSAGES_MAX: usize = 64;
+
+const _: () = assert!(INBOUND_MESSAGE_BYTES_MAX >= 2 * (BODY_BYTES_MAX + PROPERTIES_BYTES_MAX));
+const _: () = assert!(SESSION_LOST_EXPIRY.as_secs() < SESSION_EXPIRY.as_secs());
+// The messages of a send are forwarded in one call.
+const _: () = assert!(2 * INBOUND_MESSAGE_BYTES_MAX < raft::limits::PEER_MESSAGE_BYTES_MAX);

@@ -1,0 +1,78 @@
+//! A message as a producer of any protocol sends it.
+
+use std::time::Duration;
+
+use store::record::MessageRecord;
+use wire::properties::BROKER_PROPERTIES;
+
+/// The property of a delivered dead letter with the topic that the message was sent to.
+pub const ORIGIN_TOPIC: &str = "DLQ_ORIGIN_TOPIC";
+
+/// The one with the message id. It is the same in both topics.
+pub const ORIGIN_MESSAGE_ID: &str = "DLQ_ORIGIN_MESSAGE_ID";
+
+/// The one with the number of attempts before the message became a dead letter.
+pub const ORIGIN_ATTEMPTS: &str = "DLQ_ORIGIN_ATTEMPTS";
+
+/// A message that is not checked yet, and what its producer has chosen about it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NewMessage {
+    /// Its content. No two properties have the same name. The broker sets the topic and the store host.
+    pub record: MessageRecord,
+    /// Properties with [reserved](crate::check::reserved) names, which the protocol stores for itself and limits itself.
+    pub reserved: Vec<(String, String)>,
+    /// The time until the first check of its transaction, if it is not the default.
+    pub check_after: Option<Duration>,
+    /// Its queue, unless a message group or a key decides. Producers keep an order by choosing it.
+    pub queue: Option<u32>,
+    /// Identifies this send for deduplication, where programs send one message id several times.
+    pub send_id: Option<u128>,
+}
+
+impl From<MessageRecord> for NewMessage {
+    fn from(record: MessageRecord) -> NewMessage {
+        NewMessage { record, ..NewMessage::default() }
+    }
+}
+
+impl NewMessage {
+    /// Removes an empty tag, key or message group: Go and Rust clients send them for none. Also removes properties that the
+    /// broker adds to a delivered message, so that a received message can be sent again.
+    pub(crate) fn tidy(&mut self) {
+        let (record, origin) = (&mut self.record, [ORIGIN_TOPIC, ORIGIN_MESSAGE_ID, ORIGIN_ATTEMPTS]);
+        record.properties.retain(|(name, _)| !origin.iter().chain(&BROKER_PROPERTIES).any(|it| it == name));
+        record.tag.take_if(|tag| tag.is_empty());
+        record.message_group.take_if(|group| group.is_empty());
+        record.keys.retain(|key| !key.is_empty());
+    }
+
+    /// The record that a node stores for it.
+    pub fn into_record(self, topic: &str, store_host: &str) -> MessageRecord {
+        let mut record = self.record;
+        record.properties.extend(self.reserved);
+        record.properties.sort_unstable();
+        MessageRecord { topic: topic.to_owned(), store_host: store_host.to_owned(), ..record }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_received_message_can_be_sent_again() {
+        let names =
+            ["DLQ_ORIGIN_TOPIC", "DLQ_ORIGIN_MESSAGE_ID", "__SHARDINGKEY", "__transactionId__", "mine"];
+        let mut message = NewMessage::from(MessageRecord {
+            properties: names.map(|name| (name.to_owned(), "x".to_owned())).into(),
+            tag: Some(String::new()),
+            message_group: Some(String::new()),
+            keys: vec![String::new(), "k".to_owned()],
+            ..MessageRecord::default()
+        });
+        message.tidy();
+        let record = message.record;
+        assert_eq!(record.properties, [("mine".to_owned(), "x".to_owned())]);
+        assert_eq!((record.tag, record.message_group, record.keys), (None, None, vec!["k".to_owned()]));
+    }
+}

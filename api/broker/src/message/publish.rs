@@ -1,0 +1,312 @@
+//! Converts a producer's message into a record, and picks its queue.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use machine::catalog::{Topic, TopicType};
+use machine::features::FeatureLevel;
+use machine::hash::{hash64, hash128};
+use machine::names::{QueueKey, RaftGroupId};
+use machine::request::{CompactedKey, Publish, PublishOptions};
+use machine::settings::TopicSettings;
+use raft::clock;
+use store::record::MessageRecord;
+use wire::properties::DELETE_KEY;
+
+use crate::handles::waiting::with_topic;
+use crate::limits::KEYS_INDEXED_MAX;
+use crate::message::id::{business_key, dedup_key, index_hash, tells_when_it_came};
+use crate::message::new::NewMessage;
+
+/// Means the message keys where a setting names a property.
+pub(super) const KEYS: &str = "KEYS";
+
+/// The facts of a node that go into the messages that it accepts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Accepting<'a> {
+    /// Its address for clients.
+    pub store_host: &'a str,
+    /// The time until the first transaction check, unless the message sets one.
+    pub check_after: Duration,
+    /// The feature level of its cluster.
+    pub level: FeatureLevel,
+}
+
+/// Converts a checked message for publishing to `topic`. Its queue depends on the message alone, not on which nodes live. So
+/// order survives a failover, and a repeated send reaches the broker group with the same deduplication window.
+pub fn publish(message: NewMessage, topic: &Topic, node: Accepting<'_>) -> Publish {
+    let record = &message.record;
+    // A FIFO consumer group reads a lite topic in order, as it does a message group.
+    let order = record.lite_topic.as_ref().or(record.message_group.as_ref());
+    let order_hash = order.map_or(0, |name| hash64(name.as_bytes()));
+    let tag_hash = record.tag.as_ref().map_or(0, |tag| hash64(tag.as_bytes()));
+    let identity = identity(record, topic, message.send_id);
+    let queues = topic.queues.len() as u32;
+    let key = record.keys.first().filter(|_| topic.settings.is_compacted());
+
+    let number = match (&record.lite_topic, topic.kind) {
+        // Any queue of the broker group: the lite topic has its own queue there.
+        (Some(name), _) => {
+            let group = lite_group(topic, hash64(name.as_bytes()));
+            topic.queues.iter().position(|holder| *holder == group).unwrap_or(0) as u32
+        }
+        // Each queue is a priority level. The last queue also gets all higher priorities.
+        (None, TopicType::Priority) => record.priority.unwrap_or(0).min(queues - 1),
+        (None, _) if order_hash != 0 => topic.queue_of(order_hash),
+        (None, _) => match (key, message.queue) {
+            // All messages of a key must be in one queue.
+            (Some(key), _) => topic.queue_of(hash64(key.as_bytes())),
+            // A producer may still have the route of a topic with more queues.
+            (None, Some(chosen)) if !identity.is_business_key => chosen % queues,
+            _ => (identity.place % u64::from(queues)) as u32,
+        },
+    };
+    let mut options = options(&message, node);
+    options.dedup_window_ms = identity.window_ms;
+    if record.message_group.is_some() {
+        options.generation = topic.mapping.generation;
+    }
+    options.compacted = compacted_key(record, &topic.settings);
+    if options.compacted.is_some() {
+        // They would grow for ever. The rows for compaction find the messages of a key.
+        options.key_hashes.clear();
+    }
+    Publish {
+        queue: QueueKey { topic: topic.id, number },
+        group: topic.queues[number as usize],
+        dedup: identity.dedup,
+        tag_hash,
+        order_hash,
+        options,
+        record: message.into_record(&topic.name, node.store_host).encode(),
+    }
+}
+
+/// The key of a message in a compacted topic.
+pub(super) fn compacted_key(record: &MessageRecord, settings: &TopicSettings) -> Option<CompactedKey> {
+    let key = record.keys.first().filter(|_| settings.is_compacted())?;
+    let deletes = deletes_key(&record.body, property(record, DELETE_KEY));
+    Some(CompactedKey { hash: hash128(key.as_bytes()), deletes })
+}
+
+/// The key by which a topic deduplicates a message, if the topic names a property and the message has it.
+pub(super) fn business_key_of(record: &MessageRecord, settings: &TopicSettings) -> Option<u128> {
+    let name = settings.dedup_property.as_deref()?;
+    let value = if name == KEYS { record.keys.first() } else { property(record, name) };
+    value.map(|value| business_key(name, value))
+}
+
+fn property<'r>(record: &'r MessageRecord, name: &str) -> Option<&'r String> {
+    record.properties.iter().find(|(property, _)| property == name).map(|(_, value)| value)
+}
+
+/// Whether a message of a compacted topic deletes its key. `property`: the value of [`DELETE_KEY`].
+pub fn deletes_key(body: &Bytes, property: Option<&String>) -> bool {
+    body.is_empty() || property.is_some_and(|value| value == "true")
+}
+
+/// The broker group of a lite topic. It depends on the hash of its name, not on the number of queues.
+pub fn lite_group(topic: &Topic, name_hash: u64) -> RaftGroupId {
+    let groups = topic.lite_groups();
+    groups[(name_hash % groups.len() as u64) as usize]
+}
+
+/// Identifies a message for deduplication.
+struct Identity {
+    dedup: u128,
+    /// The deduplication window; `None`: the default.
+    window_ms: Option<u64>,
+    /// Chooses the queue of a message without a message group, so that a repeated message reaches the same deduplication
+    /// window.
+    place: u64,
+    /// Whether it is the value of a property.
+    is_business_key: bool,
+}
+
+/// Uses the property that the topic's settings name, if there is one and the message has it, else `send_id`, else the message
+/// id. A half message with a `send_id` always has that one, with its topic: the end of its transaction names it.
+fn identity(record: &MessageRecord, topic: &Topic, send_id: Option<u128>) -> Identity {
+    let settings = &topic.settings;
+    let by_id = |window_ms| Identity {
+        dedup: send_id.unwrap_or_else(|| dedup_key(&record.message_id)),
+        window_ms,
+        place: hash64(record.message_id.as_bytes()),
+        is_business_key: false,
+    };
+    if let Some(send_id) = send_id.filter(|_| record.half) {
+        return Identity { dedup: with_topic(send_id, topic.id), ..by_id(None) };
+    }
+    if settings.dedup_property.is_none() {
+        return by_id(settings.dedup_window_ms);
+    }
+    match business_key_of(record, settings) {
+        Some(dedup) => {
+            let place = (dedup >> 64) as u64;
+            Identity { dedup, window_ms: settings.dedup_window_ms, place, is_business_key: true }
+        }
+        // The topic's window is meant for the property. Repeated sends are still recognized by their id, within the default
+        // window.
+        None => by_id(None),
+    }
+}
+
+/// The publish options of a message, apart from its queue.
+fn options(message: &NewMessage, node: Accepting<'_>) -> PublishOptions {
+    let record = &message.record;
+    let (half, due_ms) = (record.half, record.due_ms);
+    let check_after = message.check_after.filter(|named| !named.is_zero()).unwrap_or(node.check_after);
+
+    let keys = record.keys.iter().take(KEYS_INDEXED_MAX);
+    let mut key_hashes: Vec<u64> = keys.map(|key| hash64(key.as_bytes())).collect();
+    // A message that enters its queue at once is found by the second in its id. Messages that enter later need the index, and
+    // so do those of lite topics, which are too many to search.
+    let lite = record.lite_topic.is_some();
+    if half || lite || due_ms.is_some() || !tells_when_it_came(&record.message_id, clock::now_ms()) {
+        key_hashes.push(index_hash(&record.message_id, node.level));
+    }
+    PublishOptions {
+        dedup_window_ms: None,
+        due_ms,
+        check_after_ms: half.then_some(check_after.as_millis() as u64),
+        key_hashes,
+        lite_hash: record.lite_topic.as_ref().map(|name| hash64(name.as_bytes())),
+        generation: 0,
+        compacted: None,
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use machine::names::{RaftGroupId, TopicId};
+
+    use super::*;
+
+    pub fn topic() -> Topic {
+        Topic {
+            id: TopicId(4),
+            name: "shop%orders".into(),
+            kind: TopicType::Mixed,
+            queues: vec![RaftGroupId(1), RaftGroupId(2), RaftGroupId(1), RaftGroupId(2)],
+            created_ms: 0,
+            revision: 0,
+            settings: Default::default(),
+            spread: 0,
+            mapping: Default::default(),
+        }
+    }
+
+    pub fn sent() -> NewMessage {
+        NewMessage::from(MessageRecord {
+            properties: vec![("order".into(), "7".into())],
+            tag: Some("red".into()),
+            keys: vec!["k2".into(), "k1".into()],
+            message_id: "an id without a time".into(),
+            message_group: Some("customer-7".into()),
+            ..MessageRecord::default()
+        })
+    }
+
+    #[test]
+    fn a_message_group_keeps_its_queue_when_the_topic_is_widened() {
+        let narrow = topic();
+        let mut wide = Topic { spread: 4, ..topic() };
+        wide.queues.extend([RaftGroupId(3); 60]);
+        let (mut of_groups, mut of_others) = (Vec::new(), Vec::new());
+        for number in 0..200 {
+            let mut ordered = sent();
+            let record = &mut ordered.record;
+            record.message_group = Some(format!("customer-{number}"));
+            let place = |topic: &Topic| publish(ordered.clone(), topic, Accepting::default()).queue;
+            assert_eq!(place(&wide), place(&narrow), "customer-{number}");
+            of_groups.push(place(&wide).number);
+            let mut plain = sent();
+            let record = &mut plain.record;
+            (record.message_group, record.message_id) = (None, format!("id-{number}"));
+            of_others.push(publish(plain, &wide, Accepting::default()).queue.number);
+            let lite = machine::hash::hash64(format!("lite-{number}").as_bytes());
+            assert_eq!(lite_group(&wide, lite), lite_group(&narrow, lite), "lite-{number}");
+        }
+        assert!(of_groups.iter().all(|queue| *queue < 4));
+        assert!(of_others.iter().any(|queue| *queue >= 4), "the new queues get nothing");
+    }
+
+    #[test]
+    fn all_messages_of_a_key_are_in_one_queue_of_a_compacted_topic() {
+        let mut topic = Topic { kind: TopicType::Normal, ..topic() };
+        topic.settings.compact = Some(true);
+        let sent = |key: &str, id: &str, body: &'static [u8]| {
+            let mut message = sent();
+            let record = &mut message.record;
+            (record.keys, record.message_group) = (vec![key.into(), "other".into()], None);
+            record.message_id = id.into();
+            record.body = body.into();
+            publish(message, &topic, Accepting::default())
+        };
+        let queues: std::collections::BTreeSet<_> =
+            (0..32).map(|id| sent("eur", &id.to_string(), b"1").queue.number).collect();
+        assert_eq!(queues.into_iter().collect::<Vec<_>>(), [topic.queue_of(hash64(b"eur"))]);
+        let keys = [sent("eur", "1", b"1"), sent("eur", "2", b"")].map(|it| it.options.compacted);
+        let hash = hash128(b"eur");
+        assert_eq!(keys, [false, true].map(|deletes| Some(CompactedKey { hash, deletes })));
+        assert!(sent("eur", "no time in it", b"1").options.key_hashes.is_empty());
+    }
+
+    #[test]
+    fn the_priority_is_the_queue_and_comes_back() {
+        let topic = Topic { kind: TopicType::Priority, ..topic() };
+        for (priority, number) in [(Some(0), 0), (Some(2), 2), (Some(3), 3), (Some(u32::MAX), 3), (None, 0)] {
+            let mut message = sent();
+            let record = &mut message.record;
+            (record.priority, record.message_group) = (priority, None);
+            let published = publish(message, &topic, Accepting::default());
+            assert_eq!(published.queue.number, number, "{priority:?}");
+            let record = MessageRecord::decode(&published.record).unwrap();
+            assert_eq!(record.priority, priority);
+        }
+    }
+
+    #[test]
+    fn the_queue_follows_from_the_message_alone() {
+        let with = |group: Option<&str>, id: &str| {
+            let mut message = sent();
+            let record = &mut message.record;
+            record.message_group = group.map(str::to_owned);
+            record.message_id = id.into();
+            publish(message, &topic(), Accepting::default())
+        };
+        assert_eq!(with(Some("g"), "1").queue, with(Some("g"), "2").queue);
+        assert_eq!(with(Some("g"), "1").queue.number, (hash64(b"g") % 4) as u32);
+        assert_eq!(with(None, "1").queue, with(None, "1").queue);
+        let spread: std::collections::BTreeSet<_> =
+            (0..64).map(|id| with(None, &id.to_string()).queue.number).collect();
+        assert_eq!(spread.len(), 4);
+        let published = with(None, "1");
+        assert_eq!(published.group, topic().queues[published.queue.number as usize]);
+        assert_eq!((published.order_hash, published.tag_hash), (0, hash64(b"red")));
+    }
+
+    #[test]
+    fn a_producer_can_choose_the_queue_and_store_reserved_properties() {
+        let chosen = |message, queue| NewMessage {
+            queue: Some(queue),
+            send_id: Some(9),
+            reserved: vec![("RETRY_TOPIC".to_owned(), "orders".to_owned())],
+            ..message
+        };
+        let mut plain = sent();
+        plain.record.message_group = None;
+        let published = publish(chosen(plain.clone(), 2), &topic(), Accepting::default());
+        assert_eq!((published.queue.number, published.dedup), (2, 9));
+        let stale_route = publish(chosen(plain, 7), &topic(), Accepting::default());
+        assert_eq!(stale_route.queue.number, 3);
+        let ordered = publish(chosen(sent(), 2), &topic(), Accepting::default());
+        assert_eq!(
+            ordered.queue.number,
+            (hash64(b"customer-7") % 4) as u32,
+            "a message group has its own queue"
+        );
+
+        let record = MessageRecord::decode(&published.record).unwrap();
+        assert!(record.properties.contains(&("RETRY_TOPIC".to_owned(), "orders".to_owned())));
+    }
+}

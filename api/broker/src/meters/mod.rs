@@ -1,0 +1,5 @@
+//! Counts and rates of the messages that pass through this node.
+
+pub mod counts;
+pub mod history;
+pub mod traffic;

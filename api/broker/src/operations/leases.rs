@@ -1,0 +1,173 @@
+//! Ends or changes the lease of a message.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use machine::catalog::Catalog;
+use machine::request::Receipt;
+use machine::settings::RetryPolicy;
+use raft::spans::within;
+
+use super::{Client, Consumer};
+use crate::handles::receipt::Handle;
+use crate::limits::{ACK_ENTRIES_MAX, INVISIBLE_MAX};
+use crate::traces::calls::{self, About, Call};
+use crate::{Fault, resolve};
+
+/// A leased message, as its consumer names it.
+#[derive(Clone, Copy)]
+pub struct Leased<'a> {
+    /// The text of its [`Handle`].
+    pub handle: &'a str,
+    /// Its message id, for traces.
+    pub message_id: &'a str,
+}
+
+/// The new time of a lease.
+pub struct LeaseChange {
+    /// The lease ends after this time, from now.
+    pub duration: Duration,
+    /// Whether it lasts at least the pause that the consumer group's retry policy has for this attempt.
+    pub follows_policy: bool,
+    /// Whether the next delivery counts as the same attempt.
+    pub postpones: bool,
+}
+
+impl LeaseChange {
+    fn lease_ms(&self, retry: &RetryPolicy, attempt: u16) -> u64 {
+        (self.duration.as_millis() as u64).max(if self.follows_policy { retry.pause_ms(attempt) } else { 0 })
+    }
+}
+
+impl Consumer<'_> {
+    /// Acknowledges messages in one batch, and returns a result for each, in order.
+    ///
+    /// # Errors
+    /// If there are none, or too many.
+    pub async fn acknowledge(&self, messages: &[Leased<'_>]) -> Result<Vec<Result<(), Fault>>, Fault> {
+        let Client { broker, caller, .. } = self.client;
+        match messages.len() {
+            0 => return Err(Fault::BadRequest("the acknowledgement has no entry".into())),
+            1..=ACK_ENTRIES_MAX => {}
+            count => {
+                let why =
+                    format!("the acknowledgement has {count} entries; at most {ACK_ENTRIES_MAX} are allowed");
+                return Err(Fault::BadRequest(why));
+            }
+        }
+        let (call, catalog) = (self.trace("ack", messages), broker.node.catalog());
+        let read = self.handles(&catalog);
+        let mut valid: Vec<Receipt> = Vec::with_capacity(messages.len());
+        let mut results: Vec<_> =
+            messages.iter().map(|it| read(it.handle).map(|it| valid.push(it.receipt))).collect();
+        if let count @ 1.. = valid.len() {
+            let acknowledging =
+                pin!(async { broker.node.messages().acknowledge(valid, caller.deadline()).await });
+            let outcomes = within(call.trace_scope(), acknowledging).await;
+            assert_eq!(outcomes.len(), count, "acknowledge answers each receipt");
+            for (result, outcome) in results.iter_mut().filter(|result| result.is_ok()).zip(outcomes) {
+                *result = outcome.map_err(Fault::from);
+            }
+        }
+        call.ended(results.iter().map(|result| result.as_ref().err()));
+        Ok(results)
+    }
+
+    /// Nacks a message, or extends its lease. Returns the handle that is valid from now on.
+    ///
+    /// # Errors
+    /// If the time is too long, or the lease has ended.
+    pub async fn change_lease(&self, message: Leased<'_>, change: LeaseChange) -> Result<Handle, Fault> {
+        let (node, deadline) = (&self.client.broker.node, self.client.caller.deadline());
+        let work = async {
+            if change.duration > INVISIBLE_MAX {
+                let why =
+                    format!("the invisible duration must be between 0 and {} s", INVISIBLE_MAX.as_secs());
+                return Err(Fault::IllegalInvisibleTime(why));
+            }
+            let catalog = node.catalog();
+            let handle = self.handles(&catalog)(message.handle)?;
+            let default = RetryPolicy::default();
+            let retry = catalog.consumers.get(&*self.group).map_or(&default, |group| &group.settings.retry);
+            let lease_ms = change.lease_ms(retry, handle.attempt);
+            let receipt = match change.postpones {
+                true => node.messages().postpone(handle.receipt, lease_ms, deadline).await?,
+                false => node.messages().change_lease(handle.receipt, lease_ms, deadline).await?,
+            };
+            Ok(Handle { receipt, ..handle })
+        };
+        self.trace("change_lease", &[message]).around(work).await
+    }
+
+    /// Moves a message to its consumer group's dead letters and ends its lease, in one step.
+    ///
+    /// # Errors
+    /// If it was acknowledged or leased again, or its topic or consumer group was deleted.
+    pub async fn dead_letter(&self, message: Leased<'_>) -> Result<(), Fault> {
+        let (node, deadline) = (&self.client.broker.node, self.client.caller.deadline());
+        let work = async {
+            let group = resolve::known_consumer(node, &self.group, deadline).await?;
+            let receipt = self.handles(&node.catalog())(message.handle)?.receipt;
+            let queues = resolve::dead_letter_queues(node, &group, &[receipt.group], deadline).await?;
+            Ok(node.messages().dead_letter(receipt, queues[0], deadline).await?)
+        };
+        self.trace("dead_letter", &[message]).around(work).await
+    }
+
+    /// Starts the span of a call, as a child of the deliveries.
+    fn trace(&self, operation: &'static str, messages: &[Leased<'_>]) -> Call {
+        let (count, id) = (messages.len(), messages[0].message_id);
+        let about = About { operation, topic: &self.topic, group: Some(&self.group), count, id };
+        let brought =
+            messages.iter().filter_map(|it| Some((Handle::decode(it.handle).ok()?.trace?, it.message_id)));
+        calls::open(self.client.broker, self.client.caller, &about, brought)
+    }
+
+    /// Reads handles, and checks that they belong to the consumer group and the topic of this permit. Without access control a
+    /// request need not name these.
+    fn handles(&self, catalog: &Catalog) -> impl Fn(&str) -> Result<Handle, Fault> {
+        let is_closed = self.client.broker.access.authorizer.is_closed();
+        let group = catalog.consumers.get(&*self.group).map(|known| known.id);
+        let topic = catalog.topics.get(&*self.topic).map(|known| known.id);
+        let belongs = move |kind: &str, name: &str, is_same: Option<bool>| match is_same {
+            Some(false) => {
+                Err(Fault::InvalidReceipt(format!("the receipt handle does not belong to {kind} {name}")))
+            }
+            None if is_closed && name.is_empty() => Err(Fault::InvalidReceipt(
+                "the request must name the topic and the consumer group of the receipt handle".into(),
+            )),
+            // The permit is for the name, so the node must know it to compare it with the handle. The client retries.
+            None if is_closed => Err(Fault::TooManyRequests(format!("{name} is not known to this node yet"))),
+            Some(true) | None => Ok(()),
+        };
+        move |text| {
+            let handle = Handle::decode(text)?;
+            // The handle determines the broker group that gets the request, so it must name an existing one.
+            if !catalog.groups.is_empty() && !catalog.groups.contains(&handle.receipt.group) {
+                return Err(Fault::InvalidReceipt("the receipt handle is from another cluster".into()));
+            }
+            belongs("consumer group", &self.group, group.map(|id| id == handle.receipt.consumer))?;
+            belongs("topic", &self.topic, topic.map(|id| id == handle.receipt.queue.topic))?;
+            Ok(handle)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_that_follows_the_policy_is_slowed_down() {
+        let change = |ms, follows_policy| LeaseChange {
+            duration: Duration::from_millis(ms),
+            follows_policy,
+            postpones: false,
+        };
+        let levels = RetryPolicy::default();
+        assert_eq!([1, 3].map(|attempt| change(5, true).lease_ms(&levels, attempt)), [1_000, 10_000]);
+        assert_eq!(change(5, false).lease_ms(&levels, 3), 5);
+        assert_eq!(change(40_000, true).lease_ms(&levels, 1), 40_000);
+        assert_eq!(change(5, true).lease_ms(&RetryPolicy::Levels(vec![20]), 9), 20);
+    }
+}

@@ -1,0 +1,183 @@
+//! The offsets of queues, and those that consumer groups commit.
+
+use machine::access::Action::{Get, Subscribe};
+use machine::catalog::Topic;
+use machine::names::QueueKey;
+use machine::query::QueuePlace;
+use machine::request::QueueState;
+use tokio::time::Instant;
+
+use super::Consumer;
+use crate::access::permission;
+use crate::delivery::commits::{self, Key};
+use crate::{Broker, Caller, Fault, resolve};
+
+/// A queue whose offsets a caller may read. They come from the leader of its broker group.
+pub struct Queue<'a> {
+    broker: &'a Broker,
+    topic: Topic,
+    number: u32,
+    /// When the caller asked for it.
+    pub(super) asked: Instant,
+}
+
+/// What a request for a queue does if the topic does not exist.
+#[derive(Clone, Copy)]
+pub enum MissingTopic {
+    /// It creates the topic, if a first message could.
+    Create,
+    /// It fails.
+    Refuse,
+}
+
+/// The progress of a consumer group in a queue.
+pub struct Progress {
+    /// The queue, and the cursor in it.
+    pub place: QueuePlace,
+    /// Whether a cursor may have been lost with a broker group that was given up.
+    pub was_lost: bool,
+    /// Why the consumer group was not found.
+    pub no_group: Option<Fault>,
+}
+
+impl Broker {
+    /// The permit to read the offsets of a queue.
+    ///
+    /// # Errors
+    /// If the caller may not, or there is no such queue.
+    pub async fn queue(
+        &self,
+        caller: &Caller,
+        topic: &str,
+        number: i64,
+        missing: MissingTopic,
+    ) -> Result<Queue<'_>, Fault> {
+        self.access.admit(caller, &[permission::topic(topic, &[Subscribe, Get])])?;
+        Queue::find(self, caller, topic, number, missing).await
+    }
+}
+
+impl<'a> Queue<'a> {
+    async fn find(
+        broker: &'a Broker,
+        caller: &Caller,
+        name: &str,
+        queue: i64,
+        missing: MissingTopic,
+    ) -> Result<Queue<'a>, Fault> {
+        let asked = Instant::now();
+        let topic = match missing {
+            MissingTopic::Create => resolve::topic(broker, caller, name, caller.deadline()).await?,
+            MissingTopic::Refuse => resolve::known_topic(&broker.node, name, caller.deadline()).await?,
+        };
+        let last = topic.queues.len() as i64 - 1;
+        match (0..=last).contains(&queue) {
+            true => Ok(Queue { broker, topic, number: queue as u32, asked }),
+            false => {
+                Err(Fault::IllegalQueue(format!("topic {name} has the queues 0 to {last}, not {queue}")))
+            }
+        }
+    }
+
+    /// Its topic.
+    pub fn topic(&self) -> &Topic {
+        &self.topic
+    }
+
+    /// The id of its topic, and its number.
+    pub fn key(&self) -> QueueKey {
+        QueueKey { topic: self.topic.id, number: self.number }
+    }
+
+    /// Its first offset and its end.
+    pub async fn bounds(&self, deadline: Instant) -> Result<QueueState, Fault> {
+        Ok(self.broker.node.offsets().cursor(&self.topic, self.number, None, deadline).await?.state)
+    }
+
+    /// The first offset whose message was stored at this time or later.
+    pub async fn offset_at(&self, time_ms: u64, deadline: Instant) -> Result<u64, Fault> {
+        Ok(self.broker.node.offsets().offset_at(&self.topic, self.number, time_ms, deadline).await?)
+    }
+}
+
+impl<'a> Consumer<'a> {
+    /// As [`Broker::queue`], for the topic of this permit.
+    pub async fn queue(&self, number: i64, missing: MissingTopic) -> Result<Queue<'a>, Fault> {
+        Queue::find(self.client.broker, self.client.caller, &self.topic, number, missing).await
+    }
+
+    /// The progress of the consumer group, as far as it is written. A client may ask before its consumer group exists.
+    pub async fn progress(&self, queue: &Queue<'_>, deadline: Instant) -> Result<Progress, Fault> {
+        let (node, topic) = (&self.client.broker.node, self.topic_of(queue));
+        let group = resolve::known_consumer(node, &self.group, deadline).await;
+        let was_lost = group.as_ref().is_ok_and(|it| node.catalog().has_lost_cursor(it, topic, queue.number));
+        let place =
+            node.offsets().cursor(topic, queue.number, group.as_ref().ok().map(|it| it.id), deadline).await?;
+        Ok(Progress { place, was_lost, no_group: group.err() })
+    }
+
+    /// Moves the consumer group's cursor, and cancels its leases in the queue.
+    ///
+    /// # Errors
+    /// If the queue or the consumer group does not exist, or the broker group had no leader until the deadline.
+    pub async fn commit(&self, queue: u32, offset: u64, deadline: Instant) -> Result<(), Fault> {
+        let (broker, key) = (self.client.broker, self.key(queue));
+        // Another node may have created them. Then this one knows them in a moment.
+        resolve::known_topic(&broker.node, &self.topic, deadline).await?;
+        resolve::known_consumer(&broker.node, &self.group, deadline).await?;
+        commits::write(broker, &key, offset, deadline).await?;
+        broker.commits.written(&key, offset);
+        Ok(())
+    }
+
+    /// Notes a commit that is written in the background: see [`commits`]. Returns false if too many wait.
+    pub fn commit_later(&self, queue: u32, offset: u64, at_once: bool) -> bool {
+        self.client.broker.commits.note(self.key(queue), offset, at_once)
+    }
+
+    /// The offset of [`Consumer::commit_later`], if it is not written yet.
+    pub fn waiting_commit(&self, queue: u32) -> Option<u64> {
+        self.client.broker.commits.waiting(&self.key(queue))
+    }
+
+    fn key(&self, queue: u32) -> Key {
+        (self.group.to_string(), self.topic.to_string(), queue)
+    }
+
+    pub(super) fn topic_of<'q>(&self, queue: &'q Queue<'_>) -> &'q Topic {
+        assert_eq!(queue.topic.name, self.topic, "the permit is for another topic");
+        &queue.topic
+    }
+}
+
+/// Reads an offset of the protocol.
+///
+/// # Errors
+/// [`Fault::IllegalOffset`] for a negative one.
+pub fn asked_offset(offset: i64) -> Result<u64, Fault> {
+    u64::try_from(offset)
+        .map_err(|_| Fault::IllegalOffset(format!("the offset {offset} is negative; the first one is 0")))
+}
+
+/// Refuses an offset beyond the end of the queue.
+///
+/// # Errors
+/// [`Fault::IllegalOffset`].
+pub fn within(offset: u64, number: u32, end: u64) -> Result<(), Fault> {
+    match offset <= end {
+        true => Ok(()),
+        false => Err(Fault::IllegalOffset(format!(
+            "the offset {offset} is beyond the end of queue {number}: its next message gets offset {end}"
+        ))),
+    }
+}
+
+/// An offset for the protocol.
+pub fn wire_offset(offset: u64) -> i64 {
+    i64::try_from(offset).unwrap_or(i64::MAX)
+}
+
+/// The committed offset of a consumer group in a queue: it continues here.
+pub fn committed(state: &QueueState) -> u64 {
+    state.settled.max(state.first)
+}

@@ -1,0 +1,394 @@
+//! Leases messages, after a wait if there are none.
+
+use std::cmp::Reverse;
+use std::pin::pin;
+use std::time::Duration;
+
+use machine::catalog::{ConsumerGroup, Topic, TopicType};
+use machine::hash::hash64;
+use machine::request::{Delivered, Receive, RequestError, TopicRules};
+use store::record::MessageRecord;
+use tokio::time::Instant;
+use wire::values::Millis;
+
+use super::{Client, Consumer};
+use crate::connections::usage::{LimitedResource, Reservation};
+use crate::delivery::dead_letter_origin::{self, Attempts};
+use crate::delivery::filter::{self, Expression};
+use crate::delivery::groups;
+use crate::delivery::long_poll::{PollBounds, Polling, polling};
+use crate::delivery::undelivered::{Poller, Unanswered, Unsent};
+use crate::handles::receipt::Handle;
+use crate::limits::{AUTO_RENEW_LEASE, INVISIBLE_MAX, INVISIBLE_MIN, RECEIVE_BATCH_MAX};
+use crate::message::publish::lite_group;
+use crate::session::lite::LiteSubscription;
+use crate::traces::calls::{self, About, Deliveries};
+use crate::{Broker, Fault, resolve};
+use machine::request::Filter;
+
+/// The messages that a consumer wants to lease.
+#[derive(Default)]
+pub struct ReceiveRequest {
+    /// The queue that it asks for. Most consumers read all queues even so.
+    pub queue: Option<u32>,
+    /// Maximum number of messages.
+    pub max: i32,
+    /// The time of the leases. `None`: the broker renews them while the client is online.
+    pub lease: Option<Duration>,
+    /// A receive that repeats this id gets the same messages again.
+    pub attempt_id: Option<String>,
+    /// Which messages.
+    pub filter: Expression,
+    /// How long to wait for a message. `None`: as long as the caller's time limit allows.
+    pub wait: Option<Duration>,
+}
+
+/// A leased message.
+pub struct Delivery {
+    /// Its content.
+    pub record: MessageRecord,
+    /// Names its lease.
+    pub handle: Handle,
+    /// When it was stored, in milliseconds since 1970.
+    pub stored_ms: u64,
+    /// The time of its lease.
+    pub lease: Duration,
+    /// For a dead letter: its attempts before it became one, if they are known.
+    pub earlier_attempts: Option<u16>,
+}
+
+/// The messages of a receive. Take each one when the client reads it: a slow client then keeps only encoded records in memory,
+/// and the messages of a client that disconnects are released.
+pub struct Received {
+    unsent: Unsent,
+    lease: Duration,
+    attempts: Attempts,
+    unread: Reservation,
+    spans: Option<Deliveries>,
+}
+
+impl Iterator for Received {
+    type Item = Delivery;
+
+    fn next(&mut self) -> Option<Delivery> {
+        self.unsent.find_map(|delivered| {
+            let Delivered { receipt, attempt, stored_ms, .. } = delivered;
+            self.unread.shrink(delivered.record.len());
+            // Such a message is not lost: its lease expires, and after the last attempt it becomes a dead letter.
+            let record = MessageRecord::decode(&delivered.record)
+                .inspect_err(
+                    |error| tracing::error!(?receipt, %error, "cannot read a message: it stays leased"),
+                )
+                .ok()?;
+            let trace = self.spans.as_ref().and_then(|spans| spans.deliver(&record, &delivered));
+            let earlier_attempts = self.attempts.get(&(receipt.queue.number, receipt.offset.0)).copied();
+            let handle = Handle { receipt, attempt, trace };
+            Some(Delivery { record, handle, stored_ms, lease: self.lease, earlier_attempts })
+        })
+    }
+}
+
+impl Consumer<'_> {
+    /// Finds the topic and the consumer group, and creates the group if that is allowed. The topic may be one that its first
+    /// message will create; then the group may be missing, too.
+    ///
+    /// # Errors
+    /// If one of them does not exist, and may not be created.
+    pub async fn subscribe(&self, deadline: Instant) -> Result<(Topic, Option<ConsumerGroup>), Fault> {
+        let Client { broker, caller, .. } = self.client;
+        let topic = resolve::topic_or_plan(broker, caller, &self.topic, deadline).await?;
+        let group = match resolve::is_planned(&topic) {
+            true => resolve::waiting_consumer(broker, caller, &self.group, deadline).await?,
+            false => Some(self.group(topic.kind == TopicType::Fifo, deadline).await?),
+        };
+        Ok((topic, group))
+    }
+
+    /// Finds the consumer group, or creates it: see [`resolve::consumer`].
+    pub async fn group(&self, fifo: bool, deadline: Instant) -> Result<ConsumerGroup, Fault> {
+        resolve::consumer(self.client.broker, self.client.caller, &self.group, fifo, deadline).await
+    }
+
+    /// Leases messages.
+    ///
+    /// # Errors
+    /// [`Fault::NoMessage`] if none came in time; others if the request exceeds a limit, or no broker group answers.
+    pub async fn receive(&self, request: ReceiveRequest) -> Result<Received, Fault> {
+        let (Client { broker, caller, .. }, topic, group) = (&self.client, &*self.topic, &*self.group);
+        let about = About { operation: "receive", topic, group: Some(group), ..About::default() };
+        let call = calls::open(broker, caller, &about, None);
+        let spans = Deliveries::begin(broker, topic, group, &call);
+        call.around(pin!(self.poll(request, spans))).await
+    }
+
+    async fn poll(&self, request: ReceiveRequest, spans: Option<Deliveries>) -> Result<Received, Fault> {
+        let (Client { broker, caller, .. }, client_id) = (&self.client, &*self.client.id);
+        let bounds = PollBounds {
+            min: Duration::from_millis(broker.options.limits.long_poll_min_ms),
+            max: Duration::from_millis(broker.options.limits.long_poll_max_ms),
+        };
+
+        let Polling { wait, deadline } = polling(request.wait, caller.timeout, bounds)?;
+        let start = Instant::now();
+        let (wait_until, deadline) = (start + wait, start + deadline);
+        let invisible = invisible(&request)?;
+        let tags = filter::parse(&request.filter)?;
+        let _room = broker.usage.reserve(caller.peer(), LimitedResource::LongPolls, 1)?;
+        let most = broker.usage.messages_unread(caller.peer())?;
+        self.client.seen();
+        let (topic, consumer) = match self.subscribe(deadline).await? {
+            (topic, Some(consumer)) if !resolve::is_planned(&topic) => (topic, consumer),
+            _ => {
+                let created = resolve::created_topic(broker, &self.topic, wait_until);
+                let topic = self.while_admitted(async { created.await.ok_or(Fault::NoMessage) }).await?;
+                let consumer = self.group(topic.kind == TopicType::Fifo, deadline).await?;
+                (topic, consumer)
+            }
+        };
+        if let Some(protocol) = broker.clients.protocols.all().iter().find(|it| it.reads(&consumer.name)) {
+            let (group, protocol) = (&consumer.name, protocol.name());
+            return Err(Fault::Forbidden(format!(
+                "consumer group {group} has consumers of {protocol}, which read without leases: stop them, or use another consumer group"
+            )));
+        }
+        let _reading = broker.readers.begin(consumer.id, topic.id);
+
+        let wanted = Wanted {
+            queue: polled_queue(&request, &topic, consumer.fifo),
+            max: request.max.clamp(1, RECEIVE_BATCH_MAX).min(most) as u16,
+            invisible,
+            auto_renew: request.lease.is_none(),
+            client: hash64(client_id.as_bytes()),
+            attempt: attempt(request.attempt_id.as_deref()),
+            filter: tags,
+        };
+        let receives = receives(broker, &topic, &consumer, &wanted, deadline).await?;
+        let can_repeat = request.attempt_id.as_ref().is_some_and(|id| !id.is_empty());
+        let poller = Poller { clients: broker.clients.clone(), can_repeat };
+        let (mut unanswered, until) = (Unanswered::new(poller.clone()), (wait_until, deadline));
+        let received = async {
+            match topic.kind {
+                TopicType::Lite => {
+                    let whose = (client_id, &topic, &consumer);
+                    receive_lite(broker, &mut unanswered, whose, &receives, until).await
+                }
+                _ => groups::receive(&broker.node, &mut unanswered, &receives, until).await,
+            }
+        };
+        let delivered = tokio::select! {
+            biased;
+            delivered = self.while_admitted( received) => delivered,
+            error = broker.node.failed_alone() => Err(error.into()),
+            // A stopping node ends its long polls; the clients use another node.
+            () = broker.stopping.cancelled() => Ok(Vec::new()),
+        };
+        unanswered.answered();
+        let delivered = delivered?;
+        if delivered.is_empty() {
+            return Err(Fault::NoMessage);
+        }
+        let (count, bytes) =
+            (delivered.len(), delivered.iter().map(|delivered| delivered.record.len()).sum());
+        let delivered = Unsent::new(poller, delivered);
+        let unread = match broker.usage.reserve(caller.peer(), LimitedResource::AnswerBytes, bytes) {
+            Ok(unread) => unread,
+            Err(fault) => {
+                delivered.release();
+                return Err(fault);
+            }
+        };
+        broker.traffic.delivered(count, bytes);
+        broker.counts.delivered(topic.id, Some(consumer.id), count, bytes);
+        let attempts =
+            dead_letter_origin::attempts(&broker.node, &topic, delivered.as_slice(), deadline).await;
+        Ok(Received { unsent: delivered, lease: invisible, attempts, unread, spans })
+    }
+}
+
+/// The request of a consumer to each broker group.
+struct Wanted {
+    queue: Option<u32>,
+    max: u16,
+    invisible: Duration,
+    auto_renew: bool,
+    client: u64,
+    attempt: u64,
+    filter: Filter,
+}
+
+/// Whether the push consumers of a consumer group read each queue separately. The levels of a priority topic are read together:
+/// the highest one comes first. Lite topics have queues of their own.
+pub fn reads_by_queue(topic: &Topic, fifo: bool) -> bool {
+    fifo && !matches!(topic.kind, TopicType::Priority | TopicType::Lite)
+}
+
+/// The queue that the request reads; `None`: all queues. Only the push consumer of a FIFO group reads single queues. Other
+/// clients read all queues, whatever id they send. A simple consumer rotates through the queues of its route, which stand for
+/// nodes, and would wait at an empty queue while another has messages.
+fn polled_queue(request: &ReceiveRequest, topic: &Topic, fifo: bool) -> Option<u32> {
+    let fifo = reads_by_queue(topic, fifo);
+    let number = request.queue?;
+    (fifo && request.lease.is_none() && (number as usize) < topic.queues.len()).then_some(number)
+}
+
+fn invisible(request: &ReceiveRequest) -> Result<Duration, Fault> {
+    let Some(asked) = request.lease else { return Ok(AUTO_RENEW_LEASE) };
+    if (INVISIBLE_MIN..=INVISIBLE_MAX).contains(&asked) {
+        return Ok(asked);
+    }
+    Err(Fault::IllegalInvisibleTime(format!(
+        "the invisible duration is {}; it must be between {} and {}",
+        Millis(asked.as_millis() as u64),
+        Millis(INVISIBLE_MIN.as_millis() as u64),
+        Millis(INVISIBLE_MAX.as_millis() as u64)
+    )))
+}
+
+/// The number of this receive attempt: a repeated attempt gets the same batch again. Never 0.
+fn attempt(attempt_id: Option<&str>) -> u64 {
+    match attempt_id.filter(|id| !id.is_empty()) {
+        Some(id) => hash64(id.as_bytes()),
+        None => rand::random::<u64>().max(1),
+    }
+}
+
+/// Creates one receive for each broker group. The attempt number rotates the order of groups and queues: a repeated attempt
+/// reads in the same order, and different attempts spread over them.
+async fn receives(
+    broker: &Broker,
+    topic: &Topic,
+    consumer: &ConsumerGroup,
+    wanted: &Wanted,
+    deadline: Instant,
+) -> Result<Vec<Receive>, Fault> {
+    let mut groups = match wanted.queue {
+        Some(number) => vec![topic.queues[number as usize]],
+        None => topic.groups(),
+    };
+    let turn = wanted.attempt as usize % groups.len().max(1);
+    groups.rotate_left(turn);
+    let dead_letters = resolve::dead_letter_queues(&broker.node, consumer, &groups, deadline).await?;
+    let rules = TopicRules {
+        by_priority: topic.kind == TopicType::Priority,
+        ttl_ms: topic.settings.ttl_ms.unwrap_or(0),
+        // The node sets it if all nodes support it.
+        lone_retries: false,
+    };
+    let receive = |(group, dead_letters)| {
+        let mut queues: Vec<u32> = match wanted.queue {
+            Some(number) => vec![number],
+            None => topic.queues_of(group).map(|queue| queue.number).collect(),
+        };
+        if topic.kind == TopicType::Priority {
+            queues.sort_unstable_by_key(|number| Reverse(*number));
+        } else {
+            let turn = (wanted.attempt >> 32) as usize % queues.len().max(1);
+            queues.rotate_left(turn);
+        }
+        Receive {
+            consumer: consumer.id,
+            topic: topic.id,
+            group,
+            queues,
+            max: wanted.max,
+            invisible_ms: wanted.invisible.as_millis() as u64,
+            fifo: consumer.fifo,
+            auto_renew: wanted.auto_renew,
+            client: wanted.client,
+            attempt: wanted.attempt,
+            filter: wanted.filter.clone(),
+            max_attempts: consumer.max_attempts,
+            start: consumer.first_start(),
+            dead_letters,
+            in_flight_max: consumer.settings.in_flight_max,
+            rules,
+            lite: None,
+        }
+    };
+    Ok(groups.into_iter().zip(dead_letters).map(receive).collect())
+}
+
+/// Receives from the lite topics that the client subscribes to. A changed subscription applies at once.
+async fn receive_lite(
+    broker: &Broker,
+    unanswered: &mut Unanswered,
+    (client_id, topic, consumer): (&str, &Topic, &ConsumerGroup),
+    receives: &[Receive],
+    until: (Instant, Instant),
+) -> Result<Vec<Delivered>, RequestError> {
+    loop {
+        let changes = broker.clients.lite.changes_of(client_id);
+        let changed = changes.notified();
+        tokio::pin!(changed);
+        changed.as_mut().enable();
+        let subscription = broker.clients.lite.of(client_id, topic.id, consumer.id);
+        let receives = of_lite_topics(topic, receives, &subscription);
+        if let Some(found) =
+            groups::receive_unless(&broker.node, unanswered, &receives, until, changed).await?
+        {
+            return Ok(found);
+        }
+    }
+}
+
+/// Limits the receives to the lite topics that the client subscribes to.
+fn of_lite_topics(topic: &Topic, receives: &[Receive], subscription: &LiteSubscription) -> Vec<Receive> {
+    let by_start = subscription.by_start();
+    let one = |receive: &Receive| {
+        let group = receive.group;
+        let receive = receive.clone();
+        // As with queues: the first one can have enough messages for every attempt.
+        let turn = (receive.attempt >> 16) as usize % by_start.len().max(1);
+        let (later, first) = by_start.split_at(turn);
+        first.iter().chain(later).filter_map(move |(start, hashes)| {
+            let here = hashes.iter().copied().filter(|hash| lite_group(topic, *hash) == group);
+            let lite: Vec<u64> = here.collect();
+            let (queues, start) = (Vec::new(), *start);
+            (!lite.is_empty()).then(|| Receive { queues, start, lite: Some(lite), ..receive.clone() })
+        })
+    };
+    receives.iter().flat_map(one).collect::<Vec<_>>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asking(id: i32, auto_renew: bool) -> ReceiveRequest {
+        let lease = (!auto_renew).then_some(Duration::ZERO);
+        ReceiveRequest { queue: id.try_into().ok(), lease, ..ReceiveRequest::default() }
+    }
+
+    #[test]
+    fn only_a_fifo_push_consumer_reads_one_queue() {
+        let topic = crate::message::publish::tests::topic();
+        assert_eq!(polled_queue(&asking(2, true), &topic, true), Some(2));
+        assert_eq!(polled_queue(&asking(-1, true), &topic, true), None);
+        assert_eq!(polled_queue(&asking(2, false), &topic, true), None);
+        assert_eq!(polled_queue(&asking(2, true), &topic, false), None);
+        assert_eq!(polled_queue(&asking(4, true), &topic, true), None);
+        let levels = Topic { kind: TopicType::Priority, ..topic };
+        assert_eq!(polled_queue(&asking(2, true), &levels, true), None);
+        let lite = Topic { kind: TopicType::Lite, ..levels };
+        assert_eq!(polled_queue(&asking(2, true), &lite, true), None);
+    }
+
+    #[test]
+    fn a_lease_lasts_10_seconds_to_12_hours_unless_the_server_renews_it() {
+        let with =
+            |seconds| ReceiveRequest { lease: Some(Duration::from_secs(seconds)), ..asking(-1, false) };
+        assert_eq!(invisible(&with(10)), Ok(Duration::from_secs(10)));
+        assert_eq!(invisible(&with(43_200)), Ok(Duration::from_secs(43_200)));
+        for bad in [with(9), with(43_201), asking(-1, false)] {
+            assert!(matches!(invisible(&bad), Err(Fault::IllegalInvisibleTime(_))));
+        }
+        assert_eq!(invisible(&asking(-1, true)), Ok(Duration::from_secs(60)));
+    }
+
+    #[test]
+    fn the_same_attempt_has_the_same_name_and_none_is_0() {
+        assert_eq!(attempt(Some("a")), attempt(Some("a")));
+        assert_ne!(attempt(Some("a")), attempt(Some("b")));
+        assert!((0..100).all(|_| attempt(None) != 0 && attempt(Some("")) != 0));
+    }
+}

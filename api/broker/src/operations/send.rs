@@ -1,0 +1,214 @@
+//! Sends messages to one topic. The results come when the messages are fsynced on a quorum.
+
+use std::pin::pin;
+
+use machine::catalog::{Topic, TopicType};
+use machine::names::{QueueKey, RaftGroupId};
+use machine::request::{MessageLocation, Publish, Published, Timer, Transaction};
+use raft::spans::within;
+use tokio::time::Instant;
+
+use super::{Client, Producer};
+use crate::check::message::MessageLimits;
+use crate::connections::usage::LimitedResource;
+use crate::limits::SEND_BATCH_MAX;
+use crate::message::new::NewMessage;
+use crate::message::publish::{Accepting, publish};
+use crate::meters::counts::{Batch, MessageKind};
+use crate::quota::{ClientQuota, Load};
+use crate::traces::calls::{self, About};
+use crate::{Broker, Fault, check, resolve};
+
+/// The result for one message of a send.
+pub struct SendResult {
+    /// The id that its producer gave it.
+    pub message_id: String,
+    /// Where it is stored, or why it is not.
+    pub outcome: Result<Accepted, Fault>,
+}
+
+/// A stored message.
+pub struct Accepted {
+    /// Its queue.
+    pub queue: QueueKey,
+    /// The broker group that stores it.
+    pub group: RaftGroupId,
+    /// Its offset, or the number under which it waits.
+    pub place: MessageLocation,
+    /// Its key in the deduplication window.
+    id: u128,
+    due_ms: Option<u64>,
+    is_half: bool,
+}
+
+impl Accepted {
+    fn of(publish: &Publish, published: &Published) -> Result<Accepted, Fault> {
+        let Publish { group, dedup: id, ref options, .. } = *publish;
+        // To return the result of a message in another topic would hide the loss of this one.
+        if published.queue.topic != publish.queue.topic {
+            return Err(Fault::IllegalMessageId(
+                "the message id was used in another topic a moment ago".into(),
+            ));
+        }
+        let (due_ms, is_half) = (options.due_ms, options.check_after_ms.is_some());
+        Ok(Accepted { queue: published.queue, group, place: published.place, id, due_ms, is_half })
+    }
+
+    /// The transaction of a half message.
+    pub fn transaction(&self) -> Option<Transaction> {
+        let Accepted { queue, group, place: MessageLocation::Waiting(number), id, .. } = *self else {
+            return None;
+        };
+        self.is_half.then_some(Transaction { group, topic: queue.topic, number, id })
+    }
+
+    /// The timer of a delayed message that is not due yet.
+    pub fn timer(&self) -> Option<Timer> {
+        let Accepted { queue, group, place: MessageLocation::Waiting(number), id, .. } = *self else {
+            return None;
+        };
+        Some(Timer { group, topic: queue.topic, due_ms: self.due_ms?, number, id })
+    }
+}
+
+impl Broker {
+    /// Counts messages that did not reach [`Producer::send`]: their request was unreadable, or got no permit.
+    pub fn count_refused(&self, messages: usize) {
+        self.traffic.failed(messages);
+    }
+}
+
+impl Producer<'_> {
+    /// Stores messages, and returns a result for each, in order. If they create the topic, it gets `queues`, or the default.
+    ///
+    /// # Errors
+    /// If one of them exceeds a limit, or all of them a quota. Then none is stored.
+    pub async fn send(
+        &self,
+        messages: Vec<NewMessage>,
+        queues: Option<u32>,
+    ) -> Result<Vec<SendResult>, Fault> {
+        let (Client { broker, caller, .. }, count) = (&self.client, messages.len());
+        let _timed = broker.counts.send_begins();
+        let id = messages.first().map_or("", |first| &first.record.message_id);
+        let about = About { operation: "send", topic: &self.topic, group: None, count, id };
+        let brought =
+            messages.iter().filter_map(|it| Some((calls::context(&it.record)?, &*it.record.message_id)));
+        let call = calls::open(broker, caller, &about, brought);
+        // Pinned here, because `within` would move a future of some kilobytes.
+        let sent = within(call.trace_scope(), pin!(self.check_and_store(messages, queues))).await;
+        match &sent {
+            Ok(results) => call.ended(results.iter().map(|result| result.outcome.as_ref().err())),
+            Err(fault) => {
+                broker.count_refused(count);
+                call.ended([Some(fault)]);
+            }
+        }
+        sent
+    }
+
+    async fn check_and_store(
+        &self,
+        mut messages: Vec<NewMessage>,
+        queues: Option<u32>,
+    ) -> Result<Vec<SendResult>, Fault> {
+        let Client { broker, caller, .. } = self.client;
+        check_count(messages.len())?;
+        messages.iter_mut().for_each(NewMessage::tidy);
+        let bytes = messages.iter().map(|message| message.record.body.len()).sum();
+        // Rule R9: the bodies count until they are stored.
+        let _room = broker.usage.reserve(caller.peer(), LimitedResource::SendBytes, bytes)?;
+        let (catalog, deadline) = (broker.node.catalog(), caller.deadline());
+        let topic = match catalog.topics.get(&*self.topic) {
+            Some(topic) => topic,
+            None => {
+                let kind = type_of_new(broker, &self.topic, &messages)?;
+                &Box::pin(resolve::create_topic(broker, caller, &self.topic, kind, queues, deadline)).await?
+            }
+        };
+        check_all(broker, topic, &messages)?;
+        self.take_quota(topic, Load { messages: messages.len() as u64, bytes: bytes as u64 })?;
+
+        let node = Accepting {
+            store_host: broker.store_host(),
+            check_after: broker.options.transaction_check_after,
+            level: catalog.feature_level,
+        };
+        let records = messages.iter().map(|message| &message.record);
+        let facts: Vec<_> =
+            records.map(|it| (it.message_id.clone(), MessageKind::of(it), it.body.len())).collect();
+        let mut publishes: Vec<Publish> = messages.into_iter().map(|it| publish(it, topic, node)).collect();
+        let results = broker.node.messages().publish(topic, &mut publishes, deadline).await;
+        assert_eq!(results.len(), facts.len(), "publish answers each message");
+
+        // The rates count every accepted message. The totals count a repeated one once.
+        let (mut sent, mut new, mut accepted, mut accepted_bytes) =
+            (Vec::with_capacity(facts.len()), Batch::default(), 0, 0);
+        for (((message_id, kind, bytes), publish), result) in facts.into_iter().zip(&publishes).zip(results) {
+            if result.as_ref().is_ok_and(|published| !published.duplicate) {
+                new.add(kind, publish.record.len() as u64);
+            }
+            let outcome = result.map_err(Fault::from).and_then(|published| Accepted::of(publish, &published));
+            match outcome {
+                Ok(_) => (accepted, accepted_bytes) = (accepted + 1, accepted_bytes + bytes),
+                Err(_) => broker.count_refused(1),
+            }
+            sent.push(SendResult { message_id, outcome });
+        }
+        broker.traffic.took(accepted, accepted_bytes);
+        broker.counts.took(topic.id, &new);
+        Ok(sent)
+    }
+
+    fn take_quota(&self, topic: &Topic, load: Load) -> Result<(), Fault> {
+        let Client { broker, id, .. } = &self.client;
+        let limits = &broker.options.limits;
+        let client = ClientQuota {
+            messages_per_s: limits.client_messages_per_s,
+            bytes_per_s: limits.client_bytes_per_s,
+        };
+        broker.quotas.take(topic, broker.live_nodes().len(), (id, client), load, Instant::now())
+    }
+}
+
+/// Checks the number of messages in a send. A protocol can do that before it converts them.
+///
+/// # Errors
+/// [`Fault::Corrupted`].
+pub fn check_count(count: usize) -> Result<(), Fault> {
+    match count {
+        0 => Err(Fault::Corrupted("the request has no message".into())),
+        1..=SEND_BATCH_MAX => Ok(()),
+        _ => Err(Fault::Corrupted(format!(
+            "the request has {count} messages; at most {SEND_BATCH_MAX} are allowed"
+        ))),
+    }
+}
+
+fn limits(broker: &Broker) -> MessageLimits {
+    let body_bytes = broker.options.limits.body_bytes;
+    MessageLimits { body_bytes, max_delay: broker.options.max_delay(), empty_body: false }
+}
+
+/// The type of the topic that these messages create. They are checked first: a send that exceeds a limit must not create a
+/// topic.
+fn type_of_new(broker: &Broker, name: &str, messages: &[NewMessage]) -> Result<TopicType, Fault> {
+    let mut found = None;
+    for message in messages {
+        let kind = check::message::message(message, limits(broker))?;
+        let topic =
+            *found.get_or_insert_with(|| check::message::topic_type(kind, broker.options.default_topic_type));
+        check::message::fits(kind, topic, name)?;
+    }
+    Ok(found.unwrap_or(broker.options.default_topic_type))
+}
+
+fn check_all(broker: &Broker, topic: &Topic, messages: &[NewMessage]) -> Result<(), Fault> {
+    let limits = MessageLimits { empty_body: topic.settings.is_compacted(), ..limits(broker) };
+    for message in messages {
+        let kind = check::message::message(message, limits)?;
+        check::message::fits(kind, topic.kind, &topic.name)?;
+        check::compacted::message(&message.record, topic)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,251 @@
+//! Finds topics and consumer groups by name, and creates them on first use where that is allowed.
+
+use std::sync::Arc;
+
+use machine::access::{Action, Target};
+use machine::catalog::{Catalog, ConsumerGroup, StartFrom, Topic, TopicType};
+use machine::names::{QueueKey, RaftGroupId, TopicId};
+use machine::request::{NewConsumerGroup, NewTopic, Rejection, RequestError};
+use raft::node::Node;
+use tokio::time::{Instant, timeout_at};
+
+use crate::connections::usage::LimitedResource;
+use crate::limits::CATALOG_CATCH_UP;
+use crate::names::DEAD_LETTERS;
+use crate::{Broker, Caller, Fault, check};
+
+/// Finds a topic by name. Creates it if it is missing and may be created.
+///
+/// # Errors
+/// [`Fault::IllegalTopic`], [`Rejection::TopicNotFound`], or the cluster's error when it creates one.
+pub async fn topic(broker: &Broker, caller: &Caller, name: &str, deadline: Instant) -> Result<Topic, Fault> {
+    match broker.node.catalog().topics.get(name) {
+        Some(topic) => Ok(topic.clone()),
+        None => create_topic(broker, caller, name, broker.options.default_topic_type, None, deadline).await,
+    }
+}
+
+/// Creates a topic that was missing in the catalog a moment ago. `queues`: its number of queues, if it is not the default. Names
+/// are checked only here: those in the catalog were checked when they were added.
+///
+/// # Errors
+/// As [`topic`].
+pub async fn create_topic(
+    broker: &Broker,
+    caller: &Caller,
+    name: &str,
+    kind: TopicType,
+    queues: Option<u32>,
+    deadline: Instant,
+) -> Result<Topic, Fault> {
+    check::name::topic(name)?;
+    if may_create_topic(broker, caller, name) {
+        let new = NewTopic {
+            name: name.to_owned(),
+            kind,
+            queues: queues.unwrap_or_else(|| broker.options.queues_of(kind)),
+            if_not_exists: true,
+            settings: Default::default(),
+        };
+        let _creation = loop {
+            let creation = broker.creating.begin(name);
+            if creation.is_some() || Instant::now() >= deadline {
+                break creation;
+            }
+            let soon = deadline.min(Instant::now() + CATALOG_CATCH_UP);
+            if let Some(topic) = created_topic(broker, name, soon).await {
+                return Ok(topic);
+            }
+            if broker.stopping.is_cancelled() {
+                return Err(RequestError::Stopping.into());
+            }
+        };
+        let _room = broker.usage.reserve(caller.peer(), LimitedResource::Creates, 1)?;
+        return Ok(broker.node.topics().create(new, deadline).await?);
+    }
+    known_topic(&broker.node, name, deadline).await
+}
+
+/// Finds a topic by name. If its first message may create it, returns the topic as it would be. A query creates nothing: a
+/// misspelled name would stay in every list.
+///
+/// # Errors
+/// [`Fault::IllegalTopic`], or [`Rejection::TopicNotFound`].
+pub async fn topic_or_plan(
+    broker: &Broker,
+    caller: &Caller,
+    name: &str,
+    deadline: Instant,
+) -> Result<Topic, Fault> {
+    if let Some(topic) = broker.node.catalog().topics.get(name) {
+        return Ok(topic.clone());
+    }
+    check::name::topic(name)?;
+    if !may_create_topic(broker, caller, name) {
+        return known_topic(&broker.node, name, deadline).await;
+    }
+    let kind = broker.options.default_topic_type;
+    Ok(Topic {
+        id: PLANNED,
+        name: name.to_owned(),
+        kind,
+        queues: vec![RaftGroupId::META; broker.options.queues_of(kind) as usize],
+        created_ms: 0,
+        revision: 0,
+        settings: Default::default(),
+        spread: 0,
+        mapping: Default::default(),
+    })
+}
+
+/// The id of a topic that its first message will create. Ids of the cluster start at 1.
+const PLANNED: TopicId = TopicId(0);
+
+/// Whether [`topic_or_plan`] returned a topic that does not exist yet.
+pub fn is_planned(topic: &Topic) -> bool {
+    topic.id == PLANNED
+}
+
+/// Waits until a producer's first message creates the topic. `None` after `until`.
+pub async fn created_topic(broker: &Broker, name: &str, until: Instant) -> Option<Topic> {
+    let created = wait_for(&broker.node, until, |catalog| catalog.topics.get(name).cloned());
+    tokio::select! {
+        topic = created => topic,
+        () = broker.stopping.cancelled() => None,
+    }
+}
+
+fn may_create_topic(broker: &Broker, caller: &Caller, name: &str) -> bool {
+    broker.options.auto_create_topics
+        && !check::name::is_system_topic(name)
+        && broker.access.may(caller, Action::Create, Target::topic(name))
+}
+
+/// Finds a topic by name, without creating it.
+///
+/// # Errors
+/// [`Fault::IllegalTopic`], or [`Rejection::TopicNotFound`].
+pub async fn known_topic(node: &Node, name: &str, deadline: Instant) -> Result<Topic, Fault> {
+    if let Some(topic) = node.catalog().topics.get(name) {
+        return Ok(topic.clone());
+    }
+    check::name::topic(name)?;
+    let found = catch_up(node, deadline, |catalog| catalog.topics.get(name).cloned()).await;
+    found.ok_or_else(|| Rejection::TopicNotFound { name: name.to_owned() }.into())
+}
+
+/// Finds a consumer group by name, or creates it. `fifo`: a new group delivers in order.
+///
+/// # Errors
+/// [`Fault::IllegalGroup`], [`Rejection::ConsumerNotFound`], or the cluster's error when it creates one.
+pub async fn consumer(
+    broker: &Broker,
+    caller: &Caller,
+    name: &str,
+    fifo: bool,
+    deadline: Instant,
+) -> Result<ConsumerGroup, Fault> {
+    if let Some(consumer) = broker.node.catalog().consumers.get(name) {
+        return Ok(consumer.clone());
+    }
+    check::name::group(name)?;
+    if broker.options.auto_create_groups && broker.access.may(caller, Action::Create, Target::group(name)) {
+        let new = NewConsumerGroup {
+            name: name.to_owned(),
+            fifo,
+            max_attempts: broker.options.default_max_attempts,
+            start: broker.options.default_start,
+            if_not_exists: true,
+            settings: Default::default(),
+        };
+        let _room = broker.usage.reserve(caller.peer(), LimitedResource::Creates, 1)?;
+        return Ok(broker.node.topics().create_group(new, deadline).await?);
+    }
+    known_consumer(&broker.node, name, deadline).await
+}
+
+/// Finds the consumer group that waits for a topic which does not exist yet. A missing group is created after the topic,
+/// because a FIFO topic needs a FIFO group. Only a group that starts with the newest message must exist before the first
+/// message.
+///
+/// # Errors
+/// As [`consumer`].
+pub async fn waiting_consumer(
+    broker: &Broker,
+    caller: &Caller,
+    name: &str,
+    deadline: Instant,
+) -> Result<Option<ConsumerGroup>, Fault> {
+    if let Some(consumer) = broker.node.catalog().consumers.get(name) {
+        return Ok(Some(consumer.clone()));
+    }
+    check::name::group(name)?;
+    let may_create =
+        broker.options.auto_create_groups && broker.access.may(caller, Action::Create, Target::group(name));
+    match may_create && broker.options.default_start == StartFrom::First {
+        true => Ok(None),
+        false => consumer(broker, caller, name, false, deadline).await.map(Some),
+    }
+}
+
+/// Finds a consumer group by name, without creating it.
+///
+/// # Errors
+/// [`Rejection::ConsumerNotFound`].
+pub async fn known_consumer(node: &Node, name: &str, deadline: Instant) -> Result<ConsumerGroup, Fault> {
+    if let Some(consumer) = node.catalog().consumers.get(name) {
+        return Ok(consumer.clone());
+    }
+    check::name::group(name)?;
+    let found = catch_up(node, deadline, |catalog| catalog.consumers.get(name).cloned()).await;
+    found.ok_or_else(|| Rejection::ConsumerNotFound { name: name.to_owned() }.into())
+}
+
+/// The dead-letter queue of a consumer group in each of these broker groups, in the same order.
+///
+/// # Errors
+/// [`Rejection::TopicNotFound`] when a broker group has no such queue.
+pub async fn dead_letter_queues(
+    node: &Node,
+    consumer: &ConsumerGroup,
+    groups: &[RaftGroupId],
+    deadline: Instant,
+) -> Result<Vec<QueueKey>, Fault> {
+    let name = format!("{DEAD_LETTERS}{}", consumer.name);
+    let find = |catalog: &Catalog| {
+        let topic = match catalog.topics.get(&name).filter(|topic| topic.id == consumer.dead_letters) {
+            Some(topic) => topic,
+            None => catalog.topic_by_id(consumer.dead_letters)?,
+        };
+        groups.iter().map(|group| topic.queues_of(*group).next()).collect()
+    };
+    if let Some(queues) = find(&node.catalog()) {
+        return Ok(queues);
+    }
+    let found = catch_up(node, deadline, find).await;
+    found.ok_or_else(|| Rejection::TopicNotFound { name: name.clone() }.into())
+}
+
+/// Waits a short while for changes of the catalog: another node may have created the object a moment ago.
+async fn catch_up<T>(node: &Node, deadline: Instant, find: impl Fn(&Catalog) -> Option<T>) -> Option<T> {
+    wait_for(node, deadline.min(Instant::now() + CATALOG_CATCH_UP), find).await
+}
+
+async fn wait_for<T>(node: &Node, until: Instant, find: impl Fn(&Catalog) -> Option<T>) -> Option<T> {
+    let mut changes = node.catalog_changes();
+    loop {
+        let catalog: Arc<Catalog> = node.catalog();
+        if let Some(found) = find(&catalog) {
+            return Some(found);
+        }
+        match timeout_at(until, changes.changed()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) | Err(_) => return None,
+        }
+    }
+}
+
+/// Whether a consumer group without order reads a FIFO topic.
+pub fn lacks_order(consumer: &ConsumerGroup, topic: &Topic) -> bool {
+    topic.kind == TopicType::Fifo && !consumer.fifo
+}

@@ -1,0 +1,110 @@
+//! The clients of this node: their sessions, subscriptions and leases.
+
+use std::sync::Arc;
+
+use machine::hash::hash64;
+use machine::request::{Receipt, Receive, RequestError};
+use raft::node::Node;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use super::lite::LiteSubscriptions;
+use super::pending::Pending;
+use super::registry::Registry;
+use crate::Caller;
+use crate::limits::{RELEASES_MAX, UNDELIVERED_RELEASE_TIMEOUT};
+use crate::protocol::Protocols;
+
+/// The clients of this node.
+pub struct ConnectedClients {
+    pub(crate) node: Node,
+    /// Clients that called recently.
+    pub sessions: Registry,
+    /// The lite topics that clients read.
+    pub lite: LiteSubscriptions,
+    /// Commands to clients that wait for a response.
+    pub(crate) pending: Pending,
+    /// The protocols that know their clients themselves.
+    pub protocols: Protocols,
+    releases: Arc<Semaphore>,
+    undelivered: Arc<Semaphore>,
+}
+
+impl ConnectedClients {
+    /// No client is connected yet.
+    pub(crate) fn new(node: Node) -> ConnectedClients {
+        ConnectedClients {
+            node,
+            sessions: Registry::default(),
+            lite: LiteSubscriptions::default(),
+            pending: Pending::default(),
+            protocols: Protocols::default(),
+            releases: Arc::new(Semaphore::new(RELEASES_MAX)),
+            undelivered: Arc::new(Semaphore::new(RELEASES_MAX)),
+        }
+    }
+
+    /// Records a request of a client: this keeps its session and its leases alive.
+    pub(crate) fn seen(&self, client_id: &str, caller: &Caller) {
+        self.sessions.seen(client_id, Instant::now(), || caller.facts());
+        self.node.messages().client_seen(hash64(client_id.as_bytes()));
+    }
+
+    /// Removes silent clients. Their leases are then not renewed.
+    pub(crate) fn expire(&self, now: Instant) {
+        self.lite.expire(now);
+        for client_id in self.sessions.expire(now) {
+            self.lite.remove(&client_id);
+            self.node.messages().client_gone(hash64(client_id.as_bytes()));
+        }
+    }
+
+    /// Releases the leases of a client, and returns when that is done or at the deadline. The release continues if the caller
+    /// stops waiting. If too many releases run at the same time, the leases expire by themselves.
+    pub(crate) async fn release(&self, client_id: &str, deadline: Instant) {
+        let client = hash64(client_id.as_bytes());
+        self.node.messages().client_gone(client);
+        let Ok(permit) = self.releases.clone().try_acquire_owned() else { return };
+        let node = self.node.clone();
+        let releasing = tokio::spawn(async move {
+            if let Err(error) = node.messages().release_client(client, deadline).await {
+                tracing::warn!(%error, "cannot release the leases of a disconnected client: they expire by themselves");
+            }
+            drop(permit);
+        });
+        // The task ends by its deadline; the runtime reports a panic in it.
+        let _ = releasing.await;
+    }
+
+    /// Releases the leases of messages that were not sent to their client, in the background.
+    pub(crate) fn release_unsent(&self, receipts: Vec<Receipt>) {
+        let node = self.node.clone();
+        self.release_undelivered(async move {
+            let deadline = Instant::now() + UNDELIVERED_RELEASE_TIMEOUT;
+            node.messages().release(receipts, deadline).await
+        });
+    }
+
+    /// Releases the messages that a receive without an answer may have leased, in the background.
+    pub(crate) fn release_unanswered(&self, receive: Receive) {
+        let node = self.node.clone();
+        self.release_undelivered(async move {
+            let deadline = Instant::now() + UNDELIVERED_RELEASE_TIMEOUT;
+            node.messages().release_unanswered(receive, deadline).await
+        });
+    }
+
+    /// If too many releases run at the same time, the leases end by themselves.
+    fn release_undelivered(&self, release: impl Future<Output = Result<(), RequestError>> + Send + 'static) {
+        // A request can be dropped together with its runtime.
+        let Ok(runtime) = Handle::try_current() else { return };
+        let Ok(permit) = self.undelivered.clone().try_acquire_owned() else { return };
+        runtime.spawn(async move {
+            if let Err(error) = release.await {
+                tracing::debug!(%error, "cannot release the leases of undelivered messages: they end by themselves");
+            }
+            drop(permit);
+        });
+    }
+}

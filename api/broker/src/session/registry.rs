@@ -1,0 +1,301 @@
+//! The registry of clients that called this node recently.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Mutex;
+
+use machine::hash::hash64;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use crate::access::known_user::KnownUser;
+use crate::caller::ClientFacts;
+use crate::delivery::filter::Expression;
+use crate::limits::{SESSION_EXPIRY, SESSION_LOST_EXPIRY, SESSIONS_MAX};
+use crate::session::command::ToClient;
+use crate::session::report::{ClientReport, ClientType};
+
+/// The role of a client, from its settings. A client may change its role.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClientRole {
+    /// Its type.
+    pub kind: ClientType,
+    /// The consumer group's name in the catalog, empty for a producer.
+    pub group: String,
+    /// The topics that it publishes to or reads, by their names in the catalog.
+    pub topics: Vec<String>,
+
+    /// The filters for the topics that it reads, by topic name.
+    pub filters: BTreeMap<String, Expression>,
+    /// The user that sent the settings. They outlive its stream, and may outlive its rights.
+    pub user: Option<KnownUser>,
+}
+
+/// Sends commands to a client's telemetry stream.
+pub type CommandSender = mpsc::Sender<ToClient>;
+
+#[derive(Debug)]
+struct Session {
+    facts: ClientFacts,
+    role: ClientRole,
+    /// Open telemetry streams, the newest last.
+    streams: Vec<CommandSender>,
+    /// Whether it ever had a stream.
+    streamed: bool,
+    seen: Instant,
+    /// Whether the client was silent for too long. The session stays as long as a stream is open: the client continues to
+    /// use that stream if it, or this node, was only suspended.
+    is_gone: bool,
+}
+
+impl Session {
+    fn is_over(&self, now: Instant) -> bool {
+        let silent = now.saturating_duration_since(self.seen);
+        let lost = self.streamed && self.streams.is_empty();
+        silent >= SESSION_EXPIRY || (lost && silent >= SESSION_LOST_EXPIRY)
+    }
+}
+
+/// All sessions of this node, at most [`SESSIONS_MAX`]. Further clients are served, but have no session.
+#[derive(Debug, Default)]
+pub struct Registry {
+    // A mutex is enough, without a sharded map: each client locks it once for each heartbeat and each receive.
+    sessions: Mutex<HashMap<String, Session>>,
+}
+
+impl Registry {
+    /// Records a request of the client.
+    pub(crate) fn seen(&self, client_id: &str, now: Instant, facts: impl FnOnce() -> ClientFacts) {
+        let mut sessions = self.lock();
+        if let Some(session) = sessions.get_mut(client_id) {
+            (session.seen, session.is_gone) = (now, false);
+        } else if sessions.len() < SESSIONS_MAX {
+            let session = Session {
+                facts: facts(),
+                role: ClientRole::default(),
+                streams: Vec::new(),
+                streamed: false,
+                seen: now,
+                is_gone: false,
+            };
+            sessions.insert(client_id.to_owned(), session);
+        }
+    }
+
+    /// Records an open telemetry stream; `commands` sends to it.
+    pub(crate) fn stream_opened(&self, client_id: &str, commands: CommandSender) {
+        if let Some(session) = self.lock().get_mut(client_id) {
+            session.streams.push(commands);
+            session.streamed = true;
+        }
+    }
+
+    /// Removes a closed telemetry stream. The client's settings stay.
+    pub(crate) fn stream_closed(&self, client_id: &str, commands: &CommandSender) {
+        if let Some(session) = self.lock().get_mut(client_id) {
+            session.streams.retain(|stream| !stream.same_channel(commands));
+        }
+    }
+
+    /// The sender for commands to a client, on its newest telemetry stream. `None` if it has none on this node.
+    pub(crate) fn way_to(&self, client_id: &str) -> Option<CommandSender> {
+        let sessions = self.lock();
+        sessions.get(client_id).filter(|session| !session.is_gone)?.streams.last().cloned()
+    }
+
+    /// The senders for commands to the producers of a topic on this node, each with its client's user.
+    pub(crate) fn producers_of(&self, topic: &str) -> Vec<(CommandSender, Option<KnownUser>)> {
+        let sessions = self.lock();
+        let producers = present(&sessions).filter(|(_, session)| {
+            session.role.kind == ClientType::Producer && session.role.topics.iter().any(|it| it == topic)
+        });
+        let ways = producers.filter_map(|(_, session)| {
+            let stream = session.streams.last()?.clone();
+            Some((stream, session.role.user.clone()))
+        });
+        ways.collect()
+    }
+
+    /// The number of producers on this node, by topic.
+    pub fn producers_by_topic(&self) -> BTreeMap<String, u64> {
+        let mut counts: BTreeMap<String, u64> = BTreeMap::new();
+        let sessions = self.lock();
+        for (_, session) in present(&sessions).filter(|(_, it)| it.role.kind == ClientType::Producer) {
+            for topic in &session.role.topics {
+                *counts.entry(topic.clone()).or_default() += 1;
+            }
+        }
+        counts
+    }
+
+    /// Sets the role of a client.
+    pub(crate) fn set_role(&self, client_id: &str, role: ClientRole) {
+        if let Some(session) = self.lock().get_mut(client_id) {
+            session.role = role;
+        }
+    }
+
+    /// The type of a client, if it is known.
+    pub fn kind(&self, client_id: &str) -> Option<ClientType> {
+        self.lock().get(client_id).map(|session| session.role.kind)
+    }
+
+    /// The number of clients by type. Types without clients are left out.
+    pub fn counts(&self) -> Vec<(ClientType, u64)> {
+        let mut counts: BTreeMap<ClientType, u64> = BTreeMap::new();
+        present(&self.lock()).for_each(|(_, it)| *counts.entry(it.role.kind).or_default() += 1);
+        counts.into_iter().collect()
+    }
+
+    /// Removes a client. Returns whether it was known.
+    pub(crate) fn remove(&self, client_id: &str) -> bool {
+        self.lock().remove(client_id).is_some()
+    }
+
+    /// Removes the clients that have been silent for too long, and returns their ids.
+    pub(crate) fn expire(&self, now: Instant) -> Vec<String> {
+        let mut sessions = self.lock();
+        let over = sessions.iter_mut().filter(|(_, session)| !session.is_gone && session.is_over(now));
+        let gone = over.map(|(client_id, session)| {
+            session.is_gone = true;
+            client_id.clone()
+        });
+        let gone = gone.collect();
+        sessions.retain(|_, session| !session.is_gone || !session.streams.is_empty());
+        gone
+    }
+
+    /// The client whose id has this hash. This is a linear search, for output to people.
+    pub fn name_of(&self, hash: u64) -> Option<String> {
+        let sessions = self.lock();
+        let mut ids = present(&sessions).map(|(client_id, _)| client_id);
+        ids.find(|client_id| hash64(client_id.as_bytes()) == hash).cloned()
+    }
+
+    /// The clients of a consumer group on this node, for other nodes; an empty `group` means all groups. `producers`: include
+    /// clients without a consumer group.
+    pub fn reports_of(&self, group: &str, producers: bool) -> Vec<ClientReport> {
+        let sessions = self.lock();
+        let of_it = present(&sessions).filter(|(_, session)| match group {
+            "" => producers || !session.role.group.is_empty(),
+            group => session.role.group == group,
+        });
+        let filter =
+            |(topic, filter): (&String, &Expression)| (topic.clone(), (filter.kind(), filter.text.clone()));
+        let reports = of_it.map(|(client_id, session)| ClientReport {
+            client_id: client_id.clone(),
+            language: session.facts.language.name().to_owned(),
+            version: session.facts.version.clone(),
+            address: session.facts.address.clone(),
+            is_direct: session.facts.is_direct,
+            kind: session.role.kind as i32,
+            group: session.role.group.clone(),
+            topics: session.role.topics.clone(),
+            filters: session.role.filters.iter().map(filter).collect(),
+        });
+        reports.collect()
+    }
+
+    /// The number of clients whose type matches.
+    pub fn count(&self, of_it: impl Fn(ClientType) -> bool) -> usize {
+        present(&self.lock()).filter(|(_, session)| of_it(session.role.kind)).count()
+    }
+
+    /// The number of clients.
+    pub fn len(&self) -> usize {
+        present(&self.lock()).count()
+    }
+
+    /// Whether there are no clients.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<String, Session>> {
+        self.sessions.lock().expect("no code panics while it holds the sessions")
+    }
+}
+
+/// The clients that are not gone.
+fn present(sessions: &HashMap<String, Session>) -> impl Iterator<Item = (&String, &Session)> {
+    sessions.iter().filter(|(_, session)| !session.is_gone)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn role(group: &str) -> ClientRole {
+        let topics = vec!["t".into()];
+        ClientRole { kind: ClientType::PushConsumer, group: group.into(), topics, ..ClientRole::default() }
+    }
+
+    #[tokio::test]
+    async fn a_silent_client_is_forgotten_after_two_minutes() {
+        let (registry, start) = (Registry::default(), Instant::now());
+        registry.seen("a", start, ClientFacts::default);
+        registry.seen("b", start, ClientFacts::default);
+        registry.seen("b", start + Duration::from_secs(60), ClientFacts::default);
+        assert_eq!(registry.expire(start + Duration::from_secs(119)), [""; 0]);
+        assert_eq!(registry.expire(start + Duration::from_secs(120)), ["a"]);
+        assert_eq!(registry.len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_client_whose_last_stream_broke_is_forgotten_sooner() {
+        let (registry, start) = (Registry::default(), Instant::now());
+        registry.seen("a", start, ClientFacts::default);
+        let ((one, _one), (two, _two)) = (mpsc::channel(1), mpsc::channel(1));
+        registry.stream_opened("a", one.clone());
+        registry.stream_opened("a", two.clone());
+        registry.stream_closed("a", &one);
+        assert_eq!(registry.expire(start + Duration::from_secs(60)), [""; 0]);
+        registry.stream_closed("a", &two);
+        assert_eq!(registry.expire(start + Duration::from_secs(34)), [""; 0]);
+        assert_eq!(registry.expire(start + Duration::from_secs(36)), ["a"]);
+    }
+
+    #[tokio::test]
+    async fn a_suspended_client_continues_with_its_stream_and_its_settings() {
+        let (registry, start) = (Registry::default(), Instant::now());
+        let after = |seconds| start + Duration::from_secs(seconds);
+        let producer = ClientRole { kind: ClientType::Producer, topics: vec!["t".into()], ..role("") };
+        registry.seen("a", start, ClientFacts::default);
+        let (stream, _stream) = mpsc::channel(1);
+        registry.stream_opened("a", stream.clone());
+        registry.set_role("a", producer);
+        assert_eq!(registry.expire(after(120)), ["a"]);
+        assert_eq!(registry.expire(after(121)), [""; 0], "it is gone already");
+        assert_eq!((registry.len(), registry.producers_of("t").len()), (0, 0));
+        registry.seen("a", after(122), ClientFacts::default);
+        assert_eq!(
+            (registry.len(), registry.producers_of("t").len()),
+            (1, 1),
+            "no transaction check reaches it"
+        );
+        assert_eq!(registry.expire(after(242)), ["a"]);
+        registry.stream_closed("a", &stream);
+        assert_eq!(registry.expire(after(243)), [""; 0]);
+        assert!(!registry.remove("a"), "its session is kept without a stream");
+    }
+
+    #[tokio::test]
+    async fn the_clients_of_a_group_are_listed_and_settings_survive_the_stream() {
+        let (registry, now) = (Registry::default(), Instant::now());
+        for client in ["b", "a", "c"] {
+            registry.seen(client, now, ClientFacts::default);
+        }
+        let (stream, _stream) = mpsc::channel(1);
+        registry.stream_opened("a", stream.clone());
+        registry.set_role("a", role("g"));
+        registry.set_role("b", role("g"));
+        registry.set_role("c", role("h"));
+        registry.stream_closed("a", &stream);
+        let mut ids: Vec<_> = registry.reports_of("g", false).into_iter().map(|it| it.client_id).collect();
+        ids.sort_unstable();
+        assert_eq!(ids, ["a", "b"]);
+        assert_eq!(registry.kind("a"), Some(ClientType::PushConsumer));
+        assert!(registry.remove("a") && !registry.remove("a"));
+    }
+}

@@ -1,0 +1,10 @@
+//! Converts between the types of this protocol and those of the broker. Each file converts one thing.
+
+pub mod delivered;
+pub mod filter;
+pub mod name;
+pub mod plain_body;
+pub mod route;
+pub mod sent;
+pub mod status;
+pub mod time;

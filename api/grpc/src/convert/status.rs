@@ -1,0 +1,154 @@
+//! The errors of the broker as statuses of this protocol, and of gRPC itself.
+
+use broker::Fault;
+use broker::caller::ClientLanguage;
+use broker::redact_paths::without_paths;
+use machine::request::{Rejection, RequestError};
+use proto::v2::{Code, Status};
+
+/// Encodes a [`Fault`].
+pub trait ToStatus {
+    /// The status for a client of `language`.
+    fn status(&self, language: ClientLanguage) -> Status;
+    /// The gRPC status for the admin service.
+    fn grpc(&self) -> tonic::Status;
+}
+
+impl ToStatus for Fault {
+    fn status(&self, language: ClientLanguage) -> Status {
+        let message = without_paths(self.to_string());
+        let code = Code::try_from(self.code().0).unwrap_or(Code::InternalError);
+        Status { code: known(language, code) as i32, message }
+    }
+
+    fn grpc(&self) -> tonic::Status {
+        let text = without_paths(self.to_string());
+        match self {
+            Fault::NotFound(_) => tonic::Status::not_found(text),
+            Fault::Unauthorized(_) => tonic::Status::unauthenticated(text),
+            Fault::Forbidden(_) => tonic::Status::permission_denied(text),
+            Fault::ClientSilent(_) => tonic::Status::deadline_exceeded(text),
+            Fault::TooManyRequests(_) => tonic::Status::resource_exhausted(text),
+            Fault::Request(RequestError::Rejected(rejection)) => match rejection {
+                Rejection::TopicNotFound { .. } | Rejection::ConsumerNotFound { .. } => {
+                    tonic::Status::not_found(text)
+                }
+                Rejection::AlreadyExists { .. } => tonic::Status::already_exists(text),
+                Rejection::InvalidReceipt | Rejection::Invalid(_) => tonic::Status::invalid_argument(text),
+                Rejection::NotWaiting | Rejection::TransactionOver(_) => {
+                    tonic::Status::failed_precondition(text)
+                }
+                Rejection::Full(_) | Rejection::LiteTopicQuota(_) | Rejection::Respread => {
+                    tonic::Status::resource_exhausted(text)
+                }
+            },
+            Fault::Request(
+                RequestError::NoLeader { .. }
+                | RequestError::Overloaded { .. }
+                | RequestError::DiskFull { .. }
+                | RequestError::Stopping,
+            ) => tonic::Status::resource_exhausted(text),
+            Fault::Request(RequestError::Unknown { .. }) => tonic::Status::deadline_exceeded(text),
+            _ => tonic::Status::invalid_argument(text),
+        }
+    }
+}
+
+/// The status of a successful call. Clients compare the text.
+pub fn ok() -> Status {
+    Status { code: Code::Ok as i32, message: "OK".to_owned() }
+}
+
+/// The common status of several entries. If they differ it is [`Code::MultipleResults`]. The Rust client does not know that
+/// code: it gets the first error.
+pub fn of_entries<'a>(entries: impl Iterator<Item = &'a Status>, language: ClientLanguage) -> Status {
+    let mut first: Option<&Status> = None;
+    let mut bad: Option<&Status> = None;
+    let mut mixed = false;
+    for status in entries {
+        mixed |= first.is_some_and(|first| first.code != status.code);
+        first = first.or(Some(status));
+        if status.code != Code::Ok as i32 {
+            bad = bad.or(Some(status));
+        }
+    }
+    match (bad, mixed) {
+        (None, _) => ok(),
+        (Some(bad), false) => bad.clone(),
+        (Some(bad), true) if language == ClientLanguage::Rust => bad.clone(),
+        (Some(bad), true) => Status {
+            code: Code::MultipleResults as i32,
+            message: format!("the entries have different results; the first error: {}", bad.message),
+        },
+    }
+}
+
+/// The nearest code that this client knows: the Rust client panics on unknown codes.
+fn known(language: ClientLanguage, code: Code) -> Code {
+    if language != ClientLanguage::Rust {
+        return code;
+    }
+    match code {
+        Code::IllegalOffset | Code::IllegalLiteTopic | Code::InvalidClientProperties => Code::BadRequest,
+        Code::MessageBodyEmpty => Code::BadRequest,
+        Code::OffsetNotFound => Code::NotFound,
+        Code::LiteTopicQuotaExceeded | Code::LiteSubscriptionQuotaExceeded => Code::TooManyRequests,
+        known => known,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::names::RaftGroupId;
+
+    use super::*;
+
+    fn code(fault: Fault) -> i32 {
+        fault.status(ClientLanguage::Java).code
+    }
+
+    #[test]
+    fn not_now_is_always_42900_and_an_unknown_fate_50400() {
+        assert_eq!(code(RequestError::NoLeader { group: RaftGroupId(1) }.into()), 42900);
+        assert_eq!(code(RequestError::Overloaded { what: "x" }.into()), 42900);
+        assert_eq!(
+            code(RequestError::DiskFull { node: machine::names::NodeId(1), used_percent: 91 }.into()),
+            42900
+        );
+        assert_eq!(code(RequestError::Stopping.into()), 42900);
+        assert_eq!(code(RequestError::Unknown { reason: "x".into() }.into()), 50400);
+    }
+
+    #[test]
+    fn refusals_have_the_codes_of_the_protocol() {
+        assert_eq!(code(Rejection::TopicNotFound { name: "t".into() }.into()), 40402);
+        assert_eq!(code(Rejection::ConsumerNotFound { name: "g".into() }.into()), 40403);
+        assert_eq!(code(Rejection::InvalidReceipt.into()), 40013);
+        assert_eq!(code(Fault::NoMessage), 40401);
+        assert_eq!(code(Fault::BodyEmpty), 41302);
+    }
+
+    #[test]
+    fn the_rust_client_gets_only_codes_that_it_knows() {
+        for fault in [
+            Fault::BodyEmpty,
+            Fault::IllegalLiteTopic(String::new()),
+            Fault::InvalidClientProperties(String::new()),
+        ] {
+            assert_eq!(fault.status(ClientLanguage::Rust).code, 40000, "{fault:?}");
+        }
+        assert_eq!(Fault::NoMessage.status(ClientLanguage::Rust).code, 40401);
+    }
+
+    #[test]
+    fn entries_that_differ_are_multiple_results() {
+        let good = ok();
+        let bad = Fault::from(Rejection::InvalidReceipt).status(ClientLanguage::Java);
+        let of = |entries: [&Status; 2], language| of_entries(entries.into_iter(), language).code;
+        assert_eq!(of([&good, &good], ClientLanguage::Java), 20000);
+        assert_eq!(of([&bad, &bad], ClientLanguage::Java), 40013);
+        assert_eq!(of([&good, &bad], ClientLanguage::Java), 30000);
+        assert_eq!(of([&good, &bad], ClientLanguage::Rust), 40013);
+        assert_eq!(ok().message, "OK");
+    }
+}

@@ -1,0 +1,87 @@
+//! The methods that end or change a lease.
+
+use std::time::Duration;
+
+use broker::caller::ClientLanguage;
+use broker::operations::leases::{LeaseChange, Leased};
+use broker::session::report::ClientType;
+use broker::{Broker, Caller, Fault};
+use machine::request::Rejection::{ConsumerNotFound, InvalidReceipt, TopicNotFound};
+use machine::request::RequestError;
+use proto::v2::{
+    AckMessageRequest, AckMessageResponse, AckMessageResultEntry, ChangeInvisibleDurationRequest,
+    ChangeInvisibleDurationResponse, ForwardMessageToDeadLetterQueueRequest,
+    ForwardMessageToDeadLetterQueueResponse,
+};
+
+use super::consumer;
+use crate::convert::status::{ToStatus, of_entries, ok};
+use crate::convert::time;
+
+/// `AckMessage`. Each entry has its own result.
+pub async fn acknowledge(
+    broker: &Broker,
+    caller: &Caller,
+    request: AckMessageRequest,
+) -> Result<AckMessageResponse, Fault> {
+    let consumer = consumer(broker, caller, &request.topic, &request.group)?;
+    let leased =
+        request.entries.iter().map(|it| Leased { handle: &it.receipt_handle, message_id: &it.message_id });
+    let leased: Vec<_> = leased.collect();
+    let results = consumer.acknowledge(&leased).await?;
+    let entries = request.entries.into_iter().zip(results).map(|(entry, result)| AckMessageResultEntry {
+        message_id: entry.message_id,
+        receipt_handle: entry.receipt_handle,
+        status: Some(result.map_or_else(|fault| fault.status(caller.language), |()| ok())),
+    });
+    let entries: Vec<_> = entries.collect();
+    let status = of_entries(entries.iter().filter_map(|entry| entry.status.as_ref()), caller.language);
+    Ok(AckMessageResponse { status: Some(status), entries })
+}
+
+/// `ChangeInvisibleDuration`. Returns the handle that is valid from now on: after an error that is the old one.
+pub async fn change(
+    broker: &Broker,
+    caller: &Caller,
+    request: ChangeInvisibleDurationRequest,
+) -> Result<ChangeInvisibleDurationResponse, Fault> {
+    let changed = async {
+        let consumer = consumer(broker, caller, &request.topic, &request.group)?;
+        let change = LeaseChange {
+            // The broker refuses a malformed duration as one that is out of range.
+            duration: time::duration(&request.invisible_duration.unwrap_or_default())
+                .unwrap_or(Duration::MAX),
+            // The push consumer for Node.js nacks messages after 0 to 5 ms, whatever its settings are.
+            follows_policy: caller.language == ClientLanguage::Node
+                && consumer.client().kind() == ClientType::PushConsumer,
+            postpones: request.suspend(),
+        };
+        let message = Leased { handle: &request.receipt_handle, message_id: &request.message_id };
+        consumer.change_lease(message, change).await
+    };
+    let (status, receipt_handle) = match changed.await {
+        Ok(handle) => (ok(), handle.encode()),
+        Err(fault) => (fault.status(caller.language), request.receipt_handle),
+    };
+    Ok(ChangeInvisibleDurationResponse { status: Some(status), receipt_handle })
+}
+
+/// `ForwardMessageToDeadLetterQueue`, of FIFO push consumers.
+pub async fn dead_letter(
+    broker: &Broker,
+    caller: &Caller,
+    request: ForwardMessageToDeadLetterQueueRequest,
+) -> Result<ForwardMessageToDeadLetterQueueResponse, Fault> {
+    let message = Leased { handle: &request.receipt_handle, message_id: &request.message_id };
+    match consumer(broker, caller, &request.topic, &request.group)?.dead_letter(message).await {
+        // Clients repeat this call until they get OK, and nothing is left to do for such a message.
+        Err(Fault::Request(RequestError::Rejected(
+            InvalidReceipt | ConsumerNotFound { .. } | TopicNotFound { .. },
+        ))) => tracing::debug!(
+            message_id = request.message_id,
+            "message not moved to the dead letters: its lease, topic or consumer group is gone"
+        ),
+        moved => moved?,
+    }
+    Ok(Default::default())
+}

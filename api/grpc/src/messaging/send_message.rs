@@ -1,0 +1,114 @@
+//! `SendMessage`: one message, or a batch for one topic.
+
+use broker::caller::ClientLanguage;
+use broker::handles::waiting::{recall_handle, transaction_id};
+use broker::limits::SEND_BATCH_MAX;
+use broker::message::new::NewMessage;
+use broker::operations::Producer;
+use broker::operations::offsets::wire_offset;
+use broker::operations::send::{SendResult, check_count};
+use broker::{Broker, Caller, Fault};
+use machine::request::MessageLocation;
+use proto::v2::{Message, SendMessageRequest, SendMessageResponse, SendResultEntry};
+use tonic::Response;
+use wire::QUEUES_HEADER;
+
+use super::remark;
+use crate::convert::name::named;
+use crate::convert::sent::new_message;
+use crate::convert::status::{ToStatus, of_entries, ok};
+use crate::limits::QUEUES_REPORTED_MAX;
+
+/// Publishes all messages, or none if one of them exceeds a limit.
+pub async fn send_message(
+    broker: &Broker,
+    caller: &Caller,
+    request: SendMessageRequest,
+) -> Response<SendMessageResponse> {
+    let count = request.messages.len();
+    send(broker, caller, request.messages).await.unwrap_or_else(|fault| {
+        let status = Some(fault.status(caller.language));
+        // The Python client asserts one entry for its one message, even in a refusal.
+        let entry = SendResultEntry { status: status.clone(), ..SendResultEntry::default() };
+        Response::new(SendMessageResponse { status, entries: vec![entry; count.min(SEND_BATCH_MAX)] })
+    })
+}
+
+async fn send(
+    broker: &Broker,
+    caller: &Caller,
+    messages: Vec<Message>,
+) -> Result<Response<SendMessageResponse>, Fault> {
+    let count = messages.len();
+    let topic = messages.first().map(|first| named(&first.topic, caller).into_owned()).unwrap_or_default();
+    let (producer, messages) =
+        parse(broker, caller, &topic, messages).inspect_err(|_| broker.count_refused(count))?;
+    let priority = messages.iter().filter_map(|message| message.record.priority).max();
+    let results = producer.send(messages, None).await?;
+
+    let queue = |result: &SendResult| Some(result.outcome.as_ref().ok()?.queue.number.to_string());
+    let names_queues = caller.wants_remarks && count <= QUEUES_REPORTED_MAX;
+    let queues: Option<Vec<String>> = names_queues.then(|| results.iter().map(queue).collect()).flatten();
+    let priority = priority.filter(|_| results[0].outcome.is_ok());
+    let mut entries: Vec<_> = results.into_iter().map(|result| entry(result, caller.language)).collect();
+    if let Some(priority) = priority {
+        entries[0].status = Some(remark::about_priority(broker, caller, &topic, priority));
+    }
+    let status = match entries.as_slice() {
+        [only] => only.status.clone(),
+        several => Some(of_entries(several.iter().filter_map(|it| it.status.as_ref()), caller.language)),
+    };
+    let mut response = Response::new(SendMessageResponse { status, entries });
+    if let Some(queues) = queues {
+        let value = queues.join(",").parse().expect("digits and commas are ASCII");
+        response.metadata_mut().insert(QUEUES_HEADER, value);
+    }
+    Ok(response)
+}
+
+fn parse<'a>(
+    broker: &'a Broker,
+    caller: &'a Caller,
+    topic: &'a str,
+    messages: Vec<Message>,
+) -> Result<(Producer<'a>, Vec<NewMessage>), Fault> {
+    let producer = broker.producer(caller, topic.into())?;
+    caller.client_id()?;
+    check_count(messages.len())?;
+    if messages.iter().any(|message| message.topic != messages[0].topic) {
+        return Err(Fault::Corrupted("the messages of one request must have the same topic".into()));
+    }
+    if messages[0].topic.is_none() {
+        return Err(Fault::IllegalTopic("the message has no topic".into()));
+    }
+    let mut converted = Vec::with_capacity(messages.len());
+    for message in messages {
+        converted.push(new_message(message)?);
+    }
+    Ok((producer, converted))
+}
+
+fn entry(SendResult { message_id, outcome }: SendResult, language: ClientLanguage) -> SendResultEntry {
+    match outcome {
+        Ok(accepted) => SendResultEntry {
+            status: Some(ok()),
+            offset: if let MessageLocation::Queued(offset) = accepted.place {
+                wire_offset(offset.0)
+            } else {
+                0
+            },
+            // Without a transaction, clients expect the message id here.
+            transaction_id: accepted
+                .transaction()
+                .map_or_else(|| message_id.clone(), |it| transaction_id(&it)),
+            recall_handle: accepted
+                .timer()
+                .map(|timer| recall_handle(&timer, &message_id))
+                .unwrap_or_default(),
+            message_id,
+        },
+        Err(fault) => {
+            SendResultEntry { status: Some(fault.status(language)), message_id, ..Default::default() }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Consumer groups: their settings.
+
+use std::collections::BTreeMap;
+
+use machine::access::{Action, Target};
+use machine::catalog::ConsumerGroup;
+use proto::admin::admin_server::Admin;
+use proto::admin::{CreateGroupRequest, DeleteGroupRequest, UpdateGroupRequest};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::topics::data_version;
+use super::{Call, fastjson};
+use crate::commands::{Code, Refusal, Reply, consumers};
+
+/// The settings of a consumer group. Those that it lacks in a request keep the values that the tools assume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct GroupConfig {
+    broker_id: u64,
+    consume_broadcast_enable: bool,
+    /// Whether the consumer group gets messages.
+    consume_enable: bool,
+    consume_from_min_enable: bool,
+    /// Whether clients of the newer protocol get the messages in order.
+    consume_message_orderly: bool,
+    group_name: String,
+    notify_consumer_ids_changed_enable: bool,
+    /// Attempts before a message becomes a dead letter.
+    retry_max_times: i64,
+    retry_queue_nums: u32,
+    which_broker_when_consume_slowly: u64,
+}
+
+impl Default for GroupConfig {
+    fn default() -> GroupConfig {
+        GroupConfig {
+            broker_id: 0,
+            consume_broadcast_enable: true,
+            consume_enable: true,
+            consume_from_min_enable: true,
+            consume_message_orderly: false,
+            group_name: String::new(),
+            notify_consumer_ids_changed_enable: true,
+            retry_max_times: 16,
+            retry_queue_nums: 1,
+            which_broker_when_consume_slowly: 0,
+        }
+    }
+}
+
+impl GroupConfig {
+    fn of(group: &ConsumerGroup) -> GroupConfig {
+        GroupConfig {
+            consume_enable: !group.settings.paused,
+            consume_message_orderly: group.fifo,
+            group_name: group.name.clone(),
+            retry_max_times: group.max_attempts.into(),
+            ..GroupConfig::default()
+        }
+    }
+}
+
+/// Answers with the settings of all consumer groups.
+pub fn all(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let access = &call.broker().access;
+    let catalog = call.broker().node.catalog();
+    let may = |group: &&ConsumerGroup| access.may(call.caller, Action::List, Target::group(&group.name));
+    let groups = catalog.consumers.values().filter(may);
+    let table: BTreeMap<&str, GroupConfig> =
+        groups.map(|group| (group.name.as_str(), GroupConfig::of(group))).collect();
+    let body = json!({ "dataVersion": data_version(&catalog), "subscriptionGroupTable": table });
+    Ok(Reply::body(fastjson::json(&body).into_bytes()))
+}
+
+/// Answers with the settings of a consumer group.
+pub fn one(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let name = call.text("group")?;
+    let catalog = call.broker().node.catalog();
+    let group = catalog.consumers.get(name).ok_or_else(|| missing(name))?;
+    Ok(Reply::body(fastjson::json(&GroupConfig::of(group)).into_bytes()))
+}
+
+/// The consumer group does not exist.
+pub(super) fn missing(name: &str) -> Refusal {
+    Refusal::Error(Code::GroupNotExist, format!("consumer group {name} does not exist"))
+}
+
+/// The consumer group that the body of a request creates or changes.
+///
+/// # Errors
+/// If the body is invalid.
+pub fn name_in(body: &[u8]) -> Result<String, Refusal> {
+    Ok(consumers::read::<GroupConfig>(body)?.group_name)
+}
+
+/// Creates a consumer group, or changes its settings.
+pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let asked: GroupConfig = consumers::read(call.body)?;
+    let attempts = u32::try_from(asked.retry_max_times)
+        .map_err(|_| Refusal::parameter(format!("retryMaxTimes is {}", asked.retry_max_times)))?;
+    let (service, name) = (call.service(), asked.group_name);
+    let is_known = call.broker().node.catalog().consumers.contains_key(&name);
+    if !is_known {
+        let new = CreateGroupRequest {
+            name: name.clone(),
+            fifo: asked.consume_message_orderly,
+            max_attempts: attempts,
+            if_not_exists: true,
+            ..CreateGroupRequest::default()
+        };
+        service.create_group(call.request(new)).await?;
+    }
+    if is_known || !asked.consume_enable {
+        let change = UpdateGroupRequest {
+            name,
+            max_attempts: Some(attempts),
+            paused: Some(!asked.consume_enable),
+            ..UpdateGroupRequest::default()
+        };
+        service.update_group(call.request(change)).await?;
+    }
+    Ok(Reply::done())
+}
+
+/// Deletes a consumer group. The tools ask for it several times, so it may be gone.
+pub async fn delete(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let request = DeleteGroupRequest { name: call.text("groupName")?.to_owned() };
+    if !call.broker().node.catalog().consumers.contains_key(&request.name) {
+        return Ok(Reply::done());
+    }
+    call.service().delete_group(call.request(request)).await?;
+    Ok(Reply::done())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_settings_of_a_consumer_group_have_this_form() {
+        let config = GroupConfig { group_name: "g".to_owned(), retry_max_times: 3, ..GroupConfig::default() };
+        let text = concat!(
+            r#"{"brokerId":0,"consumeBroadcastEnable":true,"consumeEnable":true,"consumeFromMinEnable":true,"#,
+            r#""consumeMessageOrderly":false,"groupName":"g","notifyConsumerIdsChangedEnable":true,"#,
+            r#""retryMaxTimes":3,"retryQueueNums":1,"whichBrokerWhenConsumeSlowly":0}"#
+        );
+        assert_eq!(fastjson::json(&config), text);
+        let older = br#"{"consumeEnable":true,"groupName":"g","retryMaxTimes":3,"retryQueueNums":1}"#;
+        assert_eq!(consumers::read(older), Ok(config));
+    }
+}

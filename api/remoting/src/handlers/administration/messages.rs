@@ -1,0 +1,152 @@
+//! Finds messages by key, by the id that their producer made, or by their number in the cluster.
+
+use std::net::SocketAddr;
+
+use broker::message::id::by_id;
+use broker::{Fault, resolve};
+use bytes::Bytes;
+use machine::hash::hash64;
+use machine::names::QueueKey;
+use machine::query::By;
+use machine::request::RequestError;
+use raft::clock;
+use raft::node::MessageQuery;
+use store::record::MessageRecord;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Call, codes, errands, once};
+use crate::commands::{Code, Refusal, Reply, number};
+use crate::handlers::BY_MESSAGE_ID;
+use crate::limits::{FOUND_BYTES_MAX, FOUND_MESSAGES_MAX, SEARCH_ONCE_IN};
+use crate::message::number::{of_queued, queued};
+use crate::message::stored::{self, Place};
+
+/// Answers with the messages that have a key, or a message id.
+pub async fn search(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let (broker, name, key) = (call.broker(), call.text("topic")?, call.text("key")?);
+    let (from_ms, to_ms): (i64, i64) =
+        (number(call.fields, "beginTimestamp")?, number(call.fields, "endTimestamp")?);
+    let max = number::<usize>(call.fields, "maxNum")?.clamp(1, FOUND_MESSAGES_MAX);
+    let topic = resolve::known_topic(&broker.node, name, call.deadline).await?;
+    let none = || Err(Refusal::Error(Code::QueryNotFound, format!("topic {name} has no message {key}")));
+    let by = match call.fields.get(BY_MESSAGE_ID).is_some_and(|value| value == "true") {
+        true => by_id(key),
+        false => By::Key { hash: hash64(key.as_bytes()), key: key.to_owned() },
+    };
+    let asker = call.caller.source().map(|source| source.to_string()).unwrap_or_default();
+    let user = broker.access.user_of(call.caller).map(|user| user.name).unwrap_or_default();
+    if !once::is_first(call, &["search", &(user + &asker), name, &format!("{by:?}")], SEARCH_ONCE_IN).await {
+        return none();
+    }
+    let Ok(Ok(_room)) = timeout_at(call.deadline, broker.searches.acquire()).await else {
+        return Err(Fault::from(RequestError::Overloaded { what: "searches on this node" }).into());
+    };
+    let in_time = |stored_ms: u64| (from_ms..=to_ms).contains(&i64::try_from(stored_ms).unwrap_or(i64::MAX));
+    let mut body = Vec::new();
+    let (mut count, mut after) = (0, None);
+    loop {
+        let query =
+            MessageQuery { topic: topic.clone(), by: by.clone(), after, limit: max, from_replica: false };
+        let page = broker.node.search().messages(query, call.deadline).await.map_err(Fault::from)?;
+        // Others are not in their queue yet.
+        let visible = page.messages.iter().filter(|found| found.place.wait.is_none());
+        for found in visible.filter(|found| in_time(found.place.stored_ms)) {
+            let has_room = body.is_empty() || body.len() + found.record.len() <= FOUND_BYTES_MAX;
+            if count < max && has_room {
+                let at = (found.place.queue, found.place.number, found.place.stored_ms);
+                put(call, &mut body, &topic.name, at, &found.record)?;
+                count += 1;
+            }
+        }
+        after = page.next;
+        if after.is_none() || count >= max || Instant::now() >= call.deadline {
+            break;
+        }
+    }
+    if body.is_empty() {
+        return none();
+    }
+    // The index has every message that can be read.
+    let index = [("indexLastUpdatePhyoffset", 0), ("indexLastUpdateTimestamp", clock::now_ms())];
+    let reply = Reply::with(index.map(|(name, value)| (name, value.to_string())));
+    Ok(Reply { body: body.into(), ..reply })
+}
+
+/// Appends a message as clients read it. The place is its queue, its offset there, and when it was stored.
+fn put(
+    call: &Call<'_>,
+    body: &mut Vec<u8>,
+    topic: &str,
+    (queue, offset, stored_ms): (QueueKey, u64, u64),
+    record: &Bytes,
+) -> Result<(), Refusal> {
+    let record = MessageRecord::decode(record).map_err(Refusal::illegal)?;
+    let place = Place {
+        topic,
+        queue: queue.number,
+        offset,
+        number: of_queued(queue, offset),
+        stored_ms,
+        store_host: first_host(call),
+        cluster: &call.broker().options.cluster,
+    };
+    stored::put(body, &record, &place);
+    Ok(())
+}
+
+/// The first address of the cluster's broker. Tools compare it with that of a message, to see whether a consumer group has read it.
+fn first_host(call: &Call<'_>) -> SocketAddr {
+    let first = call.handler.brokers.living().into_iter().next();
+    let address = first.and_then(|(_, address)| address.parse().ok());
+    let address = address.filter(|address: &SocketAddr| !address.ip().is_unspecified());
+    address.unwrap_or_else(|| call.handler.store_host(call.client))
+}
+
+/// The message with a number as clients read it, and its topic.
+async fn find(call: &Call<'_>, number: u64) -> Result<(Vec<u8>, String), Refusal> {
+    let unknown = || {
+        let why = "there is no such message in a queue: search by the message id of its producer";
+        Refusal::Error(Code::SystemError, why.to_owned())
+    };
+    let (queue, offset) = queued(number).ok_or_else(unknown)?;
+    let found = call.broker().message_at(call.caller, (queue, offset), call.deadline).await?;
+    let (topic, place, record) = found.ok_or_else(unknown)?;
+    let mut body = Vec::new();
+    put(call, &mut body, &topic, (queue, offset, place.stored_ms), &record)?;
+    Ok((body, topic))
+}
+
+/// Answers with the message that has a number.
+pub async fn view(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let (body, _) = find(call, number(call.fields, "offset")?).await?;
+    Ok(Reply::body(body))
+}
+
+/// The number at the end of a message id that a broker made.
+fn number_in(id: &str) -> Option<u64> {
+    u64::from_str_radix(id.get(id.len().checked_sub(16)?..)?, 16).ok()
+}
+
+/// Makes a client process a message now, and answers with the result.
+pub async fn consume(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let (group, client_id, id) = (call.text("consumerGroup")?, call.text("clientId")?, call.text("msgId")?);
+    let number = number_in(id).ok_or_else(|| Refusal::parameter(format!("{id:?} is no message id")))?;
+    let (body, topic) = find(call, number).await?;
+    let cluster = call.broker().options.cluster.as_str();
+    let fields = [("brokerName", cluster), ("clientId", client_id), ("consumerGroup", group), ("msgId", id)];
+    errands::ask(call, (group, client_id), Some(topic), codes::CONSUME_MESSAGE_DIRECTLY, fields.into(), &body)
+        .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_id_ends_with_the_number() {
+        assert_eq!(number_in("0A00000100002A9F0000000000001234"), Some(0x1234));
+        for bad in ["", "1234", "0A00000100002A9F00000000000012G4", "ééééééééé"] {
+            assert_eq!(number_in(bad), None, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! How many messages topics get and consumer groups receive.
+//!
+//! The tools ask every broker of a topic's route, and add up the answers. Each node knows the sum of all of them, so it answers
+//! with one share of it.
+
+use proto::admin::admin_server::Admin;
+use proto::admin::{HistoryRequest, HistorySample};
+use serde_json::{Value, json};
+
+use super::{Call, brokers, fastjson};
+use crate::commands::{Code, Refusal, Reply};
+
+/// A sample of the history covers ten seconds.
+const SAMPLE_SECONDS: f64 = 10.0;
+const SAMPLES_A_MINUTE: usize = 6;
+
+/// The messages that a topic has got.
+const TOPIC_PUT_NUMS: &str = "TOPIC_PUT_NUMS";
+/// The messages that a consumer group has received from a topic.
+const GROUP_GET_NUMS: &str = "GROUP_GET_NUMS";
+
+/// One of the shares whose sum a tool computes.
+#[derive(Clone, Copy, Debug)]
+struct Share {
+    /// How many there are.
+    of: usize,
+    /// Which one this is: the first one is 0.
+    number: usize,
+}
+
+impl Share {
+    /// That of this node. The first one belongs to the broker with the cluster's name. Its address is one of the nodes, which cannot
+    /// tell the two requests apart, and returns its own share again. So a sum can be too high by one.
+    fn own(call: &Call<'_>) -> Share {
+        let nodes = brokers::in_routes(call.handler).len();
+        let living = call.handler.brokers.living();
+        let own = call.broker().node.id();
+        let place = living.iter().position(|(node, _)| *node == own).unwrap_or(0);
+        Share { of: nodes + 1, number: if nodes == 0 { 0 } else { place + 1 } }
+    }
+
+    /// The share of a count. The shares differ by one at most, and have the right sum.
+    fn count(self, count: u64) -> u64 {
+        (count + self.number as u64) / self.of as u64
+    }
+}
+
+/// Answers with the messages of the last minute and the last hour. Those of the last day are not known; the tools then show the hour.
+pub async fn view(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let (kind, key) = (call.text("statsName")?, call.text("statsKey")?);
+    let (topic, group) = match (kind, key.rsplit_once('@')) {
+        (TOPIC_PUT_NUMS, _) => (key, ""),
+        (GROUP_GET_NUMS, Some(both)) => both,
+        _ => {
+            let why = format!("LedgerMQ has no statistics {kind} for {key}");
+            return Err(Refusal::Error(Code::SystemError, why));
+        }
+    };
+    let rate = |sample: &HistorySample| match group {
+        "" => sample.messages_in_per_s,
+        _ => sample.messages_out_per_s,
+    };
+    let rates: Vec<f64> = history(call, topic, group).await?.iter().map(rate).collect();
+    let share = Share::own(call);
+    let body = json!({
+        "statsDay": item(&[], share),
+        "statsHour": item(&rates, share),
+        "statsMinute": item(&rates[rates.len().saturating_sub(SAMPLES_A_MINUTE)..], share),
+    });
+    Ok(Reply::body(fastjson::json(&body).into_bytes()))
+}
+
+async fn history(call: &Call<'_>, topic: &str, group: &str) -> Result<Vec<HistorySample>, Refusal> {
+    let asked = HistoryRequest { topic: topic.to_owned(), group: group.to_owned(), since_unix_ms: 0 };
+    Ok(call.service().history(call.request(asked)).await?.into_inner().samples)
+}
+
+/// The sum of some rates. Rust's sum of no numbers is -0.0, which clients would see.
+pub(super) fn sum(rates: &[f64]) -> f64 {
+    0.0 + rates.iter().sum::<f64>()
+}
+
+/// The statistics of some samples.
+fn item(rates: &[f64], share: Share) -> Value {
+    let sum = sum(rates);
+    let rate = sum / rates.len().max(1) as f64 / share.of as f64;
+    json!({ "sum": share.count((sum * SAMPLE_SECONDS).round() as u64), "tps": rate })
+}
+
+/// The messages per second that a consumer group received in the last minute: the share of this node.
+pub(super) async fn group_rate(call: &Call<'_>, group: &str) -> Result<f64, Refusal> {
+    let samples = history(call, "", group).await?;
+    let last = &samples[samples.len().saturating_sub(SAMPLES_A_MINUTE)..];
+    let rates: Vec<f64> = last.iter().map(|sample| sample.messages_out_per_s).collect();
+    Ok(sum(&rates) / last.len().max(1) as f64 / Share::own(call).of as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shares_of_all_brokers_have_the_right_sum() {
+        for count in [0, 1, 10, 1_001] {
+            let shares = (0..4).map(|number| Share { of: 4, number }.count(count));
+            assert_eq!(shares.sum::<u64>(), count);
+        }
+    }
+
+    #[test]
+    fn a_sample_covers_ten_seconds() {
+        let single = Share { of: 1, number: 0 };
+        assert_eq!(fastjson::json(&item(&[0.5, 1.5], single)), r#"{"sum":20,"tps":1.0}"#);
+        assert_eq!(fastjson::json(&item(&[], single)), r#"{"sum":0,"tps":0.0}"#);
+    }
+}

@@ -1,0 +1,309 @@
+//! Answers requests, each by its row in the [`table`].
+//!
+//! A queue has the same number and the same offsets in both protocols. Any node answers for any queue. The committed offset of an
+//! older consumer is the cursor of its consumer group; gRPC consumers of the same group would lease messages behind it, so a
+//! consumer group has clients of one protocol at a time.
+
+mod administration;
+mod assignment;
+pub mod awaited;
+pub mod callers;
+mod heartbeat;
+pub mod locking;
+mod locks;
+mod members;
+pub mod neighbours;
+mod offsets;
+pub mod own_topics;
+mod pull;
+mod recall;
+pub mod reply;
+mod retry;
+mod send;
+mod table;
+mod transactions;
+mod view;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use broker::connections::usage::{LimitedResource, Reservation};
+use broker::protocol::Protocol;
+use broker::session::report::ClientReport;
+use broker::{Broker, Fault};
+use futures::future::BoxFuture;
+use machine::request::Transaction;
+use raft::clock;
+use store::record::MessageRecord;
+use tokio::sync::Semaphore;
+use wire::message_id::MessageIds;
+
+use crate::commands::{Code, Refusal, Reply, request};
+use crate::frame::Frame;
+use crate::limits::CONVERSIONS_MAX;
+use crate::names::{self, Brokers};
+use crate::server::client::{Client, Outgoing};
+use administration::Administration;
+use locks::Locks;
+use members::Members;
+
+/// The field with the name of the user.
+pub const ACCESS_KEY: &str = "AccessKey";
+/// The field with the signature, in base64.
+pub const SIGNATURE: &str = "Signature";
+const SECURITY_TOKEN: &str = "SecurityToken";
+/// Fields that newer clients add after they have signed the request.
+const UNSIGNED: [&str; 2] = ["__ZONE_NAME", "__ZONE_MODE"];
+/// The field that says whether a search is one by message id.
+pub const BY_MESSAGE_ID: &str = "_UNIQUE_KEY_QUERY";
+/// Java clients up to 4.9.3 add [`BY_MESSAGE_ID`] after they have signed the request.
+const BY_MESSAGE_ID_UNSIGNED_MAX: i32 = 399;
+
+/// The name server and the broker of this node.
+pub struct Handler {
+    /// The broker behind all protocols.
+    pub broker: Arc<Broker>,
+    /// `host:port` that clients connect to.
+    pub address: String,
+    /// The same, if it is an address of this node alone.
+    own_address: Option<SocketAddr>,
+    /// The brokers of all nodes.
+    pub brokers: Brokers,
+    /// For the tools of administrators.
+    pub administration: Administration,
+    members: Members,
+    /// When it started, in milliseconds since 1970.
+    started_ms: u64,
+    locks: Locks,
+    ids: MessageIds,
+    /// Limits the memory for bodies whose compression is converted.
+    conversions: Semaphore,
+}
+
+impl Handler {
+    /// A broker that no client knows yet. `address`: `host:port` that clients connect to.
+    pub fn new(broker: Arc<Broker>, address: String) -> Handler {
+        let own_address = address.parse().ok().filter(|own: &SocketAddr| !own.ip().is_unspecified());
+        Handler {
+            broker,
+            address,
+            own_address,
+            brokers: Brokers::default(),
+
+            administration: Administration::default(),
+            members: Members::default(),
+            started_ms: clock::now_ms(),
+            locks: Locks::default(),
+            ids: MessageIds::new(),
+            conversions: Semaphore::new(CONVERSIONS_MAX),
+        }
+    }
+
+    /// Answers a request; `None` if the client expects no answer. The part before the returned future runs in the order of the
+    /// connection.
+    pub fn respond(
+        self: Arc<Self>,
+        client: Arc<Client>,
+        asked: Frame,
+    ) -> BoxFuture<'static, Option<Outgoing>> {
+        let caller = callers::caller(&client, &asked, self.signer(&asked));
+        let admitted = table::admit(&self, &caller, &asked);
+        let is = |code: i32| asked.code == code && admitted.is_ok();
+        let is_noted = is(request::UPDATE_CONSUMER_OFFSET)
+            && asked.is_one_way()
+            && offsets::note(&self, &caller, &asked.fields) == Ok(true);
+        let unlocking = is(request::UNLOCK_BATCH_MQ).then(|| client.unlocks.begin(&asked.body));
+        Box::pin(async move {
+            let _unlocking = unlocking;
+            if is_noted {
+                return None;
+            }
+            let pending = Pending::new(&self, &client, &asked);
+            let replied = match (pending.refusal(&self), admitted) {
+                (None, Err(Refusal::Error(Code::NoPermission, _)))
+                    if asked.code == request::GET_ROUTEINFO_BY_TOPIC =>
+                {
+                    names::route(&self, &caller, &asked.fields, false).await
+                }
+                (Some(refusal), _) | (None, Err(refusal)) => Err(refusal),
+                (None, Ok(())) => table::answer(&self, &client, &caller, asked).await,
+            };
+            pending.answer(&self, &client, replied)
+        })
+    }
+
+    /// As [`Handler::respond`], for a request that stores messages. Its future is small, because a connection has many of them.
+    pub async fn respond_to_send(&self, client: &Arc<Client>, asked: Frame) -> Option<Outgoing> {
+        let caller = callers::caller(client, &asked, self.signer(&asked));
+        let pending = Pending::new(self, client, &asked);
+        let replied = match pending.refusal(self) {
+            Some(refusal) => Err(refusal),
+            None => send::send(self, client, &caller, asked).await,
+        };
+        pending.answer(self, client, replied)
+    }
+
+    /// Removes a client whose connection has ended.
+    pub fn disconnected(&self, client: &Arc<Client>) {
+        self.members.disconnected(client);
+    }
+
+    /// The user who signed a request. `None` without access control.
+    fn signer(&self, asked: &Frame) -> Result<Option<String>, Fault> {
+        if !self.broker.access.authorizer.is_closed() {
+            return Ok(None);
+        }
+        let unsigned = || Fault::Unauthorized("the request is not signed".to_owned());
+        let access_key = asked.fields.get(ACCESS_KEY).ok_or_else(unsigned)?;
+        let signature = asked.fields.get(SIGNATURE).ok_or_else(unsigned)?;
+        let signature = STANDARD.decode(signature).unwrap_or_default();
+        let content = signed_content(asked);
+        self.broker.access.authorizer.signer(&self.broker.node.catalog(), access_key, &content, &signature)
+    }
+
+    /// The address of this node in messages for a client. The client takes message ids apart, and may send requests there.
+    fn store_host(&self, client: &Client) -> SocketAddr {
+        let reached = || client.peer.local_address;
+        let host = self.own_address.or_else(reached).unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
+        SocketAddr::new(IpAddr::to_canonical(&host.ip()), host.port())
+    }
+}
+
+/// A request that is not answered yet.
+struct Pending {
+    /// Counts it. `None`: there are too many.
+    taken: Option<Reservation>,
+    /// The start of its answer.
+    frame: Frame,
+    is_one_way: bool,
+    may_go_away: bool,
+}
+
+impl Pending {
+    fn new(handler: &Handler, client: &Client, asked: &Frame) -> Pending {
+        Pending {
+            taken: handler.broker.usage.take(&client.peer.holder, LimitedResource::Requests, 1),
+            frame: asked.answer(),
+            is_one_way: asked.is_one_way(),
+            may_go_away: asked.may_go_away(),
+        }
+    }
+
+    /// Whether the client has to connect again.
+    fn goes_away(&self, handler: &Handler) -> bool {
+        self.may_go_away && handler.broker.stopping.is_cancelled()
+    }
+
+    /// The reason why this node does not process the request. `None` if it does.
+    fn refusal(&self, handler: &Handler) -> Option<Refusal> {
+        match &self.taken {
+            _ if self.goes_away(handler) => Some(Refusal::Silence),
+            Some(_) => None,
+            None => Some(Refusal::Error(Code::SystemError, "too many requests on this node".to_owned())),
+        }
+    }
+
+    /// The answer. `None` if the client expects none.
+    fn answer(self, handler: &Handler, client: &Client, replied: Result<Reply, Refusal>) -> Option<Outgoing> {
+        let goes_away = self.goes_away(handler);
+        let Pending { mut frame, is_one_way, .. } = self;
+        let mut unread = None;
+        match replied {
+            // A pull that waited for messages ends when the node stops.
+            Ok(Reply { code: Code::PullNotFound, .. }) | Err(Refusal::Silence) if goes_away => {
+                frame.code = Code::GoAway as i32;
+            }
+            Ok(reply) => {
+                (frame.code, frame.fields, frame.body) = (reply.code as i32, reply.fields, reply.body);
+                unread = reply.unread;
+            }
+            Err(Refusal::Error(code, why)) => {
+                tracing::debug!(client = client.address, why, "refused a request of an older client");
+                (frame.code, frame.remark) = (code as i32, Some(why));
+            }
+            Err(Refusal::Silence) => return None,
+        }
+        (!is_one_way).then_some(Outgoing { frame, unread })
+    }
+}
+
+impl Protocol for Handler {
+    fn name(&self) -> &'static str {
+        "RocketMQ 4"
+    }
+
+    fn reads(&self, group: &str) -> bool {
+        self.members.has(group)
+    }
+
+    fn reports(&self) -> Vec<ClientReport> {
+        self.members.reports()
+    }
+
+    fn check_transaction(
+        &self,
+        producer_group: &str,
+        transaction: &Transaction,
+        record: &MessageRecord,
+    ) -> bool {
+        transactions::check(self, producer_group, transaction, record)
+    }
+
+    fn answer(self: Arc<Self>, question: &str) -> Option<BoxFuture<'static, String>> {
+        let question = serde_json::from_str(question).ok()?;
+        Some(Box::pin(async move {
+            serde_json::to_string(&self.tell(question).await).expect("an answer has no map with odd keys")
+        }))
+    }
+}
+
+/// The signed bytes of a request: the values of its fields in the order of their names, then the body.
+pub fn signed_content(asked: &Frame) -> Vec<u8> {
+    let is_unsigned = |name: &str| match name {
+        SIGNATURE => true,
+        // The Go client does not sign its token.
+        SECURITY_TOKEN => asked.language == "GO",
+        BY_MESSAGE_ID => asked.language == "JAVA" && asked.version <= BY_MESSAGE_ID_UNSIGNED_MAX,
+        name => UNSIGNED.contains(&name),
+    };
+    let signed = asked.fields.iter().filter(|(name, _)| !is_unsigned(name));
+    let mut content: Vec<u8> = signed.flat_map(|(_, value)| value.bytes()).collect();
+    content.extend_from_slice(&asked.body);
+    content
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_values_are_signed_in_the_order_of_their_names() {
+        let fields = [
+            ("AccessKey", "ak"),
+            ("Signature", "x"),
+            ("topic", "t"),
+            ("__ZONE_MODE", "z"),
+            ("b", "2"),
+            ("Z", "1"),
+            ("SecurityToken", "st"),
+        ];
+        let asked = Frame { fields: fields.into(), body: "body".into(), ..Frame::default() };
+        assert_eq!(signed_content(&asked), b"akst12tbody");
+        let go = Frame { language: "GO".into(), ..asked };
+        assert_eq!(signed_content(&go), b"ak12tbody");
+    }
+
+    #[test]
+    fn old_clients_do_not_sign_the_kind_of_a_search() {
+        for (language, version, signed) in
+            [("JAVA", 399, "akk"), ("JAVA", 401, "aktruek"), ("GO", 317, "aktruek")]
+        {
+            let fields = [("AccessKey", "ak"), ("_UNIQUE_KEY_QUERY", "true"), ("key", "k")];
+            let asked =
+                Frame { language: language.into(), version, fields: fields.into(), ..Frame::default() };
+            assert_eq!(signed_content(&asked), signed.as_bytes(), "{language} {version}");
+        }
+    }
+}

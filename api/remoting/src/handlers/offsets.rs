@@ -1,0 +1,196 @@
+//! Offsets of queues and of consumer groups.
+//!
+//! To an old client every error about a committed offset means that there is none: it continues at the end of the queue. So while
+//! the offset is not known, it gets no answer, and asks again.
+
+use broker::limits::OFFSET_WAIT;
+use broker::operations::Consumer;
+use broker::operations::offsets::{
+    MissingTopic, Progress, Queue, committed as committed_offset, wire_offset,
+};
+use broker::{Caller, Fault};
+use machine::query::QueuePlace;
+use machine::request::RequestError;
+use tokio::time::Instant;
+
+use super::Handler;
+use crate::commands::{Code, Refusal, Reply, name, number, offset, text};
+use crate::frame::Fields;
+use crate::limits::YOUNG_QUEUE_MESSAGES;
+
+/// The permit for the topic and the consumer group of a request.
+///
+/// # Errors
+/// If the request does not name them, or the caller may not read.
+pub fn consumer<'a>(
+    handler: &'a Handler,
+    caller: &'a Caller,
+    fields: &'a Fields,
+) -> Result<Consumer<'a>, Refusal> {
+    Ok(handler.broker.consumer(
+        caller,
+        name(fields, "topic")?.into(),
+        name(fields, "consumerGroup")?.into(),
+    )?)
+}
+
+/// Notes a commit without an answer. Returns false if it must be written at once.
+///
+/// # Errors
+/// If a field is missing or invalid, or the client may not commit.
+pub fn note(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<bool, Refusal> {
+    let consumer = consumer(handler, caller, fields)?;
+    let (group, queue) = (text(fields, "consumerGroup")?, number(fields, "queueId")?);
+    check_protocol(handler, group)?;
+    // The first heartbeat, which creates the consumer group, may come later.
+    let exists = handler.broker.node.catalog().consumers.contains_key(group);
+    Ok(exists && consumer.commit_later(queue, offset(fields, "commitOffset")?, true))
+}
+
+/// Commits an offset, and answers when it is written.
+///
+/// # Errors
+/// If it cannot be written.
+pub async fn commit(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
+    let consumer = consumer(handler, caller, fields)?;
+    let (group, queue) = (text(fields, "consumerGroup")?, number(fields, "queueId")?);
+    check_protocol(handler, group)?;
+    consumer.group(false, caller.deadline()).await?;
+    let offset = offset(fields, "commitOffset")?;
+    // An earlier commit of the queue must not follow this one.
+    consumer.commit_later(queue, offset, false);
+    consumer.commit(queue, offset, Instant::now() + OFFSET_WAIT).await?;
+    Ok(Reply::done())
+}
+
+/// Refuses clients that read for a consumer group with gRPC consumers. Those that send heartbeats are refused there; this finds
+/// the others.
+pub fn check_protocol(handler: &Handler, group: &str) -> Result<(), Refusal> {
+    if handler.members.has(group) || handler.broker.clients.sessions.reports_of(group, false).is_empty() {
+        return Ok(());
+    }
+    let why = format!("consumer group {group} has consumers of RocketMQ 5: use another consumer group");
+    Err(Refusal::Error(Code::NoPermission, why))
+}
+
+/// Answers with the committed offset of a consumer group in a queue.
+///
+/// # Errors
+/// [`Code::QueryNotFound`] if there is none: then the client decides where to start.
+pub async fn committed(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
+    let consumer = consumer(handler, caller, fields)?;
+    let (group, queue) = (text(fields, "consumerGroup")?, number(fields, "queueId")?);
+    if let Some(offset) = consumer.waiting_commit(queue) {
+        return Ok(offset_reply(offset));
+    }
+
+    let deadline = Instant::now() + OFFSET_WAIT;
+    let none = || Refusal::Error(Code::QueryNotFound, format!("consumer group {group} has no offset there"));
+    let progress = match consumer.queue(queue.into(), MissingTopic::Refuse).await {
+        Ok(queue) => consumer.progress(&queue, deadline).await,
+        Err(Fault::IllegalQueue(_)) => return Err(none()),
+        Err(_) => return Err(Refusal::Silence),
+    };
+    let Progress { place, was_lost, .. } = progress.map_err(|fault| match fault {
+        Fault::Request(RequestError::Rejected(_)) => none(),
+        _ => Refusal::Silence,
+    })?;
+    let may_start = fields.get("setZeroIfNotFound").is_none_or(|value| value != "false");
+    match start(&place) {
+        // The client would start at the end, and skip what was sent since the broker group was given up.
+        _ if was_lost && !place.begun => Ok(offset_reply(place.state.first)),
+        Some(offset) if place.begun || may_start => Ok(offset_reply(offset)),
+        _ => Err(none()),
+    }
+}
+
+/// The committed offset of a consumer group in a queue. Without one it is the first offset of the queue, so no message is missed.
+///
+/// # Errors
+/// If there is no leader. Clients repeat their request then.
+pub async fn first_unconsumed(consumer: &Consumer<'_>, queue: &Queue<'_>) -> Result<u64, Refusal> {
+    if let Some(offset) = consumer.waiting_commit(queue.key().number) {
+        return Ok(offset);
+    }
+    let QueuePlace { state, begun } = consumer.progress(queue, Instant::now() + OFFSET_WAIT).await?.place;
+    Ok(if begun { committed_offset(&state) } else { state.first })
+}
+
+/// Where a consumer group continues. Without a cursor it reads a young queue from its start, as users know it from RocketMQ.
+/// `None`: the client decides.
+pub fn start(place: &QueuePlace) -> Option<u64> {
+    let state = &place.state;
+    let is_young = state.first == 0 && state.end <= YOUNG_QUEUE_MESSAGES;
+    match place.begun {
+        true => Some(committed_offset(state)),
+        false => is_young.then_some(0),
+    }
+}
+
+/// Answers with the first offset of a queue.
+///
+/// # Errors
+/// If there is no such queue, or no leader.
+pub async fn first(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
+    Ok(offset_reply(asked_queue(handler, caller, fields).await?.bounds(caller.deadline()).await?.first))
+}
+
+/// Answers with the offset of a queue's next message.
+///
+/// # Errors
+/// As [`first`].
+pub async fn end(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
+    Ok(offset_reply(asked_queue(handler, caller, fields).await?.bounds(caller.deadline()).await?.end))
+}
+
+/// Answers with the first offset whose message was stored at a time or later. Clients since 5.0 can ask for the upper boundary of
+/// the time: the offset before the first later message.
+///
+/// # Errors
+/// As [`first`].
+pub async fn at_time(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
+    let queue = asked_queue(handler, caller, fields).await?;
+    let time_ms: i64 = number(fields, "timestamp")?;
+    let time_ms = u64::try_from(time_ms).unwrap_or(0);
+    let is_upper = fields.get("boundaryType").is_some_and(|kind| kind.eq_ignore_ascii_case("upper"));
+    let later = u64::from(is_upper);
+    let found = queue.offset_at(time_ms.saturating_add(later), caller.deadline()).await;
+    Ok(offset_reply(found?.saturating_sub(later)))
+}
+
+/// The permit for the queue of a request.
+///
+/// # Errors
+/// If there is no such queue, or the caller may not read its offsets.
+pub async fn asked_queue<'a>(
+    handler: &'a Handler,
+    caller: &Caller,
+    fields: &Fields,
+) -> Result<Queue<'a>, Refusal> {
+    let (topic, queue) = (text(fields, "topic")?, number(fields, "queueId").unwrap_or(-1));
+    Ok(handler.broker.queue(caller, topic, queue, MissingTopic::Refuse).await?)
+}
+
+fn offset_reply(offset: u64) -> Reply {
+    Reply::with([("offset", wire_offset(offset).to_string())])
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::request::QueueState;
+
+    use super::*;
+
+    #[test]
+    fn a_new_group_reads_a_young_queue_from_its_start() {
+        let place = |begun, first, end, settled| {
+            let state = QueueState { first, end, settled, ..QueueState::default() };
+            QueuePlace { state, begun }
+        };
+        assert_eq!(start(&place(true, 0, 9, 4)), Some(4));
+        assert_eq!(start(&place(true, 6, 9, 4)), Some(6), "retention has deleted the messages in between");
+        assert_eq!(start(&place(false, 0, 9, 0)), Some(0));
+        assert_eq!(start(&place(false, 3, 9, 3)), None, "the client decides");
+        assert_eq!(start(&place(false, 0, YOUNG_QUEUE_MESSAGES + 1, 0)), None);
+    }
+}

@@ -1,0 +1,48 @@
+//! Topics that clients expect, and that are created for them: one for the retries of each consumer group, one for message traces.
+
+use broker::connections::usage::LimitedResource;
+use broker::names::RETRIES;
+use broker::{Caller, Fault, check};
+use machine::catalog::TopicType;
+use machine::request::NewTopic;
+
+use super::Handler;
+use crate::commands::Refusal;
+
+/// Clients send message traces to this topic, if a program asks for them.
+pub const TRACES: &str = "RMQ_SYS_TRACE_TOPIC";
+/// Queues of the topic of a consumer group's retries.
+pub const RETRY_QUEUES: u32 = 1;
+
+/// Creates the topic for the retries of a consumer group, if it is missing.
+///
+/// # Errors
+/// If its name is invalid, or the cluster cannot create it now.
+pub async fn create_retry_topic(handler: &Handler, caller: &Caller, group: &str) -> Result<(), Refusal> {
+    let name = format!("{RETRIES}{group}");
+    if handler.broker.node.catalog().topics.contains_key(&name) {
+        return Ok(());
+    }
+    check::name::topic(&name)?;
+    create(handler, caller, name, RETRY_QUEUES).await
+}
+
+/// Creates the topic for message traces, if it is missing.
+///
+/// # Errors
+/// If the cluster cannot create it now.
+pub async fn create_trace_topic(handler: &Handler, caller: &Caller) -> Result<(), Refusal> {
+    match handler.broker.node.catalog().topics.contains_key(TRACES) {
+        true => Ok(()),
+        false => create(handler, caller, TRACES.to_owned(), handler.broker.options.default_queues).await,
+    }
+}
+
+async fn create(handler: &Handler, caller: &Caller, name: String, queues: u32) -> Result<(), Refusal> {
+    let broker = &handler.broker;
+    let new =
+        NewTopic { name, kind: TopicType::Mixed, queues, if_not_exists: true, settings: Default::default() };
+    let _room = broker.usage.reserve(caller.peer(), LimitedResource::Creates, 1)?;
+    broker.node.topics().create(new, caller.deadline()).await.map_err(Fault::from)?;
+    Ok(())
+}

@@ -1,0 +1,176 @@
+//! Reads messages of a queue, after a wait if there are none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::delivery::filter::Expression;
+use broker::operations::offsets::MissingTopic;
+use broker::operations::pull::{PullRequest, decoded};
+use broker::{Caller, Fault};
+use machine::catalog::Topic;
+use machine::names::QueueKey;
+use machine::query::{Pulled, PulledPlaces};
+use machine::request::RequestError;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Handler, offsets};
+use crate::commands::pull::{PullHeader, PullOffsets, filter as filter_of, reply};
+use crate::commands::{Code, Refusal, Reply};
+use crate::frame::Fields;
+use crate::limits::SUBSCRIPTION_WAIT;
+use crate::message::number;
+use crate::message::stored::{self, Place};
+use crate::server::client::Client;
+
+/// Answers with messages, or with the offset to continue from.
+///
+/// # Errors
+/// If the queue does not exist, or the subscription of the consumer group is not known yet.
+pub async fn pull(
+    handler: &Handler,
+    client: &Arc<Client>,
+    caller: &Caller,
+    fields: &Fields,
+) -> Result<Reply, Refusal> {
+    let consumer = offsets::consumer(handler, caller, fields)?;
+    let header = PullHeader::read(fields)?;
+    let broker = &handler.broker;
+    let queue = consumer.queue(header.queue.into(), MissingTopic::Refuse).await?;
+    offsets::check_protocol(handler, &header.group)?;
+
+    if let Some(offset) = header.committed {
+        consumer.commit_later(header.queue, offset, false);
+    }
+    let offset = match header.offset {
+        Some(offset) => offset,
+        // An ordered consumer of 4.4.0 asks for -1 after a failed lookup, and never looks again.
+        None => offsets::first_unconsumed(&consumer, &queue).await?,
+    };
+    let filter = match &header.filter {
+        Some(filter) => filter.clone(),
+        None => {
+            // Others of the group wait for this client's heartbeat. A group that does not exist has no others.
+            if broker.node.catalog().consumers.contains_key(&header.group) {
+                handler.members.reads(&header.group, client, broker.access.user_of(caller));
+            }
+            subscription(handler, &header).await?
+        }
+    };
+    let wait = Some(Duration::from_millis(header.wait_ms));
+    let read = tokio::select! {
+        read = consumer.pull(&queue, PullRequest { offset, max: header.max, filter, wait }) => read,
+        () = client.gone.cancelled() => return Err(Refusal::Silence),
+    };
+    let nothing = PullOffsets { next: offset, first: 0, end: offset };
+    match read {
+        Ok((pulled, unread)) => {
+            let (code, offsets) = judge(offset, &pulled.found);
+            let body = encode(handler, client, queue.topic(), header.queue, pulled);
+            Ok(reply(code, offsets, body.into(), Some(unread)))
+        }
+        // As an empty queue: clients ask again, wherever the leader is then.
+        Err(Fault::Request(
+            RequestError::NoLeader { .. } | RequestError::Unknown { .. } | RequestError::Stopping,
+        )) => Ok(reply(Code::PullNotFound, nothing, Default::default(), None)),
+        Err(fault) => Err(fault.into()),
+    }
+}
+
+/// The filter of a consumer group for a topic, from the heartbeats of its clients. The request names the version that its client
+/// has: with an older filter the client would miss messages. It raises the version whenever the queues are shared out again, and
+/// sometimes sends no heartbeat then.
+async fn subscription(handler: &Handler, header: &PullHeader) -> Result<Expression, Refusal> {
+    let PullHeader { group, topic, subscription_version, .. } = header;
+    let until = Instant::now() + SUBSCRIPTION_WAIT;
+    let mut has_asked = false;
+    loop {
+        let subscribed = handler.members.subscribed.notified();
+        tokio::pin!(subscribed);
+        subscribed.as_mut().enable();
+        let mut known = handler.members.subscription(group, topic);
+        if known.is_none() && !has_asked {
+            // The client may have sent its heartbeat to other nodes only.
+            has_asked = true;
+            known = handler.group(group).await.subscriptions.remove(topic);
+        }
+        match known {
+            Some(known) if known.version >= *subscription_version => return Ok(known.filter()),
+            // The next heartbeat may be 30 s away. Until then the client gets all messages, and compares the tags itself.
+            _ if !header.is_sql => return Ok(filter_of("TAG", "*")),
+            known => {
+                if timeout_at(until, subscribed).await.is_err() {
+                    let code = match known {
+                        Some(_) => Code::SubscriptionNotLatest,
+                        None => Code::SubscriptionNotExist,
+                    };
+                    let why = format!(
+                        "the subscription of consumer group {group} to topic {topic} comes with a heartbeat"
+                    );
+                    return Err(Refusal::Error(code, why));
+                }
+            }
+        }
+    }
+}
+
+/// The result of a pull from offset `asked` on.
+fn judge(asked: u64, found: &PulledPlaces) -> (Code, PullOffsets) {
+    let PulledPlaces { next, first, end, .. } = *found;
+    let at = |next| PullOffsets { next, first, end };
+    if asked > end {
+        // The topic was deleted and created again, unless retention has deleted messages: then the client is far ahead.
+        return (Code::PullOffsetMoved, at(if first == 0 { 0 } else { end }));
+    }
+    match found.places.is_empty() {
+        _ if asked < first => (Code::PullOffsetMoved, at(first)),
+        false => (Code::Success, at(next)),
+        true if next > asked => (Code::PullRetryImmediately, at(next)),
+        true => (Code::PullNotFound, at(asked)),
+    }
+}
+
+/// The messages in the form that clients read.
+fn encode(handler: &Handler, client: &Client, topic: &Topic, queue: u32, pulled: Pulled) -> Vec<u8> {
+    let key = QueueKey { topic: topic.id, number: queue };
+    let store_host = handler.store_host(client);
+    let mut body = Vec::new();
+    for (place, record) in pulled.found.places.iter().zip(&pulled.records) {
+        let Some(record) = decoded(key, place.offset, record) else { continue };
+        let place = Place {
+            topic: &topic.name,
+            queue,
+            offset: place.offset,
+            number: number::of_queued(key, place.offset),
+            stored_ms: place.stored_ms,
+            store_host,
+            cluster: &handler.broker.options.cluster,
+        };
+        stored::put(&mut body, &record, &place);
+    }
+    body
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::query::MessagePlace;
+    use store::position::LogPosition;
+
+    use super::*;
+
+    #[test]
+    fn an_answer_says_where_to_continue() {
+        let message = MessagePlace { offset: 5, stored_ms: 0, position: LogPosition(0), length: 1 };
+        let judged = |asked, places: usize, next, first, end| {
+            let found = PulledPlaces { places: vec![message; places], next, first, end };
+            let (code, offsets) = judge(asked, &found);
+            (code, offsets.next)
+        };
+        assert_eq!(judged(5, 1, 6, 0, 9), (Code::Success, 6));
+        assert_eq!(judged(9, 0, 9, 0, 9), (Code::PullNotFound, 9));
+        assert_eq!(judged(5, 0, 9, 0, 9), (Code::PullRetryImmediately, 9), "no message matched");
+        assert_eq!(judged(2, 3, 7, 4, 9), (Code::PullOffsetMoved, 4), "retention has deleted the first ones");
+        assert_eq!(judged(0, 0, 0, 0, 0), (Code::PullNotFound, 0));
+        assert_eq!(judged(20, 0, 20, 0, 9), (Code::PullOffsetMoved, 0), "the topic is another one");
+        assert_eq!(judged(20, 0, 20, 4, 9), (Code::PullOffsetMoved, 9));
+    }
+}

@@ -1,0 +1,247 @@
+//! Stores messages. The answer comes when they are fsynced on a quorum.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
+
+use broker::Caller;
+use broker::handles::waiting::recall_handle;
+use broker::limits::SEND_BATCH_MAX;
+use broker::message::new::NewMessage;
+use broker::names::{DEAD_LETTERS, RETRIES};
+use broker::operations::send::SendResult;
+use machine::hash::hash64;
+use machine::request::MessageLocation;
+use raft::clock;
+use store::record::MessageRecord;
+use tokio::task::spawn_blocking;
+use wire::properties::SHARDING_KEY;
+
+use super::{Handler, recall};
+use crate::commands::send::{BatchEntry, SendHeader, read_batch, topic};
+use crate::commands::{Refusal, Reply, check_length, request};
+use crate::frame::Frame;
+use crate::message::sent::{self, Sent};
+use crate::message::{REGION, bits, compression, names, number, properties};
+use crate::server::client::Client;
+
+/// Stores the messages of a request.
+///
+/// # Errors
+/// If one of them was not stored. The client then sends all of them again, unless they are invalid.
+pub async fn send(
+    handler: &Handler,
+    client: &Arc<Client>,
+    caller: &Caller,
+    asked: Frame,
+) -> Result<Reply, Refusal> {
+    let broker = &handler.broker;
+    let permit = |topic: &str| {
+        broker.producer_with_retries(caller, topic.to_owned().into()).inspect_err(|_| broker.count_refused(1))
+    };
+    let mut header = match SendHeader::read(&asked) {
+        Ok(header) => header,
+        // An unknown caller must not learn why the request is invalid.
+        Err(invalid) => {
+            return Err(permit(topic(&asked).unwrap_or_default()).map_or_else(Refusal::from, |_| invalid));
+        }
+    };
+    move_to_dead_letters(&mut header);
+    let producer = permit(&header.topic)?;
+
+    if let Some(group) = header.topic.strip_prefix(DEAD_LETTERS)
+        && let Some(place) =
+            properties::get(&header.properties, names::PLACE).and_then(|place| place.parse().ok())
+        && let Some(queued) = number::queued(place)
+        && Box::pin(broker.abandon(caller, group, queued, header.reconsume_times, caller.deadline())).await?
+    {
+        return Ok(stored_at(number::message_id(handler.store_host(client), place), (0, 0), String::new()));
+    }
+    // The client asks a question before its first heartbeat. Others may send a copy of a question.
+    let asker = properties::get(&header.properties, names::REPLY_TO);
+    if let Some(id) = asker.filter(|_| client.id().is_none()) {
+        check_length(names::REPLY_TO, id)?;
+        handler.members.waits_for_reply(id, client);
+    }
+    let awaits_reply = asker.is_some() && broker.access.authorizer.is_closed();
+    // The reply can be faster than the answer to this send.
+    if awaits_reply && let Some(topic) = broker.node.catalog().topics.get(&header.topic) {
+        client.awaited.note(&header.properties, topic.id);
+    }
+    let asked = match compression::needs_zlib(header.sys_flag) {
+        true => Box::pin(with_zlib(handler, &mut header, asked)).await,
+        false => asked,
+    };
+    let messages = convert(handler, client, &header, asked).inspect_err(|_| broker.count_refused(1))?;
+    if messages.iter().any(|message| message.record.half) {
+        // The next transaction check may come before the first heartbeat.
+        handler.members.produces(&header.producer_group, client, broker.access.user_of(caller));
+    }
+    let queues = header.queues_of_new.min(broker.options.default_queues).max(1);
+    let results = producer.send(messages, Some(queues)).await?;
+    if awaits_reply && let Ok(accepted) = &results[0].outcome {
+        // The message may have created its topic.
+        client.awaited.note(&header.properties, accepted.queue.topic);
+    }
+    reply(handler, client, &header.topic, results)
+}
+
+/// Replaces another compression with zlib, which all clients know. A body that cannot be converted stays as it is.
+pub async fn with_zlib(handler: &Handler, header: &mut SendHeader, asked: Frame) -> Frame {
+    let sys_flag = header.sys_flag;
+    if !compression::needs_zlib(sys_flag) {
+        return asked;
+    }
+    let Ok(_turn) = handler.conversions.acquire().await else { return asked };
+    let (packed, max) = (asked.body.clone(), handler.broker.options.limits.body_bytes);
+    match spawn_blocking(move || compression::to_zlib(sys_flag, &packed, max)).await {
+        Ok(Some(zlib)) => {
+            header.sys_flag = (sys_flag & !bits::COMPRESSION) | bits::ZLIB;
+            Frame { body: zlib.into(), ..asked }
+        }
+        _ => asked,
+    }
+}
+
+/// A consumer sends a message that it cannot process to the topic for retries. After the last attempt it is a dead letter.
+fn move_to_dead_letters(header: &mut SendHeader) {
+    if let Some(group) = header.topic.strip_prefix(RETRIES)
+        && header.reconsume_times > header.max_reconsume_times
+    {
+        header.topic = format!("{DEAD_LETTERS}{group}");
+    }
+}
+
+/// The messages of a request.
+fn convert(
+    handler: &Handler,
+    client: &Client,
+    header: &SendHeader,
+    asked: Frame,
+) -> Result<Vec<NewMessage>, Refusal> {
+    let entries = match asked.code {
+        request::SEND_BATCH_MESSAGE => read_batch(&asked.body, SEND_BATCH_MAX)?,
+        _ => vec![BatchEntry { flag: header.flag, properties: String::new(), body: asked.body }],
+    };
+    let now_ms = clock::now_ms();
+    let convert = |entry: BatchEntry| {
+        // Those of the request apply to all messages. A message's own ones replace them.
+        let properties =
+            properties::entries(&header.properties).chain(properties::entries(&entry.properties));
+        let sent = Sent {
+            topic: header.topic.clone(),
+            flag: entry.flag,
+            sys_flag: header.sys_flag,
+            born_ms: header.born_ms,
+            reconsume_times: header.reconsume_times,
+            body: entry.body,
+        };
+        let mut message =
+            sent::convert(sent, properties, client.address.clone(), now_ms, || handler.ids.next())?;
+        if header.topic.starts_with(DEAD_LETTERS) {
+            make_plain(&mut message);
+        }
+        Ok(NewMessage { queue: Some(header.queue), send_id: Some(send_id(&message.record)), ..message })
+    };
+    entries.into_iter().map(convert).collect()
+}
+
+/// A topic for dead letters takes only messages without order and delay.
+fn make_plain(NewMessage { record, reserved, .. }: &mut NewMessage) {
+    record.due_ms = None;
+    reserved.extend(record.message_group.take().map(|group| (SHARDING_KEY.to_owned(), group)));
+}
+
+/// Identifies this send: see [`NewMessage::send_id`]. The producer of a half message names its transaction by the message id and the
+/// upper half of this number, to which the broker adds the topic.
+fn send_id(record: &MessageRecord) -> u128 {
+    // Consecutive ids share a block of the deduplication window, which then needs less time and memory.
+    static START: LazyLock<u128> = LazyLock::new(|| (rand::random::<u128>() >> 1).max(1));
+    static COUNT: AtomicU64 = AtomicU64::new(0);
+    match record.half {
+        true => {
+            u128::from(rand::random::<u64>() >> 1) << 64 | u128::from(hash64(record.message_id.as_bytes()))
+        }
+        false => *START + u128::from(COUNT.fetch_add(1, Ordering::Relaxed)),
+    }
+}
+
+fn reply(
+    handler: &Handler,
+    client: &Client,
+    topic: &str,
+    results: Vec<SendResult>,
+) -> Result<Reply, Refusal> {
+    let store_host = handler.store_host(client);
+    let (mut ids, mut keys, mut first, mut recall) = (Vec::new(), Vec::new(), None, None);
+    for SendResult { message_id, outcome } in results {
+        let accepted = outcome?;
+        let (number, offset) = match accepted.place {
+            MessageLocation::Queued(offset) => (number::of_queued(accepted.queue, offset.0), offset.0),
+            MessageLocation::Waiting(number) => {
+                // The producer returns this number, as the message's offset, with the end of the transaction.
+                let upper = accepted.transaction().map_or(0, |transaction| (transaction.id >> 64) as u64);
+                (number::of_waiting(accepted.group, number), upper)
+            }
+        };
+        if let Some(timer) = accepted.timer() {
+            let handle = recall_handle(&timer, &message_id);
+            recall = Some(recall::handle(topic, &handler.broker.options.cluster, timer.due_ms, &handle));
+        }
+        ids.push(number::message_id(store_host, number));
+        keys.push(message_id);
+        first.get_or_insert((accepted.queue.number, offset));
+    }
+    let mut reply = stored_at(ids.join(","), first.unwrap_or_default(), keys.join(","));
+    reply.fields.extend(recall.map(|handle| ("recallHandle", handle)));
+    Ok(reply)
+}
+
+/// The answer to a send. `ids`: names the messages for further requests; `keys`: their message ids.
+fn stored_at(ids: String, (queue, offset): (u32, u64), keys: String) -> Reply {
+    Reply::with([
+        ("msgId", ids),
+        ("queueId", queue.to_string()),
+        ("queueOffset", offset.to_string()),
+        ("transactionId", keys),
+        (names::REGION, REGION.to_owned()),
+        (names::TRACE_ON, "true".to_owned()),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_copy_of_a_consumer_is_a_dead_letter() {
+        let moved = |topic: &str, reconsume_times| {
+            let mut header = SendHeader {
+                topic: topic.to_owned(),
+                producer_group: "p".to_owned(),
+                queue: 0,
+                queues_of_new: 4,
+                sys_flag: 0,
+                born_ms: 0,
+                flag: 0,
+                properties: String::new(),
+                reconsume_times,
+                max_reconsume_times: 2,
+            };
+            move_to_dead_letters(&mut header);
+            header.topic
+        };
+        assert_eq!(moved("%RETRY%g", 2), "%RETRY%g");
+        assert_eq!(moved("%RETRY%g", 3), "%DLQ%g");
+        assert_eq!(moved("orders", 3), "orders");
+    }
+
+    #[test]
+    fn a_half_message_is_known_by_its_message_id() {
+        let message = |half| MessageRecord { message_id: "ID".to_owned(), half, ..MessageRecord::default() };
+        let half = send_id(&message(true));
+        assert_eq!(half as u64, hash64(b"ID"));
+        assert!(i64::try_from(half >> 64).is_ok(), "clients return it as a signed number");
+        let plain = message(false);
+        assert_ne!(send_id(&plain), send_id(&plain), "a program may send one message several times");
+    }
+}
