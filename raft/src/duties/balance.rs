@@ -4,10 +4,10 @@
 //! would do, with one transfer at each check. Quiet means that no leader changes and [`is_calm`] holds.
 //!
 //! A node that fails again and again must not lead each time it is back. So after transfers the cluster must be quiet for much
-//! longer before there are others. Leaders that an operator chose stay for [`LEADERS_CHOSEN_FOR`].
+//! longer before there are others. Leaders that an operator chose stay for [`crate::limits::LEADERS_CHOSEN_FOR`].
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use machine::names::{NodeId, RaftGroupId};
@@ -15,13 +15,13 @@ use placement::leaders::{Led, balance};
 use placement::zones::Located;
 use tokio::time::Instant;
 
-use crate::duties::space::DiskLevel;
+use crate::duties::Duties;
+use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
-use crate::limits::LEADERS_CHOSEN_FOR;
 use crate::membership::join::is_caught_up;
-use crate::membership::members::located;
-use crate::node::{ClusterStatus, GroupStatus, NodeInner, NodeStatus};
-use crate::routing::route::Leader;
+use crate::reports::status::{ClusterStatus, GroupStatus, NodeStatus};
+use crate::routing::cluster::located;
+use crate::space::DiskLevel;
 
 /// Number of checks in a row that must find the cluster quiet before the first transfer.
 const LOOKS: u32 = 10;
@@ -47,26 +47,25 @@ struct Balancer {
 }
 
 /// Balances leaderships while this node leads `meta`.
-pub(crate) async fn keep_balancing(node: Arc<NodeInner>) {
-    let quiet = node.options.tuning.balance_leaders_after;
-    if quiet.is_zero() {
+pub(crate) async fn keep_balancing(duties: Arc<Duties>, meta: Group) {
+    let quiet = duties.tuning.balance_leaders_after;
+    if !quiet.is_zero() {
+        duties.while_leading(&meta, quiet / LOOKS, check, || ()).await;
+    }
+}
+
+async fn check(duties: &Duties, _meta: &Group, balancer: &mut Balancer) {
+    // A single broker group can stay where it is.
+    if duties.router.all_groups().len() <= 2 {
+        *balancer = Balancer::default();
         return;
     }
-    let mut ticks = node.ticks(quiet / LOOKS);
-    let mut balancer = Balancer::default();
-    while ticks.next().await {
-        // A single broker group can stay where it is.
-        if !matches!(node.leader(RaftGroupId::META), Leader::Here) || node.all_groups().len() <= 2 {
-            balancer = Balancer::default();
-            continue;
-        }
-        let status = node.cluster_status().await;
-        let Some((group, to)) = balancer.next(&status) else { continue };
-        tracing::info!(%group, %to, "balancing the nodes: transferring leadership");
-        let transfer = node.transfer_leadership(group, Some(to), Instant::now() + TRANSFER_WITHIN);
-        if let Some(Err(error)) = node.unless_stopped(transfer).await {
-            tracing::warn!(%group, %to, %error, "leadership not transferred: balancing the nodes later");
-        }
+    let status = duties.reports.status().await;
+    let Some((group, to)) = balancer.next(&status) else { return };
+    tracing::info!(%group, %to, "balancing the nodes: transferring leadership");
+    let transfer = duties.membership.transfer_leadership(group, Some(to), Instant::now() + TRANSFER_WITHIN);
+    if let Err(error) = transfer.await {
+        tracing::warn!(%group, %to, %error, "leadership not transferred: balancing the nodes later");
     }
 }
 
@@ -124,26 +123,14 @@ fn plan(status: &ClusterStatus) -> Vec<Transfer> {
     moving.map(|(group, led)| (group, NodeId(led.to))).collect()
 }
 
-impl NodeInner {
-    /// Notes that an operator chooses leaders, or the nodes that can lead: the leaders stay for [`LEADERS_CHOSEN_FOR`].
-    pub(crate) fn note_chosen_leaders(&self) {
-        *self.leaders_chosen.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-    }
-
-    /// Whether an operator has chosen leaders through this node, and they stay.
-    pub(crate) fn has_chosen_leaders(&self) -> bool {
-        let chosen = *self.leaders_chosen.lock().unwrap_or_else(PoisonError::into_inner);
-        chosen.is_some_and(|at| at.elapsed() < LEADERS_CHOSEN_FOR)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use machine::catalog::NodeInfo;
     use machine::features::FeatureLevel;
 
     use super::*;
-    use crate::node::{DiskStatus, ProgramStatus, ReplicaStatus};
+    use crate::reports::status::{ProgramStatus, ReplicaStatus};
+    use crate::space::DiskStatus;
 
     /// Three nodes with replicas of all Raft groups. `leaders` has the leaders of `meta`, `g1`, `g2`, ...
     fn status(leaders: &[u64]) -> ClusterStatus {

@@ -20,14 +20,14 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::duties::condition_log::ConditionLog;
+use crate::condition_log::ConditionLog;
+use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::{COMPACTION_FOUND_AT_ONCE, COMPACTION_PAUSE, COMPACTION_REST_FACTOR};
-use crate::node::{NodeInner, unexpected};
-use crate::requests::ask::{AskError, blocking};
+use crate::requests::ask::{AskError, blocking, failed};
 use crate::requests::pull::look;
-use crate::routing::route::Leader;
+use crate::routing::submit::unexpected;
 
 /// How often the leader checks whether a queue needs a pass.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -90,49 +90,44 @@ struct Cleaned {
 }
 
 /// Compacts the broker group's queues until the node stops.
-pub(crate) async fn keep_compacting(node: Arc<NodeInner>, group: Group) {
-    let mut ticks = node.ticks(LOOK_EVERY);
-    let mut cleaned: BTreeMap<QueueKey, Cleaned> = BTreeMap::new();
-    while ticks.next().await {
-        let counters = &group.counters.compaction;
-        let leads = matches!(node.leader(group.id), Leader::Here) && group.serves(node.id);
-        if !leads || !node.knows(FeatureLevel::COMPACTION) {
-            cleaned.clear();
-            counters.rests(None);
+pub(crate) async fn keep_compacting(duties: Arc<Duties>, group: Group) {
+    duties.while_leading(&group, LOOK_EVERY, compact, || group.counters.compaction.rests(None)).await;
+}
+
+async fn compact(duties: &Duties, group: &Group, cleaned: &mut BTreeMap<QueueKey, Cleaned>) {
+    let counters = &group.counters.compaction;
+    if !duties.router.knows(FeatureLevel::COMPACTION) {
+        return counters.rests(None);
+    }
+    let catalog = duties.router.catalog.latest();
+    let queues = compacted_queues(&catalog, group.id);
+    cleaned.retain(|queue, _| queues.contains_key(queue));
+    counters.rests(failing_since_ms(cleaned));
+    for (queue, topic) in queues {
+        let of_queue = cleaned.entry(queue).or_default();
+        if of_queue.failing.is_some_and(|(_, at)| at.elapsed() < REST_MIN) {
             continue;
         }
-        let catalog = node.catalog.latest();
-        let queues = compacted_queues(&catalog, group.id);
-        cleaned.retain(|queue, _| queues.contains_key(queue));
-        counters.rests(failing_since_ms(&cleaned));
-        for (queue, topic) in queues {
-            let of_queue = cleaned.entry(queue).or_default();
-            if of_queue.failing.is_some_and(|(_, at)| at.elapsed() < REST_MIN) {
-                continue;
-            }
-            let passed = node.unless_stopped(clean(&node, &group, queue, topic, of_queue.last.as_ref()));
-            let Some(passed) = passed.await else { return };
-            match passed {
-                Ok(None) => continue,
-                Ok(Some(pass)) => {
-                    (of_queue.last, of_queue.failing) = (Some(pass), None);
-                    if of_queue.log.is_over() {
-                        tracing::info!(group = %group.id, ?queue, "compaction works again");
-                    }
-                }
-                // The next leader starts again.
-                Err(PassError::NotLeader) => break,
-                Err(error) => {
-                    let since_ms = of_queue.failing.map_or_else(clock::now_ms, |(since_ms, _)| since_ms);
-                    of_queue.failing = Some((since_ms, Instant::now()));
-                    if of_queue.log.holds(Instant::now()) {
-                        tracing::warn!(group = %group.id, ?queue, %error, "cannot compact a queue: trying again");
-                    }
+        match clean(duties, group, queue, topic, of_queue.last.as_ref()).await {
+            Ok(None) => continue,
+            Ok(Some(pass)) => {
+                (of_queue.last, of_queue.failing) = (Some(pass), None);
+                if of_queue.log.is_over() {
+                    tracing::info!(group = %group.id, ?queue, "compaction works again");
                 }
             }
-            // The next queue may wait for the pass of another broker group. That is not a standstill.
-            counters.rests(failing_since_ms(&cleaned));
+            // The next leader starts again.
+            Err(PassError::NotLeader) => break,
+            Err(error) => {
+                let since_ms = of_queue.failing.map_or_else(clock::now_ms, |(since_ms, _)| since_ms);
+                of_queue.failing = Some((since_ms, Instant::now()));
+                if of_queue.log.holds(Instant::now()) {
+                    tracing::warn!(group = %group.id, ?queue, %error, "cannot compact a queue: trying again");
+                }
+            }
         }
+        // The next queue may wait for the pass of another broker group. That is not a standstill.
+        counters.rests(failing_since_ms(cleaned));
     }
 }
 
@@ -149,7 +144,7 @@ fn compacted_queues(catalog: &Catalog, group: RaftGroupId) -> BTreeMap<QueueKey,
 
 /// Compacts a queue, if it needs that.
 async fn clean(
-    node: &NodeInner,
+    duties: &Duties,
     group: &Group,
     queue: QueueKey,
     topic: &Topic,
@@ -182,16 +177,16 @@ async fn clean(
         return Ok(None);
     }
     // One pass at a time on this node: each needs memory for what it finds.
-    let Ok(_alone) = node.compacting.acquire().await else { return Ok(None) };
+    let Ok(_alone) = duties.compacting.acquire().await else { return Ok(None) };
     let deletes_kept_ms = settings.deletes_kept_ms.unwrap_or(DELETES_KEPT_MS);
     let search = OutdatedSearch::new(queue, (first, before), deletes_kept_ms, now_ms);
-    pass(node, group, search, (topic, now_ms)).await
+    pass(duties, group, search, (topic, now_ms)).await
 }
 
 /// Searches a queue for outdated messages, and removes them. The search follows the settings of `topic` at `now_ms`. `None` if
 /// they have changed: the next pass follows the new ones.
 async fn pass(
-    node: &NodeInner,
+    duties: &Duties,
     group: &Group,
     mut search: OutdatedSearch,
     (topic, now_ms): (&Topic, u64),
@@ -200,11 +195,11 @@ async fn pass(
     group.counters.compaction.progressed(0);
     let mut removed = 0;
     while !search.is_over() {
-        check_leads(node, group)?;
+        check_leads(duties, group)?;
         let found;
         (search, found) = find(group, search).await?;
         if !found.is_empty() {
-            let confirmed = node.catalog_for_deletion().await.map_err(PassError::Unconfirmed)?;
+            let confirmed = duties.requests.catalog_for_deletion().await.map_err(PassError::Unconfirmed)?;
             if !confirmed.allows(topic, now_ms) {
                 return Ok(None);
             }
@@ -216,9 +211,9 @@ async fn pass(
         };
         let mut plan = CompactionPlan::new(&search, found, next);
         while let Some(command) = plan.command() {
-            check_leads(node, group)?;
+            check_leads(duties, group)?;
             let submitted = Instant::now();
-            let (reached, gone) = submit(node, group, &command).await?;
+            let (reached, gone) = submit(duties, group, &command).await?;
             plan.reached(command, reached);
             removed += gone;
             group.counters.compaction.progressed(gone);
@@ -234,8 +229,8 @@ async fn pass(
 }
 
 /// A leader that was replaced ends its pass: two passes at a time would only be more work.
-fn check_leads(node: &NodeInner, group: &Group) -> Result<(), PassError> {
-    if group.serves(node.id) { Ok(()) } else { Err(PassError::NotLeader) }
+fn check_leads(duties: &Duties, group: &Group) -> Result<(), PassError> {
+    if group.serves(duties.router.id) { Ok(()) } else { Err(PassError::NotLeader) }
 }
 
 /// Continues the search until it has found much, or has ended.
@@ -248,7 +243,7 @@ async fn find(
         let mut found = Vec::new();
         while !search.is_over() && found.len() < COMPACTION_FOUND_AT_ONCE {
             let most = COMPACTION_FOUND_AT_ONCE - found.len();
-            let more = search.step(&tables, most).map_err(|error| AskError::Failed(error.to_string()))?;
+            let more = search.step(&tables, most).map_err(failed)?;
             found.extend(more);
             counters.compaction.progressed(0);
         }
@@ -258,12 +253,12 @@ async fn find(
 }
 
 async fn submit(
-    node: &NodeInner,
+    duties: &Duties,
     group: &Group,
     command: &CompactCommand,
 ) -> Result<(u64, u64), RequestError> {
     let deadline = Instant::now() + DECISION_WAIT_MAX;
-    match node.submit(group.id, encode_compact(command), deadline).await? {
+    match duties.router.submit(group.id, encode_compact(command), deadline).await? {
         Outcome::Compacted { reached, removed } => Ok((reached, removed)),
         other => Err(unexpected(other)),
     }

@@ -12,11 +12,10 @@ use machine::request::Receipt;
 use tokio::time::Instant;
 
 use crate::clock;
+use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::EXHAUSTED_SCAN_MAX;
-use crate::node::NodeInner;
-use crate::routing::route::Leader;
 
 /// How often the leader looks for these messages.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -24,56 +23,48 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const DECISION_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Moves the broker group's exhausted messages to the dead letters until the node stops.
-pub(crate) async fn keep_dead_lettering(node: Arc<NodeInner>, group: Group) {
-    let mut ticks = node.ticks(LOOK_EVERY);
-    let mut scanned_to = None;
-    while ticks.next().await {
-        let leads = matches!(node.leader(group.id), Leader::Here) && group.serves(node.id);
-        if !leads || !node.knows(FeatureLevel::RETRIES) {
-            continue;
-        }
-        let Some(reached) = node.unless_stopped(dead_letter_exhausted(&node, &group, scanned_to)).await
-        else {
-            return;
-        };
-        scanned_to = reached;
-    }
+pub(crate) async fn keep_dead_lettering(duties: Arc<Duties>, group: Group) {
+    duties.while_leading(&group, LOOK_EVERY, dead_letter_exhausted, || ()).await;
 }
 
-/// Scans a bounded number of leases after `after`. Returns where the next round starts.
+/// Scans a bounded number of leases after `after`. Moves `after` to where the next round starts.
 async fn dead_letter_exhausted(
-    node: &NodeInner,
+    duties: &Duties,
     group: &Group,
-    after: Option<(ConsumerGroupId, QueueKey)>,
-) -> Option<(ConsumerGroupId, QueueKey)> {
-    let catalog = node.catalog.latest();
+    after: &mut Option<(ConsumerGroupId, QueueKey)>,
+) {
+    if !duties.router.knows(FeatureLevel::RETRIES) {
+        return;
+    }
+    let catalog = duties.router.catalog.latest();
     let rules = rules_of(&catalog, group.id);
     let max_attempts = |consumer| rules.get(&consumer).map(|(max_attempts, _)| *max_attempts);
     let (exhausted, scanned_to) =
-        group.replica().broker().exhausted(after, EXHAUSTED_SCAN_MAX, max_attempts, clock::now_ms());
+        group.replica().broker().exhausted(*after, EXHAUSTED_SCAN_MAX, max_attempts, clock::now_ms());
     if exhausted.is_empty() {
-        return scanned_to;
+        *after = scanned_to;
+        return;
     }
     // By now a consumer group may allow more attempts.
-    let confirmed = match node.catalog_for_deletion().await {
+    let confirmed = match duties.requests.catalog_for_deletion().await {
         Ok(confirmed) => rules_of(&confirmed.catalog, group.id),
         Err(error) => {
             tracing::debug!(group = %group.id, %error, "attempt limits not confirmed yet: trying again");
-            return after;
+            return;
         }
     };
     let is_confirmed = |lease: &&LeaseRef| confirmed.get(&lease.consumer) == rules.get(&lease.consumer);
     let deadline = Instant::now() + DECISION_WAIT_MAX;
     let moves = exhausted.iter().filter(is_confirmed).map(|lease| {
         let command = encode_late_dead_letter(&receipt(group.id, lease), rules[&lease.consumer].1);
-        node.submit_done(group.id, command, deadline)
+        duties.router.submit_done(group.id, command, deadline)
     });
     for moved in futures::future::join_all(moves).await {
         if let Err(error) = moved {
             tracing::debug!(group = %group.id, %error, "exhausted message not dead-lettered yet: trying again");
         }
     }
-    scanned_to
+    *after = scanned_to;
 }
 
 /// The attempt limit of each consumer group, and the queue for its dead letters in this broker group.

@@ -3,44 +3,39 @@
 use std::sync::Arc;
 
 use crate::clock::{self, ClockUpdate, LEAD_EVERY, PEERS_MIN, PeerReadings, SKEW_MAX_MS};
-use crate::duties::log_time;
-use crate::node::NodeInner;
+use crate::duties::{Duties, log_time};
 
-impl NodeInner {
+impl Duties {
     fn peer_readings(&self) -> PeerReadings {
         let fresh = self.clocks.fresh();
-        let members = self.members.known();
-        let mut up = members.iter().filter(|info| info.id != self.id && self.presence.is_up(info.id));
+        let members = self.router.nodes();
+        let mut up =
+            members.iter().filter(|info| info.id != self.router.id && self.router.presence.is_up(info.id));
         PeerReadings {
             are_all: up.all(|info| fresh.contains_key(&info.id)),
             nodes: members.len(),
             readings: fresh.into_values().collect(),
         }
     }
-
-    /// Wakes all polls after the log time has jumped forward: messages may be due.
-    pub(super) fn wake_all_polls(&self) {
-        self.groups.values().for_each(|group| group.wakers.wake_all());
-    }
 }
 
 /// Adjusts the clock until the node stops.
-pub(crate) async fn keep_time(node: Arc<NodeInner>) {
-    let mut ticks = node.ticks(LEAD_EVERY);
+pub(crate) async fn keep_time(duties: Arc<Duties>) {
+    let mut ticks = duties.router.ticks(LEAD_EVERY);
     let mut told = false;
-    node.spawn(log_time::keep_saving(node.clone()));
-    node.spawn(log_time::keep_returning(node.clone()));
-    if node.members.known().len() <= PEERS_MIN {
+    duties.router.spawn(log_time::keep_saving(duties.clone()));
+    duties.router.spawn(log_time::keep_returning(duties.clone()));
+    if duties.router.nodes().len() <= PEERS_MIN {
         clock::set_synchronized();
     }
     let awaited_news = || async {
         match !clock::is_synchronized() || clock::awaits_peer() {
-            true => node.clocks.news.notified().await,
+            true => duties.clocks.news.notified().await,
             false => std::future::pending().await,
         }
     };
     while ticks.next_or(awaited_news()).await {
-        let peers = node.peer_readings();
+        let peers = duties.peer_readings();
         let led = clock::lead(&peers);
         if led != ClockUpdate::Unread && peers.readings.len() >= PEERS_MIN {
             clock::set_synchronized();
@@ -61,12 +56,12 @@ pub(crate) async fn keep_time(node: Arc<NodeInner>) {
             ClockUpdate::Woke(slept_ms) => {
                 told = false;
                 tracing::warn!(slept_ms, "this machine slept, or its clock was set; the log time follows");
-                node.wake_all_polls();
+                duties.router.wake_all_polls();
             }
             ClockUpdate::Returned(by_ms) => {
                 told = false;
                 tracing::warn!(by_ms, "the wall clock was ahead, and is back; the log time follows");
-                node.wake_all_polls();
+                duties.router.wake_all_polls();
             }
             ClockUpdate::Corrected(by_ms) if by_ms.unsigned_abs() <= SKEW_MAX_MS => {
                 tracing::warn!(
@@ -79,7 +74,7 @@ pub(crate) async fn keep_time(node: Arc<NodeInner>) {
                     by_ms,
                     "this machine slept, or its clock was wrong; it follows its peers' clocks"
                 );
-                node.wake_all_polls();
+                duties.router.wake_all_polls();
             }
         }
     }

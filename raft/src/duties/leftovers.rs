@@ -11,14 +11,13 @@ use bytes::Bytes;
 use machine::InUse;
 use machine::command::{encode_delete_consumer, encode_delete_topic};
 use machine::names::RaftGroupId;
-use machine::outcome::Outcome;
 use tokio::time::Instant;
 
+use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::{LEFTOVER_IDS_AT_ONCE, LEFTOVERS_DELETED_AT_ONCE};
-use crate::node::{NodeInner, unexpected};
-use crate::routing::route::Leader;
+use crate::routing::submit::done;
 
 /// How often the leader checks whether to search. Most deletions are complete before the next check.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -28,18 +27,8 @@ const SEARCH_EVERY: Duration = Duration::from_secs(600);
 const DECISION_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Deletes leftovers in the broker group until the node stops.
-pub(crate) async fn keep_deleting(node: Arc<NodeInner>, group: Group) {
-    let mut ticks = node.ticks(LOOK_EVERY);
-    let mut search = Search::default();
-    while ticks.next().await {
-        if !matches!(node.leader(group.id), Leader::Here) || !group.serves(node.id) {
-            search = Search::default();
-            continue;
-        }
-        if node.unless_stopped(search.step(&node, &group)).await.is_none() {
-            return;
-        }
-    }
+pub(crate) async fn keep_deleting(duties: Arc<Duties>, group: Group) {
+    duties.while_leading(&group, LOOK_EVERY, search_on, || ()).await;
 }
 
 /// A search through the topics and subscriptions of a broker group, in steps.
@@ -51,45 +40,38 @@ struct Search {
     reached: Option<InUse>,
 }
 
-impl Search {
-    async fn step(&mut self, node: &NodeInner, group: &Group) {
-        let Some(meta) = node.groups.get(RaftGroupId::META) else { return };
-        if self.reached.is_none() {
-            let version = node.catalog.latest().version;
-            if self.started.is_some_and(|(seen, at)| seen == version && at.elapsed() < SEARCH_EVERY) {
-                return;
-            }
-            self.started = Some((version, Instant::now()));
-        }
-        let from = self.reached;
-        let (ids, reached) = group.replica().broker().ids_in_use(from, LEFTOVER_IDS_AT_ONCE);
-        self.reached = reached;
-        let deleted = meta.replica().deleted_among(ids);
-        let topics = deleted.topics.iter().map(|topic| encode_delete_topic(*topic));
-        let consumers = deleted.consumers.iter().map(|consumer| encode_delete_consumer(*consumer));
-        let commands: Vec<Bytes> = topics.chain(consumers).take(LEFTOVERS_DELETED_AT_ONCE).collect();
-        if commands.is_empty() {
+async fn search_on(duties: &Duties, group: &Group, search: &mut Search) {
+    let Some(meta) = duties.router.groups.get(RaftGroupId::META) else { return };
+    if search.reached.is_none() {
+        let version = duties.router.catalog.latest().version;
+        if search.started.is_some_and(|(seen, at)| seen == version && at.elapsed() < SEARCH_EVERY) {
             return;
         }
-        // There may be more of them in this part, and a command may fail.
-        *self = Search { started: None, reached: from };
-        // Ids are never reused, so no later entry revokes a deletion. But only a quorum shows that this `meta` is the cluster's.
-        if let Err(error) = node.catalog_for_deletion().await {
-            tracing::warn!(group = %group.id, %error, "cannot complete interrupted deletions yet");
-            return;
-        }
-        let deletions = commands.len();
-        let results = node.submit_all(group.id, commands, Instant::now() + DECISION_WAIT_MAX).await;
-        let failed = results.into_iter().find_map(|result| match result {
-            Ok(Outcome::Done) => None,
-            Ok(other) => Some(unexpected(other)),
-            Err(error) => Some(error),
-        });
-        match failed {
-            None => tracing::info!(group = %group.id, deletions, "interrupted deletions completed"),
-            Some(error) => {
-                tracing::warn!(group = %group.id, %error, "cannot complete interrupted deletions yet")
-            }
+        search.started = Some((version, Instant::now()));
+    }
+    let from = search.reached;
+    let (ids, reached) = group.replica().broker().ids_in_use(from, LEFTOVER_IDS_AT_ONCE);
+    search.reached = reached;
+    let deleted = meta.replica().deleted_among(ids);
+    let topics = deleted.topics.iter().map(|topic| encode_delete_topic(*topic));
+    let consumers = deleted.consumers.iter().map(|consumer| encode_delete_consumer(*consumer));
+    let commands: Vec<Bytes> = topics.chain(consumers).take(LEFTOVERS_DELETED_AT_ONCE).collect();
+    if commands.is_empty() {
+        return;
+    }
+    // There may be more of them in this part, and a command may fail.
+    *search = Search { started: None, reached: from };
+    // Ids are never reused, so no later entry revokes a deletion. But only a quorum shows that this `meta` is the cluster's.
+    if let Err(error) = duties.requests.catalog_for_deletion().await {
+        tracing::warn!(group = %group.id, %error, "cannot complete interrupted deletions yet");
+        return;
+    }
+    let deletions = commands.len();
+    let results = duties.router.submit_all(group.id, commands, Instant::now() + DECISION_WAIT_MAX).await;
+    match results.into_iter().find_map(|result| result.and_then(done).err()) {
+        None => tracing::info!(group = %group.id, deletions, "interrupted deletions completed"),
+        Some(error) => {
+            tracing::warn!(group = %group.id, %error, "cannot complete interrupted deletions yet")
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use machine::command::encode_expire_lite;
@@ -11,11 +10,10 @@ use machine::outcome::Outcome;
 use tokio::time::Instant;
 
 use crate::clock;
+use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::{LITE_LOOKS_A_TICK, LITE_LOOKS_AT_ONCE};
-use crate::node::NodeInner;
-use crate::routing::route::Leader;
 
 /// How often the leader checks some of them.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -23,27 +21,22 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const DECISION_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Deletes the broker group's idle lite topics until the node stops.
-pub(crate) async fn keep_expiring(node: Arc<NodeInner>, group: Group) {
-    let mut ticks = node.ticks(LOOK_EVERY);
-    let mut looked_to = None;
-    while ticks.next().await {
-        if !matches!(node.leader(group.id), Leader::Here) || !group.serves(node.id) {
-            looked_to = None;
-            continue;
-        }
-        for _ in 0..LITE_LOOKS_A_TICK / LITE_LOOKS_AT_ONCE {
-            let Some(reached) = node.unless_stopped(look(&node, &group, looked_to)).await else { return };
-            looked_to = reached;
-            if looked_to.is_none() {
-                break;
-            }
+pub(crate) async fn keep_expiring(duties: Arc<Duties>, group: Group) {
+    duties.while_leading(&group, LOOK_EVERY, expire, || ()).await;
+}
+
+async fn expire(duties: &Duties, group: &Group, looked_to: &mut Option<(TopicId, u64)>) {
+    for _ in 0..LITE_LOOKS_A_TICK / LITE_LOOKS_AT_ONCE {
+        *looked_to = look(duties, group, *looked_to).await;
+        if looked_to.is_none() {
+            break;
         }
     }
 }
 
 /// Checks some lite topics after `after`, and proposes to delete the idle ones. Returns the last one checked.
-async fn look(node: &NodeInner, group: &Group, after: Option<(TopicId, u64)>) -> Option<(TopicId, u64)> {
-    let (catalog, now_ms) = (node.catalog.latest(), clock::sure_ms());
+async fn look(duties: &Duties, group: &Group, after: Option<(TopicId, u64)>) -> Option<(TopicId, u64)> {
+    let (catalog, now_ms) = (duties.router.catalog.latest(), clock::sure_ms());
     let idle_ms: BTreeMap<TopicId, u64> = catalog
         .topics
         .values()
@@ -62,7 +55,7 @@ async fn look(node: &NodeInner, group: &Group, after: Option<(TopicId, u64)>) ->
         let Some(known) = catalog.topic_by_id(topic) else { continue };
         // The state machine decides by the log time of the command. So the command follows its confirmation at once, or never.
         let deadline = Instant::now() + DECISION_WAIT_MAX;
-        match node.catalog_for_deletion().await {
+        match duties.requests.catalog_for_deletion().await {
             Ok(confirmed) if confirmed.allows(known, now_ms) && Instant::now() < deadline => {}
             Ok(_) => continue,
             Err(error) => {
@@ -71,10 +64,10 @@ async fn look(node: &NodeInner, group: &Group, after: Option<(TopicId, u64)>) ->
             }
         }
         let command = encode_expire_lite(topic, idle_ms[&topic], &name_hashes);
-        match node.submit(group.id, command, deadline).await {
+        match duties.router.submit(group.id, command, deadline).await {
             Ok(Outcome::LiteGone { lite_topics, unread }) => {
                 tracing::info!(topic = known.name, lite_topics, unacked = unread, "idle lite topics deleted");
-                node.messages_skipped.fetch_add(unread, Ordering::Relaxed);
+                duties.reports.count_skipped(unread);
             }
             Ok(other) => tracing::debug!(?topic, ?other, "idle lite topics not deleted"),
             Err(error) => tracing::warn!(group = %group.id, %error, "cannot delete idle lite topics"),

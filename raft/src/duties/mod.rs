@@ -3,7 +3,6 @@
 
 pub(crate) mod balance;
 pub(crate) mod compaction;
-pub(crate) mod condition_log;
 pub(crate) mod exhausted;
 pub(crate) mod keep_time;
 pub(crate) mod leftovers;
@@ -23,3 +22,88 @@ pub(crate) mod tier;
 mod tiered;
 pub(crate) mod timer_release;
 pub(crate) mod undelivered_leases;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+
+use crate::duties::mirrors::reports::MirrorState;
+use crate::group::Group;
+use crate::membership::Membership;
+use crate::options::{NodeOptions, Tuning};
+use crate::peers::clocks::PeerClocks;
+use crate::reports::Reports;
+use crate::requests::Requests;
+use crate::routing::Router;
+
+/// Mirrors: copies of other clusters' topics, and what other clusters read here for theirs.
+#[derive(Clone, Copy)]
+pub struct Mirrors<'a> {
+    router: &'a Router,
+    requests: &'a Requests,
+    duties: &'a Duties,
+}
+
+/// The state that background tasks share.
+pub(crate) struct Duties {
+    /// The clocks of peers.
+    pub(crate) clocks: PeerClocks,
+    /// Held during a pass of compaction: one pass at a time.
+    compacting: Semaphore,
+    /// How this node reads other clusters, and how far it is.
+    mirrors: MirrorState,
+    tuning: Tuning,
+    data: PathBuf,
+    router: Arc<Router>,
+    requests: Arc<Requests>,
+    reports: Arc<Reports>,
+    membership: Arc<Membership>,
+}
+
+impl Duties {
+    pub(crate) fn new(
+        options: &NodeOptions,
+        router: &Arc<Router>,
+        requests: &Arc<Requests>,
+        reports: &Arc<Reports>,
+        membership: &Arc<Membership>,
+    ) -> Duties {
+        Duties {
+            clocks: PeerClocks::default(),
+            compacting: Semaphore::new(1),
+            mirrors: MirrorState::default(),
+            tuning: options.tuning.clone(),
+            data: options.data.clone(),
+            router: router.clone(),
+            requests: requests.clone(),
+            reports: reports.clone(),
+            membership: membership.clone(),
+        }
+    }
+
+    pub(crate) fn mirrors(&self) -> Mirrors<'_> {
+        Mirrors { router: &self.router, requests: &self.requests, duties: self }
+    }
+
+    /// Runs `step` at an interval while this node leads `group` and serves (rule R8), and else `otherwise`. The state of the steps
+    /// starts anew after a check that finds another leader. Returns when the node stops, even within a step.
+    async fn while_leading<S: Default>(
+        &self,
+        group: &Group,
+        every: Duration,
+        step: impl AsyncFn(&Duties, &Group, &mut S),
+        otherwise: impl Fn(),
+    ) {
+        let (mut ticks, mut state) = (self.router.ticks(every), S::default());
+        while ticks.next().await {
+            if group.serves(self.router.id) {
+                self.router.unless_stopped(step(self, group, &mut state)).await;
+            } else {
+                state = S::default();
+                otherwise();
+            }
+        }
+    }
+}

@@ -11,7 +11,6 @@
 //! No message is trimmed before a quorum of `meta` has confirmed the settings of its topic (`requests/confirmed_catalog.rs`).
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -29,17 +28,16 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::duties::condition_log::ConditionLog;
+use crate::condition_log::ConditionLog;
+use crate::duties::Duties;
 use crate::duties::pinned::{paying_ends, pinned_page, relocate_commands};
 use crate::duties::queue_bytes::Sizes;
-use crate::duties::segments::{DELETE_LOOK_EVERY, keep_deleting};
-use crate::duties::space::DiskLevel;
+use crate::duties::segments::DELETE_LOOK_EVERY;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::{PINNED_REST_FACTOR, QUEUES_AT_ONCE, RELOCATE_BYTES_AT_ONCE, RELOCATE_PAUSE};
-use crate::node::NodeInner;
 use crate::requests::confirmed_catalog::ConfirmedCatalog;
-use crate::routing::route::Leader;
+use crate::space::DiskLevel;
 
 /// Timeout for a proposed command.
 const DECISION_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -59,20 +57,14 @@ pub(crate) enum RetentionError {
     Stopping,
 }
 
-/// Starts the retention tasks of a broker group. They end when the node stops.
-pub(crate) fn start(node: &Arc<NodeInner>, group: &Group) {
-    node.spawn(keep_trimming(node.clone(), group.clone()));
-    node.spawn(keep_deleting(node.clone(), group.clone()));
-}
-
-async fn keep_trimming(node: Arc<NodeInner>, group: Group) {
-    let mut space = node.space.changes();
-    let sizes = Arc::new(Sizes::default());
-    let stuck = Arc::new(Mutex::new(ConditionLog::default()));
-    let rests_until = Arc::new(Mutex::new(None));
-    let mut ticks = node.ticks(node.options.tuning.retention.look_every);
+/// Trims the queues of a broker group, and raises the floor of its log, until the node stops.
+pub(super) async fn keep_trimming(duties: Arc<Duties>, group: Group) {
+    let mut space = duties.requests.space.changes();
+    let (sizes, stuck, rests_until) = Default::default();
+    let look = RetentionPass { duties: duties.clone(), group: group.clone(), sizes, stuck, rests_until };
+    let mut ticks = duties.router.ticks(duties.tuning.retention.look_every);
     loop {
-        let pressed = node.space.own().level >= DiskLevel::Clean;
+        let pressed = duties.requests.space.own().level >= DiskLevel::Clean;
         let early = async {
             tokio::select! {
                 _ = space.changed() => {}
@@ -82,15 +74,8 @@ async fn keep_trimming(node: Arc<NodeInner>, group: Group) {
         if !ticks.next_or(early).await {
             return;
         }
-        let pressed = node.space.own().level >= DiskLevel::Clean;
-        let leads = matches!(node.leader(group.id), Leader::Here) && group.serves(node.id);
-        let look = RetentionPass {
-            node: node.clone(),
-            group: group.clone(),
-            sizes: sizes.clone(),
-            stuck: stuck.clone(),
-            rests_until: rests_until.clone(),
-        };
+        let pressed = duties.requests.space.own().level >= DiskLevel::Clean;
+        let leads = group.serves(duties.router.id);
         if !pressed {
             look.is_not_stuck();
         }
@@ -100,7 +85,7 @@ async fn keep_trimming(node: Arc<NodeInner>, group: Group) {
                 false => look.lowest_of_queues().await.map(|_| ()),
             }
         };
-        match node.unless_stopped(work).await {
+        match duties.router.unless_stopped(work).await {
             None => return,
             Some(Ok(())) => {}
             Some(Err(error)) => tracing::warn!(group = %group.id, %error, "retention failed: trying again"),
@@ -116,28 +101,29 @@ struct Confirmation {
 }
 
 impl Confirmation {
-    async fn allows(&mut self, node: &NodeInner, topic: &Topic) -> Result<bool, RetentionError> {
+    async fn allows(&mut self, duties: &Duties, topic: &Topic) -> Result<bool, RetentionError> {
         if self.confirmed.is_none() {
-            self.confirmed = Some(node.catalog_for_deletion().await.map_err(RetentionError::Unconfirmed)?);
+            self.confirmed =
+                Some(duties.requests.catalog_for_deletion().await.map_err(RetentionError::Unconfirmed)?);
         }
         Ok(self.confirmed.as_ref().is_some_and(|confirmed| confirmed.allows(topic, self.found_ms)))
     }
 }
 
 pub(super) struct RetentionPass {
-    pub(super) node: Arc<NodeInner>,
+    pub(super) duties: Arc<Duties>,
     pub(super) group: Group,
     sizes: Arc<Sizes>,
     /// Holds while the disk is full and retention can free nothing.
     // A mutex, because passes run on other threads. Locked for one line at a time.
-    stuck: Arc<Mutex<ConditionLog>>,
+    stuck: Mutex<ConditionLog>,
     /// Until then the pinned records are not searched again: there are many, and the last search has freed nothing.
-    rests_until: Arc<Mutex<Option<Instant>>>,
+    rests_until: Mutex<Option<Instant>>,
 }
 
 impl RetentionPass {
     async fn run(&self, pressed: bool) -> Result<(), RetentionError> {
-        let retention = &self.node.options.tuning.retention;
+        let retention = &self.duties.tuning.retention;
         let bytes = retention.log_bytes;
         let by_bytes = self.blocking(move |group| Ok(log_time_beyond(group, bytes)?)).await?;
         let trimmed = match self.trim(by_bytes.unwrap_or(0)).await {
@@ -173,15 +159,15 @@ impl RetentionPass {
 
     pub(super) async fn submit(&self, commands: Vec<Bytes>) -> Result<Vec<Outcome>, RetentionError> {
         let deadline = Instant::now() + DECISION_WAIT_MAX;
-        let results = self.node.submit_all(self.group.id, commands, deadline).await;
+        let results = self.duties.router.submit_all(self.group.id, commands, deadline).await;
         Ok(results.into_iter().collect::<Result<_, _>>()?)
     }
 
     /// Trims messages that are too old for their topic, and all that were stored before `at_least_ms`. Compacted topics
     /// keep theirs, unless they have a retention of their own. Tiered topics keep theirs for their whole retention.
     async fn trim(&self, at_least_ms: u64) -> Result<(), RetentionError> {
-        let catalog = self.node.catalog.latest();
-        let default_ms = self.node.options.tuning.retention.keep.as_millis() as u64;
+        let catalog = self.duties.router.catalog.latest();
+        let default_ms = self.duties.tuning.retention.keep.as_millis() as u64;
         let now_ms = clock::now_ms();
         let (topics, tiered) = {
             let replica = self.group.replica();
@@ -233,7 +219,7 @@ impl RetentionPass {
             let ExpiredScan { queues: found, next } = self.blocking(look).await?;
             if !found.is_empty() {
                 if let Some((known, confirmation)) = &mut by
-                    && !confirmation.allows(&self.node, known).await?
+                    && !confirmation.allows(&self.duties, known).await?
                 {
                     return Ok(());
                 }
@@ -252,7 +238,7 @@ impl RetentionPass {
 
     /// Trims the queues of topics that exceed their size limit.
     async fn trim_topics_by_bytes(&self) -> Result<(), RetentionError> {
-        let catalog = self.node.catalog.latest();
+        let catalog = self.duties.router.catalog.latest();
         let bounded = catalog.topics.values().filter_map(|topic| {
             let bytes = topic.settings.retention_bytes? / topic.queues.len() as u64;
             Some(topic.queues_of(self.group.id).map(move |queue| (topic, queue, bytes)))
@@ -268,7 +254,7 @@ impl RetentionPass {
         }
         let mut confirmation = Confirmation { found_ms: clock::now_ms(), confirmed: None };
         for (topic, queue, first) in found {
-            if confirmation.allows(&self.node, topic).await? {
+            if confirmation.allows(&self.duties, topic).await? {
                 let outcomes = self.submit(vec![encode_trim(queue, first)]).await?;
                 self.report(queue, &outcomes[0]);
             }
@@ -282,7 +268,7 @@ impl RetentionPass {
             tracing::debug!(?queue, ?outcome, "queue not trimmed");
             return;
         };
-        let catalog = self.node.catalog.latest();
+        let catalog = self.duties.router.catalog.latest();
         let topic = catalog.topics.values().find(|topic| topic.id == queue.topic);
         let topic = topic.map_or("?", |topic| &topic.name);
         tracing::debug!(topic, queue = queue.number, first, "queue trimmed");
@@ -297,7 +283,7 @@ impl RetentionPass {
                 next_offset = first,
                 "retention deleted messages that the consumer group had not read"
             );
-            self.node.messages_skipped.fetch_add(*messages, Ordering::Relaxed);
+            self.duties.reports.count_skipped(*messages);
         }
     }
 
@@ -345,7 +331,8 @@ impl RetentionPass {
     /// Whether to leave the pinned records alone. Never while the disk is too full.
     fn rests(&self) -> bool {
         let until = *self.rests_until.lock().unwrap_or_else(PoisonError::into_inner);
-        until.is_some_and(|until| Instant::now() < until) && self.node.space.own().level < DiskLevel::Clean
+        until.is_some_and(|until| Instant::now() < until)
+            && self.duties.requests.space.own().level < DiskLevel::Clean
     }
 
     /// The position of the first record that a queue of the broker group still has in order, as far as this node has

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::clock;
-use crate::duties::space::DiskLevel;
+use crate::duties::Duties;
 use crate::group::Group;
-use crate::node::NodeInner;
-use crate::node::options::Retention;
+use crate::options::Retention;
+use crate::space::DiskLevel;
 
 /// How often a node looks for segments to delete.
 pub(super) const DELETE_LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -25,11 +25,11 @@ impl Retention {
 }
 
 /// Deletes the segments of this node's log below the floor once Raft has purged them, and makes Raft purge them.
-pub(super) async fn keep_deleting(node: Arc<NodeInner>, group: Group) {
-    let mut ticks = node.ticks(DELETE_LOOK_EVERY);
+pub(super) async fn keep_deleting(duties: Arc<Duties>, group: Group) {
+    let mut ticks = duties.router.ticks(DELETE_LOOK_EVERY);
     while ticks.next().await {
-        let tuning = &node.options.tuning;
-        let pressed = node.space.own().level >= DiskLevel::Clean;
+        let tuning = &duties.tuning;
+        let pressed = duties.requests.space.own().level >= DiskLevel::Clean;
         if !pressed && !tuning.retention.cleans_at(clock::now_ms()) {
             continue;
         }

@@ -9,16 +9,15 @@ use std::time::Duration;
 use machine::catalog::{Catalog, Topic, distinct};
 use machine::command;
 use machine::names::{ConsumerGroupId, RaftGroupId, TopicId};
-use machine::query::{Answer, Query};
+use machine::query::{Query, UnackedCount};
 use machine::request::RequestError;
 use tokio::time::Instant;
 
 use crate::clock;
+use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::TakeLatest;
 use crate::limits::CLEARINGS_AT_ONCE;
-use crate::node::NodeInner;
-use crate::requests::ask::Source;
 
 /// How often the leader looks for waiting consumer groups.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -67,10 +66,10 @@ impl Known {
 }
 
 /// Clears consumer groups while this node leads the broker group.
-pub(crate) async fn keep_clearing(node: Arc<NodeInner>, group: Group) {
-    let mut ticks = node.ticks(LOOK_EVERY);
+pub(crate) async fn keep_clearing(duties: Arc<Duties>, group: Group) {
+    let mut ticks = duties.router.ticks(LOOK_EVERY);
     let (mut known, mut asked) = (Known::default(), Asked::default());
-    let mut changes = node.catalog.clone();
+    let mut changes = duties.router.catalog.clone();
     while ticks.next().await {
         let catalog = changes.take_latest();
         if catalog.version != known.version {
@@ -78,22 +77,22 @@ pub(crate) async fn keep_clearing(node: Arc<NodeInner>, group: Group) {
         }
         if known.topics.is_empty() {
             // Only a change of the catalog can bring work.
-            node.unless_stopped(changes.changed()).await;
+            duties.router.unless_stopped(changes.changed()).await;
         }
-        if known.topics.is_empty() || !group.serves(node.id) {
+        if known.topics.is_empty() || !group.serves(duties.router.id) {
             asked.0.clear();
             continue;
         }
-        if node.unless_stopped(look(&node, &group, &known, &mut asked)).await.is_none() {
+        if duties.router.unless_stopped(look(&duties, &group, &known, &mut asked)).await.is_none() {
             return;
         }
     }
 }
 
-async fn look(node: &NodeInner, group: &Group, known: &Known, asked: &mut Asked) {
+async fn look(duties: &Duties, group: &Group, known: &Known, asked: &mut Asked) {
     let mut waiting = Vec::new();
     for topic in &known.topics {
-        fence_if_missing(node, group, topic).await;
+        fence_if_missing(duties, group, topic).await;
         let replica = group.replica();
         let waits = |consumer: &ConsumerGroupId| {
             let queues = topic.queues_of(group.id);
@@ -107,14 +106,14 @@ async fn look(node: &NodeInner, group: &Group, known: &Known, asked: &mut Asked)
     asked.0.retain(|before, _| waiting.iter().any(|now| name(now) == *before));
     let now = Instant::now();
     let due = waiting.into_iter().filter(|it| asked.is_due(name(it), now)).take(CLEARINGS_AT_ONCE);
-    let cleared = due.map(|(topic, consumer, generation)| clear(node, group, topic, consumer, generation));
+    let cleared = due.map(|(topic, consumer, generation)| clear(duties, group, topic, consumer, generation));
     for error in futures::future::join_all(cleared).await.into_iter().filter_map(Result::err) {
         tracing::debug!(group = %group.id, %error, "consumer group not cleared yet");
     }
 }
 
 /// A broker group that was restored from a backup may lack the fences of a spread that `meta` has finished.
-async fn fence_if_missing(node: &NodeInner, group: &Group, topic: &Topic) {
+async fn fence_if_missing(duties: &Duties, group: &Group, topic: &Topic) {
     let generation = topic.mapping.generation;
     if group.replica().broker().spread_generation(topic.id) >= generation {
         return;
@@ -122,14 +121,14 @@ async fn fence_if_missing(node: &NodeInner, group: &Group, topic: &Topic) {
     let width = topic.ordered().len() as u32;
     let (from, to) = topic.mapping.step(generation).map_or((width, width), |step| (step.from, step.to));
     let fence = command::encode_fence_queues(topic.id, generation, from, to);
-    if let Err(error) = node.submit_done(group.id, fence, Instant::now() + WAIT_MAX).await {
+    if let Err(error) = duties.router.submit_done(group.id, fence, Instant::now() + WAIT_MAX).await {
         tracing::warn!(group = %group.id, topic = topic.name, %error, "queues not fenced for a spread yet");
     }
 }
 
 /// Clears a consumer group for a spread if it has acknowledged all messages from before it.
 async fn clear(
-    node: &NodeInner,
+    duties: &Duties,
     group: &Group,
     topic: &Topic,
     consumer: ConsumerGroupId,
@@ -143,31 +142,17 @@ async fn clear(
     // A cancelled spread changed no mapping, so there is nothing to wait for.
     if let Some(step) = topic.mapping.step(generation) {
         let sources = distinct(&topic.queues[..step.from as usize]).into_iter();
-        let asked =
-            sources.map(|source| has_acknowledged(node, source, topic.id, generation, consumer, deadline));
-        for acknowledged in futures::future::join_all(asked).await {
-            if !acknowledged? {
+        let question = Query::Unsettled { topic: topic.id, generation, consumers: vec![consumer] };
+        let ask =
+            |source| duties.requests.ask::<Option<Vec<UnackedCount>>>(source, question.clone(), deadline);
+        for unacked in futures::future::join_all(sources.map(ask)).await {
+            if !unacked?.is_some_and(|found| found.iter().all(|it| it.messages == 0)) {
                 return Ok(());
             }
         }
     }
     let clear = command::encode_clear_spread(topic.id, consumer, generation, asked_ms);
-    node.submit_done(group.id, clear, deadline).await
-}
-
-async fn has_acknowledged(
-    node: &NodeInner,
-    source: RaftGroupId,
-    topic: TopicId,
-    generation: u32,
-    consumer: ConsumerGroupId,
-    deadline: Instant,
-) -> Result<bool, RequestError> {
-    let question = Query::Unsettled { topic, generation, consumers: vec![consumer] };
-    match node.ask(source, question, Source::Leader, deadline, deadline).await?.0 {
-        Answer::Unsettled(Some(found)) => Ok(found.iter().all(|it| it.messages == 0)),
-        _ => Ok(false),
-    }
+    duties.router.submit_done(group.id, clear, deadline).await
 }
 
 #[cfg(test)]

@@ -8,11 +8,11 @@ use crate::group::Group;
 use crate::group::stall::{StallWatch, is_stall};
 use crate::latest::Latest;
 use crate::limits::{LOG_STALL_IDLE_LOOK_EVERY, LOG_STALL_LOOK_EVERY, LOG_STALL_PAUSE};
-use crate::node::NodeInner;
+use crate::routing::Router;
 
 /// Checks how far a Raft group's disk is behind the committed log, until the node stops.
-pub(crate) async fn keep_looking(node: Arc<NodeInner>, group: Group) {
-    let mut ticks = node.ticks(LOG_STALL_IDLE_LOOK_EVERY);
+pub(crate) async fn keep_looking(router: Arc<Router>, group: Group) {
+    let mut ticks = router.ticks(LOG_STALL_IDLE_LOOK_EVERY);
     let durable = group.store.durable();
     let mut watch = StallWatch::default();
     let mut transferred_at: Option<Instant> = None;
@@ -25,7 +25,7 @@ pub(crate) async fn keep_looking(node: Arc<NodeInner>, group: Group) {
         let lasts = watch.look(durable, committed, Instant::now());
         let moves = lasts.is_zero();
         let has_changed = std::mem::replace(&mut seen, committed) != committed;
-        is_busy = committed > durable || has_changed && group.leader() == Some(node.id);
+        is_busy = committed > durable || has_changed && group.leader() == Some(router.id);
         if group.stall.successor().is_some() {
             if moves {
                 group.stall.end();
@@ -38,8 +38,8 @@ pub(crate) async fn keep_looking(node: Arc<NodeInner>, group: Group) {
         let paused = transferred_at.is_some_and(|since| since.elapsed() < LOG_STALL_PAUSE);
         if is_stall(lasts)
             && !paused
-            && group.leader() == Some(node.id)
-            && node.transfer_from_stalled_disk(&group).await
+            && group.leader() == Some(router.id)
+            && transfer_from_stalled_disk(&router, &group).await
         {
             transferred_at = Some(Instant::now());
         }
@@ -53,17 +53,15 @@ async fn soon_if(is_busy: bool) {
     }
 }
 
-impl NodeInner {
-    /// Transfers the leadership of a Raft group to the most caught-up voter that answers, if there is one.
-    async fn transfer_from_stalled_disk(&self, group: &Group) -> bool {
-        let Some(successor) = self.most_caught_up(group, &group.voters()) else { return false };
-        tracing::warn!(group = %group.id, %successor, "disk stalled: transferring leadership");
-        if let Err(fatal) = group.transfer_leader(successor).await {
-            tracing::debug!(group = %group.id, %fatal, "the Raft group has stopped");
-            return false;
-        }
-        group.stall.begin(successor);
-        group.wakers.wake_all();
-        true
+/// Transfers the leadership of a Raft group to the most caught-up voter that answers, if there is one.
+async fn transfer_from_stalled_disk(router: &Router, group: &Group) -> bool {
+    let Some(successor) = router.most_caught_up(group, &group.voters()) else { return false };
+    tracing::warn!(group = %group.id, %successor, "disk stalled: transferring leadership");
+    if let Err(fatal) = group.transfer_leader(successor).await {
+        tracing::debug!(group = %group.id, %fatal, "the Raft group has stopped");
+        return false;
     }
+    group.stall.begin(successor);
+    group.wakers.wake_all();
+    true
 }

@@ -14,10 +14,10 @@ use tokio::time::timeout;
 use crate::clock;
 use crate::duties::pinned::pinned_page;
 use crate::duties::retention::{RetentionError, RetentionPass, log_time_of};
-use crate::duties::space::DiskLevel;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::QUEUES_AT_ONCE;
+use crate::space::DiskLevel;
 use crate::tier::store::TierError;
 
 /// Maximum wait for the index of a pack. Other topics must not wait for the object store.
@@ -27,9 +27,9 @@ impl RetentionPass {
     /// The position up to which the log may go, if the queues do not need it below `lowest`. Messages in packs also stay on
     /// the disk for a while, if there is room.
     pub(super) async fn without_local(&self, lowest: LogPosition) -> Result<LogPosition, RetentionError> {
-        let tuning = &self.node.options.tuning;
+        let tuning = &self.duties.tuning;
         let Some(tier) = &tuning.tier else { return Ok(lowest) };
-        let is_pressed = self.node.space.own().level >= DiskLevel::Clean;
+        let is_pressed = self.duties.requests.space.own().level >= DiskLevel::Clean;
         if is_pressed || self.group.replica().broker().tiered_topics().is_empty() {
             return Ok(lowest);
         }
@@ -48,12 +48,12 @@ impl RetentionPass {
 
     /// Notes which pinned records below `end` are in packs: the log may let them go.
     pub(super) async fn pin_in_packs(&self, end: LogPosition) -> Result<(), RetentionError> {
-        let Some(tier) = &self.node.tier else { return Ok(()) };
+        let Some(tier) = &self.duties.requests.tier else { return Ok(()) };
         if !self.group.replica().broker().has_packs() {
             return Ok(());
         }
         // Topics with delays and compacted ones pin all of their records. No pack has them, if the topic is not tiered.
-        let catalog = self.node.catalog.latest();
+        let catalog = self.duties.router.catalog.latest();
         let others = catalog
             .topics
             .values()

@@ -11,14 +11,13 @@ use std::time::Duration;
 use machine::MetaAction;
 use machine::features::FeatureLevel;
 use machine::names::{ClusterId, RaftGroupId};
-use machine::request::RequestError;
 use store::commit_log::FrameKind;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::group::Group;
 use crate::group::rejoin::Loss;
 use crate::latest::Latest;
-use crate::node::NodeInner;
+use crate::membership::Membership;
 use crate::platform;
 
 /// Interval of the checks until the id is known.
@@ -38,61 +37,48 @@ pub(crate) fn in_tables(meta: &Group) -> Option<ClusterId> {
     (is_complete && rest.iter().all(|frame| frame.kind != FrameKind::Membership)).then_some(id)
 }
 
-impl NodeInner {
+impl Membership {
     /// Sets this node's `cluster_id`. Creates the id if this node leads `meta`.
     pub(crate) async fn find_cluster_id(self: Arc<Self>) {
-        let mut catalog = self.catalog.clone();
+        let mut catalog = self.router.catalog.clone();
         let allowed = async {
             let _ = catalog.wait_for(|catalog| catalog.feature_level >= FeatureLevel::CLUSTER_ID).await;
         };
-        if self.unless_stopped(allowed).await.is_none() {
+        if self.router.unless_stopped(allowed).await.is_none() {
             return;
         }
-        let mut ticks = self.ticks(LOOK_EVERY);
+        let mut ticks = self.router.ticks(LOOK_EVERY);
         while ticks.next().await {
             if let Some(id) = self.current_cluster_id() {
-                self.peers.runs().set_cluster(id);
+                self.router.peers.runs().set_cluster(id);
                 if self.members.identity().cluster_id != Some(id) {
                     self.note(|identity| identity.cluster_id = Some(id));
                 }
-                let _ = self.cluster_id.set(id);
+                self.router.cluster_id.set(id).expect("only this task sets the id, once");
                 return;
             }
             // A new cluster gets its id when it is founded.
-            if self.leads_meta() && !self.catalog.latest().groups.is_empty() {
+            if self.leads_meta() && !self.router.catalog.latest().groups.is_empty() {
                 self.create_cluster_id(Instant::now() + CREATE_WITHIN).await;
             }
         }
     }
 
-    /// See [`crate::node::Cluster::known_id`].
-    pub(crate) async fn known_cluster_id(&self, deadline: Instant) -> Result<ClusterId, RequestError> {
-        let mut catalog = self.catalog.clone();
-        let known = async {
-            // Before its cluster is founded, a node does not know the feature level.
-            let _ = catalog.wait_for(|catalog| !catalog.groups.is_empty()).await;
-            self.needs(FeatureLevel::CLUSTER_ID)?;
-            Ok(*self.cluster_id.wait().await)
-        };
-        let no_leader = RequestError::NoLeader { group: RaftGroupId::META };
-        timeout_at(deadline, known).await.unwrap_or(Err(no_leader))
-    }
-
     /// Creates the cluster's id, unless it has one or its feature level is too low. Only for the leader of `meta`: its
     /// catalog is complete.
-    pub(crate) async fn create_cluster_id(&self, deadline: Instant) {
-        if !self.knows(FeatureLevel::CLUSTER_ID) || self.catalog.latest().cluster_id.is_some() {
+    pub(super) async fn create_cluster_id(&self, deadline: Instant) {
+        if !self.router.knows(FeatureLevel::CLUSTER_ID) || self.router.catalog.latest().cluster_id.is_some() {
             return;
         }
         let create = MetaAction::SetClusterId(ClusterId(platform::random()));
-        if let Err(error) = self.change(create, deadline).await {
+        if let Err(error) = self.router.change(create, deadline).await {
             tracing::debug!(%error, "the cluster has no id yet");
         }
     }
 
     /// The id in the catalog, if `meta` has applied an entry of the current term here.
     fn current_cluster_id(&self) -> Option<ClusterId> {
-        let meta = self.group(RaftGroupId::META).ok()?;
+        let meta = self.router.group(RaftGroupId::META).ok()?;
         let term = meta.raft_state().term;
         let replica = meta.replica();
         let is_current = replica.applied().is_some_and(|entry| entry.term == term);

@@ -18,7 +18,7 @@ use proto::peer::StatusRequest;
 use tokio::time::{sleep, timeout};
 
 use crate::group::Group;
-use crate::node::NodeInner;
+use crate::membership::Membership;
 use crate::peers::pool::Lane;
 
 /// Pause between two questions whether a peer misses the leader, too. The answers of two followers differ by less than a turn
@@ -27,10 +27,10 @@ const ASK_EVERY: Duration = Duration::from_millis(10);
 /// After this many election timeouts, Raft has replaced a leader that a majority misses.
 const ASKED_FOR_TIMEOUTS: u32 = 3;
 
-impl NodeInner {
+impl Membership {
     /// Starts an election in every Raft group that `crashed` led.
     pub(crate) fn leader_crashed(&self, crashed: NodeId) {
-        for group in self.groups.values().filter(|group| group.leader() == Some(crashed)) {
+        for group in self.router.groups.values().filter(|group| group.leader() == Some(crashed)) {
             tracing::warn!(group = %group.id, leader = %crashed, "leader process exited");
             self.campaign_against(group, crashed);
         }
@@ -38,17 +38,17 @@ impl NodeInner {
 
     /// Starts an election in every Raft group that `silent` leads, once a majority of its voters has lost that node.
     pub(crate) async fn replace_silent_leader(self: Arc<Self>, silent: NodeId) {
-        let tuning = &self.options.tuning;
+        let tuning = &self.setup.tuning;
         let is_unheard = |group: &Group| {
             let is_heard =
                 group.contact.last().is_some_and(|heard| heard.at.elapsed() < tuning.resting_heartbeat());
-            group.leader() == Some(silent) && self.presence.is_missed(silent) && !is_heard
+            group.leader() == Some(silent) && self.router.presence.is_missed(silent) && !is_heard
         };
-        let mut led: Vec<&Group> = self.groups.values().filter(|group| is_unheard(group)).collect();
-        let peers = self.peers.ids().into_iter().filter(|id| !self.presence.is_missed(*id));
+        let mut led: Vec<&Group> = self.router.groups.values().filter(|group| is_unheard(group)).collect();
+        let peers = self.router.peers.ids().into_iter().filter(|id| !self.router.presence.is_missed(*id));
         let mut answers: FuturesUnordered<_> =
             peers.map(|peer| self.until_peer_misses(silent, peer)).collect();
-        let mut missing = BTreeSet::from([self.id]);
+        let mut missing = BTreeSet::from([self.router.id]);
         let agree = async {
             while !led.is_empty()
                 && let Some(peer) = answers.next().await
@@ -64,13 +64,13 @@ impl NodeInner {
                 }
             }
         };
-        self.unless_stopped(timeout(ASKED_FOR_TIMEOUTS * tuning.election_timeout, agree)).await;
+        self.router.unless_stopped(timeout(ASKED_FOR_TIMEOUTS * tuning.election_timeout, agree)).await;
     }
 
     /// Returns `peer` when it reports that it does not reach `node`.
     async fn until_peer_misses(&self, node: NodeId, peer: NodeId) -> NodeId {
         loop {
-            if let Ok(mut client) = self.peers.client(peer, Lane::Control)
+            if let Ok(mut client) = self.router.peers.client(peer, Lane::Control)
                 && let Ok(status) = client.status(StatusRequest {}).await
                 && status.get_ref().node == peer.0
                 && status.get_ref().unreached.contains(&node.0)
@@ -82,16 +82,16 @@ impl NodeInner {
     }
 
     fn campaign_against(&self, group: &Group, lost: NodeId) {
-        tokio::spawn(group.clone().campaign_in_turn(self.id, lost, self.succession(group, lost)));
+        tokio::spawn(group.clone().campaign_in_turn(self.router.id, lost, self.succession(group, lost)));
     }
 
     /// The remaining voters, in the order in which they campaign.
     fn succession(&self, group: &Group, crashed: NodeId) -> Vec<NodeId> {
-        let own = self.id;
+        let own = self.router.id;
         let mut voters: Vec<NodeId> = group
             .voters()
             .into_iter()
-            .filter(|id| *id != crashed && self.presence.is_up(*id))
+            .filter(|id| *id != crashed && self.router.presence.is_up(*id))
             .filter(|id| *id != own || !group.recovery.bars_votes())
             .collect();
         voters.sort_unstable();

@@ -10,8 +10,9 @@ use machine::request::RequestError;
 use tokio::time::{Instant, sleep};
 
 use crate::group::rejoin::ROLE_REJOINING;
+use crate::membership::Membership;
 use crate::membership::lost::status_of;
-use crate::node::{ClusterStatus, NodeInner};
+use crate::reports::status::ClusterStatus;
 use crate::routing::route::invalid;
 
 /// Maximum time to wait for a node that is slow, or has almost joined.
@@ -35,14 +36,14 @@ pub(crate) fn check_founders(status: &ClusterStatus, founders: &[NodeId]) -> Res
     }))
 }
 
-impl NodeInner {
+impl Membership {
     /// The status of the cluster, as soon as those of these nodes that are connected can found a broker group. It waits only
     /// a moment for that.
-    pub(crate) async fn status_for_founders(&self, wanted: &[NodeId], deadline: Instant) -> ClusterStatus {
+    pub(super) async fn status_for_founders(&self, wanted: &[NodeId], deadline: Instant) -> ClusterStatus {
         let until = deadline.min(Instant::now() + ABLE_WITHIN);
         loop {
-            let status = self.cluster_status().await;
-            let is_awaited = |id: &NodeId| self.presence.is_up(*id) && !can_found(&status, *id);
+            let status = self.reports.status().await;
+            let is_awaited = |id: &NodeId| self.router.presence.is_up(*id) && !can_found(&status, *id);
             if Instant::now() >= until || !wanted.iter().any(is_awaited) {
                 return status;
             }

@@ -13,16 +13,18 @@ use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
 use machine::{MetaAction, Successor};
 use placement::zones::{Located, VOTERS_MAX, choose_voters, spread};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::group::Group;
 use crate::latest::Latest;
+use crate::membership::Membership;
 use crate::membership::founders::can_found;
 use crate::membership::lost::status_of;
-use crate::membership::members::located;
-use crate::membership::nodes::refused;
-use crate::node::{ClusterStatus, GroupStatus, NodeInner, NodeStatus, no_such_group};
+use crate::reports::status::{ClusterStatus, GroupStatus, NodeStatus};
+use crate::routing::Reply;
+use crate::routing::cluster::{located, no_such_group};
 use crate::routing::route::invalid;
+use crate::routing::submit::done;
 
 /// Maximum time after a start for which commands wait until the catalog has caught up.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
@@ -38,50 +40,62 @@ pub struct Remains {
     pub raises_level: Option<FeatureLevel>,
 }
 
-impl NodeInner {
-    /// See [`crate::node::Cluster::remains`].
-    pub(crate) async fn remains(
-        &self,
-        group: RaftGroupId,
-        deadline: Instant,
-    ) -> Result<Remains, RequestError> {
-        let (status, lost) = self.check_lost(group, deadline).await?;
-        let mut replicas = lost.replicas.clone();
-        // The first leader writes the entries up to 1.
-        replicas.retain(|replica| replica.last_index > 1);
-        // Not by what is applied: after a restart a replica applies nothing until it has a leader.
-        replicas.sort_by_key(|replica| Reverse((replica.last_index, lost.voters.contains(&replica.node))));
-        let placement = self.placement(group);
-        let silent = status.nodes.iter().filter(|node| !node.alive).map(|node| node.info.id);
-        Ok(Remains {
-            survivors: replicas.iter().map(|replica| (replica.node, replica.last_index)).collect(),
-            silent: silent.filter(|id| placement.contains(id)).collect(),
-            raises_level: self.missing_level(&status, group)?,
+impl Membership {
+    /// What is left of a lost broker group. Changes nothing.
+    ///
+    /// # Errors
+    /// As [`Membership::give_up_group`], and if the group was given up already.
+    #[inline(never)]
+    pub fn remains(&self, group: RaftGroupId, deadline: Instant) -> Reply<'_, Remains> {
+        Box::pin(async move {
+            let (status, lost) = self.check_lost(group, deadline).await?;
+            let mut replicas = lost.replicas.clone();
+            // The first leader writes the entries up to 1.
+            replicas.retain(|replica| replica.last_index > 1);
+            // Not by what is applied: after a restart a replica applies nothing until it has a leader.
+            replicas
+                .sort_by_key(|replica| Reverse((replica.last_index, lost.voters.contains(&replica.node))));
+            let placement = self.router.placement(group);
+            let silent = status.nodes.iter().filter(|node| !node.alive).map(|node| node.info.id);
+            Ok(Remains {
+                survivors: replicas.iter().map(|replica| (replica.node, replica.last_index)).collect(),
+                silent: silent.filter(|id| placement.contains(id)).collect(),
+                raises_level: self.missing_level(&status, group)?,
+            })
         })
     }
 
-    /// See [`crate::node::Cluster::give_up_group`].
-    pub(crate) async fn give_up_group(
-        &self,
-        group: RaftGroupId,
-        deadline: Instant,
-    ) -> Result<RaftGroupId, RequestError> {
-        if !self.is_retired(group) {
-            let (status, lost) = self.check_lost(group, deadline).await?;
-            let successor = self.choose_successor(&status, &lost)?;
-            if let Some(level) = self.missing_level(&status, group)? {
-                self.change(MetaAction::RaiseFeatureLevel(level), deadline).await.and_then(refused)?;
+    /// Gives up a lost broker group with all that it stores, and waits until its successor has a leader. Returns the successor,
+    /// which has the same queues, empty. Raises the cluster to [`FeatureLevel::LIFE_CYCLE`] if necessary. May be repeated,
+    /// through any node.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if the group has a leader, a quorum of its voters runs, no node can begin its
+    /// successor, or a node cannot read the feature level. [`RequestError::NoLeader`] if `meta` or the successor has none.
+    #[inline(never)]
+    pub fn give_up_group(&self, group: RaftGroupId, deadline: Instant) -> Reply<'_, RaftGroupId> {
+        Box::pin(async move {
+            if !self.router.is_retired(group) {
+                let (status, lost) = self.check_lost(group, deadline).await?;
+                let successor = self.choose_successor(&status, &lost)?;
+                if let Some(level) = self.missing_level(&status, group)? {
+                    self.router
+                        .change(MetaAction::RaiseFeatureLevel(level), deadline)
+                        .await
+                        .and_then(done)?;
+                }
+                self.router
+                    .change(MetaAction::GiveUpGroup { group, successor }, deadline)
+                    .await
+                    .and_then(done)?;
             }
-            self.change(MetaAction::GiveUpGroup { group, successor }, deadline).await.and_then(refused)?;
-        }
-        let mut catalog = self.catalog.clone();
-        let seen =
-            timeout_at(deadline, catalog.wait_for(|catalog| catalog.retired.contains_key(&group))).await;
-        let successor = seen.ok().and_then(Result::ok).and_then(|catalog| catalog.successor_of(group));
-        let reason = "this node does not know the new broker groups yet";
-        let successor = successor.ok_or_else(|| RequestError::Unknown { reason: reason.to_owned() })?;
-        self.until_led(successor, deadline).await?;
-        Ok(successor)
+            let seen = self.router.until_catalog(deadline, |catalog| catalog.retired.contains_key(&group));
+            let successor = seen.await.and_then(|catalog| catalog.successor_of(group));
+            let reason = "this node does not know the new broker groups yet";
+            let successor = successor.ok_or_else(|| RequestError::Unknown { reason: reason.to_owned() })?;
+            self.until_led(successor, deadline).await?;
+            Ok(successor)
+        })
     }
 
     /// Fails unless a broker group is lost, and stays so for a while. Returns the last status of the cluster and of the group.
@@ -94,7 +108,7 @@ impl NodeInner {
             let why = "meta cannot be given up: continue from a replica that is left with `ledgermq cluster recover`";
             return Err(invalid(why.to_owned()));
         }
-        self.must_exist(group)?;
+        self.router.must_exist(group)?;
         let (status, found) = self.watch_for_loss(vec![group], deadline).await;
         let known = status_of(&status, group).cloned().ok_or_else(|| no_such_group(group))?;
         if found.is_none() {
@@ -118,11 +132,11 @@ impl NodeInner {
         group: RaftGroupId,
     ) -> Result<Option<FeatureLevel>, RequestError> {
         let level = FeatureLevel::LIFE_CYCLE;
-        let Err(refusal) = self.needs(level) else { return Ok(None) };
-        let placement = self.placement(group);
+        let Err(refusal) = self.router.needs(level) else { return Ok(None) };
+        let placement = self.router.placement(group);
         let allows = |node: &NodeStatus| match status.programs.iter().find(|(id, _)| *id == node.info.id) {
             Some((_, program)) => program.reads_up_to >= level,
-            None => placement.contains(&node.info.id) && !self.presence.is_up(node.info.id),
+            None => placement.contains(&node.info.id) && !self.router.presence.is_up(node.info.id),
         };
         if status.nodes.iter().all(allows) { Ok(Some(level)) } else { Err(refusal) }
     }
@@ -133,7 +147,7 @@ impl NodeInner {
         status: &ClusterStatus,
         lost: &GroupStatus,
     ) -> Result<Successor, RequestError> {
-        let catalog = self.catalog.latest();
+        let catalog = self.router.catalog.latest();
         if catalog.last_group() >= BROKER_GROUPS_MAX {
             return least_used(&catalog, status).ok_or(RequestError::NoLeader { group: lost.group });
         }
@@ -169,14 +183,9 @@ impl NodeInner {
         Ok(Successor::New { founders, others })
     }
 
-    /// Whether a broker group was given up.
-    pub(crate) fn is_retired(&self, group: RaftGroupId) -> bool {
-        self.catalog.latest().retired.contains_key(&group)
-    }
-
     /// Takes this node's replicas of retired broker groups out of service. Their data stays.
-    pub(crate) fn retire_replicas(&self) {
-        for group in self.groups.open().filter(|group| self.is_retired(group.id)) {
+    pub(super) fn retire_replicas(&self) {
+        for group in self.router.groups.open().filter(|group| self.router.is_retired(group.id)) {
             if self.members.identity().leaving.contains(&group.id) {
                 self.note(|identity| {
                     identity.leaving.remove(&group.id);
@@ -196,22 +205,23 @@ impl NodeInner {
     /// given up while this node was down. Its replica here would acknowledge messages that no consumer ever gets.
     pub(crate) async fn catch_up_with_retirements(&self) {
         let caught_up = async {
-            let status = self.cluster_status().await;
+            let status = self.reports.status().await;
             // Broker groups serve without `meta`, so a node that finds no leader of it does not wait.
             if status_of(&status, RaftGroupId::META).is_some_and(|meta| meta.leader.is_some()) {
-                let _ = self.confirmed_catalog(Instant::now() + CATCH_UP_WITHIN).await;
+                let _ = self.requests.confirmed_catalog(Instant::now() + CATCH_UP_WITHIN).await;
             }
         };
         // A group with the voters of `meta` has no quorum without a node that knows of its retirement.
-        let of_meta = self.groups.get(RaftGroupId::META).map(|meta| meta.voters());
+        let of_meta = self.router.groups.get(RaftGroupId::META).map(|meta| meta.voters());
         let is_alike = |group: &Group| {
-            !self.catalog.latest().placements.contains_key(&group.id) && Some(group.voters()) == of_meta
+            !self.router.catalog.latest().placements.contains_key(&group.id)
+                && Some(group.voters()) == of_meta
         };
-        if !self.groups.values().all(is_alike) {
-            self.unless_stopped(caught_up).await;
+        if !self.router.groups.values().all(is_alike) {
+            self.router.unless_stopped(caught_up).await;
         }
         self.retire_replicas();
-        let _ = self.groups.checked.set(());
+        let _ = self.router.groups.checked.set(());
     }
 }
 

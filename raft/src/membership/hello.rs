@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use machine::names::{NodeId, RaftGroupId};
-use proto::peer::{HelloRequest, StatusRequest};
+use proto::peer::HelloRequest;
 use store::planted::{PlantedBug, planted};
 use tokio::time::timeout;
 
 use crate::latest::Latest;
+use crate::membership::Membership;
 use crate::membership::bootstrap::{from_member, stranger, to_member};
-use crate::node::NodeInner;
-use crate::peers::pool::{FORMAT_VERSION, Lane};
+use crate::peers::pool::FORMAT_VERSION;
 use crate::peers::runs::{Pass, Rejection};
 use crate::peers::watch::{Hello, PeerWatch};
 
@@ -28,29 +28,30 @@ pub(crate) enum Refusal {
 }
 
 /// Makes the hellos of a node. It does not keep the node alive.
-pub(crate) fn of(node: Weak<NodeInner>) -> Hello {
+pub(crate) fn of(node: Weak<Membership>) -> Hello {
     Arc::new(move || node.upgrade().map(|node| node.hello()).unwrap_or_default())
 }
 
-impl NodeInner {
+impl Membership {
     fn hello(&self) -> HelloRequest {
+        let meta = self.router.groups.get(RaftGroupId::META);
         HelloRequest {
-            cluster: self.options.cluster.clone(),
-            options_fingerprint: self.peers.runs().tag().unwrap_or(0),
-            node: self.id.0,
+            cluster: self.setup.cluster.clone(),
+            options_fingerprint: self.router.peers.runs().tag().unwrap_or(0),
+            node: self.router.id.0,
             format_version: FORMAT_VERSION,
-            from: Some(to_member(&self.for_catalog(self.own()))),
+            from: Some(to_member(&self.for_catalog(self.router.own()))),
             called_name: String::new(),
-            has_leader: self.groups.get(RaftGroupId::META).is_some_and(|meta| self.hears_leader(meta)),
+            has_leader: meta.is_some_and(|meta| self.router.hears_leader(meta)),
         }
     }
 
     /// Checks the hello of a peer, and learns its address. Older versions send no pass.
     pub(crate) fn take_hello(&self, hello: &HelloRequest, pass: Option<Pass>) -> Result<(), Refusal> {
-        if let Some(why) = stranger(&self.options.cluster, &hello.cluster, hello.format_version) {
+        if let Some(why) = stranger(&self.setup.cluster, &hello.cluster, hello.format_version) {
             return Err(Refusal::Stranger(why));
         }
-        let runs = self.peers.runs();
+        let runs = self.router.peers.runs();
         let checked = match runs.tag() == Some(hello.options_fingerprint) {
             true => pass.map_or(Ok(()), |pass| runs.check(pass)),
             false => Err(Rejection::OtherCluster),
@@ -59,11 +60,13 @@ impl NodeInner {
             (Ok(()), Some(caller))
                 if caller.id == NodeId(hello.node) && !planted(PlantedBug::AddressNotLearned) =>
             {
-                self.members.heard_from(caller, &self.catalog.latest());
+                self.members.heard_from(caller, &self.router.catalog.latest());
             }
             // A node that was left over from an earlier cluster has no leader.
             (Err(Rejection::OtherCluster), Some(caller))
-                if runs.tag().is_some() && hello.has_leader && hello.called_name == self.own().name =>
+                if runs.tag().is_some()
+                    && hello.has_leader
+                    && hello.called_name == self.router.own().name =>
             {
                 self.members.heard_from_rival(caller.peer);
             }
@@ -75,31 +78,27 @@ impl NodeInner {
     /// While a peer does not answer, greets the seeds and the peers of peers that are at no known address. If this node and a peer
     /// both have new addresses, neither can call the other.
     pub(crate) async fn greet_new_addresses(self: Arc<Self>, watch: PeerWatch) {
-        let mut ticks = self.ticks(GREET_EVERY);
+        let mut ticks = self.router.ticks(GREET_EVERY);
         let mut turn = 0;
         while ticks.next().await {
-            let members = self.members.known();
-            let others = members.iter().map(|info| info.id).filter(|id| *id != self.id);
-            let (up, down): (Vec<NodeId>, Vec<NodeId>) = others.partition(|id| self.presence.is_up(*id));
+            let members = self.router.nodes();
+            let others = members.iter().map(|info| info.id).filter(|id| *id != self.router.id);
+            let (up, down): (Vec<NodeId>, Vec<NodeId>) =
+                others.partition(|id| self.router.presence.is_up(*id));
             if down.is_empty() {
                 continue;
             }
             turn += 1;
             let greet = async {
-                let mut unknown = self.options.seeds.clone();
+                let mut unknown = self.seeds.clone();
                 if !up.is_empty() {
-                    unknown.extend(self.addresses_known_to(up[turn % up.len()]).await.unwrap_or_default());
+                    let status = self.router.status_of_peer(up[turn % up.len()], GREET_EVERY).await;
+                    unknown.extend(status.unwrap_or_default().peer_addresses);
                 }
                 unknown.retain(|address| members.iter().all(|info| info.peer != *address));
                 join_all(unknown.iter().map(|address| timeout(GREET_EVERY, watch.greet(address)))).await;
             };
-            self.unless_stopped(greet).await;
+            self.router.unless_stopped(greet).await;
         }
-    }
-
-    async fn addresses_known_to(&self, peer: NodeId) -> Option<Vec<String>> {
-        let mut client = self.peers.client(peer, Lane::Control).ok()?;
-        let status = timeout(GREET_EVERY, client.status(StatusRequest {})).await.ok()?.ok()?;
-        Some(status.into_inner().peer_addresses)
     }
 }

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use machine::catalog::NodeInfo;
@@ -15,9 +15,10 @@ use machine::names::{ClusterId, NodeId, RaftGroupId};
 use serde::{Deserialize, Serialize};
 
 use crate::membership::bootstrap;
-use crate::node::lifecycle::StartError;
-use crate::node::options::NodeOptions;
+use crate::options::NodeOptions;
 use crate::platform;
+use crate::start_error::StartError;
+use crate::whole_file;
 
 /// The name of the file.
 pub(crate) const FILE: &str = "node.json";
@@ -160,12 +161,7 @@ impl Identity {
 
     /// Writes the whole file durably, or leaves the old one unchanged.
     pub(crate) fn write(&self, data: &Path) -> io::Result<()> {
-        let (next, path) = (data.join(NEXT_FILE), data.join(FILE));
-        let mut file = File::create(&next)?;
-        file.write_all(&serde_json::to_vec_pretty(self).expect("plain structs of strings and numbers"))?;
-        file.sync_all()?;
-        fs::rename(&next, &path)?;
-        File::open(data)?.sync_all()
+        whole_file::replace(data, (FILE, NEXT_FILE), |_| Ok(serde_json::to_vec_pretty(self)?))
     }
 
     fn check(&self, options: &NodeOptions) -> Result<(), StartError> {
@@ -316,7 +312,7 @@ mod tests {
     use machine::features::FeatureLevel;
 
     use super::*;
-    use crate::node::options::Tuning;
+    use crate::options::Tuning;
 
     fn info(id: u64, peer: &str) -> NodeInfo {
         NodeInfo {

@@ -27,9 +27,9 @@ use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
 use crate::latest::Latest;
 use crate::membership::lost::{lost, status_of};
-use crate::membership::members::located;
-use crate::membership::{former, identity};
-use crate::node::{ClusterStatus, GroupStatus, NodeInner};
+use crate::membership::{Membership, former, identity};
+use crate::reports::status::{ClusterStatus, GroupStatus, was_in_place_of};
+use crate::routing::cluster::located;
 
 /// Timeout of one step. After it the state of the cluster is checked again.
 const STEP_WITHIN: Duration = Duration::from_secs(5);
@@ -51,18 +51,14 @@ pub(crate) fn is_caught_up(status: &GroupStatus, node: NodeId) -> bool {
     status.leader.is_some() && applied > 0 && applied + CAUGHT_UP_WITHIN >= status.committed
 }
 
-/// Whether `other` is a later node with the name and the address of `own`. It cannot run while `own` does.
-fn was_in_place_of(own: &NodeInfo, other: &NodeInfo) -> bool {
-    other.id > own.id && (&other.name, &other.peer) == (&own.name, &own.peer)
-}
-
-impl NodeInner {
+impl Membership {
     /// Joins the cluster whenever this node has not finished that, until it stops.
     pub(crate) async fn stay_joined(self: Arc<Self>) {
-        let mut ticks = self.ticks(LOOK_AGAIN_EVERY);
+        let mut ticks = self.router.ticks(LOOK_AGAIN_EVERY);
         loop {
-            if !self.has_joined() {
+            if !self.reports.has_joined() {
                 if self.members.identity().joined {
+                    self.reports.set_joined(false);
                     self.note(|identity| identity.joined = false);
                 }
                 self.join_groups().await;
@@ -73,17 +69,10 @@ impl NodeInner {
         }
     }
 
-    /// Whether this node has its replicas and votes. A later node may have taken them, if the machine ran for a while without its
-    /// volume.
-    pub(crate) fn has_joined(&self) -> bool {
-        let (own, members) = (self.own(), self.members.known());
-        self.members.identity().joined && !members.iter().any(|info| was_in_place_of(&own, info))
-    }
-
     async fn join_groups(&self) {
-        tracing::info!(node = %self.id, "joining: getting replicas and votes");
+        tracing::info!(node = %self.router.id, "joining: getting replicas and votes");
         let mut logged = Instant::now();
-        while !self.is_stopping() {
+        while !self.router.is_stopping() {
             match self.join_groups_once().await {
                 Ok(true) => break,
                 Ok(false) => {}
@@ -93,38 +82,39 @@ impl NodeInner {
                 }
                 Err(error) => tracing::debug!(%error, "not joined yet"),
             }
-            if self.unless_stopped(sleep(LOOK_EVERY)).await.is_none() {
+            if self.router.unless_stopped(sleep(LOOK_EVERY)).await.is_none() {
                 return;
             }
         }
-        if self.is_stopping() {
+        if self.router.is_stopping() {
             return;
         }
         // Deletes the old data first: a node that has joined does not run this again.
-        let catalog = self.catalog.latest();
-        if let Err(error) = former::delete_replaced(&identity::former(&self.options.data), &catalog) {
+        let catalog = self.router.catalog.latest();
+        if let Err(error) = former::delete_replaced(&identity::former(&self.setup.data), &catalog) {
             tracing::warn!(%error, "cannot delete the data from before this node was removed");
         }
+        self.reports.set_joined(true);
         self.note(|identity| identity.joined = true);
-        tracing::info!(node = %self.id, "joined: this node has its replicas and votes");
+        tracing::info!(node = %self.router.id, "joined: this node has its replicas and votes");
     }
 
     /// Adds a replica on this node to a Raft group that other nodes have founded.
-    pub(crate) async fn become_replica(&self, group: &Group) {
-        while !self.is_stopping() {
+    pub(super) async fn become_replica(&self, group: &Group) {
+        while !self.router.is_stopping() {
             match self.is_placed_here(group.id).await {
                 // The replica moved to another node while this one was down. The leader must not add it again.
                 Some(false) => return,
                 Some(true) => {
                     let until = Instant::now() + STEP_WITHIN;
-                    match self.change_replica(group.id, self.id, true, until).await {
+                    match self.change_replica(group.id, self.router.id, true, until).await {
                         Ok(()) => return,
                         Err(error) => tracing::debug!(group = %group.id, %error, "no replica yet"),
                     }
                 }
                 None => {}
             }
-            if self.unless_stopped(sleep(LOOK_EVERY)).await.is_none() {
+            if self.router.unless_stopped(sleep(LOOK_EVERY)).await.is_none() {
                 return;
             }
         }
@@ -138,7 +128,8 @@ impl NodeInner {
             let is_unheard = group.contact.last().is_none_or(|heard| heard.at.elapsed() >= UNHEARD_FOR);
             let is_left_out = is_unheard && !group.raft_state().leads() && !group.recovery.vote_lost();
             if is_left_out && !group.has_moved() && self.is_placed_here(group.id).await == Some(true) {
-                let _ = self.change_replica(group.id, self.id, true, Instant::now() + STEP_WITHIN).await;
+                let _ =
+                    self.change_replica(group.id, self.router.id, true, Instant::now() + STEP_WITHIN).await;
             }
         }
     }
@@ -146,43 +137,44 @@ impl NodeInner {
     /// One round over all Raft groups. Returns whether nothing is left to do.
     async fn join_groups_once(&self) -> Result<bool, RequestError> {
         let predecessors = self.predecessors();
-        let before = self.cluster_status().await;
+        let before = self.reports.status().await;
         let is_led = |id: RaftGroupId| status_of(&before, id).is_some_and(|group| group.leader.is_some());
         if !is_led(RaftGroupId::META) {
             return Err(RequestError::NoLeader { group: RaftGroupId::META });
         }
         self.take_over_placements(&predecessors, is_led).await?;
         // `meta` comes last: until then its catalog shows which node this one replaces.
-        let mut groups: Vec<&Group> = self.groups.values().filter(|group| is_led(group.id)).collect();
+        let mut groups: Vec<&Group> = self.router.groups.values().filter(|group| is_led(group.id)).collect();
         groups.rotate_left(1);
         for group in &groups {
-            self.change_replica(group.id, self.id, true, Instant::now() + STEP_WITHIN).await?;
+            self.change_replica(group.id, self.router.id, true, Instant::now() + STEP_WITHIN).await?;
         }
         if groups.iter().any(|group| group.recovery.bars_votes()) {
             return Ok(false);
         }
         // A node that has just started is not connected to all others yet, and votes only move while all voters run.
-        let members = self.members.known();
+        let members = self.router.nodes();
         let until = Instant::now() + STEP_WITHIN;
         let others = members.iter().map(|info| info.id).filter(|id| !predecessors.contains(id));
         join_all(others.map(|id| self.answers(id, until))).await;
         // Checked again, because a replaced node may only have been slow.
         let predecessors = self.predecessors();
         // Only now: of two nodes that join at once, one must see that the other is complete.
-        let status = self.cluster_status().await;
+        let status = self.reports.status().await;
         // An old catalog lacks placements and retirements.
-        let catalog = self.confirmed_catalog(Instant::now() + STEP_WITHIN).await?.catalog;
+        let catalog = self.requests.confirmed_catalog(Instant::now() + STEP_WITHIN).await?.catalog;
         let is_needed = |group: &RaftGroupId| {
-            predecessors.iter().chain([&self.id]).any(|id| catalog.is_in_placement(*id, *group))
+            predecessors.iter().chain([&self.router.id]).any(|id| catalog.is_in_placement(*id, *group))
         };
         let (led, leaderless): (Vec<RaftGroupId>, Vec<RaftGroupId>) =
-            self.all_groups().into_iter().filter(is_needed).partition(|id| is_led(*id));
+            self.router.all_groups().into_iter().filter(is_needed).partition(|id| is_led(*id));
         if !led.iter().all(|id| groups.iter().any(|group| group.id == *id)) {
             return Ok(false);
         }
         let mut joined = Vec::with_capacity(groups.len());
         for group in groups {
-            let Some(status) = status_of(&status, group.id).filter(|status| is_caught_up(status, self.id))
+            let Some(status) =
+                status_of(&status, group.id).filter(|status| is_caught_up(status, self.router.id))
             else {
                 return Ok(false);
             };
@@ -199,7 +191,7 @@ impl NodeInner {
                 self.change_replica(group, predecessor, false, Instant::now() + STEP_WITHIN).await?;
             }
             self.remove_member(predecessor, Instant::now() + STEP_WITHIN).await?;
-            tracing::info!(node = %predecessor, by = %self.id, "removed a node that had lost its data, after replacing it");
+            tracing::info!(node = %predecessor, by = %self.router.id, "removed a node that had lost its data, after replacing it");
         }
         Ok(true)
     }
@@ -219,11 +211,11 @@ impl NodeInner {
         predecessors: &[NodeId],
         is_led: impl Fn(RaftGroupId) -> bool,
     ) -> Result<(), RequestError> {
-        let catalog = self.catalog.latest();
+        let catalog = self.router.catalog.latest();
         for (group, placement) in catalog.placements.iter().filter(|(group, _)| is_led(**group)) {
-            if !placement.contains(&self.id) && predecessors.iter().any(|id| placement.contains(id)) {
-                let place = MetaAction::Place { group: *group, node: self.id, placed: true };
-                self.change(place, Instant::now() + STEP_WITHIN).await?;
+            if !placement.contains(&self.router.id) && predecessors.iter().any(|id| placement.contains(id)) {
+                let place = MetaAction::Place { group: *group, node: self.router.id, placed: true };
+                self.router.change(place, Instant::now() + STEP_WITHIN).await?;
             }
         }
         Ok(())
@@ -231,12 +223,12 @@ impl NodeInner {
 
     /// The nodes with the same name that do not answer: older ones, and those that ran in the place of this one.
     fn predecessors(&self) -> Vec<NodeId> {
-        let own = self.own();
-        let members = self.members.known();
+        let own = self.router.own();
+        let members = self.router.nodes();
         let namesakes = members
             .iter()
             .filter(|info| (info.name == own.name && info.id < own.id) || was_in_place_of(&own, info));
-        namesakes.map(|info| info.id).filter(|id| !self.presence.is_up(*id)).collect()
+        namesakes.map(|info| info.id).filter(|id| !self.router.presence.is_up(*id)).collect()
     }
 
     /// Gives votes to this node and others, or takes them, if the Raft group needs that: see the head of this file.
@@ -268,19 +260,19 @@ impl NodeInner {
         if let Some(replaced) = voters.iter().copied().find(|id| predecessors.contains(id)) {
             // The replaced node is down. Of three voters it loses its vote first: as the fourth one, this node could stop the
             // Raft group if it failed.
-            let is_next = voters.len() == 3 || voters.contains(&self.id);
-            return Some(if is_next { (replaced, false) } else { (self.id, true) });
+            let is_next = voters.len() == 3 || voters.contains(&self.router.id);
+            return Some(if is_next { (replaced, false) } else { (self.router.id, true) });
         }
-        let members = self.members.known();
-        let placement = self.placement(status.group);
+        let members = self.router.nodes();
+        let placement = self.router.placement(status.group);
         let stays = |info: &&NodeInfo| placement.contains(&info.id) && !predecessors.contains(&info.id);
         let mut nodes: Vec<Located<'_>> = members.iter().filter(stays).map(located).collect();
         // This node is the first to get a vote.
-        nodes.sort_by_key(|node| node.node != self.id.0);
+        nodes.sort_by_key(|node| node.node != self.router.id.0);
         let is_rebuilt = |id: NodeId| {
             status.replicas.iter().any(|replica| replica.node == id && replica.role == ROLE_REJOINING)
         };
-        let runs = |id: u64| self.presence.is_up(NodeId(id)) && !is_rebuilt(NodeId(id));
+        let runs = |id: u64| self.router.presence.is_up(NodeId(id)) && !is_rebuilt(NodeId(id));
         let voters: Vec<u64> = voters.iter().map(|id| id.0).collect();
         next_vote(&nodes, &voters, runs).map(|(id, votes)| (NodeId(id), votes))
     }

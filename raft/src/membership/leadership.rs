@@ -9,8 +9,10 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
 use crate::group::members::MembershipView;
-use crate::node::NodeInner;
+use crate::membership::Membership;
 use crate::peers::pool::Lane;
+use crate::routing::Reply;
+use crate::routing::on_leader::{AttemptError, Wait};
 use crate::routing::route::{Leader, LeaderError, invalid};
 
 /// A listening peer is connected within this time: see [`crate::peers::pool`].
@@ -20,47 +22,40 @@ const BACK_WITHIN: Duration = Duration::from_millis(500);
 /// A drained node is not elected for this long. It is about to stop, or under maintenance.
 const DRAINED_FOR: Duration = Duration::from_secs(60);
 
-impl NodeInner {
-    /// See [`crate::node::Cluster::transfer_leader`].
+impl Membership {
+    /// As [`Membership::transfer_leader`], but the new leader does not count as chosen by an operator.
     pub(crate) async fn transfer_leadership(
         &self,
         group: RaftGroupId,
         to: Option<NodeId>,
         deadline: Instant,
     ) -> Result<NodeId, RequestError> {
-        loop {
-            match self.leader(group) {
-                Leader::Here => match self.transfer_leadership_here(self.group(group)?, to, deadline).await {
-                    Ok(leader) => return Ok(leader),
-                    Err(LeaderError::Refused(why)) => return Err(invalid(why)),
-                    Err(LeaderError::NotLeader) => {}
-                },
-                Leader::At(leader) => {
-                    let client = self.peers.client(leader, Lane::Control);
-                    let mut client = client.map_err(|_| RequestError::NoLeader { group })?;
-                    let request = HandOverRequest {
-                        group: group.0,
-                        to: to.map_or(0, |id| id.0),
-                        timeout_ms: deadline.saturating_duration_since(Instant::now()).as_millis() as u32,
-                        target: leader.0,
-                    };
-                    match client.hand_over(request).await.map(tonic::Response::into_inner) {
-                        Ok(answer) if !answer.refusal.is_empty() => return Err(invalid(answer.refusal)),
-                        Ok(answer) if answer.leader != 0 => return Ok(NodeId(answer.leader)),
-                        // It is not the leader, or not yet.
-                        Ok(_) => {}
-                        Err(status) => {
-                            return Err(RequestError::Unknown { reason: status.message().to_owned() });
-                        }
-                    }
+        let attempt = |leader| async move {
+            let leader = match leader {
+                Leader::Here => {
+                    return Ok(self
+                        .transfer_leadership_here(self.router.group(group)?, to, deadline)
+                        .await?);
                 }
-                Leader::Unknown => {}
+                Leader::At(leader) => leader,
+                Leader::Unknown => return Err(AttemptError::NotLeader),
+            };
+            let client = self.router.peers.client(leader, Lane::Control);
+            let mut client = client.map_err(|_| RequestError::NoLeader { group })?;
+            let request = HandOverRequest {
+                group: group.0,
+                to: to.map_or(0, |id| id.0),
+                timeout_ms: deadline.saturating_duration_since(Instant::now()).as_millis() as u32,
+                target: leader.0,
+            };
+            match client.hand_over(request).await.map(tonic::Response::into_inner) {
+                Ok(answer) if !answer.refusal.is_empty() => Err(invalid(answer.refusal).into()),
+                Ok(answer) if answer.leader != 0 => Ok(NodeId(answer.leader)),
+                Ok(_) => Err(AttemptError::NotLeader),
+                Err(status) => Err(RequestError::Unknown { reason: status.message().to_owned() }.into()),
             }
-            if Instant::now() >= deadline {
-                return Err(RequestError::NoLeader { group });
-            }
-            self.wait_for_leader_change(group, deadline).await;
-        }
+        };
+        self.router.on_leader(group, deadline, Wait::Uncounted, attempt).await
     }
 
     /// Transfers the leadership of a Raft group that this node leads to `to`, or to the most caught-up voter that
@@ -71,8 +66,8 @@ impl NodeInner {
         to: Option<NodeId>,
         deadline: Instant,
     ) -> Result<NodeId, LeaderError> {
-        if to == Some(self.id) && group.leader() == to {
-            return Ok(self.id);
+        if to == Some(self.router.id) && group.leader() == to {
+            return Ok(self.router.id);
         }
         let voters = group.voters();
         let to = match to {
@@ -91,7 +86,7 @@ impl NodeInner {
         group.transfer_leader(to).await.map_err(LeaderError::Refused)?;
         loop {
             match group.leader() {
-                Some(leader) if leader != self.id => return Ok(leader),
+                Some(leader) if leader != self.router.id => return Ok(leader),
                 _ => self.wait_for_progress(group, to, deadline).await?,
             }
         }
@@ -125,57 +120,61 @@ impl NodeInner {
         to: NodeId,
         deadline: Instant,
     ) -> Result<(), LeaderError> {
-        if !self.presence.is_up(to) {
+        if !self.router.presence.is_up(to) {
             return Err(LeaderError::Refused(format!("node {to} stopped answering during the transfer")));
         }
         if Instant::now() >= deadline {
             return Err(LeaderError::Refused(format!("node {to} did not take over {} in time", group.id)));
         }
-        self.wait_for_leader_change(group.id, deadline).await;
+        self.router.wait_for_leader_change(group.id, deadline).await;
         Ok(())
     }
 
-    /// See [`crate::node::Cluster::drain`].
-    pub(crate) async fn drain_leaderships(
-        &self,
-        deadline: Instant,
-    ) -> Result<Vec<RaftGroupId>, RequestError> {
-        let mut transferred = Vec::new();
-        self.presence.drain(Instant::now() + DRAINED_FOR);
-        for group in self.groups.values() {
-            if group.voters().len() < 2 {
-                continue;
-            }
-            group.stop_campaigning();
-            let (back, group_back) = (Instant::now() + DRAINED_FOR, group.clone());
-            let stopped = self.stopped();
-            self.spawn(async move {
-                tokio::select! {
-                    () = stopped => {}
-                    () = tokio::time::sleep_until(back) => {
-                        group_back.campaign_if_allowed();
+    /// Transfers all leaderships of this node, which is then not elected for a minute. Returns the Raft groups that it led.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if no other node can take over a leadership.
+    #[inline(never)]
+    pub fn drain(&self, deadline: Instant) -> Reply<'_, Vec<RaftGroupId>> {
+        self.reports.note_chosen_leaders();
+        Box::pin(async move {
+            let mut transferred = Vec::new();
+            self.router.presence.drain(Instant::now() + DRAINED_FOR);
+            for group in self.router.groups.values() {
+                if group.voters().len() < 2 {
+                    continue;
+                }
+                group.stop_campaigning();
+                let (back, group_back) = (Instant::now() + DRAINED_FOR, group.clone());
+                let stopped = self.router.stopped();
+                self.router.spawn(async move {
+                    tokio::select! {
+                        () = stopped => {}
+                        () = tokio::time::sleep_until(back) => {
+                            group_back.campaign_if_allowed();
+                        }
                     }
+                });
+                if group.leader() != Some(self.router.id) {
+                    continue;
                 }
-            });
-            if group.leader() != Some(self.id) {
-                continue;
-            }
-            match self.transfer_leadership_here(group, None, deadline).await {
-                Ok(to) => {
-                    tracing::info!(group = %group.id, %to, "draining this node: leadership transferred");
-                    transferred.push(group.id);
+                match self.transfer_leadership_here(group, None, deadline).await {
+                    Ok(to) => {
+                        tracing::info!(group = %group.id, %to, "draining this node: leadership transferred");
+                        transferred.push(group.id);
+                    }
+                    Err(LeaderError::NotLeader) => {}
+                    Err(LeaderError::Refused(why)) => return Err(invalid(why)),
                 }
-                Err(LeaderError::NotLeader) => {}
-                Err(LeaderError::Refused(why)) => return Err(invalid(why)),
             }
-        }
-        Ok(transferred)
+            Ok(transferred)
+        })
     }
 
     /// Whether a node answers. Waits for one that has only just started.
     pub(crate) async fn answers(&self, id: NodeId, deadline: Instant) -> bool {
         let until = deadline.min(Instant::now() + HEARD_OF_WITHIN);
-        let mut live = self.presence.live();
+        let mut live = self.router.presence.live();
         let up = live.wait_for(|live| live.iter().any(|node| node.id == id));
         timeout_at(until, up).await.is_ok_and(|up| up.is_ok())
     }
@@ -188,27 +187,35 @@ impl NodeInner {
         voters: &[NodeId],
         deadline: Instant,
     ) -> Result<NodeId, LeaderError> {
-        let others = || voters.iter().any(|id| *id != self.id && !self.presence.is_gone(*id));
+        let others = || voters.iter().any(|id| *id != self.router.id && !self.router.presence.is_gone(*id));
         let back_by = deadline.min(Instant::now() + BACK_WITHIN);
         let until = || if others() { deadline } else { back_by };
-        while group.leader() == Some(self.id) && Instant::now() < until() {
-            if let Some(successor) = self.most_caught_up(group, voters) {
+        while group.leader() == Some(self.router.id) && Instant::now() < until() {
+            if let Some(successor) = self.router.most_caught_up(group, voters) {
                 return Ok(successor);
             }
-            self.wait_for_leader_change(group.id, deadline).await;
+            self.router.wait_for_leader_change(group.id, deadline).await;
         }
         match group.leader() {
-            Some(leader) if leader != self.id => Ok(leader),
+            Some(leader) if leader != self.router.id => Ok(leader),
             Some(_) => Err(LeaderError::Refused(format!("no other voter of {} answers", group.id))),
             None => Err(LeaderError::NotLeader),
         }
     }
 
-    pub(crate) fn most_caught_up(&self, group: &Group, voters: &[NodeId]) -> Option<NodeId> {
-        let matched = group.raft_state().matched.into_iter();
-        matched
-            .filter(|(id, _)| voters.contains(id) && self.presence.is_up(*id) && *id != self.id)
-            .max_by_key(|(_, matched)| *matched)
-            .map(|(id, _)| id)
+    /// Transfers the leadership of a Raft group, wherever its leader is. Waits until the target has all entries, then for the
+    /// new leader, and returns it.
+    ///
+    /// # Errors
+    /// If there is no leader, or the target does not take over before the deadline.
+    #[inline(never)]
+    pub fn transfer_leader(
+        &self,
+        group: RaftGroupId,
+        to: Option<NodeId>,
+        deadline: Instant,
+    ) -> Reply<'_, NodeId> {
+        self.reports.note_chosen_leaders();
+        Box::pin(self.transfer_leadership(group, to, deadline))
     }
 }

@@ -11,15 +11,15 @@ use machine::catalog::{Catalog, NodeInfo};
 use machine::features::FeatureLevel;
 use machine::limits::NODES_MAX;
 use machine::names::{NodeId, RaftGroupId};
-use placement::zones::Located;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::group::{Group, GroupSetup};
 use crate::latest::{Latest, TakeLatest};
+use crate::membership::Membership;
 use crate::membership::identity::Identity;
-use crate::node::NodeInner;
 use crate::peers::watch::PeerWatch;
+use crate::routing::health::NotReady;
 
 /// How often to check whether a moved replica may be deleted.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
@@ -29,11 +29,10 @@ const RIVAL_FOR: Duration = Duration::from_secs(5);
 /// Peers as they introduced themselves, each with the address that the catalog had for it at that time.
 type Callers = BTreeMap<NodeId, (NodeInfo, Option<String>)>;
 
-/// The nodes of the cluster.
+/// The identity of this node, and the addresses of peers that the catalog does not have.
 pub(crate) struct Members {
     // Locks for data that is seldom read and rarely changes. Never locked across an await.
     identity: RwLock<Identity>,
-    known: RwLock<Arc<Vec<NodeInfo>>>,
     /// Locked while the identity is changed and written, so that the last change is also the last one on disk.
     writing: Mutex<()>,
     /// The members with ids in the configuration, or the founders of a cluster that was restored with seeds. Their addresses
@@ -48,10 +47,9 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    pub(crate) fn new(identity: Identity, members: Vec<NodeInfo>, configured: Vec<NodeInfo>) -> Members {
+    pub(crate) fn new(identity: Identity, configured: Vec<NodeInfo>) -> Members {
         Members {
             identity: RwLock::new(identity),
-            known: RwLock::new(Arc::new(members)),
             writing: Mutex::default(),
             configured,
             callers: Mutex::default(),
@@ -84,7 +82,7 @@ impl Members {
     /// founded while the nodes of the other one were down, or this node has the volume of an earlier installation.
     pub(crate) fn heard_from_rival(&self, address: String) {
         if self.rival().is_none() {
-            tracing::error!("{}", crate::node::NotReady::Rival(address.clone()));
+            tracing::error!("{}", NotReady::Rival(address.clone()));
         }
         *self.rival.lock().unwrap_or_else(PoisonError::into_inner) = Some((address, Instant::now()));
     }
@@ -95,17 +93,8 @@ impl Members {
         rival.filter(|(_, called)| called.elapsed() < RIVAL_FOR).map(|(address, _)| address)
     }
 
-    /// All nodes, including this one, in ascending order of their ids.
-    pub(crate) fn known(&self) -> Arc<Vec<NodeInfo>> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
     pub(crate) fn identity(&self) -> Identity {
         self.identity.read().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn set(&self, members: Vec<NodeInfo>) {
-        *self.known.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(members);
     }
 
     /// Changes the identity, and writes it into the data directory.
@@ -174,28 +163,23 @@ fn merged(
     members.into_values().collect()
 }
 
-/// A node in its zone.
-pub(crate) fn located(info: &NodeInfo) -> Located<'_> {
-    Located { node: info.id.0, zone: &info.zone }
-}
-
-impl NodeInner {
-    /// Follows the nodes and Raft groups in the catalog until the node stops.
-    pub(crate) async fn follow_catalog(self: Arc<Self>, watch: PeerWatch) {
-        let mut catalog = self.catalog.clone();
-        if self.unless_stopped(self.until_founded()).await.is_none() {
+impl Membership {
+    /// Follows the nodes and Raft groups in the catalog until the node stops. `opened` gets each new replica.
+    pub(crate) async fn follow_catalog(self: Arc<Self>, watch: PeerWatch, opened: impl Fn(&Group)) {
+        let mut catalog = self.router.catalog.clone();
+        if self.router.unless_stopped(self.until_founded()).await.is_none() {
             return;
         }
-        watch.begin(self.peers.ids());
+        watch.begin(self.router.peers.ids());
         loop {
-            let has_id = self.cluster_id.get().is_some();
+            let has_id = self.router.cluster_id.get().is_some();
             let now = catalog.take_latest();
             let removed = removed_nodes(has_id, &now);
             self.follow(&now, removed, &watch);
-            self.open_new_groups(&now).await;
+            self.open_new_groups(&now, &opened).await;
             let again = self.mark_moved_replicas().await || removed.is_none();
             tokio::select! {
-                () = self.stopped() => return,
+                () = self.router.stopped() => return,
                 () = tokio::time::sleep(ASK_AGAIN), if again => {}
                 () = self.members.called.notified() => {}
                 changed = catalog.changed() => if changed.is_err() { return },
@@ -205,20 +189,20 @@ impl NodeInner {
 
     /// Whether the cluster has removed a node.
     pub(crate) fn has_removed(&self, node: NodeId) -> bool {
-        let has_id = self.cluster_id.get().is_some();
-        removed_nodes(has_id, &self.catalog.latest()).is_some_and(|removed| removed.contains(&node))
+        let has_id = self.router.cluster_id.get().is_some();
+        removed_nodes(has_id, &self.router.catalog.latest()).is_some_and(|removed| removed.contains(&node))
     }
 
     /// Updates the known members and the stored identity from the catalog.
     fn follow(&self, catalog: &Catalog, removed: Option<&BTreeSet<NodeId>>, watch: &PeerWatch) {
-        let known = self.members.known();
-        let own = self.for_catalog(self.own());
+        let known = self.router.nodes();
+        let own = self.for_catalog(self.router.own());
         let members =
             merged(&known, &self.members.callers(catalog), &self.members.configured, &own, catalog, removed);
+        assert!(members.contains(&own), "node {} is not among its members {members:?}", own.id);
         if *known != members {
-            watch.begin(self.peers.set(self.id, &members));
-            self.presence.set_members(members.clone());
-            self.members.set(members.clone());
+            watch.begin(self.router.peers.set(self.router.id, &members));
+            self.router.presence.set_members(members.clone());
         }
         let identity = self.members.identity();
         let is_registered =
@@ -230,7 +214,7 @@ impl NodeInner {
             });
         }
         self.follow_groups(catalog);
-        if removed.is_some_and(|removed| removed.contains(&self.id)) {
+        if removed.is_some_and(|removed| removed.contains(&self.router.id)) {
             self.was_removed();
         }
     }
@@ -239,7 +223,7 @@ impl NodeInner {
     pub(super) fn follow_groups(&self, catalog: &Catalog) {
         let newest = catalog.last_group();
         // The number of a broker group that was given up is not in the list, and has an empty placement.
-        let is_remote = |group: &RaftGroupId| !catalog.is_in_placement(self.id, *group);
+        let is_remote = |group: &RaftGroupId| !catalog.is_in_placement(self.router.id, *group);
         let remote_groups: BTreeSet<RaftGroupId> = (1..=newest).map(RaftGroupId).filter(is_remote).collect();
         let identity = self.members.identity();
         // A catalog that does not list all broker groups yet does not have their placements either.
@@ -247,10 +231,17 @@ impl NodeInner {
         if is_old || (newest == identity.broker_groups && remote_groups == identity.remote_groups) {
             return;
         }
-        let is_catching_up = self.groups.get(RaftGroupId::META).is_none_or(|meta| meta.recovery.vote_lost());
+        let is_catching_up =
+            self.router.groups.get(RaftGroupId::META).is_none_or(|meta| meta.recovery.vote_lost());
         self.note(|identity| {
-            identity.tickets.extend(new_tickets(self.id, identity.broker_groups, is_catching_up, catalog));
+            identity.tickets.extend(new_tickets(
+                self.router.id,
+                identity.broker_groups,
+                is_catching_up,
+                catalog,
+            ));
             identity.broker_groups = identity.broker_groups.max(newest);
+            self.router.set_remote_groups(remote_groups.clone());
             identity.remote_groups = remote_groups;
         });
     }
@@ -259,66 +250,42 @@ impl NodeInner {
     pub(crate) fn was_removed(&self) {
         if !self.members.identity().removed {
             self.note(|identity| identity.removed = true);
-            self.failure.tell(format!("the cluster removed this node (node {})", self.id));
+            self.router.failure.tell(format!("the cluster removed this node (node {})", self.router.id));
         }
     }
 
     /// Changes the identity, and writes it.
     pub(crate) fn note(&self, change: impl FnOnce(&mut Identity)) {
-        if let Err(error) = self.members.note(&self.options.data, change) {
+        if let Err(error) = self.members.note(&self.setup.data, change) {
             // The change applies to this process, and the next change writes it again.
             tracing::error!(%error, "cannot write node.json");
         }
     }
 
     /// Opens a replica of each broker group that the catalog places on this node.
-    async fn open_new_groups(self: &Arc<Self>, catalog: &Catalog) {
-        let placed = catalog.groups.iter().filter(|id| catalog.is_in_placement(self.id, **id));
-        for id in placed.filter(|id| self.groups.get(**id).is_none()) {
-            if let Some(group) = self.groups.moved(*id) {
+    async fn open_new_groups(&self, catalog: &Catalog, opened: &impl Fn(&Group)) {
+        let placed = catalog.groups.iter().filter(|id| catalog.is_in_placement(self.router.id, **id));
+        for id in placed.filter(|id| self.router.groups.get(**id).is_none()) {
+            if let Some(group) = self.router.groups.moved(*id) {
                 self.take_back(group);
                 continue;
             }
             tracing::info!(group = %id, "new broker group: creating a replica");
-            match Group::open(self.setup(*id)).await {
+            match Group::open(GroupSetup { id: *id, ..self.setup.clone() }).await {
                 Ok(group) => {
-                    self.groups.add(group);
-                    self.run_group(self.groups.get(*id).expect("it was just added"));
+                    self.router.groups.add(group);
+                    opened(self.router.groups.get(*id).expect("it was just added"));
                 }
-                Err(error) => self.failure.tell(format!("cannot open {id}: {error}")),
+                Err(error) => self.router.failure.tell(format!("cannot open {id}: {error}")),
             }
         }
     }
 
-    /// The setup for a Raft group on this node.
-    fn setup(&self, id: RaftGroupId) -> GroupSetup {
-        GroupSetup {
-            id,
-            node: self.id,
-            cluster: self.options.cluster.clone(),
-            data: self.options.data.clone(),
-            disk: crate::platform::disk(),
-            tuning: self.options.tuning.of_groups(),
-            peers: self.peers.clone(),
-            snapshot_pace: self.snapshot_pace.clone(),
-            failure: self.failure.clone(),
-            catalog: None,
-            known: self.catalog.clone(),
-        }
-    }
-
-    /// This node's data for the catalog.
-    pub(crate) fn own(&self) -> NodeInfo {
-        self.options.own()
-    }
-
     /// Waits until this node knows the member with this incarnation, at most until the deadline.
-    pub(crate) async fn wait_for_member(&self, incarnation: u64, deadline: Instant) -> Option<NodeInfo> {
-        let mut catalog = self.catalog.clone();
+    pub(super) async fn wait_for_member(&self, incarnation: u64, deadline: Instant) -> Option<NodeInfo> {
         let of =
             |catalog: &Catalog| catalog.nodes.values().find(|info| info.incarnation == incarnation).cloned();
-        let known = catalog.wait_for(|catalog| of(catalog).is_some());
-        tokio::time::timeout_at(deadline, known).await.ok()?.ok().and_then(|catalog| of(&catalog))
+        of(&*self.router.until_catalog(deadline, |catalog| of(catalog).is_some()).await?)
     }
 }
 
@@ -398,7 +365,7 @@ mod tests {
             "version": 1, "cluster": "c", "node": 1, "incarnation": 1, "tag": 1, "founder": true, "settled": true,
             "removed": false, "broker_groups": 1, "members": [],
         });
-        let members = Members::new(serde_json::from_value(identity).unwrap(), known.to_vec(), Vec::new());
+        let members = Members::new(serde_json::from_value(identity).unwrap(), Vec::new());
         members.heard_from(info(2, "called"), &with("b"));
         let second =
             |catalog| merged(&known, &members.callers(&catalog), &[], &known[0], &catalog, None).remove(1);

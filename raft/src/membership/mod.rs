@@ -4,6 +4,7 @@
 //! replicas. Each node does its own part of that.
 
 pub(crate) mod bootstrap;
+pub(crate) mod clock_file;
 pub(crate) mod cluster_id;
 pub(crate) mod failover;
 pub(crate) mod former;
@@ -26,3 +27,93 @@ pub(crate) mod runs;
 pub(crate) mod successors;
 pub(crate) mod upgrade;
 pub(crate) mod voters;
+
+use std::sync::Arc;
+
+use machine::catalog::NodeInfo;
+use machine::features::FeatureLevel;
+use machine::names::ClusterId;
+use tokio::time::Instant;
+
+use crate::group::GroupSetup;
+use crate::membership::members::Members;
+use crate::options::NodeOptions;
+use crate::reports::Reports;
+use crate::requests::Requests;
+use crate::routing::{Reply, Router};
+use crate::tls::PeerTls;
+
+/// Nodes, replicas, votes and leaderships.
+pub struct Membership {
+    members: Members,
+    /// The setup of a new replica, except for its id.
+    setup: GroupSetup,
+    seeds: Vec<String>,
+    tls: PeerTls,
+    /// Number of broker groups that a new cluster starts with.
+    broker_groups: u32,
+    reads_up_to: FeatureLevel,
+    router: Arc<Router>,
+    requests: Arc<Requests>,
+    reports: Arc<Reports>,
+}
+
+impl Membership {
+    pub(crate) fn new(
+        options: &NodeOptions,
+        router: &Arc<Router>,
+        requests: &Arc<Requests>,
+        reports: &Arc<Reports>,
+        members: Members,
+        setup: GroupSetup,
+    ) -> Membership {
+        let identity = members.identity();
+        assert_eq!(identity.node, router.id, "the identity belongs to another node");
+        assert!(setup.catalog.is_none(), "only meta may write the catalog");
+        router.set_remote_groups(identity.remote_groups);
+        reports.set_joined(identity.joined);
+        Membership {
+            members,
+            setup,
+            seeds: options.seeds.clone(),
+            tls: options.tls.clone(),
+            broker_groups: options.broker_groups,
+            reads_up_to: options.reads_up_to,
+            router: router.clone(),
+            requests: requests.clone(),
+            reports: reports.clone(),
+        }
+    }
+
+    /// The cluster's id: random, and different even in a cluster that was restored from a backup of this one. It does not
+    /// change while a node runs. `None` below the feature level [`FeatureLevel::CLUSTER_ID`], and in the first moments
+    /// after a start.
+    pub fn id(&self) -> Option<ClusterId> {
+        self.router.cluster_id.get().copied()
+    }
+
+    /// The cluster's id. Waits for it until the deadline: a node does not know it in the first moments after a start.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] below the feature level [`FeatureLevel::CLUSTER_ID`], and
+    /// [`RequestError::NoLeader`] if the id was not known at the deadline.
+    #[inline(never)]
+    pub fn known_id(&self, deadline: Instant) -> Reply<'_, ClusterId> {
+        Box::pin(self.router.known_cluster_id(deadline))
+    }
+
+    /// All nodes of the cluster, including this one, in ascending order of their ids.
+    pub fn members(&self) -> Arc<Vec<NodeInfo>> {
+        self.router.nodes()
+    }
+
+    /// Whether the cluster has removed this node.
+    pub fn is_removed(&self) -> bool {
+        self.members.identity().removed
+    }
+
+    /// Whether this node has finished joining: it has its replicas and votes.
+    pub fn has_joined(&self) -> bool {
+        self.reports.has_joined()
+    }
+}

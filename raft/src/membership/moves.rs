@@ -4,8 +4,8 @@
 //! placement. The new node gets a replica, then all entries, then a vote. The old node transfers its leadership, if
 //! it has it, and loses its vote and its replica. `meta` removes it from the placement. There is one change of the
 //! membership at a time, and the number of votes does not drop before the new node has all entries. The old node
-//! deletes its data itself, at its next start: see [`NodeInner::mark_moved_replicas`]. If the replica moves back before
-//! that, it continues with this data: [`NodeInner::take_back`].
+//! deletes its data itself, at its next start: see [`Membership::mark_moved_replicas`]. If the replica moves back before
+//! that, it continues with this data: [`Membership::take_back`].
 //!
 //! An old node that is down loses its vote just before the new one gets one. If both votes counted, the quorum could be
 //! larger, and the failure of the new node would stop the broker group.
@@ -13,16 +13,17 @@
 use machine::MetaAction;
 use machine::catalog::Catalog;
 use machine::names::{NodeId, RaftGroupId};
-use machine::request::RequestError;
 use tokio::time::Instant;
 
 use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
 use crate::latest::Latest;
+use crate::membership::Membership;
 use crate::membership::join::CAUGHT_UP_WITHIN;
-use crate::membership::nodes::refused;
-use crate::node::{GroupStatus, NodeInner};
+use crate::reports::status::GroupStatus;
+use crate::routing::Reply;
 use crate::routing::route::{Leader, invalid};
+use crate::routing::submit::done;
 
 /// Timeout of one step of a move.
 const STEP_WITHIN: std::time::Duration = std::time::Duration::from_secs(4);
@@ -54,119 +55,132 @@ fn progress_before_vote(status: &GroupStatus, node: NodeId) -> Option<Move> {
     lacks.then_some(Move { done: false, behind: Some(behind) })
 }
 
-impl NodeInner {
-    /// See [`crate::node::Cluster::move_replica`].
-    pub(crate) async fn move_replica(
+impl Membership {
+    /// Moves a replica of a broker group from one node to another. Works on it until the deadline. If the move is not
+    /// done then, repeat the call, through any node.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if the broker group is on all nodes, the nodes do not fit, or another
+    /// move is not finished.
+    #[inline(never)]
+    pub fn move_replica(
         &self,
         group: RaftGroupId,
         from: NodeId,
         to: NodeId,
         deadline: Instant,
-    ) -> Result<Move, RequestError> {
-        let done = Move { done: true, behind: Some(0) };
-        self.must_exist(group)?;
-        let placement = self.catalog.latest().placements.get(&group).cloned();
-        let Some(placement) = placement else {
-            return Err(invalid(format!("{group} is on all nodes: none of its replicas can move")));
-        };
-        self.refuse_lost(&[group], deadline).await?;
-        let status = self.cluster_status().await;
-        let known = status.groups.iter().find(|known| known.group == group);
-        let voters = known.map_or(&[][..], |known| known.voters.as_slice());
-        match (placement.contains(&from), placement.contains(&to)) {
-            (false, true) => return Ok(done),
-            (false, false) => return Err(invalid(format!("node {from} has no replica of {group}"))),
-            (true, true) if !is_moving(placement.len(), voters) => {
-                return Err(invalid(format!("node {to} already has {group}")));
+    ) -> Reply<'_, Move> {
+        self.reports.note_chosen_leaders();
+        Box::pin(async move {
+            let moved = Move { done: true, behind: Some(0) };
+            self.router.must_exist(group)?;
+            let placement = self.router.catalog.latest().placements.get(&group).cloned();
+            let Some(placement) = placement else {
+                return Err(invalid(format!("{group} is on all nodes: none of its replicas can move")));
+            };
+            self.refuse_lost(&[group], deadline).await?;
+            let status = self.reports.status().await;
+            let known = status.groups.iter().find(|known| known.group == group);
+            let voters = known.map_or(&[][..], |known| known.voters.as_slice());
+            match (placement.contains(&from), placement.contains(&to)) {
+                (false, true) => return Ok(moved),
+                (false, false) => return Err(invalid(format!("node {from} has no replica of {group}"))),
+                (true, true) if !is_moving(placement.len(), voters) => {
+                    return Err(invalid(format!("node {to} already has {group}")));
+                }
+                (true, false) if placement.len() > 2 && placement.len().is_multiple_of(2) => {
+                    let all: Vec<String> = placement.iter().map(ToString::to_string).collect();
+                    let why = format!(
+                        "{group} is on nodes {}: a replica of it is moving already. Finish that first, with the same command",
+                        all.join(", ")
+                    );
+                    return Err(invalid(why));
+                }
+                (true, true) | (true, false) => {}
             }
-            (true, false) if placement.len() > 2 && placement.len().is_multiple_of(2) => {
-                let all: Vec<String> = placement.iter().map(ToString::to_string).collect();
-                let why = format!(
-                    "{group} is on nodes {}: a replica of it is moving already. Finish that first, with the same command",
-                    all.join(", ")
-                );
-                return Err(invalid(why));
+            let until = || deadline.min(Instant::now() + STEP_WITHIN);
+            if !self.answers(to, until()).await {
+                return Err(invalid(format!("node {to} does not answer")));
             }
-            (true, true) | (true, false) => {}
-        }
-        let until = || deadline.min(Instant::now() + STEP_WITHIN);
-        if !self.answers(to, until()).await {
-            return Err(invalid(format!("node {to} does not answer")));
-        }
-        if !placement.contains(&to) {
-            self.check_space(&status, |node| usize::from(node == to && !status.has_data(to, group)))?;
-            let place = MetaAction::Place { group, node: to, placed: true };
-            self.change(place, until()).await.and_then(refused)?;
-        }
-        self.change_replica(group, to, true, until()).await?;
-        if let Some(progress) = known.and_then(|known| progress_before_vote(known, to)) {
-            return Ok(progress);
-        }
-        let runs = status.nodes.iter().any(|node| node.info.id == from && node.alive);
-        if !runs && voters.len() > 1 && voters.contains(&from) {
-            let change = self.change_voters(group, from, false, until()).await?;
+            if !placement.contains(&to) {
+                self.check_space(&status, |node| usize::from(node == to && !status.has_data(to, group)))?;
+                let place = MetaAction::Place { group, node: to, placed: true };
+                self.router.change(place, until()).await.and_then(done)?;
+            }
+            self.change_replica(group, to, true, until()).await?;
+            if let Some(progress) = known.and_then(|known| progress_before_vote(known, to)) {
+                return Ok(progress);
+            }
+            let runs = status.nodes.iter().any(|node| node.info.id == from && node.alive);
+            if !runs && voters.len() > 1 && voters.contains(&from) {
+                let change = self.change_voters_from(&[], group, from, false, until()).await?;
+                if !change.done {
+                    return Ok(Move { done: false, behind: Some(0) });
+                }
+            }
+            let change = self.change_voters_from(&[], group, to, true, until()).await?;
             if !change.done {
+                return Ok(Move { done: false, behind: Some(change.behind) });
+            }
+            if matches!(self.router.leader(group), Leader::At(id) if id == from)
+                || self.leads_here(group, from)
+            {
+                self.transfer_leadership(group, Some(to), until()).await?;
+            }
+            if !self.remove_replica(group, from, until()).await? {
                 return Ok(Move { done: false, behind: Some(0) });
             }
-        }
-        let change = self.change_voters(group, to, true, until()).await?;
-        if !change.done {
-            return Ok(Move { done: false, behind: Some(change.behind) });
-        }
-        if matches!(self.leader(group), Leader::At(id) if id == from) || self.leads_here(group, from) {
-            self.transfer_leadership(group, Some(to), until()).await?;
-        }
-        if !self.remove_replica(group, from, until()).await? {
-            return Ok(Move { done: false, behind: Some(0) });
-        }
-        let place = MetaAction::Place { group, node: from, placed: false };
-        self.change(place, until()).await.and_then(refused)?;
-        tracing::info!(%group, %from, %to, "replica moved");
-        Ok(done)
+            let place = MetaAction::Place { group, node: from, placed: false };
+            self.router.change(place, until()).await.and_then(done)?;
+            tracing::info!(%group, %from, %to, "replica moved");
+            Ok(moved)
+        })
     }
 
     fn leads_here(&self, group: RaftGroupId, node: NodeId) -> bool {
-        node == self.id && matches!(self.leader(group), Leader::Here)
+        node == self.router.id && matches!(self.router.leader(group), Leader::Here)
     }
 
     /// The broker groups with a replica on this node that `meta` has placed on other nodes.
     fn moved_elsewhere(&self, catalog: &Catalog) -> Vec<RaftGroupId> {
-        let moved =
-            |group: &RaftGroupId| catalog.groups.contains(group) && !catalog.is_in_placement(self.id, *group);
-        self.groups.ids().filter(moved).collect()
+        let moved = |group: &RaftGroupId| {
+            catalog.groups.contains(group) && !catalog.is_in_placement(self.router.id, *group)
+        };
+        self.router.groups.ids().filter(moved).collect()
     }
 
     /// Whether a Raft group has a replica on this node. `None` while `meta` does not confirm the placement.
-    pub(crate) async fn is_placed_here(&self, group: RaftGroupId) -> Option<bool> {
-        if !self.catalog.latest().placements.contains_key(&group) {
+    pub(super) async fn is_placed_here(&self, group: RaftGroupId) -> Option<bool> {
+        if !self.router.catalog.latest().placements.contains_key(&group) {
             return Some(true);
         }
-        let confirmed = self.confirmed_catalog(Instant::now() + PLACEMENT_WITHIN).await.ok()?;
-        Some(confirmed.catalog.is_in_placement(self.id, group))
+        let confirmed = self.requests.confirmed_catalog(Instant::now() + PLACEMENT_WITHIN).await.ok()?;
+        Some(confirmed.catalog.is_in_placement(self.router.id, group))
     }
 
     /// Marks replicas that have moved to other nodes for deletion at the next start, in `node.json`. Two conditions
     /// must hold: a quorum of `meta` confirms that the replica is placed on other nodes, and the broker group has another leader and counts no
     /// vote of this node. `meta` alone is not enough: it may come from a backup of another cluster, and this replica
     /// may be the one that is needed. Returns whether some replicas must be checked again.
-    pub(crate) async fn mark_moved_replicas(&self) -> bool {
+    pub(super) async fn mark_moved_replicas(&self) -> bool {
         self.retire_replicas();
-        let own = self.catalog.latest();
+        let own = self.router.catalog.latest();
         if self.moved_elsewhere(&own).is_empty() {
             return false;
         }
-        let status = self.cluster_status().await;
+        let status = self.reports.status().await;
         // An old catalog may lack a replica that this node has just got.
-        let Ok(confirmed) = self.confirmed_catalog(Instant::now() + PLACEMENT_WITHIN).await else {
+        let Ok(confirmed) = self.requests.confirmed_catalog(Instant::now() + PLACEMENT_WITHIN).await else {
             return true;
         };
         let mut check_again = false;
         for id in self.moved_elsewhere(&confirmed.catalog) {
             let known = status.groups.iter().find(|status| status.group == id);
             let is_out = known.is_some_and(|known| {
-                known.leader.is_some_and(|leader| leader != self.id) && !known.voters.contains(&self.id)
+                known.leader.is_some_and(|leader| leader != self.router.id)
+                    && !known.voters.contains(&self.router.id)
             });
-            let Some(group) = self.groups.get(id).filter(|_| is_out) else {
+            let Some(group) = self.router.groups.get(id).filter(|_| is_out) else {
                 check_again = true;
                 continue;
             };
@@ -180,9 +194,9 @@ impl NodeInner {
     }
 
     /// Takes back a replica that had moved to another node. Its leader sends the missing entries.
-    pub(crate) fn take_back(&self, group: &Group) {
+    pub(super) fn take_back(&self, group: &Group) {
         // This comes first: a replica that is about to get a vote must not be deleted at the next start.
-        let noted = self.members.note(&self.options.data, |identity| {
+        let noted = self.members.note(&self.setup.data, |identity| {
             identity.leaving.remove(&group.id);
         });
         match noted {
@@ -190,7 +204,7 @@ impl NodeInner {
                 tracing::info!(group = %group.id, "replica moved back: continuing with its old data");
                 group.set_moved(false);
             }
-            Err(error) => self.failure.tell(format!(
+            Err(error) => self.router.failure.tell(format!(
                 "{} moves back to this node, but node.json cannot be written to keep its replica: {error}",
                 group.id
             )),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use machine::MetaAction;
-use machine::catalog::NodeInfo;
+use machine::catalog::{Catalog, NodeInfo};
 use machine::features::FeatureLevel;
 use machine::limits::BROKER_GROUPS_MAX;
 use machine::names::{NodeId, RaftGroupId};
@@ -12,12 +12,16 @@ use machine::request::RequestError;
 use placement::zones::{Located, VOTERS_MAX, choose_voters, fatal, spread, survives};
 use tokio::time::Instant;
 
-use crate::duties::space::DiskLevel;
 use crate::latest::Latest;
+use crate::membership::Membership;
 use crate::membership::founders::{can_found, check_founders};
-use crate::membership::members::located;
-use crate::node::{ClusterStatus, NodeInner};
+use crate::reports::status::ClusterStatus;
+use crate::routing::Reply;
+use crate::routing::cluster::located;
+use crate::routing::on_leader::{AttemptError, Wait};
 use crate::routing::route::{Leader, invalid};
+use crate::routing::submit::done;
+use crate::space::DiskLevel;
 
 /// Timeout of one step of a removal.
 const STEP_WITHIN: Duration = Duration::from_secs(4);
@@ -33,66 +37,75 @@ pub struct Removal {
     pub groups: u32,
 }
 
-impl NodeInner {
-    /// See [`crate::node::Cluster::remove_node`].
-    pub(crate) async fn remove_node(&self, node: NodeId, deadline: Instant) -> Result<Removal, RequestError> {
-        let is_member = self.members.known().iter().any(|info| info.id == node);
-        let catalog = self.catalog.latest();
-        let mut groups = self.all_groups();
-        groups.retain(|group| catalog.is_in_placement(node, *group));
-        let mut removal = Removal { groups: groups.len() as u32, ..Removal::default() };
-        let until = || deadline.min(Instant::now() + STEP_WITHIN);
-        // The node may have the last copy of a lost group.
-        self.refuse_lost(&groups, deadline).await?;
-        // Also if the node is removed already: a learner that was down then may run now.
-        if !self.replace_removed(node, deadline).await? {
-            return Ok(removal);
-        }
-        if is_member {
-            for group in &groups {
-                if !self.remove_replica(*group, node, until()).await? {
-                    return Ok(removal);
-                }
-                removal.groups_done += 1;
-                if Instant::now() >= deadline {
-                    return Ok(removal);
-                }
-            }
-        }
-        self.remove_member(node, deadline).await?;
-        // A node that was still joining may have added itself again, and even got a vote. Once it is no member, it cannot.
-        for group in groups.into_iter().filter(|_| node != self.id) {
-            // The caller repeats an unfinished removal. Without time left, a group would seem to have no leader.
-            if Instant::now() >= deadline || !self.remove_replica(group, node, until()).await? {
+impl Membership {
+    /// Removes a node from the cluster: first its votes, then its replicas, then the node itself. It may be down. Other nodes
+    /// get its votes, and its replicas of placed broker groups, if they can. Works on it until the deadline. If the removal is
+    /// not done then, repeat the call, through any node.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if a Raft group would lose its quorum, a broker group with a replica on the
+    /// node is lost, or this is the only node.
+    #[inline(never)]
+    pub fn remove_node(&self, node: NodeId, deadline: Instant) -> Reply<'_, Removal> {
+        self.reports.note_chosen_leaders();
+        Box::pin(async move {
+            let is_member = self.router.nodes().iter().any(|info| info.id == node);
+            let catalog = self.router.catalog.latest();
+            let mut groups = self.router.all_groups();
+            groups.retain(|group| catalog.is_in_placement(node, *group));
+            let mut removal = Removal { groups: groups.len() as u32, ..Removal::default() };
+            let until = || deadline.min(Instant::now() + STEP_WITHIN);
+            // The node may have the last copy of a lost group.
+            self.refuse_lost(&groups, deadline).await?;
+            // Also if the node is removed already: a learner that was down then may run now.
+            if !self.replace_removed(node, deadline).await? {
                 return Ok(removal);
             }
-        }
-        Ok(Removal { done: true, groups_done: removal.groups, groups: removal.groups })
+            if is_member {
+                for group in &groups {
+                    if !self.remove_replica(*group, node, until()).await? {
+                        return Ok(removal);
+                    }
+                    removal.groups_done += 1;
+                    if Instant::now() >= deadline {
+                        return Ok(removal);
+                    }
+                }
+            }
+            self.remove_member(node, deadline).await?;
+            // A node that was still joining may have added itself again, and even got a vote. Once it is no member, it cannot.
+            for group in groups.into_iter().filter(|_| node != self.router.id) {
+                // The caller repeats an unfinished removal. Without time left, a group would seem to have no leader.
+                if Instant::now() >= deadline || !self.remove_replica(group, node, until()).await? {
+                    return Ok(removal);
+                }
+            }
+            Ok(Removal { done: true, groups_done: removal.groups, groups: removal.groups })
+        })
     }
 
     /// Removes a node without replicas from the cluster. A node that `meta` does not know yet is registered first,
     /// because `meta` remembers the removal only of nodes that it knew.
-    pub(crate) async fn remove_member(&self, node: NodeId, deadline: Instant) -> Result<(), RequestError> {
-        let catalog = self.catalog.latest();
+    pub(super) async fn remove_member(&self, node: NodeId, deadline: Instant) -> Result<(), RequestError> {
+        let catalog = self.router.catalog.latest();
         let is_known = catalog.nodes.contains_key(&node) || catalog.removed_nodes.contains(&node);
-        let found = self.members.known().iter().find(|info| info.id == node).cloned();
+        let found = self.router.nodes().iter().find(|info| info.id == node).cloned();
         if let Some(info) = found.filter(|_| !is_known) {
-            self.change(MetaAction::RegisterNode(self.for_catalog(info)), deadline)
-                .await
-                .and_then(refused)?;
+            let register = MetaAction::RegisterNode(self.for_catalog(info));
+            self.router.change(register, deadline).await.and_then(done)?;
         }
-        self.change(MetaAction::RemoveNode { node }, deadline).await.and_then(refused)?;
+        self.router.change(MetaAction::RemoveNode { node }, deadline).await.and_then(done)?;
         Ok(())
     }
 
     /// Removes a node's vote in a Raft group, then its replica. Returns whether that is done.
-    pub(crate) async fn remove_replica(
+    pub(super) async fn remove_replica(
         &self,
         group: RaftGroupId,
         node: NodeId,
         deadline: Instant,
     ) -> Result<bool, RequestError> {
-        match self.change_voters(group, node, false, deadline).await {
+        match self.change_voters_from(&[], group, node, false, deadline).await {
             Ok(change) if change.done => self.change_replica(group, node, false, deadline).await?,
             Ok(_) => return Ok(false),
             // The node had no replica, or lost it in an earlier attempt. `change_replica` never removes a voter.
@@ -101,97 +114,107 @@ impl NodeInner {
         Ok(true)
     }
 
-    /// See [`crate::node::Cluster::add_groups`].
-    pub(crate) async fn add_groups(
+    /// Adds broker groups, on the given nodes or on all, and waits until they have leaders. Returns their ids.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if there would be too many broker groups, the nodes are not one,
+    /// three or five that have joined and answer, or the cluster is below the feature level [`FeatureLevel::PLACEMENT`].
+    #[inline(never)]
+    pub fn add_groups(
         &self,
         count: u32,
         nodes: Option<Vec<NodeId>>,
         deadline: Instant,
-    ) -> Result<Vec<RaftGroupId>, RequestError> {
-        let before = self.catalog.latest().last_group();
-        let meta = self.group(RaftGroupId::META)?;
-        let placed = nodes.is_some();
-        if placed {
-            self.needs(FeatureLevel::PLACEMENT)?;
-        }
-        let wanted = match nodes {
-            Some(nodes) => self.check_placement(nodes)?,
-            None => {
-                let voters = meta.voters();
-                // Shortly after its start this node is not connected to them yet.
-                join_all(voters.iter().map(|id| self.answers(*id, deadline))).await;
-                voters
+    ) -> Reply<'_, Vec<RaftGroupId>> {
+        Box::pin(async move {
+            let before = self.router.catalog.latest().last_group();
+            let meta = self.router.group(RaftGroupId::META)?;
+            let placed = nodes.is_some();
+            if placed {
+                self.router.needs(FeatureLevel::PLACEMENT)?;
             }
-        };
-        let status = self.status_for_founders(&wanted, deadline).await;
-        let founders = if placed { wanted } else { first_voters(&status, &wanted) };
-        check_founders(&status, &founders)?;
-        self.check_space(&status, |node| match !placed || founders.contains(&node) {
-            true => count as usize,
-            false => 0,
-        })?;
-        // The founders of a new cluster may not be registered yet.
-        let mut catalog = self.catalog.clone();
-        let listed = catalog.wait_for(|catalog| founders.iter().all(|id| catalog.nodes.contains_key(id)));
-        let _ = tokio::time::timeout_at(deadline.min(Instant::now() + STEP_WITHIN), listed).await;
-        self.change(MetaAction::AddGroups { count, founders, placed }, deadline).await.and_then(refused)?;
-        let seen = catalog.wait_for(|catalog| catalog.last_group() >= before + count);
-        let groups = match tokio::time::timeout_at(deadline, seen).await {
-            Ok(Ok(catalog)) => catalog.groups.clone(),
-            _ => {
-                return Err(RequestError::Unknown {
-                    reason: "this node does not know the new broker groups yet".to_owned(),
-                });
+            let wanted = match nodes {
+                Some(nodes) => self.check_placement(nodes)?,
+                None => {
+                    let voters = meta.voters();
+                    // Shortly after its start this node is not connected to them yet.
+                    join_all(voters.iter().map(|id| self.answers(*id, deadline))).await;
+                    voters
+                }
+            };
+            let status = self.status_for_founders(&wanted, deadline).await;
+            let founders = if placed { wanted } else { first_voters(&status, &wanted) };
+            check_founders(&status, &founders)?;
+            self.check_space(&status, |node| match !placed || founders.contains(&node) {
+                true => count as usize,
+                false => 0,
+            })?;
+            // The founders of a new cluster may not be registered yet.
+            let listed = |catalog: &Catalog| founders.iter().all(|id| catalog.nodes.contains_key(id));
+            self.router.until_catalog(deadline.min(Instant::now() + STEP_WITHIN), listed).await;
+            self.router
+                .change(MetaAction::AddGroups { count, founders, placed }, deadline)
+                .await
+                .and_then(done)?;
+            let seen = self.router.until_catalog(deadline, |catalog| catalog.last_group() >= before + count);
+            let reason = "this node does not know the new broker groups yet";
+            let catalog = seen.await.ok_or_else(|| RequestError::Unknown { reason: reason.to_owned() })?;
+            let new: Vec<_> = catalog.groups.iter().copied().filter(|group| group.0 > before).collect();
+            for group in &new {
+                self.until_led(*group, deadline).await?;
             }
-        };
-        let new: Vec<RaftGroupId> = groups.into_iter().filter(|group| group.0 > before).collect();
-        for group in &new {
-            self.until_led(*group, deadline).await?;
-        }
-        Ok(new)
+            Ok(new)
+        })
     }
 
     /// Waits until this node knows a leader of a Raft group.
-    pub(crate) async fn until_led(&self, group: RaftGroupId, deadline: Instant) -> Result<(), RequestError> {
-        while matches!(self.leader(group), Leader::Unknown) {
-            if Instant::now() >= deadline {
-                return Err(RequestError::NoLeader { group });
-            }
-            self.wait_for_leader_change(group, deadline).await;
-        }
-        Ok(())
+    pub(super) async fn until_led(&self, group: RaftGroupId, deadline: Instant) -> Result<(), RequestError> {
+        let known = |leader| async move {
+            (!matches!(leader, Leader::Unknown)).then_some(()).ok_or(AttemptError::NotLeader)
+        };
+        self.router.on_leader(group, deadline, Wait::Uncounted, known).await
     }
 
-    /// See [`crate::node::Cluster::add_spread_groups`].
-    pub(crate) async fn add_spread_groups(
+    /// Adds broker groups with this number of replicas each, and waits until they have leaders. The replicas of a group are
+    /// in different zones, if possible. Returns the ids of the groups.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if there would be too many broker groups, the number of replicas is not
+    /// one, three or five, too few nodes answer, or the cluster is below the feature level [`FeatureLevel::PLACEMENT`].
+    #[inline(never)]
+    pub fn add_spread_groups(
         &self,
         count: u32,
         replicas: usize,
         deadline: Instant,
-    ) -> Result<Vec<RaftGroupId>, RequestError> {
-        if !matches!(replicas, 1 | 3 | 5) {
-            let why = format!("a broker group has one, three or five replicas, not {replicas}");
-            return Err(invalid(why));
-        }
-        let last = self.catalog.latest().last_group();
-        let free = BROKER_GROUPS_MAX.saturating_sub(last);
-        if !(1..=free).contains(&count) {
-            return Err(invalid(format!("the cluster can get 1 to {free} more broker groups, not {count}")));
-        }
-        let status = self.cluster_status().await;
-        let mut chosen: Vec<Vec<NodeId>> = Vec::new();
-        // One by one: each choice depends on the replicas before it.
-        for _ in 0..count {
-            let nodes = self.choose_nodes(replicas, &status, &chosen)?;
-            chosen.push(nodes);
-        }
-        // All of them together. The status shows only after some seconds how much space a new log has taken.
-        self.check_space(&status, |node| chosen.iter().filter(|nodes| nodes.contains(&node)).count())?;
-        let mut added = Vec::new();
-        for nodes in chosen {
-            added.extend(self.add_groups(1, Some(nodes), deadline).await?);
-        }
-        Ok(added)
+    ) -> Reply<'_, Vec<RaftGroupId>> {
+        Box::pin(async move {
+            if !matches!(replicas, 1 | 3 | 5) {
+                let why = format!("a broker group has one, three or five replicas, not {replicas}");
+                return Err(invalid(why));
+            }
+            let last = self.router.catalog.latest().last_group();
+            let free = BROKER_GROUPS_MAX.saturating_sub(last);
+            if !(1..=free).contains(&count) {
+                return Err(invalid(format!(
+                    "the cluster can get 1 to {free} more broker groups, not {count}"
+                )));
+            }
+            let status = self.reports.status().await;
+            let mut chosen: Vec<Vec<NodeId>> = Vec::new();
+            // One by one: each choice depends on the replicas before it.
+            for _ in 0..count {
+                let nodes = self.choose_nodes(replicas, &status, &chosen)?;
+                chosen.push(nodes);
+            }
+            // All of them together. The status shows only after some seconds how much space a new log has taken.
+            self.check_space(&status, |node| chosen.iter().filter(|nodes| nodes.contains(&node)).count())?;
+            let mut added = Vec::new();
+            for nodes in chosen {
+                added.extend(self.add_groups(1, Some(nodes), deadline).await?);
+            }
+            Ok(added)
+        })
     }
 
     /// Chooses the nodes of a new broker group: in different zones if possible, and the ones with the fewest replicas. A
@@ -203,7 +226,7 @@ impl NodeInner {
         status: &ClusterStatus,
         chosen: &[Vec<NodeId>],
     ) -> Result<Vec<NodeId>, RequestError> {
-        let catalog = self.catalog.latest();
+        let catalog = self.router.catalog.latest();
         let fills = |id: NodeId| {
             status.disks.iter().any(|(node, disk)| *node == id && disk.level != DiskLevel::Normal)
         };
@@ -239,7 +262,7 @@ impl NodeInner {
 
     /// Fails if a node has no space for the logs of its new replicas. It could not create them, and would stop, now and at
     /// each start. `new` returns how many replicas a node would get.
-    pub(crate) fn check_space(
+    pub(super) fn check_space(
         &self,
         status: &ClusterStatus,
         new: impl Fn(NodeId) -> usize,
@@ -247,7 +270,7 @@ impl NodeInner {
         for (node, disk) in &status.disks {
             // Each log reserves its open segment and the next one.
             let segments = 2 * new(*node) as u64;
-            let needed = segments.saturating_mul(self.options.tuning.segment_bytes);
+            let needed = segments.saturating_mul(self.setup.tuning.segment_bytes);
             if disk.total_bytes > 0 && disk.free_bytes < needed {
                 return Err(invalid(format!(
                     "node {node} has {} MiB of free space, but the new logs need {} MiB: use a larger disk, or name another node",
@@ -275,14 +298,6 @@ fn first_voters(status: &ClusterStatus, of_meta: &[NodeId]) -> Vec<NodeId> {
     let is_safer = !fatal(alike, |_| true).is_empty() && survives(&safe);
     let chosen = if is_safer { &safe[..] } else { alike };
     chosen.iter().map(|node| NodeId(node.node)).collect()
-}
-
-/// Turns a rejection by `meta` into the caller's error.
-pub(crate) fn refused(outcome: machine::outcome::Outcome) -> Result<(), RequestError> {
-    match outcome {
-        machine::outcome::Outcome::Done => Ok(()),
-        other => Err(crate::node::unexpected(other)),
-    }
 }
 
 #[cfg(test)]
@@ -340,25 +355,25 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let node = Node::start(alone(data.path())).await.unwrap();
         node.ready(test_deadline()).await.unwrap();
-        let (inner, group) = (&node.inner, RaftGroupId(1));
-        assert!(inner.cluster_status().await.has_data(NodeId(1), group));
+        let (cluster, group) = (node.cluster(), RaftGroupId(1));
+        assert!(cluster.reports.status().await.has_data(NodeId(1), group));
         let deadline = test_deadline();
         let mut status = loop {
             // The node takes the replica back whenever its catalog changes, as that of a young cluster does.
-            if let Ok(open) = inner.group(group) {
+            if let Ok(open) = cluster.router.group(group) {
                 open.set_moved(true);
             }
-            let status = inner.cluster_status().await;
+            let status = cluster.reports.status().await;
             if status.moved == [(NodeId(1), group)] {
                 break status;
             }
             assert!(Instant::now() < deadline, "the replica never moves: {status:?}");
         };
         status.disks.iter_mut().for_each(|(_, disk)| (disk.total_bytes, disk.free_bytes) = (1 << 40, 0));
-        let check = |group| inner.check_space(&status, |node| usize::from(!status.has_data(node, group)));
+        let check = |group| cluster.check_space(&status, |node| usize::from(!status.has_data(node, group)));
         assert_eq!(check(group), Ok(()), "it continues with its old data");
         assert!(check(RaftGroupId(2)).is_err(), "a new log needs space");
-        if let Some(moved) = inner.groups.moved(group) {
+        if let Some(moved) = cluster.router.groups.moved(group) {
             moved.set_moved(false);
         }
         node.drain(test_deadline()).await;
@@ -372,9 +387,9 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let second = info(2, &silent.local_addr().unwrap().to_string());
         let admit = MetaAction::AdmitNode { node: second, above: NodeId(1) };
-        node.inner.change(admit, test_deadline()).await.unwrap();
-        until("node 2 is no peer", || !node.inner.peers.ids().is_empty()).await;
-        let (reporting, watching) = (node.inner.clone(), node.inner.clone());
+        node.cluster().router.change(admit, test_deadline()).await.unwrap();
+        until("node 2 is no peer", || !node.cluster().router.peers.ids().is_empty()).await;
+        let (reporting, watching) = (node.cluster().reports.clone(), node.cluster().router.clone());
         let reports = std::thread::spawn(move || (0..50_000).for_each(|_| drop(reporting.own_status())));
         let peers = std::thread::spawn(move || {
             while !reports.is_finished() {
@@ -391,27 +406,29 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let node = Node::start(alone(data.path())).await.unwrap();
         node.ready(test_deadline()).await.unwrap();
-        let inner = &node.inner;
+        let cluster = node.cluster();
         // It never answers.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let second = info(2, &silent.local_addr().unwrap().to_string());
-        inner
+        cluster
+            .router
             .change(MetaAction::AdmitNode { node: second, above: NodeId(1) }, test_deadline())
             .await
             .unwrap();
-        let both = || inner.catalog.latest().nodes.len() == 2 && inner.members.known().len() == 2;
+        let both = || cluster.router.catalog.latest().nodes.len() == 2 && cluster.router.nodes().len() == 2;
         until("two nodes are not registered", both).await;
         let group = RaftGroupId(1);
-        let has_replica = || MembershipView::of(inner.group(group).unwrap(), NodeId(2)).has(NodeId(2));
+        let has_replica =
+            || MembershipView::of(cluster.router.group(group).unwrap(), NodeId(2)).has(NodeId(2));
         // The removal had passed this group when node 2 added itself again.
-        inner.change_replica(group, NodeId(2), true, test_deadline()).await.unwrap();
-        inner.remove_member(NodeId(2), test_deadline()).await.unwrap();
-        until("node 2 is still a member", || inner.members.known().len() == 1).await;
+        cluster.change_replica(group, NodeId(2), true, test_deadline()).await.unwrap();
+        cluster.remove_member(NodeId(2), test_deadline()).await.unwrap();
+        until("node 2 is still a member", || cluster.router.nodes().len() == 1).await;
         assert!(has_replica());
         let deadline = test_deadline();
         loop {
             // A step fails if it takes too long on a busy machine.
-            let removal = inner.remove_node(NodeId(2), test_deadline()).await;
+            let removal = cluster.remove_node(NodeId(2), test_deadline()).await;
             if removal.as_ref().is_ok_and(|removal| removal.done) {
                 break;
             }

@@ -13,8 +13,8 @@ use machine::names::RaftGroupId;
 use tokio::time::Instant;
 
 use crate::latest::TakeLatest;
+use crate::membership::Membership;
 use crate::membership::leadership::HEARD_OF_WITHIN;
-use crate::node::NodeInner;
 
 /// The first leader waits this long for the answers of all nodes. Without them the cluster starts at the lowest
 /// feature level.
@@ -24,20 +24,20 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Interval of the checks whether this node founds the cluster. It is short, because people create topics at once.
 const FOUNDING_LOOK_EVERY: Duration = Duration::from_millis(10);
 
-impl NodeInner {
+impl Membership {
     /// Registers this node with `meta` and, once, the broker groups.
     pub(crate) async fn register(self: Arc<Self>) {
-        let brokers: Vec<RaftGroupId> = (1..=self.options.broker_groups).map(RaftGroupId).collect();
-        let mut catalog = self.catalog.clone();
+        let brokers: Vec<RaftGroupId> = (1..=self.broker_groups).map(RaftGroupId).collect();
+        let mut catalog = self.router.catalog.clone();
         let mut leads_since = None;
-        while !self.is_stopping() {
-            let own = self.for_catalog(self.own());
+        while !self.router.is_stopping() {
+            let own = self.for_catalog(self.router.own());
             let now = catalog.take_latest();
-            let (known, groups) = (now.nodes.get(&self.id) == Some(&own), !now.groups.is_empty());
+            let (known, groups) = (now.nodes.get(&self.router.id) == Some(&own), !now.groups.is_empty());
             if known && groups {
-                if own == self.own() {
+                if own == self.router.own() {
                     // The catalog may be old. Its later entries can name an address that this node has left again.
-                    if !matches!(self.unless_stopped(catalog.changed()).await, Some(Ok(()))) {
+                    if !matches!(self.router.unless_stopped(catalog.changed()).await, Some(Ok(()))) {
                         return;
                     }
                     continue;
@@ -46,7 +46,7 @@ impl NodeInner {
                 let allowed = async {
                     catalog.wait_for(|catalog| catalog.feature_level >= FeatureLevel::ZONES).await.is_ok()
                 };
-                if self.unless_stopped(allowed).await != Some(true) {
+                if self.router.unless_stopped(allowed).await != Some(true) {
                     return;
                 }
                 continue;
@@ -66,7 +66,7 @@ impl NodeInner {
                 false => None,
             };
             if let Some(change) = change
-                && let Err(error) = self.change(change, deadline).await
+                && let Err(error) = self.router.change(change, deadline).await
             {
                 tracing::debug!(%error, "cannot register yet");
             }
@@ -77,8 +77,8 @@ impl NodeInner {
 
     /// A node's data for the catalog. Below the feature level [`FeatureLevel::ZONES`] it has no zone, because older versions
     /// would not store it.
-    pub(crate) fn for_catalog(&self, info: NodeInfo) -> NodeInfo {
-        match self.knows(FeatureLevel::ZONES) {
+    pub(super) fn for_catalog(&self, info: NodeInfo) -> NodeInfo {
+        match self.router.knows(FeatureLevel::ZONES) {
             true => info,
             false => NodeInfo { zone: String::new(), ..info },
         }
@@ -86,7 +86,7 @@ impl NodeInner {
 
     /// Whether this node leads `meta` and serves, so that its catalog is complete. The empty catalog of a node that
     /// joins or has lost its data does not mean that the cluster is new.
-    pub(crate) fn leads_meta(&self) -> bool {
-        self.group(RaftGroupId::META).is_ok_and(|meta| meta.serves(self.id))
+    pub(super) fn leads_meta(&self) -> bool {
+        self.router.group(RaftGroupId::META).is_ok_and(|meta| meta.serves(self.router.id))
     }
 }

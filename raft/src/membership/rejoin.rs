@@ -15,14 +15,13 @@ use machine::names::{NodeId, RaftGroupId};
 use proto::peer;
 use store::commit_log::EntryId;
 use tokio::sync::SetOnce;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::group::Group;
 use crate::group::rejoin::{Leadership, Loss, ROLE_REJOINING};
 use crate::latest::Latest;
+use crate::membership::Membership;
 use crate::membership::bootstrap::Reminder;
-use crate::node::NodeInner;
-use crate::peers::pool::Lane;
 
 /// How often the replica asks the other replicas, and checks whether it is complete.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -30,7 +29,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// The leader of a Raft group according to the other members: the one with the newest term.
-pub(crate) async fn leader_elsewhere(node: &NodeInner, group: RaftGroupId) -> Option<NodeId> {
+pub(crate) async fn leader_elsewhere(node: &Membership, group: RaftGroupId) -> Option<NodeId> {
     let followed = node.other_replicas(group).await.into_iter().map(|view| view.followed);
     followed.filter(|leader| leader.node != NodeId(0)).max().map(|leader| leader.node)
 }
@@ -49,7 +48,7 @@ fn view(node: NodeId, replica: &peer::ReplicaStatus) -> ReplicaView {
     }
 }
 
-impl NodeInner {
+impl Membership {
     /// Returns when the replica may vote again.
     pub(super) async fn regain_vote(&self, group: &Group) {
         let oldest = SetOnce::new();
@@ -84,12 +83,12 @@ impl NodeInner {
                 sleep(ANSWER_WITHIN).await;
             }
             let others = self.other_replicas(group.id).await;
-            let own = view(self.id, &self.replica_status(group));
-            let placement = self.catalog.latest().placements.get(&group.id).cloned();
+            let own = view(self.router.id, &self.reports.replica_status(group));
+            let placement = self.router.catalog.latest().placements.get(&group.id).cloned();
             // If the only voter is an earlier image, only a node without a vote has the later entries.
-            let is_alone = own.voters == [self.id] && others.iter().all(|view| view.last <= own.last);
+            let is_alone = own.voters == [self.router.id] && others.iter().all(|view| view.last <= own.last);
             let all =
-                || (in_doubt && is_alone).then(|| self.members.known().iter().map(|info| info.id).collect());
+                || (in_doubt && is_alone).then(|| self.router.nodes().iter().map(|info| info.id).collect());
             let placement = placement.or_else(all);
             match permit(&own, &others, placement.as_ref()) {
                 Ok(permit) => {
@@ -101,7 +100,7 @@ impl NodeInner {
                         Some((longest, None)) => {
                             tracing::info!(group = %group.id, ?longest, "all voters have answered: the longest log may be elected");
                             group.recovery.elect_from(longest);
-                            group.start_campaigning(self.id).await;
+                            group.start_campaigning(self.router.id).await;
                             return pending().await;
                         }
                         None if in_doubt => {}
@@ -119,24 +118,25 @@ impl NodeInner {
     async fn learn_present_members(&self, group: &Group) {
         if group.id == RaftGroupId::META {
             group.until_initialized().await;
-            if group.voters() == [self.id] {
-                sleep(listen_time(&self.own().peer, !self.options.seeds.is_empty(), false)).await;
+            if group.voters() == [self.router.id] {
+                sleep(listen_time(&self.router.own().peer, !self.seeds.is_empty(), false)).await;
                 self.until_a_peer_answers().await;
             }
             return;
         }
-        while !self.until_confirmed_catalog().await.is_in_placement(self.id, group.id) {
-            let _ = self.catalog.clone().wait_for(|catalog| catalog.is_in_placement(self.id, group.id)).await;
+        let is_here = |catalog: &Arc<Catalog>| catalog.is_in_placement(self.router.id, group.id);
+        while !is_here(&self.until_confirmed_catalog().await) {
+            let _ = self.router.catalog.clone().wait_for(is_here).await;
         }
     }
 
     /// Waits for any peer, if this node knows of other members or seeds. They may have become voters since.
     async fn until_a_peer_answers(&self) {
-        let (own, mut reminder) = (self.own(), Reminder::new());
+        let (own, mut reminder) = (self.router.own(), Reminder::new());
         loop {
-            let others = self.peers.ids();
-            let is_alone = others.is_empty() && self.options.seeds.iter().all(|seed| *seed == own.peer);
-            if is_alone || others.iter().any(|id| self.presence.is_up(*id)) {
+            let others = self.router.peers.ids();
+            let is_alone = others.is_empty() && self.seeds.iter().all(|seed| *seed == own.peer);
+            if is_alone || others.iter().any(|id| self.router.presence.is_up(*id)) {
                 return;
             }
             reminder.waits_for(&self.missing_answers(RaftGroupId::META, true, &others));
@@ -147,7 +147,7 @@ impl NodeInner {
     /// The catalog with all that `meta` has committed. Waits for a quorum of `meta` as long as it takes.
     pub(super) async fn until_confirmed_catalog(&self) -> Arc<Catalog> {
         loop {
-            match self.confirmed_catalog(Instant::now() + ANSWER_WITHIN).await {
+            match self.requests.confirmed_catalog(Instant::now() + ANSWER_WITHIN).await {
                 Ok(confirmed) => return confirmed.catalog,
                 Err(_) => sleep(LOOK_EVERY).await,
             }
@@ -156,7 +156,7 @@ impl NodeInner {
 
     /// What a replica waits for, with the way out.
     fn missing_answers(&self, group: RaftGroupId, in_doubt: bool, silent: &[NodeId]) -> String {
-        let (node, data) = (self.id, self.options.data.display());
+        let (node, data) = (self.router.id, self.setup.data.display());
         let names: Vec<String> = silent.iter().map(|id| format!("node {id}")).collect();
         let names =
             if names.is_empty() { "another node of the cluster".to_owned() } else { names.join(" and ") };
@@ -175,7 +175,7 @@ impl NodeInner {
 
     /// The choice that a replica in doubt leaves to an operator.
     fn choice(&self, group: RaftGroupId, obstacle: Obstacle) -> String {
-        let (node, data) = (self.id, self.options.data.display());
+        let (node, data) = (self.router.id, self.setup.data.display());
         let trust = format!("stop this node and run `ledgermq cluster repair {node} --data {data} --trust`");
         match obstacle {
             Obstacle::NoOtherReplica => format!(
@@ -195,19 +195,15 @@ impl NodeInner {
 
     /// The replicas of the other members that answer.
     pub(super) async fn other_replicas(&self, group: RaftGroupId) -> Vec<ReplicaView> {
-        let members = self.members.known();
-        let others = members.iter().map(|info| info.id).filter(|id| *id != self.id);
+        let members = self.router.nodes();
+        let others = members.iter().map(|info| info.id).filter(|id| *id != self.router.id);
         let asked = others.map(|id| async move { Some(view(id, &self.replica_of(group, id).await?)) });
         join_all(asked).await.into_iter().flatten().collect()
     }
 
     async fn replica_of(&self, group: RaftGroupId, id: NodeId) -> Option<peer::ReplicaStatus> {
-        let mut client = self.peers.client(id, Lane::Control).ok()?;
-        let answer =
-            timeout(ANSWER_WITHIN, client.status(peer::StatusRequest {})).await.ok()?.ok()?.into_inner();
-        // The node that replaces it at the same address does not know what it knew.
-        let is_it = answer.node == id.0;
-        answer.replicas.into_iter().find(|replica| is_it && replica.group == group.0)
+        let answer = self.router.status_of_peer(id, ANSWER_WITHIN).await?;
+        answer.replicas.into_iter().find(|replica| replica.group == group.0)
     }
 
     /// Allows the replica to vote.
@@ -220,7 +216,9 @@ impl NodeInner {
         match group.recovery.end(&group.dir) {
             Ok(()) => group.campaign_if_allowed(),
             Err(error) => {
-                self.failure.tell(format!("{} is complete, but that cannot be recorded: {error}", group.id));
+                self.router
+                    .failure
+                    .tell(format!("{} is complete, but that cannot be recorded: {error}", group.id));
             }
         }
     }
@@ -233,7 +231,7 @@ impl NodeInner {
         loop {
             sleep(LOOK_EVERY).await;
             let Some(leader) = group.followed().filter(|leader| *leader >= oldest) else { continue };
-            if group.serves(self.id) {
+            if group.serves(self.router.id) {
                 return;
             }
             if goal.is_none_or(|(asked, _)| asked != leader) {

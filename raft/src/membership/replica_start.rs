@@ -17,8 +17,8 @@ use tokio::time::{sleep, timeout};
 use crate::group::Group;
 use crate::group::rejoin::Loss;
 use crate::latest::Latest;
-use crate::membership::members::located;
-use crate::node::NodeInner;
+use crate::membership::Membership;
+use crate::routing::cluster::located;
 
 /// If the first leader of a Raft group has not initialized it after this time, another founder does.
 const FIRST_LEADER_WITHIN: Duration = Duration::from_secs(2);
@@ -33,7 +33,7 @@ fn first_leader(group: RaftGroupId, founders: &[NodeInfo]) -> NodeId {
     NodeId(turns[(group.0.saturating_sub(1)) as usize % turns.len()].node)
 }
 
-impl NodeInner {
+impl Membership {
     /// Runs until the node stops: founds the Raft group, and gets the replica its vote whenever it has lost that.
     pub(crate) async fn start_replica(self: Arc<Self>, group: Group) {
         let work = async {
@@ -63,34 +63,37 @@ impl NodeInner {
                 }
             }
         };
-        self.unless_stopped(Box::pin(futures::future::join(work, self.stay_replica(&group)))).await;
+        self.router.unless_stopped(Box::pin(futures::future::join(work, self.stay_replica(&group)))).await;
     }
 
     /// Lets a replica that has its vote campaign. The only voter of a placed broker group needs no peer to acknowledge messages, so no
     /// peer would reject it. It first asks `meta`: the group may have moved or been given up, and this process may be a clone.
     async fn resume(&self, group: &Group) {
         group.until_initialized().await;
-        let is_placed = self.catalog.latest().placements.contains_key(&group.id);
-        let is_alone = is_placed && group.voters() == [self.id];
-        let has_peers = self.members.known().len() > 1;
-        if is_alone && has_peers && !self.until_confirmed_catalog().await.is_in_placement(self.id, group.id) {
+        let is_placed = self.router.catalog.latest().placements.contains_key(&group.id);
+        let is_alone = is_placed && group.voters() == [self.router.id];
+        let has_peers = self.router.nodes().len() > 1;
+        if is_alone
+            && has_peers
+            && !self.until_confirmed_catalog().await.is_in_placement(self.router.id, group.id)
+        {
             return self.doubt(group);
         }
-        if has_peers && group.voters() == [self.id] && self.has_other_voters_now(group).await {
+        if has_peers && group.voters() == [self.router.id] && self.has_other_voters_now(group).await {
             return self.doubt(group);
         }
-        group.start_campaigning(self.id).await;
+        group.start_campaigning(self.router.id).await;
     }
 
     /// Whether a replica that answers has a later log, with other voters. Then this one is an image from the time when it was the
     /// only voter.
     async fn has_other_voters_now(&self, group: &Group) -> bool {
-        let placement = self.catalog.latest().placements.get(&group.id).map(|nodes| nodes.len());
+        let placement = self.router.catalog.latest().placements.get(&group.id).map(|nodes| nodes.len());
         if placement == Some(1) {
             return false;
         }
         let (own, others) = (group.store.log().pointers().last, self.other_replicas(group.id).await);
-        others.iter().any(|view| view.last > own && view.voters != [self.id])
+        others.iter().any(|view| view.last > own && view.voters != [self.router.id])
     }
 
     /// The first voters of a Raft group, if this node may found it.
@@ -99,12 +102,12 @@ impl NodeInner {
             None if planted(PlantedBug::EmptyReplicaFounds) => return self.inferred_founders(group).await,
             ticket => ticket?,
         };
-        let is_placed = self.catalog.latest().placements.contains_key(&group.id);
+        let is_placed = self.router.catalog.latest().placements.contains_key(&group.id);
         if is_placed && !may_found(&voters, self.until_confirmed_catalog().await.placements.get(&group.id)) {
             return None;
         }
         let is_unused = matches!(group.recovery.loss(), None | Some(Loss::Everything));
-        let mut founders = self.members.known().to_vec();
+        let mut founders = self.router.nodes().to_vec();
         founders.retain(|info| voters.contains(&info.id));
         // All founders must write the same first entry.
         (is_unused && founders.len() == voters.len()).then_some(founders)
@@ -112,17 +115,17 @@ impl NodeInner {
 
     /// A planted bug: an empty founder takes its group for new if no replica that answers has entries.
     async fn inferred_founders(&self, group: &Group) -> Option<Vec<NodeInfo>> {
-        let named = self.catalog.latest().founders.get(&group.id).cloned()?;
+        let named = self.router.catalog.latest().founders.get(&group.id).cloned()?;
         let is_empty = group.recovery.loss() == Some(Loss::Everything);
         let is_silent = self.other_replicas(group.id).await.iter().all(|view| view.last.is_none());
-        (is_empty && is_silent && named == [self.id]).then(|| vec![self.own()])
+        (is_empty && is_silent && named == [self.router.id]).then(|| vec![self.router.own()])
     }
 
     /// Lets the replica vote, and returns when the Raft group has its first entry here. Each group has one founder that writes it
     /// and becomes the first leader: see [`first_leader`]. Another founder writes it only if that does not happen in time.
     async fn found_group(&self, group: &Group, founders: &[NodeInfo]) {
         self.allow_votes(group);
-        if first_leader(group.id, founders) == self.id {
+        if first_leader(group.id, founders) == self.router.id {
             // An election that begins before the others can vote fails, and the next one takes a second.
             let can_win = async {
                 while 2 * self.voting_founders(group, founders).await <= founders.len() {

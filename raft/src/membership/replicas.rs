@@ -8,72 +8,47 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
 use crate::group::members::{MembershipView, NewMembership};
-use crate::membership::rejoin;
-use crate::node::NodeInner;
+use crate::membership::{Membership, rejoin};
 use crate::peers::pool::Lane;
+use crate::routing::on_leader::{AttemptError, Wait};
 use crate::routing::route::{Leader, LeaderError, invalid};
 
-impl NodeInner {
-    pub(crate) async fn change_replica(
+impl Membership {
+    pub(super) async fn change_replica(
         &self,
         group: RaftGroupId,
         node: NodeId,
         present: bool,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        self.must_exist(group)?;
-        loop {
-            match self.leader(group) {
+        self.router.must_exist(group)?;
+        // A replica that the leader does not know hears of no leader, or remembers an old one. The members know better.
+        let is_current =
+            move || self.router.groups.get(group).is_none_or(|replica| self.router.hears_leader(replica));
+        let attempt = |leader| async move {
+            let leader = match leader {
                 Leader::Here => {
-                    match self.change_replica_here(self.group(group)?, node, present, deadline).await {
-                        Ok(true) => return Ok(()),
-                        Ok(false) | Err(LeaderError::NotLeader) => {}
-                        Err(LeaderError::Refused(why)) => return Err(invalid(why)),
-                    }
+                    let done = self.change_replica_here(self.router.group(group)?, node, present, deadline);
+                    return done.await?.then_some(()).ok_or(AttemptError::NotLeader);
                 }
-                known => {
-                    // A replica that the leader does not know hears of no leader, or remembers an old one. The members know better.
-                    let is_current = self.groups.get(group).is_none_or(|replica| self.hears_leader(replica));
-                    let leader = match known {
-                        Leader::At(leader) if is_current => Some(leader),
-                        _ => rejoin::leader_elsewhere(self, group).await,
-                    };
-                    if let Some(leader) = leader
-                        && self.ask_for_replica(leader, group, node, present, deadline).await?
-                    {
-                        return Ok(());
-                    }
-                }
+                Leader::At(leader) if is_current() => leader,
+                _ => rejoin::leader_elsewhere(self, group).await.ok_or(AttemptError::NotLeader)?,
+            };
+            let client = self.router.peers.client(leader, Lane::Control);
+            let mut client = client.map_err(|_| RequestError::NoLeader { group })?;
+            let left = deadline.saturating_duration_since(Instant::now()) * 9 / 10;
+            let timeout_ms = left.as_millis() as u32;
+            let (group, node, target) = (group.0, node.0, leader.0);
+            let request = peer::ChangeReplicaRequest { group, node, present, timeout_ms, target };
+            let answer = timeout_at(deadline, client.change_replica(request)).await;
+            match answer.map(|answer| answer.map(tonic::Response::into_inner)) {
+                Ok(Ok(answer)) if !answer.refusal.is_empty() => Err(invalid(answer.refusal).into()),
+                Ok(Ok(answer)) if answer.done => Ok(()),
+                // The leader is gone, does not answer, or needs more time. The change may be repeated.
+                _ => Err(AttemptError::NotLeader),
             }
-            if Instant::now() >= deadline {
-                return Err(RequestError::NoLeader { group });
-            }
-            self.wait_for_leader_change(group, deadline).await;
-        }
-    }
-
-    /// Asks a leader to change the replicas. Returns whether it is done.
-    async fn ask_for_replica(
-        &self,
-        leader: NodeId,
-        group: RaftGroupId,
-        node: NodeId,
-        present: bool,
-        deadline: Instant,
-    ) -> Result<bool, RequestError> {
-        let client = self.peers.client(leader, Lane::Control);
-        let mut client = client.map_err(|_| RequestError::NoLeader { group })?;
-        let left = deadline.saturating_duration_since(Instant::now()) * 9 / 10;
-        let timeout_ms = left.as_millis() as u32;
-        let (group, node, target) = (group.0, node.0, leader.0);
-        let request = peer::ChangeReplicaRequest { group, node, present, timeout_ms, target };
-        let answer = timeout_at(deadline, client.change_replica(request)).await;
-        match answer.map(|answer| answer.map(tonic::Response::into_inner)) {
-            Ok(Ok(answer)) if !answer.refusal.is_empty() => Err(invalid(answer.refusal)),
-            Ok(Ok(answer)) => Ok(answer.done),
-            // The leader is gone or does not answer. The change may be repeated.
-            Ok(Err(_)) | Err(_) => Ok(false),
-        }
+        };
+        self.router.on_leader(group, deadline, Wait::Uncounted, attempt).await
     }
 
     /// Changes the replicas on the leader. Returns whether it is done.
@@ -99,7 +74,7 @@ impl NodeInner {
             if Instant::now() >= deadline {
                 return Ok(false);
             }
-            self.wait_for_leader_change(group.id, deadline).await;
+            self.router.wait_for_leader_change(group.id, deadline).await;
         }
     }
 
@@ -111,7 +86,7 @@ impl NodeInner {
         present: bool,
     ) -> Result<NewMembership, LeaderError> {
         if present {
-            let members = self.members.known();
+            let members = self.router.nodes();
             let info = members.iter().find(|info| info.id == node);
             let info =
                 info.ok_or_else(|| LeaderError::Refused(format!("there is no node {node} in the cluster")))?;

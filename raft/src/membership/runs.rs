@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -22,10 +22,13 @@ use store::planted::{PlantedBug, planted};
 
 use crate::group::{Group, history, rejoin};
 use crate::latest::{Latest, TakeLatest};
+use crate::membership::Membership;
 use crate::membership::identity::{GROUPS, Identity};
-use crate::node::{NodeInner, NodeOptions, StartError};
+use crate::options::NodeOptions;
 use crate::peers::runs::{KnownRuns, Run};
 use crate::platform;
+use crate::start_error::StartError;
+use crate::whole_file;
 
 const FILE: &str = "run.json";
 /// Its name until it is complete.
@@ -70,14 +73,9 @@ impl Stored {
     }
 
     /// Writes the whole file durably, or leaves the old one unchanged.
-    fn write(mut self, data: &Path) -> io::Result<()> {
-        let next = data.join(NEXT_FILE);
-        let mut file = File::create(&next)?;
-        self.birth = birth(&file)?;
-        file.write_all(&serde_json::to_vec_pretty(&self).expect("plain numbers"))?;
-        file.sync_all()?;
-        fs::rename(&next, data.join(FILE))?;
-        File::open(data)?.sync_all()
+    fn write(self, data: &Path) -> io::Result<()> {
+        let content = |file: &File| Ok(serde_json::to_vec_pretty(&Stored { birth: birth(file)?, ..self })?);
+        whole_file::replace(data, (FILE, NEXT_FILE), content)
     }
 }
 
@@ -158,23 +156,23 @@ pub(crate) fn trust(data: &Path) -> io::Result<Vec<RaftGroupId>> {
     Ok(doubted)
 }
 
-impl NodeInner {
+impl Membership {
     /// Stores the runs whenever they change, and puts the replicas in doubt if this run is outdated.
     pub(crate) async fn follow_runs(self: Arc<Self>, mut is_trusted: bool) {
-        let runs = self.peers.runs();
+        let runs = self.router.peers.runs();
         let mut changes = runs.changes();
         // Peers may have called before this task began.
         changes.mark_changed();
         loop {
             // Also when the node stops: then an image that was taken while it ran is a copy of an earlier file.
-            let runs_on = self.unless_stopped(changes.changed()).await.is_some();
+            let runs_on = self.router.unless_stopped(changes.changed()).await.is_some();
             if changes.peek(|known| known.outdated_by.is_some()) {
                 if !std::mem::take(&mut is_trusted) {
                     self.doubt_replicas();
                 }
                 runs.renew();
             }
-            let (data, stored) = (self.options.data.clone(), Stored::of(&changes.take_latest()));
+            let (data, stored) = (self.setup.data.clone(), Stored::of(&changes.take_latest()));
             let _ = platform::spawn_blocking(move || record(&data, stored)).await;
             if !runs_on {
                 return;
@@ -183,14 +181,14 @@ impl NodeInner {
     }
 
     fn doubt_replicas(&self) {
-        if self.groups.open().any(|group| !group.recovery.vote_lost()) {
+        if self.router.groups.open().any(|group| !group.recovery.vote_lost()) {
             tracing::error!(
                 "a peer knows a later state of this node: its disk is an earlier image, or a copy of it has run. Its replicas \
                  ask their peers before they vote again"
             );
         }
         self.note(|identity| identity.tickets.clear());
-        self.groups.open().for_each(|group| self.doubt(group));
+        self.router.groups.open().for_each(|group| self.doubt(group));
     }
 
     /// Puts a running replica in doubt.
@@ -198,17 +196,19 @@ impl NodeInner {
         let noted = group.recovery.doubt(&group.dir);
         group.campaign_if_allowed();
         if let Err(error) = noted {
-            self.failure.tell(format!("{} must not vote, but that cannot be recorded: {error}", group.id));
+            self.router
+                .failure
+                .tell(format!("{} must not vote, but that cannot be recorded: {error}", group.id));
         }
     }
 
     /// Handles the news that another process runs as this node. Both may get it, from different peers. A process continues only
     /// if it has its vote and a peer that serves it.
     pub(crate) fn runs_beside_another(&self, peer: NodeId) {
-        let votes = self.groups.get(RaftGroupId::META).is_some_and(|meta| !meta.recovery.bars_votes());
-        if !votes || !self.peers.ids().into_iter().any(|id| self.presence.is_up(id)) {
-            let (id, data) = (self.id, self.options.data.display());
-            self.failure.tell_loss(format!(
+        let votes = self.router.groups.get(RaftGroupId::META).is_some_and(|meta| !meta.recovery.bars_votes());
+        if !votes || !self.router.peers.ids().into_iter().any(|id| self.router.presence.is_up(id)) {
+            let (id, data) = (self.router.id, self.setup.data.display());
+            self.router.failure.tell_loss(format!(
                 "node {peer} is connected to another process that runs as node {id}. Stop that one if {data} is to replace it. \
                  To add a node instead, give it a name of its own and an empty data directory"
             ));

@@ -16,13 +16,14 @@ use machine::request::RequestError;
 use placement::zones::{Located, next_vote_after_removal, spread};
 use tokio::time::{Instant, sleep};
 
-use crate::duties::space::DiskLevel;
 use crate::group::rejoin::ROLE_REJOINING;
 use crate::latest::Latest;
+use crate::membership::Membership;
 use crate::membership::join::is_caught_up;
-use crate::membership::members::located;
 use crate::membership::moves::is_moving;
-use crate::node::{ClusterStatus, GroupStatus, NodeInner, NodeStatus};
+use crate::reports::status::{ClusterStatus, GroupStatus, NodeStatus};
+use crate::routing::cluster::located;
+use crate::space::DiskLevel;
 
 /// Timeout of one change of the voters. A learner that needs longer for its vote does not get it.
 const STEP_WITHIN: Duration = Duration::from_secs(4);
@@ -31,20 +32,21 @@ const SLOW_MAX: Duration = Duration::from_secs(3);
 /// Pause between two steps of a replica that moves, and between two reads of the status.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-impl NodeInner {
+impl Membership {
     /// Gives the votes and the placed replicas of `removed` to other nodes, as far as possible. Returns whether that was
     /// finished in time. If not, the caller repeats it.
-    pub(crate) async fn replace_removed(
+    pub(super) async fn replace_removed(
         &self,
         removed: NodeId,
         deadline: Instant,
     ) -> Result<bool, RequestError> {
         // A node that is only slow can get a vote. But the removal must end even if the node stays slow.
         let slow_until = deadline.min(Instant::now() + SLOW_MAX);
-        let is_slow =
-            |node: &NodeStatus| node.info.id != removed && !node.alive && self.presence.is_up(node.info.id);
+        let is_slow = |node: &NodeStatus| {
+            node.info.id != removed && !node.alive && self.router.presence.is_up(node.info.id)
+        };
         let status = loop {
-            let status = self.cluster_status().await;
+            let status = self.reports.status().await;
             if Instant::now() >= slow_until || !status.nodes.iter().any(is_slow) {
                 break status;
             }
@@ -113,7 +115,7 @@ impl NodeInner {
         learners: &[NodeId],
     ) -> Option<(NodeId, bool)> {
         let others: Vec<u64> = voters.iter().filter(|id| **id != removed).map(|id| id.0).collect();
-        let members = self.members.known();
+        let members = self.router.nodes();
         let can_vote = |info: &&NodeInfo| others.contains(&info.id.0) || learners.contains(&info.id);
         let nodes: Vec<Located<'_>> = members.iter().filter(can_vote).map(located).collect();
         let runs = |id: u64| {
@@ -166,7 +168,7 @@ impl NodeInner {
             // An earlier attempt has chosen it.
             return Some(*node);
         }
-        let catalog = self.catalog.latest();
+        let catalog = self.router.catalog.latest();
         let replicas = |id: NodeId| catalog.placements.values().filter(|nodes| nodes.contains(&id)).count();
         let is_full =
             |id: NodeId| status.disks.iter().any(|(node, disk)| *node == id && disk.level > DiskLevel::Warn);

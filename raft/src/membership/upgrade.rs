@@ -4,66 +4,53 @@ use std::sync::Arc;
 
 use machine::MetaAction;
 use machine::features::FeatureLevel;
-use machine::outcome::Outcome;
-use machine::request::RequestError;
 use tokio::time::Instant;
 
 use crate::latest::Latest;
-use crate::node::{NodeInner, unexpected};
+use crate::membership::Membership;
+use crate::routing::Reply;
 use crate::routing::route::invalid;
+use crate::routing::submit::done;
 
-impl NodeInner {
-    /// See [`crate::node::Cluster::is_outdated`].
-    pub(crate) fn is_outdated(&self) -> bool {
-        let level = self.catalog.latest().feature_level;
-        self.options.reads_up_to.falls_short_of(level).is_some()
+impl Membership {
+    /// Whether the cluster has reached a feature level that this node cannot read.
+    pub fn is_outdated(&self) -> bool {
+        let level = self.router.catalog.latest().feature_level;
+        self.reads_up_to.falls_short_of(level).is_some()
     }
 
-    /// Whether the cluster has reached a feature level, so that all nodes can read its formats.
-    pub(crate) fn knows(&self, level: FeatureLevel) -> bool {
-        level <= self.catalog.latest().feature_level
-    }
-
-    /// Fails if the cluster has not reached a feature level.
-    pub(crate) fn needs(&self, level: FeatureLevel) -> Result<(), RequestError> {
-        let now = self.catalog.latest().feature_level;
-        match level <= now {
-            true => Ok(()),
-            false => Err(invalid(format!(
-                "this needs feature level {level}, but the cluster is at {now}. If no node will run an older version \
-                 again, run `ledgermq cluster feature-level --raise`"
-            ))),
-        }
-    }
-
-    pub(crate) async fn raise_feature_level(
+    /// Raises the feature level of the cluster to `to`, or to the highest that all nodes can read. Returns the new level.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if a node does not answer, or cannot read the level.
+    #[inline(never)]
+    pub fn raise_feature_level(
         &self,
         to: Option<FeatureLevel>,
         deadline: Instant,
-    ) -> Result<FeatureLevel, RequestError> {
-        let now = self.catalog.latest().feature_level;
-        let to = match (to, self.read_by_all(to).await) {
-            (_, Err(why)) => return Err(invalid(why)),
-            (to, Ok(all)) => to.unwrap_or(all.max(now)),
-        };
-        if to < now {
-            return Err(invalid(format!("the cluster is at feature level {now}: it cannot go down to {to}")));
-        }
-        match self.change(MetaAction::RaiseFeatureLevel(to), deadline).await? {
-            Outcome::Done => {}
-            other => return Err(unexpected(other)),
-        }
-        let mut catalog = self.catalog.clone();
-        let seen = catalog.wait_for(|catalog| catalog.feature_level >= to);
-        // After the deadline the level is still raised.
-        let seen = tokio::time::timeout_at(deadline, seen).await;
-        Ok(seen.ok().and_then(Result::ok).map_or(to, |catalog| catalog.feature_level))
+    ) -> Reply<'_, FeatureLevel> {
+        Box::pin(async move {
+            let now = self.router.catalog.latest().feature_level;
+            let to = match (to, self.read_by_all(to).await) {
+                (_, Err(why)) => return Err(invalid(why)),
+                (to, Ok(all)) => to.unwrap_or(all.max(now)),
+            };
+            if to < now {
+                return Err(invalid(format!(
+                    "the cluster is at feature level {now}: it cannot go down to {to}"
+                )));
+            }
+            done(self.router.change(MetaAction::RaiseFeatureLevel(to), deadline).await?)?;
+            // After the deadline the level is still raised.
+            let seen = self.router.until_catalog(deadline, |catalog| catalog.feature_level >= to).await;
+            Ok(seen.map_or(to, |catalog| catalog.feature_level))
+        })
     }
 
     /// The highest level that all nodes can read, or the reason why it cannot be `wanted`.
     async fn read_by_all(&self, wanted: Option<FeatureLevel>) -> Result<FeatureLevel, String> {
-        let status = self.cluster_status().await;
-        let mut all = self.options.reads_up_to;
+        let status = self.reports.status().await;
+        let mut all = self.reads_up_to;
         for node in &status.nodes {
             let (id, name) = (node.info.id, &node.info.name);
             let Some((_, program)) = status.programs.iter().find(|(of, _)| *of == id) else {
@@ -86,30 +73,30 @@ impl NodeInner {
 
     /// Raises a new cluster to the highest level that all nodes can read, because it has no data for older versions.
     /// Returns whether it is at that level. It is not while a node does not answer.
-    pub(crate) async fn begin_at_newest_level(&self, deadline: Instant) -> bool {
-        let now = self.catalog.latest().feature_level;
-        if self.options.reads_up_to <= now {
+    pub(super) async fn begin_at_newest_level(&self, deadline: Instant) -> bool {
+        let now = self.router.catalog.latest().feature_level;
+        if self.reads_up_to <= now {
             return true;
         }
         let Ok(level) = self.read_by_all(None).await else { return false };
         if level <= now {
             return true;
         }
-        let raised = self.change(MetaAction::RaiseFeatureLevel(level), deadline).await;
+        let raised = self.router.change(MetaAction::RaiseFeatureLevel(level), deadline).await;
         raised.inspect_err(|error| tracing::debug!(%error, %level, "feature level not raised yet")).is_ok()
     }
 
     /// Stops the node when the cluster has reached a feature level that it cannot read.
     pub(crate) async fn stop_if_outdated(self: Arc<Self>) {
-        let mut catalog = self.catalog.clone();
-        let known = self.options.reads_up_to;
+        let mut catalog = self.router.catalog.clone();
+        let known = self.reads_up_to;
         let beyond = catalog.wait_for(|catalog| known < catalog.feature_level);
         let why = tokio::select! {
-            () = self.stopped() => None,
+            () = self.router.stopped() => None,
             beyond = beyond => beyond.ok().and_then(|catalog| known.falls_short_of(catalog.feature_level)),
         };
         if let Some(why) = why {
-            self.failure.tell(why);
+            self.router.failure.tell(why);
         }
     }
 }

@@ -15,8 +15,10 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
 use crate::group::members::MembershipView;
-use crate::node::NodeInner;
+use crate::membership::Membership;
 use crate::peers::pool::Lane;
+use crate::routing::Reply;
+use crate::routing::on_leader::{AttemptError, Wait};
 use crate::routing::route::{Leader, LeaderError, invalid};
 
 /// Progress of a change of voters.
@@ -30,20 +32,10 @@ pub struct VoterChange {
     pub behind: u64,
 }
 
-impl NodeInner {
-    pub(crate) async fn change_voters(
-        &self,
-        group: RaftGroupId,
-        node: NodeId,
-        votes: bool,
-        deadline: Instant,
-    ) -> Result<VoterChange, RequestError> {
-        self.change_voters_from(&[], group, node, votes, deadline).await
-    }
-
+impl Membership {
     /// Changes the voters only if they are `from`, in ascending order. Else the change is not done, and the caller decides
     /// again. If `from` is empty, the voters do not matter.
-    pub(crate) async fn change_voters_from(
+    pub(super) async fn change_voters_from(
         &self,
         from: &[NodeId],
         group: RaftGroupId,
@@ -51,46 +43,39 @@ impl NodeInner {
         votes: bool,
         deadline: Instant,
     ) -> Result<VoterChange, RequestError> {
-        self.must_exist(group)?;
-        loop {
-            match self.leader(group) {
+        self.router.must_exist(group)?;
+        let attempt = |leader| async move {
+            let leader = match leader {
                 Leader::Here => {
-                    match self.change_voters_here(self.group(group)?, from, node, votes, deadline).await {
-                        Ok(change) => return Ok(change),
-                        Err(LeaderError::Refused(why)) => return Err(invalid(why)),
-                        Err(LeaderError::NotLeader) => {}
-                    }
+                    let group = self.router.group(group)?;
+                    return Ok(self.change_voters_here(group, from, node, votes, deadline).await?);
                 }
-                Leader::At(leader) => {
-                    let client = self.peers.client(leader, Lane::Control);
-                    let mut client = client.map_err(|_| RequestError::NoLeader { group })?;
-                    // The leader answers with its progress before this call times out.
-                    let left = deadline.saturating_duration_since(Instant::now()) * 9 / 10;
-                    let timeout_ms = left.as_millis() as u32;
-                    let (group, node, target) = (group.0, node.0, leader.0);
-                    let from = from.iter().map(|id| id.0).collect();
-                    let request = peer::ChangeVotersRequest { group, node, votes, timeout_ms, target, from };
-                    let answer = timeout_at(deadline, client.change_voters(request)).await;
-                    match answer.map(|answer| answer.map(tonic::Response::into_inner)) {
-                        Ok(Ok(answer)) if !answer.refusal.is_empty() => return Err(invalid(answer.refusal)),
-                        Ok(Ok(answer)) if answer.leads => {
-                            let voters = answer.voters.into_iter().map(NodeId).collect();
-                            return Ok(VoterChange { done: answer.done, voters, behind: answer.behind });
-                        }
-                        // Not the leader any longer, or not yet, or gone. The change may be repeated.
-                        Ok(Ok(_) | Err(_)) | Err(_) => {}
-                    }
+                Leader::At(leader) => leader,
+                Leader::Unknown => return Err(AttemptError::NotLeader),
+            };
+            let client = self.router.peers.client(leader, Lane::Control);
+            let mut client = client.map_err(|_| RequestError::NoLeader { group })?;
+            // The leader answers with its progress before this call times out.
+            let left = deadline.saturating_duration_since(Instant::now()) * 9 / 10;
+            let timeout_ms = left.as_millis() as u32;
+            let (group, node, target) = (group.0, node.0, leader.0);
+            let from = from.iter().map(|id| id.0).collect();
+            let request = peer::ChangeVotersRequest { group, node, votes, timeout_ms, target, from };
+            let answer = timeout_at(deadline, client.change_voters(request)).await;
+            match answer.map(|answer| answer.map(tonic::Response::into_inner)) {
+                Ok(Ok(answer)) if !answer.refusal.is_empty() => Err(invalid(answer.refusal).into()),
+                Ok(Ok(answer)) if answer.leads => {
+                    let voters = answer.voters.into_iter().map(NodeId).collect();
+                    Ok(VoterChange { done: answer.done, voters, behind: answer.behind })
                 }
-                Leader::Unknown => {}
+                // Not the leader any longer, or not yet, or gone. The change may be repeated.
+                _ => Err(AttemptError::NotLeader),
             }
-            if Instant::now() >= deadline {
-                return Err(RequestError::NoLeader { group });
-            }
-            self.wait_for_leader_change(group, deadline).await;
-        }
+        };
+        self.router.on_leader(group, deadline, Wait::Uncounted, attempt).await
     }
 
-    /// Changes the voters on the leader. `from`: see [`NodeInner::change_voters_from`].
+    /// Changes the voters on the leader. `from`: see [`Membership::change_voters_from`].
     pub(crate) async fn change_voters_here(
         &self,
         group: &Group,
@@ -117,7 +102,7 @@ impl NodeInner {
                 return Ok(VoterChange { done: false, voters, behind });
             } else if !votes {
                 self.check_quorum_without(group, &voters, node, deadline).await?;
-                if node == self.id {
+                if node == self.router.id {
                     self.transfer_leadership_here(group, None, deadline).await?;
                     return Err(LeaderError::NotLeader);
                 }
@@ -133,7 +118,7 @@ impl NodeInner {
             if Instant::now() >= deadline {
                 return Ok(VoterChange { done: false, voters, behind });
             }
-            self.wait_for_leader_change(group.id, deadline).await;
+            self.router.wait_for_leader_change(group.id, deadline).await;
         }
     }
 
@@ -161,5 +146,26 @@ impl NodeInner {
             return Err(LeaderError::Refused(why));
         }
         Ok(())
+    }
+
+    /// Adds or removes a node's vote in a Raft group. Works on it until the deadline. If the change is not done then,
+    /// repeat the call, through any node.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if no voter would remain, fewer than a quorum of the remaining voters
+    /// answer, or the node does not answer.
+    #[inline(never)]
+    pub fn change_voters(
+        &self,
+        group: RaftGroupId,
+        node: NodeId,
+        votes: bool,
+        deadline: Instant,
+    ) -> Reply<'_, VoterChange> {
+        self.reports.note_chosen_leaders();
+        Box::pin(async move {
+            self.refuse_lost(&[group], deadline).await?;
+            self.change_voters_from(&[], group, node, votes, deadline).await
+        })
     }
 }

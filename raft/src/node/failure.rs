@@ -7,12 +7,12 @@ use crate::node::Node;
 impl Node {
     /// Resolves with the reason, for people, when a disk failed or a Raft group stopped. The process must then exit.
     pub async fn failed(&self) -> String {
-        self.inner.failure.told().await
+        self.rooms.router.failure.told().await
     }
 
     /// Resolves with an error for clients when the node failed and the cluster has no other node for them to use.
     pub async fn failed_alone(&self) -> RequestError {
-        self.inner.failure.told().await;
+        self.rooms.router.failure.told().await;
         if !self.is_alone() {
             std::future::pending::<()>().await;
         }
@@ -23,11 +23,11 @@ impl Node {
 
     /// Whether the cluster has no other node.
     pub fn is_alone(&self) -> bool {
-        self.inner.members.known().len() == 1
+        self.rooms.router.nodes().len() == 1
     }
 
     /// Whether the node failed because of damaged data that no other node has.
     pub fn has_lost_data(&self) -> bool {
-        self.inner.failure.loses_data()
+        self.rooms.router.failure.loses_data()
     }
 }

@@ -32,27 +32,28 @@ use crate::group::snapshot::receive::ReceiveError;
 use crate::membership::bootstrap;
 use crate::membership::hello::Refusal;
 use crate::membership::voters::VoterChange;
-use crate::node::NodeInner;
 use crate::node::direct::DirectPeer;
+use crate::node::{Rooms, edges};
 use crate::peers::pool::{CLUSTER_HEADER, PASS_HEADER};
 use crate::peers::port;
 use crate::peers::runs::{Pass, Rejection};
 use crate::platform::{self, TcpListener};
+use crate::routing::Router;
 use crate::routing::forward::outcomes_out;
 use crate::routing::route::LeaderError;
+use crate::tls::PeerTls;
 
 pub(super) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 pub(super) struct PeerService {
-    node: Arc<NodeInner>,
+    rooms: Arc<Rooms>,
 }
 
 /// Serves the peer port until the node stops.
-pub(crate) async fn serve(node: Arc<NodeInner>, listener: TcpListener) {
-    let stopped = node.stopped();
-    let tls = node.options.tls.clone();
-    let entrance = bootstrap::serve(node.clone());
-    let service = DirectPeer::new(PeerService { node });
+pub(crate) async fn serve(rooms: Arc<Rooms>, listener: TcpListener, tls: PeerTls) {
+    let stopped = rooms.router.stopped();
+    let entrance = bootstrap::serve(rooms.membership.clone());
+    let service = DirectPeer::new(PeerService { rooms });
     let services = Routes::new(platform::dated(service)).add_service(platform::dated(entrance));
     port::serve(listener, &tls, services, Box::pin(stopped)).await;
 }
@@ -63,7 +64,7 @@ const NO_VOTE: &str = "this replica is being rebuilt: it cannot vote until it is
 impl PeerService {
     /// Checks the cluster and the process of the caller. Every call except the hello does, which exists to explain a mismatch.
     fn member<T>(&self, request: Request<T>) -> Result<T, Status> {
-        let runs = self.node.peers.runs();
+        let runs = self.rooms.router.peers.runs();
         let tag = header(&request, CLUSTER_HEADER).and_then(|tag| u64::from_str_radix(tag, 16).ok());
         let checked = match tag.is_some() && tag == runs.tag() {
             true => pass(&request).map_or(Ok(()), |pass| runs.check(pass)),
@@ -76,9 +77,9 @@ impl PeerService {
 
     /// Resolves when the streams of a caller must end: this node stops, or has admitted another process in the caller's place.
     fn ended(&self, pass: Option<Pass>) -> BoxFuture<'static, ()> {
-        let stopped = self.node.stopped();
+        let stopped = self.rooms.router.stopped();
         let Some(pass) = pass else { return Box::pin(stopped) };
-        let replaced = self.node.peers.runs().replaced(pass.from);
+        let replaced = self.rooms.router.peers.runs().replaced(pass.from);
         Box::pin(async move {
             tokio::select! {
                 biased;
@@ -89,7 +90,7 @@ impl PeerService {
     }
 
     fn group(&self, group: u32, target: u64) -> Result<&Group, String> {
-        group_of(&self.node, group, target)
+        group_of(&self.rooms.router, group, target)
     }
 }
 
@@ -104,7 +105,7 @@ fn pass<T>(request: &Request<T>) -> Option<Pass> {
 
 /// Passes a leader's appends to the Raft group that the first one names.
 async fn appends(
-    node: Arc<NodeInner>,
+    rooms: Arc<Rooms>,
     mut requests: impl Stream<Item = Result<Append, Status>> + Send + Unpin + 'static,
 ) -> Answers<AppendResponse> {
     let first = match requests.next().await {
@@ -112,22 +113,22 @@ async fn appends(
         None => return Box::pin(futures::stream::empty()),
         Some(Err(status)) => return Box::pin(futures::stream::once(async move { Err(status) })),
     };
-    let group = match group_of(&node, first.fields.group, first.fields.target) {
+    let group = match group_of(&rooms.router, first.fields.group, first.fields.target) {
         Ok(group) => group.clone(),
         Err(refusal) => {
             return Box::pin(futures::stream::once(async move { Ok(refused_append(refusal)) }));
         }
     };
     let requests = futures::stream::once(async move { Ok(first) }).chain(requests);
-    group.answer_appends(Box::pin(requests), Box::pin(node.stopped()))
+    group.answer_appends(Box::pin(requests), Box::pin(rooms.router.stopped()))
 }
 
-fn group_of(node: &NodeInner, group: u32, target: u64) -> Result<&Group, String> {
-    if target != node.id.0 {
-        return Err(format!("this is node {}, not node {target}", node.id));
+fn group_of(router: &Router, group: u32, target: u64) -> Result<&Group, String> {
+    if target != router.id.0 {
+        return Err(format!("this is node {}, not node {target}", router.id));
     }
     let id = RaftGroupId(group);
-    node.groups.get(id).ok_or_else(|| format!("node {} has no replica of {id}", node.id))
+    router.groups.get(id).ok_or_else(|| format!("node {} has no replica of {id}", router.id))
 }
 
 fn refused_append(refusal: String) -> AppendResponse {
@@ -142,15 +143,15 @@ impl Peer for PeerService {
     type AppendStream = Answers<AppendResponse>;
 
     async fn watch(&self, request: Request<HelloRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let (pass, caller, node) = (pass(&request), NodeId(request.get_ref().node), self.node.clone());
+        let (pass, caller, rooms) = (pass(&request), NodeId(request.get_ref().node), self.rooms.clone());
         let mut first = HelloResponse::default();
-        let rejection = match node.take_hello(request.get_ref(), pass) {
+        let rejection = match rooms.membership.take_hello(request.get_ref(), pass) {
             Ok(()) => None,
             Err(Refusal::Stranger(refusal)) => {
                 first.refusal = refusal;
                 Some(Rejection::OtherCluster)
             }
-            Err(_) if node.peers.runs().tag().is_none() => {
+            Err(_) if rooms.router.peers.runs().tag().is_none() => {
                 return Err(Status::unavailable("this node has no data yet"));
             }
             Err(Refusal::Rejected(rejection)) => {
@@ -161,26 +162,26 @@ impl Peer for PeerService {
         first.beside = matches!(rejection, Some(Rejection::Beside(_)));
         // A process whose place is taken must not renew its run: the other one would be outdated by it.
         if matches!(rejection, None | Some(Rejection::Outdated(_))) {
-            first.pass = node.peers.runs().pass(caller).to_string();
+            first.pass = rooms.router.peers.runs().pass(caller).to_string();
         }
         // This node knows nothing about a node of another cluster, whatever its id.
         let is_ours = rejection != Some(Rejection::OtherCluster);
         let news = move |said| HelloResponse {
-            node: node.id.0,
+            node: rooms.router.id.0,
             clock_ms: clock::now_ms(),
             wall_clock_ms: platform::wall_ms(),
-            removed: is_ours && node.has_removed(caller),
+            removed: is_ours && rooms.membership.has_removed(caller),
             ..said
         };
         let first = news(first);
         let first = futures::stream::once(async move { Ok(first) });
-        let rhythm = self.node.rhythm;
+        let rhythm = self.rooms.router.rhythm;
         let clock = futures::stream::unfold(news, move |news| async move {
             tokio::time::sleep_until(rhythm.next(clock::LEAD_EVERY)).await;
             Some((Ok(news(HelloResponse::default())), news))
         });
         // Open as long as this process lives.
-        let open = first.chain(clock.take_until(self.ended(pass))).take_until(self.node.stopped());
+        let open = first.chain(clock.take_until(self.ended(pass))).take_until(self.rooms.router.stopped());
         Ok(Response::new(Box::pin(open)))
     }
 
@@ -223,7 +224,7 @@ impl Peer for PeerService {
         };
         tokio::select! {
             biased;
-            () = self.node.stopped() => Err(Status::unavailable("this node stops")),
+            () = self.rooms.router.stopped() => Err(Status::unavailable("this node stops")),
             response = receive::receive(group, header, parts) => Ok(Response::new(response)),
         }
     }
@@ -259,7 +260,8 @@ impl Peer for PeerService {
         let mut proposed = Vec::new();
         while at < count {
             let here = traced.next_if(|traced| traced.command as usize == at);
-            let trace_scope = here.and_then(|traced| self.node.trace_scope_of(traced.span.as_ref()));
+            let trace_scope =
+                here.and_then(|traced| self.rooms.requests.trace_scope_of(traced.span.as_ref()));
             // A traced command begins a piece.
             let end = traced.peek().map_or(count, |next| (next.command as usize).clamp(at + 1, count));
             let len = piece_len(commands.as_slice()[..end - at].iter().map(Bytes::len));
@@ -291,15 +293,15 @@ impl Peer for PeerService {
         // still runs repeats its attempt.
         tokio::select! {
             biased;
-            () = self.node.presence.until_missed(caller) => Err(Status::unavailable("the leader has lost this node")),
-            answer = self.node.receive_for_peer(request) => Ok(Response::new(answer)),
+            () = self.rooms.router.presence.until_missed(caller) => Err(Status::unavailable("the leader has lost this node")),
+            answer = self.rooms.requests.receive_for_peer(request) => Ok(Response::new(answer)),
         }
     }
 
     async fn ask(&self, request: Request<AskRequest>) -> Result<Response<AskResponse>, Status> {
         let request = self.member(request)?;
         self.group(request.group, request.target).map_err(Status::failed_precondition)?;
-        Ok(Response::new(self.node.answer_peer(request).await))
+        Ok(Response::new(self.rooms.requests.answer_peer(request).await))
     }
 
     async fn hand_over(
@@ -310,7 +312,7 @@ impl Peer for PeerService {
         let group = self.group(request.group, request.target).map_err(Status::failed_precondition)?;
         let deadline = Instant::now() + Duration::from_millis(u64::from(request.timeout_ms));
         let to = (request.to != 0).then_some(NodeId(request.to));
-        let response = match self.node.transfer_leadership_here(group, to, deadline).await {
+        let response = match self.rooms.membership.transfer_leadership_here(group, to, deadline).await {
             Ok(leader) => HandOverResponse { leader: leader.0, refusal: String::new() },
             Err(LeaderError::Refused(refusal)) => HandOverResponse { leader: 0, refusal },
             Err(LeaderError::NotLeader) => HandOverResponse::default(),
@@ -327,7 +329,8 @@ impl Peer for PeerService {
         let deadline = Instant::now() + Duration::from_millis(u64::from(request.timeout_ms));
         let (node, votes) = (NodeId(request.node), request.votes);
         let from: Vec<NodeId> = request.from.into_iter().map(NodeId).collect();
-        let response = match self.node.change_voters_here(group, &from, node, votes, deadline).await {
+        let change = self.rooms.membership.change_voters_here(group, &from, node, votes, deadline);
+        let response = match change.await {
             Ok(VoterChange { done, voters, behind }) => {
                 let voters = voters.into_iter().map(|id| id.0).collect();
                 ChangeVotersResponse { leads: true, refusal: String::new(), done, voters, behind }
@@ -346,7 +349,8 @@ impl Peer for PeerService {
         let group = self.group(request.group, request.target).map_err(Status::failed_precondition)?;
         let deadline = Instant::now() + Duration::from_millis(u64::from(request.timeout_ms));
         let node = NodeId(request.node);
-        let response = match self.node.change_replica_here(group, node, request.present, deadline).await {
+        let change = self.rooms.membership.change_replica_here(group, node, request.present, deadline);
+        let response = match change.await {
             Ok(done) => ChangeReplicaResponse { leads: true, refusal: String::new(), done },
             Err(LeaderError::Refused(refusal)) => ChangeReplicaResponse { refusal, ..Default::default() },
             Err(LeaderError::NotLeader) => ChangeReplicaResponse::default(),
@@ -360,17 +364,18 @@ impl Peer for PeerService {
     ) -> Result<Response<DeadLettersResponse>, Status> {
         let request = self.member(request)?;
         let group = self.group(request.group, request.target).map_err(Status::failed_precondition)?;
-        let letters = self.node.dead_letters_for_peer(group, &request).await.map_err(Status::aborted)?;
+        let letters =
+            self.rooms.requests.dead_letters_for_peer(group, &request).await.map_err(Status::aborted)?;
         Ok(Response::new(letters))
     }
 
     async fn ask_edge(&self, request: Request<AskEdgeRequest>) -> Result<Response<AskEdgeResponse>, Status> {
         let request = self.member(request)?;
-        if request.target != self.node.id.0 {
-            let why = format!("this is node {}, not node {}", self.node.id, request.target);
+        if request.target != self.rooms.router.id.0 {
+            let why = format!("this is node {}, not node {}", self.rooms.router.id, request.target);
             return Err(Status::failed_precondition(why));
         }
-        let answer = self.node.answer_edge(request).await;
+        let answer = edges::answer(&self.rooms, request).await;
         let answer = answer.ok_or_else(|| Status::aborted("this node's client edge does not answer"))?;
         Ok(Response::new(AskEdgeResponse { answer }))
     }
@@ -380,17 +385,17 @@ impl Peer for PeerService {
         request: Request<CheckTransactionRequest>,
     ) -> Result<Response<CheckTransactionResponse>, Status> {
         let request = self.member(request)?;
-        Ok(Response::new(self.node.check_transaction_for_peer(&request)))
+        Ok(Response::new(self.rooms.requests.check_transaction_for_peer(&request)))
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         self.member(request)?;
-        Ok(Response::new(self.node.own_status()))
+        Ok(Response::new(self.rooms.reports.own_status()))
     }
 
     async fn digest(&self, request: Request<DigestRequest>) -> Result<Response<DigestResponse>, Status> {
         let request = self.member(request)?;
-        Ok(Response::new(self.node.digest_for_peer(request).await))
+        Ok(Response::new(self.rooms.reports.digest_for_peer(request).await))
     }
 }
 
@@ -403,7 +408,7 @@ impl PeerService {
         let ended = self.ended(pass(&request));
         let requests = self.member(request)?;
         // The headers go out at once: the leader sends nothing before it has them.
-        let answers = futures::stream::once(appends(self.node.clone(), requests)).flatten();
+        let answers = futures::stream::once(appends(self.rooms.clone(), requests)).flatten();
         Ok(Box::pin(answers.take_until(ended)))
     }
 
@@ -421,7 +426,7 @@ impl PeerService {
             && !pre
             && let Some(vote) = &request.vote
         {
-            platform::vote_granted(group.id, self.node.id, vote.term, vote.node);
+            platform::vote_granted(group.id, self.rooms.router.id, vote.term, vote.node);
         }
         Ok(Response::new(answer))
     }

@@ -14,12 +14,14 @@ use store::snapshot::tables_in;
 use store::tables::GroupTables;
 use thiserror::Error;
 
+use crate::data_lock::DataLock;
 use crate::group::damage::damage;
 use crate::group::snapshot::rebuild;
 use crate::group::sole_voter::SoleVoter;
 use crate::group::{history, rejoin};
+use crate::membership::identity::Identity;
 use crate::membership::runs;
-use crate::node::{DataLock, Identity, StartError};
+use crate::start_error::StartError;
 
 /// The reason why a replica is not repaired. Nothing was changed.
 #[derive(Debug, Error)]

@@ -4,11 +4,10 @@
 //! committed. The leader may have acknowledged all of them. So they are applied here, to a copy of the tables. The replica's own
 //! log and tables are only read.
 
-use std::fs;
-use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 use bytes::Bytes;
 use machine::names::{NodeId, RaftGroupId};
@@ -19,7 +18,7 @@ use store::position::LogPosition;
 use store::snapshot::{Snapshot, SnapshotDirs, SnapshotMeta, checksum, copy_tables, tables_in};
 use store::tables::applied::Membership;
 
-use crate::node::LogRange;
+use crate::reports::backup::LogRange;
 
 /// Memory of the copied tables.
 const TABLES_MEMORY_BYTES: usize = 16 << 20;

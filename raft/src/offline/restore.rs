@@ -37,9 +37,10 @@ use store::snapshot::{SnapshotDirs, SnapshotError, SnapshotMeta, Unfinished};
 use store::tables::GroupTables;
 use thiserror::Error;
 
+use crate::data_lock::DataLock;
 use crate::group::encode_voters;
 use crate::membership::identity::{self, Identity};
-use crate::node::{DataLock, StartError};
+use crate::start_error::StartError;
 
 /// The directory for unfinished work.
 const UNFINISHED: &str = "restoring";

@@ -10,8 +10,8 @@ use machine::hash::hash64;
 use machine::names::RaftGroupId;
 
 use crate::membership::identity::{AssignedIdentity, Identity};
-use crate::node::NodeOptions;
 use crate::offline::restore::{Restore, RestoreError};
+use crate::options::NodeOptions;
 use crate::platform;
 
 impl Restore {

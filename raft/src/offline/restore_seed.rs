@@ -12,8 +12,8 @@ use machine::names::{NodeId, RaftGroupId};
 use crate::membership::bootstrap::restored::{self, Founding};
 use crate::membership::bootstrap::seed_ids;
 use crate::membership::identity::Identity;
-use crate::node::NodeOptions;
 use crate::offline::restore::{Restore, RestoreError, RestoreTarget};
+use crate::options::NodeOptions;
 use crate::platform;
 
 /// The end of a restore with seeds.

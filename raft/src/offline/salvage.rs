@@ -10,11 +10,10 @@
 mod rows;
 
 use std::any::Any;
-use std::fs;
-use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 use machine::catalog::Catalog;
 use machine::command::{Command, Commands};
@@ -27,8 +26,9 @@ use store::snapshot::{copy_tables, tables_in};
 use store::tables::{GroupTables, TableStore};
 use thiserror::Error;
 
+use crate::data_lock::DataLock;
 use crate::group::rejoin::DAMAGED;
-use crate::node::{DataLock, StartError};
+use crate::start_error::StartError;
 
 /// The directory for copied tables, in the data directory.
 const SCRATCH: &str = "salvaging";

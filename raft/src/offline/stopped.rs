@@ -17,9 +17,12 @@ use store::commit_log::FrameKind;
 use store::disk::Disk;
 use thiserror::Error;
 
+use crate::data_lock::DataLock;
 use crate::group::damage::damage;
 use crate::group::sole_voter::is_incomplete;
-use crate::node::{DataLock, Identity, StartError};
+use crate::membership::identity::Identity;
+use crate::start_error::StartError;
+
 pub use crate::offline::replay::{FrameVisitor, Replayed};
 
 /// The reason why the data of a stopped node cannot be used.

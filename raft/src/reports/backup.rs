@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use machine::names::RaftGroupId;
 use proto::peer;
@@ -20,15 +21,14 @@ use store::position::LogPosition;
 use store::snapshot::{Snapshot, SnapshotError};
 use thiserror::Error;
 use tokio::sync::OwnedMutexGuard;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
 use crate::group::snapshot::rebuild;
 use crate::limits::COPY_PART_BYTES_MAX;
-use crate::node::NodeInner;
-use crate::peers::pool::Lane;
 use crate::platform;
+use crate::reports::Reports;
 
 /// How often a replica that is behind is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -109,51 +109,46 @@ pub struct ReplicaCopy {
     _alone: OwnedMutexGuard<()>,
 }
 
-impl NodeInner {
-    /// See [`crate::node::Reports::copy_replica`].
-    pub(crate) async fn copy_replica(
+impl Reports {
+    /// Starts to copy this node's replica of a Raft group, after it has applied the entry `at_least`.
+    ///
+    /// # Errors
+    /// [`CopyError::NotHere`], [`CopyError::Busy`], or [`CopyError::Behind`] at the deadline.
+    #[inline(never)]
+    pub fn copy_replica(
         &self,
         group: RaftGroupId,
         at_least: u64,
         deadline: Instant,
-    ) -> Result<ReplicaCopy, CopyError> {
-        let group = self.groups.get(group).ok_or(CopyError::NotHere(group))?.clone();
-        let alone = group.copying.clone().try_lock_owned().map_err(|_| CopyError::Busy(group.id))?;
-        let at_least = at_least.max(self.acknowledged_up_to(group.id, deadline).await?);
-        loop {
-            let applied = group.replica().applied().map_or(0, |entry| entry.index);
-            let why = match group.recovery.bars_votes() || group.store.is_rebuilding() {
-                true => "it is being rebuilt from its peers",
-                false if applied >= at_least => return Ok(ReplicaCopy { group, _alone: alone }),
-                false => "it lags behind its leader",
-            };
-            if self.is_stopping() {
-                return Err(CopyError::Stopping);
+    ) -> BoxFuture<'_, Result<ReplicaCopy, CopyError>> {
+        Box::pin(async move {
+            let group = self.router.groups.get(group).ok_or(CopyError::NotHere(group))?.clone();
+            let alone = group.copying.clone().try_lock_owned().map_err(|_| CopyError::Busy(group.id))?;
+            let at_least = at_least.max(self.acknowledged_up_to(group.id, deadline).await?);
+            loop {
+                let applied = group.replica().applied().map_or(0, |entry| entry.index);
+                let why = match group.recovery.bars_votes() || group.store.is_rebuilding() {
+                    true => "it is being rebuilt from its peers",
+                    false if applied >= at_least => return Ok(ReplicaCopy { group, _alone: alone }),
+                    false => "it lags behind its leader",
+                };
+                if self.router.is_stopping() {
+                    return Err(CopyError::Stopping);
+                }
+                if Instant::now() >= deadline {
+                    return Err(CopyError::Behind { group: group.id, applied, wanted: at_least, why });
+                }
+                tokio::time::sleep(LOOK_EVERY).await;
             }
-            if Instant::now() >= deadline {
-                return Err(CopyError::Behind { group: group.id, applied, wanted: at_least, why });
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
+        })
     }
 
     /// An index above which the Raft group had acknowledged nothing before this call.
     async fn acknowledged_up_to(&self, group: RaftGroupId, deadline: Instant) -> Result<u64, CopyError> {
         loop {
-            let members = self.members.known();
-            let mut asked: FuturesUnordered<_> = members
-                .iter()
-                .map(|info| async move {
-                    if info.id == self.id {
-                        return Some(self.own_status());
-                    }
-                    let mut client = self.peers.client(info.id, Lane::Control).ok()?;
-                    let answer =
-                        timeout(ANSWER_WITHIN, client.status(peer::StatusRequest {})).await.ok()?.ok()?;
-                    // Not the node that replaces it at the same address.
-                    Some(answer.into_inner()).filter(|answer| answer.node == info.id.0)
-                })
-                .collect();
+            let members = self.router.nodes();
+            let mut asked: FuturesUnordered<_> =
+                members.iter().map(|info| self.status_of_node(info.id, ANSWER_WITHIN)).collect();
             let mut replicas = Vec::new();
             while let Some(answer) = asked.next().await {
                 let Some(peer::StatusResponse { node, replicas: all, .. }) = answer else { continue };
@@ -165,7 +160,7 @@ impl NodeInner {
             if Instant::now() >= deadline {
                 return Err(CopyError::Unconfirmed(group));
             }
-            self.unless_stopped(tokio::time::sleep(ASK_EVERY)).await.ok_or(CopyError::Stopping)?;
+            self.router.unless_stopped(tokio::time::sleep(ASK_EVERY)).await.ok_or(CopyError::Stopping)?;
         }
     }
 }

@@ -9,9 +9,10 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::latest::Latest;
 use crate::limits::DIGEST_TIME_MAX;
-use crate::node::NodeInner;
 use crate::peers::pool::Lane;
 use crate::platform;
+use crate::reports::Reports;
+use crate::routing::Reply;
 
 /// A node, and the digest of its replica or the reason why there is none.
 pub type NodeDigest = (NodeId, Result<ReplicaDigest, String>);
@@ -29,37 +30,53 @@ pub struct ReplicaDigest {
     pub took: Duration,
 }
 
-impl NodeInner {
-    /// See [`crate::node::Reports::digests`].
-    pub(crate) async fn digests(
-        &self,
-        group: RaftGroupId,
-        deadline: Instant,
-    ) -> Result<Vec<NodeDigest>, RequestError> {
-        self.must_exist(group)?;
-        Ok(self.ask_digests(group, deadline).await)
+impl Reports {
+    /// A checksum over the rows of every replica of a Raft group, each with its applied index. Replicas at the same
+    /// index have the same checksum (rule R4). Asks every node with a replica; the result has an error for a node
+    /// that does not answer.
+    ///
+    /// Each node reads all rows of its replica from disk, not from its caches, and continues to apply entries. A node
+    /// computes one digest at a time, until the deadline and for at most [`crate::limits::DIGEST_TIME_MAX`].
+    ///
+    /// # Errors
+    /// If there is no such Raft group.
+    #[inline(never)]
+    pub fn digests(&self, group: RaftGroupId, deadline: Instant) -> Reply<'_, Vec<NodeDigest>> {
+        Box::pin(async move {
+            self.router.must_exist(group)?;
+            let asked = self.router.placement(group).into_iter().map(|id| async move {
+                let digest = match id == self.router.id {
+                    true => self.own_digest(group, deadline).await.map_err(|error| error.to_string()),
+                    false => self.digest_of_peer(id, group, deadline).await,
+                };
+                (id, digest)
+            });
+            Ok(futures::future::join_all(asked).await)
+        })
     }
 
-    /// See [`crate::node::Reports::replica_digest`].
-    pub(crate) async fn replica_digest(&self, group: RaftGroupId) -> Result<(u64, u64), RequestError> {
-        let deadline = Instant::now() + DIGEST_TIME_MAX;
-        let digest = self.own_digest(group, deadline).await?;
-        Ok((digest.applied_index, digest.checksum))
+    /// As [`Reports::digests`], for this node's replica: its applied index and the checksum.
+    ///
+    /// # Errors
+    /// If this node has no replica of the Raft group, or its tables cannot be read.
+    #[inline(never)]
+    pub fn replica_digest(&self, group: RaftGroupId) -> Reply<'_, (u64, u64)> {
+        Box::pin(async move {
+            let deadline = Instant::now() + DIGEST_TIME_MAX;
+            let digest = self.own_digest(group, deadline).await?;
+            Ok((digest.applied_index, digest.checksum))
+        })
     }
 
     /// The digest of this node's replica. Reads every row from disk, not from the caches. The replica continues to
     /// apply entries. There is one digest at a time, at most until the deadline.
-    pub(crate) async fn own_digest(
-        &self,
-        group: RaftGroupId,
-        deadline: Instant,
-    ) -> Result<ReplicaDigest, RequestError> {
+    async fn own_digest(&self, group: RaftGroupId, deadline: Instant) -> Result<ReplicaDigest, RequestError> {
         let unknown = |reason: &str| RequestError::Unknown { reason: reason.to_owned() };
-        let group = self.group(group)?.clone();
+        let group = self.router.group(group)?.clone();
         let deadline = deadline.min(Instant::now() + DIGEST_TIME_MAX);
         let alone = timeout_at(deadline, self.digesting.clone().lock_owned()).await;
         let alone = alone.map_err(|_| unknown("another digest is running, and took all the time"))?;
-        let stop = self.stop.subscribe();
+        let stop = self.router.stop_signal();
         let read = platform::spawn_blocking(move || {
             // Locked until the work ends, even if the caller has stopped waiting.
             let _alone = alone;
@@ -91,25 +108,13 @@ impl NodeInner {
         }
     }
 
-    /// Asks all nodes with a replica at the same time.
-    async fn ask_digests(&self, group: RaftGroupId, deadline: Instant) -> Vec<NodeDigest> {
-        let asked = self.placement(group).into_iter().map(|id| async move {
-            let digest = match id == self.id {
-                true => self.own_digest(group, deadline).await.map_err(|error| error.to_string()),
-                false => self.digest_of_peer(id, group, deadline).await,
-            };
-            (id, digest)
-        });
-        futures::future::join_all(asked).await
-    }
-
     async fn digest_of_peer(
         &self,
         id: NodeId,
         group: RaftGroupId,
         deadline: Instant,
     ) -> Result<ReplicaDigest, String> {
-        let mut client = self.peers.client(id, Lane::Control)?;
+        let mut client = self.router.peers.client(id, Lane::Control)?;
         let timeout_ms = deadline.saturating_duration_since(Instant::now()).as_millis() as u64;
         let request = peer::DigestRequest { group: group.0, timeout_ms };
         let answer = timeout_at(deadline, client.digest(request)).await;

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use machine::CursorLag;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use store::tables::queues::consume_queue::Block;
@@ -30,10 +31,11 @@ use crate::latest::Latest;
 use crate::limits::{
     LAG_CURSORS_AT_ONCE, LAG_KNOWN_MAX, LAG_PAIRS_MAX, LAG_REST_FACTOR, LAG_ROWS_READ_MAX, LAG_WAIT,
 };
-use crate::node::NodeInner;
+use crate::reports::Reports;
 use crate::reports::growth::EarlierLags;
 use crate::reports::stuck::{Stuck, StuckMessage, StuckSearch};
 use crate::reports::usage::{self, SizeSamples, TopicUsage};
+use crate::routing::Router;
 
 /// The lag of a consumer group in a topic, over the broker groups that this node leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -142,6 +144,7 @@ impl LagCache {
         let now = Instant::now();
         {
             let mut walks = self.walks();
+            assert!(walks.goes_on, "a walk over {:?} ends that has not begun", report.groups);
             walks.earlier.compare(&mut report, now);
             (walks.ended, walks.goes_on, walks.known) = (Some(now), false, known);
         }
@@ -149,61 +152,26 @@ impl LagCache {
     }
 }
 
-impl NodeInner {
-    /// See [`crate::node::Reports::lags`].
-    pub(crate) async fn lags(self: &Arc<Self>) -> Arc<LagReport> {
-        let mut report = self.lag.report.subscribe();
-        if let Some(known) = self.lag.begin() {
-            let node = self.clone();
-            self.spawn(async move {
-                let walker = node.clone();
-                let walked = crate::platform::spawn_blocking(move || walker.walk(known)).await;
-                let (report, known) = walked.unwrap_or_default();
-                node.lag.end(report, known);
-            });
-        }
-        let goes_on = self.lag.walks().goes_on;
-        if goes_on {
-            let _ = tokio::time::timeout(LAG_WAIT, report.changed()).await;
-        }
-        report.latest()
-    }
-
-    /// Reads all cursors and queues of the broker groups that this node leads. May block on the disk.
-    fn walk(&self, known: Known) -> (LagReport, Known) {
-        let begun = std::time::Instant::now();
-        let mut walk = Walk { known, ..Walk::default() };
-        let catalog = self.catalog.latest();
-        let mut stuck = StuckSearch::new(clock::now_ms(), &catalog);
-        let led = self.groups.values().filter(|group| group.id != RaftGroupId::META && group.serves(self.id));
-        for group in led {
-            walk.report.groups.push(group.id);
-            let mut after = None;
-            while !self.is_stopping() {
-                let lags = group.replica().broker().lags(after, LAG_CURSORS_AT_ONCE);
-                lags.iter().for_each(|lag| walk.take(group, lag));
-                after = lags.last().map(|lag| (lag.consumer, lag.queue));
-                if lags.len() < LAG_CURSORS_AT_ONCE {
-                    break;
-                }
-                std::thread::yield_now();
+impl Reports {
+    /// The lag of consumer groups and the size of topics in the broker groups that this node leads, as of a moment ago.
+    #[inline(never)]
+    pub fn lags(&self) -> BoxFuture<'_, Arc<LagReport>> {
+        Box::pin(async move {
+            let mut report = self.lag.report.subscribe();
+            if let Some(known) = self.lag.begin() {
+                let (router, cache) = (self.router.clone(), self.lag.clone());
+                self.router.spawn(async move {
+                    let walked = crate::platform::spawn_blocking(move || walk(&router, known)).await;
+                    let (report, known) = walked.unwrap_or_default();
+                    cache.end(report, known);
+                });
             }
-            let mut after = None;
-            while !self.is_stopping() {
-                after = stuck.messages(group, after, |found| walk.count(found));
-                if after.is_none() {
-                    break;
-                }
-                std::thread::yield_now();
+            let goes_on = self.lag.walks().goes_on;
+            if goes_on {
+                let _ = tokio::time::timeout(LAG_WAIT, report.changed()).await;
             }
-            stuck.dead_letters(group);
-            stuck.waiting(group);
-            let stops = || self.is_stopping();
-            usage::add(group, &walk.known.sizes, &mut walk.found.sizes, &mut walk.report.topics, stops);
-        }
-        walk.report.stuck = stuck.done(self);
-        walk.report.took = begun.elapsed();
-        (walk.report, walk.found)
+            report.latest()
+        })
     }
 }
 
@@ -268,6 +236,43 @@ impl Walk {
         let block = Block::at_or_before(&tables, numbers, offset).ok()??;
         Some(block.messages_from(offset).next().map_or(block.newest_ms(), |(_, stored_ms, _)| stored_ms))
     }
+}
+
+/// Reads all cursors and queues of the broker groups that this node leads. May block on the disk.
+fn walk(router: &Router, known: Known) -> (LagReport, Known) {
+    let begun = std::time::Instant::now();
+    let mut walk = Walk { known, ..Walk::default() };
+    let catalog = router.catalog.latest();
+    let mut stuck = StuckSearch::new(clock::now_ms(), &catalog);
+    let led = router.groups.values().filter(|group| group.id != RaftGroupId::META && group.serves(router.id));
+    for group in led {
+        walk.report.groups.push(group.id);
+        let mut after = None;
+        while !router.is_stopping() {
+            let lags = group.replica().broker().lags(after, LAG_CURSORS_AT_ONCE);
+            lags.iter().for_each(|lag| walk.take(group, lag));
+            after = lags.last().map(|lag| (lag.consumer, lag.queue));
+            if lags.len() < LAG_CURSORS_AT_ONCE {
+                break;
+            }
+            std::thread::yield_now();
+        }
+        let mut after = None;
+        while !router.is_stopping() {
+            after = stuck.messages(group, after, |found| walk.count(found));
+            if after.is_none() {
+                break;
+            }
+            std::thread::yield_now();
+        }
+        stuck.dead_letters(group);
+        stuck.waiting(group);
+        let stops = || router.is_stopping();
+        usage::add(group, &walk.known.sizes, &mut walk.found.sizes, &mut walk.report.topics, stops);
+    }
+    walk.report.stuck = stuck.done(router);
+    walk.report.took = begun.elapsed();
+    (walk.report, walk.found)
 }
 
 #[cfg(test)]

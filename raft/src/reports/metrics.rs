@@ -1,7 +1,9 @@
 //! Collects the metrics of a node: its counters, and the state of its Raft groups.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use futures::future::BoxFuture;
 use machine::catalog::NodeInfo;
 use machine::names::{NodeId, RaftGroupId, TopicId};
 use machine::{MachineSizes, Replica};
@@ -10,11 +12,13 @@ use placement::zones::{Located, change};
 use crate::group::Group;
 use crate::group::counters::{FINISH_BOUNDS_MS, TRANSACTION_FIELDS};
 use crate::measure::{Counted, Distribution, tally};
-use crate::membership::members::located;
-use crate::node::NodeInner;
+use crate::options::Retention;
+use crate::reports::Reports;
 use crate::reports::lag::LagReport;
+use crate::routing::cluster::located;
 use crate::routing::counters::RoutingCounts;
 use crate::routing::route::Leader;
+use crate::space::DiskStatus;
 
 /// The ended transactions of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -152,19 +156,19 @@ fn broker_measures(group: &Group, reports_timers: bool) -> Option<BrokerMetrics>
     })
 }
 
-impl NodeInner {
+impl Reports {
     fn group_measures(&self, group: &Group) -> GroupMetrics {
         let pointers = group.store.log().pointers();
         let counters = &group.counters;
         let state = group.raft_state();
         let voters: Vec<u64> = state.voters.iter().map(|id| id.0).collect();
-        let is_led = match self.leader(group.id) {
-            Leader::Here => self.hears_a_quorum(&state),
-            Leader::At(id) => self.presence.is_up(id),
+        let is_led = match self.router.leader(group.id) {
+            Leader::Here => self.router.hears_a_quorum(&state),
+            Leader::At(id) => self.router.presence.is_up(id),
             Leader::Unknown => false,
         };
         let broker = broker_measures(group, reports_timers(state.leads(), is_led));
-        let followers = state.matched.iter().filter(|(node, _)| state.leads() && *node != self.id);
+        let followers = state.matched.iter().filter(|(node, _)| state.leads() && *node != self.router.id);
         let behind = |matched: Option<u64>| state.last_index.saturating_sub(matched.unwrap_or(0));
         GroupMetrics {
             group: group.id,
@@ -173,7 +177,7 @@ impl NodeInner {
             term: state.term,
             elections: counters.elections(state.term),
             voters: state.voters.len(),
-            live_voters: state.voters.iter().filter(|id| self.presence.is_up(**id)).count(),
+            live_voters: state.voters.iter().filter(|id| self.router.presence.is_up(**id)).count(),
             zone_risk: self.zone_risk(group.id, &voters),
             last: state.last_index,
             committed: state.committed,
@@ -196,48 +200,82 @@ impl NodeInner {
 
     /// See [`GroupMetrics::zone_risk`].
     fn zone_risk(&self, group: RaftGroupId, voters: &[u64]) -> bool {
-        let members = self.members.known();
-        let placement = self.placement(group);
+        let members = self.router.nodes();
+        let placement = self.router.placement(group);
         let (replicas, others): (Vec<&NodeInfo>, Vec<&NodeInfo>) =
             members.iter().partition(|info| placement.contains(&info.id));
         let replicas: Vec<Located<'_>> = replicas.into_iter().map(located).collect();
-        let others = others.into_iter().filter(|info| self.presence.is_up(info.id));
+        let others = others.into_iter().filter(|info| self.router.presence.is_up(info.id));
         let others: Vec<Located<'_>> = others.map(located).collect();
         change(&replicas, voters, &others).is_some()
     }
 
     /// See [`NodeMetrics::unreachable_groups`].
     fn unreachable_groups(&self) -> Vec<RaftGroupId> {
-        let is_reached = |group| self.placement(group).into_iter().any(|node| self.presence.is_up(node));
-        let mut groups = self.all_groups();
-        groups.retain(|group| self.groups.get(*group).is_none() && !is_reached(*group));
+        let is_reached =
+            |group| self.router.placement(group).into_iter().any(|node| self.router.presence.is_up(node));
+        let mut groups = self.router.all_groups();
+        groups.retain(|group| self.router.groups.get(*group).is_none() && !is_reached(*group));
         groups
     }
 
-    /// See [`crate::node::Reports::metrics`].
-    pub(crate) async fn measures(self: &Arc<Self>) -> NodeMetrics {
-        let lag = self.lags().await;
-        NodeMetrics {
-            members: self.members.known().len(),
-            routed: self.counters.read(),
-            groups: self.groups.values().map(|group| self.group_measures(group)).collect(),
-            unreachable_groups: self.unreachable_groups(),
-            lag,
-        }
+    /// The counters of this node and the state of its Raft groups.
+    #[inline(never)]
+    pub fn metrics(&self) -> BoxFuture<'_, NodeMetrics> {
+        Box::pin(async move {
+            let lag = self.lags().await;
+            NodeMetrics {
+                members: self.router.nodes().len(),
+                routed: self.router.counters.read(),
+                groups: self.router.groups.values().map(|group| self.group_measures(group)).collect(),
+                unreachable_groups: self.unreachable_groups(),
+                lag,
+            }
+        })
     }
 
-    /// See [`crate::node::Reports::sync_times`].
-    pub(crate) fn sync_times(&self) -> Distribution {
-        let groups = self.groups.values();
+    /// Durations of log syncs on this node, over all of its Raft groups, in microseconds.
+    pub fn sync_times(&self) -> Distribution {
+        let groups = self.router.groups.values();
         groups.fold(Distribution::default(), |sum, group| sum.with(&group.counters.syncs.time.read()))
     }
 
-    /// See [`crate::node::Reports::forget_counts`].
-    pub(crate) fn forget_counts(&self, gone: impl Fn(TopicId) -> bool) {
-        for group in self.groups.values() {
+    /// Frees counters of deleted topics if many counters are in use.
+    pub fn forget_counts(&self, gone: impl Fn(TopicId) -> bool) {
+        for group in self.router.groups.values() {
             group.counters.dead_letters.forget(|key| gone(TopicId(tally::pair(key).0)));
             group.counters.transactions.forget(|key| gone(TopicId(tally::pair(key).0)));
         }
+    }
+
+    /// Counts messages for [`Reports::messages_skipped`].
+    pub(crate) fn count_skipped(&self, messages: u64) {
+        self.messages_skipped.fetch_add(messages, Ordering::Relaxed);
+    }
+
+    /// How often this node transferred a leadership because its disk had stalled.
+    pub fn stalls(&self) -> u64 {
+        self.router.groups.values().map(|group| group.stall.transfer_count()).sum()
+    }
+
+    /// The disk usage of this node at the last check.
+    pub fn disk(&self) -> DiskStatus {
+        self.requests.space.own()
+    }
+
+    /// How long messages are kept, as this node is configured.
+    pub fn retention(&self) -> &Retention {
+        &self.retention
+    }
+
+    /// Number of messages that retention deleted before a consumer group had read them, as far as this node proposed it.
+    pub fn messages_skipped(&self) -> u64 {
+        self.messages_skipped.load(Ordering::Relaxed)
+    }
+
+    /// Number of messages that were skipped because their time to live had ended, in broker groups that this node led.
+    pub fn messages_expired(&self) -> u64 {
+        self.router.groups.values().map(|group| group.counters.expired()).sum()
     }
 }
 

@@ -9,3 +9,57 @@ pub(crate) mod status;
 pub(crate) mod stuck;
 pub(crate) mod tier;
 pub(crate) mod usage;
+
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
+
+use machine::features::FeatureLevel;
+use tokio::time::Instant;
+
+use crate::options::{NodeOptions, Retention};
+use crate::reports::lag::LagCache;
+use crate::requests::Requests;
+use crate::routing::Router;
+
+/// Tiered storage, as the edge and operators see it.
+#[derive(Clone, Copy)]
+pub struct Tier<'a> {
+    router: &'a Router,
+    requests: &'a Requests,
+    reports: &'a Reports,
+}
+
+/// Metrics of this node, and the status of the cluster.
+pub struct Reports {
+    /// Locked while the rows of a replica are read for a digest: one digest at a time.
+    digesting: Arc<tokio::sync::Mutex<()>>,
+    lag: Arc<LagCache>,
+    messages_skipped: AtomicU64,
+    /// When an operator last chose leaders through this node.
+    leaders_chosen: Mutex<Option<Instant>>,
+    joined: AtomicBool,
+    reads_up_to: FeatureLevel,
+    retention: Retention,
+    router: Arc<Router>,
+    requests: Arc<Requests>,
+}
+
+impl Reports {
+    pub(crate) fn new(options: &NodeOptions, router: &Arc<Router>, requests: &Arc<Requests>) -> Reports {
+        Reports {
+            digesting: Arc::default(),
+            lag: Arc::default(),
+            messages_skipped: AtomicU64::default(),
+            leaders_chosen: Mutex::default(),
+            joined: AtomicBool::default(),
+            reads_up_to: options.reads_up_to,
+            retention: options.tuning.retention.clone(),
+            router: router.clone(),
+            requests: requests.clone(),
+        }
+    }
+
+    pub(crate) fn tier(&self) -> Tier<'_> {
+        Tier { router: &self.router, requests: &self.requests, reports: self }
+    }
+}

@@ -1,20 +1,24 @@
 //! The status of the cluster, as far as this node can reach it.
 
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use machine::catalog::NodeInfo;
 use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use proto::peer;
+use tokio::time::Instant;
 
-use crate::duties::space::{DiskLevel, DiskStatus};
 use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
-use crate::group::state::{RaftState, Role};
+use crate::group::state::Role;
 use crate::latest::Latest;
-use crate::node::NodeInner;
-use crate::peers::pool::Lane;
+use crate::limits::LEADERS_CHOSEN_FOR;
 use crate::platform;
+use crate::reports::Reports;
+use crate::space::{DiskLevel, DiskStatus};
 
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
 
@@ -144,19 +148,7 @@ fn disk_in(status: &peer::DiskStatus) -> DiskStatus {
     DiskStatus { total_bytes: *total_bytes, free_bytes: *free_bytes, level }
 }
 
-impl NodeInner {
-    /// A leader that no quorum has answered for this long does not count as one. It continues until it hears of
-    /// another leader.
-    fn quorum_silence_max(&self) -> Duration {
-        2 * self.options.tuning.election_timeout
-    }
-
-    /// Whether a quorum has answered this leader recently.
-    pub(crate) fn hears_a_quorum(&self, state: &RaftState) -> bool {
-        let recent = state.quorum_silence.is_some_and(|silence| silence < self.quorum_silence_max());
-        state.voters.len() <= 1 || recent
-    }
-
+impl Reports {
     /// The status of this node's replica of a Raft group.
     pub(crate) fn replica_status(&self, group: &Group) -> peer::ReplicaStatus {
         let state = group.raft_state();
@@ -172,7 +164,7 @@ impl NodeInner {
             applied_index: state.applied,
             durable_index: pointers.durable_index.unwrap_or(0),
             committed_index: state.committed,
-            unheard: state.leads() && !self.hears_a_quorum(&state),
+            unheard: state.leads() && !self.router.hears_a_quorum(&state),
             voters: state.voters.iter().map(|id| id.0).collect(),
             first_index: pointers.first_index,
             last: pointers.last.map(|id| peer::LogId { term: id.term, leader: id.leader, index: id.index }),
@@ -183,86 +175,102 @@ impl NodeInner {
 
     /// This node's part of the status.
     pub(crate) fn own_status(&self) -> peer::StatusResponse {
+        let moved = self.router.groups.open().filter(|group| group.has_moved());
+        let live = self.router.presence.live().latest();
+        let missed = self.router.peers.ids().into_iter().filter(|id| self.router.presence.is_missed(*id));
         peer::StatusResponse {
-            node: self.id.0,
+            node: self.router.id.0,
             pid: u64::from(std::process::id()),
-            replicas: self.groups.values().map(|group| self.replica_status(group)).collect(),
-            disk: Some(disk_out(self.space.own())),
+            replicas: self.router.groups.values().map(|group| self.replica_status(group)).collect(),
+            disk: Some(disk_out(self.requests.space.own())),
             joining: !self.has_joined(),
-            aside: self.presence.is_drained(),
+            aside: self.router.presence.is_drained(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             wall_clock_ms: platform::wall_ms(),
-            reads_up_to: self.options.reads_up_to.0,
-            moved: self.groups.open().filter(|group| group.has_moved()).map(|group| group.id.0).collect(),
+            reads_up_to: self.reads_up_to.0,
+            moved: moved.map(|group| group.id.0).collect(),
             leaders_chosen: self.has_chosen_leaders(),
-            peer_addresses: self.presence.live().latest().iter().map(|info| info.peer.clone()).collect(),
-            unreached: self
-                .peers
-                .ids()
-                .into_iter()
-                .filter(|id| self.presence.is_missed(*id))
-                .map(|id| id.0)
-                .collect(),
+            peer_addresses: live.iter().map(|info| info.peer.clone()).collect(),
+            unreached: missed.map(|id| id.0).collect(),
         }
     }
 
-    /// Asks every node. One that does not answer in time counts as down.
-    pub(crate) async fn cluster_status(&self) -> ClusterStatus {
-        let members = self.members.known();
-        let asked = members.iter().map(|info| async move {
-            let (asked_ms, begun) = (platform::wall_ms(), platform::monotonic());
-            let program = |answer: &peer::StatusResponse| {
-                (info.id, ProgramStatus::of(answer, asked_ms, platform::monotonic() - begun))
+    /// The status of the cluster. Asks every node.
+    #[inline(never)]
+    pub fn status(&self) -> BoxFuture<'_, ClusterStatus> {
+        Box::pin(async move {
+            let members = self.router.nodes();
+            let asked = members.iter().map(|info| async move {
+                let (asked_ms, begun) = (platform::wall_ms(), platform::monotonic());
+                let program = |answer: &peer::StatusResponse| {
+                    (info.id, ProgramStatus::of(answer, asked_ms, platform::monotonic() - begun))
+                };
+                let answer = self.status_of_node(info.id, STATUS_WAIT_MAX).await;
+                (answer.as_ref().map(program), (info.clone(), answer))
+            });
+            let (programs, answers): (Vec<_>, Vec<_>) =
+                futures::future::join_all(asked).await.into_iter().unzip();
+            let programs = programs.into_iter().flatten().collect();
+            let catalog = self.router.catalog.latest();
+            let status = |id: RaftGroupId| {
+                let placed = catalog.placements.get(&id).map(|placement| placement.iter().copied().collect());
+                GroupStatus { placed, ..group_status(id, &answers) }
             };
-            if info.id == self.id {
-                let own = self.own_status();
-                return (Some(program(&own)), (info.clone(), Some(own)));
-            }
-            let answer = match self.peers.client(info.id, Lane::Control) {
-                Err(_) => None,
-                Ok(mut client) => {
-                    let call = client.status(peer::StatusRequest {});
-                    match tokio::time::timeout(STATUS_WAIT_MAX, call).await {
-                        // Not the node that replaces it at the same address.
-                        Ok(Ok(response)) => {
-                            Some(response.into_inner()).filter(|answer| answer.node == info.id.0)
-                        }
-                        _ => None,
-                    }
-                }
+            let groups = self.router.all_groups().into_iter().map(status).collect();
+            let disk = |(info, answer): &(NodeInfo, Option<peer::StatusResponse>)| {
+                Some((info.id, disk_in(answer.as_ref()?.disk.as_ref()?)))
             };
-            (answer.as_ref().map(program), (info.clone(), answer))
-        });
-        let (programs, answers): (Vec<_>, Vec<_>) =
-            futures::future::join_all(asked).await.into_iter().unzip();
-        let programs = programs.into_iter().flatten().collect();
-        let catalog = self.catalog.latest();
-        let status = |id: RaftGroupId| {
-            let placed = catalog.placements.get(&id).map(|placement| placement.iter().copied().collect());
-            GroupStatus { placed, ..group_status(id, &answers) }
-        };
-        let groups = self.all_groups().into_iter().map(status).collect();
-        let disk = |(info, answer): &(NodeInfo, Option<peer::StatusResponse>)| {
-            Some((info.id, disk_in(answer.as_ref()?.disk.as_ref()?)))
-        };
-        let disks = answers.iter().filter_map(disk).collect();
-        let moved = answers.iter().flat_map(|(info, answer)| {
-            let groups = answer.iter().flat_map(|answer| &answer.moved);
-            groups.map(move |group| (info.id, RaftGroupId(*group)))
-        });
-        let moved = moved.collect();
-        let mut answered = answers.iter().filter_map(|(_, answer)| answer.as_ref());
-        let leaders_chosen = answered.any(|answer| answer.leaders_chosen);
-        let nodes = answers
-            .into_iter()
-            .map(|(info, answer)| {
-                let pid = answer.as_ref().map_or(0, |answer| answer.pid as u32);
-                let joining = answer.as_ref().is_some_and(|answer| answer.joining);
-                let draining = answer.as_ref().is_some_and(|answer| answer.aside);
-                NodeStatus { info, alive: answer.is_some(), pid, joining, draining }
-            })
-            .collect();
-        ClusterStatus { nodes, disks, programs, groups, moved, leaders_chosen }
+            let disks = answers.iter().filter_map(disk).collect();
+            let moved = answers.iter().flat_map(|(info, answer)| {
+                let groups = answer.iter().flat_map(|answer| &answer.moved);
+                groups.map(move |group| (info.id, RaftGroupId(*group)))
+            });
+            let moved = moved.collect();
+            let mut answered = answers.iter().filter_map(|(_, answer)| answer.as_ref());
+            let leaders_chosen = answered.any(|answer| answer.leaders_chosen);
+            let nodes = answers
+                .into_iter()
+                .map(|(info, answer)| {
+                    let pid = answer.as_ref().map_or(0, |answer| answer.pid as u32);
+                    let joining = answer.as_ref().is_some_and(|answer| answer.joining);
+                    let draining = answer.as_ref().is_some_and(|answer| answer.aside);
+                    NodeStatus { info, alive: answer.is_some(), pid, joining, draining }
+                })
+                .collect();
+            ClusterStatus { nodes, disks, programs, groups, moved, leaders_chosen }
+        })
+    }
+
+    /// Notes that an operator chooses leaders, or the nodes that can lead: the leaders stay for [`LEADERS_CHOSEN_FOR`].
+    pub(crate) fn note_chosen_leaders(&self) {
+        *self.leaders_chosen.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Whether an operator has chosen leaders through this node, and they stay.
+    fn has_chosen_leaders(&self) -> bool {
+        let chosen = *self.leaders_chosen.lock().unwrap_or_else(PoisonError::into_inner);
+        chosen.is_some_and(|at| at.elapsed() < LEADERS_CHOSEN_FOR)
+    }
+
+    /// Whether this node has its replicas and votes. A later node may have taken them, if the machine ran for a while without its
+    /// volume.
+    pub(crate) fn has_joined(&self) -> bool {
+        let (own, members) = (self.router.own(), self.router.nodes());
+        self.joined.load(Ordering::Relaxed) && !members.iter().any(|info| was_in_place_of(&own, info))
+    }
+
+    /// Sets whether `node.json` says that this node has joined.
+    pub(crate) fn set_joined(&self, joined: bool) {
+        self.joined.store(joined, Ordering::Relaxed);
+    }
+
+    /// The status of this node, or of a peer that answers in time.
+    pub(super) async fn status_of_node(&self, id: NodeId, within: Duration) -> Option<peer::StatusResponse> {
+        if id == self.router.id {
+            Some(self.own_status())
+        } else {
+            self.router.status_of_peer(id, within).await
+        }
     }
 }
 
@@ -318,4 +326,9 @@ fn group_status(group: RaftGroupId, answers: &[(NodeInfo, Option<peer::StatusRes
     let term = status.term;
     status.leader = status.leader.filter(|id| answered(*id) && !unheard.contains(&(*id, term)));
     status
+}
+
+/// Whether `other` is a later node with the name and the address of `own`. It cannot run while `own` does.
+pub(crate) fn was_in_place_of(own: &NodeInfo, other: &NodeInfo) -> bool {
+    other.id > own.id && (&other.name, &other.peer) == (&own.name, &own.peer)
 }

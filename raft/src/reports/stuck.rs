@@ -17,7 +17,7 @@ use crate::limits::{
     DEAD_LETTER_NEW, DEAD_LETTER_ROWS_MAX, HALVES_AT_ONCE, LEASES_AT_ONCE, NEW_DEAD_LETTERS_MAX,
     QUEUES_AT_ONCE, RECORD_HEAD_BYTES, STUCK_ATTEMPTS, STUCK_LEASE, STUCK_MESSAGES_MAX, TIMER_LATE,
 };
-use crate::node::NodeInner;
+use crate::routing::Router;
 
 /// A message that a consumer group does not finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -240,11 +240,11 @@ impl StuckSearch {
     }
 
     /// Ends the search, and reads which messages were found. May block on the disk.
-    pub(crate) fn done(self, node: &NodeInner) -> Stuck {
+    pub(crate) fn done(self, router: &Router) -> Stuck {
         let StuckSearch { now_ms, mut found, failing, held, messages, .. } = self;
         found.messages = failing.0.into_values().chain(held.0.into_values()).collect();
         for message in &mut found.messages {
-            let Some(group) = node.groups.get(message.group) else { continue };
+            let Some(group) = router.groups.get(message.group) else { continue };
             let Unfinished { queue, offset, .. } = message.message;
             let place = group.replica().broker().place_of(queue, offset).ok().flatten();
             message.head = place.map(|place| head_of(group, &place)).unwrap_or_default();
@@ -252,7 +252,7 @@ impl StuckSearch {
         let mut open: Vec<&mut OpenTransactions> = found.transactions.values_mut().collect();
         open.sort_by_key(|open| open.place.stored_ms);
         for open in open.into_iter().take(STUCK_MESSAGES_MAX) {
-            let group = node.groups.get(open.group);
+            let group = router.groups.get(open.group);
             open.head = group.map(|group| head_of(group, &open.place)).unwrap_or_default();
         }
         let long_ms = STUCK_LEASE.as_millis() as u64;

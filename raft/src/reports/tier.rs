@@ -2,66 +2,21 @@
 
 use std::collections::VecDeque;
 
-use machine::PackHead;
 use machine::features::FeatureLevel;
-use machine::names::{NodeId, RaftGroupId};
-use machine::query::{Answer, Query};
+use machine::names::RaftGroupId;
+use machine::query::Query;
 use machine::request::RequestError;
-use machine::tier::{PackObject, TierFault, TierGroup, TierTopic};
-use store::position::LogPosition;
-use store::tables::packs::PackState;
+use machine::tier::{PackObject, TierGroup};
 use tokio::time::{Instant, timeout_at};
 
-use crate::clock;
-use crate::group::Group;
 use crate::limits::PACKS_LISTED_AT_ONCE;
-use crate::node::{NodeInner, StoredObject, TierComparison};
-use crate::requests::ask::{NO_PLACE, Source};
+use crate::reports::{Reports, Tier};
+use crate::requests::ask::NO_PLACE;
+use crate::routing::Reply;
 use crate::routing::route::invalid;
-use crate::tier::reader::{TierReader, object_name, object_prefix};
-use crate::tier::store::TierError;
-
-/// The packs of a broker group, without the state of the uploads. `None` if there are neither packs nor tiered topics.
-pub(crate) fn packs_of(group: &Group, node: NodeId) -> Option<TierGroup> {
-    let end = group.store.log().pointers().next_position;
-    let replica = group.replica();
-    let machine = replica.broker();
-    let behind = |covered: LogPosition| end.0.saturating_sub(covered.0);
-    let topics = machine.tiered_topics().iter().map(|(topic, it)| TierTopic {
-        topic: *topic,
-        objects: it.objects,
-        bytes: it.bytes,
-        behind_bytes: behind(it.covered),
-    });
-    let topics: Vec<TierTopic> = topics.collect();
-    let (objects, bytes) = machine.stored_packs();
-    let ending = machine.other_packs().iter().filter(|pack| pack.state.has_ended()).count() as u64;
-    let behind_bytes = topics.iter().map(|topic| topic.behind_bytes).max().unwrap_or(0);
-    (!topics.is_empty() || objects + ending > 0).then_some(TierGroup {
-        group: group.id,
-        node,
-        objects,
-        bytes,
-        ending,
-        behind_bytes,
-        waiting_since_ms: None,
-        overdue_ms: 0,
-        uploaded_ms: None,
-        fault: None,
-        shared_notice: None,
-        topics,
-    })
-}
-
-/// A pack and the name of its object.
-pub(crate) fn pack_object(group: RaftGroupId, pack: &PackHead) -> PackObject {
-    PackObject {
-        number: pack.number,
-        name: object_name(pack.cluster, group, pack.number),
-        bytes: pack.length,
-        is_stored: pack.state == PackState::Stored,
-    }
-}
+use crate::tier::cache::TierCacheCounts;
+use crate::tier::reader::{TierReader, object_prefix};
+use crate::tier::store::{StoredObject, TierError};
 
 /// The objects with a prefix, ascending by name.
 struct Objects<'a> {
@@ -112,70 +67,81 @@ impl<'a> Objects<'a> {
     }
 }
 
-impl NodeInner {
-    /// The state of tiered storage in a broker group that this node leads.
-    pub(crate) fn tier_report(&self, group: &Group) -> Option<TierGroup> {
-        match &self.tier {
-            Some(tier) => tier.report_of(group.id),
-            None => {
-                let fault = TierFault { since_ms: clock::now_ms(), text: NO_PLACE.to_owned() };
-                Some(TierGroup { fault: Some(fault), ..packs_of(group, self.id)? })
+impl<'a> Tier<'a> {
+    /// The packs of all broker groups, as their leaders know them. Empty below the feature level
+    /// [`machine::features::FeatureLevel::TIER`].
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if a broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn status(self, deadline: Instant) -> Reply<'a, Vec<TierGroup>> {
+        Box::pin(async move {
+            let mut found = Vec::new();
+            if !self.router.knows(FeatureLevel::TIER) {
+                return Ok(found);
             }
-        }
+            for group in self.router.broker_groups() {
+                found.extend(self.requests.ask::<Option<TierGroup>>(group, Query::Tier, deadline).await?);
+            }
+            Ok(found)
+        })
     }
 
-    /// See [`crate::node::Tier::status`].
-    pub(crate) async fn tier_status(&self, deadline: Instant) -> Result<Vec<TierGroup>, RequestError> {
-        let mut found = Vec::new();
-        if !self.knows(FeatureLevel::TIER) {
-            return Ok(found);
-        }
-        for group in self.all_groups() {
-            if group == RaftGroupId::META {
-                continue;
+    /// Compares the packs of a broker group with the objects in the store. Changes nothing.
+    ///
+    /// # Errors
+    /// As [`Tier::status`], and if this node has no place for old messages, or the store does not answer.
+    #[inline(never)]
+    pub fn compare(self, group: RaftGroupId, deadline: Instant) -> Reply<'a, TierComparison> {
+        Box::pin(async move {
+            let found = self.reports.compare_packs(group, deadline).await?;
+            if let (false, Some(tier), Some(cluster)) =
+                (found.missing.is_empty(), &self.requests.tier, self.router.cluster_id.get())
+            {
+                // In a place that is not mounted, nothing is lost.
+                let unknown = |error: TierError| RequestError::Unknown { reason: error.to_string() };
+                if !tier.options.has_marker(cluster).await.map_err(unknown)? {
+                    return Err(unknown(tier.options.not_here()));
+                }
             }
-            match self.ask(group, Query::Tier, Source::Leader, deadline, deadline).await?.0 {
-                Answer::Tier(report) => found.extend(report),
-                other => return Err(unexpected_answer(&other)),
-            }
-        }
-        Ok(found)
+            Ok(found)
+        })
     }
 
-    /// See [`crate::node::Tier::compare`].
-    pub(crate) async fn compare_tier(
-        &self,
-        group: RaftGroupId,
-        deadline: Instant,
-    ) -> Result<TierComparison, RequestError> {
-        let found = self.compare_packs(group, deadline).await?;
-        if let (false, Some(tier), Some(cluster)) =
-            (found.missing.is_empty(), &self.tier, self.cluster_id.get())
-        {
-            // In a place that is not mounted, nothing is lost.
-            let unknown = |error: TierError| RequestError::Unknown { reason: error.to_string() };
-            if !tier.options.has_marker(cluster).await.map_err(unknown)? {
-                return Err(unknown(tier.options.not_here()));
-            }
-        }
-        Ok(found)
+    /// Where old messages are, for people. `None`: this node has no place for them.
+    pub fn place(self) -> Option<String> {
+        self.requests.tier.as_ref().map(|tier| tier.options.place.clone())
     }
 
+    /// The packs of the broker groups that this node leads. Asks no other node: for metrics.
+    pub fn own(self) -> Vec<TierGroup> {
+        self.requests.tier.as_ref().map(|tier| tier.all_reports()).unwrap_or_default()
+    }
+
+    /// What this node's cache has done. `None`: this node has no place for old messages.
+    pub fn cache(self) -> Option<TierCacheCounts> {
+        self.requests.tier.as_ref().map(|tier| tier.cache.counts())
+    }
+}
+
+impl Reports {
     /// The comparison, wherever the objects are.
     pub(crate) async fn compare_packs(
         &self,
         group: RaftGroupId,
         deadline: Instant,
     ) -> Result<TierComparison, RequestError> {
-        self.needs(FeatureLevel::TIER)?;
-        let Some(tier) = &self.tier else { return Err(invalid(NO_PLACE.to_owned())) };
-        let own = object_prefix(self.known_cluster_id(deadline).await?, group);
+        self.router.needs(FeatureLevel::TIER)?;
+        let Some(tier) = &self.requests.tier else { return Err(invalid(NO_PLACE.to_owned())) };
+        let own = object_prefix(self.router.known_cluster_id(deadline).await?, group);
         let mut found = TierComparison::default();
         // Own packs and others can alternate. The own objects are listed once, or those of earlier packs would seem unknown.
         let (mut of_own, mut of_other) = (Objects::new(tier, own.clone()), Objects::new(tier, own.clone()));
+        let query = |after| Query::Packs { after, max: PACKS_LISTED_AT_ONCE };
+        let packs_after = |after| self.requests.ask::<Vec<PackObject>>(group, query(after), deadline);
         let mut after = 0;
         loop {
-            let packs = self.packs_after(group, after, deadline).await?;
+            let packs = packs_after(after).await?;
             for pack in &packs {
                 let prefix = pack.name.get(..own.len()).unwrap_or_default();
                 let is_own = prefix == own;
@@ -206,27 +172,20 @@ impl NodeInner {
         }
         // Later objects belong to packs that were begun meanwhile, or a copy of this cluster has written them.
         let mut later = of_own.before(None, deadline).await?;
-        let begun = self.packs_after(group, after, deadline).await?;
+        let begun = packs_after(after).await?;
         later.retain(|object| begun.iter().all(|pack| pack.name != object.name));
         found.unknown.extend(later);
         Ok(found)
     }
-
-    /// The next packs of a broker group after a number, as its leader knows them.
-    async fn packs_after(
-        &self,
-        group: RaftGroupId,
-        after: u64,
-        deadline: Instant,
-    ) -> Result<Vec<PackObject>, RequestError> {
-        let query = Query::Packs { after, max: PACKS_LISTED_AT_ONCE };
-        match self.ask(group, query, Source::Leader, deadline, deadline).await?.0 {
-            Answer::Packs(packs) => Ok(packs),
-            other => Err(unexpected_answer(&other)),
-        }
-    }
 }
 
-fn unexpected_answer(answer: &Answer) -> RequestError {
-    RequestError::Unknown { reason: format!("expected the state of tiered storage, got {answer:?}") }
+/// How the packs of a broker group and the objects compare. Nothing was changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TierComparison {
+    /// Packs whose objects are there, with the right length.
+    pub intact: u64,
+    /// Objects that messages need, and that are missing or have another length.
+    pub missing: Vec<String>,
+    /// Objects that no pack has. An upload that was interrupted can leave one for a day.
+    pub unknown: Vec<StoredObject>,
 }

@@ -3,30 +3,30 @@
 use machine::access::{Rule, User};
 use machine::catalog::Catalog;
 use machine::features::FeatureLevel;
-use machine::outcome::Outcome;
-use machine::request::RequestError;
 use machine::{AccessAction, MetaAction};
 use tokio::time::Instant;
 
-use crate::node::{NodeInner, unexpected};
+use crate::requests::Topics;
+use crate::routing::Reply;
+use crate::routing::submit::done;
 
-impl NodeInner {
-    /// See [`crate::node::Topics::change_access`].
-    pub(crate) async fn change_access(
-        &self,
-        action: AccessAction,
-        deadline: Instant,
-    ) -> Result<(), RequestError> {
-        self.needs(FeatureLevel::ACCESS)?;
-        match self.change(MetaAction::Access(action.clone()), deadline).await? {
-            Outcome::Done => {}
-            other => return Err(unexpected(other)),
-        }
-        let mut catalog = self.catalog.clone();
-        let seen = catalog.wait_for(|catalog| is_done(&action, catalog));
-        // A timeout is no error: the change is made, and another change may have replaced it already.
-        let _ = tokio::time::timeout_at(deadline, seen).await;
-        Ok(())
+impl<'a> Topics<'a> {
+    /// Creates, changes or deletes a user or a rule. Returns when the change applies on this node. Other nodes follow
+    /// within a heartbeat.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::AlreadyExists`]. [`machine::request::Rejection::Invalid`] if there is no such
+    /// user, or it is the last administrator. [`machine::request::Rejection::Full`] at the limit. An error, too, if
+    /// the cluster is below the feature level [`machine::features::FeatureLevel::ACCESS`].
+    #[inline(never)]
+    pub fn change_access(self, action: AccessAction, deadline: Instant) -> Reply<'a, ()> {
+        Box::pin(async move {
+            self.router.needs(FeatureLevel::ACCESS)?;
+            done(self.router.change(MetaAction::Access(action.clone()), deadline).await?)?;
+            // A timeout is no error: the change is made, and another change may have replaced it already.
+            self.router.until_catalog(deadline, |catalog| is_done(&action, catalog)).await;
+            Ok(())
+        })
     }
 }
 

@@ -6,22 +6,22 @@ use bytes::Bytes;
 use machine::names::{ConsumerGroupId, NodeId, RaftGroupId};
 use machine::query::{Answer, Query};
 use machine::request::RequestError;
+use machine::tier::{TierFault, TierGroup};
 use proto::peer::{self, ask_response::Kind};
 use store::commit_log::{CommitLog, ReadError};
 use store::position::LogPosition;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::clock;
 use crate::group::Group;
 use crate::limits::{MIRROR_UNACKED_MAX, PACKS_LISTED_AT_ONCE, READING_KIB_MAX};
-use crate::node::NodeInner;
 use crate::peers::pool::Lane;
-use crate::reports::tier::pack_object;
-use crate::requests::transactions;
+use crate::requests::expected::{Expected, expected};
+use crate::requests::{Requests, transactions};
+use crate::routing::on_leader::{AttemptError, Wait};
 use crate::routing::route::Leader;
+use crate::tier::packs::{pack_object, packs_of};
 
-/// Extra time for the answer of a peer to travel back.
-const ANSWER_MARGIN: Duration = Duration::from_millis(500);
 /// Interval at which a new leader checks whether it serves. It must first apply an entry of its own term.
 const SERVES_SOON: Duration = Duration::from_millis(5);
 
@@ -42,6 +42,15 @@ pub(crate) enum AskError {
     Failed(String),
 }
 
+impl From<AskError> for AttemptError {
+    fn from(error: AskError) -> AttemptError {
+        match error {
+            AskError::NotLeader => AttemptError::NotLeader,
+            AskError::Failed(reason) => AttemptError::Doubt(reason),
+        }
+    }
+}
+
 /// An answer, and the records of its messages.
 pub(crate) type Answered = (Answer, Vec<Bytes>);
 
@@ -54,47 +63,40 @@ pub(crate) enum Source {
     Replica,
 }
 
-impl NodeInner {
+impl Requests {
     /// Sends a query to a Raft group. Repeats it until it succeeds or the deadline passes: a query changes nothing.
-    pub(crate) async fn ask(
+    pub(super) async fn ask_records<T: Expected>(
         &self,
         group: RaftGroupId,
         question: Query,
         source: Source,
         wait_until: Instant,
         deadline: Instant,
-    ) -> Result<Answered, RequestError> {
-        let (mut doubt, mut waited) = (None, None);
+    ) -> Result<(T, Vec<Bytes>), RequestError> {
         // Without a replica on this node only the leader can answer.
-        let source = if self.groups.get(group).is_some() { source } else { Source::Leader };
-        loop {
-            let answer = match (source, self.leader(group)) {
-                (Source::Replica, _) | (Source::Leader, Leader::Here) => {
-                    let group = self.group(group)?;
-                    self.answer(group, question.clone(), source, wait_until).await
+        let source = if self.router.groups.get(group).is_some() { source } else { Source::Leader };
+        let question = &question;
+        let attempt = |leader| async move {
+            match (source, leader) {
+                (Source::Replica, _) | (_, Leader::Here) => {
+                    Ok(self.answer(self.router.group(group)?, question.clone(), source, wait_until).await?)
                 }
-                (Source::Leader, Leader::At(id)) => {
-                    self.ask_peer(id, group, &question, wait_until, deadline).await
-                }
-                (Source::Leader, Leader::Unknown) => Err(AskError::NotLeader),
-            };
-            match answer {
-                Ok(answered) => return Ok(answered),
-                Err(AskError::Failed(reason)) => doubt = Some(reason),
-                Err(AskError::NotLeader) => {}
+                (_, Leader::At(id)) => Ok(self.ask_peer(id, group, question, wait_until, deadline).await?),
+                (_, Leader::Unknown) => Err(AttemptError::NotLeader),
             }
-            if self.is_stopping() {
-                return Err(RequestError::Stopping);
-            }
-            if Instant::now() >= deadline {
-                return Err(match doubt {
-                    Some(reason) => RequestError::Unknown { reason },
-                    None => RequestError::NoLeader { group },
-                });
-            }
-            waited.get_or_insert_with(|| self.counters.wait_for_leader());
-            self.wait_for_leader_change(group, deadline).await;
-        }
+        };
+        let (answer, records) = self.router.on_leader(group, deadline, Wait::Counted, attempt).await?;
+        Ok((expected(question, answer, records.len())?, records))
+    }
+
+    /// As [`Requests::ask_records`], for a query to the leader whose answer has no records.
+    pub(crate) async fn ask<T: Expected>(
+        &self,
+        group: RaftGroupId,
+        question: Query,
+        deadline: Instant,
+    ) -> Result<T, RequestError> {
+        Ok(self.ask_records(group, question, Source::Leader, deadline, deadline).await?.0)
     }
 
     /// Answers from this node's replica. As the leader it answers only if it serves (rule R8).
@@ -141,8 +143,8 @@ impl NodeInner {
     }
 
     /// Waits until this replica may answer. Fails if another node leads. Returns the term in which this node serves as the
-    /// leader, or `None` if any replica may answer. After reading, the caller must pass it to [`NodeInner::confirmed`].
-    pub(crate) async fn until_serving(
+    /// leader, or `None` if any replica may answer. After reading, the caller must pass it to [`Requests::confirmed`].
+    pub(super) async fn until_serving(
         &self,
         group: &Group,
         source: Source,
@@ -152,11 +154,11 @@ impl NodeInner {
             return Ok(None);
         }
         loop {
-            let term = group.serving_term(self.id);
+            let term = group.serving_term(self.router.id);
             if term.is_some() {
                 return Ok(term);
             }
-            match self.leader(group.id) {
+            match self.router.leader(group.id) {
                 // Elected, but it has not applied an entry of its own term yet.
                 Leader::Here if Instant::now() < wait_until => {
                     tokio::time::sleep_until((Instant::now() + SERVES_SOON).min(wait_until)).await;
@@ -167,7 +169,7 @@ impl NodeInner {
     }
 
     /// Returns what was read from this replica if this node still leads in `term`, which is from
-    /// [`NodeInner::until_serving`]. A leader that was replaced meanwhile may have read outdated data.
+    /// [`Requests::until_serving`]. A leader that was replaced meanwhile may have read outdated data.
     pub(crate) async fn confirmed<T>(
         &self,
         group: &Group,
@@ -181,7 +183,7 @@ impl NodeInner {
         if leads { Ok(read) } else { Err(AskError::NotLeader) }
     }
 
-    pub(crate) async fn ask_peer(
+    pub(super) async fn ask_peer(
         &self,
         leader: NodeId,
         group: RaftGroupId,
@@ -189,7 +191,7 @@ impl NodeInner {
         wait_until: Instant,
         deadline: Instant,
     ) -> Result<Answered, AskError> {
-        let mut client = self.peers.client(leader, Lane::Requests).map_err(|_| AskError::NotLeader)?;
+        let mut client = self.router.peers.client(leader, Lane::Requests).map_err(|_| AskError::NotLeader)?;
         let wait = wait_until.saturating_duration_since(Instant::now());
         let request = peer::AskRequest {
             group: group.0,
@@ -197,17 +199,8 @@ impl NodeInner {
             wait_ms: wait.as_millis() as u32,
             target: leader.0,
         };
-        let superseded = self.superseded(group, leader);
-        let response = tokio::select! {
-            biased;
-            response = timeout_at(deadline + ANSWER_MARGIN, client.ask(request)) => response,
-            () = superseded => return Err(AskError::Failed("another node became the leader".to_owned())),
-        };
-        let response = match response {
-            Ok(Ok(response)) => response.into_inner(),
-            Ok(Err(status)) => return Err(AskError::Failed(status.message().to_owned())),
-            Err(_) => return Err(AskError::Failed("the leader does not answer".to_owned())),
-        };
+        let response = self.router.answer_of((group, leader), deadline, client.ask(request)).await;
+        let response = response.map_err(AskError::Failed)?;
         match response.kind() {
             Kind::Answered => {
                 let answer = Answer::from_json(&response.answer);
@@ -222,11 +215,13 @@ impl NodeInner {
     /// Answers a peer that takes this node for the leader.
     pub(crate) async fn answer_peer(&self, request: peer::AskRequest) -> peer::AskResponse {
         let wait_until = Instant::now() + Duration::from_millis(u64::from(request.wait_ms));
-        let answered = match (self.groups.get(RaftGroupId(request.group)), request.question) {
+        let answered = match (self.router.groups.get(RaftGroupId(request.group)), request.question) {
             (None, _) => Err(AskError::NotLeader),
             (Some(group), question) => match Query::from_json(&question) {
                 Ok(question) => self.answer(group, question, Source::Leader, wait_until).await,
-                Err(error) => Err(AskError::Failed(format!("node {} does not understand: {error}", self.id))),
+                Err(error) => {
+                    Err(AskError::Failed(format!("node {} does not understand: {error}", self.router.id)))
+                }
             },
         };
         let mut response = peer::AskResponse::default();
@@ -243,6 +238,17 @@ impl NodeInner {
             }
         }
         response
+    }
+
+    /// The state of tiered storage in a broker group that this node leads.
+    fn tier_report(&self, group: &Group) -> Option<TierGroup> {
+        match &self.tier {
+            Some(tier) => tier.report_of(group.id),
+            None => {
+                let fault = TierFault { since_ms: clock::now_ms(), text: NO_PLACE.to_owned() };
+                Some(TierGroup { fault: Some(fault), ..packs_of(group, self.router.id)? })
+            }
+        }
     }
 }
 
@@ -283,7 +289,7 @@ fn answer_at_once(group: &Group, question: Query) -> Result<Answer, AskError> {
         Query::Journal { queue, offset, consumer, since_ms } => {
             let journal = group.replica().broker().journal();
             let found = journal.find(queue, offset, consumer, since_ms);
-            found.map(Answer::Journal).map_err(|failure| AskError::Failed(failure.to_string()))
+            found.map(Answer::Journal).map_err(failed)
         }
         Query::Delivery { consumer, queue, offset, order_hash } => {
             let replica = group.replica();
@@ -297,7 +303,7 @@ fn answer_at_once(group: &Group, question: Query) -> Result<Answer, AskError> {
         }
         Query::Timers(wanted) => {
             let found = group.replica().broker().timers(wanted);
-            found.map(Answer::Timers).map_err(|failure| AskError::Failed(failure.to_string()))
+            found.map(Answer::Timers).map_err(failed)
         }
         Query::Unsettled { topic, generation, consumers } => {
             let replica = group.replica();
@@ -330,10 +336,10 @@ pub(crate) async fn blocking<T: Send + 'static>(
     done.unwrap_or_else(|error| Err(AskError::Failed(error.to_string())))
 }
 
-impl NodeInner {
+impl Requests {
     /// Reads records of the log: from memory if they are new, else from disk, or from packs. Waits while too many records are
     /// being read. Callers count the memory of records themselves once they have them.
-    pub(crate) async fn read_records(
+    pub(super) async fn read_records(
         &self,
         group: &Group,
         places: Vec<(LogPosition, u32)>,
@@ -360,8 +366,7 @@ impl NodeInner {
         }
         let mut old = old.into_iter();
         for record in read {
-            records
-                .push(record.or_else(|error| old.next().ok_or(error)).map_err(|error| cannot_read(&error))?);
+            records.push(record.or_else(|error| old.next().ok_or(error)).map_err(cannot_read)?);
         }
         Ok(records)
     }
@@ -383,7 +388,7 @@ impl NodeInner {
     }
 }
 
-fn cannot_read(error: &ReadError) -> AskError {
+pub(crate) fn cannot_read(error: ReadError) -> AskError {
     AskError::Failed(format!("cannot read the log: {error}"))
 }
 
@@ -396,11 +401,15 @@ async fn read_disk(
     blocking(move || {
         let read = |(position, length)| match log.read_record(position, length) {
             Err(error) if !matches!(error, ReadError::Missing { .. } | ReadError::Purged { .. }) => {
-                Err(cannot_read(&error))
+                Err(cannot_read(error))
             }
             read => Ok(read),
         };
         places.into_iter().map(read).collect()
     })
     .await
+}
+
+pub(crate) fn failed(error: impl std::fmt::Display) -> AskError {
+    AskError::Failed(error.to_string())
 }

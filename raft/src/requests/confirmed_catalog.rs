@@ -22,10 +22,10 @@ use tokio::time::{Instant, timeout_at};
 use crate::clock;
 use crate::group::Group;
 use crate::latest::Latest;
-use crate::membership::readiness;
-use crate::node::NodeInner;
 use crate::peers::pool::Lane;
 use crate::requests::ask::AskError;
+use crate::requests::{Messages, Requests};
+use crate::routing::health;
 use crate::routing::route::Leader;
 
 /// Maximum wait of a duty for a confirmation. An election takes less.
@@ -53,7 +53,25 @@ impl ConfirmedCatalog {
     }
 }
 
-impl NodeInner {
+impl Messages<'_> {
+    /// The time to live of a topic, for a caller that skips expired messages itself. If the topic has one, this waits until the
+    /// node follows the leader of `meta`, because the time may have been raised.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if that does not happen until the deadline.
+    pub async fn time_to_live_ms(
+        self,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<Option<u64>, RequestError> {
+        match topic.settings.ttl_ms {
+            None => Ok(None),
+            Some(_) => Box::pin(self.requests.time_to_live_ms(topic.id, deadline)).await,
+        }
+    }
+}
+
+impl Requests {
     /// The catalog with everything that `meta` had committed when this call began. Writes nothing.
     ///
     /// # Errors
@@ -63,7 +81,7 @@ impl NodeInner {
         deadline: Instant,
     ) -> Result<ConfirmedCatalog, RequestError> {
         let begun_ms = clock::now_ms();
-        let meta = self.group(RaftGroupId::META)?;
+        let meta = self.router.group(RaftGroupId::META)?;
         let (mut end, mut doubt) = (None, None);
         loop {
             let state = meta.raft_state();
@@ -79,7 +97,7 @@ impl NodeInner {
                 // A clock that was corrected meanwhile was ahead.
                 return Ok(ConfirmedCatalog { catalog, time_ms: begun_ms.min(clock::now_ms()) });
             }
-            if self.is_stopping() {
+            if self.router.is_stopping() {
                 return Err(RequestError::Stopping);
             }
             if Instant::now() >= deadline {
@@ -91,19 +109,19 @@ impl NodeInner {
                 });
             }
             match end {
-                Some(_) => self.wait_for_leader_change(RaftGroupId::META, deadline).await,
+                Some(_) => self.router.wait_for_leader_change(RaftGroupId::META, deadline).await,
                 None => tokio::time::sleep_until(deadline.min(Instant::now() + CONFIRM_AGAIN_AFTER)).await,
             }
         }
     }
 
-    /// [`NodeInner::confirmed_catalog`] for a duty that has found something to delete.
+    /// [`Requests::confirmed_catalog`] for a duty that has found something to delete.
     pub(crate) async fn catalog_for_deletion(&self) -> Result<ConfirmedCatalog, RequestError> {
         let trusts_own = planted(PlantedBug::MetadataLossDeletesData)
             || (planted(PlantedBug::RetentionFromStaleCatalog)
-                && !self.group(RaftGroupId::META)?.recovery.bars_votes());
+                && !self.router.group(RaftGroupId::META)?.recovery.bars_votes());
         if trusts_own {
-            return Ok(ConfirmedCatalog { catalog: self.catalog.latest(), time_ms: clock::now_ms() });
+            return Ok(ConfirmedCatalog { catalog: self.router.catalog.latest(), time_ms: clock::now_ms() });
         }
         Box::pin(self.confirmed_catalog(Instant::now() + CONFIRM_WAIT_MAX)).await
     }
@@ -113,20 +131,20 @@ impl NodeInner {
     ///
     /// # Errors
     /// If the node does not follow a leader of `meta` until the deadline.
-    pub(crate) async fn time_to_live_ms(
+    pub(super) async fn time_to_live_ms(
         &self,
         topic: TopicId,
         deadline: Instant,
     ) -> Result<Option<u64>, RequestError> {
-        let meta = self.group(RaftGroupId::META)?;
-        while self.replica_readiness(meta).is_err() {
-            if self.is_stopping() {
+        let meta = self.router.group(RaftGroupId::META)?;
+        while self.router.replica_readiness(meta).is_err() {
+            if self.router.is_stopping() {
                 return Err(RequestError::Stopping);
             }
             if Instant::now() >= deadline {
                 return Err(RequestError::NoLeader { group: RaftGroupId::META });
             }
-            tokio::time::sleep(readiness::LOOK_EVERY).await;
+            tokio::time::sleep(health::LOOK_EVERY).await;
         }
         Ok(meta.replica().catalog().topic_by_id(topic).and_then(|topic| topic.settings.ttl_ms))
     }
@@ -134,9 +152,9 @@ impl NodeInner {
     /// The term of a leader of `meta` and the index of its last entry, after a quorum has confirmed it. Its log has everything
     /// that was committed before.
     async fn confirmed_end(&self, meta: &Group, deadline: Instant) -> Result<(u64, u64), AskError> {
-        match self.leader(meta.id) {
+        match self.router.leader(meta.id) {
             Leader::Here => {
-                let term = meta.serving_term(self.id).ok_or(AskError::NotLeader)?;
+                let term = meta.serving_term(self.router.id).ok_or(AskError::NotLeader)?;
                 self.confirmed(meta, Some(term), ()).await?;
                 Ok((term, meta.raft_state().last_index))
             }
@@ -152,7 +170,7 @@ impl NodeInner {
 
     /// The term and the last index of a peer's replica of `meta`, if it still leads.
     async fn end_of_leader(&self, leader: NodeId) -> Result<(u64, u64), AskError> {
-        let mut client = self.peers.client(leader, Lane::Control).map_err(|_| AskError::NotLeader)?;
+        let mut client = self.router.peers.client(leader, Lane::Control).map_err(|_| AskError::NotLeader)?;
         let status = client.status(peer::StatusRequest {}).await;
         let status = status.map_err(|status| AskError::Failed(status.message().to_owned()))?.into_inner();
         let meta = status.replicas.iter().find(|replica| replica.group == RaftGroupId::META.0);

@@ -2,39 +2,185 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use machine::catalog::{StartFrom, Topic};
 use machine::command;
 use machine::command::OffsetTarget;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
-use machine::outcome::Outcome;
-use machine::query::{Answer, Query, QueuePlace};
+use machine::query::{Query, QueuePlace};
 use machine::request::{Rejection, RequestError};
 use tokio::time::Instant;
 
-use crate::node::{NodeInner, unexpected};
+use crate::latest::Latest;
+use crate::requests::Offsets;
 use crate::requests::ask::Source;
+use crate::routing::Reply;
+use crate::routing::submit::done;
 
-impl NodeInner {
-    /// See [`crate::node::Offsets::cursors`].
-    pub(crate) async fn cursors(
-        &self,
-        topic: &Topic,
+impl<'a> Offsets<'a> {
+    /// The state of a topic's queues, by queue number, each with the cursor of the consumer group if it has one. From
+    /// what the leaders have applied.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if a broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn cursors(
+        self,
+        topic: &'a Topic,
         consumer: Option<ConsumerGroupId>,
         deadline: Instant,
-    ) -> Result<Vec<QueuePlace>, RequestError> {
-        let mut places = BTreeMap::new();
-        for group in topic.groups() {
-            let queues: Vec<QueueKey> = topic.queues_of(group).collect();
-            let found = self.cursors_of_group(group, queues.clone(), consumer, deadline).await?;
-            places.extend(queues.into_iter().zip(found));
-        }
-        Ok(places.into_values().collect())
+    ) -> Reply<'a, Vec<QueuePlace>> {
+        Box::pin(async move { self.cursors_from(Source::Leader, topic, consumer, deadline).await })
     }
 
-    /// See [`crate::node::Offsets::local_cursors`].
-    pub(crate) async fn local_cursors(
+    /// As [`Offsets::cursors`], from this node's replicas, which may lag the leaders by a moment. For overviews: only
+    /// broker groups without a replica on this node cost a request to a peer.
+    ///
+    /// # Errors
+    /// As [`Offsets::cursors`], for broker groups without a replica on this node.
+    #[inline(never)]
+    pub fn local_cursors(
+        self,
+        topic: &'a Topic,
+        consumer: Option<ConsumerGroupId>,
+        deadline: Instant,
+    ) -> Reply<'a, Vec<QueuePlace>> {
+        Box::pin(async move { self.cursors_from(Source::Replica, topic, consumer, deadline).await })
+    }
+
+    /// As [`Offsets::cursors`], for one queue.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if the topic has no such queue. Else as [`Offsets::cursors`].
+    #[inline(never)]
+    pub fn cursor(
+        self,
+        topic: &'a Topic,
+        number: u32,
+        consumer: Option<ConsumerGroupId>,
+        deadline: Instant,
+    ) -> Reply<'a, QueuePlace> {
+        Box::pin(async move {
+            let (group, queue) = queue_of(topic, number)?;
+            self.cursor_in(group, queue, consumer, deadline).await
+        })
+    }
+
+    /// As [`Offsets::cursor`], for a queue that the catalog does not list: the queue of a lite topic, as returned by
+    /// a search.
+    ///
+    /// # Errors
+    /// As [`Offsets::cursors`].
+    #[inline(never)]
+    pub fn cursor_in(
+        self,
+        group: RaftGroupId,
+        queue: QueueKey,
+        consumer: Option<ConsumerGroupId>,
+        deadline: Instant,
+    ) -> Reply<'a, QueuePlace> {
+        Box::pin(async move {
+            let question = Query::Places { queues: vec![queue], consumer };
+            let mut places: Vec<QueuePlace> = self.requests.ask(group, question, deadline).await?;
+            Ok(places.pop().expect("a complete answer has a place for each queue"))
+        })
+    }
+
+    /// The first offset of a queue whose message was stored at `time_ms` or later. The end of the queue if there is none.
+    ///
+    /// # Errors
+    /// As [`Offsets::cursor`].
+    #[inline(never)]
+    pub fn offset_at(self, topic: &'a Topic, number: u32, time_ms: u64, deadline: Instant) -> Reply<'a, u64> {
+        Box::pin(async move {
+            let (group, queue) = queue_of(topic, number)?;
+            self.requests.ask(group, Query::OffsetAt { queue, time_ms }, deadline).await
+        })
+    }
+
+    /// Moves the cursors of a consumer group in all queues of a topic.
+    ///
+    /// # Errors
+    /// If a broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn reset(
+        self,
+        consumer: ConsumerGroupId,
+        topic: &'a Topic,
+        to: StartFrom,
+        deadline: Instant,
+    ) -> Reply<'a, ()> {
+        Box::pin(async move {
+            self.forget_cleared(consumer, topic, deadline).await?;
+            let set = |queue| command::encode_set_offset(consumer, queue, OffsetTarget::Start(to));
+            let of_group = |group| topic.queues_of(group).map(move |queue| (group, set(queue)));
+            let commands = topic.groups().into_iter().flat_map(of_group).collect();
+            let outcomes = self.router.submit_by_group(commands, deadline).await;
+            outcomes.into_iter().try_for_each(|outcome| done(outcome?))
+        })
+    }
+
+    /// Moves the cursor of a consumer group in one queue. Cancels its leases there.
+    ///
+    /// # Errors
+    /// As [`Offsets::cursor`].
+    #[inline(never)]
+    pub fn move_to(
+        self,
+        consumer: ConsumerGroupId,
+        topic: &'a Topic,
+        number: u32,
+        to: OffsetTarget,
+        deadline: Instant,
+    ) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let (group, queue) = queue_of(topic, number)?;
+            self.forget_cleared(consumer, topic, deadline).await?;
+            let command = command::encode_set_offset(consumer, queue, to);
+            self.router.submit_done(group, command, deadline).await
+        })
+    }
+
+    /// Deletes the state of a consumer group for a topic: leases, attempts and cursors. The group starts anew when it
+    /// next receives from the topic.
+    ///
+    /// # Errors
+    /// As [`Offsets::cursors`].
+    #[inline(never)]
+    pub fn delete_subscription(
+        self,
+        consumer: ConsumerGroupId,
+        topic: &'a Topic,
+        deadline: Instant,
+    ) -> Reply<'a, ()> {
+        Box::pin(async move {
+            self.forget_cleared(consumer, topic, deadline).await?;
+            let command = command::encode_delete_subscription(consumer, topic.id);
+            self.router.submit_to_each(topic.groups(), command, deadline).await
+        })
+    }
+
+    /// Takes back the clearances of a consumer group for the topic's spreads, in all of the topic's broker groups,
+    /// before its cursors are set. For a while, clearances based on earlier answers are rejected, too.
+    async fn forget_cleared(
         &self,
+        consumer: ConsumerGroupId,
+        topic: &Topic,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        if topic.mapping.generation == 0 && topic.mapping.spreading.is_none() {
+            return Ok(());
+        }
+        let catalog = self.router.catalog.latest();
+        if !catalog.consumers.values().any(|known| known.id == consumer && known.fifo) {
+            return Ok(());
+        }
+        let forget = command::encode_clear_spread(topic.id, consumer, 0, 0);
+        self.router.submit_to_each(topic.groups(), forget, deadline).await
+    }
+
+    async fn cursors_from(
+        &self,
+        source: Source,
         topic: &Topic,
         consumer: Option<ConsumerGroupId>,
         deadline: Instant,
@@ -42,126 +188,20 @@ impl NodeInner {
         let mut places = BTreeMap::new();
         for id in topic.groups() {
             let queues: Vec<QueueKey> = topic.queues_of(id).collect();
-            let found = match self.groups.get(id) {
+            let local = self.router.groups.get(id).filter(|_| source == Source::Replica);
+            let found: Vec<QueuePlace> = match local {
                 Some(group) => {
                     let replica = group.replica();
                     queues.iter().map(|queue| replica.broker().queue_place(*queue, consumer)).collect()
                 }
-                None => self.cursors_of_group(id, queues.clone(), consumer, deadline).await?,
+                None => {
+                    let question = Query::Places { queues: queues.clone(), consumer };
+                    self.requests.ask(id, question, deadline).await?
+                }
             };
             places.extend(queues.into_iter().zip(found));
         }
         Ok(places.into_values().collect())
-    }
-
-    /// See [`crate::node::Offsets::cursor`].
-    pub(crate) async fn cursor(
-        &self,
-        topic: &Topic,
-        number: u32,
-        consumer: Option<ConsumerGroupId>,
-        deadline: Instant,
-    ) -> Result<QueuePlace, RequestError> {
-        let (group, queue) = queue_of(topic, number)?;
-        self.cursor_in(group, queue, consumer, deadline).await
-    }
-
-    /// See [`crate::node::Offsets::cursor_in`].
-    pub(crate) async fn cursor_in(
-        &self,
-        group: RaftGroupId,
-        queue: QueueKey,
-        consumer: Option<ConsumerGroupId>,
-        deadline: Instant,
-    ) -> Result<QueuePlace, RequestError> {
-        let mut places = self.cursors_of_group(group, vec![queue], consumer, deadline).await?;
-        places.pop().ok_or_else(|| RequestError::Unknown { reason: "the answer names no queue".to_owned() })
-    }
-
-    pub(crate) async fn cursors_of_group(
-        &self,
-        group: RaftGroupId,
-        queues: Vec<QueueKey>,
-        consumer: Option<ConsumerGroupId>,
-        deadline: Instant,
-    ) -> Result<Vec<QueuePlace>, RequestError> {
-        let count = queues.len();
-        let question = Query::Places { queues, consumer };
-        match self.ask(group, question, Source::Leader, deadline, deadline).await?.0 {
-            Answer::Places(places) if places.len() == count => Ok(places),
-            other => Err(RequestError::Unknown { reason: format!("expected cursors, got {other:?}") }),
-        }
-    }
-
-    /// See [`crate::node::Offsets::offset_at`].
-    pub(crate) async fn offset_at(
-        &self,
-        topic: &Topic,
-        number: u32,
-        time_ms: u64,
-        deadline: Instant,
-    ) -> Result<u64, RequestError> {
-        let (group, queue) = queue_of(topic, number)?;
-        let question = Query::OffsetAt { queue, time_ms };
-        match self.ask(group, question, Source::Leader, deadline, deadline).await?.0 {
-            Answer::Offset(offset) => Ok(offset),
-            other => Err(RequestError::Unknown { reason: format!("expected an offset, got {other:?}") }),
-        }
-    }
-
-    /// See [`crate::node::Offsets::reset`].
-    pub(crate) async fn reset_offset(
-        &self,
-        consumer: ConsumerGroupId,
-        topic: &Topic,
-        to: StartFrom,
-        deadline: Instant,
-    ) -> Result<(), RequestError> {
-        self.forget_cleared(consumer, topic, deadline).await?;
-        let commands: Vec<(RaftGroupId, Bytes)> = topic
-            .groups()
-            .into_iter()
-            .flat_map(|group| topic.queues_of(group).map(move |queue| (group, queue)))
-            .map(|(group, queue)| {
-                (group, command::encode_set_offset(consumer, queue, OffsetTarget::Start(to)))
-            })
-            .collect();
-        for outcome in self.submit_by_group(commands, deadline).await {
-            match outcome? {
-                Outcome::Done => {}
-                other => return Err(unexpected(other)),
-            }
-        }
-        Ok(())
-    }
-
-    /// See [`crate::node::Offsets::move_to`].
-    pub(crate) async fn move_to(
-        &self,
-        consumer: ConsumerGroupId,
-        topic: &Topic,
-        number: u32,
-        to: OffsetTarget,
-        deadline: Instant,
-    ) -> Result<(), RequestError> {
-        let (group, queue) = queue_of(topic, number)?;
-        self.forget_cleared(consumer, topic, deadline).await?;
-        let command = command::encode_set_offset(consumer, queue, to);
-        self.submit_done(group, command, deadline).await
-    }
-
-    /// See [`crate::node::Offsets::delete_subscription`].
-    pub(crate) async fn delete_subscription(
-        &self,
-        consumer: ConsumerGroupId,
-        topic: &Topic,
-        deadline: Instant,
-    ) -> Result<(), RequestError> {
-        self.forget_cleared(consumer, topic, deadline).await?;
-        let command = command::encode_delete_subscription(consumer, topic.id);
-        let groups = topic.groups();
-        let all = groups.into_iter().map(|group| self.submit_done(group, command.clone(), deadline));
-        futures::future::join_all(all).await.into_iter().collect()
     }
 }
 

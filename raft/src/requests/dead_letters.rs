@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use machine::FoundDeadLetter;
-use machine::command;
 use machine::limits::DEAD_LETTERS_PAGE_MAX;
 use machine::names::{ConsumerGroupId, NodeId, QueueKey, QueueOffset, RaftGroupId, TopicId};
 use machine::outcome::Outcome;
-use machine::request::{DeadLetter, DeadLettersWanted, RequestError, ResendResult};
+use machine::request::{DeadLetter, DeadLettersWanted, ResendResult};
+use machine::{FoundDeadLetter, command};
 use proto::peer;
 use store::tables::consumers::dead_letter::{DeadLetterRow, Resent};
 use tokio::time::{Instant, timeout_at};
@@ -16,52 +15,72 @@ use tonic::Code;
 
 use crate::group::Group;
 use crate::limits::DEAD_LETTERS_PAGE_BYTES_MAX;
-use crate::node::{NodeInner, unexpected};
 use crate::peers::pool::Lane;
 use crate::requests::ask::AskError;
+use crate::requests::{Requests, Search};
+use crate::routing::Reply;
+use crate::routing::on_leader::{AttemptError, Wait};
 use crate::routing::route::Leader;
+use crate::routing::submit::unexpected;
 
 /// A leader that does not answer within this time is asked again.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
 
-impl NodeInner {
-    /// See [`crate::node::Search::dead_letters`].
-    pub(crate) async fn dead_letters(
-        &self,
-        wanted: &DeadLettersWanted,
+impl<'a> Search<'a> {
+    /// Dead letters in the order in which they arrived, as their leader has them.
+    ///
+    /// # Errors
+    /// If the broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn dead_letters(
+        self,
+        wanted: &'a DeadLettersWanted,
         deadline: Instant,
-    ) -> Result<Vec<DeadLetter>, RequestError> {
-        let mut doubt = None;
-        loop {
-            let found = match self.leader(wanted.group) {
-                Leader::Here => self.dead_letters_here(self.group(wanted.group)?, wanted).await,
-                Leader::At(id) => self.dead_letters_there(id, wanted, deadline).await,
-                Leader::Unknown => Err(AskError::NotLeader),
+    ) -> Reply<'a, Vec<DeadLetter>> {
+        Box::pin(async move {
+            let attempt = |leader| async move {
+                match leader {
+                    Leader::Here => {
+                        Ok(self.requests.dead_letters_here(self.router.group(wanted.group)?, wanted).await?)
+                    }
+                    Leader::At(id) => Ok(self.requests.dead_letters_there(id, wanted, deadline).await?),
+                    Leader::Unknown => Err(AttemptError::NotLeader),
+                }
             };
-            match found {
-                Ok(found) => return Ok(found),
-                Err(AskError::Failed(reason)) => doubt = Some(reason),
-                Err(AskError::NotLeader) => {}
-            }
-            if self.is_stopping() {
-                return Err(RequestError::Stopping);
-            }
-            if Instant::now() >= deadline {
-                return Err(match doubt {
-                    Some(reason) => RequestError::Unknown { reason },
-                    None => RequestError::NoLeader { group: wanted.group },
-                });
-            }
-            self.wait_for_leader_change(wanted.group, deadline).await;
-        }
+            self.router.on_leader(wanted.group, deadline, Wait::Uncounted, attempt).await
+        })
     }
 
+    /// Sends dead letters back to the queues they came from. Returns one result for each, in order. A repeated call
+    /// sends none of them twice. At most [`machine::limits::RESEND_MAX`].
+    ///
+    /// # Errors
+    /// If the broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn resend_dead_letters(
+        self,
+        group: RaftGroupId,
+        queue: QueueKey,
+        offsets: &'a [u64],
+        deadline: Instant,
+    ) -> Reply<'a, Vec<ResendResult>> {
+        Box::pin(async move {
+            let command = command::encode_resend(queue, offsets);
+            match self.router.submit(group, command, deadline).await? {
+                Outcome::Resent(results) if results.len() == offsets.len() => Ok(results),
+                other => Err(unexpected(other)),
+            }
+        })
+    }
+}
+
+impl Requests {
     async fn dead_letters_here(
         &self,
         group: &Group,
         wanted: &DeadLettersWanted,
     ) -> Result<Vec<DeadLetter>, AskError> {
-        if !group.serves(self.id) {
+        if !group.serves(self.router.id) {
             return Err(AskError::NotLeader);
         }
         let max = wanted.max.min(DEAD_LETTERS_PAGE_MAX);
@@ -94,7 +113,7 @@ impl NodeInner {
         wanted: &DeadLettersWanted,
         deadline: Instant,
     ) -> Result<Vec<DeadLetter>, AskError> {
-        let mut client = self.peers.client(leader, Lane::Requests).map_err(|_| AskError::NotLeader)?;
+        let mut client = self.router.peers.client(leader, Lane::Requests).map_err(|_| AskError::NotLeader)?;
         let request = peer::DeadLettersRequest {
             group: wanted.group.0,
             target: leader.0,
@@ -136,21 +155,6 @@ impl NodeInner {
                 let letters = letters.into_iter().map(letter_out).collect();
                 Ok(peer::DeadLettersResponse { serves: true, letters })
             }
-        }
-    }
-
-    /// See [`crate::node::Search::resend_dead_letters`].
-    pub(crate) async fn resend_dead_letters(
-        &self,
-        group: RaftGroupId,
-        queue: QueueKey,
-        offsets: &[u64],
-        deadline: Instant,
-    ) -> Result<Vec<ResendResult>, RequestError> {
-        let command = command::encode_resend(queue, offsets);
-        match self.submit(group, command, deadline).await? {
-            Outcome::Resent(results) if results.len() == offsets.len() => Ok(results),
-            other => Err(unexpected(other)),
         }
     }
 }

@@ -8,8 +8,7 @@ use machine::catalog::{DEAD_LETTERS_PREFIX, Topic};
 use machine::hash::{hash64, id_hash};
 use machine::limits::{FIND_RECORDS_MAX, LITE_QUEUES_FROM};
 use machine::names::{QueueKey, RaftGroupId};
-use machine::query::{Answer, By, Found, FoundPlace, FrameFacts, Mark, Query, Search};
-use machine::request::RequestError;
+use machine::query::{By, Found, FoundPlace, FrameFacts, Mark, Query, Search};
 use store::commit_log::CommitLog;
 use store::position::LogPosition;
 use store::record::MessageRecord;
@@ -20,9 +19,9 @@ use crate::limits::{
     FIND_AFTER_BIRTH_MS, FIND_BEFORE_BIRTH_MS, FIND_BYTES_MAX, FIND_LITE_TOPICS_MAX, FIND_MESSAGES_MAX,
     LITE_LOOKS_AT_ONCE, LOOKS_MAX,
 };
-use crate::node::NodeInner;
-use crate::requests::ask::{AskError, Source};
+use crate::requests::ask::{AskError, Source, failed};
 use crate::requests::find_key;
+use crate::routing::Reply;
 
 /// Length of the start of a record that contains its id.
 const PEEK_BYTES: u32 = 512;
@@ -64,77 +63,70 @@ pub struct MessagePage {
     pub cut: bool,
 }
 
-impl NodeInner {
-    /// See [`crate::node::Search::messages`].
-    pub(crate) async fn query_messages(
-        &self,
-        query: MessageQuery,
-        deadline: Instant,
-    ) -> Result<MessagePage, RequestError> {
-        let limit = query.limit.clamp(1, FIND_MESSAGES_MAX);
-        let source = if query.from_replica { Source::Replica } else { Source::Leader };
-        let mut page = MessagePage::default();
-        let mut more = false;
-        for (group, queues) in places_to_look(&query) {
-            let dead_letters = query.topic.name.starts_with(DEAD_LETTERS_PREFIX);
-            let search = Search { queues, by: query.by.clone(), after: query.after, limit, dead_letters };
-            let answer = self.ask(group, Query::Find(search), source, deadline, deadline).await?;
-            let (found, records) = match answer {
-                (Answer::Found(found), records) if found.places.len() == records.len() => (found, records),
-                (other, _) => {
-                    let reason = format!("expected search results, got {other:?}");
-                    return Err(RequestError::Unknown { reason });
+impl<'a> super::Search<'a> {
+    /// Searches the messages of a topic. A search for an id ends at the first broker group that has the message.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if a broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn messages(self, query: MessageQuery, deadline: Instant) -> Reply<'a, MessagePage> {
+        Box::pin(async move {
+            let limit = query.limit.clamp(1, FIND_MESSAGES_MAX);
+            let source = if query.from_replica { Source::Replica } else { Source::Leader };
+            let mut page = MessagePage::default();
+            let mut more = false;
+            for (group, queues) in places_to_look(&query) {
+                let dead_letters = query.topic.name.starts_with(DEAD_LETTERS_PREFIX);
+                let search = Search { queues, by: query.by.clone(), after: query.after, limit, dead_letters };
+                let (found, records): (Found, _) =
+                    self.requests.ask_records(group, Query::Find(search), source, deadline, deadline).await?;
+                more |= found.more;
+                page.cut |= found.cut;
+                let places = found.places.into_iter().zip(records);
+                page.messages.extend(places.map(|(place, record)| FoundMessage { group, place, record }));
+                if matches!(query.by, By::Id { .. }) && !page.messages.is_empty() {
+                    page.cut = false;
+                    break;
                 }
-            };
-            more |= found.more;
-            page.cut |= found.cut;
-            let places = found.places.into_iter().zip(records);
-            page.messages.extend(places.map(|(place, record)| FoundMessage { group, place, record }));
-            if matches!(query.by, By::Id { .. }) && !page.messages.is_empty() {
-                page.cut = false;
-                break;
             }
-        }
-        page.messages.sort_by_key(|message| message.place.mark);
-        more |= page.messages.len() > limit;
-        page.messages.truncate(limit);
-        page.next = page.messages.last().filter(|_| more).map(|last| last.place.mark);
-        // A hash only finds candidates. The record shows whether they match.
-        page.messages.retain(|message| is_meant(&query.by, &message.record));
-        Ok(page)
+            page.messages.sort_by_key(|message| message.place.mark);
+            more |= page.messages.len() > limit;
+            page.messages.truncate(limit);
+            page.next = page.messages.last().filter(|_| more).map(|last| last.place.mark);
+            // A hash only finds candidates. The record shows whether they match.
+            page.messages.retain(|message| is_meant(&query.by, &message.record));
+            Ok(page)
+        })
     }
 
-    /// See [`crate::node::Search::frame_of`].
-    pub(crate) async fn frame_of(
-        &self,
+    /// The frame at a position of a Raft group's log, if its leader still has it.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if the Raft group had no leader until the deadline.
+    #[inline(never)]
+    pub fn frame_of(
+        self,
         group: RaftGroupId,
         position: LogPosition,
         deadline: Instant,
-    ) -> Result<Option<FrameFacts>, RequestError> {
-        self.frame(group, Query::Frame { position: position.0, put: None }, deadline).await
+    ) -> Reply<'a, Option<FrameFacts>> {
+        Box::pin(async move {
+            self.requests.ask(group, Query::Frame { position: position.0, put: None }, deadline).await
+        })
     }
 
-    /// See [`crate::node::Search::frame_that_put`].
-    pub(crate) async fn frame_that_put(
-        &self,
-        found: &FoundMessage,
-        deadline: Instant,
-    ) -> Result<Option<FrameFacts>, RequestError> {
-        let FoundPlace { position, queue, stored_ms, .. } = found.place;
-        let question = Query::Frame { position: position.0, put: Some((queue, stored_ms)) };
-        self.frame(found.group, question, deadline).await
-    }
-
-    async fn frame(
-        &self,
-        group: RaftGroupId,
-        question: Query,
-        deadline: Instant,
-    ) -> Result<Option<FrameFacts>, RequestError> {
-        match self.ask(group, question, Source::Leader, deadline, deadline).await?.0 {
-            Answer::Frame(frame) => Ok(frame),
-            other => Err(RequestError::Unknown { reason: format!("expected a frame, got {other:?}") }),
-        }
+    /// The frame that put a message into its queue, for a message whose record is in an earlier frame. `None` if the
+    /// log has deleted it. A leader of an older version returns the frame of the record.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if the broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn frame_that_put(self, found: &'a FoundMessage, deadline: Instant) -> Reply<'a, Option<FrameFacts>> {
+        Box::pin(async move {
+            let FoundPlace { position, queue, stored_ms, .. } = found.place;
+            let question = Query::Frame { position: position.0, put: Some((queue, stored_ms)) };
+            self.requests.ask(found.group, question, deadline).await
+        })
     }
 }
 
@@ -206,7 +198,7 @@ pub(crate) fn find(group: &Group, search: &Search) -> Result<Found, AskError> {
         By::Offset { offset, .. } => {
             let after = search.after.map_or(0, |after| after.number + 1);
             for queue in &search.queues {
-                found.places.extend(from_offset(group, *queue, (*offset).max(after), room)?);
+                found.places.extend(walk(group, *queue, (*offset).max(after), |_| Step::Take, room)?);
             }
         }
         By::Key { key, hash } => {
@@ -245,10 +237,6 @@ pub(crate) fn find(group: &Group, search: &Search) -> Result<Found, AskError> {
     found.more = found.places.len() > count;
     found.places.truncate(count);
     Ok(found)
-}
-
-pub(crate) fn failed(error: impl std::fmt::Display) -> AskError {
-    AskError::Failed(error.to_string())
 }
 
 /// The queues of a topic's lite topics that received messages at `from_ms` or later. The flag says that there are
@@ -319,27 +307,13 @@ fn stored_between(
 ) -> Result<Vec<FoundPlace>, AskError> {
     let from_ms = from_ms.max(after.map_or(0, |after| after.stored_ms));
     let from = super::pull::look(group, queue, 0, |view| view.first_stored_at(from_ms))?;
-    walk(
-        group,
-        queue,
-        from,
-        |place| {
-            if place.stored_ms > to_ms {
-                return Step::End;
-            }
-            if after.is_some_and(|after| place.mark <= after) { Step::Skip } else { Step::Take }
-        },
-        room,
-    )
-}
-
-fn from_offset(
-    group: &Group,
-    queue: QueueKey,
-    offset: u64,
-    room: usize,
-) -> Result<Vec<FoundPlace>, AskError> {
-    walk(group, queue, offset, |_| Step::Take, room)
+    let step = |place: &FoundPlace| {
+        if place.stored_ms > to_ms {
+            return Step::End;
+        }
+        if after.is_some_and(|after| place.mark <= after) { Step::Skip } else { Step::Take }
+    };
+    walk(group, queue, from, step, room)
 }
 
 /// Finds a message whose id contains the second in which it was created: searches the messages stored soon after.
@@ -356,20 +330,15 @@ fn by_birth(
     let (mut looked_at, mut has_old) = (0, false);
     for queue in queues {
         let from = super::pull::look(group, *queue, 0, |view| view.first_stored_at(from_ms))?;
-        let found = walk(
-            group,
-            *queue,
-            from,
-            |place| {
-                if place.stored_ms > to_ms || looked_at >= FIND_RECORDS_MAX {
-                    return Step::End;
-                }
-                looked_at += 1;
-                has_old |= place.position < floor;
-                if has_id(log, place, id) { Step::Take } else { Step::Skip }
-            },
-            1,
-        )?;
+        let step = |place: &FoundPlace| {
+            if place.stored_ms > to_ms || looked_at >= FIND_RECORDS_MAX {
+                return Step::End;
+            }
+            looked_at += 1;
+            has_old |= place.position < floor;
+            if has_id(log, place, id) { Step::Take } else { Step::Skip }
+        };
+        let found = walk(group, *queue, from, step, 1)?;
         if !found.is_empty() || looked_at >= FIND_RECORDS_MAX {
             return Ok((found, looked_at >= FIND_RECORDS_MAX));
         }

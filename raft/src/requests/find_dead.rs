@@ -15,8 +15,8 @@ use store::position::LogPosition;
 
 use crate::group::Group;
 use crate::limits::{FIND_AFTER_BIRTH_MS, FIND_BEFORE_BIRTH_MS, FIND_DEAD_LETTERS_MAX};
-use crate::requests::ask::AskError;
-use crate::requests::find::{failed, has_id};
+use crate::requests::ask::{AskError, failed};
+use crate::requests::find::has_id;
 use crate::requests::pull::look;
 
 /// The dead letter whose message has this id. The flag says that the search reached a limit.

@@ -11,8 +11,7 @@ use store::commit_log::{Frame, FrameKind};
 
 use crate::group::Group;
 use crate::limits::FIND_FRAMES_MAX;
-use crate::requests::ask::AskError;
-use crate::requests::find::failed;
+use crate::requests::ask::{AskError, failed};
 use crate::requests::find_dead::index_at;
 
 /// The frame that put a message into `queue` at the log time `stored_ms`. `None` if the log has deleted it. If

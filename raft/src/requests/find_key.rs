@@ -8,8 +8,7 @@ use machine::query::{FoundPlace, Search};
 use store::tables::queues::compaction::KeyedMessage;
 
 use crate::group::Group;
-use crate::requests::ask::AskError;
-use crate::requests::find::failed;
+use crate::requests::ask::{AskError, failed};
 
 /// The messages with this key that compaction has left, up to `room`. May block on the disk.
 pub(crate) fn all(

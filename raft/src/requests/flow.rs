@@ -8,7 +8,7 @@ use machine::names::ConsumerGroupId;
 use tokio::time::{Instant, timeout_at};
 
 use crate::latest::Latest;
-use crate::node::NodeInner;
+use crate::requests::Requests;
 
 /// The ids of the paused consumer groups. The catalog has them by name.
 #[derive(Debug, Default)]
@@ -29,24 +29,24 @@ impl Paused {
     }
 }
 
-impl NodeInner {
+impl Requests {
     /// Whether a consumer group is paused, as far as this node knows.
-    pub(crate) fn is_paused(&self, consumer: ConsumerGroupId) -> bool {
-        let catalog = self.catalog.latest();
+    fn is_paused(&self, consumer: ConsumerGroupId) -> bool {
+        let catalog = self.router.catalog.latest();
         self.paused.contains(&catalog, consumer)
     }
 
     /// Waits until a consumer group is resumed. Returns false if it is still paused at `wait_until`, or this node stops.
-    pub(crate) async fn until_resumed(&self, consumer: ConsumerGroupId, wait_until: Instant) -> bool {
+    pub(super) async fn until_resumed(&self, consumer: ConsumerGroupId, wait_until: Instant) -> bool {
         if !self.is_paused(consumer) {
             return true;
         }
-        let mut catalog = self.catalog.clone();
+        let mut catalog = self.router.catalog.clone();
         let resumed = catalog.wait_for(|catalog| !self.paused.contains(catalog, consumer));
         tokio::select! {
             biased;
             resumed = timeout_at(wait_until, resumed) => matches!(resumed, Ok(Ok(_))),
-            () = self.stopped() => false,
+            () = self.router.stopped() => false,
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::group::Group;
 use crate::group::propose::ProposeError;
 use crate::group::sql_verdicts::{self, Scan};
 use crate::limits::OLD_AHEAD_BYTES_MAX;
-use crate::node::NodeInner;
+use crate::requests::Requests;
 use crate::requests::ask::{AskError, blocking};
 use crate::requests::old_messages::{OldRecords, RETRY_PAUSE, within_limit};
 
@@ -37,7 +37,12 @@ impl LeaderFilter {
     }
 
     /// Filters messages. Reads the next old ones from packs first. If these do not come, it filters only the others.
-    pub async fn scan(&self, node: &NodeInner, group: &Group, receive: &Receive) -> Result<Scan, AskError> {
+    pub async fn scan(
+        &self,
+        requests: &Requests,
+        group: &Group,
+        receive: &Receive,
+    ) -> Result<Scan, AskError> {
         let scan = self.scan_with(group, receive, OldRecords::new()).await?;
         if scan.old.is_empty() || scan.due {
             return Ok(scan);
@@ -45,7 +50,7 @@ impl LeaderFilter {
         let places = within_limit(scan.old, OLD_AHEAD_BYTES_MAX);
         let positions: Vec<LogPosition> = places.iter().map(|(position, _)| *position).collect();
         let mut old = OldRecords::new();
-        match timeout_at(self.old_until, node.read_records(group, places)).await {
+        match timeout_at(self.old_until, requests.read_records(group, places)).await {
             Ok(Ok(records)) => old.extend(positions.into_iter().zip(records)),
             Ok(Err(error)) => {
                 tracing::debug!(group = %group.id, %error, "waiting");

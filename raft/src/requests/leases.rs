@@ -1,6 +1,7 @@
 //! Commands of a client for its leased messages: acknowledge them, change their leases, or move them to the dead letters.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use machine::command::{self, Abandoned};
 use machine::features::FeatureLevel;
 use machine::names::{QueueKey, RaftGroupId};
@@ -9,81 +10,59 @@ use machine::request::{Receipt, Receive, Rejection, RequestError, TopicRules};
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::node::{NodeInner, unexpected};
+use crate::requests::Messages;
+use crate::routing::Reply;
+use crate::routing::submit::unexpected;
 
-impl NodeInner {
-    /// See [`crate::node::Messages::acknowledge`].
-    pub(crate) async fn acknowledge(
-        &self,
+impl<'a> Messages<'a> {
+    /// Acknowledges leased messages. Returns one result for each receipt, in order.
+    #[inline(never)]
+    pub fn acknowledge(
+        self,
         receipts: Vec<Receipt>,
         deadline: Instant,
-    ) -> Vec<Result<(), RequestError>> {
-        let by_group = receipts
-            .iter()
-            .map(|receipt| (receipt.group, command::encode_acknowledge(std::slice::from_ref(receipt))));
-        let outcomes = self.submit_by_group(by_group.collect(), deadline).await;
-        outcomes
-            .into_iter()
-            .map(|outcome| match outcome? {
-                Outcome::Acknowledged(mut results) if results.len() == 1 => {
-                    results.remove(0).map_err(RequestError::Rejected)
-                }
-                other => Err(unexpected(other)),
-            })
-            .collect()
+    ) -> BoxFuture<'a, Vec<Result<(), RequestError>>> {
+        Box::pin(async move {
+            let by_group = receipts
+                .iter()
+                .map(|receipt| (receipt.group, command::encode_acknowledge(std::slice::from_ref(receipt))));
+            let outcomes = self.router.submit_by_group(by_group.collect(), deadline).await;
+            outcomes
+                .into_iter()
+                .map(|outcome| match outcome? {
+                    Outcome::Acknowledged(mut results) if results.len() == 1 => {
+                        results.remove(0).map_err(RequestError::Rejected)
+                    }
+                    other => Err(unexpected(other)),
+                })
+                .collect()
+        })
     }
 
-    /// See [`crate::node::Messages::change_lease`].
-    pub(crate) async fn change_lease(
-        &self,
-        receipt: Receipt,
-        invisible_ms: u64,
-        deadline: Instant,
-    ) -> Result<Receipt, RequestError> {
-        let command = command::encode_change_lease(&receipt, invisible_ms);
-        match self.submit(receipt.group, command, deadline).await? {
-            Outcome::Changed { revision } => Ok(Receipt { revision, ..receipt }),
-            other => Err(unexpected(other)),
-        }
+    /// Sets the end of a lease to `invisible_ms` from now. Returns a new receipt; the old one is invalid.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::InvalidReceipt`].
+    #[inline(never)]
+    pub fn change_lease(self, receipt: Receipt, invisible_ms: u64, deadline: Instant) -> Reply<'a, Receipt> {
+        Box::pin(self.submit_change(receipt, command::encode_change_lease(&receipt, invisible_ms), deadline))
     }
 
-    /// See [`crate::node::Messages::postpone`].
-    pub(crate) async fn postpone(
-        &self,
-        receipt: Receipt,
-        invisible_ms: u64,
-        deadline: Instant,
-    ) -> Result<Receipt, RequestError> {
-        match self.submit(receipt.group, self.postponement(&receipt, invisible_ms), deadline).await? {
-            Outcome::Changed { revision } => Ok(Receipt { revision, ..receipt }),
-            other => Err(unexpected(other)),
-        }
+    /// As [`Messages::change_lease`], but the delivery does not count as an attempt. Below the feature level
+    /// [`machine::features::FeatureLevel::RETRIES`] it does.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::InvalidReceipt`].
+    #[inline(never)]
+    pub fn postpone(self, receipt: Receipt, invisible_ms: u64, deadline: Instant) -> Reply<'a, Receipt> {
+        Box::pin(self.submit_change(receipt, self.postponement(&receipt, invisible_ms), deadline))
     }
 
-    fn postponement(&self, receipt: &Receipt, invisible_ms: u64) -> Bytes {
-        match self.knows(FeatureLevel::RETRIES) {
-            true => command::encode_postpone(receipt, invisible_ms),
-            false => command::encode_change_lease(receipt, invisible_ms),
-        }
-    }
-
-    /// See [`crate::node::Messages::release`].
-    pub(crate) async fn release(&self, receipts: &[Receipt], deadline: Instant) -> Result<(), RequestError> {
-        let command = |receipt: &Receipt| (receipt.group, self.postponement(receipt, 0));
-        for outcome in self.submit_by_group(receipts.iter().map(command).collect(), deadline).await {
-            match outcome? {
-                // A lease that has ended needs no release.
-                Outcome::Changed { .. } | Outcome::Rejected(Rejection::InvalidReceipt) => {}
-                other => return Err(unexpected(other)),
-            }
-        }
-        Ok(())
-    }
-
-    /// See [`crate::node::Messages::earlier_leases`].
-    pub(crate) fn earlier_leases(&self, receive: &Receive) -> Option<Receive> {
+    /// A receive that gets only the messages that this attempt has leased before. `None` if the replica of this node has no such
+    /// leases.
+    pub fn earlier_leases(self, receive: &Receive) -> Option<Receive> {
         let again = Receive { in_flight_max: Some(0), ..receive.clone() };
-        let Some(group) = self.groups.get(again.group) else { return Some(again) };
+        let Some(group) = self.router.groups.get(again.group) else { return Some(again) };
         let (replica, now_ms) = (group.replica(), clock::now_ms());
         let machine = replica.broker();
         let has_leases = match again.lite {
@@ -96,70 +75,135 @@ impl NodeInner {
         has_leases.then_some(again)
     }
 
-    /// See [`crate::node::Messages::release_unanswered`].
-    pub(crate) async fn release_unanswered(
-        &self,
-        receive: Receive,
-        deadline: Instant,
-    ) -> Result<(), RequestError> {
-        // The same attempt gets the same messages, and without room no others. This command follows the unanswered one in the
-        // log, so it finds all leases of that one.
-        let again = Receive { in_flight_max: Some(0), rules: TopicRules::default(), ..receive };
-        if again.lite.is_some() {
-            return self.release_unanswered_lite(again, deadline).await;
-        }
-        match self.submit(again.group, command::encode_receive(&again), deadline).await? {
-            Outcome::Received { messages, .. } => {
-                let receipts = messages.iter().map(|lease| lease.receipt(again.consumer, again.group));
-                self.release(&receipts.collect::<Vec<_>>(), deadline).await
+    /// Moves a leased message to the dead letters. From [`machine::features::FeatureLevel::RETRIES`] on, its lease
+    /// may have ended, unless another client has leased the message or it was acknowledged.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::InvalidReceipt`].
+    #[inline(never)]
+    pub fn dead_letter(self, receipt: Receipt, dead_letters: QueueKey, deadline: Instant) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let command = match self.router.knows(FeatureLevel::RETRIES) {
+                true => command::encode_late_dead_letter(&receipt, dead_letters),
+                false => command::encode_dead_letter(&receipt, dead_letters),
+            };
+            self.router.submit_done(receipt.group, command, deadline).await
+        })
+    }
+
+    /// Moves a message to the dead letters of a consumer group whose clients read by offset. Returns `false` below the
+    /// feature level [`machine::features::FeatureLevel::ABANDONED`]: then the caller stores a copy there.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if the message was deleted.
+    #[inline(never)]
+    pub fn abandon(self, group: RaftGroupId, message: Abandoned, deadline: Instant) -> Reply<'a, bool> {
+        Box::pin(async move {
+            if !self.router.knows(FeatureLevel::ABANDONED) {
+                return Ok(false);
             }
+            self.router.submit_done(group, command::encode_abandon(&message), deadline).await.map(|()| true)
+        })
+    }
+
+    /// Ends all leases of a client, in every broker group. Other clients can receive the messages at once.
+    ///
+    /// # Errors
+    /// If a broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn release_client(self, client: u64, deadline: Instant) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let command = command::encode_release_client(client);
+            self.router.submit_to_each(self.router.broker_groups(), command, deadline).await
+        })
+    }
+
+    /// Releases leased messages that their client did not get, so that others can receive them at once. The deliveries
+    /// count as attempts only where they do for [`Messages::postpone`].
+    ///
+    /// # Errors
+    /// If a broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn release(self, receipts: Vec<Receipt>, deadline: Instant) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let released = self.router.unless_stopped(self.release_receipts(&receipts, deadline)).await;
+            released.unwrap_or(Err(RequestError::Stopping))
+        })
+    }
+
+    /// As [`Messages::release`], for the messages that a receive may have leased although its caller got no answer. Call
+    /// this only if the attempt will not be repeated.
+    ///
+    /// # Errors
+    /// As [`Messages::release`].
+    #[inline(never)]
+    pub fn release_unanswered(self, receive: Receive, deadline: Instant) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let released = self.router.unless_stopped(self.release_attempt(receive, deadline)).await;
+            released.unwrap_or(Err(RequestError::Stopping))
+        })
+    }
+
+    /// Records that a client is connected to this node. While it is, leases with `auto_renew` are renewed. Kept in
+    /// memory only.
+    pub fn client_seen(self, client: u64) {
+        self.router.presence.client_seen(client);
+    }
+
+    /// Records that a client has disconnected.
+    pub fn client_gone(self, client: u64) {
+        self.router.presence.client_gone(client);
+    }
+
+    async fn submit_change(
+        self,
+        old: Receipt,
+        command: Bytes,
+        deadline: Instant,
+    ) -> Result<Receipt, RequestError> {
+        match self.router.submit(old.group, command, deadline).await? {
+            Outcome::Changed { revision } => Ok(Receipt { revision, ..old }),
             other => Err(unexpected(other)),
         }
     }
 
-    /// Only the leader knows the queues of lite topics. So the first command has none: when it is applied, the unanswered one
-    /// is applied, too. Then the leader finds the leases of the attempt.
-    async fn release_unanswered_lite(&self, again: Receive, deadline: Instant) -> Result<(), RequestError> {
-        let nothing = Receive { queues: Vec::new(), lite: None, ..again.clone() };
-        match self.submit(again.group, command::encode_receive(&nothing), deadline).await? {
-            Outcome::Received { .. } => {}
+    fn postponement(&self, receipt: &Receipt, invisible_ms: u64) -> Bytes {
+        match self.router.knows(FeatureLevel::RETRIES) {
+            true => command::encode_postpone(receipt, invisible_ms),
+            false => command::encode_change_lease(receipt, invisible_ms),
+        }
+    }
+
+    async fn release_receipts(&self, receipts: &[Receipt], deadline: Instant) -> Result<(), RequestError> {
+        let command = |receipt: &Receipt| (receipt.group, self.postponement(receipt, 0));
+        for outcome in self.router.submit_by_group(receipts.iter().map(command).collect(), deadline).await {
+            match outcome? {
+                // A lease that has ended needs no release.
+                Outcome::Changed { .. } | Outcome::Rejected(Rejection::InvalidReceipt) => {}
+                other => return Err(unexpected(other)),
+            }
+        }
+        Ok(())
+    }
+
+    async fn release_attempt(&self, receive: Receive, deadline: Instant) -> Result<(), RequestError> {
+        // The same attempt gets the same messages, and without room no others. This command follows the unanswered one in the
+        // log, so it finds all leases of that one.
+        let again = Receive { in_flight_max: Some(0), rules: TopicRules::default(), ..receive };
+        // Only the leader knows the queues of lite topics. So their first command has none: when it is applied, the unanswered one
+        // is applied, too. Then the leader finds the leases of the attempt.
+        let queues = if again.lite.is_some() { Vec::new() } else { again.queues.clone() };
+        let command = command::encode_receive(&Receive { queues, lite: None, ..again.clone() });
+        let leases = match self.router.submit(again.group, command, deadline).await? {
+            Outcome::Received { messages, .. } => messages,
             other => return Err(unexpected(other)),
-        }
-        let leased = self.receive(again, Instant::now(), deadline).await?;
-        let receipts: Vec<Receipt> = leased.into_iter().map(|delivered| delivered.receipt).collect();
-        self.release(&receipts, deadline).await
-    }
-
-    /// See [`crate::node::Messages::dead_letter`].
-    pub(crate) async fn dead_letter(
-        &self,
-        receipt: Receipt,
-        dead_letters: QueueKey,
-        deadline: Instant,
-    ) -> Result<(), RequestError> {
-        let command = match self.knows(FeatureLevel::RETRIES) {
-            true => command::encode_late_dead_letter(&receipt, dead_letters),
-            false => command::encode_dead_letter(&receipt, dead_letters),
         };
-        self.submit_done(receipt.group, command, deadline).await
-    }
-
-    /// See [`crate::node::Messages::abandon`].
-    pub(crate) async fn abandon(
-        &self,
-        group: RaftGroupId,
-        message: Abandoned,
-        deadline: Instant,
-    ) -> Result<bool, RequestError> {
-        if !self.knows(FeatureLevel::ABANDONED) {
-            return Ok(false);
-        }
-        self.submit_done(group, command::encode_abandon(&message), deadline).await.map(|()| true)
-    }
-
-    /// See [`crate::node::Messages::release_client`].
-    pub(crate) async fn release_client(&self, client: u64, deadline: Instant) -> Result<(), RequestError> {
-        let command = command::encode_release_client(client);
-        self.submit_to_brokers(command, deadline).await
+        let receipts: Vec<Receipt> = match again.lite {
+            None => leases.iter().map(|lease| lease.receipt(again.consumer, again.group)).collect(),
+            Some(_) => {
+                self.receive(again, Instant::now(), deadline).await?.iter().map(|it| it.receipt).collect()
+            }
+        };
+        self.release_receipts(&receipts, deadline).await
     }
 }

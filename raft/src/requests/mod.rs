@@ -10,6 +10,7 @@ pub(crate) mod confirmed_catalog;
 pub(crate) mod cursors;
 pub(crate) mod dead_letters;
 pub(crate) mod delivery_journal;
+pub(crate) mod expected;
 pub(crate) mod find;
 pub(crate) mod find_dead;
 pub(crate) mod find_frame;
@@ -23,5 +24,115 @@ pub(crate) mod old_messages;
 pub(crate) mod publish;
 pub(crate) mod pull;
 pub(crate) mod receive;
+pub(crate) mod spread;
 pub(crate) mod timers;
 pub(crate) mod transactions;
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use proto::peer;
+use tokio::sync::Semaphore;
+
+use crate::limits::READING_KIB_MAX;
+use crate::options::{NodeOptions, TransactionChecks};
+use crate::platform;
+use crate::requests::claims::Claims;
+use crate::requests::flow::Paused;
+use crate::requests::transactions::Clients;
+use crate::routing::Router;
+use crate::space::Space;
+use crate::spans::{SpanContext, SpanSink, TraceScope};
+use crate::tier::reader::TierReader;
+
+/// Sends, receives and acknowledges messages.
+#[derive(Clone, Copy)]
+pub struct Messages<'a> {
+    router: &'a Router,
+    requests: &'a Requests,
+}
+
+/// Topics, consumer groups and users: the catalog that `meta` stores.
+#[derive(Clone, Copy)]
+pub struct Topics<'a> {
+    router: &'a Router,
+    requests: &'a Requests,
+}
+
+/// Progress of consumer groups in the queues of topics.
+#[derive(Clone, Copy)]
+pub struct Offsets<'a> {
+    router: &'a Router,
+    requests: &'a Requests,
+}
+
+/// Finds messages and what happened to them.
+#[derive(Clone, Copy)]
+pub struct Search<'a> {
+    router: &'a Router,
+    requests: &'a Requests,
+}
+
+/// The state that requests share.
+pub(crate) struct Requests {
+    pub(crate) space: Space,
+    /// The object store with old messages. `None`: this node has no place for them.
+    pub(crate) tier: Option<Arc<TierReader>>,
+    paused: Paused,
+    claims: Claims,
+    /// Limits the memory of records that are being read and are not yet counted elsewhere, in KiB.
+    reading: Semaphore,
+    /// The clients of this node. Set when its client edge starts.
+    clients: OnceLock<Weak<dyn Clients>>,
+    /// Receives the spans of traced requests, if tracing is on.
+    spans: OnceLock<Arc<dyn SpanSink>>,
+    transaction_checks: TransactionChecks,
+    router: Arc<Router>,
+}
+
+impl Requests {
+    pub(crate) fn new(options: &NodeOptions, router: &Arc<Router>) -> Requests {
+        Requests {
+            space: Space::new(platform::disk(), &options.data),
+            tier: TierReader::configured(options.tuning.tier.clone(), &options.data),
+            paused: Paused::default(),
+            claims: Claims::default(),
+            reading: Semaphore::new(READING_KIB_MAX as usize),
+            clients: OnceLock::new(),
+            spans: OnceLock::new(),
+            transaction_checks: options.transaction_checks,
+            router: router.clone(),
+        }
+    }
+
+    pub(crate) fn messages(&self) -> Messages<'_> {
+        Messages { router: &self.router, requests: self }
+    }
+
+    pub(crate) fn topics(&self) -> Topics<'_> {
+        Topics { router: &self.router, requests: self }
+    }
+
+    pub(crate) fn offsets(&self) -> Offsets<'_> {
+        Offsets { router: &self.router, requests: self }
+    }
+
+    pub(crate) fn search(&self) -> Search<'_> {
+        Search { router: &self.router, requests: self }
+    }
+
+    /// Only the first call has an effect.
+    pub(crate) fn set_clients(&self, clients: Weak<dyn Clients>) {
+        let _ = self.clients.set(clients);
+    }
+
+    /// Only the first call has an effect.
+    pub(crate) fn record_spans(&self, sink: Arc<dyn SpanSink>) {
+        let _ = self.spans.set(sink);
+    }
+
+    /// The trace scope of a request that a peer traces. `None` if this node records no spans.
+    pub(crate) fn trace_scope_of(&self, span: Option<&peer::SpanContext>) -> Option<TraceScope> {
+        let span = span?;
+        Some(TraceScope::new(self.spans.get()?.clone(), SpanContext::of_peer(span)))
+    }
+}

@@ -12,7 +12,7 @@ use machine::catalog::Topic;
 use machine::limits::{FIND_RECORDS_MAX, LITE_QUEUES_FROM};
 use machine::names::{QueueKey, RaftGroupId, TopicId};
 use machine::query::{Answer, FoundPlace, Mark, NewestFound, NewestPlace, NewestWanted, Query};
-use machine::request::{Filter, RequestError};
+use machine::request::Filter;
 use store::commit_log::ReadError;
 use store::position::LogPosition;
 use store::record::{BodyEncoding, MessageRecord};
@@ -24,10 +24,12 @@ use crate::limits::{
     NEWEST_ENTRIES_AT_ONCE, NEWEST_ENTRIES_MAX, NEWEST_OLD_AT_ONCE, NEWEST_OLD_ROUNDS_MAX,
     NEWEST_READ_BYTES_MAX, OLD_AHEAD_BYTES_MAX,
 };
-use crate::node::{FoundMessage, NodeInner};
 use crate::requests::ask::{Answered, AskError, Source, blocking};
+use crate::requests::find::FoundMessage;
 use crate::requests::old_messages::{OldRecords, within_limit};
 use crate::requests::pull::look;
+use crate::requests::{Requests, Search};
+use crate::routing::Reply;
 
 /// Entries of a queue that a search reads first.
 const FIRST_READ: u64 = 16;
@@ -81,49 +83,47 @@ pub struct NewestPage {
     pub incomplete: bool,
 }
 
-impl NodeInner {
-    /// See [`crate::node::Search::newest`].
-    pub(crate) async fn newest_messages(
-        &self,
-        query: NewestQuery,
-        deadline: Instant,
-    ) -> Result<NewestPage, RequestError> {
-        let limit = query.limit.clamp(1, FIND_MESSAGES_MAX);
-        let mut page = NewestPage::default();
-        for group in query.topic.groups() {
-            let queues = queues_in(&query, group);
-            if queues.is_empty() {
-                continue;
-            }
-            // Messages that are older than the page are not needed.
-            let page_from_ms = page.next.map_or(0, |next| next.stored_ms);
-            let wanted = NewestWanted {
-                queues,
-                lite: query.queue.is_none(),
-                before: query.before,
-                from_ms: query.from_ms.max(page_from_ms),
-                max: limit,
-                tags: query.tags.clone(),
-                key: query.key.clone(),
-                text: query.text.clone(),
-                body_bytes: query.body_bytes,
-            };
-            let answer = self.ask(group, Query::Newest(wanted), Source::Leader, deadline, deadline).await?;
-            match answer {
-                (Answer::Newest(found), records) if found.places.len() == records.len() => {
-                    page.add(group, found, records, limit);
+impl<'a> Search<'a> {
+    /// The newest messages of a topic, over all of its queues. Messages that are not visible yet are left out.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if a broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn newest(self, query: NewestQuery, deadline: Instant) -> Reply<'a, NewestPage> {
+        Box::pin(async move {
+            let limit = query.limit.clamp(1, FIND_MESSAGES_MAX);
+            let mut page = NewestPage::default();
+            for group in query.topic.groups() {
+                let queues = queues_in(&query, group);
+                if queues.is_empty() {
+                    continue;
                 }
-                (other, _) => {
-                    let reason = format!("expected the newest messages, got {other:?}");
-                    return Err(RequestError::Unknown { reason });
-                }
+                // Messages that are older than the page are not needed.
+                let page_from_ms = page.next.map_or(0, |next| next.stored_ms);
+                let wanted = NewestWanted {
+                    queues,
+                    lite: query.queue.is_none(),
+                    before: query.before,
+                    from_ms: query.from_ms.max(page_from_ms),
+                    max: limit,
+                    tags: query.tags.clone(),
+                    key: query.key.clone(),
+                    text: query.text.clone(),
+                    body_bytes: query.body_bytes,
+                };
+                let question = Query::Newest(wanted);
+                let (found, records) =
+                    self.requests.ask_records(group, question, Source::Leader, deadline, deadline).await?;
+                page.add(group, found, records, limit);
             }
-        }
-        Ok(page)
+            Ok(page)
+        })
     }
+}
 
+impl Requests {
     /// Answers from this node's replica.
-    pub(crate) async fn newest_here(
+    pub(super) async fn newest_here(
         &self,
         group: &Group,
         wanted: NewestWanted,

@@ -14,8 +14,8 @@ use crate::clock;
 use crate::group::Group;
 use crate::group::sql_verdicts::Scan;
 use crate::limits::OLD_AHEAD_BYTES_MAX;
-use crate::node::NodeInner;
-use crate::requests::ask::{AskError, blocking};
+use crate::requests::Requests;
+use crate::requests::ask::{AskError, blocking, failed};
 use crate::requests::leader_filter::{LeaderFilter, command_of};
 
 /// Pause after a failed read.
@@ -38,7 +38,7 @@ pub(crate) fn old_until(wait_until: Instant, deadline: Instant) -> Instant {
     wait_until.max(now + deadline.saturating_duration_since(now) / 2)
 }
 
-impl NodeInner {
+impl Requests {
     /// Reads the old messages that a receive would lease. Returns `None` if they do not come in time, or this node has no place
     /// for them: then the receive must lease nothing. The cache gets them nevertheless, for the next one.
     pub(crate) async fn read_ahead(
@@ -58,7 +58,7 @@ impl NodeInner {
             let (looked, wanted) = (group.clone(), receive.clone());
             let places = blocking(move || {
                 let found = looked.replica().broker_mut().next_old_records(&wanted, clock::now_ms());
-                found.map_err(|failure| AskError::Failed(failure.to_string()))
+                found.map_err(failed)
             });
             let places = within_limit(places.await?, OLD_AHEAD_BYTES_MAX);
             let positions: Vec<LogPosition> = places.iter().map(|(position, _)| *position).collect();
@@ -83,7 +83,7 @@ impl NodeInner {
     }
 
     /// The records of leased messages. Those in `ahead` were read before.
-    pub(crate) async fn leased_records(
+    pub(super) async fn leased_records(
         &self,
         group: &Group,
         leases: &[LeasedMessage],
@@ -115,7 +115,7 @@ async fn command_without_old(
             wanted.queues = vec![number];
             // Each step locks the state machine anew, so that others can use it between two steps.
             let old = looked.replica().broker_mut().next_old_records(&wanted, now_ms);
-            if old.map_err(|failure| AskError::Failed(failure.to_string()))?.is_empty() {
+            if old.map_err(failed)?.is_empty() {
                 queues.push(number);
             }
         }

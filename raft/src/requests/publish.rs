@@ -12,20 +12,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
 use machine::catalog::{Catalog, Topic};
 use machine::command;
 use machine::limits::DEDUP_WINDOW_MS;
 use machine::names::RaftGroupId;
 use machine::outcome::Outcome;
-use machine::query::{Answer, KnownMessage, Query};
+use machine::query::{KnownMessage, Query};
 use machine::request::{Publish, Published, Rejection, RequestError};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::clock;
 use crate::latest::Latest;
-use crate::node::{NodeInner, unexpected};
-use crate::requests::ask::Source;
+use crate::requests::Messages;
 use crate::routing::route::SubmitLimits;
+use crate::routing::submit::unexpected;
 
 /// Rejected messages are sent again after this time, even if no new mapping is known.
 const MAPPING_LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -36,31 +37,43 @@ const EARLIER_MAPPINGS_MS: u64 = DEDUP_WINDOW_MS + 60_000;
 
 type Answered = Result<Published, RequestError>;
 
-impl NodeInner {
-    /// See [`crate::node::Messages::publish_to`].
-    pub(crate) async fn publish_to(&self, messages: Vec<Publish>, deadline: Instant) -> Vec<Answered> {
-        self.publish_commands(commands(messages.iter()), limits(&messages, deadline)).await
+impl<'a> Messages<'a> {
+    /// As [`Messages::publish`], but the messages stay in the queues that they name. For tests.
+    #[inline(never)]
+    pub fn publish_to(
+        self,
+        messages: Vec<Publish>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Vec<Result<Published, RequestError>>> {
+        Box::pin(async move {
+            self.publish_commands(commands(messages.iter()), limits(&messages, deadline)).await
+        })
     }
 
-    /// See [`crate::node::Messages::publish`].
-    pub(crate) async fn publish(
-        &self,
-        topic: &Topic,
-        messages: &mut [Publish],
+    /// Appends messages of one topic to the log. Returns one result for each, in order. Retries through elections until
+    /// the deadline; message ids identify repeats. If the message groups of the topic are spread over more queues
+    /// meanwhile, `messages` then names the new queues.
+    #[inline(never)]
+    pub fn publish(
+        self,
+        topic: &'a Topic,
+        messages: &'a mut [Publish],
         deadline: Instant,
-    ) -> Vec<Answered> {
-        if let Some(mirror) = self.catalog.latest().mirror_of(topic) {
-            let (name, mirror) = (&topic.name, &mirror.link.name);
-            let why = format!(
-                "topic {name} is a copy of another cluster's, and mirror {mirror} writes it: send to the source, or run \
+    ) -> BoxFuture<'a, Vec<Result<Published, RequestError>>> {
+        Box::pin(async move {
+            if let Some(mirror) = self.router.catalog.latest().mirror_of(topic) {
+                let (name, mirror) = (&topic.name, &mirror.link.name);
+                let why = format!(
+                    "topic {name} is a copy of another cluster's, and mirror {mirror} writes it: send to the source, or run \
                  `ledgermq mirror promote {mirror} --topic {name}` first"
-            );
-            return messages.iter().map(|_| Err(Rejection::Invalid(why.clone()).into())).collect();
-        }
-        match messages.iter().any(is_ordered) {
-            true => self.publish_ordered(topic, messages, deadline).await,
-            false => self.publish_commands(commands(messages.iter()), limits(messages, deadline)).await,
-        }
+                );
+                return messages.iter().map(|_| Err(Rejection::Invalid(why.clone()).into())).collect();
+            }
+            match messages.iter().any(is_ordered) {
+                true => self.publish_ordered(topic, messages, deadline).await,
+                false => self.publish_commands(commands(messages.iter()), limits(messages, deadline)).await,
+            }
+        })
     }
 
     async fn publish_commands(
@@ -68,10 +81,10 @@ impl NodeInner {
         commands: Vec<(RaftGroupId, Bytes)>,
         limits: SubmitLimits,
     ) -> Vec<Answered> {
-        if let Some(refusal) = self.space.refusal(self.id) {
+        if let Some(refusal) = self.requests.space.refusal(self.router.id) {
             return commands.iter().map(|_| Err(refusal.clone())).collect();
         }
-        let outcomes = self.submit_by_group_within(commands, limits).await;
+        let outcomes = self.router.submit_by_group_within(commands, limits).await;
         outcomes
             .into_iter()
             .map(|outcome| match outcome? {
@@ -94,7 +107,8 @@ impl NodeInner {
             let open: Vec<usize> = (0..messages.len()).filter(|at| results[*at].is_none()).collect();
             let sent = commands(open.iter().map(|at| &messages[*at]));
             let answers = self.publish_commands(sent, limits(messages, deadline)).await;
-            let give_up = Instant::now() >= deadline || self.is_stopping();
+            assert_eq!(answers.len(), open.len(), "answers to messages of topic {}", topic.name);
+            let give_up = Instant::now() >= deadline || self.router.is_stopping();
             let mut moved = Vec::new();
             for (at, answer) in open.into_iter().zip(answers) {
                 match answer {
@@ -122,12 +136,11 @@ impl NodeInner {
             let found = catalog.topics.get(&before.name);
             found.filter(|topic| topic.id == before.id).cloned()
         };
-        let mut catalog = self.catalog.clone();
-        let changed = catalog.wait_for(|catalog| {
+        let changed = |catalog: &Catalog| {
             find(catalog).is_none_or(|topic| topic.mapping.generation != before.mapping.generation)
-        });
-        let _ = timeout_at((Instant::now() + MAPPING_LOOK_EVERY).min(deadline), changed).await;
-        find(&self.catalog.latest())
+        };
+        self.router.until_catalog((Instant::now() + MAPPING_LOOK_EVERY).min(deadline), changed).await;
+        find(&self.router.catalog.latest())
     }
 
     /// Answers messages that an earlier mapping has already stored.
@@ -180,20 +193,12 @@ impl NodeInner {
         ids: Vec<(u128, Option<u64>)>,
         deadline: Instant,
     ) -> Result<Vec<Option<KnownMessage>>, RequestError> {
-        let count = ids.len();
         let question = Query::Known { topic: topic.id, generation: topic.mapping.generation, ids };
         loop {
-            match self.ask(group, question.clone(), Source::Leader, deadline, deadline).await?.0 {
-                Answer::Known(Some(known)) if known.len() == count => return Ok(known),
-                Answer::Known(None) if Instant::now() < deadline => {
-                    tokio::time::sleep(FENCE_LOOK_EVERY).await;
-                }
-                Answer::Known(None) => return Err(Rejection::Respread.into()),
-                other => {
-                    return Err(RequestError::Unknown {
-                        reason: format!("expected message ids, got {other:?}"),
-                    });
-                }
+            match self.requests.ask(group, question.clone(), deadline).await? {
+                Some(known) => return Ok(known),
+                None if Instant::now() < deadline => tokio::time::sleep(FENCE_LOOK_EVERY).await,
+                None => return Err(Rejection::Respread.into()),
             }
         }
     }

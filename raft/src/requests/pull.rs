@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use machine::filter::SqlFilter;
 use machine::names::QueueKey;
-use machine::query::{Answer, Pull, Pulled, PulledPlaces, Query};
-use machine::request::{Filter, RequestError};
+use machine::query::{Pull, Pulled, PulledPlaces, Query};
+use machine::request::Filter;
 use machine::{MachineFailure, QueueView, Trimmed};
 use store::position::LogPosition;
 use store::tables::GroupTables;
@@ -12,31 +12,35 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
 use crate::limits::LOOKS_MAX;
-use crate::node::NodeInner;
-use crate::requests::ask::{AskError, Source, blocking};
+use crate::requests::ask::{AskError, Source, blocking, failed};
+use crate::requests::{Messages, Requests};
+use crate::routing::Reply;
 
-impl NodeInner {
-    /// See [`crate::node::Messages::pull`].
-    pub(crate) async fn pull(
-        &self,
-        pull: Pull,
-        wait_until: Instant,
-        deadline: Instant,
-    ) -> Result<Pulled, RequestError> {
-        let group = pull.group;
-        let source = if pull.from_replica { Source::Replica } else { Source::Leader };
-        match self.ask(group, Query::Pull(pull), source, wait_until, deadline).await? {
-            (Answer::Pulled(found), records) if found.places.len() == records.len() => {
-                Ok(Pulled { found, records })
-            }
-            (other, _) => {
-                Err(RequestError::Unknown { reason: format!("expected pulled messages, got {other:?}") })
-            }
-        }
+impl<'a> Messages<'a> {
+    /// Reads messages of a queue from an offset on, without leases. Returns at once if there are some, else waits for
+    /// one until `wait_until`. The result is then empty, but may name a higher offset to continue from. An offset
+    /// after the end of the queue is answered at once. An offset before the first message counts as the first.
+    ///
+    /// A pull from a replica returns what this node has applied: never uncommitted messages, but perhaps fewer than
+    /// the leader has.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if the broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn pull(self, pull: Pull, wait_until: Instant, deadline: Instant) -> Reply<'a, Pulled> {
+        Box::pin(async move {
+            let group = pull.group;
+            let source = if pull.from_replica { Source::Replica } else { Source::Leader };
+            let (found, records) =
+                self.requests.ask_records(group, Query::Pull(pull), source, wait_until, deadline).await?;
+            Ok(Pulled { found, records })
+        })
     }
+}
 
+impl Requests {
     /// See [`crate::node::Messages::pull`]. Waiting writes nothing to the log.
-    pub(crate) async fn pull_here(
+    pub(super) async fn pull_here(
         &self,
         group: &Group,
         mut pull: Pull,
@@ -44,9 +48,7 @@ impl NodeInner {
         wait_until: Instant,
     ) -> Result<(PulledPlaces, Vec<Bytes>), AskError> {
         let filter = match &pull.filter {
-            Filter::Sql(text) => {
-                Some(SqlFilter::parse(text).map_err(|error| AskError::Failed(error.to_string()))?)
-            }
+            Filter::Sql(text) => Some(SqlFilter::parse(text).map_err(failed)?),
             Filter::All | Filter::AnyOf(_) => None,
         };
         loop {
@@ -54,7 +56,7 @@ impl NodeInner {
             let notified = notify.notified();
             tokio::pin!(notified);
             notified.as_mut().enable();
-            if self.is_stopping() {
+            if self.router.is_stopping() {
                 return Err(AskError::NotLeader);
             }
             let term = self.until_serving(group, source, wait_until).await?;
@@ -87,12 +89,12 @@ fn whole(found: &PulledPlaces) -> Vec<(LogPosition, u32)> {
 
 /// Removes the messages that do not match a SQL filter. Returns the records of the others.
 async fn only_matching(
-    node: &NodeInner,
+    requests: &Requests,
     group: &Group,
     filter: &SqlFilter,
     found: &mut PulledPlaces,
 ) -> Result<Vec<Bytes>, AskError> {
-    let mut records = node.read_records(group, whole(found)).await?;
+    let mut records = requests.read_records(group, whole(found)).await?;
     let wanted: Vec<bool> = records.iter().map(|record| filter.wants(record)).collect();
     let mut each = wanted.iter();
     found.places.retain(|_| *each.next().expect("a verdict for each record"));

@@ -17,18 +17,17 @@ use crate::clock;
 use crate::group::Group;
 use crate::group::propose::ProposeError;
 use crate::group::sql_verdicts::Scan;
-use crate::node::NodeInner;
 use crate::peers::pool::Lane;
 use crate::requests::ask::AskError;
 use crate::requests::claims::Claim;
 use crate::requests::leader_filter::{LeaderFilter, command_of};
 use crate::requests::old_messages::{Ahead, old_until};
+use crate::requests::{Messages, Requests};
+use crate::routing::Reply;
 use crate::routing::forward::{forwarding, outcome_in, outcomes_out};
-use crate::routing::route::{Leader, overloaded};
+use crate::routing::on_leader::{ANSWER_MARGIN, AttemptError, Wait};
+use crate::routing::route::Leader;
 use crate::spans::{self, within};
-
-/// Extra time for the answer of a peer to travel back.
-const ANSWER_MARGIN: Duration = Duration::from_millis(500);
 
 /// The leader's result of a receive: the leases, and the records of their messages.
 pub(crate) struct Found {
@@ -61,92 +60,98 @@ fn unknown(error: AskError) -> ProposeError {
     ProposeError::Unknown(error.to_string())
 }
 
-impl NodeInner {
-    /// See [`crate::node::Messages::receive`].
-    pub(crate) async fn receive(
-        &self,
+impl<'a> Messages<'a> {
+    /// Leases messages. Returns at once if there are some, else waits for one until `wait_until`. The result is empty
+    /// if none arrived.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if the broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn receive(
+        self,
         receive: Receive,
         wait_until: Instant,
         deadline: Instant,
-    ) -> Result<Vec<Delivered>, RequestError> {
-        let lone_retries = self.knows(FeatureLevel::RETRIES);
-        let ttl_ms = match receive.rules.ttl_ms {
-            0 => 0,
-            _ => Box::pin(self.time_to_live_ms(receive.topic, deadline)).await?.unwrap_or(0),
-        };
-        let receive = Receive { rules: TopicRules { lone_retries, ttl_ms, ..receive.rules }, ..receive };
-        let (mut doubt, mut waited) = (None, None);
-        loop {
-            let result = match self.leader(receive.group) {
-                Leader::Here => {
-                    let group = self.group(receive.group)?;
-                    self.receive_here(group, &receive, wait_until, deadline).await
-                }
-                Leader::At(id) => self.receive_there(id, &receive, wait_until, deadline).await,
-                Leader::Unknown => Err(ProposeError::NotLeader(None)),
+    ) -> Reply<'a, Vec<Delivered>> {
+        Box::pin(async move {
+            let lone_retries = self.router.knows(FeatureLevel::RETRIES);
+            let ttl_ms = match receive.rules.ttl_ms {
+                0 => 0,
+                _ => Box::pin(self.requests.time_to_live_ms(receive.topic, deadline)).await?.unwrap_or(0),
             };
-            match result {
-                Ok(found) => return Ok(delivered(&receive, found)),
-                Err(ProposeError::Overloaded) => return Err(overloaded(doubt)),
-                // The same attempt gets the same messages again, so a repeat is safe.
-                Err(ProposeError::Unknown(reason)) => doubt = Some(reason),
-                Err(ProposeError::NotLeader(_) | ProposeError::Stopped) => {}
-            }
-            if self.is_stopping() {
-                return Err(RequestError::Stopping);
-            }
-            if Instant::now() >= deadline {
-                return Err(match doubt {
-                    Some(reason) => RequestError::Unknown { reason },
-                    None => RequestError::NoLeader { group: receive.group },
-                });
-            }
-            waited.get_or_insert_with(|| self.counters.wait_for_leader());
-            self.wait_for_leader_change(receive.group, deadline).await;
-        }
+            let receive = &Receive { rules: TopicRules { lone_retries, ttl_ms, ..receive.rules }, ..receive };
+            // The same attempt gets the same messages again, so a repeat is safe.
+            let attempt = |leader| async move {
+                match leader {
+                    Leader::Here => {
+                        let group = self.router.group(receive.group)?;
+                        Ok(self.requests.receive_here(group, receive, wait_until, deadline).await?)
+                    }
+                    Leader::At(id) => {
+                        let (outcome, records) =
+                            self.requests.ask_leader(id, receive, wait_until, deadline, false).await?;
+                        Ok(Found { leases: leases_of(outcome, Some(records.len()))?, records })
+                    }
+                    Leader::Unknown => Err(AttemptError::NotLeader),
+                }
+            };
+            Ok(delivered(
+                receive,
+                self.router.on_leader(receive.group, deadline, Wait::Counted, attempt).await?,
+            ))
+        })
     }
 
-    /// See [`crate::node::Messages::wait_ready`].
-    pub(crate) async fn wait_ready(
-        &self,
-        receive: &Receive,
-        wait_until: Instant,
-        deadline: Instant,
-    ) -> Result<bool, RequestError> {
-        loop {
-            // A leader that is elected later is asked whether there are messages at that moment.
-            let until = wait_until.max(Instant::now());
-            let found = match self.leader(receive.group) {
-                Leader::Here => {
-                    let group = self.group(receive.group)?;
-                    self.until_ready(group, receive, until).await
-                }
-                Leader::At(id) => self
-                    .ask_leader(id, receive, until, until + ANSWER_MARGIN, true)
-                    .await
-                    .map(|(outcome, _)| outcome == Outcome::Done),
-                Leader::Unknown => Err(ProposeError::NotLeader(None)),
+    /// Waits until [`Messages::receive`] would return messages, at most until `wait_until`. Returns whether it would.
+    /// Leases nothing. Without a leader it waits for one until `deadline`.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if the broker group has no leader at the deadline, [`RequestError::Unknown`] if its leader does
+    /// not answer, and [`RequestError::Stopping`] if this node stops.
+    #[inline(never)]
+    pub fn wait_ready(self, receive: &'a Receive, wait_until: Instant, deadline: Instant) -> Reply<'a, bool> {
+        Box::pin(async move {
+            let attempt = |leader| async move {
+                // A leader that is elected later is asked whether there are messages at that moment.
+                let until = wait_until.max(Instant::now());
+                let found = match leader {
+                    Leader::Here => {
+                        let group = self.router.group(receive.group)?;
+                        self.requests.until_ready(group, receive, until).await
+                    }
+                    Leader::At(id) => self
+                        .requests
+                        .ask_leader(id, receive, until, until + ANSWER_MARGIN, true)
+                        .await
+                        .map(|(outcome, _)| outcome == Outcome::Done),
+                    Leader::Unknown => Err(ProposeError::NotLeader(None)),
+                };
+                found.map_err(|error| match error {
+                    // A wait leases nothing, so only the last attempt decides the error.
+                    ProposeError::Unknown(reason) if Instant::now() >= deadline => {
+                        AttemptError::Doubt(reason)
+                    }
+                    _ => AttemptError::NotLeader,
+                })
             };
-            match found {
-                Ok(true) => return Ok(true),
-                Ok(false) if Instant::now() >= wait_until => return Ok(false),
-                Err(error) if Instant::now() >= deadline => {
-                    return Err(match error {
-                        ProposeError::Unknown(reason) => RequestError::Unknown { reason },
-                        _ => RequestError::NoLeader { group: receive.group },
-                    });
+            loop {
+                let is_ready =
+                    self.router.on_leader(receive.group, deadline, Wait::Uncounted, attempt).await?;
+                if is_ready || Instant::now() >= wait_until {
+                    return Ok(is_ready);
                 }
-                Ok(false) => self.wait_for_leader_change(receive.group, wait_until).await,
-                Err(_) => self.wait_for_leader_change(receive.group, deadline).await,
+                self.router.wait_for_leader_change(receive.group, wait_until).await;
+                if self.router.is_stopping() {
+                    return Err(RequestError::Stopping);
+                }
             }
-            if self.is_stopping() {
-                return Err(RequestError::Stopping);
-            }
-        }
+        })
     }
+}
 
+impl Requests {
     /// At the leader: waits until a receive would find messages. Waiting writes nothing to the log.
-    pub(crate) async fn until_ready(
+    async fn until_ready(
         &self,
         group: &Group,
         receive: &Receive,
@@ -156,7 +161,7 @@ impl NodeInner {
         Ok(self.until_due(group, receive, filter.as_ref(), wait_until).await?.is_some())
     }
 
-    /// As [`NodeInner::until_ready`], but returns the command to propose.
+    /// As [`Requests::until_ready`], but returns the command to propose.
     async fn until_due(
         &self,
         group: &Group,
@@ -193,8 +198,8 @@ impl NodeInner {
             };
             let mut claimed = None;
             let looked_ms = clock::now_ms();
-            if !group.serves(self.id) {
-                match self.leader(group.id) {
+            if !group.serves(self.router.id) {
+                match self.router.leader(group.id) {
                     // Elected, but it has not applied an entry of its own term yet (rule R8): it cannot know whether
                     // there are messages.
                     Leader::Here if Instant::now() < wait_until => {}
@@ -275,7 +280,7 @@ impl NodeInner {
     /// The time of the next check if nothing wakes the poll: when the next lease ends, or soon after an election. The last
     /// check was at `looked_ms` or later.
     fn next_check(&self, group: &Group, receive: &Receive, looked_ms: u64, wait_until: Instant) -> Instant {
-        if !group.serves(self.id) {
+        if !group.serves(self.router.id) {
             return (Instant::now() + Duration::from_millis(5)).min(wait_until);
         }
         let next_ms = {
@@ -297,7 +302,7 @@ impl NodeInner {
     }
 
     /// At the leader: leases messages. Waits for some until `wait_until`.
-    pub(crate) async fn receive_here(
+    async fn receive_here(
         &self,
         group: &Group,
         receive: &Receive,
@@ -325,10 +330,7 @@ impl NodeInner {
                 Err(_) => return Err(ProposeError::Unknown("the log did not answer in time".to_owned())),
             };
             drop(claim);
-            let leases = match outcome {
-                Outcome::Received { messages, .. } => messages,
-                other => return Err(ProposeError::Unknown(format!("expected leases, got {other:?}"))),
-            };
+            let leases = leases_of(outcome, None)?;
             if !leases.is_empty() || Instant::now() >= wait_until {
                 let records = self.leased_records(group, &leases, &ahead.records).await;
                 return Ok(Found { leases, records: records.map_err(unknown)? });
@@ -346,7 +348,7 @@ impl NodeInner {
     ) -> Result<(Outcome, Vec<Bytes>), ProposeError> {
         let unknown = |reason: &str| ProposeError::Unknown(reason.to_owned());
         let mut client =
-            self.peers.client(leader, Lane::Requests).map_err(|_| ProposeError::NotLeader(None))?;
+            self.router.peers.client(leader, Lane::Requests).map_err(|_| ProposeError::NotLeader(None))?;
         // A wait for several broker groups at once does not belong to the trace of one message.
         let trace_scope = if only_wait { None } else { spans::current() };
         let span = trace_scope.map(|trace_scope| forwarding(&trace_scope, leader, receive.group));
@@ -366,34 +368,10 @@ impl NodeInner {
             lite_hashes: receive.lite.clone().unwrap_or_default(),
             span: span.as_ref().map(|span| span.context().to_peer()),
         };
-        let superseded = self.superseded(receive.group, leader);
-        let response = tokio::select! {
-            biased;
-            response = timeout_at(deadline + ANSWER_MARGIN, client.receive(request)) => response,
-            () = superseded => return Err(unknown("another node became the leader")),
-        };
-        let response = match response {
-            Ok(Ok(response)) => response.into_inner(),
-            Ok(Err(status)) => return Err(unknown(status.message())),
-            Err(_) => return Err(unknown("the leader does not answer")),
-        };
+        let response = self.router.answer_of((receive.group, leader), deadline, client.receive(request));
+        let response = response.await.map_err(ProposeError::Unknown)?;
         let answer = response.outcome.ok_or_else(|| unknown("the leader's answer is empty"))?;
         Ok((outcome_in(answer)?, response.records))
-    }
-
-    async fn receive_there(
-        &self,
-        leader: NodeId,
-        receive: &Receive,
-        wait_until: Instant,
-        deadline: Instant,
-    ) -> Result<Found, ProposeError> {
-        match self.ask_leader(leader, receive, wait_until, deadline, false).await? {
-            (Outcome::Received { messages, .. }, records) if messages.len() == records.len() => {
-                Ok(Found { leases: messages, records })
-            }
-            (other, _) => Err(ProposeError::Unknown(format!("expected leases, got {other:?}"))),
-        }
     }
 
     /// Answers a peer that takes this node for the leader.
@@ -401,7 +379,7 @@ impl NodeInner {
         let now = Instant::now();
         let wait_until = now + Duration::from_millis(u64::from(request.wait_ms));
         let deadline = now + Duration::from_millis(u64::from(request.timeout_ms));
-        let (outcome, records) = match self.groups.get(RaftGroupId(request.group)) {
+        let (outcome, records) = match self.router.groups.get(RaftGroupId(request.group)) {
             None => (Err(ProposeError::NotLeader(None)), Vec::new()),
             Some(group) => match receive_in(&request, group.id) {
                 Err(reason) => (Ok(Outcome::Rejected(Rejection::Invalid(reason))), Vec::new()),
@@ -437,11 +415,20 @@ fn receive_in(request: &peer::ReceiveRequest, group: RaftGroupId) -> Result<Rece
     Ok(Receive { group, filter, lite, ..receive })
 }
 
+/// The leases of a receive. The answer of a peer must have as many `records`.
+fn leases_of(outcome: Outcome, records: Option<usize>) -> Result<Vec<LeasedMessage>, ProposeError> {
+    match outcome {
+        Outcome::Received { messages, .. } if records.is_none_or(|it| it == messages.len()) => Ok(messages),
+        other => Err(ProposeError::Unknown(format!("expected leases, got {other:?}"))),
+    }
+}
+
 fn received(messages: Vec<LeasedMessage>) -> Outcome {
     Outcome::Received { log_time_ms: 0, messages }
 }
 
 fn delivered(receive: &Receive, found: Found) -> Vec<Delivered> {
+    assert_eq!(found.leases.len(), found.records.len(), "leases and records from {}", receive.group);
     found
         .leases
         .into_iter()

@@ -1,13 +1,15 @@
-//! Lists timers: delayed messages that are not due yet.
+//! Lists and recalls timers: delayed messages that are not due yet.
 
 use bytes::Bytes;
-use machine::names::{RaftGroupId, TopicId};
-use machine::query::{Answer, Query, TimerPlace, TimersFound, TimersWanted};
-use machine::request::{RequestError, Timer};
+use machine::command;
+use machine::names::TopicId;
+use machine::query::{Query, TimerPlace, TimersFound, TimersWanted};
+use machine::request::Timer;
 use tokio::time::Instant;
 
-use crate::node::NodeInner;
 use crate::requests::ask::Source;
+use crate::requests::{Messages, Search};
+use crate::routing::Reply;
 
 /// A delayed message that is not due yet, with its record.
 #[derive(Clone, Debug)]
@@ -29,40 +31,52 @@ pub struct Waiting {
     pub more: bool,
 }
 
-impl NodeInner {
-    /// See [`crate::node::Search::timers`].
-    pub(crate) async fn timers(
-        &self,
-        wanted: TimersWanted,
-        deadline: Instant,
-    ) -> Result<Waiting, RequestError> {
-        let mut waiting = Waiting::default();
-        let mut cut_at_ms = None;
-        for group in self.all_groups().into_iter().filter(|group| *group != RaftGroupId::META) {
-            let question = Query::Timers(wanted);
-            let answer = self.ask(group, question, Source::Leader, deadline, deadline).await?;
-            let (Answer::Timers(TimersFound { places, total, cut_at_ms: cut }), records) = answer else {
-                return Err(RequestError::Unknown {
-                    reason: "expected a list of timers, got another answer".into(),
-                });
-            };
-            let named = |(place, record): (TimerPlace, Bytes)| {
-                let TimerPlace { due_ms, number, topic, id, .. } = place;
-                let timer = Timer { group, topic: TopicId(topic), due_ms, number, id };
-                WaitingMessage { timer, record }
-            };
-            waiting.messages.extend(places.into_iter().zip(records).map(named));
-            waiting.total += total;
-            cut_at_ms = cut_at_ms.into_iter().chain(cut).min();
-        }
-        // If the list of one broker group is incomplete, later timers of the others belong on a later page.
-        if let Some(cut_at_ms) = cut_at_ms {
-            waiting.messages.retain(|message| message.timer.due_ms <= cut_at_ms);
-            waiting.more = true;
-        }
-        waiting
-            .messages
-            .sort_by_key(|message| (message.timer.due_ms, message.timer.group, message.timer.number));
-        Ok(waiting)
+impl<'a> Search<'a> {
+    /// Timers in ascending order of their due times: delayed messages that are not due yet. At most `wanted.max` from
+    /// each broker group.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if a broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn timers(self, wanted: TimersWanted, deadline: Instant) -> Reply<'a, Waiting> {
+        Box::pin(async move {
+            let mut waiting = Waiting::default();
+            let mut cut_at_ms = None;
+            for group in self.router.broker_groups() {
+                let question = Query::Timers(wanted);
+                let (TimersFound { places, total, cut_at_ms: cut }, records) =
+                    self.requests.ask_records(group, question, Source::Leader, deadline, deadline).await?;
+                let named = |(place, record): (TimerPlace, Bytes)| {
+                    let TimerPlace { due_ms, number, topic, id, .. } = place;
+                    let timer = Timer { group, topic: TopicId(topic), due_ms, number, id };
+                    WaitingMessage { timer, record }
+                };
+                waiting.messages.extend(places.into_iter().zip(records).map(named));
+                waiting.total += total;
+                cut_at_ms = cut_at_ms.into_iter().chain(cut).min();
+            }
+            // If the list of one broker group is incomplete, later timers of the others belong on a later page.
+            if let Some(cut_at_ms) = cut_at_ms {
+                waiting.messages.retain(|message| message.timer.due_ms <= cut_at_ms);
+                waiting.more = true;
+            }
+            waiting
+                .messages
+                .sort_by_key(|message| (message.timer.due_ms, message.timer.group, message.timer.number));
+            Ok(waiting)
+        })
+    }
+}
+
+impl<'a> Messages<'a> {
+    /// Recalls a timer: a delayed message that is not due yet.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::NotWaiting`] if the message is visible already, was recalled, or never existed.
+    #[inline(never)]
+    pub fn recall(self, timer: Timer, deadline: Instant) -> Reply<'a, ()> {
+        Box::pin(async move {
+            self.router.submit_done(timer.group, command::encode_recall(&timer), deadline).await
+        })
     }
 }

@@ -8,24 +8,25 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use machine::command;
 use machine::names::{NodeId, RaftGroupId, TopicId};
 use machine::outcome::Outcome;
-use machine::query::{Answer, MessagePlace, Query, TransactionPlace};
-use machine::request::{Published, RequestError, Resolution, Transaction};
-use machine::{End, HalfRow, Machine};
+use machine::query::{MessagePlace, Query, TransactionPlace};
+use machine::request::{Published, Resolution, Transaction};
+use machine::{End, HalfRow, Machine, command};
 use proto::peer;
 use store::record::MessageRecord;
 use store::tables::GroupTables;
 use store::tables::waiting::pending::Pending;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use crate::clock;
 use crate::group::Group;
 use crate::limits::{CHECKS_MAX, TRANSACTIONS_LISTED_MAX};
-use crate::node::{NodeInner, unexpected};
 use crate::peers::pool::Lane;
 use crate::requests::ask::Source;
+use crate::requests::{Messages, Requests, Search};
+use crate::routing::Reply;
+use crate::routing::submit::unexpected;
 
 /// Interval at which a node checks whether it leads the broker group.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -36,51 +37,13 @@ const UNHEARD_AGE_SHARE: u32 = 4;
 const PEER_ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
 const LOG_ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How often the broker checks open transactions, and when they expire.
-#[derive(Clone, Copy, Debug)]
-pub struct TransactionChecks {
-    /// Time between two checks of a transaction.
-    pub interval: Duration,
-    /// Number of checks that reached a producer after which a transaction expires.
-    pub limit: u32,
-    /// Age at which a transaction expires even if no producer could be asked.
-    pub open_max: Duration,
-}
-
-impl Default for TransactionChecks {
-    fn default() -> TransactionChecks {
-        TransactionChecks {
-            interval: Duration::from_secs(30),
-            limit: 15,
-            open_max: Duration::from_secs(72 * 3600),
-        }
-    }
-}
-
 /// Checks the broker group's transactions until the node stops.
-pub(crate) async fn keep_checking(node: Arc<NodeInner>, group: Group) {
-    let mut stop = node.stop.subscribe();
-    loop {
-        let work = async {
-            let notified = group.wakers.waiting().notified();
-            tokio::pin!(notified);
-            notified.as_mut().enable();
-            let wake = match group.serves(node.id) {
-                true => check_due(&node, &group).await,
-                false => node.rhythm.next(LOOK_EVERY),
-            };
-            let _ = timeout_at(wake, notified).await;
-        };
-        tokio::select! {
-            biased;
-            _ = stop.wait_for(|stop| *stop) => return,
-            () = work => {}
-        }
-    }
+pub(crate) async fn keep_checking(requests: Arc<Requests>, group: Group) {
+    requests.router.when_due(&group, LOOK_EVERY, || async { Some(check_due(&requests, &group).await) }).await;
 }
 
 /// Checks all transactions that are due. Returns the time of the next check.
-async fn check_due(node: &NodeInner, group: &Group) -> Instant {
+async fn check_due(requests: &Requests, group: &Group) -> Instant {
     loop {
         let now_ms = clock::now_ms();
         let (due, next_ms) = {
@@ -91,13 +54,13 @@ async fn check_due(node: &NodeInner, group: &Group) -> Instant {
         if due.is_empty() {
             let wait =
                 next_ms.map_or(LOOK_EVERY, |next| Duration::from_millis(next.saturating_sub(now_ms) + 1));
-            return (Instant::now() + wait).min(node.rhythm.next(LOOK_EVERY));
+            return (Instant::now() + wait).min(requests.router.rhythm.next(LOOK_EVERY));
         }
-        let Asked { notes, all_expired } = ask_all(node, group, due, now_ms).await;
+        let Asked { notes, all_expired } = ask_all(requests, group, due, now_ms).await;
         for ((counted, again), numbers) in notes {
             let command = command::encode_note_checks(&numbers, again.as_millis() as u64, counted);
             if let Err(error) =
-                node.submit_done(group.id, command, Instant::now() + LOG_ANSWER_WAIT_MAX).await
+                requests.router.submit_done(group.id, command, Instant::now() + LOG_ANSWER_WAIT_MAX).await
             {
                 tracing::warn!(group = %group.id, %error, "cannot record transaction checks");
                 return Instant::now() + LOOK_EVERY;
@@ -120,8 +83,8 @@ struct Asked {
 }
 
 /// Checks each transaction, or expires it.
-async fn ask_all(node: &NodeInner, group: &Group, due: Vec<HalfRow>, now_ms: u64) -> Asked {
-    let checks = node.options.transaction_checks;
+async fn ask_all(requests: &Requests, group: &Group, due: Vec<HalfRow>, now_ms: u64) -> Asked {
+    let checks = requests.transaction_checks;
     let mut notes: BTreeMap<(bool, Duration), Vec<u64>> = BTreeMap::new();
     let mut all_expired = true;
     let expired_before_ms = clock::stored_before_ms(checks.open_max.as_millis() as u64);
@@ -131,8 +94,8 @@ async fn ask_all(node: &NodeInner, group: &Group, due: Vec<HalfRow>, now_ms: u64
         let topic = half.message.queue.0;
         let open = Duration::from_millis(now_ms.saturating_sub(half.stored_ms));
         if half.checks >= checks.limit || half.stored_ms < expired_before_ms {
-            all_expired &= give_up(node, group, &half).await;
-        } else if !silent.contains(&topic) && ask(node, group, &half).await {
+            all_expired &= give_up(requests, group, &half).await;
+        } else if !silent.contains(&topic) && ask(requests, group, &half).await {
             notes.entry((true, checks.interval)).or_default().push(half.number);
         } else {
             silent.insert(topic);
@@ -150,11 +113,11 @@ fn unheard_again(open: Duration, interval: Duration) -> Duration {
 }
 
 /// Expires a transaction. Returns whether the log has answered.
-async fn give_up(node: &NodeInner, group: &Group, half: &HalfRow) -> bool {
+async fn give_up(requests: &Requests, group: &Group, half: &HalfRow) -> bool {
     let transaction = transaction_of(group.id, half);
     let command = command::encode_end_transaction(&transaction, Resolution::GiveUp);
     let deadline = Instant::now() + LOG_ANSWER_WAIT_MAX;
-    let ended = node.submit(group.id, command, deadline).await;
+    let ended = requests.router.submit(group.id, command, deadline).await;
     match &ended {
         Ok(_) => tracing::warn!(
             group = %group.id,
@@ -168,7 +131,7 @@ async fn give_up(node: &NodeInner, group: &Group, half: &HalfRow) -> bool {
 }
 
 /// Sends the transaction check to a producer, on this node or another one. Returns whether a producer was connected.
-async fn ask(node: &NodeInner, group: &Group, half: &HalfRow) -> bool {
+async fn ask(requests: &Requests, group: &Group, half: &HalfRow) -> bool {
     let entry = half.message.entry;
     let log = group.store.log().clone();
     let read = crate::platform::spawn_blocking(move || log.read_record(entry.position, entry.length)).await;
@@ -181,11 +144,11 @@ async fn ask(node: &NodeInner, group: &Group, half: &HalfRow) -> bool {
         Err(_) => return false,
     };
     let transaction = transaction_of(group.id, half);
-    if node.check_transaction_here(&transaction, &record) {
+    if requests.check_transaction_here(&transaction, &record) {
         return true;
     }
-    for peer in node.peers.ids().into_iter().filter(|peer| node.presence.is_up(*peer)) {
-        if node.check_transaction_at(peer, &transaction, &record).await {
+    for peer in requests.router.peers.ids().into_iter().filter(|peer| requests.router.presence.is_up(*peer)) {
+        if requests.check_transaction_at(peer, &transaction, &record).await {
             return true;
         }
     }
@@ -237,43 +200,52 @@ pub struct HalfMessage {
     pub record: Bytes,
 }
 
-impl NodeInner {
-    /// See [`crate::node::Messages::end_transaction`].
-    pub(crate) async fn end_transaction(
-        &self,
+impl<'a> Messages<'a> {
+    /// Ends a transaction. A repeated call gets the same result. `Some` is the location of the committed message.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::TransactionOver`] if the transaction ended in another way, or never existed.
+    #[inline(never)]
+    pub fn end_transaction(
+        self,
         transaction: Transaction,
         resolution: Resolution,
         deadline: Instant,
-    ) -> Result<Option<Published>, RequestError> {
-        let command = command::encode_end_transaction(&transaction, resolution);
-        match self.submit(transaction.group, command, deadline).await? {
-            Outcome::Published(published) => Ok(Some(published)),
-            Outcome::Done => Ok(None),
-            other => Err(unexpected(other)),
-        }
+    ) -> Reply<'a, Option<Published>> {
+        Box::pin(async move {
+            let command = command::encode_end_transaction(&transaction, resolution);
+            match self.router.submit(transaction.group, command, deadline).await? {
+                Outcome::Published(published) => Ok(Some(published)),
+                Outcome::Done => Ok(None),
+                other => Err(unexpected(other)),
+            }
+        })
     }
+}
 
-    /// See [`crate::node::Search::transactions`].
-    pub(crate) async fn transactions(
-        &self,
-        max: usize,
-        deadline: Instant,
-    ) -> Result<Vec<HalfMessage>, RequestError> {
-        let mut found = Vec::new();
-        for group in self.all_groups().into_iter().filter(|group| *group != RaftGroupId::META) {
-            let question = Query::Transactions { max: max.min(TRANSACTIONS_LISTED_MAX) };
-            let answer = self.ask(group, question, Source::Leader, deadline, deadline).await?;
-            let (Answer::Transactions(places), records) = answer else {
-                return Err(RequestError::Unknown {
-                    reason: "expected transactions, got another answer".into(),
-                });
-            };
-            let half = |(place, record)| HalfMessage { group, place, record };
-            found.extend(places.into_iter().zip(records).map(half));
-        }
-        Ok(found)
+impl<'a> Search<'a> {
+    /// Open transactions, and those that expired within the last day. At most `max` of both kinds from each broker
+    /// group, the oldest first.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if a broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn transactions(self, max: usize, deadline: Instant) -> Reply<'a, Vec<HalfMessage>> {
+        Box::pin(async move {
+            let mut found = Vec::new();
+            for group in self.router.broker_groups() {
+                let question = Query::Transactions { max: max.min(TRANSACTIONS_LISTED_MAX) };
+                let (places, records): (Vec<TransactionPlace>, _) =
+                    self.requests.ask_records(group, question, Source::Leader, deadline, deadline).await?;
+                let half = |(place, record)| HalfMessage { group, place, record };
+                found.extend(places.into_iter().zip(records).map(half));
+            }
+            Ok(found)
+        })
     }
+}
 
+impl Requests {
     /// Asks a producer that is connected to this node. Returns whether there is one.
     fn check_transaction_here(&self, transaction: &Transaction, record: &Bytes) -> bool {
         let Some(clients) = self.clients.get().and_then(Weak::upgrade) else { return false };
@@ -287,7 +259,7 @@ impl NodeInner {
     }
 
     async fn check_transaction_at(&self, peer: NodeId, transaction: &Transaction, record: &Bytes) -> bool {
-        let Ok(mut client) = self.peers.client(peer, Lane::Requests) else { return false };
+        let Ok(mut client) = self.router.peers.client(peer, Lane::Requests) else { return false };
         let request = peer::CheckTransactionRequest {
             group: transaction.group.0,
             number: transaction.number,
@@ -315,6 +287,13 @@ impl NodeInner {
         };
         peer::CheckTransactionResponse { asked: self.check_transaction_here(&transaction, &request.record) }
     }
+}
+
+/// The clients that are connected to this node.
+pub trait Clients: Send + Sync + 'static {
+    /// Asks a producer of `topic` how a transaction ended. `record` is the half message. Returns whether a producer
+    /// was connected. Its reply arrives as the end of the transaction.
+    fn check_transaction(&self, topic: &str, transaction: &Transaction, record: &Bytes) -> bool;
 }
 
 #[cfg(test)]

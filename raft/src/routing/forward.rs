@@ -150,6 +150,7 @@ impl ForwardQueue {
     fn call(&self, commands: Vec<Bytes>, replies: Vec<Waiting>) -> impl Future<Output = ()> + Send + 'static {
         let client = self.peers.client(self.target, Lane::Requests);
         let sent = commands.len();
+        assert_eq!(replies.iter().map(|it| it.commands).sum::<usize>(), sent, "commands without a caller");
         let request = peer::ForwardRequest {
             group: self.group.0,
             commands,

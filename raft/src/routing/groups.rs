@@ -29,10 +29,11 @@ impl Groups {
         }
     }
 
-    /// Adds a replica, unless there is one already.
+    /// Adds a replica. There must be none of its Raft group yet.
     pub(crate) fn add(&self, group: Group) {
         let place = self.replicas.get(group.id.0 as usize).expect("group numbers end at BROKER_GROUPS_MAX");
-        let _ = place.set(group);
+        let id = group.id;
+        assert!(place.set(group).is_ok(), "the replica of {id} was opened twice");
     }
 
     /// This node's replica of a group.

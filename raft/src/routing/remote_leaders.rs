@@ -4,21 +4,18 @@
 //! term is newer. The known leader may be outdated. It then rejects the request, which is repeated.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use machine::names::{NodeId, RaftGroupId};
-use machine::request::RequestError;
 use proto::peer;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::latest::Latest;
-use crate::node::{NodeInner, no_such_group};
 use crate::peers::pool::Lane;
-use crate::routing::route::invalid;
+use crate::routing::Router;
 
 /// Time between two rounds of asking the peers while no request waits.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -75,39 +72,10 @@ impl RemoteLeaders {
     }
 }
 
-impl NodeInner {
-    /// `meta` and all broker groups in ascending order, with or without a replica on this node.
-    pub(crate) fn all_groups(&self) -> Vec<RaftGroupId> {
-        let mut all: Vec<RaftGroupId> = self.groups.ids().collect();
-        all.extend(self.catalog.latest().groups.iter().copied());
-        all.extend(self.members.identity().remote_groups);
-        all.retain(|group| !self.is_retired(*group));
-        all.sort_unstable();
-        all.dedup();
-        all
-    }
-
-    /// Fails if the cluster has no such Raft group.
-    pub(crate) fn must_exist(&self, id: RaftGroupId) -> Result<(), RequestError> {
-        match self.groups.get(id).is_some() || self.all_groups().contains(&id) {
-            true => Ok(()),
-            false => Err(match self.catalog.latest().successor_of(id) {
-                Some(successor) => invalid(format!("{id} was given up: its queues are in {successor} now")),
-                None => no_such_group(id),
-            }),
-        }
-    }
-
-    /// The nodes with a replica of a Raft group, in ascending order.
-    pub(crate) fn placement(&self, group: RaftGroupId) -> Vec<NodeId> {
-        let catalog = self.catalog.latest();
-        let members = self.members.known();
-        members.iter().map(|info| info.id).filter(|id| catalog.is_in_placement(*id, group)).collect()
-    }
-
+impl Router {
     /// Waits until the leader of a Raft group without a replica on this node may have changed. Asks the peers, unless
     /// another task is asking them already.
-    pub(crate) async fn ask_for_leader(&self, deadline: Instant) {
+    pub(super) async fn ask_for_leader(&self, deadline: Instant) {
         let mut changes = self.groups.remote_leaders.known.subscribe();
         let wake = (Instant::now() + LOOK_AGAIN).min(deadline);
         let look = async {
@@ -125,8 +93,7 @@ impl NodeInner {
     }
 
     /// Updates the known leaders of Raft groups without a replica on this node, until the node stops.
-    pub(crate) async fn follow_remote_leaders(self: Arc<Self>) {
-        self.catch_up_with_retirements().await;
+    pub(crate) async fn follow_remote_leaders(&self) {
         while !self.is_stopping() {
             if self.all_groups().iter().any(|id| self.groups.get(*id).is_none()) {
                 let _one = self.groups.remote_leaders.asking.lock().await;
@@ -142,21 +109,24 @@ impl NodeInner {
     /// Asks all peers that answer for the leaders of their Raft groups.
     async fn ask_peers(&self) {
         let peers = self.peers.ids().into_iter().filter(|id| self.presence.is_up(*id));
-        let mut asked: FuturesUnordered<_> = peers
-            .map(|id| async move {
-                let mut client = self.peers.client(id, Lane::Control).ok()?;
-                let answer = timeout(ANSWER_WITHIN, client.status(peer::StatusRequest {})).await;
-                Some(answer.ok()?.ok()?.into_inner().replicas)
-            })
-            .collect();
-        while let Some(replicas) = asked.next().await {
-            for replica in replicas.into_iter().flatten().filter(|replica| replica.leader != 0) {
+        let mut asked: FuturesUnordered<_> = peers.map(|id| self.status_of_peer(id, ANSWER_WITHIN)).collect();
+        while let Some(status) = asked.next().await {
+            let replicas = status.into_iter().flat_map(|status| status.replicas);
+            for replica in replicas.filter(|replica| replica.leader != 0) {
                 let group = RaftGroupId(replica.group);
                 if self.groups.get(group).is_none() {
                     self.groups.remote_leaders.note(group, NodeId(replica.leader), replica.term);
                 }
             }
         }
+    }
+
+    /// The status of a peer, if it answers in time. Never that of a node that replaces it at the same address: that one does not
+    /// know what the peer knew.
+    pub(crate) async fn status_of_peer(&self, id: NodeId, within: Duration) -> Option<peer::StatusResponse> {
+        let mut client = self.peers.client(id, Lane::Control).ok()?;
+        let answer = timeout(within, client.status(peer::StatusRequest {})).await.ok()?.ok()?;
+        Some(answer.into_inner()).filter(|answer| answer.node == id.0)
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
 use crate::group::propose::{Answers, Piece, ProposeError, Proposed, piece_len};
-use crate::node::NodeInner;
+use crate::routing::Router;
 use crate::spans::{self, TraceScope};
 
 pub(crate) use crate::group::members::LeaderError;
@@ -21,7 +21,7 @@ pub(crate) use crate::group::members::LeaderError;
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
 /// The reason why the outcome of commands that an earlier leader got is unknown.
-const SUPERSEDED: &str = "another node became the leader";
+pub(super) const SUPERSEDED: &str = "another node became the leader";
 
 /// The leader of a Raft group, as far as this node knows.
 #[derive(Clone, Copy)]
@@ -91,7 +91,7 @@ impl Pending {
     }
 }
 
-impl NodeInner {
+impl Router {
     /// The leader of `group`. A leader does not count if its process is known to have exited.
     pub(crate) fn leader(&self, group: RaftGroupId) -> Leader {
         let (leader, has_replica) = match self.groups.get(group) {
@@ -117,7 +117,7 @@ impl NodeInner {
 
     /// Resolves when another node than `leader` is known to lead `group`. A request that waits for an answer from
     /// `leader` can then stop waiting: a stalled or disconnected node sends none.
-    pub(crate) fn superseded(&self, group: RaftGroupId, leader: NodeId) -> BoxFuture<'static, ()> {
+    pub(super) fn superseded(&self, group: RaftGroupId, leader: NodeId) -> BoxFuture<'static, ()> {
         // While this node's disk is stalled, its own Raft state is not up to date.
         let knows = |group: &&Group| group.stall.successor().is_none();
         let Some(group) = self.groups.get(group) else {
@@ -151,7 +151,7 @@ impl NodeInner {
         }
     }
 
-    /// Submits one command to the log of `group`. See [`NodeInner::submit_all`].
+    /// Submits one command to the log of `group`. See [`Router::submit_all`].
     pub(crate) async fn submit(
         &self,
         group: RaftGroupId,
@@ -174,8 +174,8 @@ impl NodeInner {
         self.submit_within(group, commands, SubmitLimits::until(deadline)).await
     }
 
-    /// As [`NodeInner::submit_all`], for commands that may be repeated for a shorter time.
-    pub(crate) async fn submit_within(
+    /// As [`Router::submit_all`], for commands that may be repeated for a shorter time.
+    pub(super) async fn submit_within(
         &self,
         group: RaftGroupId,
         commands: Vec<Bytes>,
@@ -231,7 +231,7 @@ impl NodeInner {
         }
     }
 
-    fn error_without_outcome(&self, group: RaftGroupId, doubt: Option<String>) -> RequestError {
+    pub(super) fn error_without_outcome(&self, group: RaftGroupId, doubt: Option<String>) -> RequestError {
         match doubt {
             Some(reason) => RequestError::Unknown { reason },
             None if self.is_stopping() => RequestError::Stopping,
@@ -257,6 +257,7 @@ impl NodeInner {
                 Leader::At(_) => rest.len(),
                 Leader::Here | Leader::Unknown => piece_len(rest.iter().map(|at| pending[*at].command.len())),
             };
+            assert!(len > 0, "no piece for {} commands of {group}", rest.len());
             let (places, others) = rest.split_at(len);
             rest = others;
             let piece = places.iter().map(|at| pending[*at].command.clone()).collect();
@@ -292,6 +293,7 @@ impl NodeInner {
 
     /// Notes the answer to a command. Without a final one, the command is sent again.
     fn note_answer(&self, group: RaftGroupId, pending: &mut Pending, answer: Proposed) {
+        assert!(pending.result.is_none(), "a command of {group} was sent again after {:?}", pending.result);
         match answer {
             Ok(outcome) => pending.result = Some(Ok(outcome)),
             Err(ProposeError::NotLeader(Some(leader))) => self.note_leader(group, leader),

@@ -10,7 +10,7 @@ use machine::{MetaAction, MetaCommand, MirrorAction};
 use tokio::time::Instant;
 
 use crate::latest::Latest;
-use crate::node::{NodeInner, unexpected};
+use crate::routing::Router;
 use crate::routing::route::SubmitLimits;
 
 /// Whether an action adds queues, and there are several broker groups for them.
@@ -27,7 +27,7 @@ fn has_choice(action: &MetaAction, catalog: &Catalog) -> bool {
     adds && catalog.groups.len() > 1
 }
 
-impl NodeInner {
+impl Router {
     /// Executes a change of the catalog. Its request id identifies a repeat after an election.
     pub(crate) async fn change(
         &self,
@@ -56,8 +56,7 @@ impl NodeInner {
     /// Waits until this node's replica shows the change, so that the caller can use it on this node. Something
     /// created again under the same name meanwhile has a higher id.
     async fn until_seen(&self, outcome: &Outcome, removes: bool, deadline: Instant) {
-        let mut catalog = self.catalog.clone();
-        let seen = catalog.wait_for(|catalog| {
+        let seen = self.until_catalog(deadline, |catalog| {
             let (seen, changed) = match outcome {
                 Outcome::Topic(topic) => {
                     let seen = catalog.topics.get(&topic.name);
@@ -75,7 +74,7 @@ impl NodeInner {
             }
         });
         // After the deadline the change is still made. This node will show it in a moment.
-        let _ = tokio::time::timeout_at(deadline, seen).await;
+        seen.await;
     }
 
     /// Submits a command whose outcome is "done" to the log of `group`.
@@ -85,21 +84,17 @@ impl NodeInner {
         command: Bytes,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        match self.submit(group, command, deadline).await? {
-            Outcome::Done => Ok(()),
-            other => Err(unexpected(other)),
-        }
+        done(self.submit(group, command, deadline).await?)
     }
 
-    /// Submits the same command to every broker group.
-    pub(crate) async fn submit_to_brokers(
+    /// Submits the same command to each of these Raft groups.
+    pub(crate) async fn submit_to_each(
         &self,
+        groups: impl IntoIterator<Item = RaftGroupId>,
         command: Bytes,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        let brokers = self.all_groups().into_iter().filter(|group| *group != RaftGroupId::META);
-        let brokers: Vec<RaftGroupId> = brokers.collect();
-        let all = brokers.into_iter().map(|group| self.submit_done(group, command.clone(), deadline));
+        let all = groups.into_iter().map(|group| self.submit_done(group, command.clone(), deadline));
         futures::future::join_all(all).await.into_iter().collect()
     }
 
@@ -112,7 +107,7 @@ impl NodeInner {
         self.submit_by_group_within(commands, SubmitLimits::until(deadline)).await
     }
 
-    /// As [`NodeInner::submit_by_group`], for commands that may be repeated for a shorter time.
+    /// As [`Router::submit_by_group`], for commands that may be repeated for a shorter time.
     pub(crate) async fn submit_by_group_within(
         &self,
         commands: Vec<(RaftGroupId, Bytes)>,
@@ -143,10 +138,27 @@ impl NodeInner {
         });
         let mut ordered: Vec<Option<Result<Outcome, RequestError>>> = (0..count).map(|_| None).collect();
         for (places, results) in futures::future::join_all(parts).await {
+            assert_eq!(results.len(), places.len(), "results and commands of one Raft group");
             for (place, result) in places.into_iter().zip(results) {
                 ordered[place] = Some(result);
             }
         }
         ordered.into_iter().map(|result| result.expect("every command has a result")).collect()
+    }
+}
+
+/// The error for an unexpected outcome of a command: its rejection, or else [`RequestError::Unknown`].
+pub(crate) fn unexpected(outcome: Outcome) -> RequestError {
+    match outcome {
+        Outcome::Rejected(rejection) => RequestError::Rejected(rejection),
+        other => RequestError::Unknown { reason: format!("the state machine answered {other:?}") },
+    }
+}
+
+/// Fails unless the outcome is "done".
+pub(crate) fn done(outcome: Outcome) -> Result<(), RequestError> {
+    match outcome {
+        Outcome::Done => Ok(()),
+        other => Err(unexpected(other)),
     }
 }

@@ -7,7 +7,7 @@ use store::commit_log::LogPointers;
 use store::tables::TableError;
 
 use crate::node::Node;
-use crate::reports::tier::pack_object;
+use crate::tier::packs::pack_object;
 
 /// A replica at one moment.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ pub struct EntryView {
 
 /// All replicas of a node.
 pub fn replicas(node: &Node) -> Vec<ReplicaView> {
-    let groups = node.inner.groups.values();
+    let groups = node.rooms.router.groups.values();
     groups
         .map(|group| {
             let state = group.raft_state();
@@ -66,7 +66,7 @@ pub fn replicas(node: &Node) -> Vec<ReplicaView> {
 
 /// One entry of a replica's log. `None` if the log does not have it.
 pub fn entry(node: &Node, group: RaftGroupId, index: u64) -> Option<EntryView> {
-    let frames = node.inner.groups.get(group)?.store.log().frames(index..index + 1, 0).ok()?;
+    let frames = node.rooms.router.groups.get(group)?.store.log().frames(index..index + 1, 0).ok()?;
     let frame = frames.first()?;
     let mut bytes = format!("{:?} {} ", frame.kind, frame.log_time_ms).into_bytes();
     bytes.extend_from_slice(&frame.body);
@@ -83,7 +83,7 @@ pub fn entry(node: &Node, group: RaftGroupId, index: u64) -> Option<EntryView> {
 /// # Errors
 /// If the tables cannot be read.
 pub fn digest(node: &Node, group: RaftGroupId) -> Option<Result<(u64, u64), MachineFailure>> {
-    let digest = node.inner.groups.get(group)?.digest(&mut || true);
+    let digest = node.rooms.router.groups.get(group)?.digest(&mut || true);
     Some(digest.map(|digest| {
         let (applied, digest) = digest.expect("it was wanted to its end");
         (applied, digest.checksum)
@@ -92,7 +92,7 @@ pub fn digest(node: &Node, group: RaftGroupId) -> Option<Result<(u64, u64), Mach
 
 /// The packs of a broker group, as a replica knows them.
 pub fn packs(node: &Node, group: RaftGroupId) -> Vec<PackObject> {
-    let Some(group) = node.inner.groups.get(group) else { return Vec::new() };
+    let Some(group) = node.rooms.router.groups.get(group) else { return Vec::new() };
     let packs = group.replica().broker().packs_after(0, usize::MAX);
     packs.iter().map(|pack| pack_object(group.id, pack)).collect()
 }
@@ -102,7 +102,7 @@ pub fn packs(node: &Node, group: RaftGroupId) -> Vec<PackObject> {
 /// # Errors
 /// If the disk fails.
 pub fn flush(node: &Node, group: RaftGroupId) -> Result<(), TableError> {
-    let Some(group) = node.inner.groups.get(group) else { return Ok(()) };
+    let Some(group) = node.rooms.router.groups.get(group) else { return Ok(()) };
     let durability = group.replica().durability();
     durability.flush().map(|_| ())
 }

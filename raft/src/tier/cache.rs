@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use self::chunks::{Chunk, ChunkFile, Chunks, Fetched};
 use self::readers::Readers;
-use crate::duties::condition_log::ConditionLog;
+use crate::condition_log::ConditionLog;
 use crate::limits::{
     OLD_AHEAD_AT_ONCE, OLD_CACHE_BYTES_MIN, OLD_CACHE_LIMITED_FOR, OLD_CACHE_REST, OLD_CHUNK_BYTES,
     OLD_CHUNKS_AT_ONCE, OLD_DAMAGED_REST,

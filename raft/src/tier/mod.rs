@@ -5,6 +5,7 @@
 pub(crate) mod cache;
 mod marker;
 pub(crate) mod options;
+pub(crate) mod packs;
 pub(crate) mod reader;
 mod requests;
 pub(crate) mod stamp;

@@ -3,11 +3,13 @@
 //! The file contains its own time of birth. No tool can give that time to a copy. A directory that was moved to another file
 //! system looks like a copy, and a snapshot of a whole disk does not.
 
-use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind, Write};
+use std::fs::{self, Metadata};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
+
+use crate::whole_file;
 
 const FILE: &str = "tier-stamp";
 const UNFINISHED: &str = "tier-stamp.new";
@@ -24,12 +26,7 @@ pub(crate) fn is_copy(dir: &Path) -> io::Result<bool> {
 
 /// Stamps the directory anew: from now on it is no copy. Blocks on the disk.
 pub(crate) fn renew(dir: &Path) -> io::Result<()> {
-    let unfinished = dir.join(UNFINISHED);
-    let mut file = File::create(&unfinished)?;
-    file.write_all(birth(&file.metadata()?).as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&unfinished, dir.join(FILE))?;
-    File::open(dir)?.sync_all()
+    whole_file::replace(dir, (FILE, UNFINISHED), |file| Ok(birth(&file.metadata()?).into_bytes()))
 }
 
 /// What distinguishes a file from its copies. Some file systems store no time of birth.

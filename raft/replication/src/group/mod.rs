@@ -95,6 +95,7 @@ impl GroupTuning {
 }
 
 /// The parts of a node that its Raft groups need.
+#[derive(Clone)]
 pub struct GroupSetup {
     /// The Raft group.
     pub id: RaftGroupId,

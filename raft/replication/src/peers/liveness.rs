@@ -43,7 +43,7 @@ impl SeenClients {
 pub struct Presence {
     own: NodeInfo,
     // Locks for small updates from many tasks. Never locked across an await.
-    members: RwLock<Vec<NodeInfo>>,
+    members: RwLock<Arc<Vec<NodeInfo>>>,
     up: Mutex<BTreeSet<NodeId>>,
     gone: RwLock<BTreeSet<NodeId>>,
     /// The peers that went down, or whose machines are silent.
@@ -60,7 +60,7 @@ impl Presence {
         let live = watch::Sender::new(Arc::new(vec![own.clone()]));
         Presence {
             own,
-            members: RwLock::new(members),
+            members: RwLock::new(Arc::new(members)),
             up: Mutex::default(),
             gone: RwLock::default(),
             missed: watch::Sender::default(),
@@ -90,8 +90,13 @@ impl Presence {
 
     /// Sets the members of the cluster.
     pub fn set_members(&self, members: Vec<NodeInfo>) {
-        *self.members.write().unwrap_or_else(PoisonError::into_inner) = members;
+        *self.members.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(members);
         self.publish();
+    }
+
+    /// All nodes of the cluster, alive or not.
+    pub fn members(&self) -> Arc<Vec<NodeInfo>> {
+        self.members.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn publish(&self) {

@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep};
 use super::pull::active;
 use super::queues_of;
 use super::source::{MirrorClient, SourceCursor, SourceQueue};
+use crate::duties::Duties;
 use crate::group::Group;
 use crate::limits::MIRROR_CURSOR_QUEUES;
-use crate::node::NodeInner;
 
 /// How often the cursors are copied.
 const COPY_EVERY: Duration = Duration::from_secs(10);
@@ -28,10 +28,10 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 type Copied = BTreeMap<(ConsumerGroupId, QueueKey), CursorPlace>;
 
 /// Copies the cursors of a mirror's consumer groups, again and again.
-pub(super) async fn follow(node: &NodeInner, group: &Group, name: &str, client: &dyn MirrorClient) {
+pub(super) async fn follow(duties: &Duties, group: &Group, name: &str, client: &dyn MirrorClient) {
     let mut copied = Copied::new();
     loop {
-        let catalog = active(node, group, name);
+        let catalog = active(duties, group, name);
         if let Some(catalog) = &catalog
             && let Some(mirror) = catalog.mirrors.get(name)
         {
@@ -41,7 +41,7 @@ pub(super) async fn follow(node: &NodeInner, group: &Group, name: &str, client: 
                     && group.replica().broker().cursor_place(place.consumer, place.queue, 0).is_some()
             };
             let queues = queues_of(catalog, mirror, group.id);
-            let sent = copy(node, catalog, mirror, (group.id, &queues), client, &is_copied).await;
+            let sent = copy(duties, catalog, mirror, (group.id, &queues), client, &is_copied).await;
             match sent {
                 Err(why) => tracing::debug!(mirror = name, group = %group.id, why, "no cursors copied"),
                 Ok(places) => {
@@ -59,7 +59,7 @@ pub(super) async fn follow(node: &NodeInner, group: &Group, name: &str, client: 
 
 /// Copies the cursors in queues of a broker group once, without those that are copied already. Returns what it has copied.
 pub(super) async fn copy(
-    node: &NodeInner,
+    duties: &Duties,
     catalog: &Catalog,
     mirror: &Mirror,
     (group, queues): (RaftGroupId, &[(QueueKey, SourceQueue)]),
@@ -82,7 +82,7 @@ pub(super) async fn copy(
                 (place, command)
             })
             .unzip();
-        let outcomes = node.submit_all(group, commands, Instant::now() + WAIT_MAX).await;
+        let outcomes = duties.router.submit_all(group, commands, Instant::now() + WAIT_MAX).await;
         let done = places.into_iter().zip(outcomes);
         copied
             .extend(done.filter(|(_, outcome)| matches!(outcome, Ok(Outcome::Done))).map(|(place, _)| place));

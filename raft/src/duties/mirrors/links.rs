@@ -15,10 +15,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::reports::LinkReport;
 use super::source::{MirrorClient, SourceQueue};
 use crate::clock;
+use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::MIRROR_QUEUES_AT_ONCE;
-use crate::node::NodeInner;
 use crate::routing::route::invalid;
 
 /// How often the leader looks for new mirrors.
@@ -44,45 +44,37 @@ type Refused = BTreeMap<String, (u64, String)>;
 pub(super) type Behind = BTreeMap<TopicId, Result<u64, String>>;
 
 /// Looks after all mirrors while this node leads `meta`.
-pub(crate) async fn keep_looking(node: Arc<NodeInner>, meta: Group) {
-    let mut looks: BTreeMap<String, Look> = BTreeMap::new();
-    let mut ticks = node.ticks(LOOK_EVERY);
-    while ticks.next().await {
-        let catalog = node.catalog.latest();
-        if catalog.mirrors.is_empty() && looks.is_empty() {
-            continue;
+pub(crate) async fn keep_looking(duties: Arc<Duties>, meta: Group) {
+    duties.while_leading(&meta, LOOK_EVERY, look_at_all, || duties.mirrors.keep_links(|_| false)).await;
+}
+
+async fn look_at_all(duties: &Duties, _meta: &Group, looks: &mut BTreeMap<String, Look>) {
+    let catalog = duties.router.catalog.latest();
+    let Some(client) = duties.mirrors.client() else { return };
+    let is_known = |name: &str| catalog.mirrors.contains_key(name);
+    looks.retain(|name, _| is_known(name));
+    duties.mirrors.keep_links(is_known);
+    let mut due = Vec::new();
+    for mirror in catalog.mirrors.values().filter(|mirror| !mirror.paused && !mirror.ended) {
+        let before = looks.get(&mirror.link.name);
+        if before.is_none_or(|look| look.at.elapsed() >= DESCRIBE_EVERY) {
+            let refused = looks.remove(&mirror.link.name).map(|look| look.refused).unwrap_or_default();
+            due.push(look_at(duties, &catalog, mirror, &**client, refused));
         }
-        let Some(client) = node.mirrors.client() else { continue };
-        let leads = meta.serves(node.id);
-        let is_known = |name: &str| leads && catalog.mirrors.contains_key(name);
-        looks.retain(|name, _| is_known(name));
-        node.mirrors.keep_links(is_known);
-        if !leads {
-            continue;
-        }
-        let mut due = Vec::new();
-        for mirror in catalog.mirrors.values().filter(|mirror| !mirror.paused && !mirror.ended) {
-            let before = looks.get(&mirror.link.name);
-            if before.is_none_or(|look| look.at.elapsed() >= DESCRIBE_EVERY) {
-                let refused = looks.remove(&mirror.link.name).map(|look| look.refused).unwrap_or_default();
-                due.push(look_at(&node, &catalog, mirror, &**client, refused));
-            }
-        }
-        let Some(done) = node.unless_stopped(join_all(due)).await else { return };
-        looks.extend(done);
     }
+    looks.extend(join_all(due).await);
 }
 
 async fn look_at(
-    node: &NodeInner,
+    duties: &Duties,
     catalog: &Catalog,
     mirror: &Mirror,
     client: &dyn MirrorClient,
     mut refused: Refused,
 ) -> (String, Look) {
     let (name, at) = (&mirror.link.name, Instant::now());
-    let found = describe(node, catalog, mirror, client, &mut refused).await;
-    node.mirrors.link(name, |report| match found {
+    let found = describe(duties, catalog, mirror, client, &mut refused).await;
+    duties.mirrors.link(name, |report| match found {
         Ok(found) => *report = found,
         Err(why) => report.error = Some(why),
     });
@@ -91,7 +83,7 @@ async fn look_at(
 
 /// Asks the source for topics and consumer groups, and creates what is missing here.
 async fn describe(
-    node: &NodeInner,
+    duties: &Duties,
     catalog: &Catalog,
     mirror: &Mirror,
     client: &dyn MirrorClient,
@@ -122,7 +114,7 @@ async fn describe(
             continue;
         }
         let copy = MirrorAction::Copy { mirror: link.name.clone(), original };
-        match node.change_mirror(copy, Instant::now() + WAIT_MAX).await {
+        match duties.requests.change_mirror(copy, Instant::now() + WAIT_MAX).await {
             Ok(()) => _ = refused_before.remove(&name),
             Err(RequestError::Rejected(rejection)) => {
                 refused_before.insert(name.clone(), (catalog.version, rejection.to_string()));
@@ -136,7 +128,7 @@ async fn describe(
             continue;
         }
         let name = group.name.clone();
-        match node.create_consumer_group(group, Instant::now() + WAIT_MAX).await {
+        match duties.requests.topics().create_group(group, Instant::now() + WAIT_MAX).await {
             Ok(_) => {}
             Err(RequestError::Rejected(rejection)) => {
                 let why = format!("consumer group {name}: {rejection}");
@@ -150,7 +142,7 @@ async fn describe(
         Some((topic, copy.original))
     });
     let written: Vec<(&Topic, u32)> = written.collect();
-    let behind = behind(node, mirror, &written, client).await?;
+    let behind = behind(duties, mirror, &written, client).await?;
     let known = written
         .iter()
         .filter_map(|(topic, _)| Some((topic.name.clone(), *behind.get(&topic.id)?.as_ref().ok()?)));
@@ -167,15 +159,15 @@ async fn describe(
 /// Creates the copies and queues that the source got in the last seconds. A promotion finds none later, and their messages
 /// would be missing.
 pub(crate) async fn find_last_topics(
-    node: &NodeInner,
+    duties: &Duties,
     name: &str,
     deadline: Instant,
 ) -> Result<(), RequestError> {
-    let catalog = node.catalog.latest();
+    let catalog = duties.router.catalog.latest();
     let mirror = catalog.mirrors.get(name).filter(|mirror| !mirror.paused && !mirror.ended);
-    let (Some(mirror), Some(client)) = (mirror, node.mirrors.client()) else { return Ok(()) };
+    let (Some(mirror), Some(client)) = (mirror, duties.mirrors.client()) else { return Ok(()) };
     let (mut refused, deadline) = (Refused::new(), deadline.min(Instant::now() + LAST_LOOK_MAX));
-    let found = timeout_at(deadline, describe(node, &catalog, mirror, &**client, &mut refused)).await;
+    let found = timeout_at(deadline, describe(duties, &catalog, mirror, &**client, &mut refused)).await;
     match found.unwrap_or_else(|_| Err("the source does not answer".to_owned())) {
         Ok(_) => Ok(()),
         Err(why) => {
@@ -198,7 +190,7 @@ fn is_current(catalog: &Catalog, mirror: &Mirror, original: &Original) -> bool {
 
 /// How many messages of the source copies lack. The topics have the numbers of their originals.
 pub(super) async fn behind(
-    node: &NodeInner,
+    duties: &Duties,
     mirror: &Mirror,
     topics: &[(&Topic, u32)],
     client: &dyn MirrorClient,
@@ -206,7 +198,7 @@ pub(super) async fn behind(
     let (mut queues, mut copies) = (Vec::new(), Vec::new());
     for (topic, original) in topics {
         // A replica here may lag behind its leader. Then the copy lacks less than this says.
-        let places = node.local_cursors(topic, None, Instant::now() + WAIT_MAX).await;
+        let places = duties.requests.offsets().local_cursors(topic, None, Instant::now() + WAIT_MAX).await;
         let places = places.map_err(|error| error.to_string())?;
         for (place, queue) in places.iter().zip(0..) {
             let offset = place.state.end;

@@ -13,12 +13,25 @@ pub(crate) mod pull;
 pub(crate) mod reports;
 pub(crate) mod source;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use machine::MirrorAction;
 use machine::catalog::Catalog;
-use machine::mirror::{Copied, Mirror};
-use machine::names::{QueueKey, RaftGroupId};
+use machine::features::FeatureLevel;
+use machine::mirror::{Copied, Mirror, NewMirror};
+use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
+use machine::query::{CursorPlace, Query, QueuePlace};
 use store::planted::{PlantedBug, planted};
+use tokio::time::Instant;
 
 use self::source::SourceQueue;
+use crate::duties::Mirrors;
+use crate::duties::mirrors::links::find_last_topics;
+use crate::duties::mirrors::reports::MirrorReports;
+use crate::duties::mirrors::source::{MirrorClient, SourceFacts};
+use crate::routing::Reply;
 
 /// Whether a copy takes messages of its source.
 fn is_followed(copy: &Copied) -> bool {
@@ -39,4 +52,94 @@ fn queues_of(catalog: &Catalog, mirror: &Mirror, group: RaftGroupId) -> Vec<(Que
         })
     });
     queues.collect()
+}
+
+impl<'a> Mirrors<'a> {
+    /// The first offset and the end of queues, as their leaders have them.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if a broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn ends(
+        self,
+        queues: &'a [(RaftGroupId, QueueKey)],
+        deadline: Instant,
+    ) -> Reply<'a, BTreeMap<QueueKey, QueuePlace>> {
+        Box::pin(async move {
+            let mut ends = BTreeMap::new();
+            for (group, queues) in by_group(queues) {
+                let question = Query::Places { queues: queues.clone(), consumer: None };
+                let places: Vec<QueuePlace> = self.requests.ask(group, question, deadline).await?;
+                ends.extend(queues.into_iter().zip(places));
+            }
+            Ok(ends)
+        })
+    }
+
+    /// The cursors of consumer groups in queues, with their unacked offsets.
+    ///
+    /// # Errors
+    /// As [`Mirrors::ends`], and if the cluster is below the feature level
+    /// [`machine::features::FeatureLevel::MIRRORS`].
+    #[inline(never)]
+    pub fn cursors(
+        self,
+        queues: &'a [(RaftGroupId, QueueKey)],
+        consumers: &'a [ConsumerGroupId],
+        deadline: Instant,
+    ) -> Reply<'a, Vec<CursorPlace>> {
+        Box::pin(async move {
+            self.router.needs(FeatureLevel::MIRRORS)?;
+            let mut cursors = Vec::new();
+            for (group, queues) in by_group(queues) {
+                let query = Query::Cursors { queues, consumers: consumers.to_vec() };
+                cursors.extend(self.requests.ask::<Vec<CursorPlace>>(group, query, deadline).await?);
+            }
+            Ok(cursors)
+        })
+    }
+
+    /// Sets how this node reads other clusters. Without it, the node copies nothing. Only the first call has an effect.
+    pub fn set_client(self, client: Arc<dyn MirrorClient>) {
+        self.duties.mirrors.set_client(client);
+    }
+
+    /// Creates, changes, promotes or deletes a mirror. Returns when the change applies on this node.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::Invalid`] if the state of the mirror does not allow it, the cluster is below the
+    /// feature level [`machine::features::FeatureLevel::MIRRORS`], or the source of a promotion that waits cannot be read.
+    #[inline(never)]
+    pub fn change(self, action: MirrorAction, deadline: Instant) -> Reply<'a, ()> {
+        Box::pin(async move {
+            if let MirrorAction::Promote { name, now: false, .. } = &action {
+                find_last_topics(self.duties, name, deadline).await?;
+            }
+            self.requests.change_mirror(action, deadline).await
+        })
+    }
+
+    /// Asks a source for its id, and for what a mirror would copy.
+    ///
+    /// # Errors
+    /// A sentence for people.
+    pub fn describe(self, link: &'a NewMirror) -> BoxFuture<'a, Result<SourceFacts, String>> {
+        match self.duties.mirrors.client() {
+            Some(client) => client.describe(link),
+            None => Box::pin(std::future::ready(Err("this program cannot read other clusters".to_owned()))),
+        }
+    }
+
+    /// What this node knows about the mirrors that it works for.
+    pub fn reports(self) -> MirrorReports {
+        self.duties.mirrors.reports()
+    }
+}
+
+fn by_group(queues: &[(RaftGroupId, QueueKey)]) -> BTreeMap<RaftGroupId, Vec<QueueKey>> {
+    let mut groups: BTreeMap<RaftGroupId, Vec<QueueKey>> = BTreeMap::new();
+    for (group, queue) in queues {
+        groups.entry(*group).or_default().push(*queue);
+    }
+    groups
 }

@@ -15,16 +15,15 @@ use machine::command::encode_seal_mirrored;
 use machine::mirror::{CopyState, Mirror, SealedCopy};
 use machine::names::{RaftGroupId, TopicId};
 use machine::outcome::Outcome;
-use machine::query::{Answer, Query};
+use machine::query::Query;
 use tokio::time::{Instant, timeout};
 
 use super::links::{Behind, behind};
 use super::source::MirrorClient;
 use super::{cursors, queues_of};
+use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
-use crate::node::NodeInner;
-use crate::requests::ask::Source;
 
 /// How often the leader of `meta` looks for copies to promote.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -45,22 +44,18 @@ struct Promoting<'c> {
 }
 
 /// Promotes copies while this node leads `meta`.
-pub(crate) async fn keep_promoting(node: Arc<NodeInner>, meta: Group) {
-    let mut ticks = node.ticks(LOOK_EVERY);
-    while ticks.next().await {
-        let catalog = node.catalog.latest();
-        let Some(client) = node.mirrors.client() else { continue };
-        if catalog.mirrors.is_empty() || !meta.serves(node.id) {
-            continue;
-        }
-        let each = catalog.mirrors.values().map(|mirror| promote(&node, &catalog, mirror, &**client));
-        if node.unless_stopped(join_all(each.collect::<Vec<_>>())).await.is_none() {
-            return;
-        }
-    }
+pub(crate) async fn keep_promoting(duties: Arc<Duties>, meta: Group) {
+    duties.while_leading(&meta, LOOK_EVERY, promote_all, || ()).await;
 }
 
-async fn promote(node: &NodeInner, catalog: &Catalog, mirror: &Mirror, client: &dyn MirrorClient) {
+async fn promote_all(duties: &Duties, _meta: &Group, (): &mut ()) {
+    let catalog = duties.router.catalog.latest();
+    let Some(client) = duties.mirrors.client() else { return };
+    let each = catalog.mirrors.values().map(|mirror| promote(duties, &catalog, mirror, &**client));
+    join_all(each.collect::<Vec<_>>()).await;
+}
+
+async fn promote(duties: &Duties, catalog: &Catalog, mirror: &Mirror, client: &dyn MirrorClient) {
     let name = &mirror.link.name;
     let copies = mirror.copies.iter().filter_map(|(topic, copy)| {
         let CopyState::Promoting { now } = copy.state else { return None };
@@ -71,28 +66,28 @@ async fn promote(node: &NodeInner, catalog: &Catalog, mirror: &Mirror, client: &
     if copies.is_empty() {
         return;
     }
-    let before = missing(node, mirror, &copies, client).await;
+    let before = missing(duties, mirror, &copies, client).await;
     let waiting = copies.iter().filter(|copy| is_ready(copy, &before) != Ok(true)).map(|copy| copy.topic);
-    let sealed = sealed_copies(node, waiting.collect()).await;
+    let sealed = sealed_copies(duties, waiting.collect()).await;
     let hindrance = keep_ready(&mut copies, &before, &sealed);
-    node.mirrors.link(name, |report| report.error = hindrance);
+    duties.mirrors.link(name, |report| report.error = hindrance);
     if copies.is_empty() {
         return;
     }
     if before.is_ok() {
         // The last chance: after the seal, cursors do not follow the source. The ones that are here are some seconds old.
-        let _ = timeout(SOURCE_WAIT_MAX, copy_cursors(node, catalog, mirror, &copies, client)).await;
+        let _ = timeout(SOURCE_WAIT_MAX, copy_cursors(duties, catalog, mirror, &copies, client)).await;
     }
-    seal(node, name, &mut copies).await;
+    seal(duties, name, &mut copies).await;
     if copies.is_empty() {
         return;
     }
     // What came to the source in the last moment is missing, too.
     let after = match before.is_ok() {
-        true => missing(node, mirror, &copies, client).await,
+        true => missing(duties, mirror, &copies, client).await,
         false => Err("the source does not answer".to_owned()),
     };
-    let last = node.mirrors.reports().links.remove(name).unwrap_or_default().behind;
+    let last = duties.mirrors.reports().links.remove(name).unwrap_or_default().behind;
     let sealed = copies.iter().map(|copy| {
         let found = after.as_ref().ok().and_then(|behind| behind.get(&copy.topic.id)?.as_ref().ok().copied());
         let missing = found.or_else(|| last.get(&copy.topic.name).copied());
@@ -100,7 +95,7 @@ async fn promote(node: &NodeInner, catalog: &Catalog, mirror: &Mirror, client: &
         SealedCopy { topic: copy.topic.id, missing, answered: found.is_some() }
     });
     let promoted = MirrorAction::Promoted { name: name.clone(), copies: sealed.collect() };
-    if let Err(error) = node.change_mirror(promoted, Instant::now() + WAIT_MAX).await {
+    if let Err(error) = duties.requests.change_mirror(promoted, Instant::now() + WAIT_MAX).await {
         tracing::warn!(mirror = name, %error, "sealed copies are not promoted yet");
     }
 }
@@ -136,7 +131,7 @@ fn keep_ready(
 }
 
 /// Which of these copies a broker group has sealed already.
-async fn sealed_copies(node: &NodeInner, copies: Vec<&Topic>) -> BTreeSet<TopicId> {
+async fn sealed_copies(duties: &Duties, copies: Vec<&Topic>) -> BTreeSet<TopicId> {
     let mut groups: BTreeMap<RaftGroupId, Vec<TopicId>> = BTreeMap::new();
     for copy in copies {
         for group in copy.groups() {
@@ -144,32 +139,27 @@ async fn sealed_copies(node: &NodeInner, copies: Vec<&Topic>) -> BTreeSet<TopicI
         }
     }
     let deadline = Instant::now() + SOURCE_WAIT_MAX;
-    let asked = groups.into_iter().map(|(group, topics)| async move {
-        let query = Query::Sealed { topics };
-        match node.ask(group, query, Source::Leader, deadline, deadline).await {
-            Ok((Answer::Sealed(sealed), _)) => sealed,
-            // The next look asks again.
-            _ => Vec::new(),
-        }
-    });
-    join_all(asked.collect::<Vec<_>>()).await.into_iter().flatten().collect()
+    let ask =
+        |(group, topics)| duties.requests.ask::<Vec<TopicId>>(group, Query::Sealed { topics }, deadline);
+    // After a failure the next look asks again.
+    join_all(groups.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
 }
 
 /// How many messages of the source copies lack. An error if the source does not answer in time.
 async fn missing(
-    node: &NodeInner,
+    duties: &Duties,
     mirror: &Mirror,
     copies: &[Promoting<'_>],
     client: &dyn MirrorClient,
 ) -> Result<Behind, String> {
     let topics: Vec<(&Topic, u32)> = copies.iter().map(|copy| (copy.topic, copy.original)).collect();
-    let found = timeout(SOURCE_WAIT_MAX, behind(node, mirror, &topics, client)).await;
+    let found = timeout(SOURCE_WAIT_MAX, behind(duties, mirror, &topics, client)).await;
     found.unwrap_or_else(|_| Err("the source does not answer".to_owned()))
 }
 
 /// Copies the cursors of consumer groups in these copies.
 async fn copy_cursors(
-    node: &NodeInner,
+    duties: &Duties,
     catalog: &Catalog,
     mirror: &Mirror,
     copies: &[Promoting<'_>],
@@ -180,7 +170,7 @@ async fn copy_cursors(
     let each = groups.into_iter().map(|group| {
         let mut queues = queues_of(catalog, mirror, group);
         queues.retain(|(key, _)| topics.contains(&key.topic));
-        async move { cursors::copy(node, catalog, mirror, (group, &queues), client, &|_| false).await }
+        async move { cursors::copy(duties, catalog, mirror, (group, &queues), client, &|_| false).await }
     });
     for copied in join_all(each.collect::<Vec<_>>()).await {
         if let Err(why) = copied {
@@ -190,7 +180,7 @@ async fn copy_cursors(
 }
 
 /// Lets all broker groups seal the copies. Removes those that are not sealed everywhere: the next look repeats it.
-async fn seal(node: &NodeInner, mirror: &str, copies: &mut Vec<Promoting<'_>>) {
+async fn seal(duties: &Duties, mirror: &str, copies: &mut Vec<Promoting<'_>>) {
     let (mut topics, mut seals) = (Vec::new(), Vec::new());
     for copy in copies.iter() {
         let seal = encode_seal_mirrored(copy.topic.id);
@@ -199,7 +189,7 @@ async fn seal(node: &NodeInner, mirror: &str, copies: &mut Vec<Promoting<'_>>) {
             seals.push((group, seal.clone()));
         }
     }
-    let outcomes = node.submit_by_group(seals, Instant::now() + WAIT_MAX).await;
+    let outcomes = duties.router.submit_by_group(seals, Instant::now() + WAIT_MAX).await;
     let mut unsealed = BTreeSet::new();
     for (topic, outcome) in topics.into_iter().zip(outcomes) {
         if !matches!(outcome, Ok(Outcome::Done)) {
@@ -212,26 +202,24 @@ async fn seal(node: &NodeInner, mirror: &str, copies: &mut Vec<Promoting<'_>>) {
 
 /// Seals promoted copies in a broker group that has missed it, while this node leads the group. Backups copy `meta` last. So a
 /// restored `meta` can know of a promotion that is later than the backup of a broker group.
-pub(crate) async fn keep_sealing(node: Arc<NodeInner>, group: Group) {
-    let mut ticks = node.ticks(SEAL_EVERY);
-    while ticks.next().await {
-        if !group.serves(node.id) {
-            continue;
-        }
-        let unsealed = group.replica().broker().unsealed_copies();
-        if unsealed.is_empty() {
-            continue;
-        }
-        let catalog = node.catalog.latest();
-        let promoted = catalog.topics.values().filter(|topic| {
-            // A catalog that is not up to date has a later promotion as a copy that is still written.
-            unsealed.contains(&topic.id) && catalog.mirror_of(topic).is_none()
-        });
-        let seals: Vec<_> = promoted.map(|topic| encode_seal_mirrored(topic.id)).collect();
-        for outcome in node.submit_all(group.id, seals, Instant::now() + WAIT_MAX).await {
-            if let Err(error) = outcome {
-                tracing::warn!(group = %group.id, %error, "a promoted copy is not sealed yet");
-            }
+pub(crate) async fn keep_sealing(duties: Arc<Duties>, group: Group) {
+    duties.while_leading(&group, SEAL_EVERY, seal_promoted, || ()).await;
+}
+
+async fn seal_promoted(duties: &Duties, group: &Group, (): &mut ()) {
+    let unsealed = group.replica().broker().unsealed_copies();
+    if unsealed.is_empty() {
+        return;
+    }
+    let catalog = duties.router.catalog.latest();
+    let promoted = catalog.topics.values().filter(|topic| {
+        // A catalog that is not up to date has a later promotion as a copy that is still written.
+        unsealed.contains(&topic.id) && catalog.mirror_of(topic).is_none()
+    });
+    let seals: Vec<_> = promoted.map(|topic| encode_seal_mirrored(topic.id)).collect();
+    for outcome in duties.router.submit_all(group.id, seals, Instant::now() + WAIT_MAX).await {
+        if let Err(error) = outcome {
+            tracing::warn!(group = %group.id, %error, "a promoted copy is not sealed yet");
         }
     }
 }

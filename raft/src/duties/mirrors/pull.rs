@@ -18,10 +18,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::copying::{Appended, Appends, Copying, Failed, REST, ReadMessages};
 use super::{cursors, is_followed, queues_of};
+use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::{MIRROR_APPENDS_AT_ONCE, MIRROR_COMMAND_BYTES};
-use crate::node::{NodeInner, unexpected};
+use crate::routing::submit::unexpected;
 
 /// How often the leader looks for new mirrors, if no change of the catalog reports one.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -29,47 +30,47 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const APPEND_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Works for all mirrors with queues in a broker group while this node leads it.
-pub(crate) async fn keep_pulling(node: Arc<NodeInner>, group: Group) {
-    let mut catalog = node.catalog.clone();
+pub(crate) async fn keep_pulling(duties: Arc<Duties>, group: Group) {
+    let mut catalog = duties.router.catalog.clone();
     let work = async {
         let (mut running, mut names) = (FuturesUnordered::new(), BTreeSet::new());
         loop {
-            let known = node.catalog.latest();
+            let known = duties.router.catalog.latest();
             for name in known.mirrors.keys() {
-                if !names.contains(name) && active(&node, &group, name).is_some() {
+                if !names.contains(name) && active(&duties, &group, name).is_some() {
                     names.insert(name.clone());
-                    running.push(follow(&node, &group, name.clone()));
+                    running.push(follow(&duties, &group, name.clone()));
                 }
             }
             tokio::select! {
                 Some(name) = running.next(), if !running.is_empty() => { names.remove(&name); }
-                changed = timeout_at(node.rhythm.next(LOOK_EVERY), catalog.changed()) => if let Ok(Err(_)) = changed {
+                changed = timeout_at(duties.router.rhythm.next(LOOK_EVERY), catalog.changed()) => if let Ok(Err(_)) = changed {
                     // `meta` has stopped. The node is about to stop, too.
                     return;
                 },
             }
         }
     };
-    node.unless_stopped(work).await;
+    duties.router.unless_stopped(work).await;
 }
 
 /// The catalog, if this node must work for the mirror.
-pub(super) fn active(node: &NodeInner, group: &Group, name: &str) -> Option<Arc<Catalog>> {
-    node.mirrors.client()?;
-    let catalog = node.catalog.latest();
+pub(super) fn active(duties: &Duties, group: &Group, name: &str) -> Option<Arc<Catalog>> {
+    duties.mirrors.client()?;
+    let catalog = duties.router.catalog.latest();
     let mirror = catalog.mirrors.get(name).filter(|mirror| !mirror.paused)?;
-    let works = mirror.copies.values().any(is_followed) && group.serves(node.id);
+    let works = mirror.copies.values().any(is_followed) && group.serves(duties.router.id);
     works.then_some(catalog)
 }
 
 /// Works for a mirror until it is paused, it has nothing to copy, or this node does not lead the broker group. Returns the
 /// mirror's name.
-async fn follow(node: &NodeInner, group: &Group, name: String) -> String {
-    let Some(client) = node.mirrors.client() else { return name };
+async fn follow(duties: &Duties, group: &Group, name: String) -> String {
+    let Some(client) = duties.mirrors.client() else { return name };
     let messages = async {
         let (mut copying, mut appends) = (Copying::default(), Appends::new());
-        let report = |copying: &Copying| node.mirrors.set_copies(&name, group.id, copying.by_topic());
-        while let Some(catalog) = active(node, group, &name) {
+        let report = |copying: &Copying| duties.mirrors.set_copies(&name, group.id, copying.by_topic());
+        while let Some(catalog) = active(duties, group, &name) {
             let Some(mirror) = catalog.mirrors.get(&name) else { break };
             while appends.len() >= MIRROR_APPENDS_AT_ONCE
                 && let Some(done) = appends.next().await
@@ -78,9 +79,9 @@ async fn follow(node: &NodeInner, group: &Group, name: String) -> String {
                 report(&copying);
             }
             let queues = copying.next_queues(queues_of(&catalog, mirror, group.id));
-            let full = node.space.refusal(node.id).map(|refusal| refusal.to_string());
+            let full = duties.requests.space.refusal(duties.router.id).map(|refusal| refusal.to_string());
             // For 0 bytes the source only says where its queues end.
-            let max_bytes = if full.is_some() { 0 } else { node.mirrors.read_bytes() };
+            let max_bytes = if full.is_some() { 0 } else { duties.mirrors.read_bytes() };
             let (keys, wanted) = {
                 let replica = group.replica();
                 copying.wanted(queues, |key| replica.broker().bounds(key).1)
@@ -99,7 +100,7 @@ async fn follow(node: &NodeInner, group: &Group, name: String) -> String {
             report(&copying);
             let read = copying.next_append();
             if !read.is_empty() {
-                appends.push(Box::pin(append(node, group.id, read)));
+                appends.push(Box::pin(append(duties, group.id, read)));
             }
             if let Err(why) = &done {
                 tracing::debug!(mirror = name, group = %group.id, why, "nothing copied");
@@ -111,14 +112,14 @@ async fn follow(node: &NodeInner, group: &Group, name: String) -> String {
     };
     tokio::select! {
         () = messages => {}
-        () = cursors::follow(node, group, &name, &**client) => {}
+        () = cursors::follow(duties, group, &name, &**client) => {}
     }
-    node.mirrors.forget_copies(&name, group.id);
+    duties.mirrors.forget_copies(&name, group.id);
     name
 }
 
 /// Appends messages to the queues of a broker group.
-async fn append(node: &NodeInner, group: RaftGroupId, read: BTreeMap<QueueKey, ReadMessages>) -> Appended {
+async fn append(duties: &Duties, group: RaftGroupId, read: BTreeMap<QueueKey, ReadMessages>) -> Appended {
     let (mut commands, mut ends, mut queues) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (queue, read) in read {
         queues.insert(queue, (read.append.end - read.append.expected, read.missed));
@@ -128,7 +129,7 @@ async fn append(node: &NodeInner, group: RaftGroupId, read: BTreeMap<QueueKey, R
         }
     }
     let mut failed = Failed::new();
-    let outcomes = node.submit_all(group, commands, Instant::now() + APPEND_WAIT_MAX).await;
+    let outcomes = duties.router.submit_all(group, commands, Instant::now() + APPEND_WAIT_MAX).await;
     for ((queue, expected), outcome) in ends.into_iter().zip(outcomes) {
         let why = match outcome {
             Ok(Outcome::Mirrored { end }) if end == expected => continue,

@@ -13,7 +13,7 @@ use super::{Pass, PassError, ROUNDS_A_PASS};
 use crate::duties::pinned::pinned_page;
 use crate::group::Group;
 use crate::limits::QUEUES_AT_ONCE;
-use crate::requests::ask::{AskError, blocking};
+use crate::requests::ask::{AskError, blocking, failed};
 
 impl Pass<'_> {
     /// Covers segments by packs without records, as long as no message of their topics is needed there.
@@ -63,7 +63,7 @@ fn is_needed(
         let lowest = loop {
             // Each step locks the state machine anew, so that others can use it between two steps.
             let look = group.replica().broker_mut().lowest_of_tiered(*topic, QUEUES_AT_ONCE);
-            if let Some(lowest) = look.map_err(|failure| AskError::Failed(failure.to_string()))? {
+            if let Some(lowest) = look.map_err(failed)? {
                 break lowest;
             }
         };
@@ -74,8 +74,7 @@ fn is_needed(
     let mut next = Some(from);
     while let Some(from) = next {
         let page;
-        (page, next) =
-            pinned_page(group, from, to).map_err(|failure| AskError::Failed(failure.to_string()))?;
+        (page, next) = pinned_page(group, from, to).map_err(failed)?;
         let is_of_topics = |owner: PinOwner| match owner {
             PinOwner::Entry { queue, .. } | PinOwner::Retained { queue, .. } => {
                 topics.contains(&TopicId(queue.0))

@@ -24,7 +24,6 @@ use machine::features::FeatureLevel;
 use machine::names::{ClusterId, TopicId};
 use machine::request::{Rejection, RequestError};
 use machine::tier::{TierFault, TierGroup};
-use store::commit_log::ReadError;
 use store::position::LogPosition;
 use thiserror::Error;
 use tokio::time::Instant;
@@ -34,16 +33,15 @@ use self::ranges::{Range, ranges, retention_class};
 use self::scan::PackScan;
 use self::shared::Origin;
 use crate::clock;
-use crate::duties::condition_log::ConditionLog;
-use crate::duties::space::DiskLevel;
+use crate::condition_log::ConditionLog;
+use crate::duties::Duties;
 use crate::duties::tiered::end_of_old;
 use crate::group::Group;
 use crate::latest::Latest;
-use crate::node::NodeInner;
-use crate::reports::tier::packs_of;
-use crate::requests::ask::{AskError, blocking};
+use crate::requests::ask::{AskError, blocking, cannot_read};
 use crate::requests::find::frame_at;
-use crate::routing::route::Leader;
+use crate::space::DiskLevel;
+use crate::tier::packs::packs_of;
 use crate::tier::reader::{TierReader, object_name};
 use crate::tier::store::TierError;
 
@@ -133,7 +131,7 @@ impl Work {
 
 /// One pass over the packs of a broker group.
 struct Pass<'a> {
-    node: &'a Arc<NodeInner>,
+    duties: &'a Arc<Duties>,
     group: &'a Group,
     tier: &'a Arc<TierReader>,
     cluster: ClusterId,
@@ -141,29 +139,29 @@ struct Pass<'a> {
 }
 
 /// Moves old messages to the object store until the node stops.
-pub(crate) async fn keep_packing(node: Arc<NodeInner>, group: Group) {
-    let Some(tier) = node.tier.clone() else { return };
-    let mut ticks = node.ticks(LOOK_EVERY);
+pub(crate) async fn keep_packing(duties: Arc<Duties>, group: Group) {
+    let Some(tier) = duties.requests.tier.clone() else { return };
+    let mut ticks = duties.router.ticks(LOOK_EVERY);
     let mut work = Work::default();
     let (origin, mut announce_at) = (Origin::of(&group).await, Instant::now());
     while ticks.next().await {
-        let cluster = node.cluster_id.get().copied();
-        let Some(cluster) = cluster.filter(|_| node.knows(FeatureLevel::TIER)) else { continue };
-        let pass = Pass { node: &node, group: &group, tier: &tier, cluster, origin: &origin };
+        let cluster = duties.router.cluster_id.get().copied();
+        let Some(cluster) = cluster.filter(|_| duties.router.knows(FeatureLevel::TIER)) else { continue };
+        let pass = Pass { duties: &duties, group: &group, tier: &tier, cluster, origin: &origin };
         if origin.is_unannounced() && Instant::now() >= announce_at {
-            let Some(announced) = node.unless_stopped(pass.announce_copy()).await else { return };
+            let Some(announced) = duties.router.unless_stopped(pass.announce_copy()).await else { return };
             if let Err(error) = announced {
                 tracing::debug!(group = %group.id, %error, "cannot tell the object store of this copy yet");
                 announce_at = Instant::now() + SHARED_LOOK_EVERY;
             }
         }
-        if !matches!(node.leader(group.id), Leader::Here) || !group.serves(node.id) {
+        if !group.serves(duties.router.id) {
             work = Work::default();
             tier.report(group.id, None);
             continue;
         }
         if work.rests_until.is_none_or(|until| Instant::now() >= until) {
-            match node.unless_stopped(pass.run(&mut work)).await {
+            match duties.router.unless_stopped(pass.run(&mut work)).await {
                 None => return,
                 Some(Ok(())) => {
                     work.succeeded();
@@ -204,12 +202,12 @@ impl Pass<'_> {
 
     async fn submit(&self, command: Bytes) -> Result<(), PassError> {
         let deadline = Instant::now() + DECISION_WAIT_MAX;
-        Ok(self.node.submit_done(self.group.id, command, deadline).await?)
+        Ok(self.duties.router.submit_done(self.group.id, command, deadline).await?)
     }
 
     /// Tells the broker group which topics are tiered. They stay so.
     async fn tier_topics(&self) -> Result<(), PassError> {
-        let catalog = self.node.catalog.latest();
+        let catalog = self.duties.router.catalog.latest();
         let new: Vec<(TopicId, u64)> = {
             let replica = self.group.replica();
             let tiered = catalog.topics.values().filter(|topic| topic.settings.is_tiered());
@@ -257,8 +255,8 @@ impl Pass<'_> {
 
     /// The range of the next pack of each class, up to the `end` of the log.
     fn ranges(&self, end: LogPosition) -> Vec<Range> {
-        let catalog = self.node.catalog.latest();
-        let default_ms = self.node.options.tuning.retention.keep.as_millis() as u64;
+        let catalog = self.duties.router.catalog.latest();
+        let default_ms = self.duties.tuning.retention.keep.as_millis() as u64;
         let classes: BTreeMap<TopicId, u32> = catalog
             .topics
             .values()
@@ -331,7 +329,7 @@ impl Pass<'_> {
         // Only whole segments leave the disk.
         let segments = self.group.store.log().segments();
         let frees = segments.iter().any(|segment| segment.end.is_some_and(|end| end > range.from));
-        let is_pressed = self.node.space.highest() >= DiskLevel::Clean;
+        let is_pressed = self.duties.requests.space.highest() >= DiskLevel::Clean;
         let must_go = frees && (waited >= options.local / 2 || is_pressed);
         let must_go_since_ms = must_go.then_some(start.must_go_since_ms.unwrap_or(now_ms));
         let start = Start { must_go_since_ms, ..start };
@@ -362,10 +360,10 @@ impl Pass<'_> {
 
     /// Collects the records of a pack.
     async fn scan(&self, range: &Range, index: u64) -> Result<PackScan, PassError> {
-        let catalog = self.node.catalog.latest();
+        let catalog = self.duties.router.catalog.latest();
         let mut scan = PackScan::new(range, index, &catalog, self.tier.options.pack_bytes);
         while !scan.is_over() {
-            if !self.group.serves(self.node.id) {
+            if !self.group.serves(self.duties.router.id) {
                 return Err(PassError::NotLeader);
             }
             let (log, begun) = (self.group.store.log().clone(), Instant::now());
@@ -374,7 +372,7 @@ impl Pass<'_> {
                 Ok(scan)
             })
             .await?;
-            if self.node.space.highest() < DiskLevel::Clean {
+            if self.duties.requests.space.highest() < DiskLevel::Clean {
                 // A topic that becomes tiered can have terabytes. Clients need the disk, too.
                 tokio::time::sleep(begun.elapsed()).await;
             }
@@ -396,7 +394,7 @@ impl Pass<'_> {
             length = object.len() as u64;
             let name = object_name(cluster, self.group.id, number);
             self.tier.pace.take(length).await;
-            if !self.group.serves(self.node.id) {
+            if !self.group.serves(self.duties.router.id) {
                 // The new leader cancels the pack.
                 return Err(PassError::NotLeader);
             }
@@ -424,11 +422,7 @@ impl Pass<'_> {
             uploaded_ms: work.uploaded_ms,
             fault: work.fault.clone(),
             shared_notice: work.objects.are_kept().then(|| self.notice_address()),
-            ..packs_of(self.group, self.node.id)?
+            ..packs_of(self.group, self.duties.router.id)?
         })
     }
-}
-
-fn cannot_read(error: ReadError) -> AskError {
-    AskError::Failed(format!("cannot read the log: {error}"))
 }

@@ -19,13 +19,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{DECISION_WAIT_MAX, Pass, PassError, SHARED_LOOK_EVERY};
 use crate::clock;
-use crate::duties::space::DiskLevel;
 use crate::limits::{
     PACK_DELETE_AFTER, PACK_FORGET_AFTER, PACKS_CHECKED_AT_ONCE, PINNED_AT_ONCE, RELOCATE_BYTES_AT_ONCE,
     RELOCATE_PAUSE,
 };
-use crate::requests::ask::{AskError, blocking};
+use crate::requests::ask::{blocking, failed};
 use crate::requests::old_messages::within_limit;
+use crate::space::DiskLevel;
 use crate::tier::reader::object_name;
 
 /// Time for relocating records in one pass. The uploads wait meanwhile, and an object store that hangs needs a minute for each
@@ -121,7 +121,7 @@ impl Pass<'_> {
             let group = self.group.clone();
             let need = blocking(move || {
                 let need = group.replica().broker_mut().pack_need(pack.number);
-                need.map_err(|failure| AskError::Failed(failure.to_string()))
+                need.map_err(failed)
             });
             match need.await? {
                 None => {
@@ -142,7 +142,7 @@ impl Pass<'_> {
             let (group, number) = (self.group.clone(), pack.number);
             let pins = blocking(move || {
                 let pins = group.replica().broker_mut().pinned_in_pack(number, PINNED_AT_ONCE);
-                pins.map_err(|failure| AskError::Failed(failure.to_string()))
+                pins.map_err(failed)
             });
             let pins = pins.await?;
             let unused = pins.iter().filter(|(.., in_use)| !in_use);
@@ -160,7 +160,7 @@ impl Pass<'_> {
 
     async fn submit_all(&self, commands: Vec<Bytes>) -> Result<(), PassError> {
         let deadline = Instant::now() + DECISION_WAIT_MAX;
-        for outcome in self.node.submit_all(self.group.id, commands, deadline).await {
+        for outcome in self.duties.router.submit_all(self.group.id, commands, deadline).await {
             outcome?;
         }
         Ok(())
@@ -212,7 +212,7 @@ impl Pass<'_> {
             PinOwner::Retained { .. } | PinOwner::Timer { .. } | PinOwner::Half { .. } => false,
         };
         machine.floor() >= pack.to
-            && self.node.space.highest() < DiskLevel::Clean
+            && self.duties.requests.space.highest() < DiskLevel::Clean
             && !pins.iter().any(|(pin, _, in_use)| *in_use && is_queued(pin.owner))
     }
 }

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use machine::names::RaftGroupId;
 use tokio::time::Instant;
 
 use super::{Pass, PassError, Work};
@@ -23,9 +22,9 @@ impl Pass<'_> {
         }
         let own = format!("{}/", self.cluster);
         let (mut intact, mut missing, mut missing_own) = (0, 0, 0);
-        for group in self.broker_groups() {
+        for group in self.duties.router.broker_groups() {
             let deadline = Instant::now() + COMPARED_WITHIN;
-            let found = Box::pin(self.node.compare_packs(group, deadline)).await?;
+            let found = Box::pin(self.duties.reports.compare_packs(group, deadline)).await?;
             intact += found.intact;
             missing += found.missing.len() as u64;
             missing_own += found.missing.iter().filter(|name| name.starts_with(&own)).count() as u64;
@@ -45,7 +44,8 @@ impl Pass<'_> {
     /// Writes the marker as soon as a topic is tiered, if this node leads the first broker group. No other leader does that while
     /// there are no packs: one without the mount would mark its own disk.
     pub(super) async fn mark_place(&self, work: &mut Work) -> Result<(), PassError> {
-        let is_used = || self.node.catalog.latest().topics.values().any(|topic| topic.settings.is_tiered());
+        let is_used =
+            || self.duties.router.catalog.latest().topics.values().any(|topic| topic.settings.is_tiered());
         if !work.is_marked && self.is_first() && is_used() {
             self.check_place().await?;
             work.is_marked = true;
@@ -53,11 +53,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    fn broker_groups(&self) -> impl Iterator<Item = RaftGroupId> {
-        self.node.all_groups().into_iter().filter(|group| *group != RaftGroupId::META)
-    }
-
     fn is_first(&self) -> bool {
-        self.broker_groups().next() == Some(self.group.id)
+        self.duties.router.broker_groups().next() == Some(self.group.id)
     }
 }

@@ -69,7 +69,7 @@ impl Pass<'_> {
     pub(super) async fn next_name(&self) -> Result<(ClusterId, u64), PassError> {
         let is_shared = self.is_shared().await?;
         let next = self.group.replica().broker().next_pack();
-        if !self.node.knows(FeatureLevel::LIFE_CYCLE) {
+        if !self.duties.router.knows(FeatureLevel::LIFE_CYCLE) {
             return Ok((if is_shared { self.alias() } else { self.cluster }, next));
         }
         let half = PACK_NUMBER_STEP_MAX / 2;
@@ -82,7 +82,7 @@ impl Pass<'_> {
         if self.has_notice().await? {
             return Ok(true);
         }
-        let term = self.group.serving_term(self.node.id).ok_or(PassError::NotLeader)?;
+        let term = self.group.serving_term(self.duties.router.id).ok_or(PassError::NotLeader)?;
         let next = self.group.replica().broker().next_pack();
         let last = object_name(self.cluster, self.group.id, next - 1);
         let prefix = object_prefix(self.cluster, self.group.id);
@@ -108,7 +108,7 @@ impl Pass<'_> {
             (!replica.broker().packs_after(0, 1).is_empty(), !replica.broker().tiered_topics().is_empty())
         };
         let is_current = state.leader.is_some() && state.applied >= state.last_index;
-        let shares_nothing = is_current && !has_packs && self.node.knows(FeatureLevel::LIFE_CYCLE);
+        let shares_nothing = is_current && !has_packs && self.duties.router.knows(FeatureLevel::LIFE_CYCLE);
         if !shares_nothing {
             if !has_packs && !is_tiered {
                 return Ok(());
@@ -118,8 +118,11 @@ impl Pass<'_> {
                 return Err(self.tier.options.not_marked().into());
             }
             if !self.has_notice().await? {
-                self.put_notice(&format!("the data directory of node {} was copied or moved", self.node.id))
-                    .await?;
+                self.put_notice(&format!(
+                    "the data directory of node {} was copied or moved",
+                    self.duties.router.id
+                ))
+                .await?;
             }
         }
         let dir = self.group.dir.clone();

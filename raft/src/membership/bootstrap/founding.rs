@@ -13,29 +13,30 @@ use machine::names::RaftGroupId;
 use tokio::time::sleep;
 
 use super::{NO_DATA, Reminder, ask};
-use crate::node::NodeInner;
+use crate::membership::Membership;
 use crate::platform;
 
 /// How often the other founders are asked.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 
-impl NodeInner {
+impl Membership {
     /// Resolves when this node belongs to a cluster. Until then it serves no call of a peer, and makes none.
     pub(crate) async fn until_founded(&self) {
-        let _ = self.peers.runs().changes().wait_for(|known| known.tag.is_some()).await;
+        let _ = self.router.peers.runs().changes().wait_for(|known| known.tag.is_some()).await;
     }
 
     /// Founds the cluster or enters it, unless this node belongs to it already.
     pub(crate) async fn found_cluster(&self) {
-        let (own, identity) = (self.own(), self.members.identity());
+        let (own, identity) = (self.router.own(), self.members.identity());
         if !identity.unfounded {
             return;
         }
-        let members = self.members.known();
+        let members = self.router.nodes();
         let mut reminder = Reminder::new();
         let (tag, unregistered) = loop {
             let others = members.iter().filter(|info| info.id != own.id);
-            let answers = join_all(others.map(|info| ask(&self.options, &own, &info.peer, NO_DATA))).await;
+            let cluster = (self.setup.cluster.as_str(), &self.tls);
+            let answers = join_all(others.map(|info| ask(cluster, &own, &info.peer, NO_DATA))).await;
             match founding(&own, identity.tag, identity.broker_groups, &answers) {
                 Founding::Found(founders) => {
                     break (new_tag(identity.tag, platform::random() as u64), founders);
@@ -50,13 +51,13 @@ impl NodeInner {
         let groups = (0..=identity.broker_groups).map(RaftGroupId).filter(|_| is_founder);
         let tickets = groups.map(|group| (group, founders.clone())).collect();
         // No other node may hear of a founding that this one could forget.
-        let noted = self.members.note_durably(&self.options.data, |identity| {
+        let noted = self.members.note_durably(&self.setup.data, |identity| {
             (identity.unfounded, identity.tag) = (false, tag);
             (identity.unregistered, identity.tickets) = (unregistered, tickets);
         });
         match noted {
-            Ok(()) => self.peers.runs().set_tag(tag),
-            Err(error) => return self.failure.tell(format!("cannot write node.json: {error}")),
+            Ok(()) => self.router.peers.runs().set_tag(tag),
+            Err(error) => return self.router.failure.tell(format!("cannot write node.json: {error}")),
         }
         match is_founder {
             true => tracing::info!(node = %own.id, founders = founders.len(), "founding a new cluster"),

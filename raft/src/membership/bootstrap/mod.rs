@@ -17,21 +17,20 @@ use std::time::Duration;
 
 use decisions::{Answer, FirstStart, Reply, first_start, listen_time};
 use futures::future::join_all;
+use machine::catalog::NodeInfo;
+use machine::names::{NodeId, RaftGroupId};
+use newcomer::JoiningNode;
 use proto::peer;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::membership::identity::AssignedIdentity;
+use crate::options::NodeOptions;
+use crate::peers::pool::FORMAT_VERSION;
+use crate::start_error::StartError;
+use crate::tls::PeerTls;
+
 pub(crate) use decisions::seed_ids;
 pub(crate) use service::serve;
-
-use machine::catalog::NodeInfo;
-use machine::names::{NodeId, RaftGroupId};
-
-use crate::membership::identity::AssignedIdentity;
-use crate::node::lifecycle::StartError;
-use crate::node::options::NodeOptions;
-use crate::peers::pool::FORMAT_VERSION;
-use crate::tls::PeerTls;
-use newcomer::JoiningNode;
 
 /// How often the seeds are asked.
 const ASK_EVERY: Duration = Duration::from_millis(200);
@@ -91,7 +90,8 @@ async fn ask_until_clear(
         let has_listened = began.elapsed() >= listen;
         let callers = newcomer.callers();
         let callers = callers.iter().filter(|caller| !options.seeds.contains(caller));
-        let callers = join_all(callers.map(|caller| ask(options, own, caller, NO_DATA)));
+        let callers =
+            join_all(callers.map(|caller| ask((&options.cluster, &options.tls), own, caller, NO_DATA)));
         let (seeds, callers) = futures::join!(ask_seeds(options, own, NO_DATA), callers);
         match first_start(own, &seeds, &callers, has_listened) {
             FirstStart::Wrong(why) => return Err(StartError::Options(why)),
@@ -123,30 +123,31 @@ fn founder(options: &NodeOptions, own: &NodeInfo, founders: Vec<NodeInfo>) -> As
 }
 
 async fn ask_seeds(options: &NodeOptions, own: &NodeInfo, restored_tag: u64) -> Vec<Answer> {
-    join_all(options.seeds.iter().map(|seed| ask(options, own, seed, restored_tag))).await
+    join_all(options.seeds.iter().map(|seed| ask((&options.cluster, &options.tls), own, seed, restored_tag)))
+        .await
 }
 
-async fn ask(options: &NodeOptions, own: &NodeInfo, address: &str, restored_tag: u64) -> Answer {
+async fn ask(cluster: (&str, &PeerTls), own: &NodeInfo, address: &str, restored_tag: u64) -> Answer {
     let said = match address == own.peer {
         true => Ok(Reply::of_newcomer(own.clone())),
-        false => introduce(options, own, address, restored_tag).await,
+        false => introduce(cluster, own, address, restored_tag).await,
     };
     Answer { address: address.to_owned(), said }
 }
 
 async fn introduce(
-    options: &NodeOptions,
+    (cluster, tls): (&str, &PeerTls),
     own: &NodeInfo,
     seed: &str,
     restored_tag: u64,
 ) -> Result<Reply, String> {
     let request = peer::IntroduceRequest {
-        cluster: options.cluster.clone(),
+        cluster: cluster.to_owned(),
         format_version: FORMAT_VERSION,
         from: Some(to_member(own)),
         restored_tag,
     };
-    let mut client = client(seed, &options.tls).await?;
+    let mut client = client(seed, tls).await?;
     let answer = timeout(ANSWER_WITHIN, client.introduce(request)).await.map_err(|_| "it does not answer")?;
     reply(answer.map_err(|status| status.message().to_owned())?.into_inner(), restored_tag)
 }

@@ -13,10 +13,10 @@ use tonic::{Request, Response, Status};
 
 use super::{other_data, stranger, to_member};
 use crate::latest::Latest;
-use crate::node::lifecycle::StartError;
-use crate::node::options::NodeOptions;
+use crate::options::NodeOptions;
 use crate::peers::port;
 use crate::platform::{self, TcpListener};
+use crate::start_error::StartError;
 
 /// Serves the peer port until [`JoiningNode::end`] is called.
 pub(crate) struct JoiningNode {

@@ -18,8 +18,8 @@ use machine::hash::hash64;
 use tokio::time::sleep;
 
 use super::{ASK_EVERY, JoiningNode, NO_DATA, Reminder, ask_seeds};
-use crate::node::lifecycle::StartError;
-use crate::node::options::NodeOptions;
+use crate::options::NodeOptions;
+use crate::start_error::StartError;
 
 /// How long a founder still answers after it knows that all seeds are restored. This is longer than a round of questions, so
 /// the others learn it, too. Those that miss it learn it from the running cluster.

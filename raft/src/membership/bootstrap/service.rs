@@ -14,18 +14,18 @@ use tonic::{Request, Response, Status};
 
 use super::{NO_DATA, from_member, stranger, to_member};
 use crate::latest::Latest;
-use crate::node::NodeInner;
+use crate::membership::Membership;
 
 /// Timeout of an admission, which an election may delay.
 const ADMIT_WITHIN: Duration = Duration::from_secs(5);
 
 /// The service for nodes without an id.
-pub(crate) fn serve(node: Arc<NodeInner>) -> EntranceServer<impl Entrance> {
+pub(crate) fn serve(node: Arc<Membership>) -> EntranceServer<impl Entrance> {
     EntranceServer::new(JoinService { node })
 }
 
 struct JoinService {
-    node: Arc<NodeInner>,
+    node: Arc<Membership>,
 }
 
 impl JoinService {
@@ -42,13 +42,13 @@ impl JoinService {
     /// Assigns an id, or returns the reason why not.
     async fn admit(&self, from: Member) -> Result<JoinResponse, String> {
         let node = &self.node;
-        let tag = node.peers.runs().tag().ok_or("the cluster has not started yet")?;
+        let tag = node.router.peers.runs().tag().ok_or("the cluster has not started yet")?;
         let newcomer = from_member(from);
-        let members = node.members.known();
+        let members = node.router.nodes();
         let namesake = members.iter().find(|info| {
             info.name == newcomer.name
                 && info.incarnation != newcomer.incarnation
-                && node.presence.is_up(info.id)
+                && node.router.presence.is_up(info.id)
         });
         if let Some(namesake) = namesake {
             return Err(format!(
@@ -59,22 +59,22 @@ impl JoinService {
         let incarnation = newcomer.incarnation;
         let above = members.iter().map(|info| info.id).max().unwrap_or(NodeId(0));
         let deadline = Instant::now() + ADMIT_WITHIN;
-        let admitted =
-            node.change(MetaAction::AdmitNode { node: node.for_catalog(newcomer), above }, deadline).await;
+        let admit = MetaAction::AdmitNode { node: node.for_catalog(newcomer), above };
+        let admitted = node.router.change(admit, deadline).await;
         admitted.map_err(|error| error.to_string())?;
         let own = node.wait_for_member(incarnation, deadline).await;
         let own = own.ok_or("its new id has not reached this node yet")?;
-        let mut members = node.members.known().to_vec();
+        let mut members = node.router.nodes().to_vec();
         members.retain(|info| info.id != own.id);
         members.push(own.clone());
-        let groups = node.catalog.latest().last_group();
+        let groups = node.router.catalog.latest().last_group();
         Ok(JoinResponse {
             refusal: String::new(),
             node: own.id.0,
             tag,
             members: members.iter().map(to_member).collect(),
             broker_groups: groups.max(node.members.identity().broker_groups),
-            not_held: node.catalog.latest().placements.keys().map(|group| group.0).collect(),
+            not_held: node.router.catalog.latest().placements.keys().map(|group| group.0).collect(),
         })
     }
 }
@@ -86,7 +86,7 @@ impl Entrance for JoinService {
         request: Request<IntroduceRequest>,
     ) -> Result<Response<IntroduceResponse>, Status> {
         let request = request.into_inner();
-        let stranger = stranger(&self.node.options.cluster, &request.cluster, request.format_version);
+        let stranger = stranger(&self.node.setup.cluster, &request.cluster, request.format_version);
         let refusal = stranger.unwrap_or_default();
         if !refusal.is_empty() {
             return Ok(Response::new(IntroduceResponse { refusal, ..IntroduceResponse::default() }));
@@ -97,12 +97,12 @@ impl Entrance for JoinService {
         };
         Ok(Response::new(IntroduceResponse {
             refusal,
-            member: Some(to_member(&self.node.own())),
+            member: Some(to_member(&self.node.router.own())),
             begun: !identity.unfounded,
             founders: self.founders(request.from.as_ref()),
             restored_tag: NO_DATA,
             tag: identity.tag,
-            expects_caller: self.node.members.known().iter().any(is_caller),
+            expects_caller: self.node.router.nodes().iter().any(is_caller),
             unregistered: identity.unregistered,
             broker_groups: identity.broker_groups,
         }))
@@ -111,8 +111,8 @@ impl Entrance for JoinService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let request = request.into_inner();
         let refused = |refusal| JoinResponse { refusal, ..JoinResponse::default() };
-        let stranger = stranger(&self.node.options.cluster, &request.cluster, request.format_version);
-        let level = self.node.catalog.latest().feature_level;
+        let stranger = stranger(&self.node.setup.cluster, &request.cluster, request.format_version);
+        let level = self.node.router.catalog.latest().feature_level;
         let stranger = stranger.or_else(|| FeatureLevel::of_wire(request.reads_up_to).falls_short_of(level));
         let response = match (stranger, request.from) {
             (Some(refusal), _) => refused(refusal),

@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use crate::node::lifecycle::StartError;
+use crate::start_error::StartError;
 
 /// The lock on a data directory. It ends when it is dropped or the process ends, even by a crash.
 #[derive(Debug)]

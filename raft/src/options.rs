@@ -10,7 +10,6 @@ use machine::hash::hash64;
 use machine::names::NodeId;
 
 use crate::group::GroupTuning;
-use crate::node::TransactionChecks;
 use crate::peers::pool::FORMAT_VERSION;
 use crate::tier::options::TierOptions;
 use crate::tls::PeerTls;
@@ -195,6 +194,27 @@ impl Default for Tuning {
             retention: Retention::default(),
             disk: DiskMarks::default(),
             tier: None,
+        }
+    }
+}
+
+/// How often the broker checks open transactions, and when they expire.
+#[derive(Clone, Copy, Debug)]
+pub struct TransactionChecks {
+    /// Time between two checks of a transaction.
+    pub interval: Duration,
+    /// Number of checks that reached a producer after which a transaction expires.
+    pub limit: u32,
+    /// Age at which a transaction expires even if no producer could be asked.
+    pub open_max: Duration,
+}
+
+impl Default for TransactionChecks {
+    fn default() -> TransactionChecks {
+        TransactionChecks {
+            interval: Duration::from_secs(30),
+            limit: 15,
+            open_max: Duration::from_secs(72 * 3600),
         }
     }
 }

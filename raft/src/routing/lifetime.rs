@@ -1,15 +1,18 @@
-//! Ends background work when the node stops.
+//! Starts background work, and ends it when the node stops.
 
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::node::NodeInner;
-use crate::node::rhythm::Rhythm;
+use crate::group::Group;
+use crate::routing::Router;
+use crate::routing::rhythm::Rhythm;
 
-impl NodeInner {
+impl Router {
     /// Resolves when the node stops.
     pub(crate) fn stopped(&self) -> impl Future<Output = ()> + Send + 'static {
         let mut stop = self.stop.subscribe();
@@ -33,9 +36,52 @@ impl NodeInner {
     pub(crate) fn ticks(&self, every: Duration) -> Ticks {
         Ticks::new(self.stop.subscribe(), self.rhythm, every)
     }
+
+    /// Starts a task that ends when the node stops; [`Router::join_tasks`] waits for it.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        // Boxed, so that tokio's code for a task is compiled once, not for each kind of task.
+        let task: BoxFuture<'static, ()> = Box::pin(task);
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(task);
+    }
+
+    /// Tells all tasks and requests to end.
+    pub(crate) fn stop(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
+        self.stop.send_replace(true);
+    }
+
+    /// Becomes true when the node stops.
+    pub(crate) fn stop_signal(&self) -> watch::Receiver<bool> {
+        self.stop.subscribe()
+    }
+
+    /// Waits for the end of all tasks. Aborts the rest if it is cancelled.
+    pub(crate) async fn join_tasks(&self) {
+        assert!(self.is_stopping(), "node {} waits for tasks that were not told to end", self.id);
+        let mut tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        while tasks.join_next().await.is_some() {}
+    }
+
+    /// Works on the timers or transactions of a broker group while this node leads it, until the node stops. `work` returns
+    /// when more is due. A new timer or transaction starts it earlier. A follower checks at the interval `every` whether it leads.
+    pub(crate) async fn when_due<F: Future<Output = Option<Instant>>>(
+        &self,
+        group: &Group,
+        every: Duration,
+        work: impl Fn() -> F,
+    ) {
+        let round = || async {
+            let notified = group.wakers.waiting().notified();
+            tokio::pin!(notified);
+            notified.as_mut().enable();
+            let due = if group.serves(self.id) { work().await } else { None };
+            let _ = timeout_at(due.unwrap_or_else(|| self.rhythm.next(every)), notified).await;
+        };
+        while self.unless_stopped(round()).await.is_some() {}
+    }
 }
 
-/// The timer of a periodic task: see [`NodeInner::ticks`].
+/// The timer of a periodic task: see [`Router::ticks`].
 pub(crate) struct Ticks {
     stop: watch::Receiver<bool>,
     rhythm: Rhythm,

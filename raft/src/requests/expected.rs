@@ -1,0 +1,65 @@
+//! Checks that an answer fits its query. It may come from a peer, so a mismatch is an error and no panic.
+
+use machine::names::TopicId;
+use machine::query::{
+    Answer, CursorPlace, DeliveryState, Found, FrameFacts, JournalFound, KnownMessage, NewestFound,
+    PulledPlaces, Query, QueuePlace, TimersFound, TransactionPlace, UnackedCount,
+};
+use machine::request::RequestError;
+use machine::tier::{PackObject, TierGroup};
+
+/// The content of one kind of [`Answer`].
+pub(crate) trait Expected: Sized {
+    /// The content, if the answer is of this kind and `is_complete`.
+    fn of(answer: Answer, is_complete: bool) -> Result<Self, String>;
+}
+
+macro_rules! contents {
+    ($other:ident; $($kind:ident($content:ty) else $text:literal,)*) => {$(
+        impl Expected for $content {
+            fn of($other: Answer, is_complete: bool) -> Result<Self, String> {
+                match $other {
+                    Answer::$kind(content) if is_complete => Ok(content),
+                    _ => Err(format!($text)),
+                }
+            }
+        }
+    )*};
+}
+
+contents! {
+    other;
+    Pulled(PulledPlaces) else "expected pulled messages, got {other:?}",
+    Places(Vec<QueuePlace>) else "expected cursors, got {other:?}",
+    Cursors(Vec<CursorPlace>) else "expected cursors, got {other:?}",
+    Offset(u64) else "expected an offset, got {other:?}",
+    Transactions(Vec<TransactionPlace>) else "expected transactions, got another answer",
+    Timers(TimersFound) else "expected a list of timers, got another answer",
+    Found(Found) else "expected search results, got {other:?}",
+    Newest(NewestFound) else "expected the newest messages, got {other:?}",
+    Frame(Option<FrameFacts>) else "expected a frame, got {other:?}",
+    Journal(JournalFound) else "expected the delivery journal, got {other:?}",
+    Delivery(DeliveryState) else "expected a delivery state, got {other:?}",
+    Unsettled(Option<Vec<UnackedCount>>) else "expected counts, got {other:?}",
+    Known(Option<Vec<Option<KnownMessage>>>) else "expected message ids, got {other:?}",
+    Sealed(Vec<TopicId>) else "expected sealed topics, got {other:?}",
+    Tier(Option<TierGroup>) else "expected the state of tiered storage, got {other:?}",
+    Packs(Vec<PackObject>) else "expected the state of tiered storage, got {other:?}",
+}
+
+/// The content of an answer that came with this number of records.
+pub(super) fn expected<T: Expected>(
+    query: &Query,
+    answer: Answer,
+    records: usize,
+) -> Result<T, RequestError> {
+    let is_complete = match (query, &answer) {
+        (Query::Places { queues, .. }, Answer::Places(places)) => places.len() == queues.len(),
+        (Query::Known { ids, .. }, Answer::Known(Some(known))) => known.len() == ids.len(),
+        (_, Answer::Pulled(found)) => found.places.len() == records,
+        (_, Answer::Found(found)) => found.places.len() == records,
+        (_, Answer::Newest(found)) => found.places.len() == records,
+        _ => true,
+    };
+    T::of(answer, is_complete).map_err(|reason| RequestError::Unknown { reason })
+}

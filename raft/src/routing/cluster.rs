@@ -1,0 +1,131 @@
+//! What this node knows about the cluster without asking: its nodes, Raft groups and feature level.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use machine::catalog::{Catalog, NodeInfo};
+use machine::features::FeatureLevel;
+use machine::names::{ClusterId, NodeId, RaftGroupId};
+use machine::request::{Rejection, RequestError};
+use placement::zones::Located;
+use tokio::time::{Instant, timeout_at};
+
+use crate::group::Group;
+use crate::latest::Latest;
+use crate::routing::Router;
+use crate::routing::route::invalid;
+
+/// A node in its zone.
+pub(crate) fn located(info: &NodeInfo) -> Located<'_> {
+    Located { node: info.id.0, zone: &info.zone }
+}
+
+pub(crate) fn no_such_group(id: RaftGroupId) -> RequestError {
+    RequestError::Rejected(Rejection::Invalid(format!("there is no broker group {id} in this cluster")))
+}
+
+impl Router {
+    /// This node's replica of a Raft group.
+    pub(crate) fn group(&self, id: RaftGroupId) -> Result<&Group, RequestError> {
+        self.groups.get(id).ok_or_else(|| no_such_group(id))
+    }
+
+    /// `meta` and all broker groups in ascending order, with or without a replica on this node.
+    pub(crate) fn all_groups(&self) -> Vec<RaftGroupId> {
+        let mut all: Vec<RaftGroupId> = self.groups.ids().collect();
+        all.extend(self.catalog.latest().groups.iter().copied());
+        all.extend(self.remote_groups.latest());
+        all.retain(|group| !self.is_retired(*group));
+        all.sort_unstable();
+        all.dedup();
+        all
+    }
+
+    /// Fails if the cluster has no such Raft group.
+    pub(crate) fn must_exist(&self, id: RaftGroupId) -> Result<(), RequestError> {
+        match self.groups.get(id).is_some() || self.all_groups().contains(&id) {
+            true => Ok(()),
+            false => Err(match self.catalog.latest().successor_of(id) {
+                Some(successor) => invalid(format!("{id} was given up: its queues are in {successor} now")),
+                None => no_such_group(id),
+            }),
+        }
+    }
+
+    /// The nodes with a replica of a Raft group, in ascending order.
+    pub(crate) fn placement(&self, group: RaftGroupId) -> Vec<NodeId> {
+        let catalog = self.catalog.latest();
+        let members = self.nodes();
+        members.iter().map(|info| info.id).filter(|id| catalog.is_in_placement(*id, group)).collect()
+    }
+
+    /// Whether a broker group was given up.
+    pub(crate) fn is_retired(&self, group: RaftGroupId) -> bool {
+        self.catalog.latest().retired.contains_key(&group)
+    }
+
+    /// Whether the cluster has reached a feature level, so that all nodes can read its formats.
+    pub(crate) fn knows(&self, level: FeatureLevel) -> bool {
+        level <= self.catalog.latest().feature_level
+    }
+
+    /// Fails if the cluster has not reached a feature level.
+    pub(crate) fn needs(&self, level: FeatureLevel) -> Result<(), RequestError> {
+        let now = self.catalog.latest().feature_level;
+        match level <= now {
+            true => Ok(()),
+            false => Err(invalid(format!(
+                "this needs feature level {level}, but the cluster is at {now}. If no node will run an older version \
+                 again, run `ledgermq cluster feature-level --raise`"
+            ))),
+        }
+    }
+
+    /// The cluster's id. Waits for it until the deadline.
+    pub(crate) async fn known_cluster_id(&self, deadline: Instant) -> Result<ClusterId, RequestError> {
+        let mut catalog = self.catalog.clone();
+        let known = async {
+            // Before its cluster is founded, a node does not know the feature level.
+            let _ = catalog.wait_for(|catalog| !catalog.groups.is_empty()).await;
+            self.needs(FeatureLevel::CLUSTER_ID)?;
+            Ok(*self.cluster_id.wait().await)
+        };
+        let no_leader = RequestError::NoLeader { group: RaftGroupId::META };
+        timeout_at(deadline, known).await.unwrap_or(Err(no_leader))
+    }
+
+    /// This node's data for the catalog.
+    pub(crate) fn own(&self) -> NodeInfo {
+        self.own.clone()
+    }
+
+    /// All nodes, including this one, in ascending order of their ids.
+    pub(crate) fn nodes(&self) -> Arc<Vec<NodeInfo>> {
+        self.presence.members()
+    }
+
+    /// All broker groups in ascending order.
+    pub(crate) fn broker_groups(&self) -> impl Iterator<Item = RaftGroupId> + use<> {
+        self.all_groups().into_iter().filter(|group| *group != RaftGroupId::META)
+    }
+
+    /// Sets the broker groups without a replica here, as `node.json` has them. The catalog may not list them yet.
+    pub(crate) fn set_remote_groups(&self, groups: BTreeSet<RaftGroupId>) {
+        self.remote_groups.send_replace(groups);
+    }
+
+    /// Waits until this node's catalog `shows` something, and returns it. `None` at the deadline. `shows` must take no lock.
+    pub(crate) async fn until_catalog(
+        &self,
+        deadline: Instant,
+        shows: impl Fn(&Catalog) -> bool,
+    ) -> Option<Arc<Catalog>> {
+        let mut changes = self.catalog.clone();
+        Some(timeout_at(deadline, changes.wait_for(|catalog| shows(catalog))).await.ok()?.ok()?.clone())
+    }
+
+    /// Wakes all polls after the log time has jumped forward: messages may be due.
+    pub(crate) fn wake_all_polls(&self) {
+        self.groups.values().for_each(|group| group.wakers.wake_all());
+    }
+}
