@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that imports point downwards: the crates depend on each other exactly as the table in ARCHITECTURE.md says."""
+"""Checks that imports point downwards: between crates, as the table in ARCHITECTURE.md says, and between the rooms of raft/src."""
 
 import json
 import re
@@ -16,6 +16,11 @@ TOOLS = ("jepsen", "chaos", "api/same-features")
 # Libraries that only one crate may use.
 OWNERS = {"object_store": "api/objects", "openraft": "raft/replication"}
 COMMANDS = re.compile(r"\b(operate|messages|bench)::")
+# The modules of raft/src, from top to bottom. Each uses only those after it.
+ROOMS = [
+    "simulation", "offline", "node", "duties", "membership", "reports", "requests", "routing",
+    "space", "options", "tier", "data_lock", "start_error", "condition_log", "whole_file", "limits",
+]
 
 
 def documented() -> dict[str, set[str]]:
@@ -67,9 +72,46 @@ def commands_in_the_server() -> Iterator[str]:
             yield f"{file.relative_to(ROOT)} belongs to the server, but uses the commands in `{found[1]}`"
 
 
+def product_code(file: Path) -> str:
+    """A Rust file without comments, strings and its tests, which may start a whole node."""
+    text = re.sub(r"^#\[cfg\(test\)\]\nmod \w+ \{\n.*?^\}", "", file.read_text(), flags=re.MULTILINE | re.DOTALL)
+    return re.sub(r"""//[^\n]*|'"'|"(?:[^"\\]|\\.)*\"""", "", text, flags=re.DOTALL)
+
+
+def named_at_root(code: str, depth: int) -> Iterator[str]:
+    """The items of the crate's root that a module names. `depth` times `super` leads there, too."""
+    for path in re.finditer(rf"\b(?:crate::|(?:super::){{{depth}}})(?:(\w+)|\{{([^;]*)\}};)", code):
+        names = path[1] or path[2]
+        while "{" in names:
+            names = re.sub(r"\{[^{}]*\}", "", names)
+        yield from re.findall(r"(?:^|,)\s*(\w+)", names)
+
+
+def faults_of_rooms(source: Path) -> Iterator[str]:
+    """Where a room uses one above it. A method that it adds to a lower room's type would allow that without an import."""
+    modules = {file: file.relative_to(source).with_suffix("").parts for file in sorted(source.rglob("*.rs"))}
+    del modules[source / "lib.rs"]
+    owners = {
+        name: file.parent.name
+        for file in source.glob("*/mod.rs")
+        for name in re.findall(r"^pub\S* struct (\w+)", product_code(file), re.MULTILINE)
+    }
+    for file, module in modules.items():
+        room, code, shown = module[0], product_code(file), file.relative_to(ROOT)
+        if room not in ROOMS:
+            yield f"{shown} is in no room: add `{room}` to ROOMS in {Path(__file__).name}"
+            continue
+        depth = len(module) - (module[-1] == "mod")
+        for above in sorted(set(named_at_root(code, depth)) & set(ROOMS[:ROOMS.index(room)])):
+            yield f"{shown} uses `{above}`, which is above `{room}`: move what both need into a room below them"
+        for name in re.findall(r"^impl(?:<[^>]*>)? (?:\w+::)*(\w+)(?:<[^>]*>)? \{", code, re.MULTILINE):
+            if owners.get(name, room) != room and not re.search(rf"\bstruct {name}\b", code):
+                yield f"{shown} adds methods to `{name}`: only `{owners[name]}` may"
+
+
 def main() -> int:
     """Prints each fault."""
-    found = [*faults(documented(), declared()), *commands_in_the_server()]
+    found = [*faults(documented(), declared()), *commands_in_the_server(), *faults_of_rooms(ROOT / "raft/src")]
     for fault in found:
         print(f"ARCHITECTURE.md, Crates: {fault}", file=sys.stderr)
     return 1 if found else 0
