@@ -10,7 +10,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 # The table does not list these for each crate.
-SHARED = {"wire", "credentials", "proto"}
+SHARED = {"wire", "credentials", "errors", "proto"}
 # They test the product, and are not part of it.
 TOOLS = ("jepsen", "chaos", "api/same-features")
 # Libraries that only one crate may use.

@@ -193,7 +193,7 @@ pub(super) async fn add_broker_groups(
             broker.node.cluster().add_spread_groups(request.count, replicas, deadline).await?
         }
         (_, Some(_)) => {
-            return Err(Fault::BadRequest("either name the nodes, or give a number of replicas".to_owned()));
+            return Err(Fault::BadRequest("either name the nodes, or give a number of replicas".into()));
         }
     };
     Ok(AddBrokerGroupsResponse { groups: groups.iter().map(ToString::to_string).collect() })
@@ -214,11 +214,11 @@ pub(super) async fn move_replica(
 fn known_group(broker: &Broker, name: &str) -> Result<RaftGroupId, Fault> {
     let group = parse_group(name)?;
     if let Some(successor) = broker.node.catalog().successor_of(group) {
-        return Err(Fault::BadRequest(format!("{group} was given up: its queues are in {successor} now")));
+        return Err(Fault::BadRequest(errors::group_given_up(group, successor)));
     }
     match broker.node.groups().contains(&group) {
         true => Ok(group),
-        false => Err(Fault::BadRequest(format!("there is no Raft group {name}"))),
+        false => Err(Fault::BadRequest(errors::raft_group_missing(name))),
     }
 }
 
@@ -228,9 +228,9 @@ pub(super) fn parse_group(name: &str) -> Result<RaftGroupId, Fault> {
         "meta" => Some(0),
         name => name.strip_prefix('g').and_then(|number| number.parse().ok()).filter(|number| *number > 0),
     };
-    number.map(RaftGroupId).ok_or_else(|| {
-        Fault::BadRequest(format!("{name:?} is not the name of a Raft group: use meta, g1, g2, ..."))
-    })
+    number
+        .map(RaftGroupId)
+        .ok_or_else(|| Fault::BadRequest(errors::raft_group_misnamed(format_args!("{name:?}"))))
 }
 
 /// Finds a node by name or id. A name can be ambiguous: a node that lost its data has the name of the node it replaces.
@@ -242,14 +242,11 @@ fn find_node(broker: &Broker, name: &str) -> Result<NodeId, Fault> {
     }
     let ids: Vec<NodeId> = members.iter().filter(|node| node.name == name).map(|node| node.id).collect();
     match ids[..] {
-        [] => Err(Fault::BadRequest(format!("there is no node {name}"))),
+        [] => Err(Fault::BadRequest(errors::node_missing(name))),
         [id] => Ok(id),
         _ => {
             let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-            Err(Fault::BadRequest(format!(
-                "nodes {} have the name {name}: use an id instead",
-                ids.join(" and ")
-            )))
+            Err(Fault::BadRequest(errors::nodes_named_alike(ids.join(" and "), name)))
         }
     }
 }

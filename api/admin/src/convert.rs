@@ -29,7 +29,7 @@ pub(super) fn wire_topic(topic: &Topic) -> admin::Topic {
 /// The requested topic type; `None` if the request leaves it open.
 pub(super) fn topic_type(wire: i32) -> Result<Option<TopicType>, Fault> {
     let known = admin::TopicType::try_from(wire)
-        .map_err(|_| Fault::BadRequest(format!("unknown topic type {wire}")))?;
+        .map_err(|_| Fault::BadRequest(errors::text!("unknown topic type {wire}")))?;
     Ok(match known {
         admin::TopicType::Unspecified => None,
         admin::TopicType::Normal => Some(TopicType::Normal),
@@ -64,15 +64,15 @@ pub(super) fn wire_group(group: &ConsumerGroup) -> admin::Group {
 
 /// The requested start; `None` if the request leaves it open.
 pub(super) fn start_from(wire: i32, unix_ms: i64) -> Result<Option<StartFrom>, Fault> {
-    let known =
-        admin::StartFrom::try_from(wire).map_err(|_| Fault::BadRequest(format!("unknown start {wire}")))?;
+    let known = admin::StartFrom::try_from(wire)
+        .map_err(|_| Fault::BadRequest(errors::text!("unknown start {wire}")))?;
     Ok(match known {
         admin::StartFrom::Unspecified => None,
         admin::StartFrom::First => Some(StartFrom::First),
         admin::StartFrom::Last => Some(StartFrom::Last),
         admin::StartFrom::Time => {
-            let unix_ms = u64::try_from(unix_ms)
-                .map_err(|_| Fault::BadRequest(format!("the time {unix_ms} is before 1970")))?;
+            let unix_ms =
+                u64::try_from(unix_ms).map_err(|_| Fault::BadRequest(errors::time_early(unix_ms)))?;
             Some(StartFrom::Time(unix_ms))
         }
     })

@@ -63,7 +63,7 @@ pub(super) async fn update(
 fn check_attempts(attempts: u32) -> Result<u16, Fault> {
     match u16::try_from(attempts) {
         Ok(number) if (1..=ATTEMPTS_MAX).contains(&attempts) => Ok(number),
-        _ => Err(Fault::BadRequest(format!("a message has 1 to {ATTEMPTS_MAX} attempts, not {attempts}"))),
+        _ => Err(Fault::BadRequest(errors::attempts_count(ATTEMPTS_MAX, attempts))),
     }
 }
 

@@ -91,9 +91,10 @@ fn check_wall_clocks(status: &ClusterStatus) -> Result<(), Fault> {
     let latest = told.map(|(id, (ahead_ms, error_ms))| (ahead_ms - i64::from(error_ms), id)).max();
     match earliest.zip(latest) {
         Some(((low_ms, low), (high_ms, high))) if high_ms - low_ms > SKEW_MAX_MS as i64 => {
-            Err(Fault::BadRequest(format!(
-                "the wall clock of node {high} is {} ahead of that of node {low}: set the clocks of the machines first",
-                doctor::log_time::span(high_ms.abs_diff(low_ms))
+            Err(Fault::BadRequest(errors::wall_clocks_differ(
+                high,
+                doctor::log_time::span(high_ms.abs_diff(low_ms)),
+                low,
             )))
         }
         _ => Ok(()),
@@ -104,16 +105,12 @@ fn check_wall_clocks(status: &ClusterStatus) -> Result<(), Fault> {
 fn check_way_back(broker: &Broker, times: &GetLogTimeResponse) -> Result<(), Fault> {
     let (level, now) = (FeatureLevel::LIFE_CYCLE, broker.node.catalog().feature_level);
     if now < level {
-        return Err(Fault::BadRequest(format!(
-            "this needs feature level {level}, but the cluster is at {now}. If no node will run an older version \
-             again, run `ledgermq cluster feature-level --raise`"
-        )));
+        return Err(Fault::BadRequest(errors::needs_level(level, now)));
     }
     match times.nodes.iter().find(|node| node.wall_unix_ms.is_none()) {
-        Some(NodeClock { id, name, .. }) => Err(Fault::BadRequest(format!(
-            "node {id} ({name}) does not answer, and would bring the old time back: start it, or remove it with \
-             `ledgermq cluster remove-node {id}`"
-        ))),
+        Some(NodeClock { id, name, .. }) => {
+            Err(Fault::BadRequest(errors::log_time_node_silent(id, name, id)))
+        }
         None => Ok(()),
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::{Broker, Caller, Fault, check, remote};
+use errors::ErrorText;
 use machine::MirrorAction;
 use machine::catalog::Catalog;
 use machine::mirror::{CopyState, Mirror, MirrorSource, NewMirror};
@@ -31,7 +32,8 @@ pub(super) async fn create(
     let name = request.name;
     check::name::mirror(&name)?;
     if request.from.is_empty() || request.topics.is_empty() {
-        let why = format!("mirror {name} needs the address of its source, and the names of topics to copy");
+        let why =
+            errors::text!("mirror {name} needs the address of its source, and the names of topics to copy");
         return Err(Fault::BadRequest(why));
     }
     check_patterns(&request.topics, &request.groups)?;
@@ -44,12 +46,14 @@ pub(super) async fn create(
     };
     let (topics, groups) = (request.topics, request.groups);
     let mut link = NewMirror { name: name.clone(), source, cluster: ClusterId(0), topics, groups };
-    let facts = broker.node.mirrors().describe(&link).await.map_err(Fault::BadRequest)?;
+    let facts =
+        broker.node.mirrors().describe(&link).await.map_err(ErrorText::bare).map_err(Fault::BadRequest)?;
     let own = broker.node.cluster().known_id(deadline).await?;
     if let Some(topic) = facts.topics.iter().find(|topic| topic.via.contains(&own)) {
-        return Err(Fault::BadRequest(format!(
+        return Err(Fault::BadRequest(errors::text!(
             "topic {} of {} came from this cluster: a mirror back would be a loop. Leave it out of --topics",
-            topic.name, facts.name
+            topic.name,
+            facts.name
         )));
     }
     link.cluster = facts.cluster;
@@ -72,13 +76,20 @@ pub(super) async fn update(
         return Err(Fault::BadRequest(why.into()));
     }
     if with_changes(broker, before.clone(), &request)? == before {
-        return Err(Fault::BadRequest(format!("specify what to change of mirror {name}")));
+        return Err(Fault::BadRequest(errors::text!("specify what to change of mirror {name}")));
     }
     let request = &request;
     let check = |before: NewMirror| async move {
         let mut link = with_changes(broker, before, request)?;
         // A wrong address or secret would stop the mirror.
-        link.cluster = broker.node.mirrors().describe(&link).await.map_err(Fault::BadRequest)?.cluster;
+        link.cluster = broker
+            .node
+            .mirrors()
+            .describe(&link)
+            .await
+            .map_err(ErrorText::bare)
+            .map_err(Fault::BadRequest)?
+            .cluster;
         Ok::<_, Fault>(link)
     };
     let link = based_on_latest(|| Ok(known(broker, &request.name)?.link), check).await?;
@@ -139,7 +150,7 @@ fn encrypted(broker: &Broker, mirror: &str, secret: &str) -> Result<Vec<u8>, Fau
         return Ok(Vec::new());
     }
     let sealed = key(broker)?.seal(&secret_owner(mirror), secret.as_bytes());
-    sealed.map_err(|error| Fault::BadRequest(error.to_string()))
+    sealed.map_err(|error| Fault::BadRequest(errors::text!("{error}")))
 }
 
 fn check_patterns(topics: &[String], groups: &[String]) -> Result<(), Fault> {
@@ -147,8 +158,9 @@ fn check_patterns(topics: &[String], groups: &[String]) -> Result<(), Fault> {
     match topics.iter().chain(groups).find(is_wrong) {
         None => Ok(()),
         Some(name) => {
-            let why =
-                format!("{name:?} names no topic or consumer group: write a name, or its beginning and a *");
+            let why = errors::text!(
+                "{name:?} names no topic or consumer group: write a name, or its beginning and a *"
+            );
             Err(Fault::BadRequest(why))
         }
     }
@@ -218,7 +230,7 @@ async fn response(broker: &Broker, name: &str, deadline: Instant) -> Result<Mirr
 
 fn known(broker: &Broker, name: &str) -> Result<Mirror, Fault> {
     let mirror = broker.node.catalog().mirrors.get(name).cloned();
-    mirror.ok_or_else(|| Fault::NotFound(format!("there is no mirror {name}")))
+    mirror.ok_or_else(|| Fault::NotFound(errors::text!("there is no mirror {name}")))
 }
 
 fn wire_mirror(catalog: &Catalog, mirror: &Mirror, reports: &[(NodeId, MirrorReports)]) -> admin::Mirror {

@@ -54,7 +54,7 @@ pub(super) async fn reset_offset(
 }
 
 fn nowhere() -> Fault {
-    Fault::BadRequest("specify the target: first, last, a time, or an offset of one queue".into())
+    Fault::BadRequest(errors::reset_where())
 }
 
 /// Returns the offsets that a reset would set now, without changing them.
@@ -68,7 +68,7 @@ async fn preview(
     let mut places = broker.node.offsets().cursors(topic, Some(group.id), deadline).await?;
     if let Some(queue) = only.filter(|queue| *queue as usize >= places.len()) {
         let (name, last) = (&topic.name, places.len().saturating_sub(1));
-        return Err(Fault::BadRequest(format!("topic {name} has the queues 0 to {last}, not {queue}")));
+        return Err(Fault::BadRequest(errors::queue_missing_in(name, last, queue)));
     }
     for (number, place) in (0u32..).zip(&mut places) {
         if only.is_some_and(|only| only != number) {

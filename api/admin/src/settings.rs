@@ -15,19 +15,15 @@ pub(super) fn topic_settings(wire: Option<admin::TopicSettings>) -> Result<Topic
         && window_ms != 0
         && !(shortest_ms..=DEDUP_WINDOW_MS).contains(&window_ms)
     {
-        return Err(Fault::BadRequest(format!(
-            "the deduplication window is {} s to {} s, not {} s",
+        return Err(Fault::BadRequest(errors::dedup_window(
             shortest_ms / 1000,
             DEDUP_WINDOW_MS / 1000,
-            window_ms / 1000
+            window_ms / 1000,
         )));
     }
     let shortest_ms = LITE_IDLE_MIN.as_millis() as u64;
     if let Some(idle_ms) = wire.lite_idle_ms.filter(|idle_ms| (1..shortest_ms).contains(idle_ms)) {
-        return Err(Fault::BadRequest(format!(
-            "a lite topic must be idle for at least {} s, not {idle_ms} ms",
-            LITE_IDLE_MIN.as_secs()
-        )));
+        return Err(Fault::BadRequest(errors::lite_idle_short(LITE_IDLE_MIN.as_secs(), idle_ms)));
     }
     Ok(machine::convert_topic_settings!(wire => TopicSettings))
 }

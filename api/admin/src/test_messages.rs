@@ -56,15 +56,12 @@ pub(super) async fn resend(
 ) -> Result<SendMessageResponse, Fault> {
     let (found, _) = copies(broker, caller, &request.id, &request.topic, deadline).await?;
     let Some((_, found)) = found.first() else {
-        return Err(Fault::NotFound(format!("there is no message {}", request.id)));
+        return Err(Fault::NotFound(errors::message_missing(&request.id)));
     };
     let record: MessageRecord = found_record(found)?;
     let topic = resolve::known_topic(&broker.node, &record.topic, deadline).await?;
     if topic.settings.is_compacted() {
-        return Err(Fault::BadRequest(format!(
-            "topic {} is compacted: this message would replace the newest value of its key. Send a new message instead",
-            topic.name
-        )));
+        return Err(Fault::BadRequest(errors::compacted_resend(&topic.name)));
     }
     let is_reserved = |(name, _): &(String, String)| check::reserved::is_property_name(name);
     let (reserved, properties) = record.properties.into_iter().partition(is_reserved);
@@ -82,9 +79,7 @@ async fn publish(
     let topic = message.record.topic.clone();
     let producer = broker.producer(caller, (&topic).into())?;
     if check::name::is_system_topic(&topic) {
-        return Err(Fault::IllegalTopic(format!(
-            "{topic} is a topic of the cluster itself: clients cannot send to it"
-        )));
+        return Err(Fault::IllegalTopic(errors::topic_of_cluster(topic)));
     }
     (message.record.message_id, message.record.born_host) = (MessageIds::new().next(), BORN_HOST.to_owned());
     let SendResult { message_id, outcome } = producer.send(vec![message], None).await?.remove(0);

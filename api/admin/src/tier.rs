@@ -78,7 +78,7 @@ pub(super) async fn compare(
     let name = &request.group;
     let group = parse_group(name)?;
     if group == RaftGroupId::META || !broker.node.groups().contains(&group) {
-        return Err(Fault::BadRequest(format!("there is no broker group {name} in this cluster")));
+        return Err(Fault::BadRequest(errors::broker_group_missing(name)));
     }
     let timeout = match request.timeout_ms {
         0 => COMPARE_TIMEOUT,
@@ -88,7 +88,7 @@ pub(super) async fn compare(
         Ok(found) => Ok(wire_comparison(found)),
         // It only reads, so nothing has an unknown outcome.
         Err(RequestError::Unknown { reason }) => {
-            Err(Fault::TooManyRequests(format!("cannot compare the objects of {name}: {reason}")))
+            Err(Fault::TooManyRequests(errors::tier_not_compared(name, reason)))
         }
         Err(error) => Err(error.into()),
     }

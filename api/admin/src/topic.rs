@@ -78,9 +78,7 @@ pub(super) async fn spread(
 /// Rejects an idle time for topics without lite topics.
 fn check_lite(name: &str, kind: TopicType, settings: &TopicSettings) -> Result<(), Fault> {
     match settings.lite_idle_ms.filter(|idle_ms| *idle_ms > 0) {
-        Some(_) if kind != TopicType::Lite => {
-            Err(Fault::BadRequest(format!("topic {name} has no lite topics, so it has no idle time")))
-        }
+        Some(_) if kind != TopicType::Lite => Err(Fault::BadRequest(errors::no_lite_topics(name))),
         _ => Ok(()),
     }
 }
@@ -89,7 +87,7 @@ fn check_queues(queues: u32) -> Result<u32, Fault> {
     if (1..=QUEUES_MAX).contains(&queues) {
         return Ok(queues);
     }
-    Err(Fault::BadRequest(format!("a topic has 1 to {QUEUES_MAX} queues, not {queues}")))
+    Err(Fault::BadRequest(errors::queues_count(QUEUES_MAX, queues)))
 }
 
 pub(super) async fn delete(

@@ -65,7 +65,7 @@ pub(super) async fn update(
     .flatten()
     .collect();
     if changed.is_empty() {
-        return Err(Fault::BadRequest(format!("specify what to change of user {name}")));
+        return Err(Fault::BadRequest(errors::text!("specify what to change of user {name}")));
     }
     let (role, enabled) = (request.admin.map(role), request.enabled);
     let action = AccessAction::UpdateUser { name: name.clone(), secret: sealed, role, enabled };
@@ -105,7 +105,7 @@ pub(super) async fn set_rule(
     let is_it = |it: &Rule| it.resource == rule.resource && it.effect == rule.effect;
     let exists = user.rules.iter().any(is_it);
     if request.must_exist && !exists {
-        return Err(Fault::NotFound(format!(
+        return Err(Fault::NotFound(errors::text!(
             "user {} has no rule that {} something on {}",
             user.name,
             says(rule.effect),
@@ -113,7 +113,7 @@ pub(super) async fn set_rule(
         )));
     }
     if request.must_not_exist && exists {
-        return Err(Fault::BadRequest(format!(
+        return Err(Fault::BadRequest(errors::text!(
             "user {} has a rule already that {} something on {}: change that one",
             user.name,
             says(rule.effect),
@@ -141,7 +141,7 @@ pub(super) async fn delete_rules(
     delete_at_leader(broker, &request.user, action, deadline).await?;
     audit(broker, caller, format!("took {deleted} rules on {resource} from user {}", request.user));
     if deleted == 0 {
-        return Err(Fault::NotFound(format!("user {} has no such rule on {resource}", request.user)));
+        return Err(Fault::NotFound(errors::rule_missing(&request.user, resource)));
     }
     Ok(DeleteRulesResponse { deleted })
 }
@@ -150,12 +150,11 @@ pub(super) fn test(broker: &Broker, request: &TestAccessRequest) -> Result<TestA
     let user = known(broker, &request.user)?;
     let action = action(&request.action)?;
     let source = if request.source.is_empty() { HERE } else { &request.source };
-    let source: IpAddr = source
-        .parse()
-        .map_err(|_| Fault::BadRequest(format!("{source:?} is not an IP address such as 10.0.0.1")))?;
+    let source: IpAddr =
+        source.parse().map_err(|_| Fault::BadRequest(errors::address_unknown(format_args!("{source:?}"))))?;
     let resource = resource(&request.resource)?;
     let Resource::Named(kind, Pattern::Literal(name)) = &resource else {
-        return Err(Fault::BadRequest(format!("{resource} matches several resources: specify one")));
+        return Err(Fault::BadRequest(errors::resource_several(resource)));
     };
     let target = match kind {
         Kind::Topic => Target::topic(name),
@@ -196,17 +195,15 @@ async fn delete_at_leader(
 
 fn known(broker: &Broker, name: &str) -> Result<User, Fault> {
     let user = broker.node.catalog().users.get(name).cloned();
-    user.ok_or_else(|| Fault::NotFound(format!("there is no user {name}")))
+    user.ok_or_else(|| Fault::NotFound(errors::user_missing(name)))
 }
 
 pub(super) fn key(broker: &Broker) -> Result<&SecretsKey, Fault> {
-    let off =
-        "this node has no secrets key: set access.secrets_key to the same file on every node, and restart it";
-    broker.access.authorizer.key().ok_or_else(|| Fault::BadRequest(off.into()))
+    broker.access.authorizer.key().ok_or_else(|| Fault::BadRequest(errors::no_secrets_key()))
 }
 
 fn seal(key: &SecretsKey, user: &str, secret: &str) -> Result<Vec<u8>, Fault> {
-    key.seal(user, secret.as_bytes()).map_err(|error| Fault::BadRequest(error.to_string()))
+    key.seal(user, secret.as_bytes()).map_err(|error| Fault::BadRequest(errors::text!("{error}")))
 }
 
 fn checked(secret: String) -> Result<String, Fault> {
@@ -248,20 +245,18 @@ fn told(rule: &Rule) -> String {
 }
 
 fn resource(text: &str) -> Result<Resource, Fault> {
-    text.parse().map_err(|error: machine::access::ResourceError| Fault::BadRequest(error.to_string()))
+    text.parse().map_err(Fault::BadRequest)
 }
 
 fn action(name: &str) -> Result<Action, Fault> {
     Action::of_name(name).ok_or_else(|| {
         let all: Vec<&str> = Action::ALL.iter().map(|action| action.name()).collect();
-        Fault::BadRequest(format!("{name:?} is not an action: use {}", all.join(", ")))
+        Fault::BadRequest(errors::text!("{name:?} is not an action: use {}", all.join(", ")))
     })
 }
 
 fn rule(wire: &AccessRule) -> Result<Rule, Fault> {
-    let network = |text: &String| {
-        text.parse().map_err(|error: machine::access::NetworkError| Fault::BadRequest(error.to_string()))
-    };
+    let network = |text: &String| text.parse().map_err(Fault::BadRequest);
     let rule = Rule {
         resource: resource(&wire.resource)?,
         actions: wire.actions.iter().map(|name| action(name)).collect::<Result<_, _>>()?,
@@ -269,7 +264,7 @@ fn rule(wire: &AccessRule) -> Result<Rule, Fault> {
         effect: effect(wire.deny),
     };
     match rule.actions.is_empty() {
-        true => Err(Fault::BadRequest("a rule needs at least one action".into())),
+        true => Err(Fault::BadRequest(errors::rule_empty())),
         false => Ok(rule),
     }
 }

@@ -1,79 +1,58 @@
 //! All errors that a client can get, with their codes and texts.
 
+use errors::ErrorText;
 use machine::request::{Rejection, RequestError};
 use thiserror::Error;
 
 /// An error of a client's request. The text is for the user of the client.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{}", self.text())]
 pub enum Fault {
     /// The header that names the client is missing.
-    #[error("the header x-mq-client-id is missing")]
     ClientIdRequired,
     /// An invalid request that has no code of its own.
-    #[error("{0}")]
-    BadRequest(String),
+    BadRequest(ErrorText),
     /// An invalid topic name.
-    #[error("{0}")]
-    IllegalTopic(String),
+    IllegalTopic(ErrorText),
     /// An invalid consumer group name.
-    #[error("{0}")]
-    IllegalGroup(String),
+    IllegalGroup(ErrorText),
     /// The topic has no such queue.
-    #[error("{0}")]
-    IllegalQueue(String),
+    IllegalQueue(ErrorText),
     /// An invalid tag.
-    #[error("{0}")]
-    IllegalTag(String),
+    IllegalTag(ErrorText),
     /// An invalid message key.
-    #[error("{0}")]
-    IllegalKey(String),
+    IllegalKey(ErrorText),
     /// An invalid message group.
-    #[error("{0}")]
-    IllegalMessageGroup(String),
+    IllegalMessageGroup(ErrorText),
     /// An invalid key or value of a property.
-    #[error("{0}")]
-    IllegalProperty(String),
+    IllegalProperty(ErrorText),
     /// An invalid message id.
-    #[error("{0}")]
-    IllegalMessageId(String),
+    IllegalMessageId(ErrorText),
     /// An invalid filter.
-    #[error("{0}")]
-    IllegalFilter(String),
+    IllegalFilter(ErrorText),
     /// A lease that is too short or too long.
-    #[error("{0}")]
-    IllegalInvisibleTime(String),
+    IllegalInvisibleTime(ErrorText),
     /// A delivery time that is too far ahead.
-    #[error("{0}")]
-    IllegalDeliveryTime(String),
+    IllegalDeliveryTime(ErrorText),
     /// An invalid name of a lite topic.
-    #[error("{0}")]
-    IllegalLiteTopic(String),
+    IllegalLiteTopic(ErrorText),
     /// A receipt handle from another cluster or another consumer group.
-    #[error("{0}")]
-    InvalidReceipt(String),
+    InvalidReceipt(ErrorText),
     /// The message does not fit its topic's type.
-    #[error("{0}")]
-    TypeConflict(String),
+    TypeConflict(ErrorText),
     /// A client of an unknown kind.
-    #[error("{0}")]
-    UnrecognizedClientType(String),
+    UnrecognizedClientType(ErrorText),
     /// A batch without messages, or of several topics.
-    #[error("{0}")]
-    Corrupted(String),
+    Corrupted(ErrorText),
     /// An offset that is negative, or beyond the end of the queue.
-    #[error("{0}")]
-    IllegalOffset(String),
+    IllegalOffset(ErrorText),
     /// The consumer group has no cursor in the queue.
-    #[error("{0}")]
-    OffsetNotFound(String),
+    OffsetNotFound(ErrorText),
     /// The deadline leaves no time for a long poll.
-    #[error("{0}")]
-    IllegalPollingTime(String),
+    IllegalPollingTime(ErrorText),
     /// Client properties beyond the limits.
-    #[error("{0}")]
-    InvalidClientProperties(String),
+    InvalidClientProperties(ErrorText),
     /// A body of more bytes than allowed.
-    #[error("the body has {bytes} bytes; at most {max} are allowed")]
     BodyTooLarge {
         /// The body's length.
         bytes: usize,
@@ -81,37 +60,26 @@ pub enum Fault {
         max: usize,
     },
     /// A body without bytes.
-    #[error("the body is empty")]
     BodyEmpty,
     /// Properties beyond the limits.
-    #[error("{0}")]
-    PropertiesTooLarge(String),
+    PropertiesTooLarge(ErrorText),
     /// A named object does not exist.
-    #[error("{0}")]
-    NotFound(String),
+    NotFound(ErrorText),
     /// A client did not answer a command.
-    #[error("{0}")]
-    ClientSilent(String),
+    ClientSilent(ErrorText),
     /// A quota is exceeded, or something that the request needs does not work now.
-    #[error("{0}")]
-    TooManyRequests(String),
+    TooManyRequests(ErrorText),
     /// No message arrived during the long poll. Consumers do not treat it as an error.
-    #[error("no new message")]
     NoMessage,
     /// The caller is unknown.
-    #[error("{0}")]
-    Unauthorized(String),
+    Unauthorized(ErrorText),
     /// The caller lacks a permission, or no node can serve the topic.
-    #[error("{0}")]
-    Forbidden(String),
+    Forbidden(ErrorText),
     /// A client subscribes to more lite topics than it may.
-    #[error("{0}")]
-    LiteSubscriptionQuota(String),
+    LiteSubscriptionQuota(ErrorText),
     /// A transaction id from another cluster, or of another message.
-    #[error("{0}")]
-    InvalidTransaction(String),
+    InvalidTransaction(ErrorText),
     /// An error from the cluster.
-    #[error(transparent)]
     Request(#[from] RequestError),
 }
 
@@ -122,6 +90,46 @@ impl From<Rejection> for Fault {
 }
 
 impl Fault {
+    /// The text for the caller, with its code.
+    pub fn text(&self) -> ErrorText {
+        match self {
+            Fault::ClientIdRequired => "the header x-mq-client-id is missing".into(),
+            Fault::BodyTooLarge { bytes, max } => errors::body_long(bytes, max),
+            Fault::BodyEmpty => errors::body_empty(),
+            Fault::NoMessage => "no new message".into(),
+            Fault::Request(error) => error.text(),
+            Fault::BadRequest(text)
+            | Fault::IllegalTopic(text)
+            | Fault::IllegalGroup(text)
+            | Fault::IllegalQueue(text)
+            | Fault::IllegalTag(text)
+            | Fault::IllegalKey(text)
+            | Fault::IllegalMessageGroup(text)
+            | Fault::IllegalProperty(text)
+            | Fault::IllegalMessageId(text)
+            | Fault::IllegalFilter(text)
+            | Fault::IllegalInvisibleTime(text)
+            | Fault::IllegalDeliveryTime(text)
+            | Fault::IllegalLiteTopic(text)
+            | Fault::InvalidReceipt(text)
+            | Fault::TypeConflict(text)
+            | Fault::UnrecognizedClientType(text)
+            | Fault::Corrupted(text)
+            | Fault::IllegalOffset(text)
+            | Fault::OffsetNotFound(text)
+            | Fault::IllegalPollingTime(text)
+            | Fault::InvalidClientProperties(text)
+            | Fault::PropertiesTooLarge(text)
+            | Fault::NotFound(text)
+            | Fault::ClientSilent(text)
+            | Fault::TooManyRequests(text)
+            | Fault::Unauthorized(text)
+            | Fault::Forbidden(text)
+            | Fault::LiteSubscriptionQuota(text)
+            | Fault::InvalidTransaction(text) => text.clone(),
+        }
+    }
+
     /// The number and the name of the error, which are those of RocketMQ 5. A temporary refusal is always 42900, the only code on
     /// which clients back off. An unknown outcome is 50400, which clients retry.
     pub fn code(&self) -> (i32, &'static str) {
@@ -170,7 +178,7 @@ impl Fault {
                     Rejection::LiteTopicQuota(_) => (42901, "LITE_TOPIC_QUOTA_EXCEEDED"),
                 },
                 RequestError::NoLeader { .. }
-                | RequestError::Overloaded { .. }
+                | RequestError::Overloaded(_)
                 | RequestError::DiskFull { .. }
                 | RequestError::Stopping => (42900, "TOO_MANY_REQUESTS"),
                 RequestError::Unknown { .. } => (50400, "PROXY_TIMEOUT"),

@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
+use errors::ErrorText;
 use machine::catalog::Topic;
 use machine::names::TopicId;
 use tokio::time::Instant;
@@ -154,16 +155,12 @@ fn bounds(topic: &Topic, nodes: usize, (client_id, client): (&str, ClientQuota),
     bounds
 }
 
-fn sentence(bound: &Bound, topic: &str) -> String {
-    let what = match bound.what {
-        What::Messages => "messages",
-        What::Bytes => "bytes",
-    };
-    match &bound.whose {
-        Whose::Topic(_) => format!("topic {topic} allows {} {what} per second: try again later", bound.quota),
-        Whose::Client(_) => {
-            format!("a client may send {} {what} per second: try again later", bound.quota)
-        }
+fn sentence(bound: &Bound, topic: &str) -> ErrorText {
+    match (&bound.whose, bound.what) {
+        (Whose::Topic(_), What::Messages) => errors::quota_messages(topic, bound.quota),
+        (Whose::Topic(_), What::Bytes) => errors::quota_bytes(topic, bound.quota),
+        (Whose::Client(_), What::Messages) => errors::client_quota_messages(bound.quota),
+        (Whose::Client(_), What::Bytes) => errors::client_quota_bytes(bound.quota),
     }
 }
 

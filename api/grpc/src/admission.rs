@@ -98,7 +98,7 @@ where
 }
 
 fn no_room(what: LimitedResource) -> Status {
-    Status::resource_exhausted(format!("too many {}: try again later", what.sentence()))
+    Status::resource_exhausted(what.exhausted().to_string())
 }
 
 /// A request body whose bytes are counted.

@@ -14,29 +14,31 @@ use crate::limits::{
 /// # Errors
 /// [`Fault::InvalidClientProperties`] with the reason.
 pub fn check(properties: &HashMap<String, String>) -> Result<(), Fault> {
-    let invalid = |why: String| Err(Fault::InvalidClientProperties(why));
+    let invalid = |why| Err(Fault::InvalidClientProperties(why));
     if properties.len() > CLIENT_PROPERTIES_MAX {
         let count = properties.len();
-        return invalid(format!("{count} client properties; at most {CLIENT_PROPERTIES_MAX} are allowed"));
+        return invalid(errors::text!(
+            "{count} client properties; at most {CLIENT_PROPERTIES_MAX} are allowed"
+        ));
     }
     let mut bytes = 0;
     for (key, value) in properties {
         if !is_key(key) {
-            return invalid(format!(
+            return invalid(errors::text!(
                 "the client property {key:?} must start with a letter, followed by up to {} letters, digits, '_', '.' or '-'",
                 CLIENT_PROPERTY_KEY_BYTES_MAX - 1
             ));
         }
         if value.len() > CLIENT_PROPERTY_VALUE_BYTES_MAX {
             let length = value.len();
-            return invalid(format!(
+            return invalid(errors::text!(
                 "the client property {key} has {length} bytes; at most {CLIENT_PROPERTY_VALUE_BYTES_MAX} are allowed"
             ));
         }
         bytes += key.len() + value.len();
     }
     if bytes > CLIENT_PROPERTIES_BYTES_MAX {
-        return invalid(format!(
+        return invalid(errors::text!(
             "the client properties have {bytes} bytes; at most {CLIENT_PROPERTIES_BYTES_MAX} are allowed"
         ));
     }

@@ -50,7 +50,7 @@ pub fn check(settings: &Settings) -> Result<(), Fault> {
     };
     if !fits {
         let kind = kind.as_str_name();
-        return Err(Fault::BadRequest(format!("the settings do not fit a client of type {kind}")));
+        return Err(Fault::BadRequest(errors::text!("the settings do not fit a client of type {kind}")));
     }
     client_properties::check(&settings.client_properties)
 }

@@ -48,7 +48,7 @@ pub enum FirstError {
 pub fn chosen(path: &Path) -> Result<String, FirstError> {
     let named = || path.display().to_string();
     let text = secret::read(path).map_err(|source| FirstError::Read { path: named(), source })?;
-    secret::check(&text).map_err(|reason| FirstError::Secret { path: named(), reason })?;
+    secret::check(&text).map_err(|why| FirstError::Secret { path: named(), reason: why.to_string() })?;
     Ok(text)
 }
 

@@ -137,7 +137,7 @@ impl Failure {
     /// From a failed call about a topic.
     pub fn topic_error(error: ClientError, topic: &str) -> Failure {
         match is_missing(&error, Code::TopicNotFound) {
-            true => Failure::Failed(format!("topic {topic} does not exist"))
+            true => Failure::Failed(errors::topic_missing(topic).to_string())
                 .advise(format!("create it with `ledgermq topic create {topic}`")),
             false => error.into(),
         }
@@ -146,7 +146,7 @@ impl Failure {
     /// From a failed call about a consumer group.
     pub fn group_error(error: ClientError, group: &str) -> Failure {
         match is_missing(&error, Code::ConsumerGroupNotFound) {
-            true => Failure::Failed(format!("consumer group {group} does not exist"))
+            true => Failure::Failed(errors::group_missing(group).to_string())
                 .advise(format!("create it with `ledgermq group create {group}`")),
             false => error.into(),
         }

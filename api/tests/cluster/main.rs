@@ -11,6 +11,7 @@ mod corruptions;
 mod crowd;
 mod damage;
 mod disk;
+mod error_codes;
 mod frozen;
 mod give_up;
 mod kill;

@@ -48,25 +48,6 @@ impl LocalizedText {
         }
     }
 
-    /// Finds the values in a text that was printed from a template. `None` if the text does not match.
-    pub fn read(code: &'static str, template: &'static str, text: &str) -> Option<LocalizedText> {
-        let mut sentence = LocalizedText::new(code, template);
-        let (fixed, mut gaps) = template.split_once('{').unwrap_or((template, ""));
-        let mut rest = text.strip_prefix(fixed)?;
-        while !gaps.is_empty() {
-            let (name, after) = gaps.split_once('}')?;
-            let (fixed, others) = after.split_once('{').unwrap_or((after, ""));
-            // The text must end with the last fixed part. All others match at their first occurrence.
-            let value = match others.is_empty() {
-                true => rest.strip_suffix(fixed)?,
-                false => rest.split_once(fixed)?.0,
-            };
-            sentence = sentence.with(name, value);
-            (rest, gaps) = (&rest[value.len() + fixed.len()..], others);
-        }
-        rest.is_empty().then_some(sentence)
-    }
-
     /// Adds the value of a placeholder.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl fmt::Display) -> LocalizedText {
@@ -162,31 +143,5 @@ mod tests {
         assert_eq!(LocalizedText::of_wire(&wire).to_string(), sentence.to_string());
         assert_eq!(LocalizedText::of_wire(&wire).wire(), wire);
         assert!(LocalizedText::default().is_empty() && !LocalizedText::from("x").is_empty());
-    }
-
-    #[test]
-    fn a_text_is_read_by_its_template() {
-        let read = |template, text| LocalizedText::read("x", template, text);
-        for (template, text, values) in [
-            ("topic {name} is gone", "topic a is gone is gone", "a is gone"),
-            ("{name} has {count} queues", "orders has 4 queues", "orders, 4"),
-            ("of {name}", "of ", ""),
-            ("the body is empty", "the body is empty", ""),
-        ] {
-            let found = read(template, text).unwrap();
-            assert_eq!(found.to_string(), text);
-            let wire = found.wire().values;
-            let gaps: Vec<_> = found.values.iter().map(|(name, _)| wire[&**name].as_str()).collect();
-            assert_eq!(gaps.join(", "), values, "{template}");
-        }
-        for (template, text) in [
-            ("the body is empty", "the body is empty."),
-            ("topic {name} does not exist", "topic a exists"),
-            ("topic {name} does not exist", "the topic a does not exist"),
-            ("{name} has {count} queues", "has 4 queues"),
-            ("{name} exists", " exist"),
-        ] {
-            assert_eq!(read(template, text), None, "{template}: {text}");
-        }
     }
 }

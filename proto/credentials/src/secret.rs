@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use errors::ErrorText;
 use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::text;
@@ -30,12 +31,12 @@ pub fn new() -> String {
 ///
 /// # Errors
 /// A message for people. It does not contain the secret.
-pub fn check(secret: &str) -> Result<(), String> {
-    let rule = format!("a secret has {LENGTH_MIN} to {LENGTH_MAX} printable ASCII characters and no spaces");
+pub fn check(secret: &str) -> Result<(), ErrorText> {
+    let rule = errors::secret_letters(LENGTH_MIN, LENGTH_MAX);
     if let Some((at, stray)) = secret.char_indices().find(|(_, c)| !c.is_ascii_graphic()) {
         // The name of a letter would show a part of the secret.
         let stray = if stray.is_alphanumeric() { "another letter".to_owned() } else { text::name(stray) };
-        return Err(format!("{rule}: {} has {stray}", text::place(secret, at)));
+        return Err(errors::text!("{rule}: {} has {stray}", text::place(secret, at)));
     }
     match (LENGTH_MIN..=LENGTH_MAX).contains(&secret.len()) {
         true => Ok(()),

@@ -316,7 +316,7 @@ impl<T: TableStore> StateMachine for Machine<T> {
                 Err(source @ CommandError::UnknownKind { .. }) => {
                     return Err(MachineFailure::Unreadable { index: frame.index, source });
                 }
-                Err(error) => Outcome::Rejected(Rejection::Invalid(error.to_string())),
+                Err(error) => Outcome::Rejected(Rejection::Invalid(errors::text!("{error}"))),
             });
         }
         self.last_count = outcomes.len();

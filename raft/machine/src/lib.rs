@@ -30,6 +30,7 @@ mod progress;
 pub mod query;
 mod replica;
 pub mod request;
+mod request_error;
 mod set_back;
 pub mod settings;
 pub mod tier;

@@ -23,6 +23,7 @@
 //! 31 mirrored     varint end
 //! ```
 
+use errors::ErrorText;
 use store::coding::{Reader, put_bytes, put_varint};
 use store::position::LogPosition;
 
@@ -358,7 +359,7 @@ fn message(reader: &mut Reader<'_>) -> Option<LeasedMessage> {
 }
 
 fn put_rejection(out: &mut Vec<u8>, rejection: &Rejection) {
-    let (which, texts) = match rejection {
+    let (which, texts): (u8, Vec<&str>) = match rejection {
         Rejection::TopicNotFound { name } => (1, vec![name]),
         Rejection::AlreadyExists { what, name } => (2, vec![what, name]),
         Rejection::ConsumerNotFound { name } => (3, vec![name]),
@@ -384,11 +385,11 @@ fn rejection(reader: &mut Reader<'_>) -> Option<Rejection> {
         2 => Rejection::AlreadyExists { what: text()?, name: text()? },
         3 => Rejection::ConsumerNotFound { name: text()? },
         4 => Rejection::InvalidReceipt,
-        5 => Rejection::Invalid(text()?),
+        5 => Rejection::Invalid(ErrorText::bare(text()?)),
         6 => Rejection::NotWaiting,
-        7 => Rejection::TransactionOver(text()?),
-        8 => Rejection::Full(text()?),
-        9 => Rejection::LiteTopicQuota(text()?),
+        7 => Rejection::TransactionOver(ErrorText::bare(text()?)),
+        8 => Rejection::Full(ErrorText::bare(text()?)),
+        9 => Rejection::LiteTopicQuota(ErrorText::bare(text()?)),
         20 => Rejection::Respread,
         _ => return None,
     })

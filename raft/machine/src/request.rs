@@ -5,97 +5,11 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use thiserror::Error;
 
 use crate::catalog::{StartFrom, TopicType};
-use crate::names::{ConsumerGroupId, NodeId, QueueKey, QueueOffset, RaftGroupId, TopicId};
+use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
+pub use crate::request_error::{Rejection, RequestError};
 use crate::settings::{GroupSettings, TopicSettings};
-
-/// A request that failed, or whose outcome is unknown.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum RequestError {
-    /// The state machine rejected it, and nothing changed. Every replica rejects it alike.
-    #[error("{0}")]
-    Rejected(#[from] Rejection),
-    /// The Raft group had no leader before the deadline, and nothing was proposed. Try again.
-    #[error("{group} has no leader at the moment")]
-    NoLeader {
-        /// The Raft group without a leader.
-        group: RaftGroupId,
-    },
-    /// It was proposed, but the outcome is unknown. A send can be repeated with the same message id.
-    #[error("the outcome is unknown: {reason}")]
-    Unknown {
-        /// The reason.
-        reason: String,
-    },
-    /// A limit is reached (rule R9), and nothing was proposed. Try again later.
-    #[error("too many {what}: try again later")]
-    Overloaded {
-        /// The limited resource.
-        what: &'static str,
-    },
-    /// The disk of a node is too full for new messages, and nothing was proposed. Try again when there is space.
-    #[error(
-        "the disk of node {node} is {used_percent} % full: new messages are rejected until \
-             retention deletes old ones; use a larger disk or a shorter retention"
-    )]
-    DiskFull {
-        /// The node.
-        node: NodeId,
-        /// Used disk space, in percent.
-        used_percent: u8,
-    },
-    /// This node is stopping; nothing was proposed.
-    #[error("this node is stopping")]
-    Stopping,
-}
-
-/// A rejection by the state machine: deterministic, replicated, and without effect (rule R5).
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Rejection {
-    /// The topic does not exist.
-    #[error("topic {name} does not exist")]
-    TopicNotFound {
-        /// The requested name.
-        name: String,
-    },
-    /// The name is in use.
-    #[error("{what} {name} exists already")]
-    AlreadyExists {
-        /// "topic" or "consumer group".
-        what: String,
-        /// The requested name.
-        name: String,
-    },
-    /// The consumer group does not exist.
-    #[error("consumer group {name} does not exist")]
-    ConsumerNotFound {
-        /// The requested name.
-        name: String,
-    },
-    /// The lease of the receipt has ended or never existed.
-    #[error("the receipt handle is not valid: the lease is over")]
-    InvalidReceipt,
-    /// The delayed message is already visible, was recalled, or never existed.
-    #[error("the message cannot be recalled: it is not waiting for its time (any more)")]
-    NotWaiting,
-    /// The transaction does not exist, or has ended in another way.
-    #[error("{0}")]
-    TransactionOver(String),
-    /// The broker group cannot have more lite topics.
-    #[error("{0}")]
-    LiteTopicQuota(String),
-    /// A limit of the state machine is reached. Try again later.
-    #[error("{0}")]
-    Full(String),
-    /// The message groups of the topic are being spread over more queues, or were until a moment ago.
-    #[error("the message groups of the topic are being spread over more queues: try again")]
-    Respread,
-    /// An argument is invalid.
-    #[error("{0}")]
-    Invalid(String),
-}
 
 /// A message to store. The edge encodes `record` once, with [`store::record::MessageRecord::encode`].
 #[derive(Clone, Debug)]

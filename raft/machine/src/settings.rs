@@ -3,6 +3,7 @@
 //! Rows and commands of `meta` are JSON without unset fields. A row that is older than a setting is read as one where
 //! it is unset.
 
+use errors::ErrorText;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{RETRY_LEVELS_MAX, RETRY_PAUSE_MS_MAX};
@@ -161,31 +162,26 @@ impl RetryPolicy {
     ///
     /// # Errors
     /// The text describes the error.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), ErrorText> {
         let longest_s = RETRY_PAUSE_MS_MAX / 1000;
         match self {
             RetryPolicy::Levels(levels) => {
                 if levels.is_empty() || levels.len() > RETRY_LEVELS_MAX {
                     let count = levels.len();
-                    return Err(format!("a retry schedule has 1 to {RETRY_LEVELS_MAX} levels, not {count}"));
+                    return Err(errors::retry_levels(RETRY_LEVELS_MAX, count));
                 }
                 match levels.iter().find(|level| **level > RETRY_PAUSE_MS_MAX) {
-                    Some(level) => {
-                        Err(format!("a retry pause is at most {longest_s} s, not {} s", level / 1000))
-                    }
+                    Some(level) => Err(errors::retry_pause(longest_s, level / 1000)),
                     None => Ok(()),
                 }
             }
             RetryPolicy::Exponential { initial_ms, max_ms, multiplier_percent } => {
                 if *initial_ms == 0 || initial_ms > max_ms || *max_ms > RETRY_PAUSE_MS_MAX {
-                    return Err(format!(
-                        "retry pauses must grow from at least 1 ms to at most {longest_s} s, \
-                         not from {initial_ms} ms to {max_ms} ms"
-                    ));
+                    return Err(errors::retry_growth(longest_s, initial_ms, max_ms));
                 }
                 match multiplier_percent {
                     100..=10_000 => Ok(()),
-                    percent => Err(format!("a retry factor lies between 1 and 100, not at {percent} %")),
+                    percent => Err(errors::retry_factor(percent)),
                 }
             }
         }

@@ -316,7 +316,7 @@ impl RetentionPass {
             }
             // A record below has been pinned meanwhile. The next pass relocates it, too.
             Outcome::Rejected(Rejection::Invalid(why)) => {
-                tracing::debug!(group = %self.group.id, reason = why, "floor not raised yet");
+                tracing::debug!(group = %self.group.id, reason = &**why, "floor not raised yet");
             }
             other => tracing::warn!(group = %self.group.id, ?other, "cannot raise the floor"),
         }

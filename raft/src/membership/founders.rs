@@ -31,8 +31,8 @@ pub(crate) fn can_found(status: &ClusterStatus, id: NodeId) -> bool {
 pub(crate) fn check_founders(status: &ClusterStatus, founders: &[NodeId]) -> Result<(), RequestError> {
     let Some(id) = founders.iter().find(|id| !can_found(status, **id)) else { return Ok(()) };
     Err(invalid(match status.nodes.iter().any(|node| node.info.id == *id && node.alive) {
-        true => format!("node {id} is still joining, or being rebuilt: wait for it, or name another one"),
-        false => format!("node {id} does not answer: start it first, or name another one"),
+        true => errors::founder_joins(id),
+        false => errors::node_silent_start(id),
     }))
 }
 

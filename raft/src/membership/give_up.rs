@@ -106,15 +106,15 @@ impl Membership {
     ) -> Result<(ClusterStatus, GroupStatus), RequestError> {
         if group == RaftGroupId::META {
             let why = "meta cannot be given up: continue from a replica that is left with `ledgermq cluster recover`";
-            return Err(invalid(why.to_owned()));
+            return Err(invalid(why.into()));
         }
         self.router.must_exist(group)?;
         let (status, found) = self.watch_for_loss(vec![group], deadline).await;
         let known = status_of(&status, group).cloned().ok_or_else(|| no_such_group(group))?;
         if found.is_none() {
             return Err(invalid(match known.leader {
-                Some(leader) => format!("{group} is not lost: node {leader} leads it"),
-                None => format!("{group} is not lost: enough of its voters run to elect a leader"),
+                Some(leader) => errors::group_is_led(group, leader),
+                None => errors::group_can_elect(group),
             }));
         }
         // A node that is disconnected sees every group as lost.
@@ -170,7 +170,7 @@ impl Membership {
         let founders: Vec<NodeId> = chosen.iter().map(|node| NodeId(node.node)).collect();
         if founders.is_empty() {
             return Err(invalid(
-                "no node can begin a broker group: all that answer are still joining".to_owned(),
+                "no node can begin a broker group: all that answer are still joining".into(),
             ));
         }
         // A node that replaces a lost one cannot finish joining before this. It gets its replica and its vote afterwards.

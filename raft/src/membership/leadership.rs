@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use errors::ErrorText;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
 use proto::peer::HandOverRequest;
@@ -49,7 +50,9 @@ impl Membership {
                 target: leader.0,
             };
             match client.hand_over(request).await.map(tonic::Response::into_inner) {
-                Ok(answer) if !answer.refusal.is_empty() => Err(invalid(answer.refusal).into()),
+                Ok(answer) if !answer.refusal.is_empty() => {
+                    Err(invalid(ErrorText::from_peer(answer.refusal, &answer.error_code)).into())
+                }
                 Ok(answer) if answer.leader != 0 => Ok(NodeId(answer.leader)),
                 Ok(_) => Err(AttemptError::NotLeader),
                 Err(status) => Err(RequestError::Unknown { reason: status.message().to_owned() }.into()),
@@ -72,10 +75,10 @@ impl Membership {
         let voters = group.voters();
         let to = match to {
             Some(to) if !voters.contains(&to) => {
-                return Err(LeaderError::Refused(format!("node {to} is not a voter of {}", group.id)));
+                return Err(LeaderError::Refused(errors::not_voter(to, group.id)));
             }
             Some(to) if !self.answers(to, deadline).await => {
-                return Err(LeaderError::Refused(format!("node {to} does not answer")));
+                return Err(LeaderError::Refused(errors::node_no_answer(to)));
             }
             Some(to) => {
                 self.wait_for_entries(group, to, deadline).await?;
@@ -83,7 +86,7 @@ impl Membership {
             }
             None => self.successor(group, &voters, deadline).await?,
         };
-        group.transfer_leader(to).await.map_err(LeaderError::Refused)?;
+        group.transfer_leader(to).await.map_err(|why| LeaderError::Refused(why.into()))?;
         loop {
             match group.leader() {
                 Some(leader) if leader != self.router.id => return Ok(leader),
@@ -121,10 +124,10 @@ impl Membership {
         deadline: Instant,
     ) -> Result<(), LeaderError> {
         if !self.router.presence.is_up(to) {
-            return Err(LeaderError::Refused(format!("node {to} stopped answering during the transfer")));
+            return Err(LeaderError::Refused(errors::node_left(to)));
         }
         if Instant::now() >= deadline {
-            return Err(LeaderError::Refused(format!("node {to} did not take over {} in time", group.id)));
+            return Err(LeaderError::Refused(errors::leader_late(to, group.id)));
         }
         self.router.wait_for_leader_change(group.id, deadline).await;
         Ok(())
@@ -198,7 +201,7 @@ impl Membership {
         }
         match group.leader() {
             Some(leader) if leader != self.router.id => Ok(leader),
-            Some(_) => Err(LeaderError::Refused(format!("no other voter of {} answers", group.id))),
+            Some(_) => Err(LeaderError::Refused(errors::voters_silent(group.id))),
             None => Err(LeaderError::NotLeader),
         }
     }

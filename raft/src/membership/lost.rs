@@ -27,11 +27,7 @@ pub(crate) fn status_of(status: &ClusterStatus, group: RaftGroupId) -> Option<&G
 
 /// The refusal of a change that needs a lost broker group.
 pub(crate) fn lost(group: RaftGroupId) -> RequestError {
-    invalid(format!(
-        "{group} has no leader, and too few of its voters run to elect one: start them. If they are lost for good, continue \
-         from a replica that is left with `ledgermq cluster recover`, or give up the messages of the group with `ledgermq \
-         cluster give-up`"
-    ))
+    invalid(errors::group_lost(group))
 }
 
 impl Membership {

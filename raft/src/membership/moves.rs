@@ -76,7 +76,7 @@ impl Membership {
             self.router.must_exist(group)?;
             let placement = self.router.catalog.latest().placements.get(&group).cloned();
             let Some(placement) = placement else {
-                return Err(invalid(format!("{group} is on all nodes: none of its replicas can move")));
+                return Err(invalid(errors::replica_everywhere(group)));
             };
             self.refuse_lost(&[group], deadline).await?;
             let status = self.reports.status().await;
@@ -84,23 +84,20 @@ impl Membership {
             let voters = known.map_or(&[][..], |known| known.voters.as_slice());
             match (placement.contains(&from), placement.contains(&to)) {
                 (false, true) => return Ok(moved),
-                (false, false) => return Err(invalid(format!("node {from} has no replica of {group}"))),
+                (false, false) => return Err(invalid(errors::replica_not_held(from, group))),
                 (true, true) if !is_moving(placement.len(), voters) => {
-                    return Err(invalid(format!("node {to} already has {group}")));
+                    return Err(invalid(errors::replica_held(to, group)));
                 }
                 (true, false) if placement.len() > 2 && placement.len().is_multiple_of(2) => {
                     let all: Vec<String> = placement.iter().map(ToString::to_string).collect();
-                    let why = format!(
-                        "{group} is on nodes {}: a replica of it is moving already. Finish that first, with the same command",
-                        all.join(", ")
-                    );
+                    let why = errors::replica_moves(group, all.join(", "));
                     return Err(invalid(why));
                 }
                 (true, true) | (true, false) => {}
             }
             let until = || deadline.min(Instant::now() + STEP_WITHIN);
             if !self.answers(to, until()).await {
-                return Err(invalid(format!("node {to} does not answer")));
+                return Err(invalid(errors::node_no_answer(to)));
             }
             if !placement.contains(&to) {
                 self.check_space(&status, |node| usize::from(node == to && !status.has_data(to, group)))?;

@@ -191,12 +191,12 @@ impl Membership {
         Box::pin(async move {
             if !matches!(replicas, 1 | 3 | 5) {
                 let why = format!("a broker group has one, three or five replicas, not {replicas}");
-                return Err(invalid(why));
+                return Err(invalid(why.into()));
             }
             let last = self.router.catalog.latest().last_group();
             let free = BROKER_GROUPS_MAX.saturating_sub(last);
             if !(1..=free).contains(&count) {
-                return Err(invalid(format!(
+                return Err(invalid(errors::text!(
                     "the cluster can get 1 to {free} more broker groups, not {count}"
                 )));
             }
@@ -239,7 +239,7 @@ impl Membership {
         if nodes.len() < replicas {
             let why =
                 format!("{replicas} replicas need as many nodes, but only {} can take one", nodes.len());
-            return Err(invalid(why));
+            return Err(invalid(why.into()));
         }
         nodes.sort_by_key(|info| (fills(info.id), placed(info.id), info.id));
         let empty = nodes.iter().filter(|info| !fills(info.id)).count();
@@ -254,9 +254,7 @@ impl Membership {
         nodes.dedup();
         match nodes.len() {
             1 | 3 | 5 => Ok(nodes),
-            count => {
-                Err(invalid(format!("a broker group is on one, three or five nodes; {count} are named")))
-            }
+            count => Err(invalid(errors::holders_odd(count))),
         }
     }
 
@@ -272,11 +270,7 @@ impl Membership {
             let segments = 2 * new(*node) as u64;
             let needed = segments.saturating_mul(self.setup.tuning.segment_bytes);
             if disk.total_bytes > 0 && disk.free_bytes < needed {
-                return Err(invalid(format!(
-                    "node {node} has {} MiB of free space, but the new logs need {} MiB: use a larger disk, or name another node",
-                    disk.free_bytes >> 20,
-                    needed >> 20
-                )));
+                return Err(invalid(errors::node_space_short(node, disk.free_bytes >> 20, needed >> 20)));
             }
         }
         Ok(())

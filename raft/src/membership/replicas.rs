@@ -1,6 +1,7 @@
 //! Adds or removes replicas of a Raft group, one at a time. A new replica has no vote. Before a replica is removed,
 //! its vote must be ([`crate::membership::voters`]).
 
+use errors::ErrorText;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
 use proto::peer;
@@ -42,7 +43,9 @@ impl Membership {
             let request = peer::ChangeReplicaRequest { group, node, present, timeout_ms, target };
             let answer = timeout_at(deadline, client.change_replica(request)).await;
             match answer.map(|answer| answer.map(tonic::Response::into_inner)) {
-                Ok(Ok(answer)) if !answer.refusal.is_empty() => Err(invalid(answer.refusal).into()),
+                Ok(Ok(answer)) if !answer.refusal.is_empty() => {
+                    Err(invalid(ErrorText::from_peer(answer.refusal, &answer.error_code)).into())
+                }
                 Ok(Ok(answer)) if answer.done => Ok(()),
                 // The leader is gone, does not answer, or needs more time. The change may be repeated.
                 _ => Err(AttemptError::NotLeader),
@@ -88,12 +91,13 @@ impl Membership {
         if present {
             let members = self.router.nodes();
             let info = members.iter().find(|info| info.id == node);
-            let info =
-                info.ok_or_else(|| LeaderError::Refused(format!("there is no node {node} in the cluster")))?;
+            let info = info.ok_or_else(|| {
+                LeaderError::Refused(errors::text!("there is no node {node} in the cluster"))
+            })?;
             return known.with_replica(node, Some(info.peer.clone()));
         }
         if known.voters().contains(&node) {
-            return Err(LeaderError::Refused(format!(
+            return Err(LeaderError::Refused(errors::text!(
                 "node {node} has a vote in {}: remove the vote first",
                 group.id
             )));

@@ -32,13 +32,11 @@ impl Membership {
         Box::pin(async move {
             let now = self.router.catalog.latest().feature_level;
             let to = match (to, self.read_by_all(to).await) {
-                (_, Err(why)) => return Err(invalid(why)),
+                (_, Err(why)) => return Err(invalid(why.into())),
                 (to, Ok(all)) => to.unwrap_or(all.max(now)),
             };
             if to < now {
-                return Err(invalid(format!(
-                    "the cluster is at feature level {now}: it cannot go down to {to}"
-                )));
+                return Err(invalid(errors::level_back(now, to)));
             }
             done(self.router.change(MetaAction::RaiseFeatureLevel(to), deadline).await?)?;
             // After the deadline the level is still raised.

@@ -7,6 +7,7 @@
 //! does not count for the quorum. Before a node gets a vote, it must have all entries that the leader had when the
 //! change was requested.
 
+use errors::ErrorText;
 use futures::future::join_all;
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
@@ -63,7 +64,9 @@ impl Membership {
             let request = peer::ChangeVotersRequest { group, node, votes, timeout_ms, target, from };
             let answer = timeout_at(deadline, client.change_voters(request)).await;
             match answer.map(|answer| answer.map(tonic::Response::into_inner)) {
-                Ok(Ok(answer)) if !answer.refusal.is_empty() => Err(invalid(answer.refusal).into()),
+                Ok(Ok(answer)) if !answer.refusal.is_empty() => {
+                    Err(invalid(ErrorText::from_peer(answer.refusal, &answer.error_code)).into())
+                }
                 Ok(Ok(answer)) if answer.leads => {
                     let voters = answer.voters.into_iter().map(NodeId).collect();
                     Ok(VoterChange { done: answer.done, voters, behind: answer.behind })
@@ -90,7 +93,7 @@ impl Membership {
             let Some(term) = known.leading_term else { return Err(LeaderError::NotLeader) };
             let voters = known.voters();
             if !known.has(node) {
-                return Err(LeaderError::Refused(format!("{} has no replica at node {node}", group.id)));
+                return Err(LeaderError::Refused(errors::replica_missing(group.id, node)));
             }
             let mut behind = 0;
             if voters.contains(&node) == votes {
@@ -108,7 +111,7 @@ impl Membership {
                 }
                 group.append_membership(&known, known.with_vote(node, votes)?, deadline).await?;
             } else if !self.answers(node, deadline).await {
-                return Err(LeaderError::Refused(format!("node {node} does not answer")));
+                return Err(LeaderError::Refused(errors::node_no_answer(node)));
             } else {
                 behind = goal.saturating_sub(known.matched.unwrap_or(0));
                 if known.matched.is_some_and(|matched| matched >= goal) {
@@ -134,15 +137,10 @@ impl Membership {
         let answer = join_all(left.iter().map(|id| self.answers(*id, deadline))).await;
         let answer = answer.into_iter().filter(|up| *up).count();
         if left.is_empty() {
-            return Err(LeaderError::Refused(format!("node {node} is the only voter of {}", group.id)));
+            return Err(LeaderError::Refused(errors::only_voter(node, group.id)));
         }
         if answer <= left.len() / 2 {
-            let why = format!(
-                "{} would have {} voters without node {node}, of which {answer} answer: that is no quorum. Start \
-                 the others first",
-                group.id,
-                left.len()
-            );
+            let why = errors::quorum_lost(group.id, left.len(), node, answer);
             return Err(LeaderError::Refused(why));
         }
         Ok(())

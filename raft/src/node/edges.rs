@@ -50,7 +50,7 @@ impl Node {
             match timeout_at(deadline, client.ask_edge(request)).await {
                 Ok(Ok(response)) => Ok(response.into_inner().answer),
                 Ok(Err(status)) => Err(unknown(format!("node {target}: {}", status.message()))),
-                Err(_) => Err(unknown(format!("node {target} does not answer"))),
+                Err(_) => Err(unknown(errors::node_no_answer(target).to_string())),
             }
         })
     }

@@ -128,7 +128,7 @@ fn group_of(router: &Router, group: u32, target: u64) -> Result<&Group, String> 
         return Err(format!("this is node {}, not node {target}", router.id));
     }
     let id = RaftGroupId(group);
-    router.groups.get(id).ok_or_else(|| format!("node {} has no replica of {id}", router.id))
+    router.groups.get(id).ok_or_else(|| errors::replica_not_held(router.id, id).to_string())
 }
 
 fn refused_append(refusal: String) -> AppendResponse {
@@ -313,8 +313,12 @@ impl Peer for PeerService {
         let deadline = Instant::now() + Duration::from_millis(u64::from(request.timeout_ms));
         let to = (request.to != 0).then_some(NodeId(request.to));
         let response = match self.rooms.membership.transfer_leadership_here(group, to, deadline).await {
-            Ok(leader) => HandOverResponse { leader: leader.0, refusal: String::new() },
-            Err(LeaderError::Refused(refusal)) => HandOverResponse { leader: 0, refusal },
+            Ok(leader) => HandOverResponse { leader: leader.0, ..Default::default() },
+            Err(LeaderError::Refused(refusal)) => HandOverResponse {
+                refusal: refusal.to_string(),
+                error_code: refusal.code_for_peer(),
+                ..Default::default()
+            },
             Err(LeaderError::NotLeader) => HandOverResponse::default(),
         };
         Ok(Response::new(response))
@@ -333,9 +337,13 @@ impl Peer for PeerService {
         let response = match change.await {
             Ok(VoterChange { done, voters, behind }) => {
                 let voters = voters.into_iter().map(|id| id.0).collect();
-                ChangeVotersResponse { leads: true, refusal: String::new(), done, voters, behind }
+                ChangeVotersResponse { leads: true, done, voters, behind, ..Default::default() }
             }
-            Err(LeaderError::Refused(refusal)) => ChangeVotersResponse { refusal, ..Default::default() },
+            Err(LeaderError::Refused(refusal)) => ChangeVotersResponse {
+                refusal: refusal.to_string(),
+                error_code: refusal.code_for_peer(),
+                ..Default::default()
+            },
             Err(LeaderError::NotLeader) => ChangeVotersResponse::default(),
         };
         Ok(Response::new(response))
@@ -351,8 +359,12 @@ impl Peer for PeerService {
         let node = NodeId(request.node);
         let change = self.rooms.membership.change_replica_here(group, node, request.present, deadline);
         let response = match change.await {
-            Ok(done) => ChangeReplicaResponse { leads: true, refusal: String::new(), done },
-            Err(LeaderError::Refused(refusal)) => ChangeReplicaResponse { refusal, ..Default::default() },
+            Ok(done) => ChangeReplicaResponse { leads: true, done, ..Default::default() },
+            Err(LeaderError::Refused(refusal)) => ChangeReplicaResponse {
+                refusal: refusal.to_string(),
+                error_code: refusal.code_for_peer(),
+                ..Default::default()
+            },
             Err(LeaderError::NotLeader) => ChangeReplicaResponse::default(),
         };
         Ok(Response::new(response))

@@ -38,7 +38,7 @@ pub enum StoppedError {
     #[error("the cluster had removed node {0}, so its data is outdated")]
     Removed(NodeId),
     /// The node has no replica of the group.
-    #[error("node {node} has no replica of {group}")]
+    #[error("{}", errors::replica_not_held(.node, .group))]
     NoReplica {
         /// The Raft group.
         group: RaftGroupId,

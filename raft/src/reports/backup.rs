@@ -86,7 +86,7 @@ pub enum CopyError {
     #[error(transparent)]
     File(#[from] SnapshotError),
     /// The node stops.
-    #[error("this node is stopping")]
+    #[error("{}", errors::node_stops())]
     Stopping,
 }
 

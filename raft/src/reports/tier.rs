@@ -11,7 +11,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::limits::PACKS_LISTED_AT_ONCE;
 use crate::reports::{Reports, Tier};
-use crate::requests::ask::NO_PLACE;
 use crate::routing::Reply;
 use crate::routing::route::invalid;
 use crate::tier::cache::TierCacheCounts;
@@ -132,7 +131,7 @@ impl Reports {
         deadline: Instant,
     ) -> Result<TierComparison, RequestError> {
         self.router.needs(FeatureLevel::TIER)?;
-        let Some(tier) = &self.requests.tier else { return Err(invalid(NO_PLACE.to_owned())) };
+        let Some(tier) = &self.requests.tier else { return Err(invalid(errors::tier_unreadable())) };
         let own = object_prefix(self.router.known_cluster_id(deadline).await?, group);
         let mut found = TierComparison::default();
         // Own packs and others can alternate. The own objects are listed once, or those of earlier packs would seem unknown.

@@ -27,9 +27,6 @@ const SERVES_SOON: Duration = Duration::from_millis(5);
 
 /// Pause after a failed read from the object store.
 const OLD_RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The error for old messages on a node without a place for them.
-pub(crate) const NO_PLACE: &str =
-    "old messages are in the object store, but this node has no place for them: set `tier.place`";
 
 /// The reason why a query was not answered.
 #[derive(Debug, thiserror::Error)]
@@ -245,7 +242,8 @@ impl Requests {
         match &self.tier {
             Some(tier) => tier.report_of(group.id),
             None => {
-                let fault = TierFault { since_ms: clock::now_ms(), text: NO_PLACE.to_owned() };
+                let fault =
+                    TierFault { since_ms: clock::now_ms(), text: errors::tier_unreadable().to_string() };
                 Some(TierGroup { fault: Some(fault), ..packs_of(group, self.router.id)? })
             }
         }
@@ -347,7 +345,7 @@ impl Requests {
         let bytes: u64 = places.iter().map(|(_, length)| u64::from(*length)).sum();
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).min(READING_KIB_MAX);
         let room = self.reading.acquire_many(kib).await;
-        let room = room.map_err(|_| AskError::Failed("this node is stopping".to_owned()))?;
+        let room = room.map_err(|_| AskError::Failed(errors::node_stops().to_string()))?;
         let log = group.store.log();
         let cached = places.iter().map_while(|(position, length)| log.read_cached(*position, *length));
         let mut records: Vec<Bytes> = cached.collect();
@@ -376,7 +374,9 @@ impl Requests {
         if !group.replica().broker().has_packs() {
             return Ok(Vec::new());
         }
-        let Some(tier) = &self.tier else { return Err(AskError::Failed(NO_PLACE.to_owned())) };
+        let Some(tier) = &self.tier else {
+            return Err(AskError::Failed(errors::tier_unreadable().to_string()));
+        };
         match tier.read(group, places).await {
             Ok(records) => Ok(records),
             Err(error) => {

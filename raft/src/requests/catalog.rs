@@ -153,9 +153,7 @@ impl<'a> Topics<'a> {
             self.router.needs(FeatureLevel::TIER)?;
         }
         match settings.is_tiered() && self.requests.tier.is_none() {
-            true => Err(invalid(
-                "this cluster has no place for tiered topics: set `tier.place` on every node".to_owned(),
-            )),
+            true => Err(invalid(errors::tier_needs_place())),
             false => Ok(()),
         }
     }

@@ -209,7 +209,7 @@ fn queue_of(topic: &Topic, number: u32) -> Result<(RaftGroupId, QueueKey), Reque
     let group = topic.queues.get(number as usize).copied();
     let group = group.ok_or_else(|| {
         let (name, count) = (&topic.name, topic.queues.len());
-        Rejection::Invalid(format!("topic {name} has the queues 0 to {}, not {number}", count.max(1) - 1))
+        Rejection::Invalid(errors::queue_missing_in(name, count.max(1) - 1, number))
     })?;
     Ok((group, QueueKey { topic: topic.id, number }))
 }

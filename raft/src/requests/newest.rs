@@ -134,7 +134,7 @@ impl Requests {
         let (mut old, mut rounds) = (OldRecords::new(), 0);
         let (found, records, _room) = loop {
             let room = self.reading.acquire_many((NEWEST_ANSWER_BYTES_MAX >> 10) as u32).await;
-            let room = room.map_err(|_| AskError::Failed("this node is stopping".to_owned()))?;
+            let room = room.map_err(|_| AskError::Failed(errors::node_stops().to_string()))?;
             let (held, wanted, known) = (group.clone(), wanted.clone(), old.clone());
             let (found, records, lacking) = blocking(move || newest(&held, &wanted, &known)).await?;
             rounds += 1;

@@ -67,7 +67,10 @@ impl<'a> Messages<'a> {
                     "topic {name} is a copy of another cluster's, and mirror {mirror} writes it: send to the source, or run \
                  `ledgermq mirror promote {mirror} --topic {name}` first"
                 );
-                return messages.iter().map(|_| Err(Rejection::Invalid(why.clone()).into())).collect();
+                return messages
+                    .iter()
+                    .map(|_| Err(Rejection::Invalid(why.as_str().into()).into()))
+                    .collect();
             }
             match messages.iter().any(is_ordered) {
                 true => self.publish_ordered(topic, messages, deadline).await,

@@ -382,7 +382,7 @@ impl Requests {
         let (outcome, records) = match self.router.groups.get(RaftGroupId(request.group)) {
             None => (Err(ProposeError::NotLeader(None)), Vec::new()),
             Some(group) => match receive_in(&request, group.id) {
-                Err(reason) => (Ok(Outcome::Rejected(Rejection::Invalid(reason))), Vec::new()),
+                Err(reason) => (Ok(Outcome::Rejected(Rejection::Invalid(reason.into()))), Vec::new()),
                 Ok(receive) if request.only_wait => {
                     let ready = self.until_ready(group, &receive, wait_until).await;
                     (ready.map(|ready| if ready { Outcome::Done } else { received(Vec::new()) }), Vec::new())

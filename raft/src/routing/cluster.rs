@@ -21,7 +21,7 @@ pub(crate) fn located(info: &NodeInfo) -> Located<'_> {
 }
 
 pub(crate) fn no_such_group(id: RaftGroupId) -> RequestError {
-    RequestError::Rejected(Rejection::Invalid(format!("there is no broker group {id} in this cluster")))
+    RequestError::Rejected(Rejection::Invalid(errors::broker_group_missing(id)))
 }
 
 impl Router {
@@ -46,7 +46,7 @@ impl Router {
         match self.groups.get(id).is_some() || self.all_groups().contains(&id) {
             true => Ok(()),
             false => Err(match self.catalog.latest().successor_of(id) {
-                Some(successor) => invalid(format!("{id} was given up: its queues are in {successor} now")),
+                Some(successor) => invalid(errors::group_given_up(id, successor)),
                 None => no_such_group(id),
             }),
         }
@@ -74,10 +74,7 @@ impl Router {
         let now = self.catalog.latest().feature_level;
         match level <= now {
             true => Ok(()),
-            false => Err(invalid(format!(
-                "this needs feature level {level}, but the cluster is at {now}. If no node will run an older version \
-                 again, run `ledgermq cluster feature-level --raise`"
-            ))),
+            false => Err(invalid(errors::needs_level(level, now))),
         }
     }
 

@@ -236,8 +236,13 @@ fn traced(replies: &[Waiting]) -> Vec<peer::TracedCommand> {
 pub(crate) fn outcome_in(answer: ForwardOutcome) -> Proposed {
     let leader = (answer.leader != 0).then_some(NodeId(answer.leader));
     match answer.kind() {
-        Kind::Applied => Outcome::decode(&answer.outcome)
-            .ok_or_else(|| ProposeError::Unknown("the leader's outcome is malformed".to_owned())),
+        Kind::Applied => match Outcome::decode(&answer.outcome) {
+            Some(Outcome::Rejected(rejection)) => {
+                Ok(Outcome::Rejected(rejection.with_code(&answer.error_code)))
+            }
+            Some(outcome) => Ok(outcome),
+            None => Err(ProposeError::Unknown("the leader's outcome is malformed".to_owned())),
+        },
         Kind::NotLeader => Err(ProposeError::NotLeader(leader)),
         Kind::Overloaded => Err(ProposeError::Overloaded),
         Kind::Unknown | Kind::Unspecified => {
@@ -270,6 +275,9 @@ fn outcome_out(proposed: Proposed, encoded: &mut Vec<u8>) -> ForwardOutcome {
         Ok(outcome) => {
             answer.set_kind(Kind::Applied);
             outcome.encode_to(encoded);
+            if let Outcome::Rejected(rejection) = &outcome {
+                answer.error_code = rejection.text().code_for_peer();
+            }
         }
         Err(ProposeError::NotLeader(leader)) => {
             answer.set_kind(Kind::NotLeader);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use errors::ErrorText;
 use futures::future::BoxFuture;
 use machine::names::{NodeId, RaftGroupId};
 use machine::outcome::Outcome;
@@ -35,7 +36,7 @@ pub(crate) enum Leader {
 }
 
 /// The error for a refusal, as the caller gets it.
-pub(crate) fn invalid(refusal: String) -> RequestError {
+pub(crate) fn invalid(refusal: ErrorText) -> RequestError {
     RequestError::Rejected(Rejection::Invalid(refusal))
 }
 
@@ -44,7 +45,7 @@ pub(crate) fn invalid(refusal: String) -> RequestError {
 pub(crate) fn overloaded(doubt: Option<String>) -> RequestError {
     match doubt {
         Some(reason) => RequestError::Unknown { reason },
-        None => RequestError::Overloaded { what: "commands waiting for the log" },
+        None => RequestError::Overloaded(errors::log_full()),
     }
 }
 
@@ -331,7 +332,7 @@ mod tests {
 
     #[test]
     fn a_full_queue_refuses_only_what_was_never_proposed() {
-        assert!(matches!(overloaded(None), RequestError::Overloaded { .. }));
+        assert!(matches!(overloaded(None), RequestError::Overloaded(_)));
         let reason = "another node became the leader".to_owned();
         assert_eq!(overloaded(Some(reason.clone())), RequestError::Unknown { reason });
     }

@@ -188,7 +188,7 @@ impl ChunkCache {
                 Some(Chunk::Coming(coming)) => coming,
                 None => {
                     let room = self.room.clone().acquire_owned().await;
-                    let room = room.map_err(|_| TierError::Failed("this node is stopping".to_owned()))?;
+                    let room = room.map_err(|_| TierError::Failed(errors::node_stops().to_string()))?;
                     self.fetch(name, length, chunk, room);
                     continue;
                 }

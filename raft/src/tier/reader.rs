@@ -144,7 +144,7 @@ impl TierReader {
         let bytes: u64 = places.iter().map(|(_, length)| u64::from(*length)).sum();
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).min(OLD_READING_KIB_MAX);
         let room = self.reading.acquire_many(kib).await;
-        let _room = room.map_err(|_| TierError::Failed("this node is stopping".to_owned()))?;
+        let _room = room.map_err(|_| TierError::Failed(errors::node_stops().to_string()))?;
         let mut joined: Vec<Joined> = Vec::new();
         let mut last: Option<Located> = None;
         for (position, length) in places {
@@ -213,7 +213,7 @@ impl TierReader {
     /// Reads an index, unless another reader has done so while this one waited.
     async fn new_index(&self, key: (RaftGroupId, String), length: u64) -> Result<Arc<PackIndex>, TierError> {
         let room = self.indexing.acquire().await;
-        let _room = room.map_err(|_| TierError::Failed("this node is stopping".to_owned()))?;
+        let _room = room.map_err(|_| TierError::Failed(errors::node_stops().to_string()))?;
         if let Some(index) = self.known_index(&key) {
             return Ok(index);
         }

@@ -41,7 +41,7 @@ async fn level_of(node: &Node, wanted: FeatureLevel) {
 
 fn refusal(result: Result<FeatureLevel, RequestError>) -> String {
     match result {
-        Err(RequestError::Rejected(Rejection::Invalid(why))) => why,
+        Err(RequestError::Rejected(Rejection::Invalid(why))) => why.to_string(),
         other => panic!("{other:?}"),
     }
 }

@@ -31,7 +31,7 @@ async fn change(node: &Node, of: u64, votes: bool) -> Vec<u64> {
 
 fn refusal<T: std::fmt::Debug>(result: Result<T, RequestError>) -> String {
     match result {
-        Err(RequestError::Rejected(Rejection::Invalid(why))) => why,
+        Err(RequestError::Rejected(Rejection::Invalid(why))) => why.to_string(),
         other => panic!("not refused: {other:?}"),
     }
 }

@@ -120,7 +120,7 @@ fn read_cursor(cursor: &str) -> Result<(u32, u64), Fault> {
     }
     let place =
         cursor.split_once(':').and_then(|(queue, from)| Some((queue.parse().ok()?, from.parse().ok()?)));
-    place.ok_or_else(|| Fault::BadRequest(format!("{cursor:?} is not a page token of an earlier answer")))
+    place.ok_or_else(|| Fault::BadRequest(errors::cursor_unknown(format_args!("{cursor:?}"))))
 }
 
 /// Resends dead letters. A dead letter is resent only once, even if the request is repeated.
@@ -133,7 +133,7 @@ pub async fn resend(
     let topic = dead_letters_of(&catalog, &request.group)?;
     if request.places.len() > RESEND_MAX {
         let count = request.places.len();
-        return Err(Fault::BadRequest(format!(
+        return Err(Fault::BadRequest(errors::text!(
             "at most {RESEND_MAX} dead letters can be resent at once, not {count}"
         )));
     }

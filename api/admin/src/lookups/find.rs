@@ -28,7 +28,7 @@ pub async fn query(
     let topic = known_topic(broker, &request.topic)?;
     let by = match request.by {
         None => {
-            return Err(Fault::BadRequest("specify an id, a key, a time or an offset to search for".into()));
+            return Err(Fault::BadRequest(errors::look_for_what()));
         }
         Some(Asked::Id(id)) => by_id(&id),
         Some(Asked::Key(key)) => By::Key { hash: hash64(key.as_bytes()), key },
@@ -59,7 +59,7 @@ pub(super) fn check_queue(topic: &Topic, queue: u32) -> Result<(), Fault> {
     let is_lite = topic.kind == TopicType::Lite && queue >= LITE_QUEUES_FROM;
     match is_lite || (queue as usize) < count {
         true => Ok(()),
-        false => Err(Fault::BadRequest(format!("the topic has the queues 0 to {}, not {queue}", count - 1))),
+        false => Err(Fault::BadRequest(errors::queue_missing(count - 1, queue))),
     }
 }
 
@@ -67,12 +67,12 @@ pub(super) fn check_queue(topic: &Topic, queue: u32) -> Result<(), Fault> {
 pub(super) async fn room(broker: &Broker, deadline: Instant) -> Result<SemaphorePermit<'_>, Fault> {
     match timeout_at(deadline, broker.searches.acquire()).await {
         Ok(Ok(permit)) => Ok(permit),
-        Ok(Err(_)) | Err(_) => Err(RequestError::Overloaded { what: "searches on this node" }.into()),
+        Ok(Err(_)) | Err(_) => Err(RequestError::Overloaded(errors::searches_full()).into()),
     }
 }
 
 pub(super) fn unix_ms(ms: i64) -> Result<u64, Fault> {
-    u64::try_from(ms).map_err(|_| Fault::BadRequest(format!("the time {ms} is before 1970")))
+    u64::try_from(ms).map_err(|_| Fault::BadRequest(errors::time_early(ms)))
 }
 
 pub(super) fn known_topic(broker: &Broker, name: &str) -> Result<Topic, Fault> {
@@ -128,7 +128,7 @@ fn is_system(topic: &str) -> bool {
 /// # Errors
 /// [`Fault::Corrupted`] if the record cannot be decoded.
 pub fn found_record(found: &FoundMessage) -> Result<MessageRecord, Fault> {
-    MessageRecord::decode(&found.record).map_err(|error| Fault::Corrupted(error.to_string()))
+    MessageRecord::decode(&found.record).map_err(|error| Fault::Corrupted(errors::text!("{error}")))
 }
 
 /// Converts a message for the admin API. `None` if its record cannot be decoded.

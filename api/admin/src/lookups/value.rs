@@ -19,10 +19,7 @@ pub async fn get(
 ) -> Result<GetByKeyResponse, Fault> {
     let topic = known_topic(broker, &request.topic)?;
     if !topic.settings.is_compacted() {
-        return Err(Fault::BadRequest(format!(
-            "topic {} is not compacted, so a key has no newest value: search for its messages instead",
-            topic.name
-        )));
+        return Err(Fault::BadRequest(errors::compacted_no_value(&topic.name)));
     }
     let by = By::NewestOfKey { hash: hash128(request.key.as_bytes()), key: request.key };
     let query = MessageQuery { topic: topic.clone(), by, after: None, limit: 1, from_replica: false };

@@ -148,14 +148,8 @@ pub(super) async fn verify(call: &Call<'_>, request: VerifyMessageRequest) -> Re
 
 fn not_done(why: ClientCommandError, client_id: &str) -> Fault {
     match why {
-        ClientCommandError::NotConnected => {
-            Fault::NotFound(format!("client {client_id} is not connected: its telemetry stream is closed"))
-        }
-        ClientCommandError::WentAway => {
-            Fault::NotFound(format!("client {client_id} disconnected before it answered"))
-        }
-        ClientCommandError::Silent => {
-            Fault::ClientSilent(format!("client {client_id} did not answer in time"))
-        }
+        ClientCommandError::NotConnected => Fault::NotFound(errors::client_gone(client_id)),
+        ClientCommandError::WentAway => Fault::NotFound(errors::client_left(client_id)),
+        ClientCommandError::Silent => Fault::ClientSilent(errors::client_silent(client_id)),
     }
 }

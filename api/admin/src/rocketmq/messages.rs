@@ -43,7 +43,7 @@ pub(super) async fn query(
     let mut after = read_mark(request.scroll_id.as_deref().unwrap_or_default())?;
     let skipped = request.page_num.unwrap_or(1).saturating_sub(1);
     if skipped > PAGES_SKIPPED_MAX {
-        return Err(Fault::BadRequest(format!(
+        return Err(Fault::BadRequest(errors::text!(
             "at most {PAGES_SKIPPED_MAX} pages can be skipped: use the scroll id of the previous page"
         )));
     }
@@ -75,7 +75,7 @@ fn by(topic: &Topic, request: &ListMessageRequest) -> Result<By, Fault> {
         Some(SearchKey::MessageId(id)) => Ok(by_id(id)),
         Some(SearchKey::MessageKey(key)) => Ok(By::Key { hash: hash64(key.as_bytes()), key: key.clone() }),
         Some(SearchKey::LiteTopic(_)) if topic.kind != TopicType::Lite => {
-            Err(Fault::IllegalTopic(format!("topic {} has no lite topics", topic.name)))
+            Err(Fault::IllegalTopic(errors::text!("topic {} has no lite topics", topic.name)))
         }
         Some(SearchKey::LiteTopic(name)) => {
             lite_topic(name)?;
@@ -115,8 +115,9 @@ pub(super) async fn by_its_id(
     let (found, _) = search(call, topic, (by_id(message_id), None), 1).await?;
     let asked = AskedTopic { resource: resource.clone(), full_name: topic.name.clone() };
     let message = found.first().and_then(|found| wire(found, &asked));
-    message
-        .ok_or_else(|| Fault::NotFound(format!("there is no message {message_id} in topic {}", topic.name)))
+    message.ok_or_else(|| {
+        Fault::NotFound(errors::text!("there is no message {message_id} in topic {}", topic.name))
+    })
 }
 
 /// Converts a message for RocketMQ's API. `None` if its record cannot be decoded.

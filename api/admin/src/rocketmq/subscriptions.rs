@@ -107,9 +107,11 @@ pub(super) async fn delete(
     let (group, topic) = (call.group(request.group.as_ref())?, call.topic(request.topic.as_ref())?);
     let clients = remote::clients_of(call.broker, &group.name, call.deadline).await;
     if let Some(client) = clients.iter().find(|client| client.filters.contains_key(&topic.name)) {
-        return Err(Fault::BadRequest(format!(
+        return Err(Fault::BadRequest(errors::text!(
             "client {} of consumer group {} subscribes to topic {}: stop it first",
-            client.client_id, group.name, topic.name
+            client.client_id,
+            group.name,
+            topic.name
         )));
     }
     call.broker.node.offsets().delete_subscription(group.id, topic, call.deadline).await?;

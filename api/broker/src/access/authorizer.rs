@@ -13,6 +13,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use credentials::certificate;
 use credentials::secrets_key::SecretsKey;
 use credentials::signature::{self, Signature};
+use errors::ErrorText;
 use machine::access::{Action, Asked, Decision, Target, User};
 use machine::catalog::Catalog;
 use ring::hmac;
@@ -87,10 +88,10 @@ impl Authorizer {
 
         let unmet = demands.iter().find_map(|demand| meets(user, demand, cluster, source).err());
         // A disabled user may not even do what needs no permission.
-        let disabled = || (!user.enabled).then(|| format!("user {} is disabled", user.name));
+        let disabled = || (!user.enabled).then(|| errors::text!("user {} is disabled", user.name));
         let Some(reason) = unmet.or_else(disabled) else { return Ok(Some(user)) };
         log_refusal(caller, |suppressed| {
-            tracing::warn!(target: "audit", user = user.name, %source, reason, suppressed, "refused");
+            tracing::warn!(target: "audit", user = user.name, %source, reason = &*reason, suppressed, "refused");
         });
         Err(Fault::Forbidden(reason))
     }
@@ -164,7 +165,7 @@ fn log_refusal(caller: &Caller, tell: impl FnOnce(Option<u64>)) {
 
 /// The same text for an unknown user and a wrong secret: callers must not find out which users exist.
 fn unknown_signer() -> Fault {
-    Fault::Unauthorized("unknown access key, or the signature does not match its secret".to_owned())
+    Fault::Unauthorized("unknown access key, or the signature does not match its secret".into())
 }
 
 pub(super) fn source(caller: &Caller) -> IpAddr {
@@ -172,12 +173,17 @@ pub(super) fn source(caller: &Caller) -> IpAddr {
 }
 
 /// Checks one permission of a user. The error is the reason for a refusal.
-fn meets(user: &User, demand: &RequiredPermission<'_>, cluster: &str, source: IpAddr) -> Result<(), String> {
+fn meets(
+    user: &User,
+    demand: &RequiredPermission<'_>,
+    cluster: &str,
+    source: IpAddr,
+) -> Result<(), ErrorText> {
     let name = &user.name;
     let Some((actions, target)) = demand.parts(cluster) else {
         return match user.is_acting_admin() {
             true => Ok(()),
-            false => Err(format!("user {name} is not an administrator")),
+            false => Err(errors::not_administrator(name)),
         };
     };
     let decided = |action: &Action| user.may(Asked { action: *action, target, source });
@@ -186,12 +192,20 @@ fn meets(user: &User, demand: &RequiredPermission<'_>, cluster: &str, source: Ip
     if first.is_allowed() || decisions.any(|(_, decision)| decision.is_allowed()) {
         return Ok(());
     }
-    Err(format!("user {name} may not {} {target}: {}", action.name(), told(first)))
+    let action = action.name();
+    match first {
+        Decision::Admin => Ok(()),
+        Decision::Disabled => {
+            Err(errors::text!("user {name} may not {action} {target}: the user is disabled"))
+        }
+        Decision::NoRule => Err(errors::not_allowed(name, action, target)),
+        Decision::ByRule(rule) => Err(errors::not_allowed_by(name, action, target, &rule.resource)),
+    }
 }
 
 impl Closed {
     fn who<'c>(&self, catalog: &'c Catalog, caller: &Caller) -> Result<&'c User, Fault> {
-        let refused = |why: &str| Fault::Unauthorized(why.to_owned());
+        let refused = |why: &str| Fault::Unauthorized(why.into());
         let (header, date_time) = match &caller.credentials {
             Credentials::Missing => return Err(refused("the request is not signed")),
             Credentials::Verified(Ok(name)) => return catalog.users.get(name).ok_or_else(unknown_signer),
@@ -250,15 +264,6 @@ impl Closed {
         let mut opened = self.opened.write().unwrap_or_else(PoisonError::into_inner);
         opened.insert(user.name.clone(), (user.secret.clone(), key));
         is_theirs
-    }
-}
-
-fn told(decision: Decision<'_>) -> String {
-    match decision {
-        Decision::Admin => "administrators may do everything".to_owned(),
-        Decision::Disabled => "the user is disabled".to_owned(),
-        Decision::NoRule => "no rule allows it".to_owned(),
-        Decision::ByRule(rule) => format!("the rule for {} denies it", rule.resource),
     }
 }
 

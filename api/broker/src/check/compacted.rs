@@ -17,14 +17,10 @@ pub fn message(message: &MessageRecord, topic: &Topic) -> Result<(), Fault> {
     let name = &topic.name;
 
     let Some(key) = message.keys.first() else {
-        return Err(Fault::IllegalKey(format!(
-            "topic {name} is compacted: a message needs a key, whose newest value stays"
-        )));
+        return Err(Fault::IllegalKey(errors::compacted_key(name)));
     };
     match &message.message_group {
-        Some(group) if group != key => Err(Fault::IllegalMessageGroup(format!(
-            "topic {name} is compacted: the message group must be the key, because all messages of a key are in one queue"
-        ))),
+        Some(group) if group != key => Err(Fault::IllegalMessageGroup(errors::compacted_group(name))),
         _ => Ok(()),
     }
 }

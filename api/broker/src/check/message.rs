@@ -57,7 +57,7 @@ fn message_id(id: &str) -> Result<(), Fault> {
     }
     if id.len() > MESSAGE_ID_BYTES_MAX {
         let length = id.len();
-        return Err(Fault::IllegalMessageId(format!(
+        return Err(Fault::IllegalMessageId(errors::text!(
             "the message id has {length} bytes; at most {MESSAGE_ID_BYTES_MAX} are allowed"
         )));
     }
@@ -67,13 +67,13 @@ fn message_id(id: &str) -> Result<(), Fault> {
 fn tag(record: &MessageRecord) -> Result<(), Fault> {
     let Some(tag) = &record.tag else { return Ok(()) };
     if tag.trim().is_empty() {
-        return Err(Fault::IllegalTag("the tag is blank".into()));
+        return Err(Fault::IllegalTag(errors::tag_blank()));
     }
     if tag.contains('|') {
-        return Err(Fault::IllegalTag("the tag contains '|', which separates tags in a filter".into()));
+        return Err(Fault::IllegalTag(errors::tag_separator()));
     }
     if has_control(tag) {
-        return Err(Fault::IllegalTag("the tag contains a control character".into()));
+        return Err(Fault::IllegalTag(errors::tag_control()));
     }
     Ok(())
 }
@@ -81,10 +81,10 @@ fn tag(record: &MessageRecord) -> Result<(), Fault> {
 fn keys(record: &MessageRecord) -> Result<(), Fault> {
     for key in &record.keys {
         if key.trim().is_empty() {
-            return Err(Fault::IllegalKey("a message key is blank".into()));
+            return Err(Fault::IllegalKey(errors::key_blank()));
         }
         if has_control(key) {
-            return Err(Fault::IllegalKey("a message key contains a control character".into()));
+            return Err(Fault::IllegalKey(errors::key_control()));
         }
     }
     Ok(())
@@ -93,46 +93,40 @@ fn keys(record: &MessageRecord) -> Result<(), Fault> {
 fn properties(record: &MessageRecord) -> Result<(), Fault> {
     let count = record.properties.len();
     if count > PROPERTIES_MAX {
-        return Err(Fault::PropertiesTooLarge(format!(
-            "the message has {count} user properties; at most {PROPERTIES_MAX} are allowed"
-        )));
+        return Err(Fault::PropertiesTooLarge(errors::properties_many(count, PROPERTIES_MAX)));
     }
     let mut bytes = record.tag.as_ref().map_or(0, String::len);
     bytes += record.keys.iter().map(String::len).sum::<usize>();
     for (key, value) in &record.properties {
         if key.trim().is_empty() {
-            return Err(Fault::IllegalProperty("a user property has a blank name".into()));
+            return Err(Fault::IllegalProperty(errors::property_blank()));
         }
         if reserved::is_property_name(key) {
-            return Err(Fault::IllegalProperty(format!("the property name {key} is reserved")));
+            return Err(Fault::IllegalProperty(errors::property_reserved(key)));
         }
         if has_control(key) || has_control(value) {
-            return Err(Fault::IllegalProperty("a user property contains a control character".into()));
+            return Err(Fault::IllegalProperty(errors::property_control()));
         }
         bytes += key.len() + value.len();
     }
     if bytes > PROPERTIES_BYTES_MAX {
-        return Err(Fault::PropertiesTooLarge(format!(
-            "user properties, tag and keys have {bytes} bytes; at most {PROPERTIES_BYTES_MAX} are allowed"
-        )));
+        return Err(Fault::PropertiesTooLarge(errors::properties_long(bytes, PROPERTIES_BYTES_MAX)));
     }
     Ok(())
 }
 
 fn message_group(record: &MessageRecord) -> Result<(), Fault> {
     let Some(group) = &record.message_group else { return Ok(()) };
-    let illegal = |why: String| Err(Fault::IllegalMessageGroup(why));
+    let illegal = |why| Err(Fault::IllegalMessageGroup(why));
     if group.trim().is_empty() {
-        return illegal("the message group is blank".into());
+        return illegal(errors::message_group_blank());
     }
     if group.len() >= MESSAGE_GROUP_BYTES_END {
         let length = group.len();
-        return illegal(format!(
-            "the message group has {length} bytes; it must have fewer than {MESSAGE_GROUP_BYTES_END}"
-        ));
+        return illegal(errors::message_group_long(length, MESSAGE_GROUP_BYTES_END));
     }
     if has_control(group) {
-        return illegal("the message group contains a control character".into());
+        return illegal(errors::message_group_control());
     }
     Ok(())
 }
@@ -142,13 +136,11 @@ fn times(message: &NewMessage, max_delay: Duration) -> Result<(), Fault> {
         let ahead_ms = due_ms.saturating_sub(clock::now_ms());
         if Duration::from_millis(ahead_ms) > max_delay {
             let (hours, most) = (ahead_ms / 3_600_000, max_delay.as_secs() / 3_600);
-            return Err(Fault::IllegalDeliveryTime(format!(
-                "the delivery time is {hours} hours ahead; at most {most} are allowed"
-            )));
+            return Err(Fault::IllegalDeliveryTime(errors::delay_long(hours, most)));
         }
     }
     if message.check_after.is_some_and(|after| after > ORPHAN_RECOVERY_MAX) {
-        return Err(Fault::BadRequest(format!(
+        return Err(Fault::BadRequest(errors::text!(
             "the recovery time of an orphaned transaction must be between 0 and {} s",
             ORPHAN_RECOVERY_MAX.as_secs()
         )));
@@ -159,22 +151,22 @@ fn times(message: &NewMessage, max_delay: Duration) -> Result<(), Fault> {
 fn kind(record: &MessageRecord) -> Result<MessageKind, Fault> {
     let delayed = record.due_ms.is_some();
     let ordered = record.message_group.is_some();
-    let conflict = |why: &str| Err(Fault::TypeConflict(why.into()));
+    let conflict = |why| Err(Fault::TypeConflict(why));
     if let Some(lite) = &record.lite_topic {
         lite_topic(lite)?;
     }
     if record.priority.is_some() && (delayed || ordered || record.lite_topic.is_some()) {
-        return conflict("a priority cannot be used with a message group, delivery time or lite topic");
+        return conflict(errors::priority_alone());
     }
     let transaction = record.half;
     if delayed && ordered {
-        return conflict("a delivery time cannot be used with a message group: it would break the order");
+        return conflict(errors::delay_unordered());
     }
     if transaction && delayed {
-        return conflict("a message of a transaction cannot have a delivery time");
+        return conflict("a message of a transaction cannot have a delivery time".into());
     }
     if record.lite_topic.is_some() && (delayed || ordered || transaction) {
-        return conflict("a lite topic cannot be used with a message group, delivery time or transaction");
+        return conflict(errors::lite_alone());
     }
     Ok(MessageKind::of(record))
 }
@@ -184,7 +176,7 @@ fn kind(record: &MessageRecord) -> Result<MessageKind, Fault> {
 /// # Errors
 /// [`Fault::BadRequest`] for a negative one.
 pub fn priority(priority: Option<i32>) -> Result<Option<u32>, Fault> {
-    let negative = |priority| Fault::BadRequest(format!("the priority {priority} is negative"));
+    let negative = |priority| Fault::BadRequest(errors::priority_negative(priority));
     priority.map(|priority| u32::try_from(priority).map_err(|_| negative(priority))).transpose()
 }
 
@@ -195,9 +187,7 @@ pub fn priority(priority: Option<i32>) -> Result<Option<u32>, Fault> {
 pub fn lite_topic(name: &str) -> Result<(), Fault> {
     let letters = name.chars().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-'));
     if name.is_empty() || name.len() > LITE_TOPIC_BYTES_MAX || !letters {
-        return Err(Fault::IllegalLiteTopic(format!(
-            "a lite topic's name has 1 to {LITE_TOPIC_BYTES_MAX} letters, digits, '_' or '-'"
-        )));
+        return Err(Fault::IllegalLiteTopic(errors::lite_name(LITE_TOPIC_BYTES_MAX)));
     }
     Ok(())
 }
@@ -211,7 +201,7 @@ pub fn fits(kind: MessageKind, topic: TopicType, topic_name: &str) -> Result<(),
         return Ok(());
     }
     let (is, wants) = (kind.name().to_uppercase(), format!("{topic:?}").to_uppercase());
-    Err(Fault::TypeConflict(format!("topic {topic_name} accepts {wants} messages; this one is {is}")))
+    Err(Fault::TypeConflict(errors::topic_takes(topic_name, wants, is)))
 }
 
 /// The type of the topic that a message creates: the default if it accepts the message, else the message's own type.

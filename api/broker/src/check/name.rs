@@ -13,9 +13,9 @@ use crate::names::{DEAD_LETTERS, RETRIES};
 /// # Errors
 /// [`Fault::IllegalTopic`] with the reason.
 pub fn topic(name: &str) -> Result<(), Fault> {
-    let illegal = |why: String| Err(Fault::IllegalTopic(why));
+    let illegal = |why| Err(Fault::IllegalTopic(why));
     if name.trim().is_empty() {
-        return illegal("the topic's name is blank".into());
+        return illegal(errors::topic_name_blank());
     }
     let longest = match is_system_topic(name) {
         true => SYSTEM_TOPIC_NAME_BYTES_MAX,
@@ -23,15 +23,13 @@ pub fn topic(name: &str) -> Result<(), Fault> {
     };
     if name.len() > longest {
         let length = name.len();
-        return illegal(format!("the topic's name has {length} bytes; at most {longest} are allowed"));
+        return illegal(errors::topic_name_long(length, longest));
     }
     if let Some(odd) = name.chars().find(|letter| !is_name_letter(*letter)) {
-        return illegal(format!(
-            "the topic's name contains {odd:?}; allowed are letters, digits, '_', '-', '%' and '|'"
-        ));
+        return illegal(errors::topic_name_letter(format_args!("{odd:?}")));
     }
     if reserved::TOPIC_NAMES.contains(&name) || name.starts_with(reserved::TOPIC_PREFIX) {
-        return illegal(format!("{name} is a system topic"));
+        return illegal(errors::topic_reserved(name));
     }
     Ok(())
 }
@@ -45,10 +43,7 @@ pub fn user(name: &str) -> Result<(), Fault> {
     let begins = name.bytes().next().is_some_and(|letter| letter.is_ascii_alphanumeric());
     match begins && name.len() <= USER_NAME_BYTES_MAX && name.bytes().all(fits) {
         true => Ok(()),
-        false => Err(Fault::BadRequest(format!(
-            "{name:?} is not a valid user name: use 1 to {USER_NAME_BYTES_MAX} letters, digits, '_', '-' and '.', \
-             starting with a letter or a digit"
-        ))),
+        false => Err(Fault::BadRequest(errors::user_name(format_args!("{name:?}"), USER_NAME_BYTES_MAX))),
     }
 }
 
@@ -60,7 +55,7 @@ pub fn mirror(name: &str) -> Result<(), Fault> {
     let fits = |letter: u8| letter.is_ascii_alphanumeric() || b"_-".contains(&letter);
     match (1..=MIRROR_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(fits) {
         true => Ok(()),
-        false => Err(Fault::BadRequest(format!(
+        false => Err(Fault::BadRequest(errors::text!(
             "{name:?} is not a valid name of a mirror: use 1 to {MIRROR_NAME_BYTES_MAX} letters, digits, '_' and '-'"
         ))),
     }
@@ -71,23 +66,19 @@ pub fn mirror(name: &str) -> Result<(), Fault> {
 /// # Errors
 /// [`Fault::IllegalGroup`] with the reason.
 pub fn group(name: &str) -> Result<(), Fault> {
-    let illegal = |why: String| Err(Fault::IllegalGroup(why));
+    let illegal = |why| Err(Fault::IllegalGroup(why));
     if name.trim().is_empty() {
-        return illegal("the consumer group's name is blank".into());
+        return illegal(errors::group_name_blank());
     }
     if name.len() > GROUP_NAME_BYTES_MAX {
         let length = name.len();
-        return illegal(format!(
-            "the consumer group's name has {length} bytes; at most {GROUP_NAME_BYTES_MAX} are allowed"
-        ));
+        return illegal(errors::group_name_long(length, GROUP_NAME_BYTES_MAX));
     }
     if let Some(odd) = name.chars().find(|letter| !is_name_letter(*letter)) {
-        return illegal(format!(
-            "the consumer group's name contains {odd:?}; allowed are letters, digits, '_', '-', '%' and '|'"
-        ));
+        return illegal(errors::group_name_letter(format_args!("{odd:?}")));
     }
     if name.starts_with(reserved::GROUP_PREFIX) {
-        return illegal(format!("{name} is a system consumer group"));
+        return illegal(errors::group_reserved(name));
     }
     Ok(())
 }

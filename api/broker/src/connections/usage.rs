@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use errors::ErrorText;
 use machine::request::RequestError;
 use wire::edge_limits::EdgeLimits;
 
@@ -61,17 +62,18 @@ impl LimitedResource {
         }
     }
 
-    /// The name in error texts, after "too many".
-    pub fn sentence(self) -> &'static str {
-        match self {
+    /// The error for a request that exceeds the limit.
+    pub fn exhausted(self) -> ErrorText {
+        let what = match self {
             LimitedResource::Connections => "connections to this node",
             LimitedResource::Requests => "requests on this node",
             LimitedResource::RequestBytes => "bytes of requests on this node",
             LimitedResource::LongPolls => "long polls on this node",
             LimitedResource::SendBytes => "bytes of sends on this node",
             LimitedResource::AnswerBytes => "bytes of received messages that clients have not read yet",
-            LimitedResource::Creates => "topics and consumer groups being created",
-        }
+            LimitedResource::Creates => return errors::creates_full(),
+        };
+        errors::text!("too many {what}: try again later")
     }
 }
 
@@ -202,7 +204,7 @@ impl ResourceUsage {
         amount: usize,
     ) -> Result<Reservation, Fault> {
         let taken = self.take(&self.holder_of(peer), what, amount);
-        taken.ok_or_else(|| RequestError::Overloaded { what: what.sentence() }.into())
+        taken.ok_or_else(|| RequestError::Overloaded(what.exhausted()).into())
     }
 
     /// The number of messages that a caller may request now: as many of the largest size as fit into its remaining limit for
@@ -212,7 +214,7 @@ impl ResourceUsage {
     /// [`RequestError::Overloaded`] when the limit is reached.
     pub fn messages_unread(&self, peer: Option<&Peer>) -> Result<i32, Fault> {
         match self.room(&self.holder_of(peer), LimitedResource::AnswerBytes) {
-            0 => Err(RequestError::Overloaded { what: LimitedResource::AnswerBytes.sentence() }.into()),
+            0 => Err(RequestError::Overloaded(LimitedResource::AnswerBytes.exhausted()).into()),
             room => Ok(i32::try_from(room / RECORD_BYTES_MAX).unwrap_or(i32::MAX).max(1)),
         }
     }

@@ -48,11 +48,11 @@ pub fn parse(expression: &Expression) -> Result<Filter, Fault> {
         .map(|tag| hash64(tag.as_bytes()))
         .collect();
     if hashes.is_empty() {
-        return Err(Fault::IllegalFilter(format!("the filter {text:?} names no tag")));
+        return Err(Fault::IllegalFilter(errors::text!("the filter {text:?} names no tag")));
     }
     if hashes.len() > FILTER_TAGS_MAX {
         let count = hashes.len();
-        return Err(Fault::IllegalFilter(format!(
+        return Err(Fault::IllegalFilter(errors::text!(
             "the filter names {count} tags; at most {FILTER_TAGS_MAX} are allowed"
         )));
     }
@@ -74,7 +74,7 @@ pub fn lets_through(expression: &Expression, tag_hash: u64, record: &Bytes) -> b
 fn sql(text: &str) -> Result<Filter, Fault> {
     match SqlFilter::parse(text) {
         Ok(_) => Ok(Filter::Sql(text.into())),
-        Err(error) => Err(Fault::IllegalFilter(format!("the filter is not valid SQL92: {error}"))),
+        Err(error) => Err(Fault::IllegalFilter(errors::text!("the filter is not valid SQL92: {error}"))),
     }
 }
 
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(read("a = 1"), Ok(Filter::Sql("a = 1".into())));
         let Err(Fault::IllegalFilter(sentence)) = read("a >> 1") else { panic!("it is refused") };
         assert_eq!(
-            sentence,
+            &*sentence,
             "the filter is not valid SQL92: at character 4: expected a property, a number, a text or a \
              condition here, found >"
         );

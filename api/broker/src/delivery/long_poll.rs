@@ -38,7 +38,7 @@ pub fn polling(wish: Option<Duration>, left: Option<Duration>, bounds: PollBound
     };
     // Without the margin: a client may request exactly the shortest poll.
     if left < bounds.min {
-        return Err(Fault::IllegalPollingTime(format!(
+        return Err(Fault::IllegalPollingTime(errors::text!(
             "the request's deadline leaves {} ms; a long poll takes at least {} ms",
             left.as_millis(),
             bounds.min.as_millis()

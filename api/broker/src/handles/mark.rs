@@ -24,7 +24,7 @@ pub fn read_mark(text: &str) -> Result<Option<Mark>, Fault> {
         let number = parts.next()?.parse().ok()?;
         parts.next().is_none().then_some(Mark { stored_ms, queue, number })
     };
-    let wrong = || Fault::BadRequest(format!("{text:?} is not the page token of an earlier page"));
+    let wrong = || Fault::BadRequest(errors::page_unknown(format_args!("{text:?}")));
     read().map(Some).ok_or_else(wrong)
 }
 

@@ -94,7 +94,7 @@ impl Handle {
                 Some(SpanContext { trace, span: long(55), sampled: true })
             }
             (version, _) => {
-                return Err(Fault::InvalidReceipt(format!(
+                return Err(Fault::InvalidReceipt(errors::text!(
                     "the receipt handle has the unknown version {version}"
                 )));
             }

@@ -111,7 +111,7 @@ impl Broker {
         let Some(topic) = catalog.topic_by_id(queue.topic) else { return Ok(None) };
         let why = "the user may not subscribe to the topic of this message";
         let admitted = self.access.admit(caller, &[permission::topic(&topic.name, &[Subscribe])]);
-        admitted.map_err(|_| Fault::Forbidden(why.to_owned()))?;
+        admitted.map_err(|_| Fault::Forbidden(why.into()))?;
         Ok(topic.queues.get(queue.number as usize).map(|group| (topic.name.clone(), *group)))
     }
 
@@ -169,7 +169,7 @@ async fn admit_ending(
     message_id: &str,
     deadline: Instant,
 ) -> Result<(), Fault> {
-    let refused = || Fault::Forbidden("the user may not publish to the topic of this transaction".to_owned());
+    let refused = || Fault::Forbidden("the user may not publish to the topic of this transaction".into());
     let catalog = broker.node.catalog();
     if let Some(topic) = catalog.topic_by_id(transaction.topic) {
         let needs = [permission::topic(&topic.name, sending(&topic.name))];
@@ -177,7 +177,7 @@ async fn admit_ending(
     }
     // A node of version 0.2.0 has stored the message, with an id that names no topic.
     let Ok(Ok(_room)) = timeout_at(deadline, broker.searches.acquire()).await else {
-        return Err(RequestError::Overloaded { what: "searches on this node" }.into());
+        return Err(RequestError::Overloaded(errors::searches_full()).into());
     };
     for topic in catalog.topics.values().filter(|topic| topic.queues.contains(&transaction.group)) {
         if broker.access.may(caller, sending(&topic.name)[0], Target::topic(&topic.name))

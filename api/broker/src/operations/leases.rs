@@ -50,8 +50,9 @@ impl Consumer<'_> {
             0 => return Err(Fault::BadRequest("the acknowledgement has no entry".into())),
             1..=ACK_ENTRIES_MAX => {}
             count => {
-                let why =
-                    format!("the acknowledgement has {count} entries; at most {ACK_ENTRIES_MAX} are allowed");
+                let why = errors::text!(
+                    "the acknowledgement has {count} entries; at most {ACK_ENTRIES_MAX} are allowed"
+                );
                 return Err(Fault::BadRequest(why));
             }
         }
@@ -81,8 +82,10 @@ impl Consumer<'_> {
         let (node, deadline) = (&self.client.broker.node, self.client.caller.deadline());
         let work = async {
             if change.duration > INVISIBLE_MAX {
-                let why =
-                    format!("the invisible duration must be between 0 and {} s", INVISIBLE_MAX.as_secs());
+                let why = errors::text!(
+                    "the invisible duration must be between 0 and {} s",
+                    INVISIBLE_MAX.as_secs()
+                );
                 return Err(Fault::IllegalInvisibleTime(why));
             }
             let catalog = node.catalog();
@@ -130,14 +133,16 @@ impl Consumer<'_> {
         let group = catalog.consumers.get(&*self.group).map(|known| known.id);
         let topic = catalog.topics.get(&*self.topic).map(|known| known.id);
         let belongs = move |kind: &str, name: &str, is_same: Option<bool>| match is_same {
-            Some(false) => {
-                Err(Fault::InvalidReceipt(format!("the receipt handle does not belong to {kind} {name}")))
-            }
+            Some(false) => Err(Fault::InvalidReceipt(errors::text!(
+                "the receipt handle does not belong to {kind} {name}"
+            ))),
             None if is_closed && name.is_empty() => Err(Fault::InvalidReceipt(
                 "the request must name the topic and the consumer group of the receipt handle".into(),
             )),
             // The permit is for the name, so the node must know it to compare it with the handle. The client retries.
-            None if is_closed => Err(Fault::TooManyRequests(format!("{name} is not known to this node yet"))),
+            None if is_closed => {
+                Err(Fault::TooManyRequests(errors::text!("{name} is not known to this node yet")))
+            }
             Some(true) | None => Ok(()),
         };
         move |text| {

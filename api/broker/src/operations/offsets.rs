@@ -73,9 +73,7 @@ impl<'a> Queue<'a> {
         let last = topic.queues.len() as i64 - 1;
         match (0..=last).contains(&queue) {
             true => Ok(Queue { broker, topic, number: queue as u32, asked }),
-            false => {
-                Err(Fault::IllegalQueue(format!("topic {name} has the queues 0 to {last}, not {queue}")))
-            }
+            false => Err(Fault::IllegalQueue(errors::queue_missing_in(name, last, queue))),
         }
     }
 
@@ -155,8 +153,9 @@ impl<'a> Consumer<'a> {
 /// # Errors
 /// [`Fault::IllegalOffset`] for a negative one.
 pub fn asked_offset(offset: i64) -> Result<u64, Fault> {
-    u64::try_from(offset)
-        .map_err(|_| Fault::IllegalOffset(format!("the offset {offset} is negative; the first one is 0")))
+    u64::try_from(offset).map_err(|_| {
+        Fault::IllegalOffset(errors::text!("the offset {offset} is negative; the first one is 0"))
+    })
 }
 
 /// Refuses an offset beyond the end of the queue.
@@ -166,9 +165,7 @@ pub fn asked_offset(offset: i64) -> Result<u64, Fault> {
 pub fn within(offset: u64, number: u32, end: u64) -> Result<(), Fault> {
     match offset <= end {
         true => Ok(()),
-        false => Err(Fault::IllegalOffset(format!(
-            "the offset {offset} is beyond the end of queue {number}: its next message gets offset {end}"
-        ))),
+        false => Err(Fault::IllegalOffset(errors::offset_behind(offset, number, end))),
     }
 }
 

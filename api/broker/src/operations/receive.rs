@@ -147,7 +147,7 @@ impl Consumer<'_> {
         };
         if let Some(protocol) = broker.clients.protocols.all().iter().find(|it| it.reads(&consumer.name)) {
             let (group, protocol) = (&consumer.name, protocol.name());
-            return Err(Fault::Forbidden(format!(
+            return Err(Fault::Forbidden(errors::text!(
                 "consumer group {group} has consumers of {protocol}, which read without leases: stop them, or use another consumer group"
             )));
         }
@@ -236,7 +236,7 @@ fn invisible(request: &ReceiveRequest) -> Result<Duration, Fault> {
     if (INVISIBLE_MIN..=INVISIBLE_MAX).contains(&asked) {
         return Ok(asked);
     }
-    Err(Fault::IllegalInvisibleTime(format!(
+    Err(Fault::IllegalInvisibleTime(errors::text!(
         "the invisible duration is {}; it must be between {} and {}",
         Millis(asked.as_millis() as u64),
         Millis(INVISIBLE_MIN.as_millis() as u64),

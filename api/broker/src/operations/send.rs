@@ -179,7 +179,7 @@ pub fn check_count(count: usize) -> Result<(), Fault> {
     match count {
         0 => Err(Fault::Corrupted("the request has no message".into())),
         1..=SEND_BATCH_MAX => Ok(()),
-        _ => Err(Fault::Corrupted(format!(
+        _ => Err(Fault::Corrupted(errors::text!(
             "the request has {count} messages; at most {SEND_BATCH_MAX} are allowed"
         ))),
     }

@@ -84,7 +84,7 @@ impl Consumer<'_> {
         let (Client { broker, id, .. }, deadline) = (&self.client, self.client.caller.deadline());
         let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
         if topic.kind != TopicType::Lite {
-            return Err(Fault::IllegalTopic(format!("topic {} has no lite topics", topic.name)));
+            return Err(Fault::IllegalTopic(errors::text!("topic {} has no lite topics", topic.name)));
         }
         let group = self.group(false, deadline).await?;
         let (Change::Add(names) | Change::Remove(names) | Change::Replace(names)) = &change;

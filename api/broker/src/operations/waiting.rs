@@ -29,7 +29,7 @@ impl Producer<'_> {
             let transaction = transaction(transaction_id, message_id)?;
             let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
             if topic.id != transaction.topic {
-                let why = format!("the transaction does not belong to topic {}", topic.name);
+                let why = errors::text!("the transaction does not belong to topic {}", topic.name);
                 return Err(Fault::InvalidTransaction(why));
             }
             if broker.access.restricts(caller) {
@@ -38,7 +38,7 @@ impl Producer<'_> {
                     // A rollback leaves nothing of its message, and may be repeated.
                     InTopic::Nothing if resolution == Resolution::Rollback => return Ok(()),
                     InTopic::Nothing | InTopic::Unclear => {
-                        let why = format!("topic {} has no open transaction of this id", topic.name);
+                        let why = errors::text!("topic {} has no open transaction of this id", topic.name);
                         return Err(Fault::InvalidTransaction(why));
                     }
                 }
@@ -63,7 +63,7 @@ impl Producer<'_> {
             })?;
             let topic = resolve::known_topic(node, topic, deadline).await?;
             if topic.id != timer.topic {
-                let why = format!("the recall handle does not belong to topic {}", topic.name);
+                let why = errors::text!("the recall handle does not belong to topic {}", topic.name);
                 return Err(Fault::BadRequest(why));
             }
             if access.restricts(caller) && !has_timer(node, &topic, &timer, &message_id, deadline).await? {

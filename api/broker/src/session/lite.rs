@@ -106,7 +106,7 @@ impl LiteSubscriptions {
         }
         if topics.len() > LITE_SUBSCRIPTION_QUOTA {
             let count = topics.len();
-            return Err(Fault::LiteSubscriptionQuota(format!(
+            return Err(Fault::LiteSubscriptionQuota(errors::text!(
                 "the client subscribes to {count} lite topics; at most {LITE_SUBSCRIPTION_QUOTA} are allowed"
             )));
         }

@@ -22,35 +22,35 @@ impl ToStatus for Fault {
     }
 
     fn grpc(&self) -> tonic::Status {
-        let text = without_paths(self.to_string());
-        match self {
-            Fault::NotFound(_) => tonic::Status::not_found(text),
-            Fault::Unauthorized(_) => tonic::Status::unauthenticated(text),
-            Fault::Forbidden(_) => tonic::Status::permission_denied(text),
-            Fault::ClientSilent(_) => tonic::Status::deadline_exceeded(text),
-            Fault::TooManyRequests(_) => tonic::Status::resource_exhausted(text),
+        let code = match self {
+            Fault::NotFound(_) => tonic::Code::NotFound,
+            Fault::Unauthorized(_) => tonic::Code::Unauthenticated,
+            Fault::Forbidden(_) => tonic::Code::PermissionDenied,
+            Fault::ClientSilent(_) => tonic::Code::DeadlineExceeded,
+            Fault::TooManyRequests(_) => tonic::Code::ResourceExhausted,
             Fault::Request(RequestError::Rejected(rejection)) => match rejection {
-                Rejection::TopicNotFound { .. } | Rejection::ConsumerNotFound { .. } => {
-                    tonic::Status::not_found(text)
-                }
-                Rejection::AlreadyExists { .. } => tonic::Status::already_exists(text),
-                Rejection::InvalidReceipt | Rejection::Invalid(_) => tonic::Status::invalid_argument(text),
-                Rejection::NotWaiting | Rejection::TransactionOver(_) => {
-                    tonic::Status::failed_precondition(text)
-                }
+                Rejection::TopicNotFound { .. } | Rejection::ConsumerNotFound { .. } => tonic::Code::NotFound,
+                Rejection::AlreadyExists { .. } => tonic::Code::AlreadyExists,
+                Rejection::InvalidReceipt | Rejection::Invalid(_) => tonic::Code::InvalidArgument,
+                Rejection::NotWaiting | Rejection::TransactionOver(_) => tonic::Code::FailedPrecondition,
                 Rejection::Full(_) | Rejection::LiteTopicQuota(_) | Rejection::Respread => {
-                    tonic::Status::resource_exhausted(text)
+                    tonic::Code::ResourceExhausted
                 }
             },
             Fault::Request(
                 RequestError::NoLeader { .. }
-                | RequestError::Overloaded { .. }
+                | RequestError::Overloaded(_)
                 | RequestError::DiskFull { .. }
                 | RequestError::Stopping,
-            ) => tonic::Status::resource_exhausted(text),
-            Fault::Request(RequestError::Unknown { .. }) => tonic::Status::deadline_exceeded(text),
-            _ => tonic::Status::invalid_argument(text),
-        }
+            ) => tonic::Code::ResourceExhausted,
+            Fault::Request(RequestError::Unknown { .. }) => tonic::Code::DeadlineExceeded,
+            _ => tonic::Code::InvalidArgument,
+        };
+        let text = self.text().redacted(without_paths);
+        let mut status = tonic::Status::new(code, &*text);
+        // The HTTP API calls the service in this process, and finds the error's code in the source.
+        status.set_source(std::sync::Arc::new(text));
+        status
     }
 }
 
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn not_now_is_always_42900_and_an_unknown_fate_50400() {
         assert_eq!(code(RequestError::NoLeader { group: RaftGroupId(1) }.into()), 42900);
-        assert_eq!(code(RequestError::Overloaded { what: "x" }.into()), 42900);
+        assert_eq!(code(RequestError::Overloaded("x".into()).into()), 42900);
         assert_eq!(
             code(RequestError::DiskFull { node: machine::names::NodeId(1), used_percent: 91 }.into()),
             42900
@@ -130,11 +130,9 @@ mod tests {
 
     #[test]
     fn the_rust_client_gets_only_codes_that_it_knows() {
-        for fault in [
-            Fault::BodyEmpty,
-            Fault::IllegalLiteTopic(String::new()),
-            Fault::InvalidClientProperties(String::new()),
-        ] {
+        for fault in
+            [Fault::BodyEmpty, Fault::IllegalLiteTopic("".into()), Fault::InvalidClientProperties("".into())]
+        {
             assert_eq!(fault.status(ClientLanguage::Rust).code, 40000, "{fault:?}");
         }
         assert_eq!(Fault::NoMessage.status(ClientLanguage::Rust).code, 40401);

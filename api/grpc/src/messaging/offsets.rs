@@ -26,7 +26,7 @@ pub async fn get(
         Progress { place, .. } if place.begun => {
             Ok(GetOffsetResponse { status: None, offset: wire_offset(committed(&place.state)) })
         }
-        _ => Err(Fault::OffsetNotFound(format!(
+        _ => Err(Fault::OffsetNotFound(errors::text!(
             "consumer group {} has no offset in queue {number} of topic {}: it has received nothing from it, \
              and committed no offset",
             named(&request.group, caller),
@@ -61,14 +61,14 @@ pub async fn query(
     let ((topic, number), deadline) = (topic_and_number(&request.message_queue), caller.deadline());
     client(broker, caller, &None)?.seen();
     let unknown =
-        |_| Fault::BadRequest(format!("the offset policy {} is unknown", request.query_offset_policy));
+        |_| Fault::BadRequest(errors::text!("the offset policy {} is unknown", request.query_offset_policy));
     let policy = QueryOffsetPolicy::try_from(request.query_offset_policy).map_err(unknown)?;
     let queue = broker.queue(caller, &named(topic, caller), number, MissingTopic::Create).await?;
     let offset = match (policy, request.timestamp) {
         (QueryOffsetPolicy::Beginning, _) => queue.bounds(deadline).await?.first,
         (QueryOffsetPolicy::End, _) => queue.bounds(deadline).await?.end,
         (QueryOffsetPolicy::Timestamp, Some(at)) => queue.offset_at(time::unix_ms(&at), deadline).await?,
-        (_, None) => return Err(Fault::BadRequest("the policy TIMESTAMP needs a timestamp".to_owned())),
+        (_, None) => return Err(Fault::BadRequest("the policy TIMESTAMP needs a timestamp".into())),
     };
     Ok(QueryOffsetResponse { status: None, offset: wire_offset(offset) })
 }

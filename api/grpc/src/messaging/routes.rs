@@ -37,7 +37,7 @@ pub async fn assign(
     let nodes = nodes_for(broker, caller, request.endpoints.as_ref());
     let assignments = assignments(&topic, &request.topic.unwrap_or_default(), &nodes, by_queue);
     if assignments.is_empty() {
-        return Err(Fault::Forbidden(format!("no node can serve topic {}", topic.name)));
+        return Err(Fault::Forbidden(errors::text!("no node can serve topic {}", topic.name)));
     }
     let status = Some(remark::about_group(caller, &topic, group.as_ref()));
     Ok(QueryAssignmentResponse { status, assignments })

@@ -19,7 +19,7 @@ pub async fn heartbeat(
 ) -> Result<HeartbeatResponse, Fault> {
     if request.client_type() == ClientType::Unspecified {
         let number = request.client_type;
-        return Err(Fault::UnrecognizedClientType(format!("the client type {number} is unknown")));
+        return Err(Fault::UnrecognizedClientType(errors::text!("the client type {number} is unknown")));
     }
     // The Go client's heartbeat after an outage has no client id. Then nothing is recorded.
     if !caller.client_id.is_empty() {

@@ -27,7 +27,7 @@ pub struct Directory {
 }
 
 fn stopping<E>(_: E) -> TierError {
-    TierError::Failed("this node is stopping".to_owned())
+    TierError::Failed(errors::node_stops().to_string())
 }
 
 impl Directory {

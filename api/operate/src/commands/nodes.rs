@@ -275,7 +275,8 @@ fn vote_changes(voters: &[u64], old: &NodeView, new: u64) -> Vec<(u64, bool)> {
 }
 
 fn unknown(node: &str) -> Failure {
-    Failure::Failed(format!("there is no node {node}")).advise("`ledgermq cluster status` lists the nodes")
+    Failure::Failed(errors::node_missing(node).to_string())
+        .advise("`ledgermq cluster status` lists the nodes")
 }
 
 /// The node to replace. It is removed for good, so a name of several nodes is refused.

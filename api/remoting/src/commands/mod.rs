@@ -176,7 +176,7 @@ impl Refusal {
 
     /// The topic does not exist.
     pub fn no_topic(name: &str) -> Refusal {
-        Refusal::Error(Code::TopicNotExist, format!("topic {name} does not exist"))
+        Refusal::Error(Code::TopicNotExist, errors::topic_missing(name).to_string())
     }
 }
 
@@ -272,7 +272,7 @@ mod tests {
         assert_eq!(code(RequestError::Stopping.into()), Code::ServiceNotAvailable);
         assert_eq!(code(Fault::BodyTooLarge { bytes: 2, max: 1 }), Code::MessageIllegal);
         assert_eq!(code(Rejection::TopicNotFound { name: "t".to_owned() }.into()), Code::TopicNotExist);
-        assert_eq!(code(Fault::Forbidden("no".to_owned())), Code::NoPermission);
+        assert_eq!(code(Fault::Forbidden("no".into())), Code::NoPermission);
     }
 
     #[test]

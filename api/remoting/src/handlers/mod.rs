@@ -155,7 +155,7 @@ impl Handler {
         if !self.broker.access.authorizer.is_closed() {
             return Ok(None);
         }
-        let unsigned = || Fault::Unauthorized("the request is not signed".to_owned());
+        let unsigned = || Fault::Unauthorized("the request is not signed".into());
         let access_key = asked.fields.get(ACCESS_KEY).ok_or_else(unsigned)?;
         let signature = asked.fields.get(SIGNATURE).ok_or_else(unsigned)?;
         let signature = STANDARD.decode(signature).unwrap_or_default();

@@ -1,61 +1,61 @@
 //! Errors of the HTTP API: a status, and a JSON object with code and message.
 
+use std::collections::BTreeMap;
+use std::error::Error;
+
 use axum::Json;
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
+use errors::ErrorText;
 use serde_json::json;
 use tonic::{Code, Status};
-
-use super::said::said;
-
-const DISABLED: &str = "the user is disabled: an administrator can enable it again";
 
 /// The error of a failed request.
 #[derive(Clone, Debug)]
 pub struct ApiError {
     status: StatusCode,
     code: &'static str,
-    message: String,
+    message: ErrorText,
 }
 
 impl ApiError {
     /// The request is invalid.
-    pub fn bad_request(message: impl Into<String>) -> ApiError {
+    pub fn bad_request(message: impl Into<ErrorText>) -> ApiError {
         ApiError { status: StatusCode::BAD_REQUEST, code: "INVALID_ARGUMENT", message: message.into() }
     }
 
     /// The request has no valid credentials, or its session has expired.
-    pub fn nobody(message: impl Into<String>) -> ApiError {
+    pub fn nobody(message: impl Into<ErrorText>) -> ApiError {
         ApiError { status: StatusCode::UNAUTHORIZED, code: "UNAUTHENTICATED", message: message.into() }
     }
 
     /// The user is disabled.
     pub fn disabled() -> ApiError {
-        ApiError::nobody(DISABLED)
+        ApiError::nobody(errors::user_disabled())
     }
 
     /// The request is not allowed.
-    pub fn forbidden(message: impl Into<String>) -> ApiError {
+    pub fn forbidden(message: impl Into<ErrorText>) -> ApiError {
         ApiError { status: StatusCode::FORBIDDEN, code: "PERMISSION_DENIED", message: message.into() }
     }
 
     /// This node cannot answer at the moment.
-    pub fn unavailable(message: impl Into<String>) -> ApiError {
+    pub fn unavailable(message: impl Into<ErrorText>) -> ApiError {
         ApiError { status: StatusCode::SERVICE_UNAVAILABLE, code: "UNAVAILABLE", message: message.into() }
     }
 
     /// An error with another HTTP status.
-    pub fn with(status: StatusCode, message: impl Into<String>) -> ApiError {
+    pub fn with(status: StatusCode, message: impl Into<ErrorText>) -> ApiError {
         let code = if status == StatusCode::NOT_FOUND { "NOT_FOUND" } else { "INVALID_ARGUMENT" };
         ApiError { status, code, message: message.into() }
     }
 
     /// The error for a failed login. It hides whether the user exists. A disabled user gets the reason if the secret was right.
     pub fn of_login(self) -> ApiError {
-        match self.message.as_str() {
-            DISABLED => self,
-            _ => ApiError::nobody("unknown user or wrong secret"),
+        match self.message == errors::user_disabled() {
+            true => self,
+            false => ApiError::nobody(errors::login_wrong()),
         }
     }
 
@@ -80,16 +80,18 @@ impl From<Status> for ApiError {
             Code::Unimplemented => (StatusCode::NOT_IMPLEMENTED, "UNIMPLEMENTED"),
             _ => (StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL"),
         };
-        ApiError { status: http, code, message: status.message().to_owned() }
+        let text = status.source().and_then(|source| source.downcast_ref::<ErrorText>());
+        ApiError { status: http, code, message: text.cloned().unwrap_or_else(|| status.message().into()) }
     }
 }
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let mut error = json!({ "code": self.code, "message": self.message });
-        if let Some(sentence) = said(&self.message) {
-            let proto::admin::Sentence { code, template, values } = sentence.wire();
-            error["localized"] = json!({ "code": code, "template": template, "values": values });
+        let mut error = json!({ "code": self.code, "message": *self.message });
+        if let Some(errors::Code { declaration, values }) = self.message.code() {
+            let values: BTreeMap<_, _> = declaration.names.iter().zip(values).collect();
+            error["localized"] =
+                json!({ "code": declaration.code, "template": declaration.template, "values": values });
             // Its old name.
             error["said"] = error["localized"].clone();
         }

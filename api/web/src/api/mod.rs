@@ -9,7 +9,6 @@ mod error;
 mod events;
 mod node_limits;
 pub mod openapi;
-mod said;
 pub mod session;
 mod transcode;
 
@@ -88,9 +87,7 @@ impl Api {
     }
 
     fn edge(&self) -> Result<Arc<Broker>, ApiError> {
-        self.exporter
-            .edge()
-            .ok_or_else(|| ApiError::unavailable("this node is starting, or stopping: try again"))
+        self.exporter.edge().ok_or_else(|| ApiError::unavailable(errors::node_starts_or_stops()))
     }
 
     /// The routes.
@@ -207,8 +204,7 @@ async fn body_of(
     let traced = TraceMessageResponse::decode(answer.as_slice())
         .map_err(|error| tonic::Status::internal(error.to_string()))?;
     let found = traced.messages.into_iter().find_map(|copy| copy.message);
-    let message =
-        found.ok_or_else(|| ApiError::with(StatusCode::NOT_FOUND, "no message with this id was found"))?;
+    let message = found.ok_or_else(|| ApiError::with(StatusCode::NOT_FOUND, errors::message_not_found()))?;
     let kind = match message.gzip {
         // The protocol calls both gzip.
         true if message.body.first() == Some(&ZLIB) => "application/zlib",
@@ -241,7 +237,7 @@ async fn read(api: &Api, body: Body) -> Result<Bytes, ApiError> {
     let bytes = body.size_hint().exact().unwrap_or(u64::MAX).min(BODY_BYTES_MAX as u64);
     let mib = u32::try_from(bytes >> 20).unwrap_or(u32::MAX) + 1;
     let _room =
-        api.bodies.acquire_many(mib).await.map_err(|_| ApiError::unavailable("this node is stopping"))?;
+        api.bodies.acquire_many(mib).await.map_err(|_| ApiError::unavailable(errors::node_stops()))?;
     whole(body, BODY_BYTES_MAX, BODY_WAIT_MAX).await
 }
 
@@ -271,7 +267,7 @@ async fn session_now(
     let told = describe_session(&edge, &asked.asking, asked.session.as_ref());
     let shows_nothing = !asked.asking.headers.contains_key(AUTHORIZATION);
     told.map(Json).map_err(|error| match error.is_of_nobody() && shows_nothing {
-        true => ApiError::nobody("not logged in, or the session has expired: log in"),
+        true => ApiError::nobody(errors::session_over()),
         false => error,
     })
 }

@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use errors::ErrorText;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use thiserror::Error;
 
 /// A network in CIDR notation, or a single address. An IPv4 address in IPv6 form (`::ffff:10.0.0.1`) is treated as
 /// IPv4.
@@ -14,11 +14,6 @@ pub struct Network {
     address: IpAddr,
     prefix_bits: u8,
 }
-
-/// The text is not a network.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{0:?} is no network: write an address, or one with the length of its prefix, such as 10.1.0.0/16")]
-pub struct NetworkError(String);
 
 impl Network {
     /// Whether the network contains an address.
@@ -46,10 +41,10 @@ fn masked(address: IpAddr, prefix_bits: u8) -> u128 {
 }
 
 impl FromStr for Network {
-    type Err = NetworkError;
+    type Err = ErrorText;
 
-    fn from_str(text: &str) -> Result<Network, NetworkError> {
-        let wrong = || NetworkError(text.to_owned());
+    fn from_str(text: &str) -> Result<Network, ErrorText> {
+        let wrong = || errors::network_unknown(format_args!("{text:?}"));
         let (address, prefix) = match text.split_once('/') {
             Some((address, prefix)) => (address, Some(prefix)),
             None => (text, None),

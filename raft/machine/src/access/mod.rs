@@ -13,9 +13,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use address::{Network, NetworkError};
+pub use address::Network;
 pub use decide::{Asked, Decision};
-pub use resource::{Kind, Pattern, Resource, ResourceError, Target};
+pub use resource::{Kind, Pattern, Resource, Target};
 
 /// An action on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -5,8 +5,8 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
+use errors::ErrorText;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use thiserror::Error;
 
 use crate::catalog::DEAD_LETTERS_PREFIX;
 
@@ -80,14 +80,6 @@ pub enum Resource {
     /// The resources of a kind whose names match.
     Named(Kind, Pattern),
 }
-
-/// The text is not a resource.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error(
-    "{0:?} is no resource: write topic:NAME, group:NAME, namespace:NAME or cluster:NAME, where NAME may end in * for all \
-     that begin so, or * for everything"
-)]
-pub struct ResourceError(String);
 
 /// The target of a request: one resource, by its full name with the namespace, if it has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -167,13 +159,13 @@ impl PartialOrd for Rank {
 }
 
 impl FromStr for Resource {
-    type Err = ResourceError;
+    type Err = ErrorText;
 
-    fn from_str(text: &str) -> Result<Resource, ResourceError> {
+    fn from_str(text: &str) -> Result<Resource, ErrorText> {
         if text == "*" {
             return Ok(Resource::Everything);
         }
-        let wrong = || ResourceError(text.to_owned());
+        let wrong = || errors::resource_unknown(format_args!("{text:?}"));
         let (kind, name) = text.split_once(':').ok_or_else(wrong)?;
         let kind = Kind::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(kind)).ok_or_else(wrong)?;
         let pattern = match name.strip_suffix('*') {

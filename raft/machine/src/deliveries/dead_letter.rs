@@ -126,7 +126,7 @@ impl<T: TableStore> Machine<T> {
         if offsets.len() > RESEND_MAX {
             let why =
                 format!("at most {RESEND_MAX} dead letters are sent again at once, not {}", offsets.len());
-            return Ok(Outcome::Rejected(Rejection::Invalid(why)));
+            return Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
         }
         if self.came_from_copy(queue, offsets)? {
             return Ok(Outcome::Rejected(Rejection::Invalid(WRITTEN_BY_MIRROR.into())));

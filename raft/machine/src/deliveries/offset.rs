@@ -36,7 +36,7 @@ impl<T: TableStore> Machine<T> {
         }
         if self.lite_is_gone(queue) {
             let why = format!("no lite topic has the queue {}", queue.number);
-            return Ok(Outcome::Rejected(Rejection::Invalid(why)));
+            return Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
         }
         self.forget_cleared(queue.topic, consumer);
         let key = CursorKey { consumer, queue };

@@ -64,12 +64,12 @@ impl LiteTopics {
         }
         if self.queues.len() >= LITE_TOPICS_MAX {
             let why = format!("this broker group has {LITE_TOPICS_MAX} lite topics, which is the maximum");
-            return Err(Rejection::LiteTopicQuota(why));
+            return Err(Rejection::LiteTopicQuota(why.into()));
         }
         let next = self.next.get(&topic).copied().unwrap_or_default().max(u64::from(LITE_QUEUES_FROM));
         let Ok(number) = u32::try_from(next) else {
             let why = "the topic has no queue numbers left for lite topics: create another topic".to_string();
-            return Err(Rejection::LiteTopicQuota(why));
+            return Err(Rejection::LiteTopicQuota(why.into()));
         };
         LiteRow { topic: topic.0, name_hash, queue: number }.put(batch);
         self.insert(topic, name_hash, number);

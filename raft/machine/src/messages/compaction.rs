@@ -61,7 +61,7 @@ impl<T: TableStore> Machine<T> {
                 "at most {COMPACT_REMOVED_MAX} messages are compacted at once, not {}",
                 outdated.len()
             );
-            return Ok(Outcome::Rejected(Rejection::Invalid(why)));
+            return Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
         }
         let blocks = self.queues.to_compact(self.progress.tables(), queue, from, to)?;
         let range = match (blocks.first(), blocks.last()) {

@@ -179,7 +179,7 @@ impl Packs {
     }
 }
 
-pub(super) fn refused(why: impl Into<String>) -> Outcome {
+pub(super) fn refused(why: impl Into<errors::ErrorText>) -> Outcome {
     Outcome::Rejected(Rejection::Invalid(why.into()))
 }
 
@@ -234,7 +234,7 @@ impl<T: TableStore> Machine<T> {
         }
         if self.packs.heads.len() >= PACKS_MAX {
             let why = format!("this broker group has {PACKS_MAX} packs, which is the maximum");
-            return Outcome::Rejected(Rejection::Full(why));
+            return Outcome::Rejected(Rejection::Full(why.into()));
         }
         let row = PackRow {
             number,

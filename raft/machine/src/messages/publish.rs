@@ -40,14 +40,14 @@ impl<T: TableStore> Machine<T> {
         if compacted.is_some() && (waits || message.options.lite_hash.is_some()) {
             // The edge rejects them, too.
             let why = "messages of compacted topics do not wait, and are not in lite topics".to_string();
-            return Outcome::Rejected(Rejection::Invalid(why));
+            return Outcome::Rejected(Rejection::Invalid(why.into()));
         }
         if let Some(name_hash) = message.options.lite_hash {
             // A delayed message or half message would need its lite topic until it is visible. The edge rejects them
             // too.
             if message.options.due_ms.is_some() || message.options.check_after_ms.is_some() {
                 let why = "messages of lite topics do not wait".to_string();
-                return Outcome::Rejected(Rejection::Invalid(why));
+                return Outcome::Rejected(Rejection::Invalid(why.into()));
             }
             match self.lite.queue_of(queue.topic, name_hash, self.progress.batch()) {
                 Ok(of_lite_topic) => queue = of_lite_topic,

@@ -226,7 +226,7 @@ impl<T: TableStore> Machine<T> {
         if floor <= self.floor {
             return Ok(Outcome::Floor(self.floor));
         }
-        let refused = |why: String| Ok(Outcome::Rejected(Rejection::Invalid(why)));
+        let refused = |why: String| Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
         if floor > frame.position {
             return refused(format!("the floor {floor} is above the position of this command's frame"));
         }

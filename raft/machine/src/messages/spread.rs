@@ -133,7 +133,7 @@ impl<T: TableStore> Machine<T> {
         let open = open.filter(|row| row.message.entry.order_hash != 0).count();
         if open > 0 && from != to {
             let why = format!("{open} transactions of messages with a message group are open");
-            return Outcome::Rejected(Rejection::Full(why));
+            return Outcome::Rejected(Rejection::Full(why.into()));
         }
         let row = SpreadRow { topic: topic.0, generation, from, to, ends: self.queues.ends(topic, to) };
         row.put(self.progress.batch());
@@ -163,7 +163,7 @@ impl<T: TableStore> Machine<T> {
         if generation <= before.generation {
             return Outcome::Done;
         }
-        let refused = |why: String| Outcome::Rejected(Rejection::Invalid(why));
+        let refused = |why: String| Outcome::Rejected(Rejection::Invalid(why.into()));
         if generation > self.spreads.generation(topic) {
             return refused(format!("spread {generation} has not started in this broker group"));
         }

@@ -95,7 +95,7 @@ impl<T: TableStore> MetaMachine<T> {
             return Err(Rejection::AlreadyExists { what: "user".into(), name });
         }
         if count >= USERS_MAX {
-            return Err(Rejection::Full(format!("a cluster has at most {USERS_MAX} users")));
+            return Err(Rejection::Full(errors::users_many(USERS_MAX)));
         }
         check_secret(&secret)?;
         let created_ms = self.progress.log_time_ms();
@@ -139,7 +139,7 @@ impl<T: TableStore> MetaMachine<T> {
 
     fn set_rule(&mut self, name: &str, rule: Rule) -> Result<Outcome, Rejection> {
         if rule.actions.is_empty() {
-            return Err(Rejection::Invalid("a rule needs at least one action".into()));
+            return Err(Rejection::Invalid(errors::rule_empty()));
         }
         let mut user = self.user(name)?;
         let is_it = |it: &Rule| it.resource == rule.resource && it.effect == rule.effect;
@@ -147,7 +147,7 @@ impl<T: TableStore> MetaMachine<T> {
             Some(at) if user.rules[at] == rule => return Ok(Outcome::Done),
             Some(at) => user.rules[at] = rule,
             None if user.rules.len() >= RULES_PER_USER_MAX => {
-                let why = format!("user {name} has {RULES_PER_USER_MAX} rules, as many as there may be");
+                let why = errors::rules_many(name, RULES_PER_USER_MAX);
                 return Err(Rejection::Full(why));
             }
             None => user.rules.push(rule),
@@ -176,7 +176,7 @@ impl<T: TableStore> MetaMachine<T> {
 
     fn user(&self, name: &str) -> Result<User, Rejection> {
         let found = self.catalog.users.get(name).cloned();
-        found.ok_or_else(|| Rejection::Invalid(format!("there is no user {name}")))
+        found.ok_or_else(|| Rejection::Invalid(errors::user_missing(name)))
     }
 
     /// Rejects a change that would leave no other enabled administrator, because no user could change access rights
@@ -185,9 +185,7 @@ impl<T: TableStore> MetaMachine<T> {
         let others = self.catalog.users.values().filter(|user| user.name != name);
         match others.into_iter().any(User::is_acting_admin) {
             true => Ok(()),
-            false => Err(Rejection::Invalid(format!(
-                "user {name} is the only administrator: make another one first"
-            ))),
+            false => Err(Rejection::Invalid(errors::last_administrator(name))),
         }
     }
 
@@ -200,7 +198,7 @@ impl<T: TableStore> MetaMachine<T> {
 fn check_secret(sealed: &[u8]) -> Result<(), Rejection> {
     match (1..=SEALED_SECRET_BYTES_MAX).contains(&sealed.len()) {
         true => Ok(()),
-        false => Err(Rejection::Invalid(format!(
+        false => Err(Rejection::Invalid(errors::text!(
             "a sealed secret has 1 to {SEALED_SECRET_BYTES_MAX} bytes, not {}",
             sealed.len()
         ))),

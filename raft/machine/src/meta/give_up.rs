@@ -89,5 +89,5 @@ fn with_successor(mut topic: Topic, group: RaftGroupId, successor: RaftGroupId) 
 }
 
 fn no_such_group(id: RaftGroupId) -> Rejection {
-    Rejection::Invalid(format!("there is no broker group {id} in this cluster"))
+    Rejection::Invalid(errors::broker_group_missing(id))
 }

@@ -398,5 +398,5 @@ fn action_named(json: &[u8]) -> Option<String> {
 }
 
 fn invalid(why: &str) -> Outcome {
-    Outcome::Rejected(Rejection::Invalid(why.to_string()))
+    Outcome::Rejected(Rejection::Invalid(why.into()))
 }

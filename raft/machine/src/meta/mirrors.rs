@@ -85,7 +85,7 @@ impl<T: TableStore> MetaMachine<T> {
             return Err(Rejection::AlreadyExists { what: "mirror".into(), name: new.name });
         }
         if self.catalog.mirrors.len() >= MIRRORS_MAX {
-            return Err(Rejection::Full(format!("a cluster has at most {MIRRORS_MAX} mirrors")));
+            return Err(Rejection::Full(errors::text!("a cluster has at most {MIRRORS_MAX} mirrors")));
         }
         check_patterns(&new)?;
         if self.catalog.cluster_id == Some(new.cluster) {
@@ -106,7 +106,7 @@ impl<T: TableStore> MetaMachine<T> {
     fn update_mirror(&mut self, new: NewMirror) -> Result<Outcome, Rejection> {
         check_patterns(&new)?;
         let mirror = self.mirror(&new.name)?;
-        mirror.link.check_source(new.cluster).map_err(Rejection::Invalid)?;
+        mirror.link.check_source(new.cluster).map_err(|why| Rejection::Invalid(why.into()))?;
         self.put_mirror(Mirror { link: new, ..mirror });
         Ok(Outcome::Done)
     }
@@ -115,7 +115,7 @@ impl<T: TableStore> MetaMachine<T> {
         let mirror = self.mirror(name)?;
         let written = mirror.copies.keys().filter(|topic| self.copy_exists(&mirror, topic)).count();
         if written > 0 {
-            return Err(Rejection::Invalid(format!(
+            return Err(Rejection::Invalid(errors::text!(
                 "mirror {name} still writes {written} topics, which take no other messages: run `ledgermq mirror promote \
                  {name}` first, or pause the mirror and delete these topics"
             )));
@@ -141,7 +141,7 @@ impl<T: TableStore> MetaMachine<T> {
         match (topic, copy) {
             (Some(topic), Some(copy)) if topic.id == copy.topic => {
                 if copy.original != original.id {
-                    return Err(Rejection::Invalid(format!(
+                    return Err(Rejection::Invalid(errors::text!(
                         "topic {0} was deleted at the source, and created again: delete it here, too, and the mirror copies \
                          the new one",
                         original.name
@@ -154,13 +154,13 @@ impl<T: TableStore> MetaMachine<T> {
                 }
                 self.widen_copy(topic, &original)
             }
-            (Some(_), _) => Err(Rejection::Invalid(format!(
+            (Some(_), _) => Err(Rejection::Invalid(errors::text!(
                 "topic {} exists here already, and is no copy of this mirror: it is not copied",
                 original.name
             ))),
-            (None, _) if mirror.ended => {
-                Err(Rejection::Invalid(format!("mirror {name} was promoted: it copies no further topics")))
-            }
+            (None, _) if mirror.ended => Err(Rejection::Invalid(errors::text!(
+                "mirror {name} was promoted: it copies no further topics"
+            ))),
             (None, _) => {
                 let topic = self.new_copy(&original);
                 let copied = Copied {
@@ -181,17 +181,17 @@ impl<T: TableStore> MetaMachine<T> {
         let name = &original.name;
         if self.catalog.cluster_id.is_some_and(|own| original.via.contains(&own)) {
             let why = format!("topic {name} came from this cluster: a mirror back would be a loop");
-            return Err(Rejection::Invalid(why));
+            return Err(Rejection::Invalid(why.into()));
         }
         if original.via.len() > MIRROR_HOPS_MAX {
             let why = format!(
                 "topic {name} came through more than {MIRROR_HOPS_MAX} clusters: copy it from an earlier one"
             );
-            return Err(Rejection::Invalid(why));
+            return Err(Rejection::Invalid(why.into()));
         }
         if !mirror.copies.contains_key(name) && mirror.copies.len() >= MIRROR_COPIES_MAX {
             let why = format!("a mirror copies at most {MIRROR_COPIES_MAX} topics: create another mirror");
-            return Err(Rejection::Full(why));
+            return Err(Rejection::Full(why.into()));
         }
         Ok(())
     }
@@ -231,13 +231,13 @@ impl<T: TableStore> MetaMachine<T> {
     fn promote(&mut self, name: &str, topic: Option<&str>, now: bool) -> Result<Outcome, Rejection> {
         let mut mirror = self.mirror(name)?;
         if mirror.paused && !now {
-            return Err(Rejection::Invalid(format!(
+            return Err(Rejection::Invalid(errors::text!(
                 "mirror {name} is paused, so its copies may lack messages: run `ledgermq mirror resume {name}` first, or \
                  promote with --now"
             )));
         }
         if let Some(topic) = topic.filter(|topic| !mirror.copies.contains_key(*topic)) {
-            return Err(Rejection::Invalid(format!("mirror {name} does not copy a topic {topic}")));
+            return Err(Rejection::Invalid(errors::text!("mirror {name} does not copy a topic {topic}")));
         }
         let wanted = mirror.copies.iter_mut().filter(|(copy, _)| topic.is_none_or(|topic| topic == *copy));
         for (_, copy) in wanted.filter(|(_, copy)| copy.is_written()) {
@@ -273,7 +273,7 @@ impl<T: TableStore> MetaMachine<T> {
 
     fn mirror(&self, name: &str) -> Result<Mirror, Rejection> {
         let found = self.catalog.mirrors.get(name).cloned();
-        found.ok_or_else(|| Rejection::Invalid(format!("there is no mirror {name}")))
+        found.ok_or_else(|| Rejection::Invalid(errors::text!("there is no mirror {name}")))
     }
 
     fn put_mirror(&mut self, mirror: Mirror) {
@@ -288,7 +288,7 @@ impl<T: TableStore> MetaMachine<T> {
 fn check_patterns(new: &NewMirror) -> Result<(), Rejection> {
     if new.topics.len().max(new.groups.len()) > MIRROR_PATTERNS_MAX {
         let why = format!("a mirror names at most {MIRROR_PATTERNS_MAX} topics, and as many consumer groups");
-        return Err(Rejection::Full(why));
+        return Err(Rejection::Full(why.into()));
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ impl<T: TableStore> MetaMachine<T> {
     /// Stores the name and addresses of a node.
     pub(crate) fn register_node(&mut self, node: NodeInfo) -> Result<Outcome, Rejection> {
         if self.catalog.removed_nodes.contains(&node.id) {
-            return Err(Rejection::Invalid(format!("node {} was removed from the cluster", node.id)));
+            return Err(Rejection::Invalid(errors::text!("node {} was removed from the cluster", node.id)));
         }
         self.counters.last_node = self.counters.last_node.max(node.id.0);
         if self.catalog.nodes.get(&node.id) != Some(&node) {
@@ -38,7 +38,7 @@ impl<T: TableStore> MetaMachine<T> {
             return Ok(Outcome::Done);
         }
         if self.catalog.nodes.len() >= NODES_MAX {
-            return Err(Rejection::Invalid(format!("a cluster has at most {NODES_MAX} nodes")));
+            return Err(Rejection::Invalid(errors::text!("a cluster has at most {NODES_MAX} nodes")));
         }
         let highest = self.catalog.nodes.keys().chain(&self.catalog.removed_nodes).map(|id| id.0).max();
         let last = self.counters.last_node.max(above.0).max(highest.unwrap_or(0));
@@ -51,10 +51,10 @@ impl<T: TableStore> MetaMachine<T> {
             return Ok(Outcome::Done);
         }
         if !self.catalog.nodes.contains_key(&node) {
-            return Err(Rejection::Invalid(format!("there is no node {node}")));
+            return Err(Rejection::Invalid(errors::node_missing(node)));
         }
         if self.catalog.nodes.len() == 1 {
-            return Err(Rejection::Invalid(format!("node {node} is the only one")));
+            return Err(Rejection::Invalid(errors::only_node(node)));
         }
         let mut placements = self.catalog.placements.clone();
         for (group, placement) in &mut placements {
@@ -82,11 +82,11 @@ impl<T: TableStore> MetaMachine<T> {
         let placement =
             self.catalog.placements.get(&group).filter(|_| !self.catalog.retired.contains_key(&group));
         let Some(mut placement) = placement.cloned() else {
-            return Err(Rejection::Invalid(format!("{group} is on all nodes, or not there")));
+            return Err(Rejection::Invalid(errors::text!("{group} is on all nodes, or not there")));
         };
         match placed {
             true if !self.catalog.nodes.contains_key(&node) => {
-                return Err(Rejection::Invalid(format!("there is no node {node}")));
+                return Err(Rejection::Invalid(errors::node_missing(node)));
             }
             true => placement.insert(node),
             false => placement.remove(&node),
@@ -169,12 +169,10 @@ impl<T: TableStore> MetaMachine<T> {
     ) -> Result<Vec<RaftGroupId>, Rejection> {
         let last = self.catalog.last_group();
         if count == 0 || count > BROKER_GROUPS_MAX.saturating_sub(last) {
-            return Err(Rejection::Invalid(format!(
-                "a cluster has at most {BROKER_GROUPS_MAX} broker groups; there are {last}, and {count} were to come"
-            )));
+            return Err(Rejection::Invalid(errors::broker_groups_many(BROKER_GROUPS_MAX, last, count)));
         }
         if let Some(nobody) = founders.iter().find(|id| !self.catalog.nodes.contains_key(id)) {
-            return Err(Rejection::Invalid(format!("there is no node {nobody}")));
+            return Err(Rejection::Invalid(errors::node_missing(nobody)));
         }
         if founders.is_empty() {
             return Err(Rejection::Invalid("nobody is named who is to begin the broker groups".into()));
@@ -203,7 +201,9 @@ impl<T: TableStore> MetaMachine<T> {
             return Ok(Outcome::Done);
         }
         if let Some(gone) = self.catalog.groups.iter().find(|group| !groups.contains(group)) {
-            return Err(Rejection::Invalid(format!("group {gone} may hold messages and cannot be dropped")));
+            return Err(Rejection::Invalid(errors::text!(
+                "group {gone} may hold messages and cannot be dropped"
+            )));
         }
         if groups.contains(&RaftGroupId::META) {
             return Err(Rejection::Invalid("the meta group holds no messages".into()));
@@ -224,5 +224,5 @@ impl<T: TableStore> MetaMachine<T> {
 }
 
 fn only_replica(group: RaftGroupId, node: NodeId) -> Rejection {
-    Rejection::Invalid(format!("node {node} is the only one that holds {group}"))
+    Rejection::Invalid(errors::only_holder(node, group))
 }

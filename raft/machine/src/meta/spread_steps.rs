@@ -55,7 +55,7 @@ impl<T: TableStore> MetaMachine<T> {
             let why = format!(
                 "topic {name} is a copy: spread its message groups at the source, or after the promotion"
             );
-            return Err(Rejection::Invalid(why));
+            return Err(Rejection::Invalid(why.into()));
         }
         let why = match topic.kind {
             TopicType::Lite => {
@@ -67,10 +67,10 @@ impl<T: TableStore> MetaMachine<T> {
             _ => "",
         };
         if !why.is_empty() {
-            return Err(Rejection::Invalid(format!("topic {name}: {why}")));
+            return Err(Rejection::Invalid(errors::text!("topic {name}: {why}")));
         }
         if topic.settings.is_compacted() {
-            let why = format!("topic {name} is compacted: all messages of a key must stay in one queue");
+            let why = errors::compacted_spread(name);
             return Err(Rejection::Invalid(why));
         }
         let (from, to) = (topic.ordered().len() as u32, topic.queues.len() as u32);
@@ -79,7 +79,7 @@ impl<T: TableStore> MetaMachine<T> {
         }
         let begun_before = topic.mapping.generation;
         if topic.mapping.steps.len() >= SPREAD_STEPS_MAX || begun_before >= SPREADS_MAX {
-            let why = format!("topic {name} was spread, or nearly, {begun_before} times: make a new topic");
+            let why = errors::spread_often(name, begun_before);
             return Err(Rejection::Full(why));
         }
         let begun_ms = self.progress.log_time_ms();

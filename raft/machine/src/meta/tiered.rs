@@ -14,35 +14,26 @@ pub(crate) fn check(
     others: &BTreeMap<String, Topic>,
 ) -> Result<(), Rejection> {
     let name = &topic.name;
-    let refused = |why: String| Err(Rejection::Invalid(why));
+    let refused = |why| Err(Rejection::Invalid(why));
     let was_tiered = before.is_some_and(TopicSettings::is_tiered);
     if !topic.settings.is_tiered() {
         return match was_tiered {
-            true => refused(format!(
-                "topic {name} stays tiered, because its old messages are only in the object store: create a new topic \
-                 without it"
-            )),
+            true => refused(errors::tier_stays(name)),
             false => Ok(()),
         };
     }
     if topic.settings.is_compacted() {
-        return refused(format!(
-            "topic {name} is compacted, so it cannot be tiered: its old messages are deleted by key"
-        ));
+        return refused(errors::tier_compacted(name));
     }
     if topic.kind == TopicType::Lite {
-        return refused(format!(
-            "topic {name} has lite topics, so it cannot be tiered: create a topic of another type"
-        ));
+        return refused(errors::tier_lite(name));
     }
     if name.starts_with(DEAD_LETTERS_PREFIX) {
-        return refused(format!(
-            "topic {name} has dead letters, so it cannot be tiered: these stay on the nodes"
-        ));
+        return refused(errors::tier_dead_letters(name));
     }
     let tiered = || others.values().filter(|other| other.settings.is_tiered()).count();
     if !was_tiered && tiered() >= TIERED_TOPICS_MAX {
-        return refused(format!("a cluster has at most {TIERED_TOPICS_MAX} tiered topics"));
+        return refused(errors::tier_many(TIERED_TOPICS_MAX));
     }
     Ok(())
 }

@@ -56,31 +56,26 @@ impl<T: TableStore> MetaMachine<T> {
         queues: Option<u32>,
         settings: TopicSettings,
     ) -> Result<Topic, Rejection> {
-        let refused = |why: String| Err(Rejection::Invalid(why));
+        let refused = |why| Err(Rejection::Invalid(why));
         let mut topic = self.topic(name)?;
         let before = topic.queues.len() as u32;
         let wanted = queues.unwrap_or(before);
         if (wanted != before || kind.is_some_and(|kind| kind != topic.kind))
             && let Some(mirror) = self.catalog.mirror_of(&topic)
         {
-            return refused(format!(
+            return refused(errors::text!(
                 "topic {name} is a copy, and mirror {} gives it the type and the queues of the original: change these at the \
                  source",
                 mirror.link.name
             ));
         }
         if wanted < before {
-            return refused(format!(
-                "topic {name} has {before} queues; it can get more, not fewer ({wanted})"
-            ));
+            return refused(errors::queues_fewer(name, before, wanted));
         }
         if wanted > before {
             self.check_queues(wanted)?;
             if topic.settings.is_compacted() {
-                return refused(format!(
-                    "topic {name} is compacted: each key stays in its queue, so more queues would stay empty. Create a new topic \
-                     with {wanted} queues"
-                ));
+                return refused(errors::compacted_queues(name, wanted));
             }
             topic.queues.extend(self.distribute_queues(topic.id, topic.kind, before..wanted));
             if topic.spread == 0 {
@@ -89,10 +84,7 @@ impl<T: TableStore> MetaMachine<T> {
         }
         topic.kind = kind.unwrap_or(topic.kind);
         if topic.kind == TopicType::Priority && topic.groups().len() > 1 {
-            return refused(format!(
-                "the queues of topic {name} lie in several broker groups; those of a priority topic must \
-                 lie in one: make a new topic"
-            ));
+            return refused(errors::priority_apart(name));
         }
         let before = topic.settings.clone();
         topic.settings.change(settings);
@@ -120,7 +112,7 @@ impl<T: TableStore> MetaMachine<T> {
             return Err(Rejection::Invalid("the cluster has no broker group yet".into()));
         }
         if queues == 0 || queues > QUEUES_MAX {
-            return Err(Rejection::Invalid(format!("a topic has 1 to {QUEUES_MAX} queues, not {queues}")));
+            return Err(Rejection::Invalid(errors::queues_count(QUEUES_MAX, queues)));
         }
         Ok(())
     }

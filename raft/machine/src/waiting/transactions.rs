@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use errors::ErrorText;
 use store::planted::{PlantedBug, planted};
 use store::position::LogPosition;
 use store::tables::TableStore;
@@ -105,7 +106,7 @@ impl<T: TableStore> Machine<T> {
     ) -> Result<(), Rejection> {
         if self.halves.rows.len() >= HALVES_MAX {
             let why = format!("this broker group has {HALVES_MAX} open transactions, which is the maximum");
-            return Err(Rejection::Full(why));
+            return Err(Rejection::Full(why.into()));
         }
         let stored_ms = self.progress.log_time_ms();
         let next_check_ms = stored_ms.saturating_add(check_after_ms);
@@ -131,7 +132,7 @@ impl<T: TableStore> Machine<T> {
         }
         let known = self.halves.rows.get(&number).filter(|row| row.message.id == id);
         if known.is_none() {
-            return over("no transaction of this id is open: it ended a while ago, or never was");
+            return over(errors::transaction_unknown());
         }
         let row = self.halves.remove(number, self.progress.batch()).expect("it is known");
         self.pinned.remove(row.message.entry.position, PinOwner::Half { number });
@@ -211,13 +212,13 @@ fn ended_already(end: &End, resolution: Resolution) -> Outcome {
             duplicate: true,
         }),
         (End::RolledBack, Resolution::Rollback) | (End::GivenUp { .. }, Resolution::GiveUp) => Outcome::Done,
-        (End::Committed { .. }, _) => over("the transaction was committed before"),
-        (End::RolledBack, _) => over("the transaction was rolled back before"),
-        (End::GivenUp { .. }, _) => over("the transaction was given up: nobody ended it in time"),
-        (End::Recalled, _) => over("it was a delayed message, and recalled"),
+        (End::Committed { .. }, _) => over(errors::transaction_committed()),
+        (End::RolledBack, _) => over(errors::transaction_rolled_back()),
+        (End::GivenUp { .. }, _) => over(errors::transaction_expired()),
+        (End::Recalled, _) => over("it was a delayed message, and recalled".into()),
     }
 }
 
-fn over(why: &str) -> Outcome {
-    Outcome::Rejected(Rejection::TransactionOver(why.into()))
+fn over(why: ErrorText) -> Outcome {
+    Outcome::Rejected(Rejection::TransactionOver(why))
 }

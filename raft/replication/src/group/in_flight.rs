@@ -165,7 +165,7 @@ mod tests {
     #[test]
     fn apply_answers_each_caller() {
         let ended = Arc::<Notify>::default();
-        let invalid = Outcome::Rejected(Rejection::Invalid("too long".to_owned()));
+        let invalid = Outcome::Rejected(Rejection::Invalid("too long".into()));
         let (one, mut first) = caller(1, vec![(0, invalid.clone())]);
         let (two, mut second) = caller(2, Vec::new());
         let frame = InFlight::new(vec![one, two], None, ended);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use errors::ErrorText;
 use futures::future::BoxFuture;
 use machine::names::NodeId;
 use openraft::BasicNode;
@@ -23,7 +24,7 @@ pub enum LeaderError {
     NotLeader,
     /// The leader refused, for this reason.
     #[error("{0}")]
-    Refused(String),
+    Refused(ErrorText),
 }
 
 /// The membership of a Raft group that this node leads, as openraft knows it.
@@ -45,7 +46,7 @@ pub struct NewMembership(Membership);
 impl NewMembership {
     fn new(voters: BTreeSet<u64>, nodes: BTreeMap<u64, BasicNode>) -> Result<NewMembership, LeaderError> {
         let membership = Membership::new(vec![voters], nodes);
-        membership.map(NewMembership).map_err(|error| LeaderError::Refused(error.to_string()))
+        membership.map(NewMembership).map_err(|error| LeaderError::Refused(errors::text!("{error}")))
     }
 }
 
@@ -142,10 +143,10 @@ impl Group {
                         ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
                     ) => Ok(()),
                     ClientWriteError::ChangeMembershipError(error) => {
-                        Err(LeaderError::Refused(error.to_string()))
+                        Err(LeaderError::Refused(errors::text!("{error}")))
                     }
                 },
-                Ok(Err(RaftError::Fatal(fatal))) => Err(LeaderError::Refused(fatal.to_string())),
+                Ok(Err(RaftError::Fatal(fatal))) => Err(LeaderError::Refused(errors::text!("{fatal}"))),
             }
         })
     }

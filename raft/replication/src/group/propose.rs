@@ -254,7 +254,9 @@ impl Packer {
                     replies.queued.extend(queued);
                 }
                 Err(error) => {
-                    caller.refused.push((at, Outcome::Rejected(Rejection::Invalid(error.to_string()))));
+                    caller
+                        .refused
+                        .push((at, Outcome::Rejected(Rejection::Invalid(errors::text!("{error}")))));
                 }
             }
         }

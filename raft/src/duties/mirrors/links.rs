@@ -170,9 +170,9 @@ pub(crate) async fn find_last_topics(
     let found = timeout_at(deadline, describe(duties, &catalog, mirror, &**client, &mut refused)).await;
     match found.unwrap_or_else(|_| Err("the source does not answer".to_owned())) {
         Ok(_) => Ok(()),
-        Err(why) => {
-            Err(invalid(format!("messages may be missing: {why}. If the source is lost, promote with --now")))
-        }
+        Err(why) => Err(invalid(errors::text!(
+            "messages may be missing: {why}. If the source is lost, promote with --now"
+        ))),
     }
 }
 

@@ -131,7 +131,7 @@ pub(super) async fn ask(
         Outcome::Answer { code, remark, .. } => {
             failed(format!("client {client_id} answered with code {code}: {remark}"))
         }
-        Outcome::Silent | Outcome::Sent => failed(format!("client {client_id} did not answer in time")),
+        Outcome::Silent | Outcome::Sent => failed(errors::client_silent(client_id).to_string()),
         Outcome::NotHere => {
             let newer = remote::clients_of(call.broker(), group, call.deadline).await;
             failed(match newer.iter().any(|client| client.client_id == client_id) {

@@ -83,7 +83,7 @@ pub fn one(call: &Call<'_>) -> Result<Reply, Refusal> {
 
 /// The consumer group does not exist.
 pub(super) fn missing(name: &str) -> Refusal {
-    Refusal::Error(Code::GroupNotExist, format!("consumer group {name} does not exist"))
+    Refusal::Error(Code::GroupNotExist, errors::group_missing(name).to_string())
 }
 
 /// The consumer group that the body of a request creates or changes.

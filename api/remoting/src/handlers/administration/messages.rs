@@ -39,7 +39,7 @@ pub async fn search(call: &Call<'_>) -> Result<Reply, Refusal> {
         return none();
     }
     let Ok(Ok(_room)) = timeout_at(call.deadline, broker.searches.acquire()).await else {
-        return Err(Fault::from(RequestError::Overloaded { what: "searches on this node" }).into());
+        return Err(Fault::from(RequestError::Overloaded(errors::searches_full())).into());
     };
     let in_time = |stored_ms: u64| (from_ms..=to_ms).contains(&i64::try_from(stored_ms).unwrap_or(i64::MAX));
     let mut body = Vec::new();

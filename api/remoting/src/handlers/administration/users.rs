@@ -219,7 +219,7 @@ pub async fn delete(call: &Call<'_>) -> Result<Reply, Refusal> {
 pub(super) async fn remove(call: &Call<'_>, name: &str) -> Result<Reply, Refusal> {
     let asked = DeleteUserRequest { name: name.to_owned() };
     if let Err(status) = call.service().delete_user(call.request(asked)).await {
-        if status.message() != format!("there is no user {name}") {
+        if status.message() != &*errors::user_missing(name) {
             return Err(status.into());
         }
         knows(call, name, false).await;
