@@ -10,7 +10,7 @@ use crate::Fault;
 use crate::connections::Peer;
 use crate::limits::{DEADLINE_MARGIN_MIN, REQUEST_TIMEOUT, REQUEST_TIMEOUT_MAX};
 
-/// What a request says about its sender. Its credentials are checked when it asks for a permit.
+/// The sender of a request. Its credentials are checked when it asks for a permit.
 #[derive(Clone, Debug, Default)]
 pub struct Caller {
     /// The id that the client gives itself; may be empty.

@@ -21,7 +21,7 @@ pub struct Queue<'a> {
     pub(super) asked: Instant,
 }
 
-/// What a request for a queue does if the topic does not exist.
+/// The effect of a request for a queue whose topic does not exist.
 #[derive(Clone, Copy)]
 pub enum MissingTopic {
     /// It creates the topic, if a first message could.
