@@ -18,7 +18,7 @@
 //! Tokio decides some orders by chance: that of the receivers of a `watch` channel, and that of the branches of
 //! `select!`. The seed determines them only in a build with `--cfg tokio_unstable`, as `make simulate` makes it. The seed
 //! does not determine the keys of std's hash maps. If they had an effect, the same seed would give two different traces.
-//! The first test checks that.
+//! The first test checks that. Libraries read the real clock, so the tests stop it with libfaketime.
 
 pub mod view;
 

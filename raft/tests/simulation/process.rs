@@ -3,6 +3,7 @@
 //! killed.
 
 use std::io::{Read, Write};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -54,12 +55,10 @@ fn child() {
         let violated = Some(panic.to_string().replace('\n', " "));
         tell(&Outcome { seed, violated, figures: String::new(), trace, text, took_ms: 0 });
     }));
-    let begun = Instant::now();
-    let mut outcome = match seed {
+    let outcome = match seed {
         OPERATOR_SEEDS_FROM.. => with_operator(seed, keep_trace),
         _ => with_plan(seed, keep_trace),
     };
-    outcome.took_ms = begun.elapsed().as_millis() as u64;
     tell(&outcome);
 }
 
@@ -102,7 +101,7 @@ fn with_plan(seed: u64, keep_trace: bool) -> Outcome {
 pub struct Running {
     seed: u64,
     child: Child,
-    deadline: Instant,
+    begun: Instant,
     reader: Option<std::thread::JoinHandle<String>>,
 }
 
@@ -111,6 +110,12 @@ pub fn start(seed: u64, keep_trace: bool, bug: Option<&str>) -> Running {
     let mut command = Command::new(std::env::current_exe().expect("this program"));
     command.args([CHILD, "--exact", "--nocapture"]).env(SEED, seed.to_string());
     command.stdout(Stdio::piped()).stdin(Stdio::null()).env_remove(store::planted::VARIABLE);
+    // Stop the child's real clock. h2 forgets a reset stream after one real second, so a busy machine would otherwise give
+    // another trace for the same seed.
+    command
+        .env("LD_PRELOAD", faketime())
+        .env("FAKETIME", "2023-11-14 22:13:20")
+        .env("DONT_FAKE_MONOTONIC", "0");
     if std::env::var("RUST_LOG").is_err() {
         command.stderr(Stdio::null());
     }
@@ -129,14 +134,21 @@ pub fn start(seed: u64, keep_trace: bool, bug: Option<&str>) -> Running {
         let _ = stdout.read_to_string(&mut text);
         text
     });
-    Running { seed, child, deadline: Instant::now() + TAKES_AT_MOST, reader: Some(reader) }
+    Running { seed, child, begun: Instant::now(), reader: Some(reader) }
+}
+
+/// The library that stops the clocks of a process.
+fn faketime() -> PathBuf {
+    let dirs = std::fs::read_dir("/usr/lib").into_iter().flatten().flatten();
+    let mut libraries = dirs.map(|dir| dir.path().join("faketime/libfaketimeMT.so.1"));
+    libraries.find(|library| library.exists()).expect("libfaketime is installed: `make simulate` does that")
 }
 
 impl Running {
     /// Whether the process has ended. Kills it if it hangs.
     pub fn is_over(&mut self) -> bool {
-        let now = Instant::now();
-        if now > self.deadline && now > self.deadline + self.time_without_processor() {
+        let took = self.begun.elapsed();
+        if took > TAKES_AT_MOST && took > TAKES_AT_MOST + self.time_without_processor() {
             let _ = self.child.kill();
         }
         self.child.try_wait().expect("a child").is_some()
@@ -160,14 +172,15 @@ impl Running {
         let text = self.reader.take().and_then(|reader| reader.join().ok()).unwrap_or_default();
         let result = text.lines().find_map(|line| line.strip_prefix(RESULT));
         let outcome = result.and_then(|line| serde_json::from_str(line).ok());
-        outcome.unwrap_or_else(|| Outcome {
+        let outcome = outcome.unwrap_or_else(|| Outcome {
             seed: self.seed,
             violated: Some("the process hung, or a node panicked".to_owned()),
             figures: String::new(),
             trace: (0, 0),
             text: text.lines().rev().take(40).map(str::to_owned).collect(),
             took_ms: 0,
-        })
+        });
+        Outcome { took_ms: self.begun.elapsed().as_millis() as u64, ..outcome }
     }
 }
 

@@ -13,7 +13,9 @@ use machine::mirror::{MirrorSource, NewMirror, Original};
 use machine::names::ClusterId;
 use machine::request::NewConsumerGroup;
 use machine::settings::TopicSettings;
-use raft::node::{MirrorClient, QueueRead, SourceCursor, SourceFacts, SourceQueue};
+use raft::node::{
+    Inventory, MirrorClient, QueueRead, SourceCursor, SourceDelayed, SourceFacts, SourceProgress, SourceQueue,
+};
 use store::record::MessageRecord;
 
 use crate::dice::Dice;
@@ -189,6 +191,7 @@ impl MirrorClient for Source {
             refused: Vec::new(),
             groups: vec![group],
             waiting: None,
+            retentions: None,
         };
         Box::pin(std::future::ready(Ok(facts)))
     }
@@ -216,7 +219,8 @@ impl MirrorClient for Source {
         &'a self,
         _link: &'a NewMirror,
         queues: &'a [SourceQueue],
-    ) -> BoxFuture<'a, Result<Vec<SourceCursor>, String>> {
+        _starts_of: &'a [String],
+    ) -> BoxFuture<'a, Result<SourceProgress, String>> {
         Box::pin(async move {
             self.travel().await?;
             let (next, unacked) = place(self.state().end());
@@ -229,8 +233,29 @@ impl MirrorClient for Source {
             });
             let cursors: Vec<SourceCursor> = cursors.collect();
             self.travel().await?;
-            Ok(cursors)
+            Ok(SourceProgress { cursors, ..SourceProgress::default() })
         })
+    }
+
+    fn inventory<'a>(
+        &'a self,
+        link: &'a NewMirror,
+        queues: &'a [SourceQueue],
+    ) -> BoxFuture<'a, Result<Inventory, String>> {
+        Box::pin(async move { Ok(Inventory::of_ends(queues, self.read(link, queues, 0).await?)) })
+    }
+
+    fn delayed<'a>(
+        &'a self,
+        _link: &'a NewMirror,
+        _queue: &'a SourceQueue,
+        _last: (u64, u64),
+    ) -> BoxFuture<'a, Result<SourceDelayed, String>> {
+        unreachable!("its inventory has no delayed messages")
+    }
+
+    fn adopt_retry(&self, _link: &NewMirror, _message: &mut MirroredMessage) -> Result<String, String> {
+        unreachable!("its inventory has no retries")
     }
 }
 
