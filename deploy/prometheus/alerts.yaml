@@ -140,17 +140,17 @@ groups:
           summary: "The disk of {{ $labels.node_id }} is filling up"
           description: >-
             Enlarge it, or keep fewer messages: `retention.max_age_ms`, `retention.log_bytes`, or a limit of a topic. At
-            `disk.clean_percent` the oldest messages are deleted, read or not.
+            `disk.clean_percent` messages are deleted early.
           runbook_url: docs/operations.md#alert-DiskFilling
       - alert: DiskCleaning
         expr: ledgermq_disk_level == 2
         labels:
           severity: critical
         annotations:
-          summary: "The disk of {{ $labels.node_id }} is so full that the oldest messages are deleted"
+          summary: "The disk of {{ $labels.node_id }} is so full that messages are deleted early"
           description: >-
-            Messages are deleted even if no consumer has read them. Enlarge the disk now. Then see what consumer groups missed:
-            `ledgermq_messages_skipped_total`.
+            Acknowledged messages are deleted, and unread ones if `disk.when_full` is `delete`. Enlarge the disk now. Then see what
+            consumer groups missed: `ledgermq_messages_skipped_total`.
           runbook_url: docs/operations.md#alert-DiskCleaning
       - alert: DiskRefusing
         expr: ledgermq_disk_level == 3
@@ -315,7 +315,9 @@ groups:
             credentials.
           runbook_url: docs/operations.md#alert-OldMessagesNotUploaded
       - alert: OldMessagesNotRead
-        expr: sum by (cluster, node_id) (increase(ledgermq_tier_failures_total[5m])) > 0
+        expr: >-
+          sum by (cluster, node_id) (increase(ledgermq_tier_failures_total[5m])) > 0
+          or sum by (cluster, node_id) (ledgermq_tier_unreadable) > 0
         for: 10m
         labels:
           severity: warning

@@ -236,6 +236,8 @@ tests:
         values: "0 300 0 300 0x30"
       - series: ledgermq_tier_failures_total{cluster="c", node_id="n1"}
         values: "0x5 2+1x30"
+      - series: ledgermq_tier_unreadable{cluster="c", node_id="n3", group="g3"}
+        values: "0x5 1x30"
       # One failure that was repeated with success.
       - series: ledgermq_tier_failures_total{cluster="c", node_id="n2"}
         values: "0x5 1x30"
@@ -248,6 +250,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="OldMessagesNotUploaded", group="g1"}', value: 1 }
           - { labels: '{alertname="OldMessagesNotRead", node_id="n1"}', value: 1 }
+          - { labels: '{alertname="OldMessagesNotRead", node_id="n3"}', value: 1 }
 
   - interval: 1m
     input_series:

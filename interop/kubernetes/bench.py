@@ -135,7 +135,7 @@ def inside(options: argparse.Namespace) -> int:
     if violated:
         say(f"kubernetes: violations in {', '.join(violated)}")
     elif not error:
-        say("kubernetes: no send failed, and no acknowledged message is lost")
+        say(f"kubernetes: no acknowledged message is lost; failed sends: {sum(outcome.failed_sends for outcome in outcomes)}")
     return 1 if violated else 2 if error else 0
 
 

@@ -31,7 +31,7 @@ class Client4:
         self._port, self._timeout = port, timeout
 
     def send(self, message: Message, padding: int = 0) -> str:
-        """Returns the handle that ends its transaction or recalls it."""
+        """Returns the handle that ends its transaction or recalls it. For other messages it is the queue, which a key can choose."""
         is_half = message.kind == "transaction"
         properties = {"UNIQ_KEY": message.id, "KEYS": message.key, "TAGS": message.tag, "__SHARDINGKEY": message.message_group,
                       "TIMER_DELIVER_MS": message.due and int(message.due * 1000), "TRAN_MSG": is_half and "true",
@@ -40,7 +40,7 @@ class Client4:
                             defaultTopic="TBW102", defaultTopicQueueNums=1, queueId=message.queue, sysFlag=PREPARED if is_half else 0,
                             bornTimestamp=int(time.time() * 1000), flag=0,
                             properties="".join(f"{name}\1{value}\2" for name, value in properties.items() if value)).fields
-        return f"{int(fields['msgId'][-16:], 16)} {fields['queueOffset']}" if is_half else fields.get("recallHandle", "")
+        return f"{int(fields['msgId'][-16:], 16)} {fields['queueOffset']}" if is_half else fields.get("recallHandle", fields["queueId"])
 
     def end_transaction(self, message: Message, handle: str, commit: bool) -> None:
         number, offset = handle.split()

@@ -66,8 +66,6 @@ def _execute_once(run: Run, program: Program) -> Failure | None:
 def _perform(world: World, next_step: Step) -> bool:
     """Returns whether the step ran."""
     world.now()
-    if world.avoids(next_step):
-        return False
     world.history.append(next_step)
     try:
         STEPS[next_step.name](world, **next_step.arguments)

@@ -103,7 +103,7 @@ class _Writer:
         return {"topic": topic, "number": len(self.program), "kind": kind,
                 "protocol": self.pick(self.protocols) if kind in TOPIC_TYPES["mixed"] else None,
                 "key": self.sometimes(f"k{self.random.randrange(5)}", 0.8), "tag": self.pick(["red", "red", "blue", None]),
-                "lane": self.random.randrange(3), "soon": self.sometimes(True, 1 if self.is_portable else 0.3) if kind == "delay" else None}
+                "lane": self.random.randrange(3), "soon": self.sometimes(True, 0.3) if kind == "delay" else None}
 
     def recent_message(self, kind: str | None) -> dict[str, Any] | None:
         sends = [sent for sent in self.program if sent.name == "send" and kind in (None, sent["kind"])]

@@ -47,6 +47,7 @@ class Entry:
     handle: str = ""
     # The `generation` of its topic at the send.
     generation: int = 0
+    has_business_key: bool = False
     # Known from the first delivery or the resend on.
     place: tuple[int, int] | None = None
     is_resent: bool = False
@@ -57,10 +58,8 @@ class Entry:
     def order(self) -> str | None:
         """FIFO consumer groups get entries with the same value in order."""
         message = self.message
-        if self.is_resent:
-            return None
         if message.protocol == 4 and message.kind == "normal":
-            return f"queue {message.queue}"
+            return f"queue {self.place[0] if self.place else self.handle}"
         return message.message_group or message.lite_topic
 
 
@@ -82,13 +81,14 @@ class Topic:
 
     def twins(self, key: str | None) -> list[Entry]:
         """The entries of which a new message with this key may count as a repeat."""
-        live = self.at(Stage.QUEUED, Stage.DELAYED, Stage.HALF) if key and self.settings.get("dedup_property") else []
+        live = self.at(Stage.QUEUED, Stage.DELAYED) if key and self.settings.get("dedup_property") else []
         return [entry for entry in live if entry.message.key == key]
 
     def remembers(self, entry: Entry, now: float) -> bool:
         """Whether a repeat of the entry must be recognized."""
         is_kept = not (entry.is_resent or entry.may_be_deleted or entry.may_be_expired)
-        return is_kept and entry.generation == self.generation and now - entry.sent < REPEAT_SECONDS
+        window = min(REPEAT_SECONDS, self.seconds("ttl_ms"), self.seconds("retention_ms")) - CLOCK_SECONDS
+        return is_kept and entry.generation == self.generation and now - entry.sent < window
 
     def newest(self) -> dict[str | None, Entry]:
         return {entry.message.key: entry for entry in self.entries}
@@ -128,7 +128,7 @@ class Copy:
     """A dead letter, or a retry of RocketMQ 4. It outlives the retention of its original."""
 
     entry: Entry
-    # The topic or the consumer group was deleted, so it may be gone.
+    # Its topic was deleted, or it repeats another dead letter. So it may be gone.
     is_optional: bool = False
 
 
@@ -146,6 +146,8 @@ class Group:
     # The topics that it is known to read, so that reports must have its lag.
     subscriptions: set[Topic] = field(default_factory=set)
     retries: list[Copy] = field(default_factory=list)
+    # The entries that its consumers of RocketMQ 4 have made dead letters.
+    abandoned: set[Entry] = field(default_factory=set)
 
     def having(self, topic: Topic, *states: State) -> list[Entry]:
         return [entry for entry in topic.at(Stage.QUEUED) if self.progress[entry].state in states]
@@ -165,6 +167,16 @@ class Group:
         earlier = topic.entries[:topic.entries.index(entry)] if self.fifo and entry.order else []
         return [other for other in earlier if other.order == entry.order and self.progress[other].state is state]
 
+    def exhausted(self, topic: Topic) -> list[Entry]:
+        """The entries whose last attempt has failed, and that are no dead letters yet."""
+        most = self.settings.get("max_attempts", math.inf)
+        return [entry for entry in self.having(topic, State.READY) if self.progress[entry].attempts >= most]
+
+    def may_hold(self, topic: Topic, entry: Entry) -> bool:
+        """Whether the group has the entry in flight, or may have set it aside behind an earlier one of its message group."""
+        delivered = [other for state in (State.LEASED, State.ACKNOWLEDGED, State.DEAD) for other in self.predecessors(topic, entry, state)]
+        return bool(delivered) or any(self.progress[other].is_held for other in [entry, *self.predecessors(topic, entry, State.READY)])
+
     def owed(self, topic: Topic) -> list[Entry]:
         """While this is not empty, receives must make progress."""
         if self.settings.get("paused") or self.in_flight() >= (self.settings.get("in_flight_max") or math.inf):
@@ -181,10 +193,17 @@ class Group:
     def has_expired(self, topic: Topic, entry: Entry, now: float) -> bool:
         return not self.progress[entry].is_held and now - entry.queued > topic.seconds("ttl_ms") + CLOCK_SECONDS
 
+    def is_counted(self, topic: Topic, entry: Entry) -> bool:
+        """Whether an unacknowledged entry must be in the lag. A lite topic counts from its first delivery until it is empty."""
+        lite = entry.message.lite_topic
+        read = (other for other in topic.entries if self.progress[other].is_held
+                or (self.progress[other].state is not State.READY and not other.may_be_deleted))
+        return self.is_certain(entry) and (not lite or any(other.message.lite_topic == lite for other in read))
+
     def lag(self, topic: Topic) -> range:
         """The possible numbers of unacknowledged messages."""
         unacknowledged = self.having(topic, State.READY, State.LEASED)
-        return range(sum(map(self.is_certain, unacknowledged)), len(unacknowledged) + 1)
+        return range(sum(self.is_counted(topic, entry) for entry in unacknowledged), len(unacknowledged) + 1)
 
     def begin(self, topic: Topic) -> None:
         """Forgets all progress in a topic."""
@@ -205,9 +224,12 @@ class Group:
             progress, gets = self.progress[entry], f"{self.name} gets {delivery.body}"
             expect(progress.state is State.READY, "repeated", f"{gets}, which is {progress.state.value}")
             expect(delivery.attempt == progress.attempts + 1, "attempts", f"{gets} as attempt {delivery.attempt} after {progress.attempts}")
+            expect(entry not in self.exhausted(topic), "attempts", f"{gets} after its last attempt")
             expect(not self.has_expired(topic, entry, asked), "time to live", f"{gets}, which has expired")
             for other in self.predecessors(topic, entry, State.READY) + self.predecessors(topic, entry, State.LEASED):
                 expect(other in together or not self.is_certain(other), "order", f"{gets} before {other.message.body} is finished")
+            # The group has skipped these, so it holds them no longer.
+            self.progress.update({other: Progress() for other in self.predecessors(topic, entry, State.READY)})
             self.progress[entry] = Progress(State.LEASED, delivery.attempt, delivery, is_held=True)
             self.subscriptions.add(topic)
             together.append(entry)
@@ -242,7 +264,7 @@ class Model:
     broker_groups: int = 1
     topics: dict[str, Topic] = field(default_factory=dict)
     groups: dict[str, Group] = field(default_factory=dict)
-    # By the name of the consumer group, because they can outlive it.
+    # By the name of the consumer group.
     dead_letters: defaultdict[str, list[Copy]] = field(default_factory=lambda: defaultdict(list))
 
     def at(self, *stages: Stage) -> list[Entry]:
@@ -268,9 +290,12 @@ class Model:
         self.dead_letters[group.name].append(Copy(entry))
 
     def bury_exhausted(self, group: Group) -> None:
-        for entry, progress in list(group.progress.items()):
-            if progress.state is State.READY and progress.attempts >= group.settings["max_attempts"]:
-                self.bury(group, entry)
+        """In a FIFO group, an entry waits for its turn."""
+        for topic in self.topics.values():
+            for entry in group.exhausted(topic):
+                earlier = group.predecessors(topic, entry, State.READY) + group.predecessors(topic, entry, State.LEASED)
+                if not any(group.progress[other].is_held for other in earlier):
+                    self.bury(group, entry)
 
     def delete_topic(self, topic: Topic) -> None:
         del self.topics[topic.name]
@@ -281,8 +306,7 @@ class Model:
 
     def delete_group(self, group: Group) -> None:
         del self.groups[group.name]
-        for letter in self.dead_letters[group.name]:
-            letter.is_optional = True
+        self.dead_letters.pop(group.name, None)
 
     def switch(self) -> None:
         """Clients move to promoted copies. Leases stay behind, with their count of attempts, and times count from the arrival."""
@@ -296,11 +320,13 @@ class Model:
             entry.queued = math.inf
 
     def free_space(self) -> None:
-        """A full disk may cost the messages that every consumer group of their topic has finished."""
+        """A full disk may cost the messages that every consumer group of their topic has finished, and expired ones. A message that a
+        group holds can leave its queue, as with retention: that group still gets it."""
         for topic in self.topics.values():
             readers = [group for group in self.groups.values() if topic in group.subscriptions]
-            needed = {entry for group in readers for entry in group.having(topic, State.READY, State.LEASED) if group.matches(entry)}
+            needed = {entry for group in readers for entry in group.having(topic, State.READY, State.LEASED)
+                      if group.matches(entry) and not group.may_hold(topic, entry)}
             for entry in topic.at(Stage.QUEUED):
                 is_finished = any(not group.matches(entry) or group.progress[entry].state not in (State.READY, State.LEASED)
-                                  for group in self.groups.values())
-                entry.may_be_deleted |= is_finished and entry not in needed
+                                  or group.may_hold(topic, entry) for group in self.groups.values())
+                entry.may_be_deleted |= entry.may_be_expired or (is_finished and entry not in needed)

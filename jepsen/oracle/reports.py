@@ -10,7 +10,6 @@ from typing import Any
 
 from model import Entry, Group, Stage, State, Topic
 from outcomes import expect
-from program import step
 from world import World
 
 FINISHED = {"acknowledged", "dead_lettered", "filtered", "before_start", "passed_over", "expired"}
@@ -26,6 +25,8 @@ def compare_state(world: World) -> None:
         _compare(world, _values, topic=topic)
     for group in world.model.groups.values():
         _compare(world, _dead_letters, group=group)
+        if group.retries:
+            _compare(world, _lag_of_retries, group=group)
     for group, topic in _subscriptions(world):
         _compare(world, _described_lag, group=group, topic=topic)
 
@@ -45,16 +46,12 @@ def inspect(world: World) -> None:
 
 
 def _subscriptions(world: World) -> list[tuple[Group, Topic]]:
-    """Without lite topics, where each client has subscriptions of its own."""
-    return [(group, topic) for group, topic in world.model.pairs() if topic in group.subscriptions and topic.type != "lite"]
+    return [(group, topic) for group, topic in world.model.pairs() if topic in group.subscriptions]
 
 
 def _compare(world: World, check: Callable[..., None], **subjects: Group | Topic) -> None:
-    """Open faults know a comparison by the name of its function: `compare-described-lag`."""
-    name = "compare" + check.__name__.replace("_", "-")
-    if not world.avoids(step(name, **{role: subject.name for role, subject in subjects.items()})):
-        world.eventually(partial(check, world, **subjects))
-        world.run.counts["reports"] += 1
+    world.eventually(partial(check, world, **subjects))
+    world.run.counts["reports"] += 1
 
 
 def _same(rule: str, subject: str, said: object, expected: object) -> None:
@@ -74,6 +71,8 @@ def _catalog(world: World) -> None:
         _same("topic settings", name, _given(said.get("settings") or {}), _given(topic.settings))
     groups = {group["name"]: group for group in world.broker.get("/groups")["groups"]}
     _same("group list", "groups", sorted(groups), sorted(world.model.groups))
+    owned = [topic["name"] for topic in world.broker.get("/topics", all="true")["topics"] if topic["name"].startswith("%")]
+    _same("topic list", "topics of deleted groups", [name for name in owned if name.split("%")[-1] not in groups], [])
     for name, group in world.model.groups.items():
         expected = {"fifo": group.fifo, **group.settings}
         _same("group settings", name, {setting: groups[name][setting] for setting in expected}, expected)
@@ -111,8 +110,16 @@ def _lag(rule: str, said: int, group: Group, topic: Topic) -> None:
 
 
 def _described_lag(world: World, group: Group, topic: Topic) -> None:
-    queues = world.broker.get(f"/groups/{group.name}")["queues"]
+    described = world.broker.get(f"/groups/{group.name}")
+    queues = described["queues"] + described["lite_queues"]
     _lag("lag of group describe", sum(queue["lag"] for queue in queues if queue["topic"] == topic.name), group, topic)
+
+
+def _lag_of_retries(world: World, group: Group) -> None:
+    queues = world.broker.get(f"/groups/{group.name}")["queues"]
+    said = sum(queue["lag"] for queue in queues if queue["topic"] == f"%RETRY%{group.name}")
+    least, most = sum(not retry.is_optional for retry in group.retries), len(group.retries)
+    expect(least <= said <= most, "lag of group describe", f"{group.name}: {said} in its retries, but {least} to {most} are not finished")
 
 
 def _total(lines: list[str], metric: str, **labels: str) -> int:
@@ -121,8 +128,9 @@ def _total(lines: list[str], metric: str, **labels: str) -> int:
 
 
 def _measured_lag(world: World, group: Group, topic: Topic) -> None:
-    listed = sum(lag["messages"] for lag in world.broker.get("/lags", group=group.name, topic=topic.name)["lags"])
-    _lag("lag of group list", listed, group, topic)
+    listed = world.broker.get("/lags", group=group.name, topic=topic.name)
+    _same("lag of group list", "silent broker groups", listed.get("silent_groups", []), [])
+    _lag("lag of group list", sum(lag["messages"] for lag in listed["lags"]), group, topic)
     measured = _total(world.broker.metrics(), "rocketmq_consumer_lag_messages", consumer_group=group.name, topic=topic.name)
     _lag("lag of metrics", measured, group, topic)
 
@@ -170,7 +178,7 @@ def _stuck_queues(world: World, group: Group, topic: Topic) -> None:
     reasons = {cause["reason"] for cause in _stuck(world, group=group.name, topic=topic.name)} - {"dead_letters", "transaction_open"}
     subject = f"{group.name} in {topic.name}"
     expect(group.lag(topic)[-1] or not reasons, "stuck", f"{subject} has no messages, but is listed with {reasons}")
-    is_unread = any(group.is_certain(entry) and not group.progress[entry].lease for entry in group.having(topic, State.READY))
+    is_unread = any(group.is_counted(topic, entry) and not group.progress[entry].lease for entry in group.having(topic, State.READY))
     if is_unread and group.settings.get("paused") and not group.fifo:
         expect("group_paused" in reasons, "stuck", f"{subject} is paused with messages, but is listed with {reasons}")
 

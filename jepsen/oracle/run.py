@@ -11,7 +11,6 @@ from pathlib import Path
 
 from driver import STEPS, Failure, execute
 from generate import generate
-from open_faults import OPEN_FAULTS
 from program import Program, parse
 from shrink import shrink
 from world import Run
@@ -27,8 +26,6 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--seeds", type=int, nargs="+", metavar="N", help="run these programs (default: those of the quick run)")
     parser.add_argument("--minutes", type=float, help="run programs for this long, from the first of --seeds or from a new seed")
     parser.add_argument("--replay", type=Path, metavar="FILE", help="run the program in this file")
-    parser.add_argument("--include", nargs="+", default=[], choices=["all", *(fault.name for fault in OPEN_FAULTS)], metavar="FAULT",
-                        help="do not avoid these open faults, or `all`")
     parser.add_argument("--patience", type=float, default=60, metavar="SECONDS", help="wait this long for a message or a right report")
     parser.add_argument("--shrink", type=float, default=180, metavar="SECONDS", help="shorten a failed program for this long")
     parser.add_argument("--keep-going", action="store_true", help="continue after a failure")
@@ -53,37 +50,33 @@ def programs(options: argparse.Namespace) -> Iterator[tuple[str, Program]]:
 
 def shorten(run: Run, failure: Failure, seconds: float) -> Failure:
     """The tries wait only briefly, which a slow machine can fail by itself. So the result must fail again with all patience."""
-    hasty, end = Run(run.binary, run.avoided, min(run.patience, SHRINKING_PATIENCE_SECONDS)), time.monotonic() + seconds
+    hasty, end = Run(run.binary, min(run.patience, SHRINKING_PATIENCE_SECONDS)), time.monotonic() + seconds
 
     def same_failure(how: Run, program: Program) -> Failure | None:
         found = execute(how, program)
         return found if found and found.violation.rule == failure.violation.rule else None
 
     short = shrink(failure.program, lambda program: time.monotonic() < end and bool(same_failure(hasty, program)))
-    return failure if short == failure.program else same_failure(Run(run.binary, run.avoided, run.patience), short) or failure
+    return failure if short == failure.program else same_failure(Run(run.binary, run.patience), short) or failure
 
 
 def main() -> int:
     options = parse_options()
     # An exception stops the nodes and deletes their data.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    avoided = [fault for fault in OPEN_FAULTS if not {"all", fault.name} & {*options.include}]
-    run = Run(options.binary.resolve(), avoided, options.patience, options.verbose)
+    run = Run(options.binary.resolve(), options.patience, options.verbose)
     for name, program in programs(options):
-        began, left_out = time.monotonic(), run.left_out.copy()
+        began = time.monotonic()
         failure = execute(run, program)
         run.counts.update(programs=1, failures=int(failure is not None))
         if not failure:
-            faults = " ".join(run.left_out - left_out) or "nothing"
-            print(f"ok    {name} ({time.monotonic() - began:.1f} s), left out: {faults}", flush=True)
+            print(f"ok    {name} ({time.monotonic() - began:.1f} s)", flush=True)
             continue
         print(f"FAIL  {name}: {failure.violation}", flush=True)
         short = shorten(run, failure, options.shrink)
         print("    # For --replay:", *short.program, f"# {' '.join(str(short.violation).split())}", sep="\n    ", flush=True)
         if not options.keep_going:
             break
-    for fault in avoided:
-        print(f"left out {run.left_out[fault.name]:4} times  {fault.name}: {fault.combination}")
     print("oracle:", ", ".join(f"{count} {what}" for what, count in run.counts.items()))
     return 1 if run.counts["failures"] else 0
 

@@ -23,6 +23,7 @@ TOPIC_SETTINGS: dict[str, list[Any]] = {
     "compact_after_ms": [HOUR_MS, 0],
     "deletes_kept_ms": [HOUR_MS, 0],
     "tier": [True],
+    "read_only": [True, False, False],
 }
 GROUP_SETTINGS: dict[str, list[Any]] = {
     "max_attempts": [1, 2, 3, 16],

@@ -1,13 +1,16 @@
 """Steps that must change nothing for users: restarts, failovers, moves, backups and mirrors."""
 
+import base64
 import signal
 import subprocess
 import time
+from itertools import takewhile
 from pathlib import Path
 
 from broker import REQUEST_SECONDS
-from model import Stage
+from model import Stage, State
 from outcomes import Unknown, eventually, expect, require
+from program import Program
 from steps_consumer import pull, pull_retries
 from world import World
 
@@ -67,7 +70,7 @@ def restore(world: World) -> None:
 
 
 def restore_busy(world: World, group: str, topic: str) -> None:
-    """Between the copies of two broker groups, a consumer of RocketMQ 4 fails on all its messages. After the restore each of them
+    """In the middle of a backup, a consumer of RocketMQ 4 fails on all its messages. After the restore each of them
     must come again: from the topic, as a retry, or both."""
     reader, source = world.group(group), world.topic(topic)
     require(not world.copy and world.model.broker_groups > 1 and source.type != "lite" and reader.owed(source))
@@ -89,6 +92,8 @@ def restore_busy(world: World, group: str, topic: str) -> None:
         finally:
             process.kill()
     _continue_from(world, backup)
+    # A message that became due during the backup can be delayed again.
+    world.await_due()
     repeated = []
     for queue in range(source.queues):
         deliveries, offset = world.broker.client4.pull(group, topic, queue, reader.tag)
@@ -129,26 +134,65 @@ def promote(world: World) -> None:
     model = world.model
     require(model.topics)
     world.await_due()
+    changes = list(takewhile(lambda past: past.name != "mirror", reversed(world.history))) if world.copy else []
     if not world.copy:
         mirror(world)
     copy, world.copy = world.copy, None
     assert copy
-    may_refuse = (model.at(Stage.DELAYED, Stage.HALF) or any(model.dead_letters.values())
-                  or any(group.retries for group in model.groups.values()) or any(topic.type == "lite" for topic in model.topics.values()))
-    seconds = MIRROR_ROUND_SECONDS + (0 if may_refuse else world.run.patience)
+    must_refuse = (model.at(Stage.HALF) or any(topic.type == "lite" for topic in model.topics.values())
+                   or any(not letter.is_optional for letters in model.dead_letters.values() for letter in letters))
+    seconds = MIRROR_ROUND_SECONDS + (0 if _may_refuse(world, changes) else world.run.patience)
     done = copy.attempt("mirror", "promote", MIRROR, "--yes", "--wait", f"{seconds:.0f}s")
     if done.returncode == 0:
+        expect(not must_refuse, "promotion", f"something stays behind, but it succeeds: {done.stdout}")
         world.discard(world.broker)
         world.broker = copy
-        model.switch()
-        # Each cluster decides by itself what it keeps in an object store.
-        for topic in copy.get("/topics")["topics"]:
-            if topic["name"] in model.topics:
-                model.topics[topic["name"]].settings["tier"] = (topic.get("settings") or {}).get("tier")
+        _switch(world, changes)
     else:
-        expect(may_refuse and done.stderr, "promotion", f"nothing would stay behind, but it fails: {done.stderr}")
+        world.now()
+        has_gap = "before they were copied" in done.stderr and any(entry.may_be_deleted for entry in model.at(Stage.QUEUED))
+        expect((must_refuse or _may_refuse(world, changes) or has_gap) and done.stderr, "promotion",
+               f"nothing would stay behind, but it fails: {done.stderr}")
         world.run.counts["refusals"] += 1
         world.discard(copy)
+
+
+def _may_refuse(world: World, changes: Program) -> bool:
+    """`changes` are the steps since the start of the mirror."""
+    model = world.model
+    world.now()
+    is_held_only = any(group.progress[entry].is_held and (entry.may_be_deleted or topic.settings.get("compact"))
+                       # A FIFO group also holds the messages that wait for a predecessor.
+                       or entry.may_be_deleted and group.fifo and topic in group.subscriptions
+                       for group, topic in model.pairs() for entry in group.having(topic, State.READY, State.LEASED))
+    # The queues of the copy can be in several broker groups.
+    is_apart = model.broker_groups > 1 and any(past.name == "change-type" and past["type"] == "priority" for past in changes)
+    return is_held_only or is_apart or any(model.dead_letters.values())
+
+
+def _switch(world: World, changes: Program) -> None:
+    model = world.model
+    model.switch()
+    for listed in world.broker.get("/topics")["topics"]:
+        if topic := model.topics.get(listed["name"]):
+            # A mirror does not copy these settings.
+            topic.settings.update({name: (listed.get("settings") or {}).get(name) for name in ("tier", "read_only")})
+            # For some seconds after a change, the copy has treated messages by the old settings.
+            updates = [past for past in changes if past.name == "update-topic" and past["topic"] == topic.name]
+            topic.generation += any(past["dedup_property"] is not None for past in updates)
+            # The copy does not know how many queues the topic had before the mirror saw it.
+            topic.generation += any(past.name == "add-queue" and past["topic"] == topic.name for past in world.history)
+            if topic.settings.get("compact") and any(past["compact_after_ms"] for past in updates):
+                for entry in topic.entries:
+                    entry.may_be_deleted |= topic.newest()[entry.message.key] is not entry
+    # Delayed messages keep their time, and get new recall handles.
+    timers = {timer["message_id"]: timer for timer in world.broker.get("/timers")["timers"]}
+    for entry in model.at(Stage.DELAYED):
+        message, timer = entry.message, timers.get(entry.message.id, {})
+        expect(abs(timer.get("due_unix_ms", 0) / 1000 - (message.due or 0)) < 1, "lost", f"the timer of {message.body} is {timer}")
+        entry.handle = timer["recall_handle"]
+        if message.protocol == 4:
+            entry.handle = base64.urlsafe_b64encode(f"v1 {message.topic} copy 0 {entry.handle}".encode()).decode()
 
 
 def lose_source(world: World) -> None:
@@ -160,6 +204,8 @@ def lose_source(world: World) -> None:
         assert copy
         done = copy.attempt("mirror", "status", MIRROR)
         expect(done.returncode != 0, "mirror status", f"it exits with 0 while the source is down: {done.stdout[:200]}")
+        levels = [found["level"] for found in copy.get("/doctor")["findings"] if found["check"] == "mirrors"]
+        expect(levels == ["unknown"], "doctor", f"the source is down, and the mirror is {levels}")
 
     world.broker.stop()
     eventually(check, 2 * MIRROR_ROUND_SECONDS + world.run.patience)

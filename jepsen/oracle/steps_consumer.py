@@ -51,12 +51,21 @@ def _poll(world: World, group: Group, topic: Topic, most: int) -> bool:
             return False
         raise
     answered = world.now()
+    _note_dead_letters(world, group, topic)
     unread = [entry for entry in group.owed(topic) if not group.progress[entry].is_held]
     group.lease(topic, batch, asked, answered)
     world.run.counts["deliveries"] += len(batch)
     if world.model.broker_groups == 1:
         _check_choice(group, topic, unread, answered)
     return bool(batch)
+
+
+def _note_dead_letters(world: World, group: Group, topic: Topic) -> None:
+    """The turn of an exhausted message can come in the batch that delivers its predecessors again."""
+    for entry in group.exhausted(topic):
+        listed = [letter["message_id"] for letter in world.broker.get(f"/groups/{group.name}/dead-letters")["dead_letters"]]
+        if listed.count(entry.message.id) > sum(letter.entry.message == entry.message for letter in world.model.dead_letters[group.name]):
+            world.model.bury(group, entry)
 
 
 def _check_choice(group: Group, topic: Topic, unread: list[Entry], now: float) -> None:
@@ -140,7 +149,9 @@ def _process(world: World, group: Group, delivery: Delivery, copy: Copy, then: s
     verdict = _verdict(then, copy.entry)
     if verdict == "dead":
         world.broker.client4.send_back(group.name, delivery, give_up=True)
-        world.model.dead_letters[group.name].append(copy)
+        # The broker cannot distinguish this from a repeated request, if the message was given up before.
+        world.model.dead_letters[group.name].append(Copy(copy.entry, copy.is_optional or copy.entry in group.abandoned))
+        group.abandoned.add(copy.entry)
     elif verdict == "fail":
         world.broker.client4.send_back(group.name, delivery, give_up=False)
         group.retries.append(copy)

@@ -2,10 +2,11 @@
 
 import math
 import time
+from contextlib import suppress
 
 from messages import Message
 from model import Entry, Stage, Topic
-from outcomes import expect, require
+from outcomes import Refused, Violation, expect, require
 from settings import LITE_TOPICS, TOPIC_TYPES
 from world import World
 
@@ -19,18 +20,22 @@ def send(world: World, topic: str, number: int, kind: str = "normal", protocol: 
     is_compacted = target.settings.get("compact")
     require(kind in TOPIC_TYPES[target.type] and (key or not is_compacted))
     require(protocol == 5 or kind in TOPIC_TYPES["mixed"])
-    twins = target.twins(key)
-    # Nobody knows yet whether this would repeat a message that will be delivered.
-    require(all(twin.stage is not Stage.HALF for twin in twins))
+    twins = [] if kind == "transaction" else target.twins(key)
     message = Message(
         topic, number, kind, protocol, key, tag, queue=lane % target.queues,
         message_group=(key if is_compacted else f"o{lane}") if kind == "fifo" else None,
         lite_topic=LITE_TOPICS[lane % len(LITE_TOPICS)] if kind == "lite" else None,
         priority=lane % target.queues if kind == "priority" else None,
         due=now + (SOON_SECONDS if soon else LATE_SECONDS) if kind == "delay" else None)
+    if target.settings.get("read_only"):
+        with suppress(Refused):
+            world.broker.producer(protocol).send(message)
+            raise Violation("read-only", f"{topic} has accepted {message.body}")
+        return
     handle = world.broker.producer(protocol).send(message)
     stage = Stage.HALF if kind == "transaction" else Stage.DELAYED if kind == "delay" and not soon else Stage.QUEUED
     entry = Entry(message, stage, now, math.inf if message.due else time.time(), handle, target.generation)
+    entry.has_business_key = bool(key and target.settings.get("dedup_property"))
     if not twins or _may_be_stored(world, target, entry, twins):
         target.entries.append(entry)
 
@@ -40,8 +45,10 @@ def _may_be_stored(world: World, topic: Topic, entry: Entry, twins: list[Entry])
     message = entry.message
     is_stored = bool(world.broker.get("/messages", topic=topic.name, id=message.id)["messages"])
     now = world.now()
-    if world.model.broker_groups == 1 and message.kind != "transaction":
-        known = [twin.message.body for twin in twins if topic.remembers(twin, now) and twin.message.kind != "transaction"]
+    if world.model.broker_groups == 1 and entry.generation == topic.generation:
+        # A commit gives way to no delayed message, which could still be recalled.
+        rivals = [] if message.kind == "transaction" and any(twin.message.due for twin in twins) else twins
+        known = [twin.message.body for twin in rivals if topic.remembers(twin, now)]
         expect(not (is_stored and known), "stored twice", f"{message.body} has the key of {known}")
     return is_stored
 
@@ -58,7 +65,7 @@ def repeat(world: World, topic: str, number: int) -> None:
     message = entry.message
     require(target.remembers(entry, world.now()) and message.kind in TOPIC_TYPES[target.type] and message.kind != "transaction")
     # As in RocketMQ 4 itself, its message ids do not make a send a repeat.
-    require(message.protocol == 5 or target.twins(message.key))
+    require((message.protocol == 5 or target.twins(message.key)) and not target.settings.get("read_only"))
     world.broker.producer(message.protocol).send(message)
 
 
@@ -71,7 +78,11 @@ def recall(world: World, topic: str, number: int) -> None:
 def commit(world: World, topic: str, number: int) -> None:
     entry = _entry(world, topic, number, Stage.HALF)
     world.broker.producer(entry.message.protocol).end_transaction(entry.message, entry.handle, commit=True)
+    target = world.topic(topic)
+    twins = [other for other in target.at(Stage.QUEUED) if entry.has_business_key and other.message.key == entry.message.key]
     entry.stage, entry.queued = Stage.QUEUED, time.time()
+    if twins and not _may_be_stored(world, target, entry, twins):
+        target.entries.remove(entry)
 
 
 def roll_back(world: World, topic: str, number: int) -> None:

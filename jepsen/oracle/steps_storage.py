@@ -31,8 +31,8 @@ def churn(world: World) -> None:
 
 
 def fill_disk(world: World) -> None:
-    """For a while, the nodes have a quota that their data nearly fills."""
-    churn(world)
+    """For a while, the nodes have a quota that their data nearly fills. Most of it is unread, and must stay."""
+    _write_ballast(world)
     broker = world.broker
     broker.stop()
     used = sum(file.stat().st_blocks * 512 for file in (broker.cluster.data / "node1").rglob("*"))
@@ -44,11 +44,15 @@ def fill_disk(world: World) -> None:
     broker.stop()
     broker.cluster.environment = usual
     broker.start()
+    queues = broker.get(f"/topics/{BALLAST}")["queues"]
+    expect(not any(queue["first_offset"] for queue in queues), "lost", f"a full disk has deleted unread messages: {queues}")
+    broker.change("DELETE", f"/topics/{BALLAST}")
+    world.now()
     world.model.free_space()
 
 
 def lose_objects(world: World) -> None:
-    """The nodes start while their packs are missing. `tier check` must not pass."""
+    """The nodes start while their packs are missing. No report may look well until they are back."""
     broker = world.broker
     tiered = [topic for group in broker.get("/tier")["groups"] for topic in group["topics"] if topic["objects"]]
     packed = [topic for topic in world.model.topics.values() if any(topic.name == listed["topic"] for listed in tiered)]
@@ -56,10 +60,19 @@ def lose_objects(world: World) -> None:
     broker.stop()
     hidden = {pack: pack.rename(world.new_path()) for pack in list(world.objects.glob("*/g*/*"))}
     broker.start()
-    done = broker.attempt("tier", "check")
-    expect(done.returncode != 0, "tier check", f"it exits with 0 although all packs are missing: {done.stdout}")
+    for command in ("tier check", "tier status", "cluster doctor"):
+        done = broker.attempt(*command.split())
+        expect(done.returncode != 0, command, f"it exits with 0 although all packs are missing: {done.stdout}")
+
+    def expect_stuck(is_lost: bool) -> None:
+        found = broker.get("/stuck")
+        is_named = any(cause["reason"] == "object_store" for cause in found["stuck"])
+        expect(is_named == is_lost and not found["silent_groups"], "stuck", f"the packs are {'lost' if is_lost else 'back'}: {found}")
+
+    world.eventually(lambda: expect_stuck(True))
     for pack, place in hidden.items():
         place.rename(pack)
+    world.eventually(lambda: expect_stuck(False))
 
 
 STEPS = (churn, fill_disk, lose_objects)

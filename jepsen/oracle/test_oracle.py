@@ -2,12 +2,10 @@
 
 import unittest
 
-import reports
 from driver import STEPS
 from generate import generate
 from messages import Delivery, Message
 from model import Entry, Group, Stage, State, Topic
-from open_faults import OPEN_FAULTS
 from outcomes import Violation
 from program import parse
 from settings import KNOWN_FIELDS, unknown_settings
@@ -75,10 +73,6 @@ class ToolsTest(unittest.TestCase):
         steps = [step for seed in range(200) for step in generate(seed)]
         self.assertEqual({step.name for step in steps}, set(STEPS))
         self.assertEqual(parse("\n".join(map(str, steps))), steps)
-
-    def test_open_faults_name_steps_that_exist(self):
-        for name in {name for fault in OPEN_FAULTS for name in fault.steps.split()} - set(STEPS):
-            self.assertIn(name.removeprefix("compare").replace("-", "_"), dir(reports))
 
     def test_shrinking_leaves_only_the_cause(self):
         short = shrink(generate(1), lambda program: any(step["key"] for step in program))

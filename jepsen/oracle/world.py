@@ -11,9 +11,8 @@ from pathlib import Path
 
 from broker import Broker
 from model import Group, Model, Stage, Topic
-from open_faults import OpenFault, Situation
 from outcomes import eventually, expect, require
-from program import Program, Step
+from program import Program
 from testbench.free_ports import free_base_port
 
 
@@ -22,12 +21,10 @@ class Run:
     """What all programs of a run share."""
 
     binary: Path
-    avoided: list[OpenFault]
     # How long the broker has for what it must do, in seconds. Only a failure waits that long.
     patience: float
     verbose: bool = False
     counts: Counter[str] = field(default_factory=Counter)
-    left_out: Counter[str] = field(default_factory=Counter)
 
 
 @functools.cache
@@ -44,7 +41,7 @@ class World:
         self.directory = Path(tempfile.mkdtemp(prefix="ledgermq-oracle-"))
         self.objects = self.directory / "objects"
         self.objects.mkdir()
-        # The steps that were neither skipped nor left out.
+        # The steps that were not skipped.
         self.history: Program = []
         # The cluster with a mirror of `broker`.
         self.copy: Broker | None = None
@@ -76,13 +73,6 @@ class World:
     def group(self, name: str) -> Group:
         require(name in self.model.groups)
         return self.model.groups[name]
-
-    def avoids(self, step: Step) -> bool:
-        """Whether a step or a comparison would run into an open fault."""
-        situation = Situation(self.model, step, self.history, is_mirrored=self.copy is not None)
-        names = [fault.name for fault in self.run.avoided if step.name in fault.steps.split() and fault.applies(situation)]
-        self.run.left_out.update(names)
-        return bool(names)
 
     def now(self) -> float:
         """Lets the model age. Call it between an answer and its judgement: messages can expire while a request is under way."""

@@ -62,6 +62,10 @@ pub const FIND_AFTER_BIRTH_MS: u64 = 5 * 60_000;
 pub const FIND_DEAD_LETTERS_MAX: usize = 1_000_000;
 /// Maximum record bytes in one answer to a search. A single longer record is returned alone.
 pub const FIND_BYTES_MAX: usize = 16 << 20;
+/// Maximum bytes of whole records that a search reads to compare them: those in packs, and relocated ones.
+pub const FIND_COMPARED_BYTES_MAX: usize = 256 << 20;
+/// Bytes of them that it reads together. The last record may exceed them.
+pub const FIND_COMPARED_BYTES_AT_ONCE: usize = 1 << 20;
 /// Maximum frames of one moment that a search for the frame that queued a message reads.
 pub const FIND_FRAMES_MAX: u64 = 256;
 /// Maximum entries that a search for the newest messages has in memory, over all queues of a broker group.
@@ -98,6 +102,10 @@ pub const FORWARD_COMMANDS_MAX: usize = 1024;
 
 /// Maximum bytes of frames in one read of a log that is copied for a backup. A single longer frame is read alone.
 pub const COPY_PART_BYTES_MAX: usize = 1024 * 1024;
+/// A leader that pauses for a backup continues after this time, unless it is asked again.
+pub const CUT_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Maximum rounds in which a backup asks all leaders to pause. Two are usual.
+pub const CUT_ROUNDS_MAX: usize = 6;
 
 /// Maximum bytes of records that a mirror reads at once for a broker group. A single longer message is read alone.
 pub const MIRROR_READ_BYTES: u64 = 8 * 1024 * 1024;
@@ -108,12 +116,22 @@ pub const MIRROR_NODE_BYTES: u64 = 48 * 1024 * 1024;
 pub const MIRROR_COMMAND_BYTES: usize = 256 * 1024;
 /// Reads whose messages are appended at the same time in a broker group. While one is replicated, the next is encoded.
 pub const MIRROR_APPENDS_AT_ONCE: usize = 3;
+/// Longest record that a mirror copies. The rest of a command is for its other fields.
+pub const MIRROR_RECORD_BYTES_MAX: usize = replication::limits::COMMAND_BYTES_MAX - 4096;
 /// Queues that a mirror reads with one call.
 pub const MIRROR_QUEUES_AT_ONCE: usize = 4096;
 /// Queues whose cursors a mirror reads with one call.
 pub const MIRROR_CURSOR_QUEUES: usize = 256;
 /// Unacked messages of a cursor that a mirror copies. The later ones count as unread.
 pub const MIRROR_UNACKED_MAX: usize = 4096;
+/// Topics, and consumer groups, whose settings a mirror changes with one command.
+pub const MIRROR_SETTINGS_AT_ONCE: usize = 256;
+/// Queues whose delayed messages or retries a promotion takes over at the same time.
+pub const TAKE_OVER_QUEUES_AT_ONCE: usize = 8;
+/// A promotion that does not wait takes over delayed messages only if their queue lacks at most this many other messages.
+pub const TAKE_OVER_BEHIND_MAX: u64 = 10_000;
+/// Items that the refusal of a promotion names. Its text must fit into a header.
+pub const LEFT_BEHIND_NAMED_MAX: usize = 5;
 
 /// Lite topics that the leader checks at once for being idle, while it locks the state machine.
 pub const LITE_LOOKS_AT_ONCE: usize = 2048;
@@ -147,6 +165,8 @@ pub const USAGE_BLOCKS_SAMPLED: u64 = 16;
 pub const LAG_REST_FACTOR: u32 = 30;
 /// Maximum wait for a running computation. After that the last result is used.
 pub const LAG_WAIT: Duration = Duration::from_millis(250);
+/// Maximum wait for the subscriptions of a broker group without a replica on this node. After that the last answer is used.
+pub const LAG_SUBSCRIPTIONS_WAIT: Duration = Duration::from_secs(1);
 /// The growth of a lag is measured over about this time.
 pub const LAG_GROWTH_WINDOW: Duration = Duration::from_secs(5 * 60);
 /// Interval between the lags that are remembered for that.
@@ -218,6 +238,16 @@ pub const PINNED_AT_ONCE: usize = 1024;
 pub const BLOCKS_AT_ONCE: usize = 512;
 /// After a search for pinned records that frees nothing, the next one follows after this many times its duration.
 pub const PINNED_REST_FACTOR: u32 = 30;
+/// The same on a full disk.
+pub const FULL_REST_FACTOR: u32 = 4;
+/// Samples from which the live bytes of a long log are estimated, over all queues.
+pub const SURVEY_SAMPLES: u64 = 8192;
+/// Minimum samples of one queue: a short one can have large messages.
+pub const SURVEY_SAMPLES_OF_QUEUE: u64 = 64;
+/// Neighbouring messages in a sample.
+pub const SURVEY_RUN: u64 = 8;
+/// From this usage of a disk on, in percent, even the retries of consumers are rejected.
+pub const COPIES_REFUSED_PERCENT: u8 = 97;
 /// Maximum bytes of records that are relocated at once.
 pub const RELOCATE_BYTES_AT_ONCE: u64 = 1024 * 1024;
 /// Pause after that. Together they allow at most 50 MiB/s.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use machine::catalog::NodeInfo;
+use machine::catalog::{Catalog, NodeInfo};
 use machine::features::FeatureLevel;
 use machine::hash::hash64;
 use machine::names::NodeId;
@@ -136,6 +136,35 @@ impl Default for Retention {
     }
 }
 
+/// The choice on a full disk if only unread messages can free space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WhenFull {
+    /// Keep them, and reject new messages.
+    Refuse,
+    /// Delete the oldest ones.
+    Delete,
+}
+
+impl WhenFull {
+    /// The choice of a node: its own setting, or else the default of its cluster.
+    pub fn of(set: Option<WhenFull>, catalog: &Catalog) -> WhenFull {
+        set.unwrap_or(if catalog.refuses_when_full { WhenFull::Refuse } else { WhenFull::Delete })
+    }
+
+    /// Its name: `refuse` or `delete`.
+    pub fn name(self) -> &'static str {
+        match self {
+            WhenFull::Refuse => "refuse",
+            WhenFull::Delete => "delete",
+        }
+    }
+
+    /// The choice with this name.
+    pub fn named(name: &str) -> Option<WhenFull> {
+        [WhenFull::Refuse, WhenFull::Delete].into_iter().find(|choice| choice.name() == name)
+    }
+}
+
 /// Thresholds for a disk that fills up, in ascending order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskMarks {
@@ -144,8 +173,10 @@ pub struct DiskMarks {
     /// Disk usage in percent from which the node warns.
     pub warn_percent: u8,
     /// Disk usage in percent from which the node deletes everything that may go, without waiting for the usual time;
-    /// then the oldest messages.
+    /// then acknowledged messages.
     pub clean_percent: u8,
+    /// The choice if that is not enough. `None`: the default of the cluster.
+    pub when_full: Option<WhenFull>,
     /// Disk usage in percent from which the node rejects new messages.
     pub refuse_percent: u8,
     /// A disk with this many free bytes never counts as full, whatever its percentage; 0: only the percentage counts.
@@ -162,6 +193,7 @@ impl Default for DiskMarks {
             bounds: true,
             warn_percent: 75,
             clean_percent: 85,
+            when_full: None,
             refuse_percent: 90,
             spare_bytes: 8 << 30,
             quota_bytes: 0,

@@ -16,7 +16,7 @@ use store::disk::{Disk, DiskSpace, LOST_AND_FOUND};
 use tokio::sync::watch;
 
 use crate::latest::Latest;
-use crate::options::DiskMarks;
+use crate::options::{DiskMarks, WhenFull};
 
 /// A level ends only when the usage is this far below its threshold.
 const SLACK_PERCENT: u8 = 1;
@@ -29,7 +29,7 @@ pub enum DiskLevel {
     Normal,
     /// Warn.
     Warn,
-    /// Delete everything that may go at once, then the oldest messages.
+    /// Free dead bytes at once, then delete acknowledged messages, then follow [`WhenFull`].
     Clean,
     /// Reject new messages.
     Refuse,
@@ -63,6 +63,10 @@ pub struct DiskStatus {
     pub free_bytes: u64,
     /// The reaction to the usage.
     pub level: DiskLevel,
+    /// The node's own setting, if it has one.
+    pub when_full: Option<WhenFull>,
+    /// Whether a log could not reserve its next segment.
+    pub lacks_segment: bool,
 }
 
 impl DiskStatus {
@@ -129,6 +133,13 @@ impl Space {
         *self.peers.lock().unwrap_or_else(PoisonError::into_inner) = disks;
     }
 
+    /// The disks of the peers that answer, and that of this node, whose id is `own`.
+    pub(crate) fn all(&self, own: NodeId) -> BTreeMap<NodeId, DiskStatus> {
+        let mut disks = self.peers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        disks.insert(own, self.own());
+        disks
+    }
+
     /// The level of the fullest disk of the cluster, as far as this node knows.
     pub(crate) fn highest(&self) -> DiskLevel {
         let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -159,7 +170,13 @@ impl Space {
         }
         let before = self.own().level;
         let level = marks.level(space, before);
-        let status = DiskStatus { total_bytes: space.total, free_bytes: space.free, level };
+        let status = DiskStatus {
+            total_bytes: space.total,
+            free_bytes: space.free,
+            level,
+            when_full: marks.when_full,
+            lacks_segment: lacks_room,
+        };
         self.own.send_if_modified(|own| {
             let changed = own.level != level;
             *own = status;
@@ -272,7 +289,7 @@ mod tests {
     #[test]
     fn a_disk_that_nobody_has_looked_at_is_not_full() {
         assert_eq!(DiskStatus::default().used_percent(), 0);
-        let full = DiskStatus { total_bytes: u64::MAX, free_bytes: 0, level: DiskLevel::Refuse };
+        let full = DiskStatus { total_bytes: u64::MAX, free_bytes: 0, ..DiskStatus::default() };
         assert_eq!(full.used_percent(), 100);
     }
 

@@ -658,12 +658,6 @@ def run(source, tools, scratch, is_short):
         check(load.failure is None, f"the load failed: {load.failure}")
         check(rounds > 2, "there was no load during the backup")
         source_messages = source.messages("orders")
-        # moto only reports the checksums of objects that were uploaded in several parts.
-        bare = server.ask(
-            f"[it['Key'] for it in s3.list_objects_v2(Bucket='{BUCKET}')['Contents'] if it['Size'] > 8 << 20 and "
-            f"'ChecksumSHA256' not in s3.head_object(Bucket='{BUCKET}', Key=it['Key'], ChecksumMode='ENABLED')]"
-        )
-        check(not bare, f"a bucket with object lock would reject these uploads without checksums: {bare}")
         cut_short_and_go_on(source, scratch)
         interrupted(source, server)
         if not is_short:

@@ -67,7 +67,9 @@ def wait_for_copy(target: MeasuredCluster, messages: int) -> float:
     """Waits until the mirror has copied everything. Returns the seconds since the start of the wait."""
     began = time.monotonic()
     while True:
-        mirror: dict[str, Any] = target.ask("mirror", "status", "measured")
+        # It exits with 1 until the source has answered.
+        done = target.attempt("mirror", "status", "measured", "--endpoint", target.endpoint, "-o", "json")
+        mirror: dict[str, Any] = json.loads(done.stdout)
         elapsed = time.monotonic() - began
         copies = mirror["copies"]
         if copies and copies[0]["behind"] == 0:

@@ -4,7 +4,7 @@
 //! u8 version (1) | u8 body encoding | u16 reserved (0) | u32 CRC32C of all other bytes
 //! strings: topic, message id, born host, store host        each: varint length, UTF-8
 //! u8 presence: 1 tag, 2 message group, 4 trace context; then those strings; 8 due time, 16 half message,
-//!              32 priority, 64 lite topic; then varint due_ms, varint priority, the lite topic's name
+//!              32 priority, 64 lite topic, 128 in queue order; then varint due_ms, varint priority, the lite topic's name
 //! varint count, keys | varint count, (name, value) of properties
 //! varint born_ms | the body, up to the end
 //! ```
@@ -25,6 +25,7 @@ const HAS_DUE: u8 = 8;
 const IS_HALF: u8 = 16;
 const HAS_PRIORITY: u8 = 32;
 const HAS_LITE_TOPIC: u8 = 64;
+const IN_QUEUE_ORDER: u8 = 128;
 
 /// The encoding of the body. The broker never decodes it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,6 +63,8 @@ pub struct MessageRecord {
     pub priority: Option<u32>,
     /// The name of its lite topic within the topic.
     pub lite_topic: Option<String>,
+    /// Whether its producer keeps an order by choosing the queue, as those of RocketMQ 4 do.
+    pub in_queue_order: bool,
     /// The host that created it, as given by the client.
     pub born_host: String,
     /// When it was created, as given by the client, in milliseconds since 1970.
@@ -213,6 +216,7 @@ impl MessageRecord {
             half: presence & IS_HALF != 0,
             priority,
             lite_topic,
+            in_queue_order: presence & IN_QUEUE_ORDER != 0,
             born_host,
             born_ms,
             store_host,
@@ -233,6 +237,7 @@ impl MessageRecord {
             (self.half, IS_HALF),
             (self.priority.is_some(), HAS_PRIORITY),
             (self.lite_topic.is_some(), HAS_LITE_TOPIC),
+            (self.in_queue_order, IN_QUEUE_ORDER),
         ];
         bits.iter().filter(|(there, _)| *there).fold(0, |bits, (_, bit)| bits | bit)
     }
@@ -350,6 +355,7 @@ mod tests {
             half: false,
             priority: None,
             lite_topic: None,
+            in_queue_order: false,
             born_host: "host".into(),
             born_ms: 1_700_000_000_000,
             store_host: "127.0.0.1:8081".into(),
@@ -420,6 +426,7 @@ mod tests {
                 half: waiting.1,
                 priority: waiting.2,
                 lite_topic: waiting.3,
+                in_queue_order: !waiting.1,
                 born_host: texts.2,
                 born_ms,
                 store_host: texts.3,

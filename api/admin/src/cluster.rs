@@ -13,7 +13,7 @@ use proto::admin::{
     SpreadingTopic, TransferLeaderRequest, TransferLeaderResponse, Zone,
 };
 use raft::clock;
-use raft::node::{GroupStatus, NodeStatus};
+use raft::node::{GroupStatus, NodeStatus, WhenFull};
 use tokio::time::Instant;
 
 pub(super) async fn status(broker: &Broker) -> ClusterStatusResponse {
@@ -27,6 +27,8 @@ pub(super) async fn status(broker: &Broker) -> ClusterStatusResponse {
             free_bytes: disk.free_bytes,
             used_percent: u32::from(disk.used_percent()),
             level: disk.level.name().to_owned(),
+            when_full: WhenFull::of(disk.when_full, &broker.node.catalog()).name().to_owned(),
+            when_full_is_set: disk.when_full.is_some(),
         })
     };
     let node = |NodeStatus { info, alive, pid, joining, draining }: NodeStatus| Node {

@@ -9,8 +9,9 @@ use broker::redact_paths::without_paths;
 use broker::{Broker, Caller};
 use futures::Stream;
 use grpc::convert::status::ToStatus;
+use machine::limits::BROKER_GROUPS_MAX;
 use proto::admin::copy_request::{Begin, Frames, Step};
-use proto::admin::copy_response::{Data, End, File, Part, Snapshot, Stretch};
+use proto::admin::copy_response::{Cut, Data, End, File, Part, Snapshot, Stretch};
 use proto::admin::{CopyMark, CopyRequest, CopyResponse};
 use raft::node::{CopyError, LogRange, ReplicaCopy};
 use sha2::{Digest, Sha256};
@@ -21,7 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::cluster::parse_group;
-use crate::limits::{COPY_DATA_BYTES_MAX, COPY_PARTS_IN_FLIGHT_MAX, COPY_WAIT_MAX};
+use crate::limits::{COPY_CUT_WAIT, COPY_DATA_BYTES_MAX, COPY_PARTS_IN_FLIGHT_MAX, COPY_WAIT_MAX};
 
 /// The stream of parts.
 pub(super) type Answers = Pin<Box<dyn Stream<Item = Result<CopyResponse, Status>> + Send>>;
@@ -50,11 +51,12 @@ async fn work(broker: &Broker, steps: &mut Streaming<CopyRequest>, sender: &Send
         return Err(Status::invalid_argument("the first step of a copy must be Begin"));
     };
     let mut copying = begun(broker, begin, sender.clone()).await?;
-    copying.range().await?;
+    copying.range(None).await?;
     while let Some(request) = steps.message().await? {
         copying.bytes_wanted = !request.only_checksum;
         match request.step {
-            Some(Step::Stretch(_)) => copying.range().await?,
+            Some(Step::Stretch(wanted)) => copying.range(wanted.last).await?,
+            Some(Step::Cut(wanted)) => copying.put(Part::Cut(cut(broker, &wanted.groups).await?)).await?,
             Some(Step::Frames(wanted)) => copying.frames(&wanted).await?,
             Some(Step::Snapshot(_)) => copying.make_snapshot().await?,
             Some(Step::File(wanted)) => copying.file(wanted.number).await?,
@@ -78,6 +80,17 @@ async fn begun(broker: &Broker, begin: Begin, sender: Sender) -> Result<Copying,
     })
 }
 
+async fn cut(broker: &Broker, names: &[String]) -> Result<Cut, Status> {
+    if names.len() > BROKER_GROUPS_MAX as usize + 1 {
+        return Err(Status::invalid_argument("the cut names more Raft groups than a cluster can have"));
+    }
+    let groups: Result<Vec<_>, _> = names.iter().map(|name| parse_group(name)).collect();
+    let groups = groups.map_err(|fault| fault.grpc())?;
+    let cut = broker.node.search().cut(&groups, Instant::now() + COPY_CUT_WAIT).await;
+    let cut = cut.map_err(|error| Status::unavailable(error.to_string()))?;
+    Ok(Cut { last: groups.iter().map(|group| cut[group]).collect() })
+}
+
 struct Copying {
     copy: ReplicaCopy,
     snapshot: Option<(store::snapshot::Snapshot, Vec<(String, u64)>)>,
@@ -93,8 +106,16 @@ impl Copying {
         sent.map_err(|_| Status::cancelled("the client disconnected"))
     }
 
-    async fn range(&self) -> Result<(), Status> {
-        let LogRange { behind, at, last, end } = self.copy.range().await.map_err(refused)?;
+    async fn range(&self, last: Option<u64>) -> Result<(), Status> {
+        let range = match last {
+            Some(last) => self.copy.range_to(last, Instant::now() + COPY_CUT_WAIT).await,
+            None => self.copy.range().await,
+        };
+        let LogRange { behind, at, last, end } = range.map_err(|error| match error {
+            // The client continues at another node.
+            CopyError::Behind { .. } => Status::unavailable(error.to_string()),
+            other => refused(other),
+        })?;
         self.put(Part::Stretch(Stretch {
             cluster: self.cluster.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -11,22 +11,24 @@ use proto::admin::{
 };
 use tokio::time::Instant;
 
-use super::{clients, cluster, lags, log_time, stuck, tier};
+use super::{clients, cluster, lags, log_time, mirrors, stuck, tier};
 
 /// Runs all checks that need no access to a data directory, like `ledgermq cluster doctor` without `--data`.
 pub(super) async fn examine(broker: &Broker, caller: &Caller, deadline: Instant) -> DoctorResponse {
-    let (status, lags, stuck, tier, times, listed) = tokio::join!(
+    let (status, lags, stuck, tier, times, mirrors, listed) = tokio::join!(
         cluster::status(broker),
         lags::all(broker, deadline, |_| true),
         stuck::all(broker, deadline),
         tier::get(broker, deadline),
         log_time::get(broker, deadline),
+        mirrors::all(broker, deadline),
         clients::list(broker, caller, ListClientsRequest::default(), deadline)
     );
     let mut findings = doctor::cluster::findings(&status);
     findings.extend(doctor::consumers::findings(&lags));
     findings.extend(doctor::stuck::findings(&stuck));
     findings.extend(doctor::tier::findings(&tier));
+    findings.extend(mirrors.into_iter().filter_map(doctor::mirrors::finding));
     findings.extend(doctor::log_time::findings(&times));
     findings.extend(doctor::failover::finding(&status, &listed.clients));
     findings.extend(certificates(&status).await);

@@ -1,5 +1,7 @@
 //! Creates, changes, deletes and describes consumer groups.
 
+use std::collections::BTreeSet;
+
 use broker::session::report::ClientReport;
 use broker::{Broker, Caller, Fault, check, remote};
 use machine::access::{Action, Target};
@@ -15,7 +17,7 @@ use tokio::time::Instant;
 use super::convert::{start_from, wire_group};
 use super::offsets::queue_statuses;
 use super::settings::retry_policy;
-use crate::limits::{ATTEMPTS_MAX, DESCRIBED_TOPICS_MAX};
+use crate::limits::ATTEMPTS_MAX;
 
 pub(super) async fn create(
     broker: &Broker,
@@ -29,8 +31,8 @@ pub(super) async fn create(
     };
     let settings = GroupSettings {
         retry: request.retry.map(retry_policy).transpose()?.unwrap_or_default(),
-        paused: false,
         in_flight_max: (request.in_flight_max > 0).then_some(request.in_flight_max),
+        ..GroupSettings::default()
     };
     let new = NewConsumerGroup {
         name: request.name,
@@ -55,6 +57,7 @@ pub(super) async fn update(
         retry: request.retry.map(retry_policy).transpose()?,
         paused: request.paused,
         in_flight_max: request.in_flight_max,
+        pop: None,
     };
     let group = broker.node.topics().update_group(&request.name, change, deadline).await?;
     Ok(GroupResponse { group: Some(wire_group(&group)) })
@@ -94,13 +97,17 @@ pub(super) async fn describe(
     let group = known(catalog.consumers.get(&request.name), &request.name)?;
     let clients = remote::clients_of(broker, &group.name, deadline).await;
     let subscribes = |topic: &Topic| clients.iter().any(|client| client.topics.contains(&topic.name));
-    let mut queues = Vec::new();
-    for topic in catalog.topics.values().take(DESCRIBED_TOPICS_MAX) {
-        let places = broker.node.offsets().local_cursors(topic, Some(group.id), deadline).await?;
-        if places.iter().any(|place| place.begun) || subscribes(topic) {
-            queues.extend(queue_statuses(topic, &places));
-        }
+    let offsets = broker.node.offsets();
+    let read = offsets.topics_read(group.id, deadline).await?;
+    let (mut queues, mut lite_queues, mut silent) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for topic in catalog.topics.values().filter(|topic| read.contains(&topic.id) || subscribes(topic)) {
+        // Programs for released versions expect no such topic in `queues`.
+        let is_apart = topic.kind == machine::catalog::TopicType::Lite && !subscribes(topic);
+        let list = if is_apart { &mut lite_queues } else { &mut queues };
+        list.extend(queue_statuses(topic, &offsets.local_lags(topic, group, deadline).await?));
+        silent.extend(topic.groups().into_iter().filter(|group| !offsets.is_current(*group)));
     }
+    let silent_groups = silent.iter().map(ToString::to_string).collect();
     let client = |client: ClientReport| GroupClient {
         client_id: client.client_id,
         language: client.language,
@@ -108,7 +115,7 @@ pub(super) async fn describe(
         address: client.address,
     };
     let clients = clients.into_iter().map(client).collect();
-    Ok(DescribeGroupResponse { group: Some(wire_group(group)), queues, clients })
+    Ok(DescribeGroupResponse { group: Some(wire_group(group)), queues, lite_queues, clients, silent_groups })
 }
 
 pub(super) fn known<'a>(group: Option<&'a ConsumerGroup>, name: &str) -> Result<&'a ConsumerGroup, Fault> {

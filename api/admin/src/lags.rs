@@ -1,6 +1,7 @@
 //! Lags of consumer groups, summed over all nodes.
 
 use broker::remote::{self, LagTotals};
+use broker::reports::lags::ClusterLags;
 use broker::resolve::lacks_order;
 use broker::{Broker, Caller};
 use machine::access::{Action, Target};
@@ -21,7 +22,12 @@ pub(super) async fn list(
             && broker.access.may(caller, Action::List, Target::group(&lag.group))
             && broker.access.may(caller, Action::List, Target::topic(&lag.topic))
     };
-    let mut lags = all(broker, deadline, wanted).await;
+    let ClusterLags { lags, mut silent_groups } = remote::lags(broker, deadline).await;
+    let catalog = broker.node.catalog();
+    if let Some(topic) = catalog.topics.get(&request.topic) {
+        silent_groups.retain(|group| topic.queues.contains(group));
+    }
+    let mut lags: Vec<Lag> = lags.into_iter().filter(wanted).map(|lag| wire(&catalog, lag)).collect();
     let mut total = Lag::default();
     for lag in &lags {
         total.messages += lag.messages;
@@ -33,12 +39,13 @@ pub(super) async fn list(
     if request.limit > 0 {
         lags.truncate(request.limit as usize);
     }
-    ListLagsResponse { lags, total: Some(total) }
+    let silent_groups = silent_groups.iter().map(ToString::to_string).collect();
+    ListLagsResponse { lags, total: Some(total), silent_groups }
 }
 
 /// All lags that are `wanted`. It does not check permissions.
 pub(super) async fn all(broker: &Broker, deadline: Instant, wanted: impl Fn(&LagTotals) -> bool) -> Vec<Lag> {
-    let told = remote::lags(broker, deadline).await;
+    let told = remote::lags(broker, deadline).await.lags;
     let catalog = broker.node.catalog();
     told.into_iter().filter(wanted).map(|lag| wire(&catalog, lag)).collect()
 }

@@ -13,6 +13,7 @@ mod lags;
 pub mod limits;
 mod log_time;
 mod lookups;
+pub mod mirror_inventory;
 pub mod mirror_source;
 pub mod mirrors;
 mod offsets;

@@ -54,6 +54,8 @@ pub const RECORD_OVERHEAD: u64 = 128;
 pub const SOURCE_QUEUE_MESSAGES_MAX: u16 = 1024;
 /// How long a request waits for the leader of a broker group. Its queues are refused then, and the others are read.
 pub const SOURCE_LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long a request waits for a leader if its answer must be complete.
+pub const SOURCE_ELECTION_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Queues that one request reads at once.
 pub const SOURCE_READS_AT_ONCE: usize = 8;
 /// How long a request waits for a message.
@@ -80,3 +82,5 @@ pub const COPY_DATA_BYTES_MAX: usize = 1 << 20;
 pub const COPY_PARTS_IN_FLIGHT_MAX: usize = 4;
 /// How long a copy waits for a lagging replica.
 pub const COPY_WAIT_MAX: Duration = Duration::from_secs(60);
+/// Maximum wait of a backup for the leaders of all Raft groups, and then for a replica to catch up with its leader.
+pub const COPY_CUT_WAIT: Duration = Duration::from_secs(20);

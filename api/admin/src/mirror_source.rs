@@ -9,8 +9,8 @@ use broker::connections::usage::LimitedResource;
 use broker::{Broker, Caller, Fault, check};
 use futures::future::join_all;
 use machine::access::{Action, Target};
-use machine::catalog::{Catalog, Topic, TopicType};
-use machine::mirror::{Original, matches};
+use machine::catalog::{Catalog, StartFrom, Topic, TopicType};
+use machine::mirror::{Original, matches, prefix_of};
 use machine::names::{ClusterId, QueueKey, RaftGroupId};
 use machine::query::{Pull, Pulled, QueuePlace, TimersWanted};
 use machine::request::{Filter, NewConsumerGroup, RequestError};
@@ -24,8 +24,9 @@ use tokio::time::Instant;
 use super::convert::{start_from, topic_type, wire_group, wire_topic};
 use super::settings::{retry_policy, topic_settings};
 use crate::limits::{
-    RECORD_OVERHEAD, SOURCE_BYTES_MAX, SOURCE_LEADER_WAIT_MAX, SOURCE_LOOK_EVERY_MAX, SOURCE_LOOK_EVERY_MIN,
-    SOURCE_QUEUE_MESSAGES_MAX, SOURCE_READS_AT_ONCE, SOURCE_WAIT_MAX,
+    RECORD_OVERHEAD, SOURCE_BYTES_MAX, SOURCE_ELECTION_WAIT_MAX, SOURCE_LEADER_WAIT_MAX,
+    SOURCE_LOOK_EVERY_MAX, SOURCE_LOOK_EVERY_MIN, SOURCE_QUEUE_MESSAGES_MAX, SOURCE_READS_AT_ONCE,
+    SOURCE_WAIT_MAX,
 };
 
 /// A requested queue that exists.
@@ -44,7 +45,17 @@ pub(super) async fn describe(
     deadline: Instant,
 ) -> Result<DescribeSourceResponse, Fault> {
     let id = id(broker, deadline).await?;
-    let catalog = broker.node.catalog();
+    let catalog = match request.topics.is_empty() {
+        true => broker.node.catalog(),
+        // Copies follow these settings, and delete messages by them (rule R6).
+        false => {
+            broker
+                .node
+                .mirrors()
+                .confirmed_catalog(deadline.min(Instant::now() + SOURCE_ELECTION_WAIT_MAX))
+                .await?
+        }
+    };
     let is_wanted = |topic: &&Topic| {
         matches(&request.topics, &topic.name)
             && !check::name::is_system_topic(&topic.name)
@@ -53,7 +64,7 @@ pub(super) async fn describe(
     let (mut topics, mut refused) = (Vec::new(), Vec::new());
     for topic in catalog.topics.values().filter(is_wanted) {
         if topic.kind == TopicType::Lite {
-            let why = "lite topics cannot be copied".to_owned();
+            let why = format!("topic {}: lite topics cannot be copied", topic.name);
             refused.push(RefusedTopic { topic: topic.name.clone(), why });
             continue;
         }
@@ -61,6 +72,17 @@ pub(super) async fn describe(
         let via = copied.map(|copy| copy.via.as_slice()).unwrap_or_default().iter().chain([&id]);
         let via = via.map(|id| id.to_string()).collect();
         topics.push(SourceTopic { topic: Some(wire_topic(topic)), via });
+    }
+    for pattern in &request.topics {
+        if prefix_of(pattern)
+            .is_some_and(|it| !broker.access.may_on_all_topics(caller, Action::Subscribe, it))
+        {
+            let why = format!(
+                "the user of the mirror may not read all topics that match {pattern}, so some may not be copied: allow them at the \
+                 source, or name the topics"
+            );
+            refused.push(RefusedTopic { topic: pattern.clone(), why });
+        }
     }
     let groups = catalog.consumers.values().filter(|group| {
         matches(&request.groups, &group.name)
@@ -73,13 +95,14 @@ pub(super) async fn describe(
         topics,
         groups: groups.map(wire_group).collect(),
         refused,
-        waiting: waiting(broker, caller, deadline).await,
+        waiting: waiting(broker, caller, deadline.min(Instant::now() + SOURCE_LEADER_WAIT_MAX)).await,
+        default_retention_ms: Some(broker.node.mirrors().default_retention_ms()),
     })
 }
 
 /// The id of this cluster. Mirrors check it in each answer: a cluster that was restored from a backup has the same addresses
 /// and topics, and other messages.
-async fn id(broker: &Broker, deadline: Instant) -> Result<ClusterId, Fault> {
+pub(super) async fn id(broker: &Broker, deadline: Instant) -> Result<ClusterId, Fault> {
     match broker.node.cluster().known_id(deadline).await {
         Err(RequestError::Rejected(_)) => Err(Fault::BadRequest(
             "the source has no cluster id, which mirrors need: run `ledgermq cluster feature-level --raise` there".into(),
@@ -262,7 +285,7 @@ fn resolve(
 }
 
 /// The topic of the queues, if all of them exist and the caller may read it; or else the reason.
-fn readable<'c>(
+pub(super) fn readable<'c>(
     broker: &Broker,
     caller: &Caller,
     catalog: &'c Catalog,
@@ -295,16 +318,37 @@ pub(super) async fn cursors(
             && broker.access.may(caller, Action::Get, Target::group(&group.name))
     });
     let names: BTreeMap<_, _> = groups.map(|group| (group.id, &group.name)).collect();
-    let (_, wanted) = resolve(broker, caller, &catalog, &request.topics);
+    let (resolved, wanted) = resolve(broker, caller, &catalog, &request.topics);
     let topics: BTreeMap<_, _> =
         wanted.iter().map(|it| (it.queue, &request.topics[it.place.0].topic)).collect();
     let consumers: Vec<_> = names.keys().copied().collect();
     let groups = by_group(&wanted);
-    let deadline = deadline.min(Instant::now() + SOURCE_LEADER_WAIT_MAX);
-    let asked = groups.values().map(|queues| broker.node.mirrors().cursors(queues, &consumers, deadline));
+    let soon = deadline.min(Instant::now() + SOURCE_ELECTION_WAIT_MAX);
+    let asked = groups.values().map(|queues| broker.node.mirrors().cursors(queues, &consumers, soon));
     // Cursors in a broker group without a leader follow later, and do not hold up the others.
-    let found = join_all(asked.collect::<Vec<_>>()).await.into_iter().filter_map(Result::ok);
-    let cursors = found.flatten().filter_map(|place| {
+    let found = join_all(asked.collect::<Vec<_>>()).await;
+    let complete = found.iter().all(Result::is_ok) && resolved.iter().all(|topic| topic.refusal.is_empty());
+    let mut starts = Vec::new();
+    for name in names.values() {
+        let consumer = &catalog.consumers[*name];
+        // A start in the future has no offset yet.
+        let is_ahead = matches!(consumer.start, StartFrom::Time(ms) if ms > raft::clock::now_ms());
+        if !complete || is_ahead || !request.starts_of.contains(name) {
+            continue;
+        }
+        for (group, queues) in &groups {
+            let queues: Vec<QueueKey> = queues.iter().map(|(_, queue)| *queue).collect();
+            let offsets = broker.node.mirrors().starts(consumer, *group, queues.clone(), deadline).await?;
+            starts.extend(queues.iter().zip(offsets).map(|(queue, next_offset)| SourceCursor {
+                group: consumer.name.clone(),
+                topic: topics[queue].clone(),
+                queue: queue.number,
+                next_offset,
+                unacked: Vec::new(),
+            }));
+        }
+    }
+    let cursors = found.into_iter().flatten().flatten().filter_map(|place| {
         Some(SourceCursor {
             group: (*names.get(&place.consumer)?).clone(),
             topic: (*topics.get(&place.queue)?).clone(),
@@ -313,7 +357,14 @@ pub(super) async fn cursors(
             unacked: place.unacked,
         })
     });
-    Ok(ReadCursorsResponse { cursors: cursors.collect(), cluster_id: id.to_string() })
+    let groups = names.values().copied().cloned().collect();
+    Ok(ReadCursorsResponse {
+        cursors: cursors.collect(),
+        starts,
+        groups,
+        complete,
+        cluster_id: id.to_string(),
+    })
 }
 
 /// A topic of a source, for the cluster that copies it.
@@ -331,9 +382,8 @@ pub fn original(source: SourceTopic) -> Result<Original, String> {
         kind: kind.ok_or_else(|| refused("it has no type".to_owned()))?,
         queues: topic.queues,
         ordered_queues: topic.ordered_queues,
-        // Retention counts from the arrival of a message, and a copy should not lose messages before the original does. The
-        // place for old messages is a matter of each cluster.
-        settings: TopicSettings { retention_ms: None, retention_bytes: None, tier: None, ..settings },
+        // The retention follows by its own rules. The place for old messages is a matter of each cluster.
+        settings: TopicSettings { retention_ms: None, retention_bytes: None, ..settings.for_copy() },
         via: via.ok_or_else(|| refused("the source names clusters without ids".to_owned()))?,
         name: topic.name,
     })
@@ -358,6 +408,7 @@ pub fn consumer_group(group: admin::Group) -> Result<NewConsumerGroup, String> {
             retry: retry.unwrap_or_default(),
             paused: group.paused,
             in_flight_max: (group.in_flight_max > 0).then_some(group.in_flight_max),
+            ..GroupSettings::default()
         },
         name: group.name,
     })

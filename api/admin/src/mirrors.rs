@@ -16,6 +16,7 @@ use proto::admin::{
 use raft::node::{CopyReport, LinkReport, MirrorReports};
 use tokio::time::Instant;
 
+use crate::mirror_inventory::wire_item;
 use crate::users::{audit, key};
 
 /// The data that an encrypted secret of a mirror is bound to. No user has a name with a blank.
@@ -44,6 +45,7 @@ pub(super) async fn create(
         tls_ca: request.tls_ca,
         tls_server_name: request.tls_server_name,
     };
+    check_access(&source)?;
     let (topics, groups) = (request.topics, request.groups);
     let mut link = NewMirror { name: name.clone(), source, cluster: ClusterId(0), topics, groups };
     let facts =
@@ -71,16 +73,16 @@ pub(super) async fn update(
     let before = known(broker, &request.name)?.link;
     let name = before.name.clone();
     check_patterns(&request.topics, &request.groups)?;
-    if request.access_key.is_empty() != request.secret.is_empty() {
-        let why = "a user at the source has a name and a secret: set access_key and secret, or neither";
-        return Err(Fault::BadRequest(why.into()));
-    }
+    check_user(&request.access_key, request.secret.as_bytes())?;
     if with_changes(broker, before.clone(), &request)? == before {
         return Err(Fault::BadRequest(errors::text!("specify what to change of mirror {name}")));
     }
     let request = &request;
     let check = |before: NewMirror| async move {
         let mut link = with_changes(broker, before, request)?;
+        if !request.tls_server_name.is_empty() {
+            check_access(&link.source)?;
+        }
         // A wrong address or secret would stop the mirror.
         link.cluster = broker
             .node
@@ -153,6 +155,23 @@ fn encrypted(broker: &Broker, mirror: &str, secret: &str) -> Result<Vec<u8>, Fau
     sealed.map_err(|error| Fault::BadRequest(errors::text!("{error}")))
 }
 
+/// Refuses half of a user or of the TLS settings. The mirror would read without them.
+fn check_access(source: &MirrorSource) -> Result<(), Fault> {
+    check_user(&source.access_key, &source.secret)?;
+    if source.tls_ca.is_empty() && !source.tls_server_name.is_empty() {
+        return Err(Fault::BadRequest("tls_server_name needs tls_ca: the certificates to trust".into()));
+    }
+    Ok(())
+}
+
+fn check_user(access_key: &str, secret: &[u8]) -> Result<(), Fault> {
+    if access_key.is_empty() != secret.is_empty() {
+        let why = "a user at the source has a name and a secret: set access_key and secret, or neither";
+        return Err(Fault::BadRequest(why.into()));
+    }
+    Ok(())
+}
+
 fn check_patterns(topics: &[String], groups: &[String]) -> Result<(), Fault> {
     let is_wrong = |name: &&String| name.is_empty() || name.strip_suffix('*').unwrap_or(name).contains('*');
     match topics.iter().chain(groups).find(is_wrong) {
@@ -193,6 +212,17 @@ pub(super) async fn promote(
     response(broker, &name, deadline).await
 }
 
+pub(super) async fn check_promotion(
+    broker: &Broker,
+    request: &admin::CheckPromotionRequest,
+    deadline: Instant,
+) -> Result<admin::CheckPromotionResponse, Fault> {
+    let name = known(broker, &request.name)?.link.name;
+    let topic = Some(request.topic.as_str()).filter(|topic| !topic.is_empty());
+    let found = broker.node.mirrors().check_promotion(&name, topic, deadline).await;
+    Ok(admin::CheckPromotionResponse { left_behind: found.into_iter().map(wire_item).collect() })
+}
+
 pub(super) async fn delete(
     broker: &Broker,
     caller: &Caller,
@@ -210,17 +240,26 @@ pub(super) async fn list(
     request: &ListMirrorsRequest,
     deadline: Instant,
 ) -> Result<ListMirrorsResponse, Fault> {
-    let catalog = broker.node.catalog();
-    let mirrors: Vec<Mirror> = match request.name.as_str() {
-        "" => catalog.mirrors.values().cloned().collect(),
-        name => vec![known(broker, name)?],
+    let mirrors = match request.name.as_str() {
+        "" => all(broker, deadline).await,
+        name => described(broker, vec![known(broker, name)?], deadline).await,
     };
-    if mirrors.is_empty() {
-        return Ok(ListMirrorsResponse::default());
-    }
-    let reports = remote::mirrors(broker, deadline).await;
-    let mirrors = mirrors.iter().map(|mirror| wire_mirror(&catalog, mirror, &reports)).collect();
     Ok(ListMirrorsResponse { mirrors })
+}
+
+/// The state of all mirrors.
+pub(super) async fn all(broker: &Broker, deadline: Instant) -> Vec<admin::Mirror> {
+    let mirrors = broker.node.catalog().mirrors.values().cloned().collect();
+    described(broker, mirrors, deadline).await
+}
+
+async fn described(broker: &Broker, mirrors: Vec<Mirror>, deadline: Instant) -> Vec<admin::Mirror> {
+    if mirrors.is_empty() {
+        return Vec::new();
+    }
+    let catalog = broker.node.catalog();
+    let reports = remote::mirrors(broker, deadline).await;
+    mirrors.iter().map(|mirror| wire_mirror(&catalog, mirror, &reports)).collect()
 }
 
 async fn response(broker: &Broker, name: &str, deadline: Instant) -> Result<MirrorResponse, Fault> {
@@ -235,8 +274,11 @@ fn known(broker: &Broker, name: &str) -> Result<Mirror, Fault> {
 
 fn wire_mirror(catalog: &Catalog, mirror: &Mirror, reports: &[(NodeId, MirrorReports)]) -> admin::Mirror {
     let link = &mirror.link;
-    let report = reports.iter().find_map(|(_, report)| report.links.get(&link.name)).cloned();
-    let report = report.unwrap_or_default();
+    let report = reports.iter().filter_map(|(_, report)| report.links.get(&link.name));
+    let mut report = report.max_by_key(|report| report.read_ms).cloned().unwrap_or_default();
+    for (name, copy) in mirror.copies.iter().filter(|(_, copy)| copy.is_written()) {
+        report.refused.extend(copy.left_out.iter().map(|it| (name.clone(), it.text(name))));
+    }
     let copies = wire_copies(catalog, mirror, &report, reports);
     let written = copies.iter().filter(|copy| is_written(copy)).map(|copy| copy.read_unix_ms);
     // `None` is lower than all times.
@@ -247,13 +289,14 @@ fn wire_mirror(catalog: &Catalog, mirror: &Mirror, reports: &[(NodeId, MirrorRep
         (true, _) => "paused",
         (false, false) => "copying",
     };
-    admin::Mirror {
+    let mut wire = admin::Mirror {
         name: link.name.clone(),
         from: link.source.endpoints.clone(),
         source_id: link.cluster.to_string(),
         source: report.source,
         topics: link.topics.clone(),
         groups: link.groups.clone(),
+        left_behind: mirror.left_behind.iter().cloned().map(wire_item).collect(),
         access_key: link.source.access_key.clone(),
         state: state.to_owned(),
         created_unix_ms: mirror.created_ms as i64,
@@ -264,7 +307,10 @@ fn wire_mirror(catalog: &Catalog, mirror: &Mirror, reports: &[(NodeId, MirrorRep
         read_unix_ms,
         copies,
         refused: report.refused.into_iter().map(|(topic, why)| RefusedTopic { topic, why }).collect(),
-    }
+        ..admin::Mirror::default()
+    };
+    doctor::mirrors::assess(&mut wire, report.read_ms, raft::clock::now_ms());
+    wire
 }
 
 /// Whether the mirror still writes a copy.
@@ -308,8 +354,12 @@ fn wire_copies(
             // Some broker group has no leader that reads. The leader of `meta` has looked at all queues, some time ago.
             (sum.behind, sum.read_ms) = (link.behind.get(name).copied(), link.read_ms);
         }
+        if groups.len() < topic.groups().len() && !mirror.paused && !is_promoting {
+            sum.error.get_or_insert_with(|| format!("no leader reports on some queues of topic {name}"));
+        }
         wire.nodes = groups.values().map(|(node, _)| node.0).collect::<BTreeSet<_>>().into_iter().collect();
-        (wire.behind, wire.behind_ms, wire.missed) = (sum.behind, sum.behind_ms, sum.missed);
+        (wire.behind, wire.behind_ms, wire.missed) =
+            (sum.behind, sum.behind_ms, sum.missed.max(copy.missed()));
         wire.read_unix_ms = sum.behind.and(sum.read_ms).map(|read_ms| read_ms as i64);
         wire.error = sum.error.unwrap_or_default();
         wire
@@ -352,5 +402,13 @@ mod tests {
         for wrong in ["", "*orders", "or*ers*"] {
             assert!(check(&["orders", wrong]).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn half_of_a_protection_is_refused() {
+        let open = MirrorSource::default;
+        assert!(check_access(&open()).is_ok());
+        assert!(check_access(&MirrorSource { secret: vec![1], ..open() }).is_err());
+        assert!(check_access(&MirrorSource { tls_server_name: "eu".into(), ..open() }).is_err());
     }
 }

@@ -20,7 +20,7 @@ pub(super) async fn group_offsets(
     deadline: Instant,
 ) -> Result<GroupOffsetsResponse, Fault> {
     let (group, topic) = named(broker, &request.group, request.topic)?;
-    let places = broker.node.offsets().cursors(&topic, Some(group.id), deadline).await?;
+    let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
     Ok(GroupOffsetsResponse { queues: queue_statuses(&topic, &places).collect() })
 }
 
@@ -31,6 +31,7 @@ pub(super) async fn reset_offset(
 ) -> Result<ResetOffsetResponse, Fault> {
     let to = start_from(request.to, request.unix_ms)?;
     let (group, topic) = named(broker, &request.group, request.topic)?;
+    topic.check_reset()?;
     if request.preview {
         let target = match (to, request.queue, request.offset) {
             (Some(to), _, None) => OffsetTarget::Start(to),
@@ -49,7 +50,7 @@ pub(super) async fn reset_offset(
         }
         _ => return Err(nowhere()),
     }
-    let places = broker.node.offsets().cursors(&topic, Some(group.id), deadline).await?;
+    let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
     Ok(ResetOffsetResponse { queues: queue_statuses(&topic, &places).collect() })
 }
 
@@ -65,7 +66,7 @@ async fn preview(
     (only, target): (Option<u32>, OffsetTarget),
     deadline: Instant,
 ) -> Result<ResetOffsetResponse, Fault> {
-    let mut places = broker.node.offsets().cursors(topic, Some(group.id), deadline).await?;
+    let mut places = broker.node.offsets().lags(topic, group, deadline).await?;
     if let Some(queue) = only.filter(|queue| *queue as usize >= places.len()) {
         let (name, last) = (&topic.name, places.len().saturating_sub(1));
         return Err(Fault::BadRequest(errors::queue_missing_in(name, last, queue)));

@@ -14,8 +14,9 @@ use wire::old_names;
 
 use crate::limits::ADMIN_TIMEOUT;
 use crate::{
-    clients, cluster, copy, digest, doctor, give_up, group, history, lags, log_time, lookups, mirror_source,
-    mirrors, offsets, stuck, test_messages, tier, topic, traffic, usage, users,
+    clients, cluster, copy, digest, doctor, give_up, group, history, lags, log_time, lookups,
+    mirror_inventory, mirror_source, mirrors, offsets, stuck, test_messages, tier, topic, traffic, usage,
+    users,
 };
 
 /// The request must be signed, and the answer has only the entries that its user may see.
@@ -119,7 +120,7 @@ methods! {
     list_dead_letters(ListDeadLettersRequest) -> ListDeadLettersResponse: [group(&it.group, &[Subscribe])]
         => lookups::dead_letters::list(broker, it, deadline).await;
     resend_dead_letters(ResendDeadLettersRequest) -> ResendDeadLettersResponse: [group(&it.group, &[Update])]
-        => lookups::dead_letters::resend(broker, it, deadline).await;
+        => lookups::dead_letters::resend(broker, caller, it, deadline).await;
     transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse: [Cluster(Update)]
         => cluster::transfer_leader(broker, it, deadline).await;
     change_voters(ChangeVotersRequest) -> ChangeVotersResponse: [Cluster(Update)]
@@ -160,6 +161,8 @@ methods! {
         => mirrors::pause(broker, caller, it, deadline).await;
     promote_mirror(PromoteMirrorRequest) -> MirrorResponse: [Cluster(Update)]
         => mirrors::promote(broker, caller, it, deadline).await;
+    check_promotion(CheckPromotionRequest) -> CheckPromotionResponse: [Cluster(Get)]
+        => mirrors::check_promotion(broker, &it, deadline).await;
     delete_mirror(DeleteMirrorRequest) -> DeleteMirrorResponse: [Cluster(Update)]
         => mirrors::delete(broker, caller, it, deadline).await;
     describe_source(DescribeSourceRequest) -> DescribeSourceResponse: FILTERED
@@ -168,6 +171,10 @@ methods! {
         => mirror_source::read(broker, caller, it, deadline).await;
     read_cursors(ReadCursorsRequest) -> ReadCursorsResponse: FILTERED
         => mirror_source::cursors(broker, caller, it, deadline).await;
+    read_inventory(ReadInventoryRequest) -> ReadInventoryResponse: FILTERED
+        => mirror_inventory::read(broker, caller, &it, deadline).await;
+    read_delayed(ReadDelayedRequest) -> ReadDelayedResponse: [topic(&it.topic, &[Subscribe])]
+        => mirror_inventory::delayed(broker, caller, it, deadline).await;
     get_tier(GetTierRequest) -> GetTierResponse: [Cluster(Get)]
         => Ok(tier::get(broker, deadline).await);
     compare_tier(CompareTierRequest) -> CompareTierResponse: [Cluster(Get)]

@@ -1,14 +1,16 @@
 //! Reports on the old messages of tiered topics, which are in an object store.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker::limits::EDGE_ANSWER_WAIT;
 use broker::reports::tier::TierReport;
 use broker::{Broker, Fault, remote};
+use futures::future::join_all;
 use machine::catalog::{Catalog, NodeInfo};
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
-use machine::tier::TierGroup;
+use machine::tier::{TierFault, TierGroup};
 use proto::admin::{self, CompareTierRequest, CompareTierResponse, GetTierResponse};
 use raft::node::TierComparison;
 use tokio::time::Instant;
@@ -19,15 +21,17 @@ use crate::limits::{COMPARE_TIME_MAX, COMPARE_TIMEOUT, COMPARED_OBJECTS_MAX};
 /// The state of all broker groups and nodes that answer. It never fails: it is needed most when something is wrong.
 pub(super) async fn get(broker: &Broker, deadline: Instant) -> GetTierResponse {
     let until = deadline.min(Instant::now() + EDGE_ANSWER_WAIT);
-    let (groups, nodes) = tokio::join!(broker.node.tier().status(until), remote::tier(broker, until));
-    // If a broker group has no leader, the leaders of the others have reported theirs.
-    let groups = groups.unwrap_or_else(|error| {
-        tracing::debug!(%error, "cannot read the state of tiered storage from all leaders");
-        nodes.iter().flat_map(|(_, report)| report.groups.clone()).collect()
-    });
     let catalog = broker.node.catalog();
+    let asked = catalog.groups.iter().map(|group| broker.node.tier().status(*group, until));
+    let (answers, nodes) = tokio::join!(join_all(asked), remote::tier(broker, until));
+    let tiered = catalog.topics.values().filter(|topic| topic.settings.is_tiered());
+    let expected: BTreeSet<RaftGroupId> = tiered.flat_map(|topic| topic.groups()).collect();
+    let groups: Vec<TierGroup> = answers.into_iter().flatten().flatten().collect();
+    let silent = expected.iter().filter(|id| groups.iter().all(|it| it.group != **id));
+    let silent_groups = silent.map(ToString::to_string).collect();
     let members = broker.node.cluster().members();
     GetTierResponse {
+        silent_groups,
         place: broker.node.tier().place().unwrap_or_default(),
         groups: groups.into_iter().map(|group| wire_group(&catalog, group)).collect(),
         nodes: nodes.into_iter().map(|(id, report)| wire_node(&members, id, report)).collect(),
@@ -50,12 +54,17 @@ fn wire_group(catalog: &Catalog, group: TierGroup) -> admin::TierGroup {
         waiting_since_unix_ms: group.waiting_since_ms.map(|ms| ms as i64),
         overdue_ms: group.overdue_ms,
         uploaded_unix_ms: group.uploaded_ms.map(|ms| ms as i64),
-        fault: group
-            .fault
-            .map(|fault| admin::TierFault { since_unix_ms: fault.since_ms as i64, text: fault.text }),
+        fault: group.fault.map(wire_fault),
+        unchecked: group.objects > 0 && group.audit.as_ref().is_some_and(|audit| audit.checked_ms.is_none()),
+        checked_unix_ms: group.audit.as_ref().and_then(|audit| audit.checked_ms).map(|ms| ms as i64),
+        unreadable: group.audit.and_then(|audit| audit.unreadable).map(wire_fault),
         topics: topics.collect(),
         shared_notice: group.shared_notice,
     }
+}
+
+fn wire_fault(fault: TierFault) -> admin::TierFault {
+    admin::TierFault { since_unix_ms: fault.since_ms as i64, text: fault.text }
 }
 
 fn wire_node(members: &[NodeInfo], id: NodeId, report: TierReport) -> admin::TierNode {
@@ -113,7 +122,7 @@ fn wire_comparison(mut found: TierComparison) -> CompareTierResponse {
 mod tests {
     use machine::catalog::{Topic, TopicType};
     use machine::names::TopicId;
-    use machine::tier::{TierFault, TierTopic};
+    use machine::tier::TierTopic;
     use raft::node::StoredObject;
 
     use super::*;
@@ -133,6 +142,7 @@ mod tests {
             uploaded_ms: None,
             fault: Some(TierFault { since_ms: 10, text: "the bucket is away".into() }),
             shared_notice: None,
+            audit: None,
             topics: vec![topic(4), topic(6)],
         };
         let mut catalog = Catalog::default();

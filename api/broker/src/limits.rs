@@ -38,6 +38,8 @@ pub const RECEIVE_BATCH_MAX: i32 = 32;
 pub const AUTO_RENEW_LEASE: Duration = Duration::from_secs(60);
 /// Shortest lease that a receive may ask for.
 pub const INVISIBLE_MIN: Duration = Duration::from_secs(10);
+/// The clocks of producers and nodes are expected to differ by less than this, in milliseconds.
+pub const CLOCKS_APART_MS: u64 = 60_000;
 /// Longest lease.
 pub const INVISIBLE_MAX: Duration = Duration::from_secs(12 * 3600);
 /// Time to lease messages and respond after a receive's wait has ended.
@@ -48,6 +50,8 @@ pub const GROUP_TRY_TIMEOUT: Duration = Duration::from_millis(500);
 pub const GROUP_DOUBT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pairs of a consumer group and a topic whose readers a node remembers. With more pairs it cannot tell who reads.
 pub const READERS_MAX: usize = 1 << 16;
+/// Subscriptions of clients without leases that a node reports, to find those that differ within a consumer group.
+pub const SUBSCRIPTIONS_REPORTED_MAX: usize = 1 << 16;
 /// How long a node remembers a reader after its last receive.
 pub const READERS_KEPT: Duration = Duration::from_secs(10 * 60);
 /// Interval between measurements of the lag that no scrape asks for. The growth of a lag needs them.
@@ -95,8 +99,12 @@ pub const SEARCHES_MAX: usize = 8;
 
 /// Messages of one send.
 pub const SEND_BATCH_MAX: usize = 4_096;
+/// The same by [`crate::check::Rules::Broker`]. No client puts more into the 4 MiB of a request: each has an id of 32 letters.
+pub const BROKER_BATCH_MAX: usize = 1 << 16;
+/// Properties, tag and keys of a message by these rules. Clients read their length as a signed number of 16 bits.
+pub const BROKER_PROPERTIES_BYTES_MAX: usize = 32_767;
 /// Largest record: a body, its properties, and the fields that the broker adds.
-pub const RECORD_BYTES_MAX: usize = BODY_BYTES_MAX + PROPERTIES_BYTES_MAX + 4_096;
+pub const RECORD_BYTES_MAX: usize = BODY_BYTES_MAX + BROKER_PROPERTIES_BYTES_MAX + 4_096;
 /// User properties of a message.
 pub const PROPERTIES_MAX: usize = 128;
 /// Keys and values of the user properties, the tag and the message keys, together.

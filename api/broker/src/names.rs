@@ -6,7 +6,7 @@ use std::borrow::Cow;
 pub const DEAD_LETTERS: &str = machine::catalog::DEAD_LETTERS_PREFIX;
 
 /// Prefix of a retry topic's name in the older protocol.
-pub const RETRIES: &str = "%RETRY%";
+pub const RETRIES: &str = machine::catalog::RETRIES_PREFIX;
 
 /// The name as a client in `namespace` sees it.
 pub fn client_name<'a>(full: &'a str, namespace: &str) -> Cow<'a, str> {

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use machine::request::Transaction;
 use store::record::MessageRecord;
 
+use crate::reports::stuck::Subscribed;
 use crate::session::report::ClientReport;
 
 /// The property of a half message with the producer group that ends its transaction. Sessions have no producer groups.
@@ -22,6 +23,9 @@ pub trait Protocol: Send + Sync + 'static {
 
     /// All that have sent a heartbeat, without their groups and topics.
     fn reports(&self) -> Vec<ClientReport>;
+
+    /// The subscriptions of clients that share out queues. For each consumer group: those of one client, and of one that differs.
+    fn subscribed(&self) -> Vec<Subscribed>;
 
     /// Asks a producer of a producer group how a transaction ended. Returns whether one was connected.
     fn check_transaction(&self, group: &str, transaction: &Transaction, record: &MessageRecord) -> bool;

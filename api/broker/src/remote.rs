@@ -18,7 +18,7 @@ use crate::connections::usage::LimitedResource;
 use crate::limits::{CLIENT_ANSWER_WAIT, EDGE_ANSWER_WAIT};
 use crate::meters::history::{HistorySample, Subject};
 use crate::meters::traffic::Sample;
-use crate::reports::lags::own_lags;
+use crate::reports::lags::{ClusterLags, NodeLags, own_lags};
 use crate::reports::stuck::{StuckReport, own_stuck};
 use crate::reports::tier::{TierReport, own_tier};
 use crate::reports::usage::{self, TopicTotals};
@@ -58,7 +58,9 @@ enum Question {
         #[serde(default)]
         producers: bool,
     },
+    /// Of version 0.2.0.
     Lags,
+    NodeLags,
     Stuck,
     Traffic {
         since_unix_ms: u64,
@@ -95,6 +97,7 @@ enum Question {
 enum Answer {
     Clients(Vec<ClientReport>),
     Lags(Vec<LagTotals>),
+    NodeLags(NodeLags),
     Stuck(StuckReport),
     Traffic(NodeRates),
     History(Vec<HistorySample>),
@@ -141,7 +144,8 @@ async fn answer(broker: &Broker, question: Question) -> Answer {
             }
             Answer::Clients(reports)
         }
-        Question::Lags => Answer::Lags(own_lags(broker).await),
+        Question::Lags => Answer::Lags(own_lags(broker).await.lags),
+        Question::NodeLags => Answer::NodeLags(own_lags(broker).await),
         Question::Stuck => Answer::Stuck(own_stuck(broker).await),
         Question::Traffic { since_unix_ms } => Answer::Traffic(own_traffic(broker, since_unix_ms)),
         Question::History { of, since_unix_ms } => Answer::History(broker.history.samples(of, since_unix_ms)),
@@ -201,14 +205,21 @@ async fn clients(
 }
 
 /// The lags of all consumer groups, summed over the nodes that answer. Each node reports the broker groups that it leads.
-pub async fn lags(broker: &Broker, deadline: Instant) -> Vec<LagTotals> {
-    let answers = ask_all(broker, deadline, Question::Lags, content!(Lags));
-    let mut sums: BTreeMap<(String, String), LagTotals> = BTreeMap::new();
-    for lag in answers.await.into_iter().flat_map(|(_, lags)| lags) {
-        let key = (lag.group.clone(), lag.topic.clone());
-        sums.entry(key).and_modify(|sum| sum.add(&lag)).or_insert(lag);
+pub async fn lags(broker: &Broker, deadline: Instant) -> ClusterLags {
+    let until = deadline.min(Instant::now() + EDGE_ANSWER_WAIT);
+    let answers = join_all(broker.live_nodes().iter().map(|node| lags_at(broker, node.id, until))).await;
+    ClusterLags::of(answers.into_iter().flatten().collect(), broker.node.groups())
+}
+
+async fn lags_at(broker: &Broker, node: NodeId, deadline: Instant) -> Option<NodeLags> {
+    if let Answer::NodeLags(lags) = ask(broker, node, Question::NodeLags, deadline).await? {
+        return Some(lags);
     }
-    sums.into_values().collect()
+    // An older version does not name its broker groups.
+    let lags = ask(broker, node, Question::Lags, deadline).await.and_then(content!(Lags))?;
+    let mut groups = broker.node.groups();
+    groups.retain(|group| broker.node.leader_of(*group) == Some(node));
+    Some(NodeLags { groups, lags })
 }
 
 /// What holds up messages, as each node that answers knows it. Nodes of older versions do not answer.

@@ -99,6 +99,14 @@ pub fn overlay(table: &mut Table, environment: impl IntoIterator<Item = (String,
             Some((_, section, (key, default))) => {
                 let entry = table.entry(*section).or_insert_with(|| Value::Table(Table::new()));
                 if let Value::Table(entries) = entry {
+                    // Without `peer.tls_names` a node admits more peers, and without `cluster.seeds` it founds a cluster.
+                    let has_list =
+                        entries.get(*key).and_then(Value::as_array).is_some_and(|list| !list.is_empty());
+                    if has_list && text.trim().is_empty() {
+                        sentences.push(format!(
+                            "`{name}` is empty, and would clear `{section}.{key}`: unset it, or set it to []"
+                        ));
+                    }
                     entries.insert((*key).to_owned(), value_of(&text, default));
                 }
             }

@@ -168,7 +168,8 @@ pub struct RaftSection {
     pub election_timeout_ms: Millis,
     /// A Raft group makes a snapshot each time its log has grown by this size. Replicas that lag further behind get it.
     pub snapshot_log_bytes: ByteCount,
-    /// Log entries before a snapshot that are not purged. A replica that lags by less gets them instead of the snapshot.
+    /// Log entries before a snapshot that are not purged, unless retention frees their segment. A replica that lags by less gets
+    /// them instead of the snapshot.
     pub snapshot_entries_kept: u64,
     /// Rate limit for sending snapshots, in bytes per second, for all snapshots of the node together. 0: unlimited.
     pub snapshot_bytes_per_second: ByteCount,

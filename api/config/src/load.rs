@@ -207,4 +207,14 @@ mod tests {
         let error = parse("[log]\nsegment_bytes = \"5 parsecs\"\n").unwrap_err().to_string();
         assert!(error.contains("is not a size"), "{error}");
     }
+
+    #[test]
+    fn an_empty_variable_clears_no_list_of_the_file() {
+        let parse = |file, value: &str| {
+            Options::parse(file, "node.toml", [("LEDGERMQ_CLUSTER__SEEDS".to_owned(), value.to_owned())])
+        };
+        let file = "[cluster]\nseeds = [\"a:1\"]\n";
+        assert!(parse(file, "").unwrap_err().to_string().contains("would clear `cluster.seeds`"));
+        assert!(parse(file, "[]").is_ok() && parse("", "").is_ok());
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft::node::{DiskMarks, Retention};
+use raft::node::{DiskMarks, Retention, WhenFull};
 use serde::{Deserialize, Serialize};
 use wire::values::{ByteCount, Millis};
 
@@ -32,8 +32,11 @@ pub struct DiskSection {
     pub bounds: bool,
     /// Used disk space, in percent, from which the node logs warnings.
     pub warn_percent: u8,
-    /// Used disk space, in percent, from which expired messages are deleted at once, then the oldest messages, read or unread.
+    /// Used disk space, in percent, from which expired messages are deleted at once, then acknowledged ones.
     pub clean_percent: u8,
+    /// If that is not enough: `refuse` keeps unread messages, `delete` deletes the oldest ones. Empty: `refuse`, but `delete` in a
+    /// cluster that was founded below feature level 9.
+    pub when_full: String,
     /// Used disk space, in percent, on any node, from which the cluster rejects new messages. Consumers continue.
     pub refuse_percent: u8,
     /// A disk with at least this much free space is never full, whatever the percentages are. 0: only the percentages count.
@@ -63,6 +66,7 @@ impl Default for DiskSection {
             bounds: marks.bounds,
             warn_percent: marks.warn_percent,
             clean_percent: marks.clean_percent,
+            when_full: String::new(),
             refuse_percent: marks.refuse_percent,
             spare_bytes: ByteCount(marks.spare_bytes),
             quota_bytes: ByteCount(marks.quota_bytes),
@@ -121,6 +125,7 @@ impl DiskSection {
             bounds: self.bounds,
             warn_percent: self.warn_percent,
             clean_percent: self.clean_percent,
+            when_full: WhenFull::named(&self.when_full),
             refuse_percent: self.refuse_percent,
             spare_bytes: self.spare_bytes.0,
             quota_bytes: self.quota_bytes.0,
@@ -136,6 +141,9 @@ impl DiskSection {
                 "disk.warn_percent, disk.clean_percent and disk.refuse_percent are {warn_percent}, \
                  {clean_percent} and {refuse_percent}: they must ascend, between 1 and 99"
             ));
+        }
+        if !self.when_full.is_empty() && WhenFull::named(&self.when_full).is_none() {
+            wrong.push(format!("disk.when_full is `{}`: write `refuse` or `delete`", self.when_full));
         }
         check_interval("disk.check_interval_ms", self.check_interval_ms, wrong);
     }

@@ -313,7 +313,7 @@ mod tests {
     #[test]
     fn each_wrong_value_is_named() {
         type Change = fn(&mut Options);
-        let cases: [(&str, Change); 29] = [
+        let cases: [(&str, Change); 30] = [
             ("cluster.name", |o| o.cluster.name = "a b".into()),
             ("cluster.broker_groups", |o| o.cluster.broker_groups = 0),
             ("node.data", |o| o.node.data = "".into()),
@@ -335,6 +335,7 @@ mod tests {
             ("retention.log_bytes is 1GiB", |o| o.retention.log_bytes = ByteCount(1 << 30)),
             ("retention.clean_at is `4 am`", |o| o.retention.clean_at = "4 am".into()),
             ("disk.refuse_percent are 75, 95 and 90", |o| o.disk.clean_percent = 95),
+            ("write `refuse` or `delete`", |o| o.disk.when_full = "block".to_owned()),
             ("disk.check_interval_ms is 1ms", |o| o.disk.check_interval_ms = Millis(1)),
             ("raft.election_timeout_ms", |o| o.raft.election_timeout_ms = Millis(200)),
             ("raft.snapshot_bytes_per_second is 1KiB", |o| {

@@ -59,7 +59,7 @@ export function lags(query = new URLSearchParams()) {
   const found = all.filter((l) => wanted("group", l.group) && wanted("topic", l.topic)).sort((a, b) => b.messages - a.messages);
   const add = (key) => found.reduce((n, l) => n + l[key], 0);
   const total = { group: "", topic: "", messages: add("messages"), in_flight: add("in_flight"), ready: add("ready"), oldest_unix_ms: null, grown: null, grown_over_ms: 0 };
-  return { lags: found.slice(0, Number(query.get?.("limit")) || found.length), total };
+  return { lags: found.slice(0, Number(query.get?.("limit")) || found.length), total, silent_groups: [] };
 }
 
 export function clientsOf(query) {
@@ -124,11 +124,12 @@ export function transactions() {
 }
 
 export function mirrors() {
-  const copy = (topic, more) => ({ topic, state: "copying", behind: 0, behind_ms: 0, missed: 0, error: "", nodes: [1, 2], promoted_unix_ms: null, missing: null, source_answered: false, read_unix_ms: Date.now() - 900, ...more });
+  const copy = (topic, more) => ({ topic, state: "copying", health: "good", behind: 0, behind_ms: 0, missed: 0, error: "", nodes: [1, 2], promoted_unix_ms: null, missing: null, source_answered: false, read_unix_ms: Date.now() - 900, ...more });
   return [{
     name: "dr", from: ["eu1.example.com:8081", "eu2.example.com:8081"], source_id: "5f0c1e7a9b3d4f60a1b2c3d4e5f60718", source: "shop-eu", topics: ["*"], groups: ["*"], access_key: "mirror",
     state: "copying", created_unix_ms: Date.now() - 86_400_000, error: "", waiting: 12, behind: 310, behind_ms: 1_400, read_unix_ms: Date.now() - 900,
     copies: [copy("orders", { behind: 310, behind_ms: 1_400 }), copy("payments"), copy("returns", { state: "promoted", behind: null, nodes: [], promoted_unix_ms: Date.now() - 3_600_000, missing: 0, source_answered: true })],
+    health: "bad", health_reason: "topic audit exists here already", age_ms: 900, left_behind: [],
     refused: [{ topic: "audit", why: "topic audit exists here already, and is no copy of this mirror: it is not copied" }],
   }];
 }
@@ -142,7 +143,7 @@ export function tier() {
   const fault = { since_unix_ms: now - 1_500_000, text: `bucket shop-messages answers 503 Service Unavailable: ${hostile}` };
   const place = "s3://shop-messages/ledgermq";
   const nodes = [1, 2, 3].map((node) => ({ node, name: `n${node}`, place: node === 3 ? "" : place, cache_bytes: node === 3 ? 0 : 7.2e9, read_bytes: node === 3 ? 0 : 310e9, fetched_bytes: node === 3 ? 0 : 41e9, failures: node === 2 ? 37 : 0 }));
-  return { place, nodes, groups: [group("g1", 1), group("g2", 2, { behind_bytes: 6.2e9, waiting_since_unix_ms: now - 1_560_000, overdue_ms: 1_500_000, uploaded_unix_ms: now - 1_620_000, fault })] };
+  return { place, nodes, silent_groups: [], groups: [group("g1", 1), group("g2", 2, { behind_bytes: 6.2e9, waiting_since_unix_ms: now - 1_560_000, overdue_ms: 1_500_000, uploaded_unix_ms: now - 1_620_000, fault })] };
 }
 
 export function tierObjects(group) {

@@ -38,7 +38,7 @@ pub async fn finding(place: &str, grpc: &str) -> Finding {
             );
             let what = LocalizedText::new("tls_fails", "the TLS connection to {address} failed: {error}");
             let what = what.with("address", grpc).with("error", error);
-            Finding::new(Level::Warn, CHECK, place, what, advice)
+            Finding::new(Level::Unknown, CHECK, place, what, advice)
         }
     }
 }

@@ -5,7 +5,7 @@ use wire::localized::LocalizedText;
 
 use super::{Finding, Level};
 use crate::cluster_view::ClusterView;
-use crate::{raft_groups, zones};
+use crate::{raft_groups, when_full, zones};
 
 /// A larger difference between clocks is a warning.
 const CLOCKS_WARN_MS: u64 = 250;
@@ -19,6 +19,7 @@ pub fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
     let mut found = Vec::new();
     nodes(status, &mut found);
     disks(status, &mut found);
+    found.extend(when_full::finding(status));
     versions(status, &mut found);
     feature_level(status, &mut found);
     clocks(status, &mut found);
@@ -75,6 +76,14 @@ fn disks(status: &ClusterStatusResponse, found: &mut Vec<Finding>) {
                 LocalizedText::new(
                     "disk_room_or_less",
                     "add disk space, or lower retention.max_age_ms or retention.log_bytes",
+                ),
+            ),
+            "clean" if disk.when_full == "refuse" => (
+                Level::Bad,
+                used("disk_frees", "{percent} % used, {mib} MiB free: deleting acknowledged messages early"),
+                LocalizedText::new(
+                    "disk_room_or_consume",
+                    "add disk space, let consumers catch up, or delete unused topics and consumer groups",
                 ),
             ),
             "clean" => (
@@ -208,6 +217,7 @@ mod tests {
                 free_bytes: 1 << 39,
                 used_percent: 50,
                 level: "normal".into(),
+                ..Disk::default()
             }),
             version: "0.1.0".into(),
             clock_ahead_ms: Some(0),

@@ -69,7 +69,7 @@ pub struct DiskView {
     pub free_bytes: u64,
     /// Total space in bytes.
     pub total_bytes: u64,
-    /// `normal`, `warn`, `clean` (deletes the oldest messages) or `refuse` (rejects new messages).
+    /// `normal`, `warn`, `clean` (deletes messages early) or `refuse` (rejects new messages).
     pub level: String,
 }
 
@@ -263,6 +263,7 @@ mod tests {
                     free_bytes: 13,
                     used_percent: 87,
                     level: "clean".into(),
+                    ..admin::Disk::default()
                 }),
                 version: "0.1.0".into(),
                 zone: "east".into(),

@@ -6,10 +6,12 @@ pub mod cluster_view;
 pub mod consumers;
 pub mod failover;
 pub mod log_time;
+pub mod mirrors;
 mod raft_groups;
 pub mod rebalance;
 pub mod stuck;
 pub mod tier;
+mod when_full;
 pub mod zones;
 
 use serde::Serialize;
@@ -23,6 +25,8 @@ pub enum Level {
     Ok,
     /// It works, but will soon fail, or does not survive the next failure.
     Warn,
+    /// The check got no answer, or an old one.
+    Unknown,
     /// It does not work, or data may get lost.
     Bad,
 }
@@ -33,6 +37,7 @@ impl Level {
         match self {
             Level::Ok => "ok",
             Level::Warn => "warn",
+            Level::Unknown => "unknown",
             Level::Bad => "bad",
         }
     }
@@ -62,6 +67,14 @@ impl Finding {
         Finding { level: Level::Ok, check, place: place.into(), found: found.into(), advice }
     }
 
+    /// A check for which broker groups have not reported. `None` if there are none.
+    pub(crate) fn of_silent(check: &'static str, groups: &[String]) -> Option<Finding> {
+        let what =
+            LocalizedText::new("groups_silent", "no report from {groups}").with("groups", groups.join(", "));
+        (!groups.is_empty())
+            .then(|| Finding::new(Level::Unknown, check, "cluster", what, next("ledgermq cluster status")))
+    }
+
     /// A problem, and what to do about it.
     pub fn new(
         level: Level,
@@ -72,4 +85,9 @@ impl Finding {
     ) -> Finding {
         Finding { level, check, place: place.into(), found: found.into(), advice: advice.into() }
     }
+}
+
+/// The advice to run a command.
+fn next(command: &str) -> LocalizedText {
+    LocalizedText::new("next_command", "next: `{command}`").with("command", command)
 }

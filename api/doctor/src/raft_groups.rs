@@ -132,7 +132,8 @@ fn replicas(status: &ClusterStatusResponse, group: &BrokerGroup, found: &mut Vec
             found.push(Finding::new(Level::Warn, "replication", place, what, advice));
         }
     }
-    if behind < LAG_WARN {
+    // Only a leader knows how far the log is committed.
+    if behind < LAG_WARN && group.leader != 0 {
         let what = LocalizedText::new("replicas_level", "no replica is more than {entries} entries behind")
             .with("entries", behind);
         found.push(Finding::ok("replication", &group.name, what));

@@ -3,7 +3,7 @@
 use proto::admin::{ListStuckResponse, Stuck};
 use wire::localized::LocalizedText;
 
-use super::{Finding, Level};
+use super::{Finding, Level, next};
 
 /// Maximum number of causes with a finding of their own.
 const FINDINGS_MAX: usize = 10;
@@ -11,7 +11,8 @@ const FINDINGS_MAX: usize = 10;
 /// The findings for the causes that need attention.
 pub fn findings(found: &ListStuckResponse) -> Vec<Finding> {
     let urgent: Vec<&Stuck> = found.stuck.iter().filter(|stuck| stuck.urgent).collect();
-    if urgent.is_empty() {
+    let unknown = unknown(found);
+    if urgent.is_empty() && unknown.is_none() {
         let nothing = LocalizedText::new("stuck_nothing", "no messages are stuck");
         return vec![Finding::ok("stuck", "cluster", nothing)];
     }
@@ -22,7 +23,19 @@ pub fn findings(found: &ListStuckResponse) -> Vec<Finding> {
         let advice = LocalizedText::new("stuck_list", "`ledgermq stuck --limit 100` lists them");
         findings.push(Finding::new(Level::Warn, "stuck", "cluster", what.with("count", more), advice));
     }
+    findings.extend(unknown);
     findings
+}
+
+/// Why the list may be incomplete.
+fn unknown(found: &ListStuckResponse) -> Option<Finding> {
+    Finding::of_silent("stuck", &found.silent_groups).or_else(|| {
+        let what =
+            LocalizedText::new("readers_unknown", "messages wait, and a node has not reported its consumers");
+        found
+            .readers_unknown
+            .then(|| Finding::new(Level::Unknown, "stuck", "cluster", what, next("ledgermq cluster status")))
+    })
 }
 
 fn finding(stuck: &Stuck) -> Finding {
@@ -34,8 +47,7 @@ fn finding(stuck: &Stuck) -> Finding {
         Some(said) => LocalizedText::of_wire(said),
         None => stuck.cause.clone().into(),
     };
-    let next = LocalizedText::new("next_command", "next: `{command}`").with("command", &stuck.next);
-    Finding::new(Level::Warn, "stuck", place, cause, next)
+    Finding::new(Level::Warn, "stuck", place, cause, next(&stuck.next))
 }
 
 #[cfg(test)]
@@ -73,5 +85,13 @@ mod tests {
         let found = findings(&ListStuckResponse { stuck: all, left_out: 5, ..Default::default() });
         assert_eq!(found.len(), FINDINGS_MAX + 1);
         assert!(found[FINDINGS_MAX].found.to_string().ends_with(": 7"), "{}", found[FINDINGS_MAX].found);
+    }
+
+    #[test]
+    fn an_incomplete_list_is_unknown() {
+        let silent = ListStuckResponse { silent_groups: vec!["g2".into()], ..Default::default() };
+        for list in [silent, ListStuckResponse { readers_unknown: true, ..Default::default() }] {
+            assert_eq!(findings(&list).iter().map(|it| it.level).collect::<Vec<_>>(), [Level::Unknown]);
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proto::admin::{GetTierResponse, TierGroup, TierNode};
 use wire::localized::LocalizedText;
 
-use super::{Finding, Level};
+use super::{Finding, Level, next};
 
 const CHECK: &str = "old messages";
 
@@ -13,10 +13,11 @@ const CHECK: &str = "old messages";
 pub fn findings(tier: &GetTierResponse) -> Vec<Finding> {
     let places: BTreeSet<&str> =
         tier.nodes.iter().map(|node| node.place.trim_end_matches('/')).filter(|it| !it.is_empty()).collect();
-    if places.is_empty() && tier.groups.is_empty() {
+    if places.is_empty() && tier.groups.is_empty() && tier.silent_groups.is_empty() {
         return Vec::new();
     }
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(Finding::of_silent(CHECK, &unknown_groups(tier)));
+    found.extend(tier.groups.iter().filter_map(unreadable));
     let without: Vec<&TierNode> = tier.nodes.iter().filter(|node| node.place.is_empty()).collect();
     for node in &without {
         let level = if tier.groups.is_empty() { Level::Warn } else { Level::Bad };
@@ -42,6 +43,22 @@ pub fn findings(tier: &GetTierResponse) -> Vec<Finding> {
         found.push(Finding::ok(CHECK, "cluster", what));
     }
     found
+}
+
+/// The broker groups whose old messages are in an unknown state.
+pub fn unknown_groups(tier: &GetTierResponse) -> Vec<String> {
+    let unchecked = tier.groups.iter().filter(|group| group.unchecked).map(|group| &group.group);
+    tier.silent_groups.iter().chain(unchecked).cloned().collect()
+}
+
+fn unreadable(group: &TierGroup) -> Option<Finding> {
+    let fault = group.unreadable.as_ref()?;
+    let what = LocalizedText::new(
+        "tier_reads_fail",
+        "old messages in the object store have been unreadable since {since_unix_ms}: {reason}",
+    );
+    let what = what.at("since_unix_ms", fault.since_unix_ms).with("reason", &fault.text);
+    Some(Finding::new(Level::Bad, CHECK, &group.group, what, next("ledgermq tier check")))
 }
 
 fn same_place() -> LocalizedText {
@@ -152,5 +169,18 @@ mod tests {
         assert!(found.len() == 1 && found[0].starts_with("bad node2 (2)"), "{found:?}");
         let found = told(vec![], vec![node(1, "s3://old"), node(2, "s3://new")]);
         assert!(found.len() == 1 && found[0].ends_with("s3://new, s3://old"), "{found:?}");
+    }
+
+    #[test]
+    fn objects_are_good_only_after_a_look_at_them() {
+        let of = |group| told(vec![group], vec![node(1, "s3://old")]);
+        assert_eq!(
+            of(TierGroup { unchecked: true, ..group("g1", 1) }),
+            ["unknown cluster: no report from g1"]
+        );
+        let lost = of(TierGroup { unreadable: Some(TierFault::default()), ..group("g1", 1) });
+        assert!(lost.len() == 1 && lost[0].starts_with("bad g1"), "{lost:?}");
+        let silent = GetTierResponse { silent_groups: vec!["g2".into()], ..GetTierResponse::default() };
+        assert_eq!(findings(&silent)[0].level, Level::Unknown);
     }
 }

@@ -1,5 +1,6 @@
 //! The HTTP/2 settings of the client port.
 
+use futures::{Stream, StreamExt, stream};
 use tonic::transport::Server;
 
 use crate::limits;
@@ -16,4 +17,13 @@ pub(crate) fn server() -> Server {
         .http2_max_local_error_reset_streams(Some(limits::LOCAL_RESET_STREAMS_MAX))
         .http2_keepalive_interval(Some(limits::KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(limits::KEEPALIVE_TIMEOUT))
+}
+
+/// The connections and the shutdown signal for a server that takes all of `connections`, and then serves until `stop`. The end of
+/// the stream stops it. With `stop` as its signal it could drop a waiting connection, whose client would fail its call.
+pub(crate) fn all_until<T>(
+    connections: impl Stream<Item = T>,
+    stop: impl Future<Output = ()>,
+) -> (impl Stream<Item = T>, impl Future<Output = ()>) {
+    (connections.chain(stream::pending().take_until(stop)), std::future::pending())
 }

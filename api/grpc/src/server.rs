@@ -94,9 +94,9 @@ pub async fn start(
     });
     let admission = AdmissionLayer(state.usage.clone());
     let task = tokio::spawn(async move {
-        let incoming = ReceiverStream::new(connections);
         let serving = async {
-            let stop = stopping.clone().cancelled_owned();
+            let (incoming, stop) =
+                http2::all_until(ReceiverStream::new(connections), stopping.clone().cancelled_owned());
             let mut server = http2::server().layer(admission).layer(direct);
             let served = server.add_routes(services).serve_with_incoming_shutdown(incoming, stop).await;
             while served.is_ok() && guests.join_next().await.is_some() {}

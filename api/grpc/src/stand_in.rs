@@ -21,7 +21,6 @@ use raft::node::Node;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tokio_stream::StreamExt;
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::http::Request;
 use tonic::codegen::http::header::USER_AGENT;
@@ -105,11 +104,11 @@ impl StandIn {
                 }
             }
         };
-        // The stream must not end: the server would stop.
-        let incoming = tokio_stream::once(Ok::<_, io::Error>(connection)).chain(tokio_stream::pending());
+        let (incoming, stop) =
+            http2::all_until(tokio_stream::once(Ok::<_, io::Error>(connection)), told_to_go);
         let mut server = http2::server().layer(AdmissionLayer(usage)).layer(note).layer(direct);
         let router = server.add_routes(services);
-        if let Err(error) = router.serve_with_incoming_shutdown(incoming, told_to_go).await {
+        if let Err(error) = router.serve_with_incoming_shutdown(incoming, stop).await {
             tracing::debug!(%error, "connection of a neighbour's client failed");
         }
     }

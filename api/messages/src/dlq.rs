@@ -144,7 +144,10 @@ fn print_letters(group: &str, letters: &[admin::DeadLetter], common: &CommonArgs
             let again = letter.resent_offset.map_or("-".to_owned(), |_| print_unix_ms(letter.resent_unix_ms));
             [
                 letter.message_id.clone(),
-                format!("{}/{}/{}", letter.topic, letter.topic_queue, letter.topic_offset),
+                match letter.is_copy {
+                    true => letter.topic.clone(),
+                    false => format!("{}/{}/{}", letter.topic, letter.topic_queue, letter.topic_offset),
+                },
                 letter.attempts.to_string(),
                 print_unix_ms(letter.dead_lettered_unix_ms),
                 again,
@@ -159,7 +162,7 @@ fn print_letters(group: &str, letters: &[admin::DeadLetter], common: &CommonArgs
 fn letter_value(letter: &admin::DeadLetter) -> Value {
     let mut value = json!({
         "message_id": letter.message_id, "topic": letter.topic, "queue": letter.topic_queue,
-        "offset": letter.topic_offset, "attempts": letter.attempts,
+        "offset": letter.topic_offset, "attempts": letter.attempts, "is_copy": letter.is_copy,
         "dead_lettered_unix_ms": letter.dead_lettered_unix_ms, "tag": letter.tag, "keys": letter.keys,
         "dead_letter_queue": letter.queue,
         "dead_letter_offset": letter.offset, "resent_offset": letter.resent_offset,

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use terminal::exit::Failure;
 use terminal::output::ConfirmArgs;
+use terminal::report::ask_until_known;
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
 use wire::moment::{parse_unix_ms, print_unix_ms};
@@ -120,7 +121,7 @@ pub enum GroupCommand {
     ResetOffset(ResetOffsetArgs),
     /// Delete a consumer group's subscription and progress in a topic
     DeleteSubscription(DeleteSubscriptionArgs),
-    /// Delete a consumer group and its progress
+    /// Delete a consumer group with its progress, retries and dead letters
     #[command(after_help = "Example:
   ledgermq group delete billing --yes")]
     Delete {
@@ -173,9 +174,9 @@ struct GroupView {
     max_attempts: u32,
     from: String,
     created_unix_ms: i64,
-    /// Over all topics. Only lists have it here.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lag: Option<u64>,
+    /// Over all topics.
+    #[serde(skip)]
+    lag: u64,
     /// FIFO topics whose messages this group gets without order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     without_order: Vec<String>,
@@ -199,7 +200,7 @@ impl GroupView {
             max_attempts: group.max_attempts,
             from,
             created_unix_ms: group.created_unix_ms,
-            lag: None,
+            lag: 0,
             without_order: Vec::new(),
             settings,
         }
@@ -208,9 +209,20 @@ impl GroupView {
     /// Sets `lag` and `without_order` from the topics that the group reads.
     fn read(&mut self, lags: &[admin::Lag]) {
         let own: Vec<&admin::Lag> = lags.iter().filter(|lag| lag.group == self.name).collect();
-        self.lag = Some(own.iter().map(|lag| lag.messages).sum());
+        self.lag = own.iter().map(|lag| lag.messages).sum();
         let lacking = own.iter().filter(|lag| lag.without_order);
         self.without_order = lacking.map(|lag| lag.topic.clone()).collect();
+    }
+
+    /// The group as JSON. Its lag is null if it lacks the answers of `silent_groups`.
+    fn with_lag(&self, silent_groups: &[String]) -> Value {
+        let mut value = json!(self);
+        value["lag"] = json!(silent_groups.is_empty().then_some(self.lag));
+        value
+    }
+
+    fn lag_text(&self, silent_groups: &[String]) -> String {
+        silence(silent_groups).map_or_else(|| self.lag.to_string(), |why| format!("unknown ({why})"))
     }
 
     /// Whether the group keeps the order of message groups, as table text.
@@ -289,7 +301,7 @@ impl GroupCommand {
             GroupCommand::Describe { name, common } => describe(&name, &common).await,
             GroupCommand::Delete { name, confirm, common } => {
                 confirm.confirm(&format!(
-                    "This deletes consumer group {name} and its progress in all topics."
+                    "This deletes consumer group {name} and its progress in all topics, its retries and its dead letters."
                 ))?;
                 let broker = common.target.connect().await?;
                 let request = admin::DeleteGroupRequest { name: name.clone() };
@@ -336,19 +348,27 @@ async fn list(common: &CommonArgs) -> Result<(), Failure> {
     let broker = common.target.connect().await?;
     let request = broker.headers.request(admin::ListGroupsRequest {}, ADMIN_TIMEOUT);
     let answer = broker.answer(broker.admin().list_groups(request).await)?;
-    let lags = broker.headers.request(admin::ListLagsRequest::default(), ADMIN_TIMEOUT);
-    let lags = broker.answer(broker.admin().list_lags(lags).await)?.lags;
+    let ask = async || {
+        let request = broker.headers.request(admin::ListLagsRequest::default(), ADMIN_TIMEOUT);
+        Ok(broker.answer(broker.admin().list_lags(request).await)?)
+    };
+    let (admin::ListLagsResponse { lags, silent_groups, .. }, known) =
+        ask_until_known(ask, |found: &admin::ListLagsResponse| {
+            silence(&found.silent_groups).filter(|_| !answer.groups.is_empty())
+        })
+        .await?;
     let mut views: Vec<GroupView> =
         answer.groups.into_iter().map(|group| GroupView::of(Some(group))).collect();
     views.iter_mut().for_each(|view| view.read(&lags));
-    common.output.print(&json!({ "groups": views }), || {
+    let values: Vec<Value> = views.iter().map(|view| view.with_lag(&silent_groups)).collect();
+    common.output.print(&json!({ "groups": values, "silent_groups": silent_groups }), || {
         if views.is_empty() {
             return "no consumer groups: create one with `ledgermq group create g`".to_owned();
         }
         let row = |view: &GroupView| {
             [
                 view.name.clone(),
-                view.lag.unwrap_or_default().to_string(),
+                view.lag_text(&silent_groups),
                 view.order(),
                 view.max_attempts.to_string(),
                 view.from.clone(),
@@ -358,17 +378,26 @@ async fn list(common: &CommonArgs) -> Result<(), Failure> {
         let rows: Vec<_> = views.iter().map(row).collect();
         table(["NAME", "LAG", "FIFO", "ATTEMPTS", "FROM", "CREATED"], &rows)
     });
-    Ok(())
+    known
+}
+
+/// Why a lag is unknown.
+fn silence(silent_groups: &[String]) -> Option<String> {
+    (!silent_groups.is_empty()).then(|| format!("no answer from {}", silent_groups.join(", ")))
 }
 
 async fn describe(name: &str, common: &CommonArgs) -> Result<(), Failure> {
     let broker = common.target.connect().await?;
-    let request = admin::DescribeGroupRequest { name: name.to_owned() };
-    let request = broker.headers.request(request, ADMIN_TIMEOUT);
-    let answer = broker
-        .answer(broker.admin().describe_group(request).await)
-        .map_err(|error| Failure::group_error(error, name))?;
-    let view = GroupView::of(answer.group);
+    let ask = async || {
+        let request = admin::DescribeGroupRequest { name: name.to_owned() };
+        let request = broker.headers.request(request, ADMIN_TIMEOUT);
+        broker
+            .answer(broker.admin().describe_group(request).await)
+            .map_err(|error| Failure::group_error(error, name))
+    };
+    let (answer, known) = ask_until_known(ask, |found| silence(&found.silent_groups)).await?;
+    let lag = answer.queues.iter().chain(&answer.lite_queues).map(|queue| queue.lag).sum();
+    let view = GroupView { lag, ..GroupView::of(answer.group) };
     let clients: Vec<Value> = answer
         .clients
         .iter()
@@ -379,13 +408,12 @@ async fn describe(name: &str, common: &CommonArgs) -> Result<(), Failure> {
             })
         })
         .collect();
-    let lag: u64 = answer.queues.iter().map(|queue| queue.lag).sum();
-    let mut value = json!(view);
-    value["lag"] = json!(lag);
+    let mut value = view.with_lag(&answer.silent_groups);
+    value["silent_groups"] = json!(answer.silent_groups);
     value["queues"] = json!(queue_values(&answer.queues));
     value["clients"] = json!(clients);
     common.output.print(&value, || {
-        let mut text = format!("{}; lag {lag}\n", view.sentence());
+        let mut text = format!("{}; lag {}\n", view.sentence(), view.lag_text(&answer.silent_groups));
         if !answer.queues.is_empty() {
             text.push_str(&queue_table(&answer.queues));
         }
@@ -403,5 +431,5 @@ async fn describe(name: &str, common: &CommonArgs) -> Result<(), Failure> {
         }
         text
     });
-    Ok(())
+    known
 }

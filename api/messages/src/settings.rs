@@ -53,6 +53,9 @@ pub struct TopicSettingsArgs {
     /// before. A topic stays tiered
     #[arg(long)]
     tier: bool,
+    /// Refuse sends to the topic. Consumers still get its messages. `--read-only=false` accepts sends again
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    read_only: Option<bool>,
 }
 
 impl TopicSettingsArgs {
@@ -71,6 +74,7 @@ impl TopicSettingsArgs {
             compact_after_ms: self.compact_after,
             deletes_kept_ms: self.deletes_kept,
             tier: self.tier.then_some(true),
+            read_only: self.read_only,
         }
     }
 }
@@ -137,6 +141,7 @@ pub fn topic_settings(settings: &admin::TopicSettings) -> Map<String, Value> {
         ("compact_after", settings.compact_after_ms.map(millis)),
         ("deletes_kept", settings.deletes_kept_ms.map(millis)),
         ("tier", settings.tier.map(Value::from)),
+        ("read_only", settings.read_only.map(Value::from)),
     ];
     all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
 }
@@ -148,6 +153,7 @@ pub fn listed(settings: &Map<String, Value>) -> String {
         match value {
             Value::Bool(true) if name == "compact" => ", compacted".to_owned(),
             Value::Bool(true) if name == "tier" => ", tiered".to_owned(),
+            Value::Bool(true) if name == "read only" => ", read-only".to_owned(),
             Value::String(text) => format!(", {name} {text}"),
             other => format!(", {name} {other}"),
         }

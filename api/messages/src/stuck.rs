@@ -6,6 +6,7 @@ use clap::Args;
 use proto::admin;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
+use terminal::report::ask_until_known;
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
 use wire::table::table;
@@ -24,7 +25,9 @@ const RECEIVES_WITHIN_MS: u64 = 10_000;
 It reports messages without a consumer, slow consumers, messages that consumers do not finish and the message groups behind
 them, new dead letters, open transactions and overdue delayed messages. Busy consumers are not reported.
 
-Then it lists the largest lags, how much they have grown in the last minutes, and whether a consumer receives.")]
+Then it lists the largest lags, how much they have grown in the last minutes, and whether a consumer receives.
+
+Exits with 1 if the list may be incomplete.")]
 pub struct StuckArgs {
     /// Only messages of this consumer group
     #[arg(long, default_value = "", hide_default_value = true, value_name = "GROUP")]
@@ -57,20 +60,31 @@ impl StuckArgs {
             longer_than_ms: self.longer_than.map_or(0, |long| long.as_millis().max(1) as u64),
         };
         let broker = self.common.target.connect().await?;
-        let request = broker.headers.request(request, ADMIN_TIMEOUT);
-        let found = broker
-            .answer(broker.admin().list_stuck(request).await)
-            .map_err(|error| Failure::group_in_topic_error(error, &self.group, &self.topic))?;
+        let ask = async || {
+            let request = broker.headers.request(request.clone(), ADMIN_TIMEOUT);
+            let found = broker.answer(broker.admin().list_stuck(request).await);
+            found.map_err(|error| Failure::group_in_topic_error(error, &self.group, &self.topic))
+        };
+        let (found, known) = ask_until_known(ask, unknown).await?;
         let value = json!({
             "stuck": found.stuck.iter().map(entry).collect::<Vec<_>>(),
             "left_out": found.left_out,
             "silent_groups": found.silent_groups,
+            "readers_unknown": found.readers_unknown,
             "timers": found.timers,
             "lags": found.lags.iter().map(lag_entry).collect::<Vec<_>>(),
         });
         self.common.output.print(&value, || text(&found));
-        Ok(())
+        known
     }
+}
+
+/// Why the list may be incomplete.
+fn unknown(found: &admin::ListStuckResponse) -> Option<String> {
+    if !found.silent_groups.is_empty() {
+        return Some(format!("{} did not answer", found.silent_groups.join(", ")));
+    }
+    found.readers_unknown.then(|| "a node has not reported its consumers".to_owned())
 }
 
 fn entry(stuck: &admin::Stuck) -> Value {
@@ -110,15 +124,14 @@ fn text(found: &admin::ListStuckResponse) -> String {
     for stuck in &found.stuck {
         text += &format!("{}\n    {}\n", stuck.cause, stuck.next);
     }
-    if found.stuck.is_empty() {
+    if found.stuck.is_empty() && unknown(found).is_none() {
         text += "nothing is stuck\n";
     }
     if found.left_out > 0 {
         text += &format!("left out: {} more; see them with a higher --limit\n", found.left_out);
     }
-    if !found.silent_groups.is_empty() {
-        let groups = found.silent_groups.join(", ");
-        text += &format!("incomplete: {groups} did not answer; see `ledgermq cluster status`\n");
+    if let Some(why) = unknown(found) {
+        text += &format!("incomplete: {why}; see `ledgermq cluster status`\n");
     }
     if let Some(timers) = found.timers.filter(|timers| *timers > 0) {
         text += &format!("delayed messages that wait for their time: {timers}; see `ledgermq timer list`\n");
@@ -162,6 +175,8 @@ mod tests {
     fn nothing_is_an_answer_and_what_is_missing_is_named() {
         let nothing = admin::ListStuckResponse::default();
         assert_eq!(text(&nothing), "nothing is stuck\n");
+        let silent = admin::ListStuckResponse { silent_groups: vec!["g2".into()], ..nothing };
+        assert!(text(&silent).starts_with("incomplete: g2") && unknown(&silent).is_some());
         let stuck = admin::Stuck {
             cause: "No consumer of billing reads orders.".into(),
             next: "ledgermq group describe billing".into(),
@@ -182,6 +197,7 @@ mod tests {
             stuck: vec![stuck],
             left_out: 3,
             silent_groups: vec!["g2".into()],
+            readers_unknown: false,
             timers: Some(7),
             lags: vec![lag, busy],
         };

@@ -20,6 +20,8 @@ pub struct State {
     pub begun: usize,
     /// Number of parts to reject, as if the connection had stalled.
     pub refused_parts: usize,
+    /// Whether parts must have no checksum, instead of needing one.
+    pub rejects_part_checksums: bool,
     /// Number of objects to send only half, without closing the connection.
     pub stalled_reads: usize,
     /// The status and the body of every answer, instead of the real one.
@@ -145,6 +147,10 @@ impl State {
             return Answer::of(status, body);
         }
         match (request.method.as_str(), asks("uploadId")) {
+            ("PUT", Some(upload)) if self.rejects_part_checksums => match locked {
+                true => self.part(&upload, asks("partNumber"), &request.body),
+                false => Answer::of(501, "<Error><Code>NotImplemented</Code></Error>"),
+            },
             ("PUT", _) if locked => Answer::of(400, "<Error><Code>InvalidRequest</Code></Error>"),
             ("PUT", Some(upload)) => self.part(&upload, asks("partNumber"), &request.body),
             ("PUT", None) => {

@@ -215,7 +215,7 @@ fn retention(place: &str, options: &Options, data: &Path) -> Option<Finding> {
             check,
             place,
             format!(
-                "the logs of {} broker groups may grow to {} MiB, but above {} MiB the oldest messages are deleted",
+                "the logs of {} broker groups may grow to {} MiB, but above {} MiB the disk counts as full",
                 options.cluster.broker_groups,
                 bound >> 20,
                 room >> 20

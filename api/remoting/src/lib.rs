@@ -9,6 +9,7 @@ mod frame;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod handlers;
+mod lenient;
 mod limits;
 mod message;
 mod names;

@@ -8,6 +8,8 @@ use std::time::Duration;
 pub const FRAME_BYTES_MAX: usize = 16 << 20;
 /// Largest header of a frame. Most of it are the properties of a message, which have at most 32 KiB.
 pub const HEADER_BYTES_MAX: usize = 256 << 10;
+/// Largest body in JSON. While it is read it needs many times its size.
+pub const JSON_BODY_BYTES_MAX: usize = 4 << 20;
 /// Fields of a frame. Clients send about 20; each one needs much more memory than its bytes in the header.
 pub const FIELDS_MAX: usize = 256;
 /// Longest name of a topic, a consumer group or a client in a request.
@@ -45,8 +47,14 @@ pub const CLOSING_WAIT_MAX: Duration = Duration::from_secs(8);
 
 /// All properties of a message as text, as the clients limit it.
 pub const PROPERTIES_BYTES_MAX: usize = 32_767;
-/// Properties with reserved names. The other ones have limits in [`broker::limits`].
-pub const RESERVED_PROPERTIES_BYTES_MAX: usize = 8_192;
+/// Those that a producer may send. The rest is for a message id and for the topic of a retry, without which a consumer fails.
+pub const SENT_PROPERTIES_BYTES_MAX: usize = PROPERTIES_BYTES_MAX - 192;
+/// Bytes of the copies that a send causes: of its shared properties for each message, and of messages for light queues.
+pub const COPIED_BYTES_MAX: usize = 64 << 20;
+/// Light queues that get messages of one send.
+pub const LIGHT_QUEUES_MAX: usize = 256;
+/// Those that get them at the same time.
+pub const LIGHT_QUEUES_AT_ONCE: usize = 8;
 /// Bodies with another compression that are converted at the same time. Each one needs memory for its content.
 pub const CONVERSIONS_MAX: usize = 4;
 /// Memory that a body compressed with Zstandard may claim for its repetitions. All levels below 20 need at most this.
@@ -68,6 +76,8 @@ pub const SUBSCRIPTIONS_MAX: usize = 1_000;
 pub const SUBSCRIPTION_BYTES_MAX: usize = 256 << 10;
 /// How long a pull waits for the heartbeat with its subscription.
 pub const SUBSCRIPTION_WAIT: Duration = Duration::from_secs(1);
+/// Shortest wait of a pop with a SQL filter: the leader reads messages before it leases them.
+pub const SQL_POP_WAIT_MIN: Duration = Duration::from_millis(500);
 /// After a start, clients of RocketMQ 4 connect again within this time: they repeat a failed pull after 3 s.
 pub const RECONNECT_WAIT: Duration = Duration::from_secs(5);
 /// Time for other nodes to answer about their clients.
@@ -93,6 +103,8 @@ pub const LOCKS_TOLD_MAX: usize = 10_000;
 pub const TOOL_WAIT: Duration = Duration::from_millis(4_500);
 /// Time for a client to answer a tool.
 pub const CLIENT_ANSWER_WAIT: Duration = Duration::from_secs(10);
+/// Topics or consumer groups that one request creates or changes.
+pub const LISTED_CHANGES_MAX: usize = 1_000;
 /// Letters of a client's language that are remembered.
 pub const LANGUAGE_LETTERS_MAX: usize = 16;
 /// Questions that one client has not answered yet.

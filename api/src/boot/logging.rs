@@ -35,7 +35,9 @@ const NAMES: [(&str, &[&str]); 3] = [
 fn with_all_crates(filter: &str) -> String {
     let widen = |directive: &str| {
         let (name, level) = directive.split_once('=').unwrap_or((directive, ""));
-        match NAMES.iter().find(|(known, _)| *known == name.trim()) {
+        // The modules of the released crate `edge` are spread over three crates.
+        let name = if name.trim().starts_with("edge::") { "edge" } else { name.trim() };
+        match NAMES.iter().find(|(known, _)| *known == name) {
             Some((_, crates)) if level.is_empty() => crates.join(","),
             Some((_, crates)) => {
                 crates.iter().map(|it| format!("{it}={level}")).collect::<Vec<_>>().join(",")
@@ -139,6 +141,7 @@ mod tests {
     fn a_name_in_a_filter_stands_for_all_of_its_crates() {
         assert_eq!(with_all_crates("raft=debug,info"), "raft=debug,machine=debug,replication=debug,info");
         assert!(with_all_crates("warn,api=trace").contains(",broker=trace,"));
+        assert_eq!(with_all_crates("edge::session=debug"), with_all_crates("edge=debug"));
         assert_eq!(with_all_crates("edge=debug"), "broker=debug,grpc=debug,port=debug");
         assert_eq!(with_all_crates("openraft=error,raft::node=debug"), "openraft=error,raft::node=debug");
     }

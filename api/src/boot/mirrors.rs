@@ -8,15 +8,22 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use admin::mirror_source::{consumer_group, original};
-use broker::message::mirrored::mirrored;
+use broker::message::mirrored::{delayed, mirrored};
 use credentials::secrets_key::SecretsKey;
 use futures::future::BoxFuture;
 use machine::catalog::Catalog;
+use machine::command::MirroredMessage;
+use machine::handover::LeftBehind;
 use machine::mirror::NewMirror;
 use machine::names::ClusterId;
-use proto::admin::{ReadCursorsRequest, ReadQueuesRequest, ReadTopic, SourceQueues};
+use proto::admin::{
+    ReadCursorsRequest, ReadDelayedRequest, ReadInventoryRequest, ReadQueuesRequest, ReadTopic, SourceQueues,
+};
 use raft::latest::{Latest, TakeLatest};
-use raft::node::{MirrorClient, QueueRead, SourceCursor, SourceFacts, SourceQueue};
+use raft::node::{
+    Inventory, MirrorClient, QueueRead, Retentions, SourceCursor, SourceDelayed, SourceFacts, SourceProgress,
+    SourceQueue,
+};
 use tokio::sync::watch;
 
 use link::Link;
@@ -75,6 +82,12 @@ impl MirrorClient for Sources {
             let described = source.describe(&link.topics, &link.groups).await?;
             let mut refused: Vec<(String, String)> =
                 described.refused.into_iter().map(|refused| (refused.topic, refused.why)).collect();
+            let retentions = described.topics.iter().filter_map(|source| {
+                let topic = source.topic.as_ref()?;
+                topic.settings.as_ref().map(|it| (topic.name.clone(), (it.retention_ms, it.retention_bytes)))
+            });
+            let retentions =
+                Retentions { default_ms: described.default_retention_ms, topics: retentions.collect() };
             let mut topics = Vec::new();
             for topic in described.topics {
                 let name = topic.topic.as_ref().map(|topic| topic.name.clone()).unwrap_or_default();
@@ -98,6 +111,7 @@ impl MirrorClient for Sources {
                 refused,
                 groups,
                 waiting: described.waiting,
+                retentions: Some(retentions),
             })
         })
     }
@@ -147,28 +161,115 @@ impl MirrorClient for Sources {
         &'a self,
         link: &'a NewMirror,
         queues: &'a [SourceQueue],
-    ) -> BoxFuture<'a, Result<Vec<SourceCursor>, String>> {
+        starts_of: &'a [String],
+    ) -> BoxFuture<'a, Result<SourceProgress, String>> {
         Box::pin(async move {
             let source = self.link(link)?;
             if let Some(rocketmq) = &source.rocketmq {
-                return rocketmq.cursors(link, queues).await;
+                let cursors = rocketmq.cursors(link, queues).await?;
+                return Ok(SourceProgress { cursors, ..SourceProgress::default() });
             }
-            let request = ReadCursorsRequest { topics: by_topic(queues), groups: link.groups.clone() };
+            let request = ReadCursorsRequest {
+                topics: by_topic(queues),
+                groups: link.groups.clone(),
+                starts_of: starts_of.to_vec(),
+            };
             let read = source.call(|broker| {
                 let request = broker.headers.request(request.clone(), CALL_TIMEOUT);
                 async move { broker.answer(broker.admin().read_cursors(request).await) }
             });
             let read = read.await?;
             link.check_source(cluster_of(&read.cluster_id)?)?;
-            let cursors = read.cursors.into_iter().map(|cursor| SourceCursor {
+            let cursor = |cursor: proto::admin::SourceCursor| SourceCursor {
                 group: cursor.group,
                 topic: cursor.topic,
                 queue: cursor.queue,
                 next: cursor.next_offset,
                 unacked: cursor.unacked,
-            });
-            Ok(cursors.collect())
+            };
+            Ok(SourceProgress {
+                cursors: read.cursors.into_iter().map(cursor).collect(),
+                starts: read.starts.into_iter().map(cursor).collect(),
+                exact: if read.complete { read.groups } else { Vec::new() },
+                is_partial: !read.complete,
+            })
         })
+    }
+
+    fn inventory<'a>(
+        &'a self,
+        link: &'a NewMirror,
+        queues: &'a [SourceQueue],
+    ) -> BoxFuture<'a, Result<Inventory, String>> {
+        Box::pin(async move {
+            let source = self.link(link)?;
+            if let Some(rocketmq) = &source.rocketmq {
+                return rocketmq.inventory(link, queues, self.catalog.latest()).await;
+            }
+            let request =
+                ReadInventoryRequest { topics: by_topic(queues), group_patterns: link.groups.clone() };
+            let read = source.call(|broker| {
+                let request = broker.headers.request(request.clone(), CALL_TIMEOUT);
+                async move {
+                    match broker.answer(broker.admin().read_inventory(request).await) {
+                        Err(error) if error.is_unknown_call() => Ok(None),
+                        answer => answer.map(Some),
+                    }
+                }
+            });
+            let Some(read) = read.await? else {
+                let mut inventory = Inventory::of_ends(queues, self.read(link, queues, 0).await?);
+                let why = "the source is too old to report its delayed messages, retries and dead letters: upgrade it";
+                inventory.left_behind.push(LeftBehind::unknown("", why));
+                return Ok(inventory);
+            };
+            link.check_source(cluster_of(&read.cluster_id)?)?;
+            Ok(admin::mirror_inventory::inventory(read))
+        })
+    }
+
+    fn delayed<'a>(
+        &'a self,
+        link: &'a NewMirror,
+        queue: &'a SourceQueue,
+        (last_due_ms, last_number): (u64, u64),
+    ) -> BoxFuture<'a, Result<SourceDelayed, String>> {
+        Box::pin(async move {
+            let source = self.link(link)?;
+            let request = ReadDelayedRequest {
+                topic: queue.topic.clone(),
+                id: queue.original,
+                queue: queue.queue,
+                last_due_ms,
+                last_number,
+            };
+            let read = source.call(|broker| {
+                let request = broker.headers.request(request.clone(), CALL_TIMEOUT);
+                async move { broker.answer(broker.admin().read_delayed(request).await) }
+            });
+            let read = read.await?;
+            link.check_source(cluster_of(&read.cluster_id)?)?;
+            let settings = self
+                .catalog
+                .latest()
+                .topics
+                .get(&queue.topic)
+                .map(|it| it.settings.clone())
+                .unwrap_or_default();
+            let messages = read.records.into_iter().map(|it| delayed(it, &settings, raft::clock::now_ms()));
+            Ok(SourceDelayed {
+                end: read.end_offset,
+                delayed: read.delayed,
+                messages: messages.collect::<Result<_, _>>().map_err(|error| error.to_string())?,
+                last: (read.last_due_ms, read.last_number),
+            })
+        })
+    }
+
+    fn adopt_retry(&self, link: &NewMirror, message: &mut MirroredMessage) -> Result<String, String> {
+        let catalog = self.catalog.latest();
+        let mirror = catalog.mirrors.get(&link.name).ok_or("the mirror was deleted")?;
+        remoting::source::retries::adopt(mirror, &mut message.record).map_err(|error| error.to_string())
     }
 }
 
@@ -201,6 +302,7 @@ fn queues_read(catalog: &Catalog, name: &str, topic: ReadTopic) -> Vec<QueueRead
             end: queue.end_offset,
             next: queue.next_offset,
             messages: Vec::with_capacity(queue.records.len()),
+            left_out: Vec::new(),
             age_ms: queue.age_ms,
             topic_queues,
             refusal: [&topic.refusal, &queue.refusal].into_iter().find(|why| !why.is_empty()).cloned(),
@@ -266,6 +368,8 @@ mod tests {
             paused: false,
             ended: false,
             copies: BTreeMap::new(),
+            followed: Default::default(),
+            left_behind: Vec::new(),
         };
         let mirrors = Arc::new([(link.name.clone(), known)].into());
         let catalog = Catalog { mirrors, ..Catalog::default() };

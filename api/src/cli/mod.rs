@@ -2,6 +2,7 @@
 
 mod completion;
 mod dev;
+mod empty;
 mod gateway;
 mod help;
 mod insecure;
@@ -169,7 +170,8 @@ pub fn main() -> ExitCode {
     if wants_json {
         errors_as_json();
     }
-    let parsed = command().try_get_matches_from(&arguments).and_then(|matches| {
+    let mut definition = command();
+    let parsed = definition.try_get_matches_from_mut(&arguments).and_then(|matches| {
         let cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command()))?;
         Ok((cli, matches))
     });
@@ -180,6 +182,9 @@ pub fn main() -> ExitCode {
         }
         Err(error) => return show(&error),
     };
+    if let Err(failure) = empty::refuse(&definition, &matches) {
+        return end(&failure);
+    }
     let serves = matches!(cli.command, Command::Dev(_) | Command::Serve(_) | Command::Gateway(_));
     if let Err(failure) = cli.log.install(serves) {
         return end(&failure);

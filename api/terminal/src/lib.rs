@@ -8,6 +8,7 @@
 pub mod exit;
 pub mod mistakes;
 pub mod output;
+pub mod report;
 pub mod shell;
 pub mod signals;
 pub mod target;

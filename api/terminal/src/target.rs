@@ -92,6 +92,12 @@ pub struct CredentialArgs {
 impl CredentialArgs {
     /// Headers and TLS for all calls of this user. Without a user the requests are not signed.
     pub fn headers(&self) -> Result<Headers, Failure> {
+        let has_proof =
+            self.secret_key_file.is_some() || self.tls_cert.is_some() || secret_of_variable().is_some();
+        if has_proof && self.access_key.as_deref() == Some("") {
+            return Err(Failure::Usage("LEDGERMQ_ACCESS_KEY is empty".to_owned())
+                .advise("name the user of the secret or certificate, or unset the variable"));
+        }
         let tls = self.tls(self.tls_cert.as_deref().zip(self.tls_key.as_deref())).map_err(Failure::Usage)?;
         let headers = match (self.access_key.as_deref(), &self.tls_cert) {
             (Some(user), Some(_)) => Headers::of_certificate(user)?,
@@ -117,7 +123,7 @@ impl CredentialArgs {
 
     /// `own`: the files with the user's certificate and its key.
     fn tls(&self, own: Option<(&Path, &Path)>) -> Result<Option<ClientTls>, String> {
-        let Some(file) = self.tls_ca.as_ref().filter(|file| !file.as_os_str().is_empty()) else {
+        let Some(file) = &self.tls_ca else {
             return match own {
                 None => Ok(None),
                 Some(_) => {
@@ -139,10 +145,14 @@ impl CredentialArgs {
         if let Some(file) = &self.secret_key_file {
             return Credentials::with_secret_of(access_key, file).map(Some).map_err(Failure::Usage);
         }
-        match std::env::var(SECRET_VARIABLE) {
-            Ok(secret) => Ok(Some(Credentials { access_key: access_key.to_owned(), secret })),
-            Err(_) => Err(Failure::Usage(format!("access key {access_key} has no secret"))
+        match secret_of_variable() {
+            Some(secret) => Ok(Some(Credentials { access_key: access_key.to_owned(), secret })),
+            None => Err(Failure::Usage(format!("access key {access_key} has no secret"))
                 .advise(format!("name its file with --secret-key-file, or set {SECRET_VARIABLE}"))),
         }
     }
+}
+
+fn secret_of_variable() -> Option<String> {
+    std::env::var(SECRET_VARIABLE).ok().filter(|secret| !secret.trim().is_empty())
 }

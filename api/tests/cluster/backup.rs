@@ -127,3 +127,27 @@ fn a_running_cluster_rejects_a_member_that_was_restored_from_its_backup() {
     // Peers compare it in every call.
     assert_ne!(tag(3), tag(1));
 }
+
+/// Stands for every chain of causes through several broker groups, such as a retry and the offset that passes its message.
+#[test]
+fn a_backup_under_load_has_all_broker_groups_at_one_moment() {
+    let (local, _) = Local::start(3, 2);
+    let holders = ["first", "second"].map(|topic| {
+        local.client(&["topic", "create", topic, "--queues", "1"]).code(0);
+        local.client(&["send", topic, "--body", &"x".repeat(100_000), "--count", "5"]).code(0);
+        local.client(&["topic", "describe", topic, "-o", "json"]).json()["queues"][0]["broker_group"].clone()
+    });
+    assert_ne!(holders[0], holders[1]);
+    let to = local.data.path().join("backup");
+    let args = ["cluster", "backup", arg(&to), "--rate", "300KiB", "--endpoint", &local.endpoint];
+    let mut backup = command(&args).stdout(Stdio::null()).spawn().expect("the binary runs");
+    while backup.try_wait().expect("it was started here").is_none() {
+        for topic in ["first", "second"] {
+            local.client(&["send", topic, "--body", "in turn"]).code(0);
+        }
+    }
+    assert!(backup.wait().expect("it has ended").success());
+    let (copy, _) = restored(&to);
+    let (first, second) = (stored_in(&copy, "first"), stored_in(&copy, "second"));
+    assert!(second >= 5 && (second..=second + 1).contains(&first), "{first} and {second} messages");
+}

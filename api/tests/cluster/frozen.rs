@@ -15,13 +15,13 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A log file has no event for a new line.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
-/// Returns a function that sends a signal to all nodes except the leader.
-fn signal_followers(local: &Local, leader: u64) -> impl Fn(&str) + use<> {
+/// Returns a function that sends a signal to all nodes except one.
+fn signal_others(local: &Local, spared: u64) -> impl Fn(&str) + use<> {
     let status = local.status();
     let nodes = status["nodes"].as_array().expect("nodes");
     let followers: Vec<String> = nodes
         .iter()
-        .filter(|node| node["id"] != leader)
+        .filter(|node| node["id"] != spared)
         .map(|node| node["pid"].as_u64().expect("a process").to_string())
         .collect();
     move |name| {
@@ -36,7 +36,7 @@ fn a_send_without_an_outcome_is_repeated_until_it_is_stored_once() {
     let (local, _) = Local::start(3, 1);
     local.client(&["topic", "create", "orders"]).code(0);
     let leader = local.leader("g1");
-    let signal = signal_followers(&local, leader);
+    let signal = signal_others(&local, leader);
     signal("-STOP");
     let endpoint = local.endpoint_of(leader);
     let args = ["send", "orders", "--body", "one", "--timeout", "2m", "--log", "client=debug"];
@@ -101,13 +101,44 @@ async fn a_receive_that_ends_with_an_error_keeps_no_lease() {
     let attempt =
         |id: u32| ReceiveMessageRequest { attempt_id: Some(id.to_string()), ..push("orders", "g", 1_000) };
 
-    let signal = signal_followers(&local, leader);
+    let signal = signal_others(&local, leader);
     signal("-STOP");
     let (status, _) = client.receive(attempt(0)).await;
     signal("-CONT");
     assert_ne!(status, ok());
     let deadline = Instant::now() + PATIENCE;
     for id in 1.. {
+        if let [message] = &client.receive(attempt(id)).await.1[..] {
+            assert_eq!(system(message).delivery_attempt, Some(1), "its lease ran out, and was not released");
+            break;
+        }
+        assert!(Instant::now() < deadline, "the message stays leased");
+    }
+}
+
+/// The client has missed an answer, and repeats its attempt while the broker group with its lease has no leader.
+#[tokio::test]
+async fn a_repeated_receive_without_a_leader_keeps_no_lease() {
+    let (local, _) = Local::start(3, 2);
+    local.client(&["group", "create", "g", "--from", "first"]).code(0);
+    local.client(&["send", "orders", "--body", "one"]).code(0);
+    let leaders = [local.leader("g1"), local.leader("g2")];
+    let follower = (1..=3).find(|node| !leaders.contains(node)).expect("three nodes");
+    let endpoint = Endpoint::from_shared(format!("http://{}", local.endpoint_of(follower))).expect("a URI");
+    let client = Client::over(endpoint.connect().await.expect("the node listens"), "client");
+    let attempt =
+        |id: u32| ReceiveMessageRequest { attempt_id: Some(id.to_string()), ..push("orders", "g", 1_000) };
+    assert_eq!(client.receive(attempt(0)).await.1.len(), 1);
+    assert!(client.receive(attempt(1)).await.1.is_empty());
+
+    let signal = signal_others(&local, follower);
+    signal("-STOP");
+    // The node gives its leaders up during the first one.
+    let answers = [client.receive(attempt(2)).await.0, client.receive(attempt(0)).await.0];
+    signal("-CONT");
+    assert!(!answers.contains(&ok()), "{answers:?}");
+    let deadline = Instant::now() + PATIENCE;
+    for id in 3.. {
         if let [message] = &client.receive(attempt(id)).await.1[..] {
             assert_eq!(system(message).delivery_attempt, Some(1), "its lease ran out, and was not released");
             break;

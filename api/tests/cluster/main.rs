@@ -31,5 +31,6 @@ mod stand_in;
 mod strangers;
 mod tier;
 mod traces;
+mod unknown;
 mod upgrade;
 mod zones;

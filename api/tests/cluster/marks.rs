@@ -19,7 +19,8 @@ use crate::client::{Client, body, message, ok, receive};
 /// Size of the disk in MiB. Two empty logs use 256 of it.
 const DISK_MIB: u64 = 640;
 /// Settings for a disk of this size. They leave room for a segment above the last limit.
-const MARKS: [(&str, &str); 9] = [
+const MARKS: [(&str, &str); 10] = [
+    ("LEDGERMQ_DISK__WHEN_FULL", "delete"),
     ("LEDGERMQ_DISK__BOUNDS", "true"),
     ("LEDGERMQ_LOG__SEGMENT_BYTES", "64MiB"),
     ("LEDGERMQ_DISK__SPARE_BYTES", "400MiB"),

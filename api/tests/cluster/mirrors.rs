@@ -122,3 +122,39 @@ fn a_topic_moves_over_from_rocketmq() {
     target.client(&["group", "create", "readers", "--from", "first"]).code(0);
     receive_all(&target, 1, &sent);
 }
+
+#[test]
+fn a_promotion_copies_or_lists_everything() {
+    let (source, _) = Local::start(1, 1);
+    let (target, _) = Local::start(1, 2);
+    let run = |local: &Local, line: &str| local.client(&line.split(' ').collect::<Vec<_>>());
+    for line in [
+        "topic create orders --type mixed --queues 2",
+        "topic create chats --type lite",
+        "send orders --body now",
+        "send orders --body later --count 3 --delay 1h",
+        "receive orders --group audit --wait 1m",
+    ] {
+        run(&source, line).code(0);
+    }
+    run(&target, &format!("mirror create dr --from {} --topics * --groups billing", source.endpoint)).code(0);
+    let refused = run(&target, "mirror promote dr --yes");
+    assert!(
+        refused.code == 1 && refused.err.contains("audit") && refused.err.contains("chats"),
+        "{refused:?}"
+    );
+    let listed = run(&target, "mirror promote dr --topic orders --dry-run -o json").code(1).json();
+    assert_eq!(
+        (&listed["left_behind"][0]["kind"], &listed["left_behind"][1]),
+        (&"group".into(), &Value::Null)
+    );
+    let promoted = run(&target, "mirror promote dr --yes --now -o json").code(0).json();
+    assert_eq!(promoted["left_behind"].as_array().map(Vec::len), Some(2), "{promoted}");
+    assert_eq!(copy(&promoted)["missing"], Value::Null, "{promoted}");
+    let timers = |local: &Local| -> BTreeSet<String> {
+        let listed = run(local, "timer list -o json").code(0).json();
+        let timers = listed["timers"].as_array().expect("timers").iter();
+        timers.map(|it| format!("{} {}", it["message_id"], it["due_unix_ms"])).collect()
+    };
+    assert_eq!((timers(&target).len(), timers(&target)), (3, timers(&source)));
+}

@@ -96,8 +96,9 @@ impl Quiet {
 async fn guests_go_home_when_the_neighbour_is_back() {
     let (local, started) = Local::start(3, 1);
     let address = |node: usize| started["nodes"][node]["grpc"].as_str().expect("an address").to_owned();
-    let own = Quiet::open(&address(1)).await;
     local.local(&["kill", "1"]).code(0);
+    // These connections answer no ping while a command runs, so they are opened as late as possible.
+    let own = Quiet::open(&address(1)).await;
     let guests = [Quiet::open(&address(0)).await, Quiet::of_agent(&address(0), "grpc-go/1.60").await];
     // This client library would fail calls after a GOAWAY, without repeating them. So it must not get one.
     let resident = Quiet::of_agent(&address(0), "tonic/0.12.3").await;

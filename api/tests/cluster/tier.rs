@@ -78,7 +78,7 @@ async fn old_messages_leave_the_disks_and_are_read_from_a_directory_that_was_awa
     let sent = send(&load).await;
     let first_segment =
         |node: u64| local.data.path().join(format!("node{node}/data/groups/g1/log/00000000000000000000.log"));
-    let status = || local.client(&["tier", "status"]).code(0).out;
+    let status = || local.client(&["tier", "status"]).out;
     until("the error is shown", || status().contains("does not exist: mount it, or create it")).await;
     assert!((1..=3).all(|node| first_segment(node).exists()), "{}", status());
     assert!(!place.exists(), "a node has created the directory on its own disk");

@@ -205,6 +205,18 @@ async fn why_says_how_a_message_stands_for_a_group() {
 }
 
 #[tokio::test]
+async fn why_ignores_the_start_of_a_group_in_a_lite_topic() {
+    let server = Server::start().await;
+    server.topic("demo", TopicType::Lite, 1).await;
+    let message = message_with("demo", "early", |system| system.lite_topic = Some("device".into()));
+    server.client("c1").await.send(message.clone()).await;
+
+    group(&server, "late", |group| group.start_from = StartFrom::Last as i32).await;
+    let answer = why(&server, &message, "late").await;
+    assert_eq!(answer.reason, "consumer_offline", "{}", answer.sentence);
+}
+
+#[tokio::test]
 async fn why_names_the_filter_the_start_and_the_predecessor() {
     let server = Server::start().await;
     server.topic("demo", TopicType::Fifo, 1).await;
@@ -222,6 +234,9 @@ async fn why_names_the_filter_the_start_and_the_predecessor() {
     group(&server, "late", |group| group.start_from = StartFrom::Last as i32).await;
     let answer = why(&server, &first, "late").await;
     assert_eq!(answer.reason, "before_start", "{}", answer.sentence);
+    let pause = UpdateGroupRequest { name: "late".into(), paused: Some(true), ..Default::default() };
+    admin(&server).await.update_group(pause).await.expect("the group is paused");
+    assert_eq!(why(&server, &first, "late").await.reason, "before_start");
 
     group(&server, "picky", |_| {}).await;
     subscribe(&client, "picky", "demo", "red").await;

@@ -88,6 +88,24 @@ async fn a_shutdown_waits_for_the_handshake_of_a_distant_client() {
 }
 
 #[tokio::test]
+async fn a_shutdown_answers_each_connection_that_it_has_accepted() {
+    const PREFACE_AND_SETTINGS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    let mut server = Server::start().await;
+    let mut streams = Vec::new();
+    for _ in 0..200 {
+        streams.push(TcpStream::connect(server.address).await.unwrap());
+    }
+    server.client("c1").await.send(message("demo", "x")).await;
+    for stream in &streams {
+        stream.try_write(PREFACE_AND_SETTINGS).unwrap();
+    }
+    server.stop.take().unwrap().send(()).unwrap();
+    for stream in &mut streams {
+        stream.read_u8().await.expect("the server's settings");
+    }
+}
+
+#[tokio::test]
 async fn rubbish_and_silence_harm_nobody() {
     let server = Server::start().await;
     let mut silent = Vec::new();

@@ -35,6 +35,7 @@ enum Reading {
     GrpcReceive,
     GrpcPull,
     Rocketmq4,
+    Rocketmq4Pop,
 }
 
 /// The number of messages that a request has stored or got, or a part of its error.
@@ -50,7 +51,7 @@ const SENDS: &[(&str, &str, usize, Expected)] = &[
     ("app", "secret", 1, Err("may not publish")),
     ("app", "new", 1, Ok(1)),
     ("app", "never", 1, Err("topic never does not exist")),
-    ("app", "orders", 0, Err("the body is empty")),
+    ("app", "closed", 1, Err("topic closed is read-only")),
     ("app", "orders", BODY_BYTES + 1, Err("at most 2000 are allowed")),
     ("app", "fifo", 1, Err("accepts FIFO messages")),
     ("app", "compacted", 1, Err("a message needs a key")),
@@ -86,7 +87,7 @@ async fn every_protocol_sends_by_the_same_rules() {
 
 #[tokio::test]
 async fn every_protocol_reads_by_the_same_rules() {
-    for way in [Reading::GrpcReceive, Reading::GrpcPull, Reading::Rocketmq4] {
+    for way in [Reading::GrpcReceive, Reading::GrpcPull, Reading::Rocketmq4, Reading::Rocketmq4Pop] {
         let bench = Bench::start().await;
         for topic in ["orders", "secret"] {
             assert_eq!(bench.send(Sending::Grpc, "admin", topic, "x").await, Ok(1));
@@ -141,6 +142,7 @@ impl Bench {
             ("secret", TopicType::Mixed, plain()),
             ("fifo", TopicType::Fifo, plain()),
             ("compacted", TopicType::Normal, TopicSettings { compact: Some(true), ..plain() }),
+            ("closed", TopicType::Mixed, TopicSettings { read_only: Some(true), ..plain() }),
             ("slow", TopicType::Mixed, TopicSettings { max_bytes_per_s: Some(1), ..plain() }),
         ] {
             let topic = NewTopic { name: name.into(), kind, queues: 1, if_not_exists: false, settings };
@@ -200,6 +202,15 @@ impl Bench {
                 request.group = Some(resource(group));
                 let (status, got, _) = pull::pulled(&self.client(user).await, request).await;
                 of_status(status, got.len())
+            }
+            Reading::Rocketmq4Pop => {
+                let mut client = Older::connect_as(self.older, "c", user).await;
+                let answer = client.pops(group, topic, "60000", "300").await;
+                if [0, 210].contains(&answer.code) {
+                    Ok(messages(answer.body).len())
+                } else {
+                    Err(answer.remark)
+                }
             }
             Reading::Rocketmq4 => {
                 let zeros = [

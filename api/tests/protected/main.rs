@@ -4,6 +4,7 @@
 #[path = "../cli_process/mod.rs"]
 mod cli_process;
 mod commands;
+mod mirrors;
 mod mistakes;
 mod routes;
 mod site;

@@ -228,6 +228,7 @@ fn mirrors(walk: &mut Walk) {
     walk.case("POST /mirrors/{name=dr}/pause", &json!({}), "paused");
     walk.case("PATCH /mirrors/{name=dr}", &json!({ "topics": ["feed", "more*"] }), "more*");
     walk.case("POST /mirrors/{name=dr}/pause", &json!({ "resume": true }), "copying");
+    walk.case("GET /mirrors/{name=dr}/inventory", &NOTHING, "\"left_behind\":[]");
     walk.case("POST /mirrors/{name=dr}/promote", &json!({}), "feed");
     walk.repeated("GET /mirrors", &NOTHING, "\"state\":\"promoted\"");
     walk.case("DELETE /mirrors/{name=dr}", &NOTHING, "{}");

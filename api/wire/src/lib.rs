@@ -1,6 +1,7 @@
 //! Shared by the broker and its clients: message ids, times, sizes, localized texts, old names, words for a shell.
 
 pub mod edge_limits;
+pub mod health;
 pub mod hex;
 pub mod limits;
 pub mod localized;

@@ -4,7 +4,7 @@ cluster: {name: orders, brokerGroups: 4, seedReplicas: 5, dnsDomain: k8s.example
 config:
   log: {segment_bytes: 256MiB, tail_cache_bytes: 67108864}
   retention: {max_age_ms: 7d, clean_at: "04:00", log_bytes: 1099511627776}
-  disk: {warn_percent: 70}
+  disk: {warn_percent: 70, when_full: refuse}
   tier: {place: "s3://old-messages/orders", local_ms: 6h, cache_bytes: 20GiB, upload_bytes_per_second: 50MiB}
   messaging: {auto_create_topics: false, default_start: last}
   remoting: {enabled: true, broker_bind: "0.0.0.0:10921"}

@@ -43,6 +43,7 @@ fullnameOverride: ""
 
 persistence:
   # Per node. Each Raft group reserves two segments of 1 GiB. A disk with 8 GiB free never counts as full.
+  # On a full one, `config.disk.when_full` chooses between `refuse` (new messages) and `delete` (the oldest unread ones).
   size: 50Gi
   # Empty: the default class. The volume may be local or replicated, but must survive the pod.
   storageClassName: ""

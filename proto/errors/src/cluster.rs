@@ -46,6 +46,7 @@ declare! {
         the machines first"
     log_time_node_silent(id, name, node) "node {id} ({name}) does not answer, and would bring the old time back: start it, or \
         remove it with `ledgermq cluster remove-node {node}`"
+    promotion_incomplete(name, list) "mirror {name} is not promoted: {list}. To switch in spite of this, promote with --now"
     needs_level(level, now) "this needs feature level {level}, but the cluster is at {now}. If no node will run an older version \
         again, run `ledgermq cluster feature-level --raise`"
     level_back(now, to) "the cluster is at feature level {now}: it cannot go down to {to}"

@@ -22,6 +22,12 @@ declare! {
     queues_count(most, queues) "a topic has 1 to {most} queues, not {queues}"
     priority_apart(name) "the queues of topic {name} lie in several broker groups; those of a priority topic must lie in one: \
         make a new topic"
+    lite_type_stays(name) "the type of topic {name} cannot change to or from lite, because consumers would not get its messages: \
+        create a new topic"
+    lite_reset(name) "the lite topics of {name} cannot be reset: run `ledgermq group delete-subscription`, and the clients start \
+        where their subscriptions say"
+    dead_letters_needed(group, name) "consumer group {group} cannot receive without topic {name}: delete the consumer group, or \
+        shorten the topic's retention to delete the dead letters"
     spread_often(name, times) "topic {name} was spread, or nearly, {times} times: make a new topic"
     compacted_later(name) "topic {name} was created without compaction, and its messages are not sorted by key: create a new \
         topic"

@@ -43,6 +43,7 @@ declare! {
     delay_unordered() "a delivery time cannot be used with a message group: it would break the order"
     lite_alone() "a lite topic cannot be used with a message group, delivery time or transaction"
     lite_name(most) "a lite topic's name has 1 to {most} letters, digits, '_' or '-'"
+    topic_read_only(name) "topic {name} is read-only: `ledgermq topic update --read-only=false` lets it accept messages again"
     topic_takes(topic, wants, is) "topic {topic} accepts {wants} messages; this one is {is}"
     quota_messages(topic, most) "topic {topic} allows {most} messages per second: try again later"
     quota_bytes(topic, most) "topic {topic} allows {most} bytes per second: try again later"

@@ -23,6 +23,7 @@ use crate::deliveries::dead_letter::DeadLetters;
 use crate::deliveries::journal::Journal;
 use crate::deliveries::subscription::DeletedSubscriptions;
 use crate::deliveries::unacked_cursors::UnackedCursors;
+use crate::handover::Handovers;
 use crate::lite::topics::LiteTopics;
 use crate::messages::keys::KeyIndex;
 use crate::messages::mirrored::MirroredTopics;
@@ -61,6 +62,7 @@ pub struct Machine<T> {
     pub(crate) deleted_subscriptions: DeletedSubscriptions,
     pub(crate) spreads: Spreads,
     pub(crate) mirrored: MirroredTopics,
+    pub(crate) handovers: Handovers,
     /// The compacted topics that got a message since the machine was opened.
     pub(crate) compacted: BTreeSet<TopicId>,
     /// Dead letters that the current frame has created or changed.
@@ -92,6 +94,7 @@ impl<T: TableStore> Machine<T> {
             deleted_subscriptions: DeletedSubscriptions::open(&tables)?,
             spreads: Spreads::open(&tables)?,
             mirrored: MirroredTopics::open(&tables)?,
+            handovers: Handovers::open(&tables)?,
             packs: Packs::open(&tables)?,
             progress: Progress::open(tables)?,
             compacted: BTreeSet::new(),
@@ -193,6 +196,7 @@ impl<T: TableStore> Machine<T> {
             }
             Command::DeadLetter { lease, dead_letters, late } => self.dead_letter(&lease, dead_letters, late),
             Command::Abandon(message) => self.abandon(&message),
+            Command::NoteResent(copy) => self.note_resent(&copy),
             Command::Resend { queue, offsets } => self.resend(queue, &offsets),
             Command::ReleaseClient { client } => Ok(self.release_client(client)),
             Command::RenewLeases { clients, ending_by_ms, extend_ms } => {
@@ -221,8 +225,16 @@ impl<T: TableStore> Machine<T> {
                 let records_at = at as u64 + u64::from(records_at);
                 Ok(self.mirror_append(queue, &append, frame.position + (FRAME_HEADER_BYTES + records_at)))
             }
+            Command::TakeOver { command, records_at } => {
+                let records_at = at as u64 + u64::from(records_at);
+                Ok(self.take_over(&command, frame.position + (FRAME_HEADER_BYTES + records_at)))
+            }
+            Command::MirrorStart { consumer, queue, offset } => {
+                Ok(self.mirror_start(consumer, queue, offset))
+            }
+            Command::MirrorNoCursor { consumer, queue } => Ok(self.mirror_no_cursor(consumer, queue)),
             Command::SealMirrored(topic) => Ok(self.seal_mirrored(topic)),
-            Command::MirrorCursor { place, fifo } => self.mirror_cursor(&place, fifo),
+            Command::MirrorCursor { place, fifo, is_noted } => self.mirror_cursor(&place, fifo, is_noted),
             Command::RaiseFloor(floor) => self.raise_floor(frame, floor),
             Command::TierTopic { topic, from } => self.tier_topic(frame, topic, from),
             Command::BeginPack(pack) => Ok(self.begin_pack(frame, &pack)),
@@ -232,6 +244,7 @@ impl<T: TableStore> Machine<T> {
             Command::EndPack { number, end } => self.end_pack(number, end),
             Command::PinInPack { number, positions } => self.pin_in_pack(number, &positions),
             Command::DeleteTopic(topic) => self.delete_topic(topic),
+            Command::DropTimers(keys) => self.drop_timers(&keys),
             Command::DeleteConsumer(consumer) => Ok(self.delete_consumer(consumer)),
             Command::DeleteSubscription { consumer, topic } => Ok(self.delete_subscription(consumer, topic)),
             // It took effect at the start of the frame.

@@ -8,10 +8,13 @@ use crate::access::Users;
 use crate::features::FeatureLevel;
 use crate::mirror::Mirrors;
 use crate::names::{ClusterId, ConsumerGroupId, NodeId, QueueKey, RaftGroupId, TopicId};
+use crate::request::Rejection;
 use crate::settings::{GroupSettings, TopicSettings};
 
 /// A consumer group's topic of dead letters has this prefix and the name of the group.
 pub const DEAD_LETTERS_PREFIX: &str = "%DLQ%";
+/// The same for its topic of retries, which clients of RocketMQ 4 use.
+pub const RETRIES_PREFIX: &str = "%RETRY%";
 
 /// Which messages a topic accepts. Rows have the names; the numbers are those of the admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +86,18 @@ pub struct Mapping {
     /// [`Topic::lite_groups`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lite: Vec<RaftGroupId>,
+    /// The last times at which the topic got more queues, the oldest first. A repeated send must find its earlier queue.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub growths: Vec<Growth>,
+}
+
+/// A topic got more queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Growth {
+    /// Number of queues before it.
+    pub from: u32,
+    /// Its log time, in milliseconds since 1970.
+    pub at_ms: u64,
 }
 
 /// A spread in progress.
@@ -176,6 +191,17 @@ impl Topic {
         (order_hash % self.ordered().len() as u64) as u32
     }
 
+    /// Whether operators can move consumer groups in it. The catalog does not have the queues of lite topics.
+    ///
+    /// # Errors
+    /// For a topic of the type lite.
+    pub fn check_reset(&self) -> Result<(), Rejection> {
+        match self.kind {
+            TopicType::Lite => Err(Rejection::Invalid(errors::lite_reset(&self.name))),
+            _ => Ok(()),
+        }
+    }
+
     /// The broker groups that lite topics use. The hash of a name chooses one, so their number and order never change: they
     /// are ascending, but a successor has the place of the group that was given up.
     pub fn lite_groups(&self) -> Vec<RaftGroupId> {
@@ -232,6 +258,16 @@ pub struct ConsumerGroup {
 }
 
 impl ConsumerGroup {
+    /// The names of the topics that belong to it. That of the retries need not exist.
+    pub fn own_topics(&self) -> [String; 2] {
+        [DEAD_LETTERS_PREFIX, RETRIES_PREFIX].map(|prefix| format!("{prefix}{}", self.name))
+    }
+
+    /// The topic of its retries of RocketMQ 4, if that exists.
+    pub fn retries_in<'c>(&self, catalog: &'c Catalog) -> Option<&'c Topic> {
+        catalog.topics.get(&format!("{RETRIES_PREFIX}{}", self.name))
+    }
+
     /// Where it starts in a queue. [`StartFrom::Last`] means the last message at the group's creation: the group also
     /// gets the messages sent between its creation and its first receive.
     pub fn first_start(&self) -> StartFrom {
@@ -309,6 +345,9 @@ pub struct Catalog {
     /// The broker groups that were given up. Each has an empty placement, and its number is not used again.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: BTreeMap<RaftGroupId, RetiredGroup>,
+    /// Whether `disk.when_full` is `refuse` on nodes that do not set it. Only the founding of a cluster sets this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refuses_when_full: bool,
 }
 
 impl Catalog {

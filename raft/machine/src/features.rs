@@ -33,6 +33,10 @@ impl FeatureLevel {
     pub const CLUSTER_ID: FeatureLevel = FeatureLevel(5);
     /// Mirrors of other clusters ([`crate::mirror`]). A source needs it, too.
     pub const MIRRORS: FeatureLevel = FeatureLevel(5);
+    /// Copies follow the settings of their source, and get its delayed messages, retries and starts ([`crate::handover`]).
+    pub const HANDOVER: FeatureLevel = FeatureLevel(9);
+    /// Mirrors continue after a message that they cannot store ([`crate::mirror::LeftOut`]).
+    pub const LEFT_OUT: FeatureLevel = FeatureLevel(9);
     /// Nodes can have a zone ([`crate::catalog::NodeInfo::zone`]).
     pub const ZONES: FeatureLevel = FeatureLevel(5);
     /// Compacted topics ([`crate::settings::TopicSettings::compact`]).
@@ -47,8 +51,29 @@ impl FeatureLevel {
     pub const FRESH_RESTORE: FeatureLevel = FeatureLevel(7);
     /// The index has the ids of one producer side by side ([`crate::hash::id_hash`]).
     pub const ID_HASH: FeatureLevel = FeatureLevel(8);
+    /// A message has the value of its topic's deduplication property beside its id ([`crate::request::BusinessKey`]).
+    pub const BUSINESS_KEYS: FeatureLevel = FeatureLevel(9);
+    /// A topic knows when it got more queues ([`crate::catalog::Mapping::growths`]).
+    pub const GROWTHS: FeatureLevel = FeatureLevel(9);
     /// The commands that end a failure for good: giving up a broker group, continuing from one node, correcting the log time.
     pub const LIFE_CYCLE: FeatureLevel = FeatureLevel(9);
+    /// A backup has all Raft groups as of one moment ([`crate::query::Query::Pause`]).
+    pub const BACKUP_CUT: FeatureLevel = FeatureLevel(9);
+    /// A new cluster notes that it keeps unread messages on a full disk ([`crate::MetaAction::RefuseWhenFull`]).
+    pub const WHEN_FULL: FeatureLevel = FeatureLevel(9);
+    /// A leader lists the topics that consumer groups read ([`crate::query::Query::Subscriptions`]).
+    pub const SUBSCRIPTIONS: FeatureLevel = FeatureLevel(9);
+    /// FIFO consumer groups keep the order in which producers of RocketMQ 4 fill a queue ([`crate::hash::QUEUE_ORDER`]).
+    pub const QUEUE_ORDER: FeatureLevel = FeatureLevel(9);
+    /// A topic is deleted with its delayed messages ([`crate::command::Command::DropTimers`]), and a consumer group with its
+    /// topics ([`crate::MetaAction::DeleteConsumerAndTopics`]).
+    pub const OWNERS: FeatureLevel = FeatureLevel(9);
+    /// A dead letter whose original is gone can be sent again ([`crate::command::Command::NoteResent`]).
+    pub const RESENT_COPIES: FeatureLevel = FeatureLevel(9);
+    /// Topics that take no messages ([`crate::settings::TopicSettings::read_only`]).
+    pub const READ_ONLY: FeatureLevel = FeatureLevel(9);
+    /// Pop consumers ([`crate::settings::GroupSettings::pop_topics`], [`crate::query::Query::Lease`]).
+    pub const POP: FeatureLevel = FeatureLevel(9);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(9);
 

@@ -1,5 +1,14 @@
 //! Hashes in tables and commands. They are part of the format: never change one.
 
+/// The order hash of messages that keep the order of their queue. They are like one message group in each queue, but the hash
+/// does not choose the queue, so a spread does not move them.
+pub const QUEUE_ORDER: u64 = u64::MAX;
+
+/// Whether an order hash is that of a name: of a message group, or of a lite topic.
+pub fn is_named_order(order_hash: u64) -> bool {
+    !matches!(order_hash, 0 | QUEUE_ORDER)
+}
+
 /// A 64-bit hash (FNV-1a with a final mix), never 0: the formats use 0 for "none".
 pub fn hash64(bytes: &[u8]) -> u64 {
     let mut state: u64 = 0xcbf2_9ce4_8422_2325;

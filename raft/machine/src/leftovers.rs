@@ -33,8 +33,7 @@ impl<T: TableStore> Machine<T> {
     /// The ids of up to `max` topics and subscriptions with rows here, and the last of these. To continue, pass it as `after`.
     /// `None`: the search is complete.
     ///
-    /// Lists only what the deletion of a topic or consumer group removes. A topic that has only delayed messages here is not
-    /// listed before one is due.
+    /// Lists only what the deletion of a topic or consumer group removes.
     pub fn ids_in_use(&self, after: Option<InUse>, max: usize) -> (CatalogIds, Option<InUse>) {
         let (mut ids, mut reached) = (CatalogIds::default(), after);
         for _ in 0..max {
@@ -68,9 +67,11 @@ impl<T: TableStore> Machine<T> {
 
     fn topic_after(&self, after: Option<TopicId>) -> Option<TopicId> {
         let last_queue = after.map(|topic| QueueKey { topic, number: u32::MAX });
+        let with_timers = self.timers.counts.range((last_queue.map_or(Unbounded, Excluded), Unbounded));
         let topics = [
             self.queues.after(last_queue).next().map(|(queue, _)| queue.topic),
             // These can have rows without a queue.
+            with_timers.map(|(queue, _)| queue.topic).find(|topic| !self.is_deleted(*topic)),
             key_after(&self.lite.next, after),
             key_after(self.half_counts(), after),
             key_after(&self.spreads.by_topic, after),
@@ -84,11 +85,18 @@ impl<T: TableStore> Machine<T> {
         &self,
         after: Option<(ConsumerGroupId, TopicId)>,
     ) -> Option<(ConsumerGroupId, TopicId)> {
+        let deleted = key_after(&self.deleted_subscriptions.leases, after);
+        self.cursor_after(after).into_iter().chain(deleted).min()
+    }
+
+    /// The next pair of a consumer group and a topic with a cursor.
+    pub(crate) fn cursor_after(
+        &self,
+        after: Option<(ConsumerGroupId, TopicId)>,
+    ) -> Option<(ConsumerGroupId, TopicId)> {
         let last_cursor = after
             .map(|(consumer, topic)| CursorKey { consumer, queue: QueueKey { topic, number: u32::MAX } });
-        let cursor = key_after(&self.cursors, last_cursor).map(|key| (key.consumer, key.queue.topic));
-        let deleted = key_after(&self.deleted_subscriptions.leases, after);
-        cursor.into_iter().chain(deleted).min()
+        key_after(&self.cursors, last_cursor).map(|key| (key.consumer, key.queue.topic))
     }
 }
 

@@ -17,6 +17,7 @@ pub mod command;
 mod deliveries;
 pub mod features;
 pub mod filter;
+pub mod handover;
 pub mod hash;
 mod leftovers;
 pub mod limits;

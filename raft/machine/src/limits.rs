@@ -28,15 +28,25 @@ pub const DELETED_MAX: usize = 1 << 16;
 pub const MIRRORS_MAX: usize = 64;
 /// Names of topics in a mirror, and of consumer groups.
 pub const MIRROR_PATTERNS_MAX: usize = 64;
+/// Offsets of left out messages that the catalog keeps for each queue of a copy.
+pub const LEFT_OUT_OFFSETS_MAX: usize = 16;
 /// Topics that a mirror copies.
 pub const MIRROR_COPIES_MAX: usize = 4096;
 /// Clusters that a message may come through before it is copied once more.
 pub const MIRROR_HOPS_MAX: usize = 4;
+/// Entries that a mirror keeps about the things that its promotions left at the source.
+pub const LEFT_BEHIND_MAX: usize = 100;
+/// Bytes of delayed messages that a promotion reads at once. A longer message is read alone.
+pub const DELAYED_PAGE_BYTES: usize = 1 << 20;
+/// Dead letters of a queue whose topics a promotion looks up. The others may be from any topic.
+pub const DEAD_LETTER_ORIGINS_MAX: u64 = 100_000;
 
 // Sends.
 
 /// Message ids kept for deduplication.
 pub const DEDUP_IDS_MAX: usize = 1 << 20;
+/// A topic remembers this many changes of its number of queues.
+pub const GROWTHS_MAX: usize = 16;
 /// How long a message id is kept for deduplication, in log time.
 pub const DEDUP_WINDOW_MS: u64 = 10 * 60 * 1000;
 /// Finished spreads of a topic: how often its message groups can move to more queues.
@@ -63,6 +73,8 @@ pub const RENEWAL_MS_MAX: u64 = 3 * 60 * 60 * 1000;
 pub const ACKNOWLEDGED_RUNS_MAX: usize = 1 << 18;
 /// How long an ended lease is kept for that, in log time.
 pub const ACKNOWLEDGED_WINDOW_MS: u64 = 60 * 1000;
+/// Topics that one consumer group reads with pop consumers.
+pub const POP_TOPICS_MAX: usize = 1_000;
 /// Levels of a retry schedule.
 pub const RETRY_LEVELS_MAX: usize = 64;
 /// Longest pause before a retry. It is the longest lease.
@@ -119,6 +131,8 @@ pub const LITE_QUEUES_POLLED_MAX: usize = 64;
 
 /// Delayed messages that one command releases.
 pub const RELEASE_MAX: usize = 2048;
+/// Delayed messages of deleted topics that one command deletes.
+pub const TIMERS_DROPPED_MAX: usize = 2048;
 /// Delayed messages of a broker group in one list.
 pub const TIMERS_LISTED_MAX: usize = 1_000;
 /// Delayed messages scanned for that list, under the machine's lock.

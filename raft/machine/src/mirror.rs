@@ -5,11 +5,14 @@
 //! takes no other messages until it is promoted.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Catalog, Topic, TopicType};
+use crate::handover::{Followed, LeftBehind};
+use crate::limits::LEFT_OUT_OFFSETS_MAX;
 use crate::names::{ClusterId, TopicId};
 use crate::settings::TopicSettings;
 
@@ -64,6 +67,12 @@ pub struct Mirror {
     /// Its copies, by the name of the topic.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<String, Copied>,
+    /// The settings of the source, as they were last read.
+    #[serde(default, skip_serializing_if = "Followed::is_empty")]
+    pub followed: Followed,
+    /// Everything that its promotions left at the source.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_behind: Vec<LeftBehind>,
 }
 
 /// All mirrors by name. Shared, so that other changes of the catalog do not copy them.
@@ -80,6 +89,47 @@ pub struct Copied {
     pub via: Vec<ClusterId>,
     /// Whether it takes messages from the source.
     pub state: CopyState,
+    /// The queues that lack messages for good.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_out: Vec<LeftOut>,
+    /// The queues with messages that the source deleted before they were copied.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<Gaps>,
+}
+
+/// The messages of a queue that the source deleted before they were copied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gaps {
+    /// The queue's number.
+    pub queue: u32,
+    /// The number of messages.
+    pub messages: u64,
+    /// The offset after the last one.
+    pub end: u64,
+}
+
+/// The messages of a queue that this cluster cannot store. The copy has none at their offsets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftOut {
+    /// The queue's number.
+    pub queue: u32,
+    /// The number of messages.
+    pub messages: u64,
+    /// The offsets of the last ones, ascending.
+    pub offsets: Vec<u64>,
+    /// The reason for the last one.
+    pub why: String,
+}
+
+impl LeftOut {
+    /// A sentence for people.
+    pub fn text(&self, topic: &str) -> String {
+        let LeftOut { queue, messages, offsets, why } = self;
+        format!(
+            "queue {queue} of topic {topic} lacks messages that cannot be stored here: {messages}, the last at offsets \
+             {offsets:?} ({why}). Consume them at the source"
+        )
+    }
 }
 
 /// The state of a copy.
@@ -155,6 +205,39 @@ impl NewMirror {
 }
 
 impl Copied {
+    /// Notes a message that is left out. Queues are copied in order, so one at an earlier offset is known already.
+    pub(crate) fn leave_out(&mut self, queue: u32, offset: u64, why: String) {
+        let at = self.left_out.binary_search_by_key(&queue, |it| it.queue).unwrap_or_else(|at| {
+            self.left_out.insert(at, LeftOut { queue, ..LeftOut::default() });
+            at
+        });
+        let known = &mut self.left_out[at];
+        if known.offsets.last().is_none_or(|last| *last < offset) {
+            if known.offsets.len() == LEFT_OUT_OFFSETS_MAX {
+                known.offsets.remove(0);
+            }
+            known.offsets.push(offset);
+            known.messages += 1;
+            known.why = why;
+        }
+    }
+
+    /// Notes the offsets of a gap. Those before the end of the last gap are known already.
+    pub(crate) fn note_gap(&mut self, queue: u32, offsets: Range<u64>) {
+        let at = self.gaps.binary_search_by_key(&queue, |it| it.queue).unwrap_or_else(|at| {
+            self.gaps.insert(at, Gaps { queue, ..Gaps::default() });
+            at
+        });
+        let known = &mut self.gaps[at];
+        known.messages += offsets.end.saturating_sub(offsets.start.max(known.end));
+        known.end = known.end.max(offsets.end);
+    }
+
+    /// The number of messages that the source deleted before they were copied.
+    pub fn missed(&self) -> u64 {
+        self.gaps.iter().map(|it| it.messages).fold(0, u64::saturating_add)
+    }
+
     /// Whether the mirror still writes the copy.
     pub fn is_written(&self) -> bool {
         !matches!(self.state, CopyState::Promoted { .. })
@@ -178,11 +261,16 @@ impl Catalog {
 /// Whether a name matches one of the patterns. A pattern is a name, and may end in `*`, or in `.*` as a regular expression
 /// does: names have no dots. Topics of the system have names that begin with `%`: no pattern matches them.
 pub fn matches(patterns: &[String], name: &str) -> bool {
-    let fits = |pattern: &String| match pattern.strip_suffix('*') {
-        Some(prefix) => name.starts_with(prefix.strip_suffix('.').unwrap_or(prefix)),
+    let fits = |pattern: &String| match prefix_of(pattern) {
+        Some(prefix) => name.starts_with(prefix),
         None => pattern == name,
     };
     !name.starts_with('%') && patterns.iter().any(fits)
+}
+
+/// The beginning of the names that match a pattern; `None` if the pattern is one name.
+pub fn prefix_of(pattern: &str) -> Option<&str> {
+    pattern.strip_suffix('*').map(|prefix| prefix.strip_suffix('.').unwrap_or(prefix))
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 use store::position::LogPosition;
 use store::tables::queues::consume_queue::Entry;
 
+use crate::catalog::StartFrom;
+use crate::handover::{DeadLetterCount, DelayedPage, HandoverQuery, QueueOwed, Taken};
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, TopicId};
 use crate::request::{MessageLocation, Published, QueueState};
 use crate::tier::{PackObject, TierGroup};
@@ -49,7 +51,7 @@ impl MessagePlace {
 /// The offsets of a queue, and the cursor of a consumer group in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueuePlace {
-    /// The offsets. If the consumer group has no cursor, its offsets are the queue's first.
+    /// The offsets. If the consumer group has no cursor, its offsets are the queue's first, or those of the given start.
     pub state: QueueState,
     /// Whether the consumer group has a cursor in the queue: it has received from it, or its offset was set.
     pub begun: bool,
@@ -75,6 +77,9 @@ pub struct TransactionPlace {
     pub number: u64,
     /// The topic's number.
     pub topic: u32,
+    /// The id that its end must name. A node of version 0.2.0 does not send it.
+    #[serde(default)]
+    pub id: Option<u128>,
     /// The location of its message. The offset has no meaning yet.
     pub message: MessagePlace,
     /// Number of transaction checks.
@@ -150,6 +155,18 @@ pub enum Query {
         queues: Vec<QueueKey>,
         /// The consumer group, if its cursors are wanted.
         consumer: Option<ConsumerGroupId>,
+        /// The start of that group, if its lag is wanted. Then the queues are those of one topic, and the first one also counts the
+        /// unacked messages of the lite topics. Version 0.2.0 ignores this.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        start: Option<StartFrom>,
+    },
+    /// Some pairs of a consumer group and a topic with a cursor, ascending. Needs
+    /// [`crate::features::FeatureLevel::SUBSCRIPTIONS`].
+    Subscriptions {
+        /// Only those after this one.
+        after: (ConsumerGroupId, TopicId),
+        /// Maximum number.
+        max: usize,
     },
     /// The cursors of consumer groups in queues, with their unacked offsets. Needs
     /// [`crate::features::FeatureLevel::MIRRORS`].
@@ -164,6 +181,8 @@ pub enum Query {
         /// The copies.
         topics: Vec<TopicId>,
     },
+    /// For the promotion of a copy.
+    Handover(HandoverQuery),
     /// The first offset that was stored at a time or later.
     OffsetAt {
         /// The queue.
@@ -231,6 +250,20 @@ pub enum Query {
         /// Message ids, each with its deduplication window: see [`crate::request::PublishOptions`].
         ids: Vec<(u128, Option<u64>)>,
     },
+    /// Makes the leader propose nothing for a while. The answer is an [`Answer::Offset`]: the index of its last entry, which is
+    /// committed. Needs [`crate::features::FeatureLevel::BACKUP_CUT`].
+    Pause,
+    /// Ends a [`Query::Pause`]. The answer is an [`Answer::Offset`] without a meaning.
+    Resume,
+    /// The last lease of a message. Needs [`crate::features::FeatureLevel::POP`].
+    Lease {
+        /// The consumer group.
+        consumer: ConsumerGroupId,
+        /// The queue.
+        queue: QueueKey,
+        /// The offset there.
+        offset: u64,
+    },
     /// The state of tiered storage. Needs [`crate::features::FeatureLevel::TIER`].
     Tier,
     /// Packs by number, with the names of their objects. Needs [`crate::features::FeatureLevel::TIER`].
@@ -249,6 +282,10 @@ pub enum Answer {
     Pulled(PulledPlaces),
     /// To [`Query::Places`], one for each queue.
     Places(Vec<QueuePlace>),
+    /// To [`Query::Subscriptions`]. Fewer than the maximum: there are no others.
+    Subscriptions(Vec<(ConsumerGroupId, TopicId)>),
+    /// To [`Query::Lease`]: its number and its revision. `None` if the message was not delivered, or is acknowledged.
+    Lease(Option<(u64, u32)>),
     /// To [`Query::Cursors`]: one for each cursor.
     Cursors(Vec<CursorPlace>),
     /// To [`Query::OffsetAt`].
@@ -274,6 +311,16 @@ pub enum Answer {
     Known(Option<Vec<Option<KnownMessage>>>),
     /// To [`Query::Sealed`].
     Sealed(Vec<TopicId>),
+    /// To [`HandoverQuery::Owed`], one for each queue.
+    Owed(Vec<QueueOwed>),
+    /// To [`HandoverQuery::DeadLetters`].
+    DeadLetterCounts(Vec<DeadLetterCount>),
+    /// To [`HandoverQuery::Delayed`].
+    Delayed(DelayedPage),
+    /// To [`HandoverQuery::Starts`], [`HandoverQuery::Lacking`] and [`HandoverQuery::Skipped`], one for each queue or cursor.
+    Numbers(Vec<u64>),
+    /// To [`HandoverQuery::Taken`], one for each queue.
+    Taken(Vec<Option<Taken>>),
     /// To [`Query::Tier`]; `None` if there are neither tiered topics nor packs.
     Tier(Option<TierGroup>),
     /// To [`Query::Packs`]. Fewer than the maximum: there are no others.

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+pub use store::tables::waiting::business_key::BusinessKey;
 
 use crate::catalog::{StartFrom, TopicType};
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
@@ -31,6 +32,14 @@ pub struct Publish {
     pub record: Bytes,
 }
 
+impl Publish {
+    /// The key and the window by which a broker group knows an earlier message that this one may repeat.
+    pub fn repeat_key(&self) -> (u128, Option<u64>) {
+        let by_id = (self.dedup, self.options.dedup_window_ms);
+        self.options.business_key.map_or(by_id, |key| (key.hash, Some(key.window_ms)))
+    }
+}
+
 /// Optional fields of a publish command. Most messages have none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PublishOptions {
@@ -51,6 +60,8 @@ pub struct PublishOptions {
     pub generation: u32,
     /// Its key in a compacted topic. `None` in other topics.
     pub compacted: Option<CompactedKey>,
+    /// Makes it a repeat of another message with this key. Needs [`crate::features::FeatureLevel::BUSINESS_KEYS`].
+    pub business_key: Option<BusinessKey>,
 }
 
 /// The key of a message in a compacted topic: the newest message of each key stays.
@@ -276,6 +287,13 @@ pub struct DeadLetter {
     pub record: Bytes,
 }
 
+impl DeadLetter {
+    /// Whether it was published to the dead letters, and not sent again. Only its record has its topic and its attempts.
+    pub fn is_copy(&self) -> bool {
+        (self.from, self.from_offset) == (self.queue, self.offset)
+    }
+}
+
 /// A leased message.
 #[derive(Clone, Debug)]
 pub struct Delivered {
@@ -318,9 +336,14 @@ impl QueueState {
         self.end.saturating_sub(self.first).saturating_sub(self.gone.in_queue)
     }
 
-    /// Number of messages from the first one on that the consumer group has not acknowledged.
+    /// Number of messages that the consumer group has not acknowledged.
     pub fn lag(&self) -> u64 {
-        self.end.saturating_sub(self.settled.max(self.first)).saturating_sub(self.gone.unsettled)
+        self.unread() + self.unsettled
+    }
+
+    /// The part of the lag that is not in flight.
+    pub fn ready(&self) -> u64 {
+        self.lag().saturating_sub(self.in_flight)
     }
 
     /// Number of messages that the consumer group has not read.
@@ -333,7 +356,7 @@ impl QueueState {
     pub fn moved_to(self, to: u64) -> QueueState {
         let gone = if to <= self.first { self.gone.in_queue } else { 0 };
         let gone = Gone { unsettled: gone, unread: gone, ..self.gone };
-        QueueState { settled: to, next: to, in_flight: 0, gone, ..self }
+        QueueState { settled: to, next: to, in_flight: 0, unsettled: 0, gone, ..self }
     }
 }
 

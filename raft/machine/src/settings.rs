@@ -3,6 +3,8 @@
 //! Rows and commands of `meta` are JSON without unset fields. A row that is older than a setting is read as one where
 //! it is unset.
 
+use std::collections::BTreeSet;
+
 use errors::ErrorText;
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +34,11 @@ macro_rules! topic_settings {
             /// Applies a change.
             pub fn change(&mut self, change: TopicSettings) {
                 $(set(&mut self.$name, change.$name);)*
+            }
+
+            /// Follows the original of a copy from `before` to `after`. Settings that differ from `before` stay.
+            pub(crate) fn follow(&mut self, before: &TopicSettings, after: &TopicSettings) {
+                $(follow(&mut self.$name, &before.$name, &after.$name);)*
             }
         }
 
@@ -76,12 +83,24 @@ topic_settings! {
     /// Old messages are in an object store, and not on the disks of the nodes. Cannot be unset. Needs
     /// [`crate::features::FeatureLevel::TIER`].
     tier: bool,
+    /// Sends are refused. Messages that it has accepted are still delivered. Needs [`crate::features::FeatureLevel::READ_ONLY`].
+    read_only: bool,
 }
 
 impl TopicSettings {
     /// Whether the topic is tiered.
     pub fn is_tiered(&self) -> bool {
         self.tier == Some(true)
+    }
+
+    /// Whether the topic refuses sends.
+    pub fn is_read_only(&self) -> bool {
+        self.read_only == Some(true)
+    }
+
+    /// The settings for another cluster that gets the topic's messages. It may have no object store, and it has to take messages.
+    pub fn for_copy(self) -> TopicSettings {
+        TopicSettings { tier: None, read_only: None, ..self }
     }
 
     /// Whether the topic is compacted.
@@ -104,6 +123,13 @@ impl TopicSettings {
 fn set<T: Default + PartialEq>(setting: &mut Option<T>, change: Option<T>) {
     if let Some(value) = change {
         *setting = (value != T::default()).then_some(value);
+    }
+}
+
+/// Gives a setting the value `after`, if it has the value `before`.
+pub(crate) fn follow<T: Clone + PartialEq>(setting: &mut T, before: &T, after: &T) {
+    if setting == before {
+        setting.clone_from(after);
     }
 }
 
@@ -201,6 +227,10 @@ pub struct GroupSettings {
     /// Maximum messages in flight in a broker group. At this number it gets no unread ones there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight_max: Option<u64>,
+    /// The topics whose messages its clients of RocketMQ 4 lease, if they let the broker decide how they read. Needs
+    /// [`crate::features::FeatureLevel::POP`].
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub pop_topics: BTreeSet<String>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -230,6 +260,9 @@ pub struct GroupChange {
     /// Maximum messages in flight; 0 for no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_flight_max: Option<u64>,
+    /// A topic, and whether it is one of [`GroupSettings::pop_topics`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pop: Option<(String, bool)>,
 }
 
 impl GroupSettings {
@@ -238,6 +271,11 @@ impl GroupSettings {
         self.retry = change.retry.unwrap_or_else(|| std::mem::take(&mut self.retry));
         self.paused = change.paused.unwrap_or(self.paused);
         set(&mut self.in_flight_max, change.in_flight_max);
+        match change.pop {
+            Some((topic, true)) => _ = self.pop_topics.insert(topic),
+            Some((topic, false)) => _ = self.pop_topics.remove(&topic),
+            None => {}
+        }
     }
 }
 
@@ -291,9 +329,14 @@ mod tests {
         assert_eq!(topic, wanted);
 
         let retry = RetryPolicy::Levels(vec![9]);
-        let mut group = GroupSettings { retry: retry.clone(), paused: true, in_flight_max: Some(3) };
+        let mut group = GroupSettings {
+            retry: retry.clone(),
+            paused: true,
+            in_flight_max: Some(3),
+            ..GroupSettings::default()
+        };
         group.change(GroupChange { paused: Some(false), in_flight_max: Some(0), ..GroupChange::default() });
-        assert_eq!(group, GroupSettings { retry, paused: false, in_flight_max: None });
+        assert_eq!(group, GroupSettings { retry, ..GroupSettings::default() });
     }
 
     #[test]

@@ -33,11 +33,23 @@ pub struct TierGroup {
     /// The address of the notice that two clusters may share the place, while it keeps objects from being deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_notice: Option<String>,
+    /// Whether the objects can be read. A leader of version 0.2.0 does not check that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit: Option<TierAudit>,
     /// The tiered topics with queues in the broker group, by number.
     pub topics: Vec<TierTopic>,
 }
 
-/// Why uploads fail.
+/// The result of a leader's last look at the objects.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TierAudit {
+    /// When it ended, in milliseconds since 1970. `None` before the first one: nothing is known.
+    pub checked_ms: Option<u64>,
+    /// Why some old messages cannot be read.
+    pub unreadable: Option<TierFault>,
+}
+
+/// Why uploads or reads fail.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TierFault {
     /// Since when, in milliseconds since 1970.

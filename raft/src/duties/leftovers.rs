@@ -2,15 +2,17 @@
 //! deleted.
 //!
 //! The leader searches for them after each change of the catalog, a bounded number at a time. It also does so now and then,
-//! because a delayed message of a deleted topic can become visible much later.
+//! because a node with an old catalog can still write. It deletes the delayed messages of every deleted topic, too.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use machine::InUse;
-use machine::command::{encode_delete_consumer, encode_delete_topic};
+use machine::command::{encode_delete_consumer, encode_delete_topic, encode_drop_timers};
+use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
+use store::tables::waiting::timer::TimerKey;
 use tokio::time::Instant;
 
 use crate::duties::Duties;
@@ -41,6 +43,7 @@ struct Search {
 }
 
 async fn search_on(duties: &Duties, group: &Group, search: &mut Search) {
+    drop_timers(duties, group).await;
     let Some(meta) = duties.router.groups.get(RaftGroupId::META) else { return };
     if search.reached.is_none() {
         let version = duties.router.catalog.latest().version;
@@ -72,6 +75,25 @@ async fn search_on(duties: &Duties, group: &Group, search: &mut Search) {
         None => tracing::info!(group = %group.id, deletions, "interrupted deletions completed"),
         Some(error) => {
             tracing::warn!(group = %group.id, %error, "cannot complete interrupted deletions yet")
+        }
+    }
+}
+
+/// Deletes the delayed messages of topics that this broker group has deleted.
+async fn drop_timers(duties: &Duties, group: &Group) {
+    let mut next = duties.router.knows(FeatureLevel::OWNERS).then(TimerKey::default);
+    while let Some(from) = next {
+        // A read error is reported elsewhere, by tasks that need the row.
+        let (keys, reached) = group.replica().broker().leftover_timers(from).unwrap_or_default();
+        next = reached;
+        let deadline = Instant::now() + DECISION_WAIT_MAX;
+        if keys.is_empty() {
+            tokio::task::yield_now().await;
+        } else if let Err(error) =
+            duties.router.submit_done(group.id, encode_drop_timers(&keys), deadline).await
+        {
+            tracing::warn!(group = %group.id, %error, "cannot delete the delayed messages of a deleted topic yet");
+            return;
         }
     }
 }

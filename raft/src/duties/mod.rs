@@ -11,6 +11,7 @@ pub(crate) mod log_time;
 pub(crate) mod mirrors;
 pub(crate) mod pinned;
 pub(crate) mod queue_bytes;
+mod reclaim;
 pub(crate) mod retention;
 mod segments;
 pub(crate) mod space;
@@ -30,6 +31,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use crate::duties::mirrors::reports::MirrorState;
+use crate::duties::reclaim::turns::Turns;
 use crate::group::Group;
 use crate::membership::Membership;
 use crate::options::{NodeOptions, Tuning};
@@ -54,6 +56,8 @@ pub(crate) struct Duties {
     compacting: Semaphore,
     /// How this node reads other clusters, and how far it is.
     mirrors: MirrorState,
+    /// Which broker group frees a full disk next.
+    turns: Turns,
     tuning: Tuning,
     data: PathBuf,
     router: Arc<Router>,
@@ -74,6 +78,7 @@ impl Duties {
             clocks: PeerClocks::default(),
             compacting: Semaphore::new(1),
             mirrors: MirrorState::default(),
+            turns: Turns::default(),
             tuning: options.tuning.clone(),
             data: options.data.clone(),
             router: router.clone(),

@@ -1,8 +1,8 @@
-//! Finds pinned records, and decides whether it is worth it to relocate them.
+//! Finds pinned records, and makes the commands that relocate them.
 
 use bytes::Bytes;
 use machine::command::encode_relocate;
-use store::commit_log::{CommitLog, SegmentSpan};
+use store::commit_log::CommitLog;
 use store::position::LogPosition;
 use store::tables::pinned::PinKey;
 
@@ -37,35 +37,6 @@ pub(crate) fn pinned_page(
     // The owners of a record belong together, and the next page may have more of them.
     page.retain(|record| record.key.position < last);
     Ok((page, Some(last)))
-}
-
-/// The segment ends up to which relocation is worth it: the relocated bytes are at most half of the freed ones. If more old
-/// messages are still needed, the log keeps them where they are.
-pub(crate) fn paying_ends(
-    group: &Group,
-    segments: &[SegmentSpan],
-) -> Result<Vec<LogPosition>, RetentionError> {
-    let ends: Vec<LogPosition> = segments.iter().map_while(|segment| segment.end).collect();
-    let (Some(first), Some(end)) = (segments.first(), ends.last().copied()) else { return Ok(Vec::new()) };
-    let pays = |relocated: u64, end: LogPosition| 2 * relocated <= end.bytes_since(first.base);
-    let (mut paying, mut relocated, mut ends) = (Vec::new(), 0, ends.into_iter().peekable());
-    let mut next = Some(LogPosition(0));
-    while let Some(from) = next {
-        let page;
-        (page, next) = pinned_page(group, from, end)?;
-        for record in page {
-            while let Some(end) = ends.next_if(|end| *end <= record.key.position) {
-                paying.extend(Some(end).filter(|end| pays(relocated, *end)));
-            }
-            relocated += if record.in_use { u64::from(record.length) } else { 0 };
-            if !pays(relocated, end) {
-                // No later end pays either.
-                return Ok(paying);
-            }
-        }
-    }
-    paying.extend(ends.filter(|end| pays(relocated, *end)));
-    Ok(paying)
 }
 
 /// The commands that relocate records: one for all owners of a record.

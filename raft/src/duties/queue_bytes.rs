@@ -4,6 +4,7 @@
 //! that the sum follows the queue as it grows and is trimmed.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::{Mutex, PoisonError};
 
 use machine::MachineFailure;
@@ -34,7 +35,7 @@ impl Sizes {
         stretches.retain(|queue, _| bounded.contains_key(queue));
     }
 
-    /// The first offset of the newest `max_bytes` of a queue, in whole blocks. `None` if the queue has no more than
+    /// The first offset of the newest `max_bytes` of a queue. `None` if the queue has no more than
     /// that. Blocks on the disk, and unlocks the state machine between the steps.
     pub(crate) fn beyond(
         &self,
@@ -58,14 +59,19 @@ impl Sizes {
             stretch.bytes += bytes;
         }
         let mut kept = *stretch;
-        while kept.bytes > max_bytes && kept.first < kept.end {
-            let (next, bytes, _) = group.replica().broker().add_up(queue, kept.first, 1)?;
-            if next <= kept.first || next > kept.end {
-                break;
-            }
-            kept = Stretch { first: next, end: kept.end, bytes: kept.bytes - bytes };
+        if kept.bytes <= max_bytes {
+            return Ok(None);
         }
-        if kept.first == stretch.first {
+        // Not by blocks: one with pinned records has the messages of many frames.
+        let view = group.replica().broker().view(queue, first);
+        let walked = view.walk(first, |place, entry| {
+            if kept.bytes <= max_bytes || place.offset >= kept.end {
+                return ControlFlow::Break(());
+            }
+            (kept.first, kept.bytes) = (place.offset + 1, kept.bytes.saturating_sub(u64::from(entry.length)));
+            ControlFlow::Continue(())
+        })?;
+        if walked.is_err() || view.first != first || kept.first == first {
             return Ok(None);
         }
         // If the trim fails, the next round starts anew.

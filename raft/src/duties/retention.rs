@@ -1,9 +1,8 @@
 //! Deletes old messages: first from the queues, then from the log, then from the disk.
 //!
-//! The leader of a broker group checks its queues regularly. It proposes to trim messages that are too old, to
-//! relocate pinned records to the log's end, and to raise the floor, below which the log is not needed. Each node
-//! then deletes the segments below the floor on its own disk, if Raft has purged them. A node whose disk is too full
-//! does all of this at once for its broker groups, even if another node leads them.
+//! The leader of a broker group checks its queues regularly. It proposes to trim messages that are too old, and to raise the
+//! floor, below which the log is not needed (`reclaim/`). Each node then deletes the segments below the floor on its own disk
+//! (`segments.rs`). A node whose disk is too full does all of this at once, even if another node leads.
 //!
 //! Tiered topics keep their messages for their whole time, however full a log or a disk is. The floor rises over those that
 //! are in packs (`tiered.rs`).
@@ -11,15 +10,15 @@
 //! No message is trimmed before a quorum of `meta` has confirmed the settings of its topic (`requests/confirmed_catalog.rs`).
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use machine::catalog::Topic;
-use machine::command::{encode_raise_floor, encode_trim};
+use machine::command::encode_trim;
 use machine::names::{QueueKey, TopicId};
 use machine::outcome::Outcome;
-use machine::request::{Rejection, RequestError};
+use machine::request::RequestError;
 use machine::{ExpiredScan, MachineFailure};
 use store::commit_log::{CommitLog, ReadError, SegmentSpan};
 use store::planted::{PlantedBug, planted};
@@ -28,19 +27,19 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::clock;
-use crate::condition_log::ConditionLog;
 use crate::duties::Duties;
-use crate::duties::pinned::{paying_ends, pinned_page, relocate_commands};
 use crate::duties::queue_bytes::Sizes;
+use crate::duties::reclaim::Reclaiming;
 use crate::duties::segments::DELETE_LOOK_EVERY;
 use crate::group::Group;
 use crate::latest::Latest;
-use crate::limits::{PINNED_REST_FACTOR, QUEUES_AT_ONCE, RELOCATE_BYTES_AT_ONCE, RELOCATE_PAUSE};
+use crate::limits::QUEUES_AT_ONCE;
+use crate::requests::ask::AskError;
 use crate::requests::confirmed_catalog::ConfirmedCatalog;
 use crate::space::DiskLevel;
 
 /// Timeout for a proposed command.
-const DECISION_WAIT_MAX: Duration = Duration::from_secs(10);
+pub(super) const DECISION_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The reason why a retention pass ended early. The next one tries again.
 #[derive(Debug, Error)]
@@ -53,6 +52,10 @@ pub(crate) enum RetentionError {
     Request(#[from] RequestError),
     #[error("old messages are kept until meta confirms the settings of their topics: {0}")]
     Unconfirmed(RequestError),
+    #[error("cannot read a queue: {0}")]
+    Queue(#[from] AskError),
+    #[error("this replica has no leader, or lags behind it")]
+    Behind,
     #[error("the node is stopping")]
     Stopping,
 }
@@ -60,28 +63,26 @@ pub(crate) enum RetentionError {
 /// Trims the queues of a broker group, and raises the floor of its log, until the node stops.
 pub(super) async fn keep_trimming(duties: Arc<Duties>, group: Group) {
     let mut space = duties.requests.space.changes();
-    let (sizes, stuck, rests_until) = Default::default();
-    let look = RetentionPass { duties: duties.clone(), group: group.clone(), sizes, stuck, rests_until };
+    let look = RetentionPass { duties: duties.clone(), group: group.clone(), sizes: Arc::default() };
+    let mut state = PassState::default();
     let mut ticks = duties.router.ticks(duties.tuning.retention.look_every);
     loop {
-        let pressed = duties.requests.space.own().level >= DiskLevel::Clean;
+        let hurries =
+            std::mem::take(&mut state.is_freeing) || duties.requests.space.own().level >= DiskLevel::Clean;
         let early = async {
             tokio::select! {
                 _ = space.changed() => {}
-                () = tokio::time::sleep(DELETE_LOOK_EVERY), if pressed => {}
+                () = tokio::time::sleep(DELETE_LOOK_EVERY), if hurries => {}
             }
         };
         if !ticks.next_or(early).await {
             return;
         }
-        let pressed = duties.requests.space.own().level >= DiskLevel::Clean;
+        let pressed = look.must_make_room(&mut state.reclaiming);
         let leads = group.serves(duties.router.id);
-        if !pressed {
-            look.is_not_stuck();
-        }
         let work = async {
             match leads || pressed {
-                true => look.run(pressed).await,
+                true => look.run(&mut state, pressed).await,
                 false => look.lowest_of_queues().await.map(|_| ()),
             }
         };
@@ -114,39 +115,40 @@ pub(super) struct RetentionPass {
     pub(super) duties: Arc<Duties>,
     pub(super) group: Group,
     sizes: Arc<Sizes>,
-    /// Holds while the disk is full and retention can free nothing.
-    // A mutex, because passes run on other threads. Locked for one line at a time.
-    stuck: Mutex<ConditionLog>,
-    /// Until then the pinned records are not searched again: there are many, and the last search has freed nothing.
-    rests_until: Mutex<Option<Instant>>,
+}
+
+/// The state between passes.
+#[derive(Default)]
+struct PassState {
+    reclaiming: Reclaiming,
+    /// The last pass has freed dead bytes, and there may be more.
+    is_freeing: bool,
+    /// The time up to which messages were last trimmed for `retention.log_bytes`.
+    trimmed_ms: Option<u64>,
 }
 
 impl RetentionPass {
-    async fn run(&self, pressed: bool) -> Result<(), RetentionError> {
-        let retention = &self.duties.tuning.retention;
-        let bytes = retention.log_bytes;
-        let by_bytes = self.blocking(move |group| Ok(log_time_beyond(group, bytes)?)).await?;
-        let trimmed = match self.trim(by_bytes.unwrap_or(0)).await {
+    async fn run(&self, state: &mut PassState, pressed: bool) -> Result<(), RetentionError> {
+        let trimmed = match self.trim(0).await {
             Ok(()) => self.trim_topics_by_bytes().await,
             failed => failed,
         };
+        let bytes = self.duties.tuning.retention.log_bytes;
+        let beyond = move |group: &Group| Ok(log_time_beyond(group, bytes)?);
+        let beyond_ms = self.blocking(beyond).await?;
+        let has_grown = beyond_ms.is_some() && beyond_ms != state.trimmed_ms;
         // What earlier passes have trimmed can go without `meta`.
-        self.raise_floor().await?;
+        state.is_freeing = match pressed {
+            true => self.make_room(&mut state.reclaiming).await?,
+            false => self.free_dead(&mut state.reclaiming, has_grown).await?,
+        };
         trimmed?;
-        if pressed {
-            self.make_room().await?;
+        // The limit of the log costs messages only after the dead bytes.
+        if let Some(before_ms) = beyond_ms.filter(|_| !state.is_freeing) {
+            self.trim(before_ms).await?;
+            (state.trimmed_ms, state.is_freeing) = (beyond_ms, has_grown);
         }
         Ok(())
-    }
-
-    fn stuck(&self) -> MutexGuard<'_, ConditionLog> {
-        self.stuck.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn is_not_stuck(&self) {
-        if self.stuck().is_over() {
-            tracing::info!(group = %self.group.id, "the disk is not full of unacked messages any longer");
-        }
     }
 
     pub(super) async fn blocking<T: Send + 'static>(
@@ -165,7 +167,7 @@ impl RetentionPass {
 
     /// Trims messages that are too old for their topic, and all that were stored before `at_least_ms`. Compacted topics
     /// keep theirs, unless they have a retention of their own. Tiered topics keep theirs for their whole retention.
-    async fn trim(&self, at_least_ms: u64) -> Result<(), RetentionError> {
+    pub(super) async fn trim(&self, at_least_ms: u64) -> Result<(), RetentionError> {
         let catalog = self.duties.router.catalog.latest();
         let default_ms = self.duties.tuning.retention.keep.as_millis() as u64;
         let now_ms = clock::now_ms();
@@ -223,11 +225,7 @@ impl RetentionPass {
                 {
                     return Ok(());
                 }
-                let commands = found.iter().map(|(queue, first)| encode_trim(*queue, *first));
-                let outcomes = self.submit(commands.collect()).await?;
-                for ((queue, _), outcome) in found.iter().zip(outcomes) {
-                    self.report(*queue, &outcome);
-                }
+                self.trim_queues(&found).await?;
             }
             match next {
                 Some(next) => after = Some(next),
@@ -255,9 +253,18 @@ impl RetentionPass {
         let mut confirmation = Confirmation { found_ms: clock::now_ms(), confirmed: None };
         for (topic, queue, first) in found {
             if confirmation.allows(&self.duties, topic).await? {
-                let outcomes = self.submit(vec![encode_trim(queue, first)]).await?;
-                self.report(queue, &outcomes[0]);
+                self.trim_queues(&[(queue, first)]).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Gives queues new first offsets.
+    pub(super) async fn trim_queues(&self, trims: &[(QueueKey, u64)]) -> Result<(), RetentionError> {
+        let commands = trims.iter().map(|(queue, first)| encode_trim(*queue, *first)).collect();
+        let outcomes = self.submit(commands).await?;
+        for ((queue, _), outcome) in trims.iter().zip(outcomes) {
+            self.report(*queue, &outcome);
         }
         Ok(())
     }
@@ -287,139 +294,16 @@ impl RetentionPass {
         }
     }
 
-    /// Raises the floor over whole segments, and relocates the pinned records below it.
-    async fn raise_floor(&self) -> Result<(), RetentionError> {
-        let lowest = self.lowest_in_order().await?;
-        let lowest = self.without_local(lowest).await?;
-        let log = self.group.store.log();
-        let below: Vec<SegmentSpan> =
-            log.segments().into_iter().filter(|it| it.end.is_some_and(|end| end <= lowest)).collect();
-        let floor = self.group.replica().broker().floor();
-        if below.last().and_then(|last| last.end).is_none_or(|end| end <= floor) {
-            return Ok(());
-        }
-        if self.rests() {
-            return Ok(());
-        }
-        let begun = Instant::now();
-        self.pin_in_packs(below.last().and_then(|last| last.end).unwrap_or(floor)).await?;
-        let paying = self.blocking(move |group| paying_ends(group, &below)).await?;
-        let Some(target) = paying.into_iter().rfind(|target| *target > floor) else {
-            self.rest(begun.elapsed() * PINNED_REST_FACTOR);
-            return Ok(());
-        };
-        self.relocate(target).await?;
-        let outcomes = self.submit(vec![encode_raise_floor(target)]).await?;
-        match &outcomes[0] {
-            Outcome::Floor(at) => {
-                tracing::info!(group = %self.group.id, floor = %at, "floor of the log raised");
-            }
-            // A record below has been pinned meanwhile. The next pass relocates it, too.
-            Outcome::Rejected(Rejection::Invalid(why)) => {
-                tracing::debug!(group = %self.group.id, reason = &**why, "floor not raised yet");
-            }
-            other => tracing::warn!(group = %self.group.id, ?other, "cannot raise the floor"),
-        }
-        Ok(())
-    }
-
-    fn rest(&self, duration: Duration) {
-        let mut until = self.rests_until.lock().unwrap_or_else(PoisonError::into_inner);
-        *until = Some(Instant::now() + duration);
-    }
-
-    /// Whether to leave the pinned records alone. Never while the disk is too full.
-    fn rests(&self) -> bool {
-        let until = *self.rests_until.lock().unwrap_or_else(PoisonError::into_inner);
-        until.is_some_and(|until| Instant::now() < until)
-            && self.duties.requests.space.own().level < DiskLevel::Clean
-    }
-
-    /// The position of the first record that a queue of the broker group still has in order, as far as this node has
-    /// applied the log.
-    async fn lowest_in_order(&self) -> Result<LogPosition, RetentionError> {
-        let applied = self
-            .blocking(|group| {
-                // Later records are after the last frame that is applied at this moment.
-                let index = group.replica().applied().map_or(0, |applied| applied.index);
-                let frames = group.store.log().frames(index..index + 1, 0)?;
-                let position = frames.first().and_then(|frame| frame.position());
-                Ok(position.unwrap_or_default())
-            })
-            .await?;
-        Ok(self.lowest_of_queues().await?.map_or(applied, |lowest| lowest.min(applied)))
-    }
-
     /// The position of the first record that a queue still has in order. The state machine remembers it for raising
     /// the floor, so replicas that do not lead compute it, too. After a start that may read a block of the tables for
     /// each queue. A few queues are read at a time.
-    async fn lowest_of_queues(&self) -> Result<Option<LogPosition>, RetentionError> {
+    pub(super) async fn lowest_of_queues(&self) -> Result<Option<LogPosition>, RetentionError> {
         loop {
             let look = |group: &Group| Ok(group.replica().broker_mut().lowest_in_order(QUEUES_AT_ONCE)?);
             if let Some(lowest) = self.blocking(look).await? {
                 return Ok(lowest);
             }
         }
-    }
-
-    /// Relocates the pinned records below `target` to the log's end, a bounded number of bytes at a time.
-    async fn relocate(&self, target: LogPosition) -> Result<(), RetentionError> {
-        let mut next = Some(LogPosition(0));
-        while let Some(from) = next {
-            let page;
-            (page, next) = self.blocking(move |group| pinned_page(group, from, target)).await?;
-            let mut page = page.into_iter().peekable();
-            while page.peek().is_some() {
-                let mut some = Vec::new();
-                let mut bytes = 0;
-                while let Some(next) = page.next_if(|_| bytes < RELOCATE_BYTES_AT_ONCE) {
-                    bytes += if next.in_use { u64::from(next.length) } else { 0 };
-                    some.push(next);
-                }
-                let commands =
-                    self.blocking(move |group| relocate_commands(group.store.log(), &some)).await?;
-                self.submit(commands).await?;
-                tokio::time::sleep(RELOCATE_PAUSE).await;
-            }
-        }
-        Ok(())
-    }
-
-    /// Frees space on a disk that is too full: trims the messages of the oldest segment, unless segments below the
-    /// floor remain to be deleted.
-    async fn make_room(&self) -> Result<(), RetentionError> {
-        let log = self.group.store.log().clone();
-        let floor = self.group.replica().broker().floor();
-        let sealed = log.segments().into_iter().filter(|segment| segment.end.is_some()).collect::<Vec<_>>();
-        if sealed.first().and_then(|first| first.end).is_none_or(|end| end <= floor) {
-            return Ok(());
-        }
-        let segments = sealed.clone();
-        let paying = self.blocking(move |group| paying_ends(group, &segments)).await?;
-        let Some(end) = paying.into_iter().find(|end| *end > floor) else {
-            if self.stuck().holds(Instant::now()) {
-                tracing::warn!(group = %self.group.id, "disk full of unacked messages: retention cannot delete them");
-            }
-            return Ok(());
-        };
-        let covered = self.group.replica().broker().tiered_topics().values().map(|topic| topic.covered).min();
-        if covered.is_some_and(|covered| covered < end) {
-            // Messages of other topics would be lost, and free nothing.
-            if self.stuck().holds(Instant::now()) {
-                tracing::warn!(group = %self.group.id,
-                    "disk full of messages that wait for the object store: retention cannot delete them");
-            }
-            return Ok(());
-        }
-        self.is_not_stuck();
-        let last = sealed.iter().find(|segment| segment.end == Some(end)).and_then(|it| it.last_index);
-        let last = last.unwrap_or(0);
-        let newest_ms = self.blocking(move |group| Ok(stored_up_to(group, last)?)).await?;
-        let Some(newest_ms) = newest_ms else { return Ok(()) };
-        tracing::warn!(group = %self.group.id, up_to = %end,
-            "disk too full: deleting the oldest messages early");
-        self.trim(newest_ms + 1).await?;
-        self.raise_floor().await
     }
 }
 
@@ -429,14 +313,16 @@ fn log_time_beyond(group: &Group, bytes: u64) -> Result<Option<u64>, ReadError> 
     // Messages are trimmed by time, not by position: in each queue log times ascend. Positions do not, once records were
     // relocated.
     let end = log.pointers().next_position.0;
-    let beyond = |segment: &SegmentSpan| segment.end.filter(|at| bytes > 0 && at.0 + bytes <= end);
+    let floor = group.replica().broker().floor();
+    let beyond =
+        |segment: &SegmentSpan| segment.end.filter(|at| bytes > 0 && *at > floor && at.0 + bytes <= end);
     let last = log.segments().into_iter().rfind(|segment| beyond(segment).is_some());
     let Some(index) = last.and_then(|last| last.last_index) else { return Ok(None) };
     Ok(stored_up_to(group, index)?.map(|log_time_ms| log_time_ms + 1))
 }
 
 /// The time up to which messages are not newer than an entry. Its header may have a time that was set back since.
-fn stored_up_to(group: &Group, index: u64) -> Result<Option<u64>, ReadError> {
+pub(super) fn stored_up_to(group: &Group, index: u64) -> Result<Option<u64>, ReadError> {
     let header_ms = log_time_of(group.store.log(), index)?;
     Ok(header_ms.map(|header_ms| group.replica().set_backs().time_of(index, header_ms)))
 }

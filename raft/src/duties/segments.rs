@@ -17,7 +17,7 @@ const CLEANING_MINUTES: u64 = 60;
 
 impl Retention {
     /// Whether files may be deleted at this time, in milliseconds since 1970.
-    fn cleans_at(&self, now_ms: u64) -> bool {
+    pub(super) fn cleans_at(&self, now_ms: u64) -> bool {
         let Some(from) = self.clean_at_minute else { return true };
         let minute = now_ms / 60_000 % MINUTES_A_DAY;
         (minute + MINUTES_A_DAY - u64::from(from)) % MINUTES_A_DAY < CLEANING_MINUTES
@@ -38,19 +38,12 @@ pub(super) async fn keep_deleting(duties: Arc<Duties>, group: Group) {
         log.set_read_floor(floor);
         let below = log.segments().into_iter().filter(|it| it.end.is_some_and(|end| end <= floor));
         let Some(last) = below.filter_map(|segment| segment.last_index).next_back() else { continue };
-        let kept = if pressed { 0 } else { tuning.snapshot_entries_kept };
-        let reach = group.purge_limit(kept);
-        let applied = group.replica().applied().map_or(0, |applied| applied.index);
-        // A snapshot at this moment allows Raft to purge them.
-        if reach.is_none_or(|reach| reach < last)
-            && applied.saturating_sub(kept) >= last
-            && group.start_snapshot().await.is_err()
-        {
-            return;
-        }
-        if let Some(reach) = reach.filter(|_| pressed)
-            && group.purge_log(reach).await.is_err()
-        {
+        // `raft.snapshot_entries_kept` does not apply: in a log at rest these entries would stay among the newest for ever.
+        let asked = match group.purge_limit(0) {
+            Some(reach) if reach >= last => group.purge_log(last).await,
+            _ => group.start_snapshot().await,
+        };
+        if asked.is_err() {
             return;
         }
     }

@@ -10,28 +10,34 @@ use crate::space::{DiskLevel, DiskStatus};
 pub(crate) async fn keep_looking(duties: Arc<Duties>) {
     let mut ticks = duties.router.ticks(duties.tuning.disk.look_every);
     while ticks.next().await {
-        let looking = duties.clone();
-        let looked = crate::platform::spawn_blocking(move || {
-            // Every log is asked, because that makes it try again.
-            let lacking = looking.router.groups.open().filter(|group| group.store.log().lacks_room()).count();
-            let before = looking.requests.space.own().level;
-            let status = looking.requests.space.look(&looking.tuning.disk, lacking > 0)?;
-            log_change(before, status);
-            if let Some(tier) = looking.requests.tier.as_ref().filter(|_| status.level >= DiskLevel::Clean) {
-                // What it has can be read again.
-                tier.cache.clear();
-            }
-            Ok::<_, io::Error>(())
-        });
-        if let Ok(Err(error)) = looked.await {
-            tracing::warn!(%error, "cannot read the disk's free space");
-        }
+        look_at_disk(&duties).await;
         if duties.router.nodes().len() > 1 {
             let status = duties.reports.status().await;
             let disks = status.disks.into_iter().filter(|(id, _)| *id != duties.router.id);
             duties.requests.space.set_peers(disks.collect());
         }
     }
+}
+
+/// Checks this node's disk now.
+pub(super) async fn look_at_disk(duties: &Arc<Duties>) -> DiskLevel {
+    let looking = duties.clone();
+    let looked = crate::platform::spawn_blocking(move || {
+        // Every log is asked, because that makes it try again.
+        let lacking = looking.router.groups.open().filter(|group| group.store.log().lacks_room()).count();
+        let before = looking.requests.space.own().level;
+        let status = looking.requests.space.look(&looking.tuning.disk, lacking > 0)?;
+        log_change(before, status);
+        if let Some(tier) = looking.requests.tier.as_ref().filter(|_| status.level >= DiskLevel::Clean) {
+            // What it has can be read again.
+            tier.cache.clear();
+        }
+        Ok::<_, io::Error>(())
+    });
+    if let Ok(Err(error)) = looked.await {
+        tracing::warn!(%error, "cannot read the disk's free space");
+    }
+    duties.requests.space.own().level
 }
 
 fn log_change(before: DiskLevel, status: DiskStatus) {
@@ -41,7 +47,7 @@ fn log_change(before: DiskLevel, status: DiskStatus) {
         DiskLevel::Normal => tracing::info!(used_percent, "disk has enough free space again"),
         DiskLevel::Warn => tracing::warn!(used_percent, "disk is filling up"),
         DiskLevel::Clean => {
-            tracing::warn!(used_percent, "disk almost full: deleting the oldest messages");
+            tracing::warn!(used_percent, "disk almost full: freeing space");
         }
         DiskLevel::Refuse => {
             tracing::error!(used_percent, "disk full: rejecting new messages");

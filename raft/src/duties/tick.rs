@@ -56,6 +56,7 @@ pub(crate) fn start_group(duties: &Arc<Duties>, group: &Group) {
         router.spawn(mirrors::promote::keep_sealing(duties.clone(), group.clone()));
         router.spawn(compaction::keep_compacting(duties.clone(), group.clone()));
         router.spawn(tier::keep_packing(duties.clone(), group.clone()));
+        router.spawn(tier::audit::keep_auditing(duties.clone(), group.clone()));
         router.spawn(exhausted::keep_dead_lettering(duties.clone(), group.clone()));
         router.spawn(transactions::keep_checking(duties.requests.clone(), group.clone()));
         // `meta` has no retention: its log grows by a few records a day.

@@ -12,7 +12,7 @@ use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
 use tokio::time::Instant;
 
-use crate::latest::TakeLatest;
+use crate::latest::{Latest, TakeLatest};
 use crate::membership::Membership;
 use crate::membership::leadership::HEARD_OF_WITHIN;
 
@@ -61,7 +61,7 @@ impl Membership {
                     if is_due {
                         self.create_cluster_id(deadline).await;
                     }
-                    is_due.then(|| MetaAction::SetGroups(brokers.clone()))
+                    is_due.then(|| self.next_of_founding(&brokers))
                 }
                 false => None,
             };
@@ -72,6 +72,16 @@ impl Membership {
             }
             let pause = if groups { LOOK_EVERY } else { FOUNDING_LOOK_EVERY };
             let _ = tokio::time::timeout(pause, catalog.changed()).await;
+        }
+    }
+
+    /// The next action that founds the cluster. The broker groups are the last: a cluster that has them is not new.
+    fn next_of_founding(&self, brokers: &[RaftGroupId]) -> MetaAction {
+        let catalog = self.router.catalog.latest();
+        let is_new = catalog.groups.is_empty() && catalog.feature_level >= FeatureLevel::WHEN_FULL;
+        match is_new && !catalog.refuses_when_full {
+            true => MetaAction::RefuseWhenFull,
+            false => MetaAction::SetGroups(brokers.to_vec()),
         }
     }
 

@@ -23,14 +23,17 @@ use crate::spans::SpanSink;
 pub use crate::data_lock::DataLock;
 pub use crate::duties::Mirrors;
 pub use crate::duties::mirrors::reports::{CopyReport, LinkReport, MirrorReports};
-pub use crate::duties::mirrors::source::{MirrorClient, QueueRead, SourceCursor, SourceFacts, SourceQueue};
+pub use crate::duties::mirrors::source::{
+    Inventory, MirrorClient, OwedQueue, QueueRead, Retentions, SourceCursor, SourceDelayed, SourceFacts,
+    SourceProgress, SourceQueue,
+};
 pub use crate::membership::Membership;
 pub use crate::membership::clock_file::ClockReport;
 pub use crate::membership::give_up::Remains;
 pub use crate::membership::moves::Move;
 pub use crate::membership::nodes::Removal;
 pub use crate::membership::voters::VoterChange;
-pub use crate::options::{DiskMarks, NodeOptions, Retention, TransactionChecks, Tuning};
+pub use crate::options::{DiskMarks, NodeOptions, Retention, TransactionChecks, Tuning, WhenFull};
 pub use crate::reports::backup::{CopyError, LogRange, ReplicaCopy};
 pub use crate::reports::digest::{NodeDigest, ReplicaDigest};
 pub use crate::reports::lag::{Lag, LagReport};

@@ -1,6 +1,6 @@
 //! Creates a node's data directory from a backup. The node must not be running.
 //!
-//! Each node of the new cluster gets the same data: the log of the backup, a snapshot at its last entry, and one more
+//! Each node of the new cluster gets the same data: the log of the backup, a snapshot near its end, and one more
 //! entry that names the members of the new cluster. Before that one, `meta` gets an entry that deletes what is only true of
 //! the original, such as its id ([`MetaAction::Restored`]). They have a new term, the one after the backup's last term.
 //! Their bytes depend only on the backup and the members. So the directories can be created one by one, on different
@@ -371,18 +371,30 @@ impl GroupRestore {
         let meta = SnapshotMeta::decode(meta).map_err(|reason| RestoreError::Snapshot { group, reason })?;
         let last = EntryId { term: meta.last.term, leader: meta.last.leader, index: meta.last.index };
         let pointers = self.log.pointers();
-        if !self.rest.is_empty() || pointers.last != Some(last) || pointers.next_position != meta.log_end {
+        // The node applies the entries after the snapshot when it starts.
+        let end = pointers.last.filter(|_| self.rest.is_empty() && self.has_entry(last, meta.log_end));
+        let Some(end) = end else {
             let (found, end) = (pointers.last, pointers.next_position);
-            let reason =
-                format!("the log ends with {found:?} at {end}, not with {last:?} at {}", meta.log_end);
+            let reason = format!(
+                "the log ends with {found:?} at {end}, and needs whole frames up to {last:?} at {}",
+                meta.log_end
+            );
             return Err(RestoreError::Log { group, index: last.index, reason });
-        }
-        self.join(last)?;
+        };
+        self.join(end)?;
         let snapshot = self.staged.finish(meta).map_err(|error| of_snapshot(group, error))?;
         let kept = self.dirs.adopt(&snapshot).map_err(|error| of_snapshot(group, error))?;
         self.dirs.install(&kept).map_err(|error| of_snapshot(group, error))?;
         self.log.close();
         Ok(())
+    }
+
+    /// Whether the log has this entry, and it ends at `end`.
+    fn has_entry(&self, entry: EntryId, end: LogPosition) -> bool {
+        let frames = self.log.frames(entry.index..entry.index + 1, 0).unwrap_or_default();
+        frames.first().is_some_and(|frame| {
+            frame.entry_id() == entry && frame.position().is_some_and(|at| at + frame.encoded_len() == end)
+        })
     }
 
     /// Appends the entries that make this a cluster of its own, and stores the vote for their term. The one that names

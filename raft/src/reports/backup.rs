@@ -144,7 +144,11 @@ impl Reports {
     }
 
     /// An index above which the Raft group had acknowledged nothing before this call.
-    async fn acknowledged_up_to(&self, group: RaftGroupId, deadline: Instant) -> Result<u64, CopyError> {
+    pub(crate) async fn acknowledged_up_to(
+        &self,
+        group: RaftGroupId,
+        deadline: Instant,
+    ) -> Result<u64, CopyError> {
         loop {
             let members = self.router.nodes();
             let mut asked: FuturesUnordered<_> =
@@ -192,11 +196,27 @@ impl ReplicaCopy {
     /// # Errors
     /// If the log is empty or cannot be read.
     pub async fn range(&self) -> Result<LogRange, CopyError> {
-        self.blocking(|group| {
-            let applied = group.replica().applied().ok_or(CopyError::Empty(group.id))?;
+        let applied = self.group.replica().applied().ok_or(CopyError::Empty(self.group.id))?;
+        self.applied_range(applied.index).await
+    }
+
+    /// The range of the log up to a committed entry, as soon as this replica has applied it.
+    ///
+    /// # Errors
+    /// [`CopyError::Behind`] at the deadline, or if the log cannot be read.
+    pub async fn range_to(&self, wanted: u64, deadline: Instant) -> Result<LogRange, CopyError> {
+        if !self.group.until_applied(wanted, deadline).await {
+            let (group, applied) = (self.group.id, self.group.raft_state().applied);
+            return Err(CopyError::Behind { group, applied, wanted, why: "it lags behind its leader" });
+        }
+        self.applied_range(wanted).await
+    }
+
+    async fn applied_range(&self, index: u64) -> Result<LogRange, CopyError> {
+        self.blocking(move |group| {
             let log = group.store.log();
             let beginning = rebuild::beginning(log);
-            let frames = log.frames(applied.index..applied.index + 1, 0);
+            let frames = log.frames(index..index + 1, 0);
             let frames = frames.map_err(|source| CopyError::Log { group: group.id, source })?;
             let last = frames.first().ok_or(CopyError::Empty(group.id))?;
             let position = last.position().expect("a frame of the log has its position");

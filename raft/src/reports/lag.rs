@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use machine::CursorLag;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use store::tables::queues::consume_queue::Block;
@@ -29,18 +29,21 @@ use crate::clock;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::{
-    LAG_CURSORS_AT_ONCE, LAG_KNOWN_MAX, LAG_PAIRS_MAX, LAG_REST_FACTOR, LAG_ROWS_READ_MAX, LAG_WAIT,
+    LAG_KNOWN_MAX, LAG_PAIRS_MAX, LAG_REST_FACTOR, LAG_ROWS_READ_MAX, LAG_SUBSCRIPTIONS_WAIT, LAG_WAIT,
 };
 use crate::reports::Reports;
 use crate::reports::growth::EarlierLags;
 use crate::reports::stuck::{Stuck, StuckMessage, StuckSearch};
 use crate::reports::usage::{self, SizeSamples, TopicUsage};
+use crate::requests::Requests;
+use crate::requests::lag::{Subscriptions, each_lag};
 use crate::routing::Router;
+use crate::routing::route::Leader;
 
 /// The lag of a consumer group in a topic, over the broker groups that this node leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
-    /// Number of messages from the first unacked one to the end of each queue.
+    /// Number of messages that are not acknowledged.
     pub messages: u64,
     /// Number of leased messages.
     pub in_flight: u64,
@@ -81,12 +84,13 @@ pub struct LagReport {
 
 impl Lag {
     fn add(&mut self, lag: &CursorLag, oldest_ms: Option<u64>) {
-        self.messages += lag.lag;
-        self.in_flight += lag.in_flight;
-        self.ready += lag.ready;
+        let state = &lag.place.state;
+        self.messages += state.lag();
+        self.in_flight += state.in_flight;
+        self.ready += state.ready();
         let both = self.oldest_ms.into_iter().chain(oldest_ms);
         self.oldest_ms = both.min();
-        if lag.ready > 0 {
+        if state.ready() > 0 {
             self.newest_ms = self.newest_ms.max(lag.newest_ms);
         }
     }
@@ -98,6 +102,25 @@ struct Known {
     /// The offsets of rows that were read, and the times when their messages were stored.
     rows: HashMap<(RaftGroupId, ConsumerGroupId, QueueKey), (u64, u64)>,
     sizes: SizeSamples,
+    /// Those of all broker groups: a cursor in one of them makes the topic's queues count in all.
+    subscriptions: BTreeMap<RaftGroupId, Subscriptions>,
+}
+
+impl Known {
+    /// A broker group that does not answer keeps its last subscriptions.
+    async fn update_subscriptions(&mut self, router: &Router, requests: &Requests) {
+        let deadline = Instant::now() + LAG_SUBSCRIPTIONS_WAIT;
+        let mut groups: Vec<RaftGroupId> =
+            router.broker_groups().filter(|group| requests.lists_subscriptions(*group)).collect();
+        self.subscriptions.retain(|group, _| groups.contains(group));
+        groups.retain(|group| {
+            router.groups.get(*group).is_some() || !matches!(router.leader(*group), Leader::Unknown)
+        });
+        let answers =
+            join_all(groups.iter().map(|group| requests.subscriptions(*group, None, deadline))).await;
+        self.subscriptions
+            .extend(groups.into_iter().zip(answers).filter_map(|(group, pairs)| Some((group, pairs.ok()?))));
+    }
 }
 
 #[derive(Debug, Default)]
@@ -158,9 +181,11 @@ impl Reports {
     pub fn lags(&self) -> BoxFuture<'_, Arc<LagReport>> {
         Box::pin(async move {
             let mut report = self.lag.report.subscribe();
-            if let Some(known) = self.lag.begin() {
-                let (router, cache) = (self.router.clone(), self.lag.clone());
+            if let Some(mut known) = self.lag.begin() {
+                let (router, requests, cache) =
+                    (self.router.clone(), self.requests.clone(), self.lag.clone());
                 self.router.spawn(async move {
+                    known.update_subscriptions(&router, &requests).await;
                     let walked = crate::platform::spawn_blocking(move || walk(&router, known)).await;
                     let (report, known) = walked.unwrap_or_default();
                     cache.end(report, known);
@@ -245,17 +270,29 @@ fn walk(router: &Router, known: Known) -> (LagReport, Known) {
     let catalog = router.catalog.latest();
     let mut stuck = StuckSearch::new(clock::now_ms(), &catalog);
     let led = router.groups.values().filter(|group| group.id != RaftGroupId::META && group.serves(router.id));
+    walk.found.subscriptions = std::mem::take(&mut walk.known.subscriptions);
+    let retries = catalog.consumers.values().filter_map(|it| Some((it.id, it.retries_in(&catalog)?.id)));
+    let subscriptions: Subscriptions =
+        walk.found.subscriptions.values().flatten().copied().chain(retries).collect();
+    let starts: HashMap<_, _> = catalog.consumers.values().map(|it| (it.id, it.first_start())).collect();
+    let topics: HashMap<_, _> = catalog.topics.values().map(|topic| (topic.id, topic)).collect();
     for group in led {
-        walk.report.groups.push(group.id);
-        let mut after = None;
-        while !router.is_stopping() {
-            let lags = group.replica().broker().lags(after, LAG_CURSORS_AT_ONCE);
-            lags.iter().for_each(|lag| walk.take(group, lag));
-            after = lags.last().map(|lag| (lag.consumer, lag.queue));
-            if lags.len() < LAG_CURSORS_AT_ONCE {
-                break;
-            }
-            std::thread::yield_now();
+        // A leader without a quorum may have a successor, so its broker group counts as silent. It names only waiting messages.
+        if !router.hears_leader(group) {
+            stuck.waiting(group);
+            continue;
+        }
+        let counted =
+            subscriptions.iter().take_while(|_| !router.is_stopping()).try_for_each(|(consumer, topic)| {
+                let Some((start, topic)) = starts.get(consumer).zip(topics.get(topic)) else { return Ok(()) };
+                let queues: Vec<QueueKey> = topic.queues_of(group.id).collect();
+                each_lag(group, &catalog, (*consumer, *start), Some(topic), &queues, |lag| {
+                    walk.take(group, lag)
+                })
+            });
+        // Otherwise its lag is unknown. A read error is reported elsewhere, by tasks that need the row.
+        if counted.is_ok() && !router.is_stopping() {
+            walk.report.groups.push(group.id);
         }
         let mut after = None;
         while !router.is_stopping() {

@@ -16,6 +16,7 @@ use crate::group::rejoin::ROLE_REJOINING;
 use crate::group::state::Role;
 use crate::latest::Latest;
 use crate::limits::LEADERS_CHOSEN_FOR;
+use crate::options::WhenFull;
 use crate::platform;
 use crate::reports::Reports;
 use crate::space::{DiskLevel, DiskStatus};
@@ -138,14 +139,21 @@ fn name_of(role: Role) -> &'static str {
 }
 
 fn disk_out(status: DiskStatus) -> peer::DiskStatus {
-    let DiskStatus { total_bytes, free_bytes, level } = status;
-    peer::DiskStatus { total_bytes, free_bytes, level: level.name().to_owned() }
+    let DiskStatus { total_bytes, free_bytes, level, when_full, lacks_segment } = status;
+    let when_full = when_full.map_or("", WhenFull::name).to_owned();
+    peer::DiskStatus { total_bytes, free_bytes, level: level.name().to_owned(), when_full, lacks_segment }
 }
 
 fn disk_in(status: &peer::DiskStatus) -> DiskStatus {
-    let peer::DiskStatus { total_bytes, free_bytes, level } = status;
+    let peer::DiskStatus { total_bytes, free_bytes, level, when_full, lacks_segment } = status;
     let level = DiskLevel::named(level);
-    DiskStatus { total_bytes: *total_bytes, free_bytes: *free_bytes, level }
+    DiskStatus {
+        total_bytes: *total_bytes,
+        free_bytes: *free_bytes,
+        level,
+        when_full: WhenFull::named(when_full),
+        lacks_segment: *lacks_segment,
+    }
 }
 
 impl Reports {

@@ -2,7 +2,6 @@
 //! transactions that nothing ends, overdue timers. Part of the walk for lags: see [`crate::reports::lag`].
 
 use std::collections::{BTreeMap, HashMap};
-use std::ops::ControlFlow;
 
 use machine::Unfinished;
 use machine::catalog::{Catalog, Topic};
@@ -172,7 +171,6 @@ impl StuckSearch {
     pub(crate) fn dead_letters(&mut self, group: &Group) {
         let since_ms = self.now_ms.saturating_sub(DEAD_LETTER_NEW.as_millis() as u64);
         let queues = self.letter_queues.remove(&group.id).unwrap_or_default();
-        let tables = group.replica().tables().clone();
         for some in queues.chunks(QUEUES_AT_ONCE) {
             let mut recent = Vec::new();
             {
@@ -185,17 +183,16 @@ impl StuckSearch {
             }
             for (consumer, queue, end) in recent {
                 let from = end.saturating_sub(NEW_DEAD_LETTERS_MAX);
+                let view = group.replica().broker().view(queue, from);
                 // A read error is reported elsewhere, by tasks that need the row.
-                let _ = DeadLetterRow::scan(&tables, (queue.topic.0, queue.number), from, |row| {
-                    if self.letters_read >= DEAD_LETTER_ROWS_MAX {
-                        return ControlFlow::Break(());
-                    }
+                for (row, _) in
+                    view.dead_letters(from, DEAD_LETTER_ROWS_MAX - self.letters_read).unwrap_or_default()
+                {
                     self.letters_read += 1;
                     if row.dead_lettered_ms >= since_ms && row.resent.is_none() {
                         self.found.add_dead_letter(consumer, &row);
                     }
-                    ControlFlow::Continue(())
-                });
+                }
             }
         }
     }

@@ -67,22 +67,17 @@ impl<'a> Objects<'a> {
 }
 
 impl<'a> Tier<'a> {
-    /// The packs of all broker groups, as their leaders know them. Empty below the feature level
-    /// [`machine::features::FeatureLevel::TIER`].
+    /// The packs of a broker group, as its leader knows them. `None` if it has neither packs nor tiered topics.
     ///
     /// # Errors
-    /// [`RequestError::NoLeader`] if a broker group had no leader until the deadline.
+    /// [`RequestError::NoLeader`] if it had no leader until the deadline.
     #[inline(never)]
-    pub fn status(self, deadline: Instant) -> Reply<'a, Vec<TierGroup>> {
+    pub fn status(self, group: RaftGroupId, deadline: Instant) -> Reply<'a, Option<TierGroup>> {
         Box::pin(async move {
-            let mut found = Vec::new();
             if !self.router.knows(FeatureLevel::TIER) {
-                return Ok(found);
+                return Ok(None);
             }
-            for group in self.router.broker_groups() {
-                found.extend(self.requests.ask::<Option<TierGroup>>(group, Query::Tier, deadline).await?);
-            }
-            Ok(found)
+            self.requests.ask::<Option<TierGroup>>(group, Query::Tier, deadline).await
         })
     }
 

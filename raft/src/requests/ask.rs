@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use machine::catalog::Catalog;
 use machine::names::{ConsumerGroupId, NodeId, RaftGroupId};
 use machine::query::{Answer, Query};
 use machine::request::RequestError;
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::{MIRROR_UNACKED_MAX, PACKS_LISTED_AT_ONCE, READING_KIB_MAX};
 use crate::peers::pool::Lane;
 use crate::requests::expected::{Expected, expected};
@@ -117,6 +119,11 @@ impl Requests {
                 let records = self.read_records(group, places).await?;
                 Ok((Answer::Transactions(found), records))
             }
+            Query::Pause => Ok((Answer::Offset(self.pause_here(group, wait_until).await?), Vec::new())),
+            Query::Resume => {
+                group.resume();
+                Ok((Answer::Offset(0), Vec::new()))
+            }
             Query::Newest(wanted) => self.newest_here(group, wanted, source, wait_until).await,
             Query::Tier => {
                 let term = self.until_serving(group, source, wait_until).await?;
@@ -126,11 +133,20 @@ impl Requests {
             other => {
                 let term = self.until_serving(group, source, wait_until).await?;
                 let held = group.clone();
-                let answer = blocking(move || answer_at_once(&held, other)).await?;
+                let answer = match other {
+                    Query::Find(search) => Answer::Found(Box::pin(self.find_here(group, search)).await?),
+                    other => {
+                        let catalog = self.router.catalog.latest();
+                        blocking(move || answer_at_once(&held, &catalog, other)).await?
+                    }
+                };
                 let answer = self.confirmed(group, term, answer).await?;
                 let places = match &answer {
                     Answer::Found(found) => found.places.iter().map(|at| (at.position, at.length)).collect(),
                     Answer::Timers(found) => found.places.iter().map(|at| (at.position, at.length)).collect(),
+                    Answer::Delayed(page) => {
+                        page.records.iter().map(|at| (LogPosition(at.0), at.1)).collect()
+                    }
                     _ => Vec::new(),
                 };
                 let records = self.read_records(group, places).await?;
@@ -240,7 +256,11 @@ impl Requests {
     /// The state of tiered storage in a broker group that this node leads.
     fn tier_report(&self, group: &Group) -> Option<TierGroup> {
         match &self.tier {
-            Some(tier) => tier.report_of(group.id),
+            Some(tier) => {
+                // A new leader has packs before its first pass over them ends.
+                let report = tier.report_of(group.id).or_else(|| packs_of(group, self.router.id))?;
+                Some(tier.with_audit(report))
+            }
             None => {
                 let fault =
                     TierFault { since_ms: clock::now_ms(), text: errors::tier_unreadable().to_string() };
@@ -251,9 +271,18 @@ impl Requests {
 }
 
 /// Answers queries that do not wait.
-fn answer_at_once(group: &Group, question: Query) -> Result<Answer, AskError> {
+fn answer_at_once(group: &Group, catalog: &Catalog, question: Query) -> Result<Answer, AskError> {
     match question {
-        Query::Places { queues, consumer } => {
+        Query::Lease { consumer, queue, offset } => {
+            Ok(Answer::Lease(group.replica().broker().lease_of(consumer, queue, offset)))
+        }
+        Query::Subscriptions { after, max } => {
+            Ok(Answer::Subscriptions(group.replica().broker().subscriptions(after, max)))
+        }
+        Query::Places { queues, consumer: Some(consumer), start: Some(start) } => {
+            super::lag::places(group, catalog, (consumer, start), &queues).map(Answer::Places).map_err(failed)
+        }
+        Query::Places { queues, consumer, .. } => {
             let replica = group.replica();
             let places = queues.into_iter().map(|queue| replica.broker().queue_place(queue, consumer));
             Ok(Answer::Places(places.collect()))
@@ -274,10 +303,10 @@ fn answer_at_once(group: &Group, question: Query) -> Result<Answer, AskError> {
             topics.retain(|topic| replica.broker().is_sealed(*topic));
             Ok(Answer::Sealed(topics))
         }
+        Query::Handover(query) => super::handover::answer(group, query),
         Query::OffsetAt { queue, time_ms } => {
             super::pull::look(group, queue, 0, |view| view.first_stored_at(time_ms)).map(Answer::Offset)
         }
-        Query::Find(search) => super::find::find(group, &search).map(Answer::Found),
         Query::Frame { position, put: None } => {
             super::find::frame_at(group.store.log(), LogPosition(position)).map(Answer::Frame)
         }
@@ -320,9 +349,13 @@ fn answer_at_once(group: &Group, question: Query) -> Result<Answer, AskError> {
             let packs = group.replica().broker().packs_after(after, max.min(PACKS_LISTED_AT_ONCE));
             Ok(Answer::Packs(packs.iter().map(|pack| pack_object(group.id, pack)).collect()))
         }
-        Query::Pull(_) | Query::Transactions { .. } | Query::Newest(_) | Query::Tier => {
-            Err(AskError::Failed("expected a query that does not wait".to_owned()))
-        }
+        Query::Find(_)
+        | Query::Pull(_)
+        | Query::Transactions { .. }
+        | Query::Newest(_)
+        | Query::Tier
+        | Query::Pause
+        | Query::Resume => Err(AskError::Failed("expected a query that does not wait".to_owned())),
     }
 }
 
@@ -377,8 +410,12 @@ impl Requests {
         let Some(tier) = &self.tier else {
             return Err(AskError::Failed(errors::tier_unreadable().to_string()));
         };
+        let read = tier.audits.watch(group.id, places);
         match tier.read(group, places).await {
-            Ok(records) => Ok(records),
+            Ok(records) => {
+                read.succeeded();
+                Ok(records)
+            }
             Err(error) => {
                 // Callers try again at once.
                 tokio::time::sleep(OLD_RETRY_PAUSE).await;

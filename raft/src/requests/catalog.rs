@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use machine::catalog::{ConsumerGroup, Topic, TopicType};
+use futures::future::join_all;
+use machine::catalog::{ConsumerGroup, DEAD_LETTERS_PREFIX, Topic, TopicType};
 use machine::features::FeatureLevel;
 use machine::outcome::Outcome;
 use machine::request::{NewConsumerGroup, NewTopic, Rejection, RequestError};
@@ -38,7 +39,7 @@ impl<'a> Topics<'a> {
     ///
     /// # Errors
     /// [`machine::request::Rejection::TopicNotFound`]. [`machine::request::Rejection::Invalid`] for fewer queues than
-    /// the topic has.
+    /// the topic has, and for a change to or from lite.
     #[inline(never)]
     pub fn update(
         self,
@@ -50,6 +51,9 @@ impl<'a> Topics<'a> {
     ) -> Reply<'a, Topic> {
         Box::pin(async move {
             self.check_settings(&settings)?;
+            if let Some(kind) = kind {
+                self.check_type(name, kind, deadline).await?;
+            }
             let change = MetaAction::UpdateTopic { name: name.to_owned(), kind, queues, settings };
             self.change_topic(change, deadline).await
         })
@@ -64,6 +68,7 @@ impl<'a> Topics<'a> {
         Box::pin(async move {
             let topic = self.router.catalog.latest().topics.get(name).cloned();
             let topic = topic.ok_or_else(|| Rejection::TopicNotFound { name: name.to_owned() })?;
+            self.check_unneeded(&topic, deadline).await?;
             let command = command::encode_delete_topic(topic.id);
             // Leaders of older versions do not complete an interrupted deletion, and retention never deletes messages of a
             // compacted or tiered topic. So these go first: the topic is in the catalog until they are gone, and the deletion can
@@ -110,6 +115,9 @@ impl<'a> Topics<'a> {
         deadline: Instant,
     ) -> Reply<'a, ConsumerGroup> {
         Box::pin(async move {
+            if change.pop.is_some() {
+                self.router.needs(FeatureLevel::POP)?;
+            }
             let update = MetaAction::UpdateConsumer { name: name.to_owned(), change };
             match self.router.change(update, deadline).await? {
                 Outcome::Consumer(consumer) => Ok(*consumer),
@@ -118,20 +126,33 @@ impl<'a> Topics<'a> {
         })
     }
 
-    /// Deletes a consumer group and its progress. A broker group without a leader deletes the progress once it has one.
+    /// Deletes a consumer group with its progress, and from [`FeatureLevel::OWNERS`] on with its retries and dead letters. A
+    /// broker group without a leader deletes them once it has one.
     ///
     /// # Errors
     /// [`machine::request::Rejection::ConsumerNotFound`].
     #[inline(never)]
     pub fn delete_group(self, name: &'a str, deadline: Instant) -> Reply<'a, ()> {
         Box::pin(async move {
-            let consumer = self.router.catalog.latest().consumers.get(name).cloned();
-            let consumer = consumer.ok_or_else(|| Rejection::ConsumerNotFound { name: name.to_owned() })?;
-            match self.router.change(MetaAction::DeleteConsumer { name: name.to_owned() }, deadline).await? {
+            let (catalog, name) = (self.router.catalog.latest(), name.to_owned());
+            let Some(consumer) = catalog.consumers.get(&name) else {
+                return Err(Rejection::ConsumerNotFound { name }.into());
+            };
+            let mut commands = vec![command::encode_delete_consumer(consumer.id)];
+            let action = match self.router.knows(FeatureLevel::OWNERS) {
+                true => {
+                    let owned =
+                        consumer.own_topics().into_iter().filter_map(|name| catalog.topics.get(&name));
+                    commands.extend(owned.map(|topic| command::encode_delete_topic(topic.id)));
+                    MetaAction::DeleteConsumerAndTopics { name }
+                }
+                false => MetaAction::DeleteConsumer { name },
+            };
+            match self.router.change(action, deadline).await? {
                 Outcome::Consumer(_) | Outcome::Done => {}
                 other => return Err(unexpected(other)),
             }
-            self.delete_rows(command::encode_delete_consumer(consumer.id), deadline).await;
+            join_all(commands.into_iter().map(|command| self.delete_rows(command, deadline))).await;
             Ok(())
         })
     }
@@ -144,13 +165,38 @@ impl<'a> Topics<'a> {
         self.router.until_catalog(deadline, |catalog| catalog.last_group() >= last).await;
     }
 
-    /// Whether the cluster can compact or tier a topic, if the settings ask for it.
+    /// Lite topics have queues of their own, and a receive reads either these or the others. A topic that is empty now is no
+    /// exception: a send or a resent dead letter may still arrive.
+    async fn check_type(&self, name: &str, kind: TopicType, deadline: Instant) -> Result<(), RequestError> {
+        match self.requests.confirmed_catalog(deadline).await?.catalog.topics.get(name) {
+            Some(topic) if (topic.kind == TopicType::Lite) != (kind == TopicType::Lite) => {
+                Err(invalid(errors::lite_type_stays(name)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Every receive names a queue for dead letters, so a consumer group gets nothing without that topic.
+    async fn check_unneeded(&self, topic: &Topic, deadline: Instant) -> Result<(), RequestError> {
+        let Some(group) = topic.name.strip_prefix(DEAD_LETTERS_PREFIX) else { return Ok(()) };
+        match self.requests.confirmed_catalog(deadline).await?.catalog.consumers.get(group) {
+            Some(owner) if owner.dead_letters == topic.id => {
+                Err(invalid(errors::dead_letters_needed(group, &topic.name)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the cluster can do what the settings ask for.
     fn check_settings(&self, settings: &TopicSettings) -> Result<(), RequestError> {
         if settings.mentions_compaction() {
             self.router.needs(FeatureLevel::COMPACTION)?;
         }
         if settings.tier.is_some() {
             self.router.needs(FeatureLevel::TIER)?;
+        }
+        if settings.read_only.is_some() {
+            self.router.needs(FeatureLevel::READ_ONLY)?;
         }
         match settings.is_tiered() && self.requests.tier.is_none() {
             true => Err(invalid(errors::tier_needs_place())),

@@ -160,7 +160,7 @@ impl Requests {
             }
             Leader::At(leader) => {
                 // A leader confirms every answer with a quorum. Nodes of all versions answer this query, which reads nothing.
-                let nothing = Query::Places { queues: Vec::new(), consumer: None };
+                let nothing = Query::Places { queues: Vec::new(), consumer: None, start: None };
                 self.ask_peer(leader, meta.id, &nothing, deadline, deadline).await?;
                 self.end_of_leader(leader).await
             }

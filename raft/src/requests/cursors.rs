@@ -79,7 +79,7 @@ impl<'a> Offsets<'a> {
         deadline: Instant,
     ) -> Reply<'a, QueuePlace> {
         Box::pin(async move {
-            let question = Query::Places { queues: vec![queue], consumer };
+            let question = Query::Places { queues: vec![queue], consumer, start: None };
             let mut places: Vec<QueuePlace> = self.requests.ask(group, question, deadline).await?;
             Ok(places.pop().expect("a complete answer has a place for each queue"))
         })
@@ -110,6 +110,7 @@ impl<'a> Offsets<'a> {
         deadline: Instant,
     ) -> Reply<'a, ()> {
         Box::pin(async move {
+            topic.check_reset()?;
             self.forget_cleared(consumer, topic, deadline).await?;
             let set = |queue| command::encode_set_offset(consumer, queue, OffsetTarget::Start(to));
             let of_group = |group| topic.queues_of(group).map(move |queue| (group, set(queue)));
@@ -195,7 +196,7 @@ impl<'a> Offsets<'a> {
                     queues.iter().map(|queue| replica.broker().queue_place(*queue, consumer)).collect()
                 }
                 None => {
-                    let question = Query::Places { queues: queues.clone(), consumer };
+                    let question = Query::Places { queues: queues.clone(), consumer, start: None };
                     self.requests.ask(id, question, deadline).await?
                 }
             };

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use machine::command::ResentCopy;
 use machine::limits::DEAD_LETTERS_PAGE_MAX;
 use machine::names::{ConsumerGroupId, NodeId, QueueKey, QueueOffset, RaftGroupId, TopicId};
 use machine::outcome::Outcome;
@@ -71,6 +72,15 @@ impl<'a> Search<'a> {
                 other => Err(unexpected(other)),
             }
         })
+    }
+
+    /// Marks a copy among the dead letters as sent again. The caller checks the feature level before it sends the copy.
+    ///
+    /// # Errors
+    /// If the broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn note_resent(self, group: RaftGroupId, copy: ResentCopy, deadline: Instant) -> Reply<'a, ()> {
+        Box::pin(self.router.submit_done(group, command::encode_note_resent(&copy), deadline))
     }
 }
 

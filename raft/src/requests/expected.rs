@@ -1,6 +1,7 @@
 //! Checks that an answer fits its query. It may come from a peer, so a mismatch is an error and no panic.
 
-use machine::names::TopicId;
+use machine::handover::{DeadLetterCount, DelayedPage, QueueOwed, Taken};
+use machine::names::{ConsumerGroupId, TopicId};
 use machine::query::{
     Answer, CursorPlace, DeliveryState, Found, FrameFacts, JournalFound, KnownMessage, NewestFound,
     PulledPlaces, Query, QueuePlace, TimersFound, TransactionPlace, UnackedCount,
@@ -32,7 +33,9 @@ contents! {
     Pulled(PulledPlaces) else "expected pulled messages, got {other:?}",
     Places(Vec<QueuePlace>) else "expected cursors, got {other:?}",
     Cursors(Vec<CursorPlace>) else "expected cursors, got {other:?}",
+    Lease(Option<(u64, u32)>) else "expected a lease, got {other:?}",
     Offset(u64) else "expected an offset, got {other:?}",
+    Subscriptions(Vec<(ConsumerGroupId, TopicId)>) else "expected subscriptions, got {other:?}",
     Transactions(Vec<TransactionPlace>) else "expected transactions, got another answer",
     Timers(TimersFound) else "expected a list of timers, got another answer",
     Found(Found) else "expected search results, got {other:?}",
@@ -43,6 +46,11 @@ contents! {
     Unsettled(Option<Vec<UnackedCount>>) else "expected counts, got {other:?}",
     Known(Option<Vec<Option<KnownMessage>>>) else "expected message ids, got {other:?}",
     Sealed(Vec<TopicId>) else "expected sealed topics, got {other:?}",
+    Owed(Vec<QueueOwed>) else "expected the state of queues, got {other:?}",
+    DeadLetterCounts(Vec<DeadLetterCount>) else "expected numbers of dead letters, got {other:?}",
+    Delayed(DelayedPage) else "expected delayed messages, got another answer",
+    Numbers(Vec<u64>) else "expected numbers, got {other:?}",
+    Taken(Vec<Option<Taken>>) else "expected the progress of a promotion, got {other:?}",
     Tier(Option<TierGroup>) else "expected the state of tiered storage, got {other:?}",
     Packs(Vec<PackObject>) else "expected the state of tiered storage, got {other:?}",
 }
@@ -59,6 +67,7 @@ pub(super) fn expected<T: Expected>(
         (_, Answer::Pulled(found)) => found.places.len() == records,
         (_, Answer::Found(found)) => found.places.len() == records,
         (_, Answer::Newest(found)) => found.places.len() == records,
+        (_, Answer::Delayed(page)) => page.records.len() == records,
         _ => true,
     };
     T::of(answer, is_complete).map_err(|reason| RequestError::Unknown { reason })

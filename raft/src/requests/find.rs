@@ -21,6 +21,7 @@ use crate::limits::{
 };
 use crate::requests::ask::{AskError, Source, failed};
 use crate::requests::find_key;
+use crate::requests::find_records::Candidates;
 use crate::routing::Reply;
 
 /// Length of the start of a record that contains its id.
@@ -161,7 +162,7 @@ fn places_to_look(query: &MessageQuery) -> Vec<(RaftGroupId, Vec<QueueKey>)> {
     likely.into_iter().chain(others.filter(|(_, queues)| !queues.is_empty())).collect()
 }
 
-fn is_meant(by: &By, record: &Bytes) -> bool {
+pub(super) fn is_meant(by: &By, record: &Bytes) -> bool {
     match by {
         By::Time(..) | By::Offset { .. } => true,
         By::Id { id, .. } => MessageRecord::peek_id(record) == Some(id.as_str()),
@@ -175,10 +176,10 @@ fn is_meant(by: &By, record: &Bytes) -> bool {
     }
 }
 
-/// Searches this node's replica of a broker group. May block on the disk.
-pub(crate) fn find(group: &Group, search: &Search) -> Result<Found, AskError> {
+/// Searches this node's replica of a broker group, without packs. May block on the disk.
+pub(super) fn find(group: &Group, search: &Search) -> Result<(Found, Candidates), AskError> {
     let limit = search.limit.clamp(1, FIND_MESSAGES_MAX);
-    let mut found = Found::default();
+    let (mut found, mut candidates) = (Found::default(), Candidates::default());
     // One more than the limit, to see whether there are more.
     let room = limit + 1;
     match &search.by {
@@ -202,7 +203,7 @@ pub(crate) fn find(group: &Group, search: &Search) -> Result<Found, AskError> {
             }
         }
         By::Key { key, hash } => {
-            (found.places, found.cut) = by_key(group, search, *hash, room)?;
+            (found.places, found.cut) = by_key(group, search, *hash, room, &mut candidates)?;
             found.places.extend(find_key::all(group, search, key, room)?);
         }
         By::NewestOfKey { hash, .. } => found.places = find_key::newest(group, &search.queues, *hash)?,
@@ -213,20 +214,27 @@ pub(crate) fn find(group: &Group, search: &Search) -> Result<Found, AskError> {
             if found.places.is_empty() {
                 // A cluster has rows with `hash` from before its feature level had the other one.
                 for hash in [id_hash(id), *hash] {
-                    let (places, cut) = by_key(group, search, hash, room)?;
+                    let (places, cut) = by_key(group, search, hash, room, &mut candidates)?;
                     found.places.extend(places);
                     found.cut |= cut;
                 }
             }
-            if search.dead_letters && found.places.is_empty() {
-                (found.places, found.cut) = super::find_dead::by_id(group, &search.queues, id, *born_ms)?;
-            } else if let Some(born_ms) = born_ms
-                && found.places.is_empty()
-            {
-                (found.places, found.cut) = by_birth(group, &search.queues, id, *born_ms)?;
+            if found.places.is_empty() {
+                let cut;
+                (found.places, cut) = match search.dead_letters {
+                    true => super::find_dead::by_id(group, &search.queues, id, *born_ms, &mut candidates)?,
+                    false => without_index(group, &search.queues, id, *born_ms, &mut candidates)?,
+                };
+                found.cut |= cut;
             }
         }
     }
+    Ok((found, candidates))
+}
+
+/// Sorts the results, and keeps those that fit into an answer.
+pub(super) fn first_page(mut found: Found, limit: usize) -> Found {
+    let limit = limit.clamp(1, FIND_MESSAGES_MAX);
     found.places.sort_by_key(|place| place.mark);
     let mut bytes = 0;
     let fits = |place: &&FoundPlace| {
@@ -236,7 +244,7 @@ pub(crate) fn find(group: &Group, search: &Search) -> Result<Found, AskError> {
     let count = found.places.iter().take(limit).take_while(fits).count();
     found.more = found.places.len() > count;
     found.places.truncate(count);
-    Ok(found)
+    found
 }
 
 /// The queues of a topic's lite topics that received messages at `from_ms` or later. The flag says that there are
@@ -265,6 +273,7 @@ fn by_key(
     search: &Search,
     hash: u64,
     room: usize,
+    candidates: &mut Candidates,
 ) -> Result<(Vec<FoundPlace>, bool), AskError> {
     let (mut places, mut after, mut looked_at) = (Vec::new(), search.after, 0);
     let Some(topic) = search.queues.first().map(|queue| queue.topic) else { return Ok((places, false)) };
@@ -284,7 +293,13 @@ fn by_key(
                     Keyed::Here(place) => Some(place),
                     Keyed::Gone => None,
                     Keyed::CameLater { queue, number, from_ms } => {
-                        super::pull::look(group, queue, 0, |view| view.came_later(number, from_ms))?
+                        let found =
+                            super::pull::look(group, queue, 0, |view| view.came_later(number, from_ms))?;
+                        let floor = group.replica().broker().floor();
+                        if found.is_none() && number < floor.0 {
+                            candidates.add_relocated(group, row)?;
+                        }
+                        found
                     }
                 };
                 places.extend(found.map(|place| FoundPlace { mark, ..place }));
@@ -316,18 +331,39 @@ fn stored_between(
     walk(group, queue, from, step, room)
 }
 
-/// Finds a message whose id contains the second in which it was created: searches the messages stored soon after.
-fn by_birth(
+/// Finds a message whose id is not in the index. If the id contains the second in which it was created, the message was stored
+/// soon after. A compacted topic has no index of ids at all, which would grow for ever.
+fn without_index(
     group: &Group,
     queues: &[QueueKey],
     id: &str,
-    born_ms: u64,
+    born_ms: Option<u64>,
+    candidates: &mut Candidates,
 ) -> Result<(Vec<FoundPlace>, bool), AskError> {
-    let (from_ms, to_ms) = (born_ms.saturating_sub(FIND_BEFORE_BIRTH_MS), born_ms + FIND_AFTER_BIRTH_MS);
+    let mut found = (Vec::new(), false);
+    let Some(topic) = queues.first().map(|queue| queue.topic) else { return Ok(found) };
+    if let Some(born_ms) = born_ms {
+        let soon = (born_ms.saturating_sub(FIND_BEFORE_BIRTH_MS), born_ms + FIND_AFTER_BIRTH_MS);
+        found = id_between(group, queues, id, soon, candidates)?;
+    }
+    let is_compacted = group.replica().broker().is_compacted(topic).map_err(failed)?;
+    if found.0.is_empty() && is_compacted {
+        found = id_between(group, queues, id, (0, u64::MAX), candidates)?;
+    }
+    Ok(found)
+}
+
+/// Searches the messages that were stored in a range of time for an id. Those in packs become candidates.
+fn id_between(
+    group: &Group,
+    queues: &[QueueKey],
+    id: &str,
+    (from_ms, to_ms): (u64, u64),
+    candidates: &mut Candidates,
+) -> Result<(Vec<FoundPlace>, bool), AskError> {
     let log = group.store.log();
-    // Records below it are in packs, if there are any. Reading thousands of them would take minutes.
     let floor = group.replica().broker().floor();
-    let (mut looked_at, mut has_old) = (0, false);
+    let mut looked_at = 0;
     for queue in queues {
         let from = super::pull::look(group, *queue, 0, |view| view.first_stored_at(from_ms))?;
         let step = |place: &FoundPlace| {
@@ -335,7 +371,9 @@ fn by_birth(
                 return Step::End;
             }
             looked_at += 1;
-            has_old |= place.position < floor;
+            if place.position < floor {
+                candidates.add(*place);
+            }
             if has_id(log, place, id) { Step::Take } else { Step::Skip }
         };
         let found = walk(group, *queue, from, step, 1)?;
@@ -343,7 +381,7 @@ fn by_birth(
             return Ok((found, looked_at >= FIND_RECORDS_MAX));
         }
     }
-    Ok((Vec::new(), has_old))
+    Ok((Vec::new(), false))
 }
 
 pub(crate) fn has_id(log: &CommitLog, place: &FoundPlace, id: &str) -> bool {

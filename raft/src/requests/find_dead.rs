@@ -17,14 +17,16 @@ use crate::group::Group;
 use crate::limits::{FIND_AFTER_BIRTH_MS, FIND_BEFORE_BIRTH_MS, FIND_DEAD_LETTERS_MAX};
 use crate::requests::ask::{AskError, failed};
 use crate::requests::find::has_id;
+use crate::requests::find_records::Candidates;
 use crate::requests::pull::look;
 
 /// The dead letter whose message has this id. The flag says that the search reached a limit.
-pub(crate) fn by_id(
+pub(super) fn by_id(
     group: &Group,
     queues: &[QueueKey],
     id: &str,
     born_ms: Option<u64>,
+    candidates: &mut Candidates,
 ) -> Result<(Vec<FoundPlace>, bool), AskError> {
     let log = group.store.log();
     let near = match born_ms {
@@ -44,9 +46,10 @@ pub(crate) fn by_id(
         others.extend(rest);
         cut |= more;
     }
-    // Records below the floor are in packs, and not searched.
+    // Records below the floor are in packs.
     let floor = group.replica().broker().floor();
-    cut |= others.len() > FIND_RECORDS_MAX || others.iter().any(|place| place.position < floor);
+    cut |= others.len() > FIND_RECORDS_MAX;
+    others.iter().filter(|place| place.position < floor).for_each(|place| candidates.add(*place));
     let found = others.into_iter().take(FIND_RECORDS_MAX).find(|place| has_id(log, place, id));
     Ok((found.into_iter().collect(), cut && found.is_none()))
 }

@@ -4,8 +4,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use machine::command::{self, Abandoned};
 use machine::features::FeatureLevel;
-use machine::names::{QueueKey, RaftGroupId};
+use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId};
 use machine::outcome::Outcome;
+use machine::query::Query;
 use machine::request::{Receipt, Receive, Rejection, RequestError, TopicRules};
 use tokio::time::Instant;
 
@@ -56,6 +57,27 @@ impl<'a> Messages<'a> {
     #[inline(never)]
     pub fn postpone(self, receipt: Receipt, invisible_ms: u64, deadline: Instant) -> Reply<'a, Receipt> {
         Box::pin(self.submit_change(receipt, self.postponement(&receipt, invisible_ms), deadline))
+    }
+
+    /// The receipt of a message's last lease, for clients that name a message by its offset.
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::InvalidReceipt`] if it was not delivered, or is acknowledged.
+    #[inline(never)]
+    pub fn receipt(
+        self,
+        consumer: ConsumerGroupId,
+        (group, queue): (RaftGroupId, QueueKey),
+        offset: u64,
+        deadline: Instant,
+    ) -> Reply<'a, Receipt> {
+        Box::pin(async move {
+            self.router.needs(FeatureLevel::POP)?;
+            let found: Option<(u64, u32)> =
+                self.requests.ask(group, Query::Lease { consumer, queue, offset }, deadline).await?;
+            let (lease, revision) = found.ok_or(Rejection::InvalidReceipt)?;
+            Ok(Receipt { consumer, queue, group, offset: QueueOffset(offset), lease, revision })
+        })
     }
 
     /// A receive that gets only the messages that this attempt has leased before. `None` if the replica of this node has no such

@@ -15,8 +15,9 @@ use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use machine::catalog::{Catalog, Topic};
 use machine::command;
+use machine::hash::is_named_order;
 use machine::limits::DEDUP_WINDOW_MS;
-use machine::names::RaftGroupId;
+use machine::names::{RaftGroupId, TopicId};
 use machine::outcome::Outcome;
 use machine::query::{KnownMessage, Query};
 use machine::request::{Publish, Published, Rejection, RequestError};
@@ -77,6 +78,21 @@ impl<'a> Messages<'a> {
                 false => self.publish_commands(commands(messages.iter()), limits(messages, deadline)).await,
             }
         })
+    }
+
+    /// Looks up message ids and business keys, each with its window, in the deduplication window of a broker group.
+    ///
+    /// # Errors
+    /// If its leader does not answer until the deadline.
+    #[inline(never)]
+    pub fn known(
+        self,
+        group: RaftGroupId,
+        topic: TopicId,
+        ids: Vec<(u128, Option<u64>)>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Vec<Option<KnownMessage>>, RequestError>> {
+        Box::pin(async move { self.find_known(group, (topic, 0), ids, deadline).await })
     }
 
     async fn publish_commands(
@@ -170,8 +186,9 @@ impl<'a> Messages<'a> {
         by_group.retain(|_, places| !places.is_empty());
         let sent: &[Publish] = messages;
         let asked = by_group.into_iter().map(|(group, places)| async move {
-            let ids = places.iter().map(|at| (sent[*at].dedup, sent[*at].options.dedup_window_ms));
-            let known = self.find_known(group, topic, ids.collect(), deadline).await;
+            let ids = places.iter().map(|at| sent[*at].repeat_key());
+            let known =
+                self.find_known(group, (topic.id, topic.mapping.generation), ids.collect(), deadline).await;
             (group, places, known)
         });
         for (group, places, known) in futures::future::join_all(asked).await {
@@ -188,15 +205,15 @@ impl<'a> Messages<'a> {
         }
     }
 
-    /// Finds messages by their ids in a broker group, once it rejects messages from before the topic's current mapping.
+    /// Finds messages by their ids in a broker group, once it rejects messages from before this generation of the mapping.
     async fn find_known(
         &self,
         group: RaftGroupId,
-        topic: &Topic,
+        (topic, generation): (TopicId, u32),
         ids: Vec<(u128, Option<u64>)>,
         deadline: Instant,
     ) -> Result<Vec<Option<KnownMessage>>, RequestError> {
-        let question = Query::Known { topic: topic.id, generation: topic.mapping.generation, ids };
+        let question = Query::Known { topic, generation, ids };
         loop {
             match self.requests.ask(group, question.clone(), deadline).await? {
                 Some(known) => return Ok(known),
@@ -227,7 +244,7 @@ fn commands<'m>(messages: impl Iterator<Item = &'m Publish> + Clone) -> Vec<(Raf
 
 /// Whether a message has a message group.
 fn is_ordered(message: &Publish) -> bool {
-    message.order_hash != 0 && message.options.lite_hash.is_none()
+    is_named_order(message.order_hash) && message.options.lite_hash.is_none()
 }
 
 /// Assigns a message to the queue that the topic's mapping has for its message group.

@@ -170,20 +170,25 @@ pub(crate) fn places(machine: &Machine<GroupTables>, max: usize) -> Vec<Transact
     let open = machine.half_messages().take(max).map(|half| TransactionPlace {
         number: half.number,
         topic: half.message.queue.0,
+        id: Some(half.message.id),
         message: place(&half.message, half.stored_ms),
         checks: half.checks,
         next_check_ms: Some(half.next_check_ms),
         given_up_ms: None,
     });
     let given_up = machine.given_up().filter_map(|ended| match &ended.end {
-        End::GivenUp { message, stored_ms, checks } => Some(TransactionPlace {
-            number: ended.number,
-            topic: message.queue.0,
-            message: place(message, *stored_ms),
-            checks: *checks,
-            next_check_ms: None,
-            given_up_ms: Some(ended.ended_ms),
-        }),
+        // Its record is not pinned.
+        End::GivenUp { message, stored_ms, checks } if message.entry.position >= machine.floor() => {
+            Some(TransactionPlace {
+                number: ended.number,
+                topic: message.queue.0,
+                id: Some(message.id),
+                message: place(message, *stored_ms),
+                checks: *checks,
+                next_check_ms: None,
+                given_up_ms: Some(ended.ended_ms),
+            })
+        }
         _ => None,
     });
     open.chain(given_up.take(max)).collect()

@@ -34,7 +34,12 @@ impl Router {
         action: MetaAction,
         deadline: Instant,
     ) -> Result<Outcome, RequestError> {
-        let removes = matches!(action, MetaAction::DeleteTopic { .. } | MetaAction::DeleteConsumer { .. });
+        let removes = matches!(
+            action,
+            MetaAction::DeleteTopic { .. }
+                | MetaAction::DeleteConsumer { .. }
+                | MetaAction::DeleteConsumerAndTopics { .. }
+        );
         let action = self.avoiding_leaderless(action, deadline).await;
         let command = MetaCommand { request: crate::platform::random(), action }.encode();
         let outcome = self.submit(RaftGroupId::META, command, deadline).await?;

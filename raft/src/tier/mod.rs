@@ -2,6 +2,7 @@
 //!
 //! The leader of a broker group uploads packs (`duties/tier/`). Any replica can read them: through a cache on disk.
 
+pub(crate) mod audits;
 pub(crate) mod cache;
 mod marker;
 pub(crate) mod options;

@@ -37,6 +37,7 @@ pub(crate) fn packs_of(group: &Group, node: NodeId) -> Option<TierGroup> {
         uploaded_ms: None,
         fault: None,
         shared_notice: None,
+        audit: None,
         topics,
     })
 }

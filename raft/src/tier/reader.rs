@@ -20,6 +20,7 @@ use crate::limits::{
     PACKS_AT_ONCE,
 };
 use crate::platform;
+use crate::tier::audits::Audits;
 use crate::tier::cache::{ChunkCache, delete_leftovers};
 use crate::tier::options::TierOptions;
 use crate::tier::store::TierError;
@@ -41,6 +42,7 @@ pub(crate) fn object_prefix(cluster: ClusterId, group: RaftGroupId) -> String {
 pub(crate) struct TierReader {
     pub(crate) options: TierOptions,
     pub(crate) cache: Arc<ChunkCache>,
+    pub(crate) audits: Audits,
     /// Limits the memory of records that are being read, in KiB.
     reading: Semaphore,
     /// Limits the memory of indexes that are being read.
@@ -129,6 +131,7 @@ impl TierReader {
             indexing: Semaphore::new(PACK_INDEXES_AT_ONCE),
             packing: Semaphore::new(PACKS_AT_ONCE),
             pace: Pace::new(options.upload_bytes_per_s),
+            audits: Audits::default(),
             indexes: Mutex::default(),
             reports: Mutex::default(),
             options,
@@ -281,7 +284,13 @@ impl TierReader {
 
     /// All of them.
     pub(crate) fn all_reports(&self) -> Vec<TierGroup> {
-        self.reports().values().cloned().collect()
+        let reports: Vec<TierGroup> = self.reports().values().cloned().collect();
+        reports.into_iter().map(|report| self.with_audit(report)).collect()
+    }
+
+    /// Adds whether the objects can be read.
+    pub(crate) fn with_audit(&self, report: TierGroup) -> TierGroup {
+        TierGroup { audit: Some(self.audits.result(report.group)), ..report }
     }
 }
 

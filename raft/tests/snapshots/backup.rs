@@ -436,3 +436,27 @@ async fn what_is_no_copy_makes_no_data_directory() {
         assert_eq!(left, ["LOCK"], "case {number} left files");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_applies_the_logs_from_their_snapshots_to_a_cut_under_load() {
+    let source = Cluster::start(3, LOG_BYTES).await;
+    let mut copies = copy_all(&source).await;
+    let (topic, consumer) = (source.topic(1, "orders").await, source.consumer(1, "workers").await);
+    source.send(1, &topic, 0..30).await;
+    let (node, groups) = (source.node(2), [GROUP, RaftGroupId::META]);
+    let cut = tokio::select! {
+        cut = node.search().cut(&groups, test_deadline()) => cut.expect("a cut"),
+        () = source.send(1, &topic, 30..100_000) => panic!("no cut while messages arrive"),
+    };
+    for copied in &mut copies {
+        let copy = node.reports().copy_replica(copied.group, 0, test_deadline()).await.expect("begun");
+        let range = copy.range_to(cut[&copied.group], test_deadline()).await.expect("applied");
+        copied.log = frames(&copy, &range, range.last.index).await.expect("the log");
+    }
+    let mut restored = Cluster::unstarted(1, source.tuning());
+    restore_all(&restored, &copies);
+    restored.start_all().await;
+    assert_ne!(id_of(restored.node(1)).await, id_of(node).await);
+    assert!(restored.node(1).catalog().topics.contains_key("orders"));
+    assert_eq!(lease(restored.node(1), &topic, &consumer, 30, 1).await.len(), 30);
+}

@@ -1,13 +1,17 @@
 //! Pulls and searches after retention: deleted messages are not found, and a pull continues after them.
 
-use machine::hash::hash64;
+use std::sync::Arc;
+
+use machine::catalog::Topic;
+use machine::hash::{hash64, id_hash};
 use machine::query::{By, Pull};
-use machine::request::{Filter, Publish, PublishOptions};
+use machine::request::{CompactedKey, Filter, Publish, PublishOptions};
 use raft::node::MessageQuery;
 use store::record::MessageRecord;
 
 use crate::cluster::{Cluster, GROUP, message, test_deadline};
-use crate::retention::{eager, let_go};
+use crate::retention::{eager, let_go, until_deleted};
+use crate::tier::{Bucket, tiered, tiered_topic};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_retention_took_is_not_found_and_a_pull_goes_on_behind_it() {
@@ -60,4 +64,60 @@ async fn what_retention_took_is_not_found_and_a_pull_goes_on_behind_it() {
     let found = node.messages().pull(pull, test_deadline(), test_deadline()).await.expect("answered").found;
     let offsets = found.places.iter().map(|place| place.offset).collect::<Vec<_>>();
     assert_eq!((found.first, found.next, offsets), (10, 15, left));
+}
+
+/// The offsets of the messages that a complete search finds.
+async fn offsets(cluster: &Cluster, topic: &Topic, by: By) -> Vec<u64> {
+    let query = MessageQuery { topic: topic.clone(), by, after: None, limit: 10, from_replica: false };
+    let page = cluster.node(1).search().messages(query, test_deadline()).await.expect("answered");
+    assert!(!page.cut, "the search is incomplete");
+    page.messages.iter().map(|found| found.place.number).collect()
+}
+
+/// A search for a message that the window for repeated sends does not know.
+fn old_id(number: u64, born_ms: Option<u64>) -> By {
+    By::Id { id: format!("m{number}"), dedup: 1, hash: 1, born_ms }
+}
+
+async fn publish(cluster: &Cluster, message: Publish) {
+    cluster.node(1).messages().publish_to(vec![message], test_deadline()).await.remove(0).expect("committed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_id_is_found_in_a_pack() {
+    let cluster = Cluster::start_with(1, tiered(&Arc::new(Bucket::default()))).await;
+    let (topic, born_ms) = (tiered_topic(&cluster, 1).await, Some(raft::clock::now_ms()));
+    cluster.send(1, &topic, 0..700).await;
+    until_deleted(&cluster, 1..=1).await;
+    assert_eq!(offsets(&cluster, &topic, old_id(7, born_ms)).await, [7]);
+    assert!(offsets(&cluster, &topic, old_id(700, born_ms)).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_id_without_a_time_is_found_in_a_compacted_topic() {
+    let cluster = Cluster::start_with(1, eager).await;
+    let topic = cluster.topic(1, "prices").await;
+    let compacted = Some(CompactedKey { hash: 5, deletes: false });
+    let options = PublishOptions { compacted, ..PublishOptions::default() };
+    publish(&cluster, Publish { options, ..message(&topic, 3) }).await;
+    assert_eq!(offsets(&cluster, &topic, old_id(3, None)).await, [0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delayed_messages_are_found_after_their_records_were_relocated() {
+    let cluster = Cluster::start_with(1, eager).await;
+    let (topic, junk) = (cluster.topic(1, "orders").await, cluster.topic(1, "junk").await);
+    for number in 0..2 {
+        let (plain, due_ms) = (message(&topic, number), Some(raft::clock::now_ms() + 300));
+        let record = MessageRecord::decode(&plain.record).expect("a record");
+        let key_hashes = vec![hash64(b"k"), id_hash(&record.message_id)];
+        let record = MessageRecord { keys: vec!["k".into()], due_ms, ..record }.encode();
+        let options = PublishOptions { key_hashes, due_ms, ..PublishOptions::default() };
+        publish(&cluster, Publish { options, record, ..plain }).await;
+    }
+    cluster.send(1, &junk, 10..400).await;
+    let_go(&cluster, &junk).await;
+    until_deleted(&cluster, 1..=1).await;
+    assert_eq!(offsets(&cluster, &topic, old_id(1, None)).await, [1]);
+    assert_eq!(offsets(&cluster, &topic, By::Key { key: "k".into(), hash: hash64(b"k") }).await, [0, 1]);
 }

@@ -7,6 +7,7 @@ mod compaction;
 #[path = "../data_dir/mod.rs"]
 mod data_dir;
 mod divergence;
+mod full_disk;
 mod lookups;
 #[path = "../own_address/mod.rs"]
 mod own_address;

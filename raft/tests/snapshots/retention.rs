@@ -295,6 +295,7 @@ async fn a_full_disk_takes_no_messages_until_the_oldest_are_gone() {
     let change = |tuning: &mut Tuning| {
         eager(tuning);
         tuning.disk.bounds = true;
+        tuning.disk.when_full = Some(raft::node::WhenFull::Delete);
         (tuning.disk.quota_bytes, tuning.disk.spare_bytes) = (QUOTA_BYTES, QUOTA_BYTES);
         tuning.disk.look_every = Duration::from_millis(50);
         // The disk fills faster than it is cleaned, so that messages are rejected for sure.

@@ -1,10 +1,9 @@
 //! A copy of a data directory uses the place of its original. Neither replaces or deletes an object of the other.
 
-use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::{fs, io};
 
 use machine::features::FeatureLevel;
 use raft::node::{DiskMarks, Tuning};
@@ -21,10 +20,21 @@ fn copy_data(cluster: &Cluster) -> PathBuf {
     // A running node may delete a file meanwhile.
     let is_copied = || {
         let _ = fs::remove_dir_all(&copy);
-        Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp runs").success()
+        copy_all(&data, &copy).is_ok()
     };
     assert!((0..10).any(|_| is_copied()), "cannot copy {}", data.display());
     copy
+}
+
+/// Without `cp`: until a child has started its program it holds the locks of all tests in this process, so their nodes could not
+/// start again.
+fn copy_all(from: &Path, to: &Path) -> io::Result<()> {
+    if !from.is_dir() {
+        return fs::copy(from, to).map(drop);
+    }
+    fs::create_dir(to)?;
+    fs::read_dir(from)?
+        .try_for_each(|entry| entry.and_then(|it| copy_all(&it.path(), &to.join(it.file_name()))))
 }
 
 /// Stops the original and starts the copy, or the other way round.

@@ -122,7 +122,7 @@ pub async fn tiered_topic(cluster: &Cluster, queues: u32) -> Topic {
 pub async fn until(cluster: &Cluster, what: &str, fits: impl Fn(&TierGroup) -> bool) -> TierGroup {
     let deadline = test_deadline();
     loop {
-        let status = cluster.node(1).tier().status(test_deadline()).await.expect("the state");
+        let status = cluster.node(1).tier().status(GROUP, test_deadline()).await.expect("the state");
         if let Some(found) = status.iter().find(|status| fits(status)) {
             return found.clone();
         }
@@ -337,4 +337,31 @@ async fn expired_messages_leave_the_disks_although_the_object_store_is_away() {
         number += 1;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_or_damaged_object_is_reported_until_it_is_back() {
+    let bucket = Arc::new(Bucket::default());
+    let mut cluster = Cluster::start_with(1, tiered(&bucket)).await;
+    let topic = tiered_topic(&cluster, 1).await;
+    let workers = cluster.consumer(1, "workers").await;
+    cluster.send(1, &topic, 0..700).await;
+    until_deleted(&cluster, 1..=1).await;
+    cluster.stop(1).await;
+    let objects = || bucket.objects.lock().expect("no test panicked");
+    let (name, object) = objects().pop_first().expect("a pack");
+    cluster.start_node(1).await;
+    cluster.node(1).ready(test_deadline()).await.expect("leaders");
+
+    let first = cluster.node(1).tier().status(GROUP, test_deadline()).await.expect("the state");
+    let audit = first.expect("a new leader knows its packs").audit.expect("an audit");
+    assert!(audit.checked_ms.is_none() || audit.unreadable.is_some(), "it looks well: {audit:?}");
+    let problem = |status: &TierGroup| Some(status.audit.clone()?.unreadable?.text);
+    until(&cluster, "the object is named", |it| problem(it).is_some_and(|why| why.contains(&name))).await;
+    objects().insert(name.clone(), vec![0; object.len()].into());
+    until(&cluster, "the listing is complete", |it| problem(it).is_none()).await;
+
+    // Only a read shows the damage.
+    assert!(poll(&cluster, receive_of(&topic, &workers, 1, 1), Duration::from_secs(1)).await.is_none());
+    until(&cluster, "the damage is named", |it| problem(it).is_some_and(|why| why.contains(&name))).await;
 }

@@ -62,6 +62,12 @@ pub enum RowKind {
     Compaction = 0x79,
     /// A topic that a mirror writes: see [`crate::tables::queues::mirrored`].
     Mirrored = 0x7c,
+    /// How far a promotion has taken over a queue of the source: see [`crate::tables::queues::handover`].
+    TakenOver = 0x7d,
+    /// Where a consumer group starts in a queue of a copy: see [`crate::tables::queues::handover`].
+    CopiedStart = 0x7e,
+    /// The progress that a cursor in a copy has from the source: see [`crate::tables::queues::handover`].
+    CopiedProgress = 0x7f,
     /// A pack, or the number of the last one: see [`super::packs`].
     Pack = 0x80,
     /// A tiered topic: see [`super::packs`].
@@ -112,6 +118,9 @@ impl RowKind {
             RowKind::Sparse => "sparse block",
             RowKind::Compaction => "compaction",
             RowKind::Mirrored => "mirrored topic",
+            RowKind::TakenOver => "taken over",
+            RowKind::CopiedStart => "copied start",
+            RowKind::CopiedProgress => "copied progress",
             RowKind::Pack => "pack",
             RowKind::Tiered => "tiered topic",
             RowKind::PinnedInPack => "pinned record in a pack",

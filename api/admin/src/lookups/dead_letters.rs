@@ -1,7 +1,8 @@
 //! Lists and resends dead letters.
 
 use broker::names::DEAD_LETTERS;
-use broker::{Broker, Fault};
+use broker::operations::letter_copies::original;
+use broker::{Broker, Caller, Fault};
 use machine::catalog::{Catalog, Topic};
 use machine::limits::{DEAD_LETTERS_PAGE_MAX, RESEND_MAX};
 use machine::names::QueueKey;
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::limits::DEAD_LETTERS_BYTES_MAX;
 
-/// The topic of a consumer group's dead letters. It exists even after the group was deleted.
+/// The topic of a consumer group's dead letters. It outlives a group that was deleted below feature level 9.
 fn dead_letters_of<'a>(catalog: &'a Catalog, group: &str) -> Result<&'a Topic, Fault> {
     let topic = catalog.topics.get(&format!("{DEAD_LETTERS}{group}"));
     topic.ok_or_else(|| Rejection::ConsumerNotFound { name: group.to_owned() }.into())
@@ -92,7 +93,11 @@ fn asked_for(
     if !request.message_ids.is_empty() && !request.message_ids.contains(&message_id) {
         return None;
     }
-    let from = catalog.topic_by_id(letter.from.topic);
+    let (record, attempts) = match record {
+        Some(copy) if letter.is_copy() => Some(original(copy)).unzip(),
+        record => (record, None),
+    };
+    let from = catalog.topic_by_id(letter.from.topic).filter(|_| !letter.is_copy());
     let record_topic = record.as_ref().map(|record| record.topic.clone());
     Some(DeadLetter {
         queue: letter.queue.number,
@@ -101,7 +106,8 @@ fn asked_for(
         topic: from.map(|topic| topic.name.clone()).or(record_topic).unwrap_or_default(),
         topic_queue: letter.from.number,
         topic_offset: letter.from_offset.0,
-        attempts: u32::from(letter.attempts),
+        attempts: u32::from(attempts.unwrap_or(letter.attempts)),
+        is_copy: letter.is_copy(),
         dead_lettered_unix_ms: dead_lettered_ms,
         resent_offset: letter.resent.map(|(offset, _)| offset.0),
         resent_unix_ms: letter.resent.map_or(0, |(_, resent_ms)| resent_ms as i64),
@@ -126,6 +132,7 @@ fn read_cursor(cursor: &str) -> Result<(u32, u64), Fault> {
 /// Resends dead letters. A dead letter is resent only once, even if the request is repeated.
 pub async fn resend(
     broker: &Broker,
+    caller: &Caller,
     request: ResendDeadLettersRequest,
     deadline: Instant,
 ) -> Result<ResendDeadLettersResponse, Fault> {
@@ -146,7 +153,11 @@ pub async fn resend(
         }
         let queue = QueueKey { topic: topic.id, number: number as u32 };
         let outcomes = broker.node.search().resend_dead_letters(*group, queue, &offsets, deadline).await?;
-        for (at, outcome) in at.into_iter().zip(outcomes) {
+        for (at, mut outcome) in at.into_iter().zip(outcomes) {
+            if outcome == request::ResendResult::Unknown {
+                outcome =
+                    broker.resend_copy(caller, (*group, queue), request.places[at].offset, deadline).await?;
+            }
             results[at] = wire_result(outcome);
         }
     }

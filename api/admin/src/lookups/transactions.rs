@@ -60,7 +60,7 @@ fn transaction(half: &HalfMessage) -> Transaction {
         group: *group,
         topic: machine::names::TopicId(place.topic),
         number: place.number,
-        id: dedup_key(&record.message_id),
+        id: place.id.unwrap_or_else(|| dedup_key(&record.message_id)),
     };
     Transaction {
         topic: record.topic,

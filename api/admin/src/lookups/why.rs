@@ -6,7 +6,7 @@ use broker::delivery::filter::{self, Expression};
 use broker::names::DEAD_LETTERS;
 use broker::session::report::ClientReport;
 use broker::{Broker, Caller, Fault, remote};
-use machine::catalog::{ConsumerGroup, StartFrom, Topic};
+use machine::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
 use machine::hash::hash64;
 use machine::names::QueueKey;
 use machine::query::{By, Delivery, DeliveryEventKind, DeliveryState, JournalFound, Wait};
@@ -192,7 +192,7 @@ impl Case<'_> {
         if let Some(sentence) = self.excluded() {
             return reason("filtered", sentence);
         }
-        if let Some(sentence) = self.before_start() {
+        if let Some(sentence) = self.before_start(None) {
             return reason("before_start", sentence);
         }
         let sentence = match journal.since_ms {
@@ -214,13 +214,6 @@ impl Case<'_> {
     fn explain_pending(&self, state: &DeliveryState) -> ExplainDeliveryResponse {
         let name = &self.group.name;
         let settings = &self.group.settings;
-        if settings.paused {
-            let sentence = LocalizedText::new(
-                "group_paused",
-                "Consumer group {group} is paused: resume it with `ledgermq group resume {group}`.",
-            );
-            return reason("group_paused", sentence.with("group", name));
-        }
         if let Some(sentence) = self.outlived(state.now_ms) {
             return reason("expired", sentence);
         }
@@ -228,9 +221,17 @@ impl Case<'_> {
             return reason("filtered", sentence);
         }
         if state.delivery == Delivery::NotReadYet
-            && let Some(sentence) = self.before_start()
+            && let Some(sentence) = self.before_start(state.is_before_start)
         {
             return reason("before_start", sentence);
+        }
+        // The reasons above would outlast the pause.
+        if settings.paused {
+            let sentence = LocalizedText::new(
+                "group_paused",
+                "Consumer group {group} is paused: resume it with `ledgermq group resume {group}`.",
+            );
+            return reason("group_paused", sentence.with("group", name));
         }
         let in_flight = state.in_flight;
         let is_fresh = matches!(state.delivery, Delivery::Ahead { .. } | Delivery::NotReadYet);
@@ -388,13 +389,15 @@ impl Case<'_> {
         Some(sentence.with("group", &self.group.name).with("filter", format!("{:?}", filters[0].text)))
     }
 
-    /// Explains a message from before the start of the consumer group.
-    fn before_start(&self) -> Option<LocalizedText> {
+    /// Explains a message from before the start of the consumer group. In a copy, `is_before` decides instead of the time.
+    fn before_start(&self, is_before: Option<bool>) -> Option<LocalizedText> {
         let stored_ms = self.message.place.stored_ms;
         let sentence = match self.group.start {
+            // There the client's subscription names the start.
+            _ if self.topic.kind == TopicType::Lite => return None,
             StartFrom::First => return None,
-            StartFrom::Last if stored_ms >= self.group.created_ms => return None,
-            StartFrom::Time(from_ms) if stored_ms >= from_ms => return None,
+            StartFrom::Last if !is_before.unwrap_or(stored_ms < self.group.created_ms) => return None,
+            StartFrom::Time(from_ms) if !is_before.unwrap_or(stored_ms < from_ms) => return None,
             StartFrom::Last => LocalizedText::new(
                 "before_group",
                 "{group} started after the last message, and was created after this one was stored.",

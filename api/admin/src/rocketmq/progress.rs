@@ -23,7 +23,6 @@ use raft::clock;
 use raft::node::MessageQuery;
 
 use super::Call;
-use crate::limits::DESCRIBED_TOPICS_MAX;
 
 /// The unread and unacked messages of a consumer group, as the leaders report them. Messages that its filters exclude count
 /// until the group has skipped them.
@@ -36,16 +35,19 @@ pub(super) async fn accumulation(
     let mut total = Accumulation::default();
     let topics = topics_of(call, group, &request.topics).await?;
     for topic in &topics {
-        let places = call.broker.node.offsets().cursors(topic, Some(group.id), call.deadline).await?;
+        let places = call.broker.node.offsets().lags(topic, group, call.deadline).await?;
         let mut sum = Accumulation::default();
         for (number, place) in places.iter().enumerate() {
-            let mut of_queue = Accumulation::of(place, group.start);
+            let mut of_queue = Accumulation::of(place);
             if of_queue.accumulation > 0 {
                 of_queue.oldest_ms = stored_at(call, place_of(topic, number), oldest(place)).await?;
             }
             sum.add(&of_queue);
         }
-        total.add(&sum);
+        // If the request names a lite topic, the total has only that one.
+        if topic.kind != TopicType::Lite || request.lite_topic.is_none() {
+            total.add(&sum);
+        }
         let name = client_name(&topic.name, &call.caller.namespace).into_owned();
         response.topic_accumulation.insert(name, sum.wire());
     }
@@ -77,7 +79,11 @@ async fn of_lite_topic(
         let queue = (found.group, found.place.queue);
         let place =
             call.broker.node.offsets().cursor_in(queue.0, queue.1, Some(group.id), call.deadline).await?;
-        let mut of_queue = Accumulation::of(&place, group.start);
+        // A group that starts at the end and has not started yet has no lag.
+        if !place.begun && group.start == StartFrom::Last {
+            continue;
+        }
+        let mut of_queue = Accumulation::of(&place);
         if of_queue.accumulation > 0 {
             of_queue.oldest_ms = stored_at(call, queue, oldest(&place)).await?;
         }
@@ -95,7 +101,7 @@ async fn topics_of<'a>(
     if !named.is_empty() {
         return named_topics(call, Some(group), named).await;
     }
-    let all: Vec<&Topic> = call.catalog.topics.values().take(DESCRIBED_TOPICS_MAX).collect();
+    let all: Vec<&Topic> = call.catalog.topics.values().collect();
     read_by(call, group, &all).await
 }
 
@@ -136,15 +142,9 @@ async fn read_by<'a>(
     among: &[&'a Topic],
 ) -> Result<Vec<&'a Topic>, Fault> {
     let clients = remote::clients_of(call.broker, &group.name, call.deadline).await;
-    let mut topics = Vec::new();
-    for topic in among.iter().copied() {
-        let subscribed = clients.iter().any(|client| client.filters.contains_key(&topic.name));
-        let places = call.broker.node.offsets().local_cursors(topic, Some(group.id), call.deadline).await?;
-        if subscribed || places.iter().any(|place| place.begun) {
-            topics.push(topic);
-        }
-    }
-    Ok(topics)
+    let read = call.broker.node.offsets().topics_read(group.id, call.deadline).await?;
+    let subscribes = |topic: &Topic| clients.iter().any(|client| client.filters.contains_key(&topic.name));
+    Ok(among.iter().copied().filter(|topic| read.contains(&topic.id) || subscribes(topic)).collect())
 }
 
 /// The first offset that the consumer group has not acknowledged.
@@ -162,14 +162,8 @@ struct Accumulation {
 }
 
 impl Accumulation {
-    fn of(place: &QueuePlace, start: StartFrom) -> Accumulation {
-        let state = &place.state;
-        // A group that starts at the end and has not started yet has no lag.
-        if !place.begun && start == StartFrom::Last {
-            return Accumulation::default();
-        }
-        let accumulation = state.unread() + state.unsettled;
-        Accumulation { in_flight: state.in_flight, accumulation, oldest_ms: None }
+    fn of(place: &QueuePlace) -> Accumulation {
+        Accumulation { in_flight: place.state.in_flight, accumulation: place.state.lag(), oldest_ms: None }
     }
 
     fn add(&mut self, other: &Accumulation) {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use broker::remote::LagTotals;
-use broker::reports::stuck::{DeadLetters, HeldMessage, Overdue, Transactions};
+use broker::reports::stuck::{DeadLetters, HeldMessage, Overdue, Subscribed, Transactions};
 use machine::limits::RECEIVE_SCAN_MAX;
-use proto::admin::Stuck;
+use proto::admin::{Stuck, TierFault};
 use raft::limits::STUCK_LEASE;
 use wire::localized::LocalizedText;
 use wire::shell::word;
@@ -189,6 +189,27 @@ pub(super) fn held(message: &HeldMessage, client: &str) -> Stuck {
     }
 }
 
+/// Two clients of one consumer group, if their subscriptions differ. `lags`: those of all consumer groups.
+pub(super) fn subscriptions(one: &Subscribed, other: &Subscribed, lags: &[LagTotals]) -> Option<Stuck> {
+    let mut topics = one.filters.keys().chain(other.filters.keys());
+    let (group, topic) =
+        (&one.group, topics.find(|topic| one.filters.get(*topic) != other.filters.get(*topic))?);
+    let text = LocalizedText::new(
+        "stuck_subscriptions",
+        "The clients {client} and {other} of {group} have different subscriptions to {topic}. They share out the queues, so some \
+         messages reach no client. Give all clients the same subscriptions, or different consumer groups.",
+    );
+    let text = text.with("client", &one.client).with("other", &other.client);
+    let text = text.with("group", group).with("topic", topic);
+    Some(Stuck {
+        group: group.clone(),
+        topic: topic.clone(),
+        messages: lags.iter().filter(|lag| lag.group == *group).map(|lag| lag.ready).sum(),
+        client: other.client.clone(),
+        ..stuck("subscriptions_differ", &text, format!("ledgermq group describe {}", word(group)))
+    })
+}
+
 pub(super) fn dead_letters(letters: &DeadLetters) -> Stuck {
     let text = LocalizedText::new(
         "stuck_dead_letters",
@@ -237,6 +258,20 @@ pub(super) fn transactions(
         since_unix_ms: open.since_ms as i64,
         ..stuck("transaction_open", &text, "ledgermq transaction list".to_owned())
     })
+}
+
+/// Old messages that the object store does not return.
+pub(super) fn unreadable(topic: &str, fault: &TierFault) -> Stuck {
+    let text = LocalizedText::new(
+        "stuck_unreadable",
+        "Consumers of {topic} may wait for old messages that cannot be read from the object store: {reason}.",
+    );
+    let text = text.with("topic", topic).with("reason", &fault.text);
+    Stuck {
+        topic: topic.to_owned(),
+        since_unix_ms: fault.since_unix_ms,
+        ..stuck("object_store", &text, "ledgermq tier check".to_owned())
+    }
 }
 
 pub(super) fn overdue(timers: &Overdue) -> Stuck {

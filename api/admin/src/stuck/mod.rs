@@ -17,7 +17,7 @@ use machine::access::{Action, Target};
 use machine::hash::hash64;
 use machine::names::RaftGroupId;
 use machine::request::Rejection;
-use proto::admin::{Lag, ListStuckRequest, ListStuckResponse, Stuck};
+use proto::admin::{Lag, ListStuckRequest, ListStuckResponse, Stuck, TierFault};
 use raft::clock;
 use raft::limits::STUCK_ATTEMPTS;
 use tokio::time::Instant;
@@ -77,7 +77,7 @@ async fn find(
     deadline: Instant,
 ) -> ListStuckResponse {
     let (lags, reports, faults) = tokio::join!(
-        remote::lags(broker, deadline),
+        async { remote::lags(broker, deadline).await.lags },
         remote::stuck(broker, deadline),
         store_faults(broker, deadline)
     );
@@ -117,7 +117,7 @@ async fn find(
             is_paused: catalog.consumers.get(&lag.group)?.settings.paused,
             queues: catalog.topics.get(&lag.topic)?.queues.len(),
             idle_ms: idle.as_ref().map_or(0, |idle| idle.ms(&lag.group, &lag.topic)),
-            store_fault: faults.get(&lag.topic).map(String::as_str),
+            store_fault: faults.uploads.get(&lag.topic).map(String::as_str),
         };
         causes::waiting(subscriber, patience, now_ms)
     });
@@ -127,6 +127,19 @@ async fn find(
         ..lags::wire(&catalog, lag.clone())
     });
     let largest: Vec<Lag> = largest.collect();
+
+    // A consumer group that cannot get its first message has no cursor, and so no lag.
+    let unreadable = faults.reads.iter().filter(|(topic, _)| {
+        let group = &request.group;
+        wanted(group, topic)
+            && (group.is_empty()
+                || has_read(&reports, group, topic)
+                || behind.iter().any(|lag| lag.topic == **topic))
+    });
+    found.add(unreadable.map(|(topic, fault)| causes::unreadable(topic, fault)).collect());
+
+    let differing = differing_subscriptions(&reports, &lags).into_values();
+    found.add(differing.filter(|cause| wanted(&cause.group, &cause.topic)).collect());
 
     let letters = dead_letters(&reports).into_values();
     let letters = letters.filter(|letters| wanted(&letters.group, &letters.topic));
@@ -145,23 +158,44 @@ async fn find(
     ListStuckResponse {
         stuck: found.stuck,
         left_out: found.left_out,
-        silent_groups: silent_groups(broker, &reports),
+        silent_groups: silent_groups(broker, &reports, &faults.unknown_groups),
+        readers_unknown: idle.is_none() && behind.iter().any(|lag| lag.ready > 0),
         timers: Some(reports.iter().map(|report| report.timers).sum()),
         lags: largest,
     }
 }
 
-/// Why the object store fails, for each tiered topic with old messages that it keeps from their consumers.
-async fn store_faults(broker: &Broker, deadline: Instant) -> BTreeMap<String, String> {
+/// The problems of the object store, by tiered topic with old messages there.
+#[derive(Default)]
+struct StoreFaults {
+    uploads: BTreeMap<String, String>,
+    reads: BTreeMap<String, TierFault>,
+    unknown_groups: Vec<String>,
+}
+
+async fn store_faults(broker: &Broker, deadline: Instant) -> StoreFaults {
     if !broker.node.catalog().topics.values().any(|topic| topic.settings.is_tiered()) {
-        return BTreeMap::new();
+        return StoreFaults::default();
     }
-    let groups = tier::get(broker, deadline).await.groups.into_iter();
-    let failing = groups.filter_map(|group| Some((group.topics, group.fault?.text)));
-    let by_topic = failing.flat_map(|(topics, fault)| {
-        topics.into_iter().filter(|it| it.objects > 0).map(move |it| (it.topic, fault.clone()))
-    });
-    by_topic.collect()
+    let tier = tier::get(broker, deadline).await;
+    let mut faults =
+        StoreFaults { unknown_groups: doctor::tier::unknown_groups(&tier), ..StoreFaults::default() };
+    for group in tier.groups {
+        for topic in group.topics.into_iter().filter(|it| it.objects > 0) {
+            match (&group.unreadable, &group.fault) {
+                (Some(fault), _) => _ = faults.reads.insert(topic.topic, fault.clone()),
+                (None, Some(fault)) => _ = faults.uploads.insert(topic.topic, fault.text.clone()),
+                (None, None) => {}
+            }
+        }
+    }
+    faults
+}
+
+/// Whether a consumer group has tried to read a topic recently.
+fn has_read(reports: &[StuckReport], group: &str, topic: &str) -> bool {
+    let mut readers = reports.iter().filter_map(|report| report.readers.as_ref()).flatten();
+    readers.any(|it| it.group == group && it.topic == topic)
 }
 
 /// The causes of all kinds, at most `limit` of each.
@@ -229,6 +263,21 @@ async fn clients_of(broker: &Broker, held: &[&HeldMessage], deadline: Instant) -
     held.iter().map(name).collect()
 }
 
+/// The consumer groups whose clients have different subscriptions, over all nodes.
+fn differing_subscriptions<'r>(reports: &'r [StuckReport], lags: &[LagTotals]) -> BTreeMap<&'r str, Stuck> {
+    let (mut firsts, mut found) = (HashMap::new(), BTreeMap::new());
+    for client in reports.iter().flat_map(|report| &report.subscribed) {
+        let first = *firsts.entry(client.group.as_str()).or_insert(client);
+        // The heartbeat of a client with new subscriptions reaches one node after the other.
+        if first.client != client.client {
+            found.extend(
+                causes::subscriptions(first, client, lags).map(|cause| (client.group.as_str(), cause)),
+            );
+        }
+    }
+    found
+}
+
 /// The new dead letters by consumer group, over all nodes.
 fn dead_letters(reports: &[StuckReport]) -> BTreeMap<&str, DeadLetters> {
     let mut sums: BTreeMap<&str, DeadLetters> = BTreeMap::new();
@@ -268,9 +317,12 @@ fn overdue(reports: &[StuckReport]) -> BTreeMap<&str, Overdue> {
     sums
 }
 
-/// The broker groups that no report covers.
-fn silent_groups(broker: &Broker, reports: &[StuckReport]) -> Vec<String> {
+/// The broker groups that no report covers, and those in `unknown`.
+fn silent_groups(broker: &Broker, reports: &[StuckReport], unknown: &[String]) -> Vec<String> {
     let covered: BTreeSet<u32> = reports.iter().flat_map(|report| &report.groups).copied().collect();
     let groups = broker.node.groups().into_iter().filter(|group| *group != RaftGroupId::META);
-    groups.filter(|group| !covered.contains(&group.0)).map(|group| group.to_string()).collect()
+    groups
+        .filter(|group| !covered.contains(&group.0) || unknown.contains(&group.to_string()))
+        .map(|group| group.to_string())
+        .collect()
 }

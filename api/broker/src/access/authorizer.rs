@@ -152,6 +152,18 @@ impl Authorizer {
         let asked = Asked { action, target, source: source(caller) };
         closed.who(catalog, caller).is_ok_and(|user| user.may(asked).is_allowed())
     }
+
+    /// Whether the caller may perform `action` on every topic whose name begins with `prefix`.
+    pub fn may_on_all_topics(
+        &self,
+        catalog: &Catalog,
+        caller: &Caller,
+        action: Action,
+        prefix: &str,
+    ) -> bool {
+        let Some(closed) = &self.closed else { return true };
+        closed.who(catalog, caller).is_ok_and(|user| user.may_on_all_topics(action, prefix, source(caller)))
+    }
 }
 
 /// Logs a refusal. A caller with many refusals gets only some lines; each line then has the number of suppressed ones.

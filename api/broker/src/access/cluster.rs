@@ -111,4 +111,9 @@ impl ClusterAccess {
     pub fn may(&self, caller: &Caller, action: Action, target: Target<'_>) -> bool {
         !self.authorizer.is_closed() || self.authorizer.may(&self.node.catalog(), caller, action, target)
     }
+
+    /// Whether the caller may perform `action` on every topic whose name begins with `prefix`.
+    pub fn may_on_all_topics(&self, caller: &Caller, action: Action, prefix: &str) -> bool {
+        self.authorizer.may_on_all_topics(&self.node.catalog(), caller, action, prefix)
+    }
 }

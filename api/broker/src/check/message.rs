@@ -7,10 +7,10 @@ use raft::clock;
 use store::record::MessageRecord;
 
 use crate::Fault;
-use crate::check::reserved;
+use crate::check::{Rules, reserved};
 use crate::limits::{
-    LITE_TOPIC_BYTES_MAX, MESSAGE_GROUP_BYTES_END, MESSAGE_ID_BYTES_MAX, ORPHAN_RECOVERY_MAX,
-    PROPERTIES_BYTES_MAX, PROPERTIES_MAX,
+    BROKER_PROPERTIES_BYTES_MAX, LITE_TOPIC_BYTES_MAX, MESSAGE_GROUP_BYTES_END, MESSAGE_ID_BYTES_MAX,
+    ORPHAN_RECOVERY_MAX, PROPERTIES_BYTES_MAX, PROPERTIES_MAX,
 };
 use crate::message::new::NewMessage;
 use crate::meters::counts::MessageKind;
@@ -32,12 +32,19 @@ pub struct MessageLimits {
 /// The first limit that the message exceeds.
 pub fn message(message: &NewMessage, limits: MessageLimits) -> Result<MessageKind, Fault> {
     let record = &message.record;
-    body(record.body.len(), limits)?;
+    let empty_body = limits.empty_body || message.rules == Rules::Broker;
+    body(record.body.len(), MessageLimits { empty_body, ..limits })?;
     message_id(&record.message_id)?;
-    tag(record)?;
-    keys(record)?;
-    properties(record)?;
-    message_group(record)?;
+    match message.rules {
+        Rules::Proxy => {
+            tag(record)?;
+            keys(record)?;
+            properties(record)?;
+            properties_size(record, &[], PROPERTIES_BYTES_MAX)?;
+            message_group(record)?;
+        }
+        Rules::Broker => properties_size(record, &message.reserved, BROKER_PROPERTIES_BYTES_MAX)?,
+    }
     times(message, limits.max_delay)?;
     kind(record)
 }
@@ -95,8 +102,6 @@ fn properties(record: &MessageRecord) -> Result<(), Fault> {
     if count > PROPERTIES_MAX {
         return Err(Fault::PropertiesTooLarge(errors::properties_many(count, PROPERTIES_MAX)));
     }
-    let mut bytes = record.tag.as_ref().map_or(0, String::len);
-    bytes += record.keys.iter().map(String::len).sum::<usize>();
     for (key, value) in &record.properties {
         if key.trim().is_empty() {
             return Err(Fault::IllegalProperty(errors::property_blank()));
@@ -107,12 +112,16 @@ fn properties(record: &MessageRecord) -> Result<(), Fault> {
         if has_control(key) || has_control(value) {
             return Err(Fault::IllegalProperty(errors::property_control()));
         }
-        bytes += key.len() + value.len();
-    }
-    if bytes > PROPERTIES_BYTES_MAX {
-        return Err(Fault::PropertiesTooLarge(errors::properties_long(bytes, PROPERTIES_BYTES_MAX)));
     }
     Ok(())
+}
+
+fn properties_size(record: &MessageRecord, more: &[(String, String)], max: usize) -> Result<(), Fault> {
+    let named = record.properties.iter().chain(more).map(|(name, value)| name.len() + value.len());
+    match record.tag.iter().chain(&record.keys).map(String::len).chain(named).sum::<usize>() {
+        bytes if bytes > max => Err(Fault::PropertiesTooLarge(errors::properties_long(bytes, max))),
+        _ => Ok(()),
+    }
 }
 
 fn message_group(record: &MessageRecord) -> Result<(), Fault> {
@@ -139,7 +148,7 @@ fn times(message: &NewMessage, max_delay: Duration) -> Result<(), Fault> {
             return Err(Fault::IllegalDeliveryTime(errors::delay_long(hours, most)));
         }
     }
-    if message.check_after.is_some_and(|after| after > ORPHAN_RECOVERY_MAX) {
+    if message.rules == Rules::Proxy && message.check_after.is_some_and(|after| after > ORPHAN_RECOVERY_MAX) {
         return Err(Fault::BadRequest(errors::text!(
             "the recovery time of an orphaned transaction must be between 0 and {} s",
             ORPHAN_RECOVERY_MAX.as_secs()

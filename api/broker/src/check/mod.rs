@@ -4,3 +4,13 @@ pub mod compacted;
 pub mod message;
 pub mod name;
 pub mod reserved;
+
+/// The limits that apply to a request. RocketMQ's gRPC proxy is stricter than its broker, and programs rely on the difference.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Rules {
+    /// The limits of RocketMQ's gRPC proxy.
+    #[default]
+    Proxy,
+    /// The limits of RocketMQ's broker, which checks little except sizes.
+    Broker,
+}

@@ -35,7 +35,8 @@ pub async fn attempts(node: &Node, topic: &Topic, delivered: &[Delivered], deadl
             let together = rest.partition_point(|offset| *offset < reach);
             let max = (rest[together - 1] - first + 1) as usize;
             let wanted = DeadLettersWanted { group, queue, from: first, max, with_records: false };
-            for letter in node.search().dead_letters(&wanted, deadline).await.unwrap_or_default() {
+            let letters = node.search().dead_letters(&wanted, deadline).await.unwrap_or_default();
+            for letter in letters.into_iter().filter(|letter| !letter.is_copy()) {
                 found.insert((queue.number, letter.offset.0), letter.attempts);
             }
             rest = &rest[together..];

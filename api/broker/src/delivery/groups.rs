@@ -40,15 +40,16 @@ pub async fn receive_unless(
     changed: impl Future<Output = ()>,
 ) -> Result<Option<Vec<Delivered>>, RequestError> {
     tokio::pin!(changed);
-    // The wait below covers groups that have no leader now.
-    let led = |receive: &&Receive| node.leader_of(receive.group).is_some();
     // A repeated attempt gets its earlier messages, also if a group before theirs has new ones. Otherwise no client would have
     // them, and their leases would be renewed.
     let others = if unanswered.can_repeat() { receives.get(1..).unwrap_or_default() } else { &[] };
     let earlier: Vec<Receive> =
         others.iter().filter_map(|other| node.messages().earlier_leases(other)).collect();
-    for receive in earlier.iter().chain(receives).filter(led) {
-        if let Ok(found) = try_group(node, unanswered, receive, deadline).await
+    for receive in earlier.iter().chain(receives) {
+        if node.leader_of(receive.group).is_none() {
+            // The wait below covers its other messages.
+            note_silence(node, unanswered, receive);
+        } else if let Ok(found) = try_group(node, unanswered, receive, deadline).await
             && !found.is_empty()
         {
             return Ok(Some(found));
@@ -101,7 +102,17 @@ async fn lease(
     unanswered.begin(receive);
     let answer = node.messages().receive(receive.clone(), wait_until, deadline).await;
     unanswered.end(receive, &answer);
+    if answer.is_err() {
+        note_silence(node, unanswered, receive);
+    }
     answer
+}
+
+/// A broker group that does not answer may have leases from an earlier call with this attempt.
+fn note_silence(node: &Node, unanswered: &mut Unanswered, receive: &Receive) {
+    if unanswered.can_repeat() && node.messages().earlier_leases(receive).is_some() {
+        unanswered.begin(receive);
+    }
 }
 
 /// The index of the first receive that has messages, or `None` if none has some by `wait_until`. An election at the end of a poll

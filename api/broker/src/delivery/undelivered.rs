@@ -88,7 +88,7 @@ impl Unanswered {
         self.poller.can_repeat
     }
 
-    /// Notes a receive that may lease messages from now on.
+    /// Notes a receive that may have leases from now on.
     pub fn begin(&mut self, receive: &Receive) {
         self.receives.begin(receive);
     }

@@ -1,14 +1,16 @@
 //! Prepares a message of another cluster for a copy of its topic: what a publish command has beside the record.
 
 use bytes::Bytes;
-use machine::command::MirroredMessage;
+use machine::command::{Due, MirroredMessage};
 use machine::features::FeatureLevel;
 use machine::hash::hash64;
+use machine::limits::DEDUP_WINDOW_MS;
 use machine::settings::TopicSettings;
 use store::record::{MessageRecord, RecordError};
 
 use crate::limits::KEYS_INDEXED_MAX;
 use crate::message::id::{dedup_key, index_hash, tells_when_it_came};
+use crate::message::order::with_queue_order;
 use crate::message::publish::{business_key_of, compacted_key};
 
 /// The message in a record. `settings` are those of its topic. The message arrives here at `now_ms`.
@@ -26,21 +28,41 @@ pub fn mirrored(
     let compacted = compacted_key(&message, settings);
     let keys = message.keys.iter().take(KEYS_INDEXED_MAX);
     let mut key_hashes: Vec<u64> = keys.map(|key| hash64(key.as_bytes())).collect();
-    if !tells_when_it_came(&message.message_id, now_ms) {
+    if message.due_ms.is_some() || !tells_when_it_came(&message.message_id, now_ms) {
         key_hashes.push(index_hash(&message.message_id, FeatureLevel::FIRST));
     }
     if compacted.is_some() {
         key_hashes.clear();
     }
+    // The window of a key begins again with its arrival, so a key whose window has ended must not arrive. A record has only the
+    // producer's time, or 0.
+    let window_ms = settings.dedup_window_ms.map_or(DEDUP_WINDOW_MS, |own_ms| own_ms.min(DEDUP_WINDOW_MS));
+    let holds_key = message.born_ms == 0 || now_ms.saturating_sub(message.born_ms) <= window_ms;
+    let business_key = business_key_of(&message, settings).filter(|_| holds_key);
     Ok(MirroredMessage {
         offset,
-        dedup: business_key_of(&message, settings).unwrap_or_else(|| dedup_key(&message.message_id)),
+        dedup: business_key.unwrap_or_else(|| dedup_key(&message.message_id)),
         tag_hash: hash(&message.tag),
-        order_hash: hash(&message.message_group),
+        // Only a publish command needs the level: every version appends a copy with any hash.
+        order_hash: with_queue_order(hash(&message.message_group), &message, FeatureLevel::QUEUE_ORDER),
         key_hashes,
         compacted,
         record,
     })
+}
+
+/// As [`mirrored`], for a delayed message that has no offset yet.
+///
+/// # Errors
+/// As [`mirrored`].
+pub fn delayed(
+    record: Bytes,
+    settings: &TopicSettings,
+    now_ms: u64,
+) -> Result<(MirroredMessage, Due), RecordError> {
+    let message = MessageRecord::decode(&record)?;
+    let due = Due { due_ms: message.due_ms.unwrap_or(0), id: dedup_key(&message.message_id) };
+    Ok((mirrored(0, record, settings, now_ms)?, due))
 }
 
 #[cfg(test)]
@@ -71,6 +93,22 @@ mod tests {
                 record: sent.record,
             };
             assert_eq!(copied, expected, "{settings:?}");
+        }
+    }
+
+    #[test]
+    fn a_key_whose_window_has_ended_is_not_taken_again() {
+        let record = MessageRecord { born_ms: 5_000, ..sent().record };
+        for (dedup_window_ms, window_ms) in [(None, DEDUP_WINDOW_MS), (Some(10_000), 10_000)] {
+            let settings = TopicSettings {
+                dedup_property: Some(KEYS.into()),
+                dedup_window_ms,
+                ..TopicSettings::default()
+            };
+            let after =
+                |age_ms| mirrored(0, record.encode(), &settings, record.born_ms + age_ms).unwrap().dedup;
+            assert_eq!(Some(after(window_ms)), business_key_of(&record, &settings));
+            assert_eq!(after(window_ms + 1), dedup_key(&record.message_id));
         }
     }
 }

@@ -1,6 +1,8 @@
 //! A message on its way into the log.
 
+pub(crate) mod earlier_queue;
 pub mod id;
 pub mod mirrored;
 pub mod new;
+mod order;
 pub mod publish;

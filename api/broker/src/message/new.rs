@@ -5,6 +5,8 @@ use std::time::Duration;
 use store::record::MessageRecord;
 use wire::properties::BROKER_PROPERTIES;
 
+use crate::check::Rules;
+
 /// The property of a delivered dead letter with the topic that the message was sent to.
 pub const ORIGIN_TOPIC: &str = "DLQ_ORIGIN_TOPIC";
 
@@ -19,7 +21,7 @@ pub const ORIGIN_ATTEMPTS: &str = "DLQ_ORIGIN_ATTEMPTS";
 pub struct NewMessage {
     /// Its content. No two properties have the same name. The broker sets the topic and the store host.
     pub record: MessageRecord,
-    /// Properties with [reserved](crate::check::reserved) names, which the protocol stores for itself and limits itself.
+    /// Properties with [reserved](crate::check::reserved) names, which the protocol stores for itself.
     pub reserved: Vec<(String, String)>,
     /// The time until the first check of its transaction, if it is not the default.
     pub check_after: Option<Duration>,
@@ -27,6 +29,8 @@ pub struct NewMessage {
     pub queue: Option<u32>,
     /// Identifies this send for deduplication, where programs send one message id several times.
     pub send_id: Option<u128>,
+    /// The limits that it must keep.
+    pub rules: Rules,
 }
 
 impl From<MessageRecord> for NewMessage {

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use machine::catalog::{Topic, TopicType};
 use machine::features::FeatureLevel;
 use machine::hash::{hash64, hash128};
+use machine::limits::DEDUP_WINDOW_MS;
 use machine::names::{QueueKey, RaftGroupId};
-use machine::request::{CompactedKey, Publish, PublishOptions};
+use machine::request::{BusinessKey, CompactedKey, Publish, PublishOptions};
 use machine::settings::TopicSettings;
 use raft::clock;
 use store::record::MessageRecord;
@@ -17,6 +18,7 @@ use crate::handles::waiting::with_topic;
 use crate::limits::KEYS_INDEXED_MAX;
 use crate::message::id::{business_key, dedup_key, index_hash, tells_when_it_came};
 use crate::message::new::NewMessage;
+use crate::message::order::with_queue_order;
 
 /// Means the message keys where a setting names a property.
 pub(super) const KEYS: &str = "KEYS";
@@ -40,7 +42,7 @@ pub fn publish(message: NewMessage, topic: &Topic, node: Accepting<'_>) -> Publi
     let order = record.lite_topic.as_ref().or(record.message_group.as_ref());
     let order_hash = order.map_or(0, |name| hash64(name.as_bytes()));
     let tag_hash = record.tag.as_ref().map_or(0, |tag| hash64(tag.as_bytes()));
-    let identity = identity(record, topic, message.send_id);
+    let business_key = business_key_of(record, &topic.settings);
     let queues = topic.queues.len() as u32;
     let key = record.keys.first().filter(|_| topic.settings.is_compacted());
 
@@ -57,12 +59,25 @@ pub fn publish(message: NewMessage, topic: &Topic, node: Accepting<'_>) -> Publi
             // All messages of a key must be in one queue.
             (Some(key), _) => topic.queue_of(hash64(key.as_bytes())),
             // A producer may still have the route of a topic with more queues.
-            (None, Some(chosen)) if !identity.is_business_key => chosen % queues,
-            _ => (identity.place % u64::from(queues)) as u32,
+            (None, Some(chosen)) if business_key.is_none() => chosen % queues,
+            _ => queue_by_hash(record, business_key, queues),
         },
     };
     let mut options = options(&message, node);
-    options.dedup_window_ms = identity.window_ms;
+    let mut dedup = identity(&message, topic);
+    match business_key {
+        Some(hash) if node.level >= FeatureLevel::BUSINESS_KEYS => {
+            options.business_key =
+                Some(BusinessKey { hash, window_ms: key_window_ms(record, &topic.settings) });
+        }
+        // Older nodes know one key for a message. The end of a transaction needs it to be the id.
+        Some(hash) if !record.half => {
+            (dedup, options.dedup_window_ms) = (hash, topic.settings.dedup_window_ms)
+        }
+        // The window of such a topic is meant for the property.
+        _ if topic.settings.dedup_property.is_some() => {}
+        _ => options.dedup_window_ms = topic.settings.dedup_window_ms,
+    }
     if record.message_group.is_some() {
         options.generation = topic.mapping.generation;
     }
@@ -74,9 +89,9 @@ pub fn publish(message: NewMessage, topic: &Topic, node: Accepting<'_>) -> Publi
     Publish {
         queue: QueueKey { topic: topic.id, number },
         group: topic.queues[number as usize],
-        dedup: identity.dedup,
+        dedup,
         tag_hash,
-        order_hash,
+        order_hash: with_queue_order(order_hash, record, node.level),
         options,
         record: message.into_record(&topic.name, node.store_host).encode(),
     }
@@ -89,11 +104,12 @@ pub(super) fn compacted_key(record: &MessageRecord, settings: &TopicSettings) ->
     Some(CompactedKey { hash: hash128(key.as_bytes()), deletes })
 }
 
-/// The key by which a topic deduplicates a message, if the topic names a property and the message has it.
+/// The key by which a topic deduplicates a message, if the topic names a property and the message has it. An empty value
+/// identifies nothing.
 pub(super) fn business_key_of(record: &MessageRecord, settings: &TopicSettings) -> Option<u128> {
     let name = settings.dedup_property.as_deref()?;
     let value = if name == KEYS { record.keys.first() } else { property(record, name) };
-    value.map(|value| business_key(name, value))
+    value.filter(|value| !value.is_empty()).map(|value| business_key(name, value))
 }
 
 fn property<'r>(record: &'r MessageRecord, name: &str) -> Option<&'r String> {
@@ -111,43 +127,30 @@ pub fn lite_group(topic: &Topic, name_hash: u64) -> RaftGroupId {
     groups[(name_hash % groups.len() as u64) as usize]
 }
 
-/// Identifies a message for deduplication.
-struct Identity {
-    dedup: u128,
-    /// The deduplication window; `None`: the default.
-    window_ms: Option<u64>,
-    /// Chooses the queue of a message without a message group, so that a repeated message reaches the same deduplication
-    /// window.
-    place: u64,
-    /// Whether it is the value of a property.
-    is_business_key: bool,
+/// The queue of a message that nothing else places. A repeat of it gets the same one.
+pub(super) fn queue_by_hash(record: &MessageRecord, business_key: Option<u128>, queues: u32) -> u32 {
+    let hash = business_key.map_or_else(|| hash64(record.message_id.as_bytes()), |key| (key >> 64) as u64);
+    (hash % u64::from(queues)) as u32
 }
 
-/// Uses the property that the topic's settings name, if there is one and the message has it, else `send_id`, else the message
-/// id. A half message with a `send_id` always has that one, with its topic: the end of its transaction names it.
-fn identity(record: &MessageRecord, topic: &Topic, send_id: Option<u128>) -> Identity {
-    let settings = &topic.settings;
-    let by_id = |window_ms| Identity {
-        dedup: send_id.unwrap_or_else(|| dedup_key(&record.message_id)),
-        window_ms,
-        place: hash64(record.message_id.as_bytes()),
-        is_business_key: false,
-    };
-    if let Some(send_id) = send_id.filter(|_| record.half) {
-        return Identity { dedup: with_topic(send_id, topic.id), ..by_id(None) };
+/// The id by which the state machine knows a message. A half message with a `send_id` has its topic in it: the end of its
+/// transaction names nothing else.
+fn identity(message: &NewMessage, topic: &Topic) -> u128 {
+    match message.send_id {
+        Some(send_id) if message.record.half => with_topic(send_id, topic.id),
+        Some(send_id) => send_id,
+        None => dedup_key(&message.record.message_id),
     }
-    if settings.dedup_property.is_none() {
-        return by_id(settings.dedup_window_ms);
-    }
-    match business_key_of(record, settings) {
-        Some(dedup) => {
-            let place = (dedup >> 64) as u64;
-            Identity { dedup, window_ms: settings.dedup_window_ms, place, is_business_key: true }
-        }
-        // The topic's window is meant for the property. Repeated sends are still recognized by their id, within the default
-        // window.
-        None => by_id(None),
-    }
+}
+
+/// How old an earlier message with the same business key may be. After its time to live or its retention, no consumer may have
+/// got it. These times begin when it is due.
+fn key_window_ms(record: &MessageRecord, settings: &TopicSettings) -> u64 {
+    let delay_ms = record.due_ms.map_or(0, |due_ms| due_ms.saturating_sub(clock::now_ms()));
+    let lives = [settings.ttl_ms, settings.retention_ms].into_iter().flatten().filter(|ms| *ms > 0);
+    lives
+        .map(|ms| ms.saturating_add(delay_ms))
+        .fold(settings.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS), u64::min)
 }
 
 /// The publish options of a message, apart from its queue.
@@ -172,6 +175,7 @@ fn options(message: &NewMessage, node: Accepting<'_>) -> PublishOptions {
         lite_hash: record.lite_topic.as_ref().map(|name| hash64(name.as_bytes())),
         generation: 0,
         compacted: None,
+        business_key: None,
     }
 }
 
@@ -249,6 +253,15 @@ pub(crate) mod tests {
         let hash = hash128(b"eur");
         assert_eq!(keys, [false, true].map(|deletes| Some(CompactedKey { hash, deletes })));
         assert!(sent("eur", "no time in it", b"1").options.key_hashes.is_empty());
+    }
+
+    #[test]
+    fn an_empty_value_makes_no_message_a_repeat() {
+        let settings = TopicSettings { dedup_property: Some("order".into()), ..TopicSettings::default() };
+        let mut record = sent().record;
+        assert!(business_key_of(&record, &settings).is_some());
+        record.properties[0].1.clear();
+        assert_eq!(business_key_of(&record, &settings), None);
     }
 
     #[test]

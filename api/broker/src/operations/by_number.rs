@@ -135,13 +135,7 @@ impl Producer<'_> {
         assert!(check::name::is_system_topic(&self.topic), "{} belongs to no consumer group", self.topic);
         let node = &self.client.broker.node;
         let topic = resolve::known_topic(node, &self.topic, deadline).await?;
-        let mut copies = [publish(record, &topic)];
-        Ok(node
-            .messages()
-            .publish(&topic, &mut copies, deadline)
-            .await
-            .into_iter()
-            .try_for_each(|it| it.map(drop))?)
+        Ok(node.messages().publish_copy(&topic, publish(record, &topic), deadline).await?)
     }
 }
 

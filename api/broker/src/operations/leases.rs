@@ -4,10 +4,11 @@ use std::pin::pin;
 use std::time::Duration;
 
 use machine::catalog::Catalog;
-use machine::request::Receipt;
+use machine::request::{Receipt, Rejection};
 use machine::settings::RetryPolicy;
 use raft::spans::within;
 
+use super::offsets::Queue;
 use super::{Client, Consumer};
 use crate::handles::receipt::Handle;
 use crate::limits::{ACK_ENTRIES_MAX, INVISIBLE_MAX};
@@ -115,6 +116,22 @@ impl Consumer<'_> {
             Ok(node.messages().dead_letter(receipt, queues[0], deadline).await?)
         };
         self.trace("dead_letter", &[message]).around(work).await
+    }
+
+    /// The handle of a message's last lease, for a client that names the message by its offset. It got the message at `got_ms`.
+    ///
+    /// # Errors
+    /// If the message has no lease, or that delivery was one of an earlier topic or consumer group with the same name.
+    pub async fn handle_at(&self, queue: &Queue<'_>, offset: u64, got_ms: u64) -> Result<Handle, Fault> {
+        let (node, deadline) = (&self.client.broker.node, self.client.caller.deadline());
+        let (topic, key) = (self.topic_of(queue), queue.key());
+        let group = resolve::known_consumer(node, &self.group, deadline).await?;
+        if got_ms < topic.created_ms.max(group.created_ms) {
+            return Err(Rejection::InvalidReceipt.into());
+        }
+        let place = (topic.queues[key.number as usize], key);
+        let receipt = node.messages().receipt(group.id, place, offset, deadline).await?;
+        Ok(Handle { receipt, attempt: 1, trace: None })
     }
 
     /// Starts the span of a call, as a child of the deliveries.

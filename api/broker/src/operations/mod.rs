@@ -6,6 +6,7 @@
 
 pub mod by_number;
 pub mod leases;
+pub mod letter_copies;
 pub mod offsets;
 pub mod pull;
 pub mod receive;

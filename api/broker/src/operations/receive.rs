@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use wire::values::Millis;
 
 use super::{Client, Consumer};
+use crate::check::Rules;
 use crate::connections::usage::{LimitedResource, Reservation};
 use crate::delivery::dead_letter_origin::{self, Attempts};
 use crate::delivery::filter::{self, Expression};
@@ -41,6 +42,9 @@ pub struct ReceiveRequest {
     pub filter: Expression,
     /// How long to wait for a message. `None`: as long as the caller's time limit allows.
     pub wait: Option<Duration>,
+    /// With [`Rules::Broker`] a wait and a lease can be as short as the client wants, and the consumer group may read other
+    /// topics without leases.
+    pub rules: Rules,
 }
 
 /// A leased message.
@@ -123,8 +127,9 @@ impl Consumer<'_> {
 
     async fn poll(&self, request: ReceiveRequest, spans: Option<Deliveries>) -> Result<Received, Fault> {
         let (Client { broker, caller, .. }, client_id) = (&self.client, &*self.client.id);
+        let is_strict = request.rules == Rules::Proxy;
         let bounds = PollBounds {
-            min: Duration::from_millis(broker.options.limits.long_poll_min_ms),
+            min: Duration::from_millis(if is_strict { broker.options.limits.long_poll_min_ms } else { 0 }),
             max: Duration::from_millis(broker.options.limits.long_poll_max_ms),
         };
 
@@ -145,7 +150,9 @@ impl Consumer<'_> {
                 (topic, consumer)
             }
         };
-        if let Some(protocol) = broker.clients.protocols.all().iter().find(|it| it.reads(&consumer.name)) {
+        if is_strict
+            && let Some(protocol) = broker.clients.protocols.all().iter().find(|it| it.reads(&consumer.name))
+        {
             let (group, protocol) = (&consumer.name, protocol.name());
             return Err(Fault::Forbidden(errors::text!(
                 "consumer group {group} has consumers of {protocol}, which read without leases: stop them, or use another consumer group"
@@ -226,20 +233,24 @@ pub fn reads_by_queue(topic: &Topic, fifo: bool) -> bool {
 /// clients read all queues, whatever id they send. A simple consumer rotates through the queues of its route, which stand for
 /// nodes, and would wait at an empty queue while another has messages.
 fn polled_queue(request: &ReceiveRequest, topic: &Topic, fifo: bool) -> Option<u32> {
-    let fifo = reads_by_queue(topic, fifo);
-    let number = request.queue?;
-    (fifo && request.lease.is_none() && (number as usize) < topic.queues.len()).then_some(number)
+    let is_single = match request.rules {
+        Rules::Proxy => reads_by_queue(topic, fifo) && request.lease.is_none(),
+        // These clients name a queue only if they mean it.
+        Rules::Broker => reads_by_queue(topic, true),
+    };
+    request.queue.filter(|number| is_single && (*number as usize) < topic.queues.len())
 }
 
 fn invisible(request: &ReceiveRequest) -> Result<Duration, Fault> {
     let Some(asked) = request.lease else { return Ok(AUTO_RENEW_LEASE) };
-    if (INVISIBLE_MIN..=INVISIBLE_MAX).contains(&asked) {
+    let shortest = if request.rules == Rules::Proxy { INVISIBLE_MIN } else { Duration::from_millis(1) };
+    if (shortest..=INVISIBLE_MAX).contains(&asked) {
         return Ok(asked);
     }
     Err(Fault::IllegalInvisibleTime(errors::text!(
         "the invisible duration is {}; it must be between {} and {}",
         Millis(asked.as_millis() as u64),
-        Millis(INVISIBLE_MIN.as_millis() as u64),
+        Millis(shortest.as_millis() as u64),
         Millis(INVISIBLE_MAX.as_millis() as u64)
     )))
 }

@@ -4,14 +4,16 @@ use std::pin::pin;
 
 use machine::catalog::{Topic, TopicType};
 use machine::names::{QueueKey, RaftGroupId};
-use machine::request::{MessageLocation, Publish, Published, Timer, Transaction};
+use machine::request::{MessageLocation, Publish, Published, RequestError, Timer, Transaction};
 use raft::spans::within;
 use tokio::time::Instant;
 
 use super::{Client, Producer};
+use crate::check::Rules;
 use crate::check::message::MessageLimits;
 use crate::connections::usage::LimitedResource;
-use crate::limits::SEND_BATCH_MAX;
+use crate::limits::{BROKER_BATCH_MAX, SEND_BATCH_MAX};
+use crate::message::earlier_queue;
 use crate::message::new::NewMessage;
 use crate::message::publish::{Accepting, publish};
 use crate::meters::counts::{Batch, MessageKind};
@@ -43,7 +45,7 @@ pub struct Accepted {
 
 impl Accepted {
     fn of(publish: &Publish, published: &Published) -> Result<Accepted, Fault> {
-        let Publish { group, dedup: id, ref options, .. } = *publish;
+        let Publish { group, dedup, ref options, .. } = *publish;
         // To return the result of a message in another topic would hide the loss of this one.
         if published.queue.topic != publish.queue.topic {
             return Err(Fault::IllegalMessageId(
@@ -51,6 +53,8 @@ impl Accepted {
             ));
         }
         let (due_ms, is_half) = (options.due_ms, options.check_after_ms.is_some());
+        // The first message may have another id.
+        let id = if published.duplicate && !is_half { publish.repeat_key().0 } else { dedup };
         Ok(Accepted { queue: published.queue, group, place: published.place, id, due_ms, is_half })
     }
 
@@ -113,7 +117,7 @@ impl Producer<'_> {
         queues: Option<u32>,
     ) -> Result<Vec<SendResult>, Fault> {
         let Client { broker, caller, .. } = self.client;
-        check_count(messages.len())?;
+        check_count(messages.len(), messages.first().map(|first| first.rules).unwrap_or_default())?;
         messages.iter_mut().for_each(NewMessage::tidy);
         let bytes = messages.iter().map(|message| message.record.body.len()).sum();
         // Rule R9: the bodies count until they are stored.
@@ -137,8 +141,15 @@ impl Producer<'_> {
         let records = messages.iter().map(|message| &message.record);
         let facts: Vec<_> =
             records.map(|it| (it.message_id.clone(), MessageKind::of(it), it.body.len())).collect();
+        let earlier = earlier_queue::candidates(topic, &messages);
         let mut publishes: Vec<Publish> = messages.into_iter().map(|it| publish(it, topic, node)).collect();
-        let results = broker.node.messages().publish(topic, &mut publishes, deadline).await;
+        if !earlier.is_empty() {
+            Box::pin(earlier_queue::lead_back(&broker.node, topic, earlier, &mut publishes)).await;
+        }
+        let results = match publishes.len() {
+            ..=SEND_BATCH_MAX => broker.node.messages().publish(topic, &mut publishes, deadline).await,
+            _ => Box::pin(publish_in_parts(broker, topic, &mut publishes, deadline)).await,
+        };
         assert_eq!(results.len(), facts.len(), "publish answers each message");
 
         // The rates count every accepted message. The totals count a repeated one once.
@@ -171,16 +182,38 @@ impl Producer<'_> {
     }
 }
 
+/// Publishes a large batch in parts of [`SEND_BATCH_MAX`] messages, so that it cannot fill the node's queues. After a failed part
+/// the rest is not published: later messages must not overtake the failed ones.
+async fn publish_in_parts(
+    broker: &Broker,
+    topic: &Topic,
+    publishes: &mut [Publish],
+    deadline: Instant,
+) -> Vec<Result<Published, RequestError>> {
+    let (count, mut results) = (publishes.len(), Vec::new());
+    for part in publishes.chunks_mut(SEND_BATCH_MAX) {
+        let published = broker.node.messages().publish(topic, part, deadline).await;
+        let failed = published.iter().find(|result| result.is_err()).cloned();
+        results.extend(published);
+        if let Some(failed) = failed {
+            results.resize(count, failed);
+            break;
+        }
+    }
+    results
+}
+
 /// Checks the number of messages in a send. A protocol can do that before it converts them.
 ///
 /// # Errors
 /// [`Fault::Corrupted`].
-pub fn check_count(count: usize) -> Result<(), Fault> {
+pub fn check_count(count: usize, rules: Rules) -> Result<(), Fault> {
+    let max = if rules == Rules::Broker { BROKER_BATCH_MAX } else { SEND_BATCH_MAX };
     match count {
         0 => Err(Fault::Corrupted("the request has no message".into())),
-        1..=SEND_BATCH_MAX => Ok(()),
+        count if count <= max => Ok(()),
         _ => Err(Fault::Corrupted(errors::text!(
-            "the request has {count} messages; at most {SEND_BATCH_MAX} are allowed"
+            "the request has {count} messages; at most {max} are allowed"
         ))),
     }
 }
@@ -204,6 +237,9 @@ fn type_of_new(broker: &Broker, name: &str, messages: &[NewMessage]) -> Result<T
 }
 
 fn check_all(broker: &Broker, topic: &Topic, messages: &[NewMessage]) -> Result<(), Fault> {
+    if topic.settings.is_read_only() {
+        return Err(Fault::Forbidden(errors::topic_read_only(&topic.name)));
+    }
     let limits = MessageLimits { empty_body: topic.settings.is_compacted(), ..limits(broker) };
     for message in messages {
         let kind = check::message::message(message, limits)?;

@@ -26,15 +26,22 @@ impl Producer<'_> {
     ) -> Result<(), Fault> {
         let Client { broker, caller, .. } = self.client;
         let end = async {
-            let transaction = transaction(transaction_id, message_id)?;
+            let transaction = transaction(transaction_id)?;
             let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
             if topic.id != transaction.topic {
                 let why = errors::text!("the transaction does not belong to topic {}", topic.name);
                 return Err(Fault::InvalidTransaction(why));
             }
-            if broker.access.restricts(caller) {
+            // Not so for a half message of RocketMQ 4, or one that version 0.2.0 has deduplicated by a property.
+            let has_message_id = dedup_key(message_id) == transaction.id;
+            if broker.access.restricts(caller) || !has_message_id {
                 match half_message(&broker.node, &topic, &transaction, message_id, deadline).await? {
                     InTopic::Message => {}
+                    _ if !has_message_id => {
+                        return Err(Fault::InvalidTransaction(
+                            "the transaction belongs to another message, or has ended".into(),
+                        ));
+                    }
                     // A rollback leaves nothing of its message, and may be repeated.
                     InTopic::Nothing if resolution == Resolution::Rollback => return Ok(()),
                     InTopic::Nothing | InTopic::Unclear => {
@@ -82,15 +89,11 @@ pub(super) fn ending<'a>(topic: &'a str, id: &'a str) -> About<'a> {
     About { operation: "end_transaction", topic, group: None, count: 1, id }
 }
 
-fn transaction(transaction_id: &str, message_id: &str) -> Result<Transaction, Fault> {
+fn transaction(transaction_id: &str) -> Result<Transaction, Fault> {
     let invalid = |why: &str| Fault::InvalidTransaction(why.into());
     if transaction_id.trim().is_empty() {
         return Err(invalid("the transaction id is blank"));
     }
-    let transaction = read_transaction_id(transaction_id)
-        .ok_or_else(|| invalid("the transaction id is damaged, or from another cluster"))?;
-    if dedup_key(message_id) != transaction.id {
-        return Err(invalid("the transaction belongs to another message"));
-    }
-    Ok(transaction)
+    read_transaction_id(transaction_id)
+        .ok_or_else(|| invalid("the transaction id is damaged, or from another cluster"))
 }

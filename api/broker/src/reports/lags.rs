@@ -1,5 +1,8 @@
 //! The lags of consumer groups, as one node knows them. Other nodes ask for them (see [`crate::remote`]).
 
+use std::collections::BTreeMap;
+
+use machine::names::RaftGroupId;
 use serde::{Deserialize, Serialize};
 
 use crate::Broker;
@@ -44,8 +47,40 @@ impl LagTotals {
     }
 }
 
+/// The lags in the broker groups that one node leads.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NodeLags {
+    /// These broker groups.
+    pub groups: Vec<RaftGroupId>,
+    /// By consumer group and topic.
+    pub lags: Vec<LagTotals>,
+}
+
+/// The lags in all broker groups.
+#[derive(Clone, Debug)]
+pub struct ClusterLags {
+    /// By consumer group and topic.
+    pub lags: Vec<LagTotals>,
+    /// Broker groups that no node has counted, or two. With any of them, the lags are unknown.
+    pub silent_groups: Vec<RaftGroupId>,
+}
+
+impl ClusterLags {
+    /// Adds up the answers of nodes. `groups`: all Raft groups.
+    pub(crate) fn of(nodes: Vec<NodeLags>, mut groups: Vec<RaftGroupId>) -> ClusterLags {
+        let counts = |group: &RaftGroupId| nodes.iter().filter(|node| node.groups.contains(group)).count();
+        groups.retain(|group| *group != RaftGroupId::META && counts(group) != 1);
+        let mut sums: BTreeMap<(String, String), LagTotals> = BTreeMap::new();
+        for lag in nodes.into_iter().flat_map(|node| node.lags) {
+            let key = (lag.group.clone(), lag.topic.clone());
+            sums.entry(key).and_modify(|sum| sum.add(&lag)).or_insert(lag);
+        }
+        ClusterLags { lags: sums.into_values().collect(), silent_groups: groups }
+    }
+}
+
 /// The lags in the broker groups that this node leads.
-pub async fn own_lags(broker: &Broker) -> Vec<LagTotals> {
+pub async fn own_lags(broker: &Broker) -> NodeLags {
     let report = broker.node.reports().lags().await;
     let catalog = broker.node.catalog();
     let names = Names::of(&catalog);
@@ -62,5 +97,19 @@ pub async fn own_lags(broker: &Broker) -> Vec<LagTotals> {
             grown_over_ms: report.grown_over.as_millis() as u64,
         })
     });
-    named.collect()
+    NodeLags { groups: report.groups.clone(), lags: named.collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lag_is_unknown_unless_one_node_has_counted_each_broker_group() {
+        let ids = |ids: &[u32]| ids.iter().copied().map(RaftGroupId).collect::<Vec<_>>();
+        let node = |groups: &[u32]| NodeLags { groups: ids(groups), lags: Vec::new() };
+        let silent = |nodes| ClusterLags::of(nodes, ids(&[0, 1, 2, 3])).silent_groups;
+        assert_eq!(silent(vec![node(&[1, 3]), node(&[2])]), ids(&[]));
+        assert_eq!(silent(vec![node(&[1, 3]), node(&[3])]), ids(&[2, 3]));
+    }
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::Broker;
+use crate::limits::SUBSCRIPTIONS_REPORTED_MAX;
 
 /// The answer of one node. Consumer groups and topics have their names in the catalog, times are in milliseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +35,20 @@ pub struct StuckReport {
     pub overdue: Vec<Overdue>,
     /// Number of all delayed messages.
     pub timers: u64,
+    /// See [`crate::protocol::Protocol::subscribed`]. Older versions do not report them.
+    #[serde(default)]
+    pub subscribed: Vec<Subscribed>,
+}
+
+/// The subscriptions of a client.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscribed {
+    /// Its consumer group.
+    pub group: String,
+    /// Its id.
+    pub client: String,
+    /// A hash of its filter, by topic.
+    pub filters: BTreeMap<String, u64>,
 }
 
 /// A consumer group that reads a topic.
@@ -173,7 +188,18 @@ pub(crate) async fn own_stuck(broker: &Broker) -> StuckReport {
         transactions: transactions.collect(),
         overdue: overdue.collect(),
         timers: stuck.timers,
+        subscribed: subscribed(broker),
     }
+}
+
+fn subscribed(broker: &Broker) -> Vec<Subscribed> {
+    let mut count = 0;
+    let all = broker.clients.protocols.all().into_iter().flat_map(|protocol| protocol.subscribed());
+    let fits = |client: &Subscribed| {
+        count += client.filters.len().max(1);
+        count <= SUBSCRIPTIONS_REPORTED_MAX
+    };
+    all.take_while(fits).collect()
 }
 
 fn readers(broker: &Broker, names: &Names<'_>, now: Instant) -> Option<Vec<Reader>> {

@@ -6,7 +6,7 @@ import type { DoctorResponse, Finding } from "../api/types";
 import { useText } from "../i18n";
 import { useQueryState } from "../router";
 import { useSay } from "../said";
-import { Await, Badge, Button, Card, Empty, LevelBadge, Page, SelectField, Table, type Column } from "../ui";
+import { Await, Button, Card, Empty, LevelBadge, Page, SelectField, Table, type Column } from "../ui";
 import { alertsOf, countLevels, FindingLink, findingKeys, Prose, SEVERITY, usePlaceOf } from "./parts/findings";
 
 export default function DoctorPage(): VNode {
@@ -41,7 +41,7 @@ function Findings(props: { doctor: DoctorResponse }): VNode {
   return (
     <>
       <p class="verdict" role="status">
-        <Badge tone={worst}>{t.worst[worst]}</Badge> <span class="muted">{t.summary(counts.bad, counts.warn, counts.ok)}</span>
+        <LevelBadge level={worst} text={t.worst[worst]} /> <span class="muted">{t.summary(counts.bad, counts.warn, counts.ok)}{counts.unknown > 0 && t.unknown(counts.unknown)}</span>
       </p>
       <Card title={t.findings}>
         <Table

@@ -26,12 +26,14 @@ export default function StuckPage(): VNode {
 
 function Found(props: { found: ListStuckResponse; reload: () => void }): VNode {
   const t = useText().stuck;
-  const { stuck, left_out: leftOut, silent_groups: silent, timers, lags } = props.found;
+  const { stuck, left_out: leftOut, silent_groups: silent, readers_unknown: readersUnknown, timers, lags } = props.found;
+  const isKnown = silent.length === 0 && !readersUnknown;
   return (
     <>
       {silent.length > 0 && <Notice tone="warn" title={t.silent(silent.join(", "))}><p>{t.silentHint}</p></Notice>}
+      {readersUnknown && <Notice tone="warn" title={t.readersUnknown} />}
       <Card title={t.causes} lead={t.causesLead}>
-        <Causes rows={stuck} reload={props.reload} />
+        {isKnown || stuck.length > 0 ? <Causes rows={stuck} reload={props.reload} /> : <Empty title={t.unknown} />}
         {leftOut > 0 && <p class="muted">{t.leftOut(leftOut)} <code>ledgermq stuck --limit 1000</code></p>}
       </Card>
       <Card title={t.lags} lead={t.lagsLead} actions={<Link to="groups">{t.allGroups}</Link>}><Lags rows={lags} /></Card>

@@ -20,6 +20,7 @@ export function Badge(props: { tone: Tone; children: ComponentChildren; title?: 
 }
 
 /** The badge for a level of the doctor. */
-export function LevelBadge(props: { level: Level }): VNode {
-  return <Badge tone={props.level}>{useText().common.level[props.level]}</Badge>;
+export function LevelBadge(props: { level: Level; text?: string }): VNode {
+  const name = useText().common.level[props.level];
+  return <Badge tone={props.level === "unknown" ? "warn" : props.level}>{props.text ?? name}</Badge>;
 }

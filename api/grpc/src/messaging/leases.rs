@@ -51,9 +51,7 @@ pub async fn change(
             // The broker refuses a malformed duration as one that is out of range.
             duration: time::duration(&request.invisible_duration.unwrap_or_default())
                 .unwrap_or(Duration::MAX),
-            // The push consumer for Node.js nacks messages after 0 to 5 ms, whatever its settings are.
-            follows_policy: caller.language == ClientLanguage::Node
-                && consumer.client().kind() == ClientType::PushConsumer,
+            follows_policy: ignores_retry_policy(caller.language, || consumer.client().kind()),
             postpones: request.suspend(),
         };
         let message = Leased { handle: &request.receipt_handle, message_id: &request.message_id };
@@ -64,6 +62,11 @@ pub async fn change(
         Err(fault) => (fault.status(caller.language), request.receipt_handle),
     };
     Ok(ChangeInvisibleDurationResponse { status: Some(status), receipt_handle })
+}
+
+/// The push consumer for Node.js nacks messages after 0 to 5 ms, whatever its settings are.
+fn ignores_retry_policy(language: ClientLanguage, kind: impl FnOnce() -> ClientType) -> bool {
+    language == ClientLanguage::Node && kind() == ClientType::PushConsumer
 }
 
 /// `ForwardMessageToDeadLetterQueue`, of FIFO push consumers.
@@ -84,4 +87,16 @@ pub async fn dead_letter(
         moved => moved?,
     }
     Ok(Default::default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_push_consumer_for_node_js_is_slowed_down() {
+        assert!(ignores_retry_policy(ClientLanguage::Node, || ClientType::PushConsumer));
+        assert!(!ignores_retry_policy(ClientLanguage::Node, || ClientType::SimpleConsumer));
+        assert!(!ignores_retry_policy(ClientLanguage::Go, || ClientType::PushConsumer));
+    }
 }

@@ -57,6 +57,7 @@ async fn receive(
         attempt_id: request.attempt_id,
         filter: expression(request.filter_expression),
         wait: request.long_polling_timeout.as_ref().and_then(time::duration),
+        ..ReceiveRequest::default()
     };
     let received = consumer(broker, caller, topic, &request.group)?.receive(wanted).await?;
     let (asked, language) = (AskedTopic::of(topic, caller), caller.language);

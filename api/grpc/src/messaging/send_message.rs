@@ -1,6 +1,7 @@
 //! `SendMessage`: one message, or a batch for one topic.
 
 use broker::caller::ClientLanguage;
+use broker::check::Rules;
 use broker::handles::waiting::{recall_handle, transaction_id};
 use broker::limits::SEND_BATCH_MAX;
 use broker::message::new::NewMessage;
@@ -74,7 +75,7 @@ fn parse<'a>(
 ) -> Result<(Producer<'a>, Vec<NewMessage>), Fault> {
     let producer = broker.producer(caller, topic.into())?;
     caller.client_id()?;
-    check_count(messages.len())?;
+    check_count(messages.len(), Rules::Proxy)?;
     if messages.iter().any(|message| message.topic != messages[0].topic) {
         return Err(Fault::Corrupted("the messages of one request must have the same topic".into()));
     }

@@ -7,15 +7,18 @@
 //!
 //! **Unfinished uploads.** The parts of an unfinished upload cost money, but no list of files shows them. So a [`Bucket`]
 //! remembers each upload until its file is complete, and [`Bucket::end_uploads`] aborts those that remain.
+//!
+//! **Checksums of parts.** A bucket that locks its objects requires them, and Cloudflare R2 rejects them. So the first part is
+//! sent without one, and then with one. The signature covers the bytes in both cases.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{Error, MultipartId, ObjectStore, ObjectStoreExt, PutPayload, Result, RetryConfig};
@@ -44,6 +47,10 @@ const UPLOAD: Duration = Duration::from_secs(30 * 60);
 #[derive(Debug)]
 pub struct Bucket {
     s3: Clients,
+    /// The client for uploads without a checksum.
+    plain: AmazonS3,
+    /// The client whose parts the bucket has accepted.
+    accepted: OnceLock<AmazonS3>,
     /// One permit for each part being uploaded, and for each upload being started.
     room: Arc<Semaphore>,
     /// Uploads whose files are not complete.
@@ -60,9 +67,10 @@ impl Bucket {
     }
 
     fn new(builder: AmazonS3Builder, prefix: Path) -> Result<Bucket> {
-        let s3 = Clients::new(for_reads(builder.clone()), for_writes(builder), prefix)?;
+        let s3 = Clients::new(for_reads(builder.clone()), for_writes(builder.clone()), prefix)?;
+        let plain = for_writes(builder).with_credentials(Arc::clone(s3.reads.credentials())).build()?;
         let room = Arc::new(Semaphore::new(PARTS_AT_ONCE as usize));
-        Ok(Bucket { s3, room, unfinished: Mutex::default() })
+        Ok(Bucket { s3, plain, accepted: OnceLock::new(), room, unfinished: Mutex::default() })
     }
 
     /// Reads a small file.
@@ -99,7 +107,11 @@ impl Bucket {
     /// The bucket does not answer.
     pub async fn remove(&self, name: &str) -> Result<()> {
         let path = self.s3.path(name);
-        again(|| self.s3.reads.delete(&path)).await
+        match again(|| self.s3.reads.delete(&path)).await {
+            // The answer to an earlier attempt was lost.
+            Err(Error::NotFound { .. }) => Ok(()),
+            deleted => deleted,
+        }
     }
 
     /// Lists all files with their lengths.
@@ -173,8 +185,8 @@ pub struct BucketWriter {
     path: Path,
     /// Bytes that are not sent yet: at most one part.
     held: Vec<u8>,
-    /// The upload, if there is more than one part.
-    upload: Option<MultipartId>,
+    /// The upload, if there is more than one part, and its client.
+    upload: Option<(MultipartId, AmazonS3)>,
     sending: JoinSet<Result<(usize, PartId)>>,
     /// Number of parts given to a task.
     begun: usize,
@@ -204,7 +216,7 @@ impl BucketWriter {
     /// # Errors
     /// The bucket rejects it.
     pub async fn finish(mut self) -> Result<()> {
-        let Some(upload) = self.upload.clone() else {
+        let Some((upload, writes)) = self.upload.clone() else {
             return self.bucket.put_at(&self.path, self.held.into()).await;
         };
         self.send().await?;
@@ -212,7 +224,6 @@ impl BucketWriter {
             self.note(sent)?;
         }
         let parts: Vec<PartId> = self.sent.into_values().collect();
-        let writes = &self.bucket.s3.writes;
         again(|| writes.complete_multipart(&self.path, &upload, parts.clone())).await?;
         self.bucket.unfinished.lock().await.remove(&upload);
         Ok(())
@@ -220,15 +231,17 @@ impl BucketWriter {
 
     /// Gives the waiting bytes to a task, when fewer than [`PARTS_AT_ONCE`] parts are being uploaded.
     async fn send(&mut self) -> Result<()> {
-        let upload = match &self.upload {
-            Some(upload) => upload.clone(),
-            None => self.begin().await?,
+        let (upload, writes) = match (self.upload.clone(), self.bucket.accepted.get()) {
+            (Some(upload), _) => upload,
+            (None, Some(writes)) => (self.begin(writes.clone()).await?, writes.clone()),
+            (None, None) => return self.send_first().await,
         };
+        self.upload = Some((upload.clone(), writes.clone()));
         let room = self.bucket.room().await;
         while let Some(sent) = self.sending.try_join_next() {
             self.note(sent)?;
         }
-        let (writes, path, index) = (self.bucket.s3.writes.clone(), self.path.clone(), self.begun);
+        let (path, index) = (self.path.clone(), self.begun);
         let part = PutPayload::from(std::mem::take(&mut self.held));
         self.begun += 1;
         self.sending.spawn(async move {
@@ -243,12 +256,39 @@ impl BucketWriter {
         Ok(())
     }
 
+    /// Sends the first part to the bucket, and so learns whether it wants checksums.
+    async fn send_first(&mut self) -> Result<()> {
+        let part = PutPayload::from(std::mem::take(&mut self.held));
+        let either = || async {
+            match self.begin_with(&self.bucket.plain, part.clone()).await {
+                Err(_) => self.begin_with(&self.bucket.s3.writes, part.clone()).await,
+                sent => sent,
+            }
+        };
+        let (upload, writes, sent) = again(either).await?;
+        self.bucket.accepted.get_or_init(|| writes.clone());
+        (self.upload, self.begun) = (Some((upload, writes)), 1);
+        self.sent.insert(0, sent);
+        Ok(())
+    }
+
+    /// Starts an upload with its first part. If the part is rejected, the upload remains for [`Bucket::end_uploads`].
+    async fn begin_with(
+        &self,
+        writes: &AmazonS3,
+        part: PutPayload,
+    ) -> Result<(MultipartId, AmazonS3, PartId)> {
+        let upload = self.begin(writes.clone()).await?;
+        let sent = writes.put_part(&self.path, &upload, 0, part).await?;
+        Ok((upload, writes.clone(), sent))
+    }
+
     /// Starts an upload in a task of its own: if the caller is dropped, the upload is still remembered and can be aborted.
-    async fn begin(&mut self) -> Result<MultipartId> {
+    async fn begin(&self, writes: AmazonS3) -> Result<MultipartId> {
         let (room, bucket, path) = (self.bucket.room().await, Arc::clone(&self.bucket), self.path.clone());
         let begun = tokio::spawn(async move {
             let _room = room;
-            let (writes, to) = (bucket.s3.writes.clone(), path.clone());
+            let to = path.clone();
             let upload = again(move || {
                 let (writes, to) = (writes.clone(), to.clone());
                 async move { writes.create_multipart(&to).await }
@@ -257,9 +297,7 @@ impl BucketWriter {
             bucket.unfinished.lock().await.insert(upload.clone(), path);
             Ok::<_, Error>(upload)
         });
-        let upload = begun.await??;
-        self.upload = Some(upload.clone());
-        Ok(upload)
+        begun.await?
     }
 
     fn note(&mut self, sent: Result<Result<(usize, PartId)>, JoinError>) -> Result<()> {
@@ -327,8 +365,25 @@ mod tests {
             writer.finish().await.unwrap();
             assert!(bucket.get(&name).await.unwrap() == written, "the {length} bytes differ");
         }
+        bucket.end_uploads().await.unwrap();
         let state = server.state();
-        assert_eq!((state.begun, state.uploads.len(), state.objects.len()), (2, 0, 5));
+        assert_eq!((state.begun, state.uploads.len(), state.objects.len()), (3, 0, 5));
+    }
+
+    #[tokio::test]
+    async fn a_bucket_needs_neither_checksums_of_parts_nor_bulk_deletion() {
+        let server = MockS3::start().await;
+        server.state().rejects_part_checksums = true;
+        let (bucket, written) = (bucket(server.builder()), bytes(PART_BYTES + 1));
+        for name in ["first", "second"] {
+            let mut writer = bucket.writer(name);
+            writer.write(&written).await.unwrap();
+            writer.finish().await.unwrap();
+            assert!(bucket.get(name).await.unwrap() == written);
+            bucket.remove(name).await.unwrap();
+        }
+        let state = server.state();
+        assert_eq!((state.begun, state.uploads.len(), state.objects.len()), (2, 0, 0));
     }
 
     #[tokio::test]
@@ -364,7 +419,7 @@ mod tests {
         drop(writer);
         bucket.end_uploads().await.unwrap();
         let state = server.state();
-        assert_eq!((state.begun, state.uploads.len(), state.objects.len()), (2, 0, 0));
+        assert_eq!((state.begun, state.uploads.len(), state.objects.len()), (3, 0, 0));
     }
 
     #[tokio::test]

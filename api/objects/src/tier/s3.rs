@@ -55,11 +55,9 @@ impl Bucket {
 
 /// The settings of both clients.
 fn configured(client: AmazonS3Builder) -> AmazonS3Builder {
-    // Not every server can delete several objects at once, and that is how the client deletes one.
     client
         .with_retry(RetryConfig { retry_timeout: REPEATED_WITHIN, ..RetryConfig::default() })
         .with_config(WHOLE_KEY, seconds(LONGEST))
-        .with_config(AmazonS3ConfigKey::DisableBulkDelete, "true")
 }
 
 impl TierStore for Bucket {

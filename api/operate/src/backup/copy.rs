@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::access::{Broker, ClientError};
 use proto::admin::copy_request::{
-    Begin, File, Frames, Snapshot as MakeSnapshot, Step, Stretch as AskStretch,
+    Begin, Cut, File, Frames, Snapshot as MakeSnapshot, Step, Stretch as AskStretch,
 };
 use proto::admin::copy_response::{End, Part, Snapshot, Stretch};
 use proto::admin::{CopyRequest, CopyResponse};
@@ -73,14 +73,27 @@ impl GroupCopy {
         message.and_then(|message| message.part).ok_or_else(odd)
     }
 
-    /// The range of the log that can be copied now.
+    /// The range of the log that can be copied now, or up to the committed entry `last`.
     ///
     /// # Errors
     /// The node rejects the request, or has failed.
-    pub async fn range(&mut self) -> Result<Stretch, ClientError> {
-        self.ask(Step::Stretch(AskStretch {}), false).await;
+    pub async fn range(&mut self, last: Option<u64>) -> Result<Stretch, ClientError> {
+        self.ask(Step::Stretch(AskStretch { last }), false).await;
         match self.next().await? {
             Part::Stretch(stretch) => Ok(stretch),
+            _ => Err(odd()),
+        }
+    }
+
+    /// The last committed entry of each of these Raft groups, all at one moment.
+    ///
+    /// # Errors
+    /// A Raft group has no leader, or the node has failed.
+    pub async fn cut(&mut self, groups: Vec<String>) -> Result<Vec<u64>, ClientError> {
+        let count = groups.len();
+        self.ask(Step::Cut(Cut { groups }), false).await;
+        match self.next().await? {
+            Part::Cut(cut) if cut.last.len() == count => Ok(cut.last),
             _ => Err(odd()),
         }
     }

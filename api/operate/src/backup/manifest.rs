@@ -65,7 +65,7 @@ pub struct GroupEntry {
     pub behind: Option<Mark>,
     /// The position of the first entry.
     pub at: u64,
-    /// The last entry in the log and in the tables.
+    /// The last entry in the log. The tables can be a little older.
     pub applied: Mark,
     /// The position behind that entry, where the log continues.
     pub end: u64,

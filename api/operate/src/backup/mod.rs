@@ -1,14 +1,13 @@
 //! Backups of a whole cluster: taken while it serves or from a stopped node, stored in a directory or a bucket, restored into
 //! new data directories.
 //!
-//! **Order of the groups.** The broker groups are copied first, in any order, and `meta` last. Broker groups refer to
-//! topics and consumer groups by id, and `meta` assigned these ids before. So a later copy of `meta` knows each id, even if
-//! its topic was deleted since. In the other order, a topic created in between would have messages but be missing in the
-//! catalog. Worse, the restored `meta` would assign its id again, and another topic would find messages in its queues (rule
-//! R10). Broker groups do not refer to each other, so their order does not matter.
+//! **One moment.** Raft groups refer to each other: an offset passes a message because its retry is stored elsewhere, a consumer
+//! acknowledges after it has sent its result, and all use the ids of `meta`. So all logs of a backup end at one moment, the *cut*.
+//! A restored cluster is in a state that the original was in. The steps: most of each log, a snapshot of each group, the cut, the
+//! logs up to it, the files of the snapshots.
 //!
-//! **Late enough.** A node copies a replica only when it has all that a quorum confirmed after the request. So the copy of `meta`
-//! is newer than those of the broker groups. If its node then lists other broker groups, these are copied, and `meta` again.
+//! **Without a cut**, below its feature level, each log ends with its snapshot. That of `meta` is the last: a node copies a replica
+//! only when it has all that a quorum confirmed after the request. So `meta` knows each id that a broker group uses (rule R10).
 //!
 //! **Within a group** the log is copied first and the snapshot after it: see [`raft::node::ReplicaCopy`].
 

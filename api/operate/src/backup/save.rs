@@ -6,10 +6,12 @@ use bytes::Bytes;
 use client::access::{Broker, ClientError};
 use doctor::cluster_view::{ClusterView, GroupView};
 use indicatif::ProgressBar;
+use machine::features::FeatureLevel;
 use proto::admin;
 use proto::admin::CopyMark;
 use proto::admin::copy_response::{End, Snapshot, Stretch};
 use terminal::exit::Failure;
+use terminal::output::note;
 use terminal::target::ADMIN_TIMEOUT;
 
 use super::copy::{GroupCopy, Wanted, failure, is_outrun};
@@ -17,7 +19,7 @@ use super::manifest::{FileEntry, GroupEntry, Mark, hex};
 use super::unfinished::{LOG_PART_BYTES, Saved, Unfinished, log_part_name};
 use super::{Destination, Pace};
 
-/// Maximum rounds of copying the log before the snapshot is created. Each round has less to copy.
+/// Rounds of copying the logs before the snapshots are created. Each round has less to copy.
 const LOG_ROUNDS: usize = 3;
 /// Maximum attempts to copy a group, if its node stops or retention deletes parts of the log meanwhile.
 const TRIES: usize = 3;
@@ -33,22 +35,31 @@ pub async fn save(
     pace: Pace,
     bar: &ProgressBar,
 ) -> Result<Saved, Failure> {
-    let (cluster, view) = status(entry).await?;
+    let (cluster, view, level) = status(entry).await?;
     check_leaders(&view)?;
     let mut backup = Unfinished::begin(&place, &cluster).await?;
     let there = &mut backup.files;
-    let mut saving = Saving { entry, view, place: &place, pace, bar, there, sent_bytes: 0, kept_bytes: 0 };
+    let mut saving =
+        Saving { entry, view, level, place: &place, pace, bar, there, sent_bytes: 0, kept: BTreeMap::new() };
     let groups = saving.all_groups().await?;
-    let Saving { view, sent_bytes, kept_bytes, .. } = saving;
+    let Saving { view, level, sent_bytes, kept, .. } = saving;
+    let kept_bytes = groups.iter().flat_map(GroupEntry::files).filter_map(|file| kept.get(&file.name)).sum();
+    if level < FeatureLevel::BACKUP_CUT && broker_groups(&view).count() > 1 {
+        note(&format!(
+            "warning: at feature level {level} the broker groups are copied one after the other, so a restore can skip messages \
+             that consumers retried or passed on meanwhile. Raise the level: see `ledgermq cluster feature-level`"
+        ));
+    }
     let saved = backup.complete(view.nodes.len(), groups, Vec::new()).await?;
     Ok(Saved { sent_bytes, kept_bytes, ..saved })
 }
 
-/// The name of the cluster, and its status.
-async fn status(broker: &Broker) -> Result<(String, ClusterView), Failure> {
+/// The name of the cluster, its status and its feature level.
+async fn status(broker: &Broker) -> Result<(String, ClusterView, FeatureLevel), Failure> {
     let request = broker.headers.request(admin::ClusterStatusRequest {}, ADMIN_TIMEOUT);
     let status = broker.answer(broker.admin().cluster_status(request).await)?;
-    Ok((status.cluster.clone(), ClusterView::from(status)))
+    let level = FeatureLevel::of_wire(status.feature_level);
+    Ok((status.cluster.clone(), ClusterView::from(status), level))
 }
 
 /// Without a leader, no replica of a group knows whether it has all that was acknowledged.
@@ -79,72 +90,157 @@ fn broker_groups(view: &ClusterView) -> impl Iterator<Item = &GroupView> {
 struct Saving<'a> {
     entry: &'a Broker,
     view: ClusterView,
+    level: FeatureLevel,
     place: &'a Destination,
     pace: Pace,
     bar: &'a ProgressBar,
     /// Complete files at the destination. The manifest may not need all of them.
     there: &'a mut BTreeMap<String, u64>,
     sent_bytes: u64,
-    kept_bytes: u64,
+    /// The files that did not have to be copied, with their lengths.
+    kept: BTreeMap<String, u64>,
+}
+
+/// A replica that is being copied.
+struct Source {
+    copy: GroupCopy,
+    /// The range of its log at the start.
+    start: Stretch,
+    /// The complete parts of its log. Every attempt can use them.
+    log: LogParts,
+}
+
+/// The reason why an attempt ended early.
+enum Interrupted {
+    /// The node with the replica of this Raft group has failed.
+    Source(String, ClientError),
+    /// The cluster has other Raft groups or another feature level than before.
+    Changed,
+    /// Another attempt would not help.
+    Failed(Failure),
+}
+
+impl From<Failure> for Interrupted {
+    fn from(failure: Failure) -> Interrupted {
+        Interrupted::Failed(failure)
+    }
+}
+
+fn at_source(group: &str) -> impl FnOnce(ClientError) -> Interrupted {
+    move |error| Interrupted::Source(group.to_owned(), error)
+}
+
+fn names(view: &ClusterView) -> BTreeSet<&String> {
+    broker_groups(view).map(|group| &group.name).collect()
 }
 
 impl Saving<'_> {
-    /// Copies the broker groups, then `meta`, until its catalog has exactly these groups: see [`crate::backup`].
+    /// Copies all Raft groups. If one fails, the next attempt continues with the logs of the others.
     async fn all_groups(&mut self) -> Result<Vec<GroupEntry>, Failure> {
-        let mut copied: Vec<GroupEntry> = Vec::new();
-        for _ in 0..TRIES {
-            let mut wanted: Vec<GroupView> = broker_groups(&self.view).cloned().collect();
-            copied.retain(|entry| wanted.iter().any(|group| group.name == entry.name));
-            wanted.retain(|group| copied.iter().all(|entry| entry.name != group.name));
-            for group in &wanted {
-                copied.push(self.group(group).await?.0);
+        let (mut sources, mut failures, mut changes) = (Vec::new(), BTreeMap::new(), 0);
+        while changes < TRIES {
+            match self.attempt(&mut sources).await {
+                Ok(groups) => return Ok(groups),
+                Err(Interrupted::Failed(failure)) => return Err(failure),
+                Err(Interrupted::Changed) => changes += 1,
+                Err(Interrupted::Source(group, error)) => {
+                    sources.retain(|source| source.log.group != group);
+                    let tries = failures.entry(group.clone()).or_insert(0);
+                    *tries += 1;
+                    if *tries == TRIES && is_outrun(&error) {
+                        let text = "retention deletes messages faster than they are copied";
+                        return Err(Failure::Failed(format!("{group}: {text} ({error})"))
+                            .advise("raise --rate, or retention.max_age_ms"));
+                    }
+                    if *tries == TRIES || !(is_outrun(&error) || error.is_connection()) {
+                        return Err(failure(&group, error));
+                    }
+                    tracing::info!(group, %error, "the copy ended early: starting again with what it has");
+                }
             }
-            let meta = self.view.groups.iter().find(|group| group.name == META).cloned();
-            let no_meta = "the cluster status has no group meta, so there is no catalog to copy";
-            let meta = meta.ok_or_else(|| Failure::Failed(no_meta.to_owned()))?;
-            let (meta, source) = self.group(&meta).await?;
-            // This node's catalog is at least as new as the copy.
-            self.view = status(&source).await?.1;
-            let listed: BTreeSet<&String> = broker_groups(&self.view).map(|group| &group.name).collect();
-            if listed == copied.iter().map(|entry| &entry.name).collect() {
-                copied.push(meta);
-                return Ok(copied);
-            }
-            tracing::info!("the broker groups have changed: copying the new ones, and meta again");
+            let wanted = names(&self.view);
+            sources.retain(|source| wanted.contains(&source.log.group));
         }
         Err(Failure::Failed("broker groups were added or given up all the time".to_owned())
             .advise("repeat the command to continue"))
     }
 
-    /// Copies a group. Also returns the node that it came from.
-    async fn group(&mut self, group: &GroupView) -> Result<(GroupEntry, Broker), Failure> {
-        let (mut tries, kept_bytes) = (1, self.kept_bytes);
-        loop {
-            self.kept_bytes = kept_bytes;
-            self.bar.set_message(group.name.clone());
-            let (copy, stretch) = self.source(group).await?;
-            let source = copy.broker().clone();
-            match self.copy_group(group, copy, stretch).await? {
-                Ok(entry) => return Ok((entry, source)),
-                Err(error) if (is_outrun(&error) || error.is_connection()) && tries < TRIES => {
-                    tracing::info!(group = group.name, %error, "the copy ended early: starting again with what it has");
-                    tries += 1;
-                }
-                Err(error) if is_outrun(&error) => {
-                    let text = "retention deletes messages faster than they are copied";
-                    return Err(Failure::Failed(format!("{}: {text} ({error})", group.name))
-                        .advise("raise --rate, or retention.max_age_ms"));
-                }
-                Err(error) => return Err(failure(&group.name, error)),
+    /// The steps of [`crate::backup`]. `sources` has the broker groups that an earlier attempt has begun.
+    async fn attempt(&mut self, sources: &mut Vec<Source>) -> Result<Vec<GroupEntry>, Interrupted> {
+        for group in broker_groups(&self.view).cloned().collect::<Vec<_>>() {
+            if sources.iter().all(|source| source.log.group != group.name) {
+                let mut source = self.open(&group).await?;
+                self.whole_parts(&mut source).await?;
+                sources.push(source);
             }
         }
+        for _ in 1..LOG_ROUNDS {
+            for source in sources.iter_mut() {
+                self.whole_parts(source).await?;
+            }
+        }
+        let mut snapshots = Vec::new();
+        for source in sources.iter_mut() {
+            snapshots.push(source.copy.snapshot().await.map_err(at_source(&source.log.group))?);
+        }
+        let meta = self.view.groups.iter().find(|group| group.name == META);
+        let no_meta = "the cluster status has no group meta, so there is no catalog to copy";
+        let mut meta = self.open(meta.ok_or_else(|| Failure::Failed(no_meta.to_owned()))?).await?;
+        snapshots.push(meta.copy.snapshot().await.map_err(at_source(META))?);
+        let ends = self.ends(sources, &mut meta, &snapshots).await?;
+        sources.push(meta);
+        // All logs come first: retention does not wait for them.
+        let mut logs = Vec::new();
+        for (source, last) in sources.iter_mut().zip(ends) {
+            logs.push(self.rest_of_log(source, last).await?);
+        }
+        let mut groups = Vec::new();
+        for ((source, snapshot), log) in sources.iter_mut().zip(&snapshots).zip(logs) {
+            groups.push(self.finish(source, snapshot, log).await?);
+        }
+        Ok(groups)
+    }
+
+    /// The last entry of each log in the backup, with the position after it. That of `meta` is the last.
+    async fn ends(
+        &mut self,
+        brokers: &mut [Source],
+        meta: &mut Source,
+        snapshots: &[Snapshot],
+    ) -> Result<Vec<(Option<CopyMark>, u64)>, Interrupted> {
+        let mut ends: Vec<_> = snapshots.iter().map(|snapshot| (snapshot.last, snapshot.log_end)).collect();
+        // A retired broker group has no leader for a cut.
+        self.check_unchanged(meta).await?;
+        if self.level >= FeatureLevel::BACKUP_CUT {
+            let groups = brokers.iter().chain([&*meta]).map(|source| source.log.group.clone()).collect();
+            let cut = meta.copy.cut(groups).await.map_err(at_source(META))?;
+            for ((source, last), end) in brokers.iter_mut().chain([&mut *meta]).zip(cut).zip(&mut ends) {
+                let range = source.copy.range(Some(last)).await.map_err(at_source(&source.log.group))?;
+                *end = (range.last, range.end);
+            }
+            self.check_unchanged(meta).await?;
+        }
+        Ok(ends)
+    }
+
+    /// Asks the node that `meta` is copied from: its catalog is at least as new as the copy.
+    async fn check_unchanged(&mut self, meta: &mut Source) -> Result<(), Interrupted> {
+        let (_, view, level) = status(meta.copy.broker()).await?;
+        let is_same = names(&view) == names(&self.view) && level == self.level;
+        (self.view, self.level) = (view, level);
+        if is_same { Ok(()) } else { Err(Interrupted::Changed) }
+    }
+
+    async fn open(&self, group: &GroupView) -> Result<Source, Failure> {
+        let (copy, start) = self.source(group).await?;
+        Ok(Source { copy, log: LogParts::new(&group.name, &start), start })
     }
 
     /// Chooses the node to copy from: a follower if possible, because leaders are busier.
     async fn source(&self, group: &GroupView) -> Result<(GroupCopy, Stretch), Failure> {
         // The node asks a quorum for the entry that it must have. Older versions do not, so they get the newest known one.
         let now = status(self.entry).await.ok();
-        let known = now.iter().flat_map(|(_, view)| &view.groups).find(|known| known.name == group.name);
+        let known = now.iter().flat_map(|(_, view, _)| &view.groups).find(|known| known.name == group.name);
         let at_least = known.map_or(0, |known| known.committed).max(group.committed);
         let mut last = None;
         for node in sources(&self.view, group) {
@@ -171,59 +267,63 @@ impl Saving<'_> {
         }
     }
 
-    /// Copies a group. The outer error is from the destination, the inner one from the node.
-    async fn copy_group(
+    /// Copies only complete parts of a log: an incomplete one would have to be copied again after it has grown.
+    async fn whole_parts(&mut self, source: &mut Source) -> Result<(), Interrupted> {
+        let Source { copy, log, .. } = source;
+        let range = copy.range(None).await.map_err(at_source(&log.group))?;
+        self.announce(log, range.end);
+        while log.boundary() <= range.end {
+            self.log_part(copy, log, index_of(range.last)).await?.map_err(at_source(&log.group))?;
+        }
+        Ok(())
+    }
+
+    /// Copies a log up to its last entry in the backup. Returns all its parts, and that entry.
+    async fn rest_of_log(
         &mut self,
-        group: &GroupView,
-        mut copy: GroupCopy,
-        stretch: Stretch,
-    ) -> Result<Result<GroupEntry, ClientError>, Failure> {
-        let mut log = LogParts::new(&group.name, &stretch);
-        let mut end = stretch.clone();
-        for _ in 0..LOG_ROUNDS {
-            self.bar.inc_length(end.end.saturating_sub(log.announced));
-            log.announced = log.announced.max(end.end);
-            // Only complete parts: an incomplete one would have to be copied again after it has grown.
-            while log.boundary() <= end.end {
-                match self.log_part(&mut copy, &mut log, index_of(end.last)).await? {
-                    Ok(()) => {}
-                    Err(error) => return Ok(Err(error)),
-                }
-            }
-            end = match copy.range().await {
-                Ok(now) if now.end < log.boundary() => break,
-                Ok(now) => now,
-                Err(error) => return Ok(Err(error)),
-            };
+        source: &mut Source,
+        (last, end): (Option<CopyMark>, u64),
+    ) -> Result<(LogParts, Mark), Interrupted> {
+        self.announce(&mut source.log, end);
+        let mut log = source.log.clone();
+        while log.next <= index_of(last) {
+            self.log_part(&mut source.copy, &mut log, index_of(last))
+                .await?
+                .map_err(at_source(&log.group))?;
         }
-        let snapshot = match copy.snapshot().await {
-            Ok(snapshot) => snapshot,
-            Err(error) => return Ok(Err(error)),
-        };
-        self.bar.inc_length(snapshot.log_end.saturating_sub(log.announced));
-        while log.next <= index_of(snapshot.last) {
-            match self.log_part(&mut copy, &mut log, index_of(snapshot.last)).await? {
-                Ok(()) => {}
-                Err(error) => return Ok(Err(error)),
-            }
-        }
-        let tables = match self.tables(&group.name, &mut copy, &snapshot).await? {
-            Ok(tables) => tables,
-            Err(error) => return Ok(Err(error)),
-        };
-        let mut meta = self.place.writer(&format!("groups/{}/meta", group.name))?;
+        Ok((log, mark_of(last.unwrap_or_default())))
+    }
+
+    /// Adds a log up to the position `end` to the progress bar.
+    fn announce(&self, log: &mut LogParts, end: u64) {
+        self.bar.set_message(log.group.clone());
+        self.bar.inc_length(end.saturating_sub(log.announced));
+        log.announced = log.announced.max(end);
+    }
+
+    /// Copies the snapshot of a group whose log is complete.
+    async fn finish(
+        &mut self,
+        source: &mut Source,
+        snapshot: &Snapshot,
+        (log, applied): (LogParts, Mark),
+    ) -> Result<GroupEntry, Interrupted> {
+        let name = log.group;
+        self.bar.set_message(name.clone());
+        let tables = self.tables(&name, &mut source.copy, snapshot).await?.map_err(at_source(&name))?;
+        let mut meta = self.place.writer(&format!("groups/{name}/meta"))?;
         meta.write(&snapshot.meta).await?;
-        Ok(Ok(GroupEntry {
-            name: group.name.clone(),
-            node: stretch.node,
-            behind: stretch.behind.map(mark_of),
-            at: stretch.at,
-            applied: mark_of(snapshot.last.unwrap_or_default()),
-            end: snapshot.log_end,
+        Ok(GroupEntry {
+            name,
+            node: source.start.node,
+            behind: source.start.behind.map(mark_of),
+            at: source.start.at,
+            applied,
+            end: log.position,
             log: log.parts,
             meta: meta.finish().await?,
             tables,
-        }))
+        })
     }
 
     async fn log_part(
@@ -277,12 +377,13 @@ impl Saving<'_> {
             if end.length == length {
                 let found = self.place.check(name, |_| ()).await?;
                 if found.sha256 == hex(&end.sha256) {
-                    self.kept_bytes += length;
+                    self.kept.insert(name.to_owned(), length);
                     self.bar.inc(length);
                     return Ok(Ok((found, end)));
                 }
             }
         }
+        self.kept.remove(name);
         copy.want(wanted).await;
         let mut writer = self.place.writer(name)?;
         let end = loop {
@@ -313,6 +414,7 @@ impl Saving<'_> {
 }
 
 /// The copied parts of a log, and where to continue.
+#[derive(Clone)]
 struct LogParts {
     group: String,
     next: u64,

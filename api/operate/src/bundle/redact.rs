@@ -7,7 +7,7 @@ const REDACTED: &str = "(redacted)";
 const LOOKED_FOR_CHARS_MIN: usize = 4;
 
 /// Keys whose text values are shown: names, node addresses, and choices from a fixed set.
-const HARMLESS: [&str; 18] = [
+const HARMLESS: [&str; 19] = [
     "cluster.name",
     "cluster.members.name",
     "cluster.members.grpc",
@@ -25,6 +25,7 @@ const HARMLESS: [&str; 18] = [
     "remoting.broker_advertise",
     "messaging.default_start",
     "retention.clean_at",
+    "disk.when_full",
     "tracing.service_name",
 ];
 

@@ -44,7 +44,7 @@ Examples:
   ledgermq cluster doctor --data /var/lib/ledgermq --config node.toml --all
   ledgermq cluster doctor -o json
 
-Exits with 1 if a finding is bad, with 0 if there are only warnings or none."
+Exits with 1 if a finding is bad or unknown, with 0 if there are only warnings or none."
     )]
     Doctor(DoctorArgs),
     /// Transfer all leaderships of the node at --endpoint, before you stop it

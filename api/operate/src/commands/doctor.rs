@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use clap::Args;
 use client::access::Broker;
 use config::Options;
-use doctor::{Finding, Level, certificate, cluster, consumers, failover, log_time, stuck, tier};
+use doctor::{Finding, Level, certificate, cluster, consumers, failover, log_time, mirrors, stuck, tier};
 use proto::admin::{self, ClusterStatusResponse};
 use serde_json::json;
 use terminal::CommonArgs;
 use terminal::exit::Failure;
+use terminal::report::ask_until_known;
 use terminal::target::ADMIN_TIMEOUT;
 use wire::table::table;
 
@@ -52,6 +53,9 @@ impl DoctorArgs {
             return Err(failure.reworded(|why| format!("the cluster was not checked: {why}")));
         }
         match findings.iter().filter(|finding| finding.level == Level::Bad).count() {
+            0 if worst == Level::Unknown => {
+                Err(Failure::Failed("some checks have an unknown result".to_owned()))
+            }
             0 => Ok(()),
             1 => Err(Failure::Failed("1 finding is bad".to_owned())),
             bad => Err(Failure::Failed(format!("{bad} findings are bad"))),
@@ -60,7 +64,12 @@ impl DoctorArgs {
 
     async fn examine_cluster(&self) -> Result<Vec<Finding>, Failure> {
         let broker = self.common.target.connect().await?;
-        examine(&broker).await
+        // A bad finding is worth no wait.
+        let unknown = |findings: &Vec<Finding>| {
+            let worst = findings.iter().max_by_key(|finding| finding.level)?;
+            (worst.level == Level::Unknown).then(|| worst.found.to_string())
+        };
+        Ok(ask_until_known(async || examine(&broker).await, unknown).await?.0)
     }
 }
 
@@ -86,6 +95,11 @@ pub async fn examine(broker: &Broker) -> Result<Vec<Finding>, Failure> {
     match broker.admin().get_tier(old_messages).await {
         Err(status) if status.code() == tonic::Code::Unimplemented => {}
         answer => findings.extend(tier::findings(&broker.answer(answer)?)),
+    }
+    let copies = broker.headers.request(admin::ListMirrorsRequest::default(), ADMIN_TIMEOUT);
+    match broker.admin().list_mirrors(copies).await {
+        Err(status) if status.code() == tonic::Code::Unimplemented => {}
+        answer => findings.extend(broker.answer(answer)?.mirrors.into_iter().filter_map(mirrors::finding)),
     }
     let times = broker.headers.request(admin::GetLogTimeRequest {}, ADMIN_TIMEOUT);
     match broker.admin().get_log_time(times).await {

@@ -31,7 +31,10 @@ impl LogTimeArgs {
         let times = broker.answer(broker.admin().get_log_time(request).await)?;
         if !self.set {
             self.common.output.print(&value(&times), || text(&times));
-            return Ok(());
+            return match times.nodes.iter().find(|node| node.wall_unix_ms.is_none()) {
+                Some(node) => Err(Failure::Failed(format!("the clocks of {} are unknown", node.name))),
+                None => Ok(()),
+            };
         }
         let mut done = admin::SetLogTimeResponse::default();
         if let Some(question) = question(&times) {

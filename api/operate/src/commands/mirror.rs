@@ -7,16 +7,19 @@ use clap::{Args, Subcommand};
 use client::access::Broker;
 use client::credentials::Credentials;
 use client::source_address::SourceAddress;
+use client::tls::ClientTls;
+use doctor::mirrors::assessed;
 use proto::admin;
 use serde_json::json;
 use terminal::exit::Failure;
 use terminal::output::{ConfirmArgs, spinner};
+use terminal::report::ask_until_known;
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
 use wire::table::table;
 use wire::values::parse_duration;
 
-use super::mirror_status::{lag, text, value};
+use super::mirror_status::{behind, text, unknown, value};
 
 /// Time between two checks of the progress.
 const LOOK_EVERY: Duration = Duration::from_millis(300);
@@ -57,18 +60,22 @@ Examples:
     },
     /// Show what a mirror copies, how far it is behind, and what a loss of the source would mean now
     #[command(after_help = "Example:
-  ledgermq mirror status dr")]
+  ledgermq mirror status dr
+
+Exits with 1 if the health is unknown: a copy has an error, or no recent answer of the source.")]
     Status {
         #[command(flatten)]
         of: MirrorArgs,
     },
     /// Make copies ordinary topics, which take messages
     #[command(
-        after_help = "First stop the producers at the source. The command waits until nothing is missing. If the source is \
-lost, use --now: the status then shows how many messages may be missing. Without --topic, the mirror ends: it copies no further \
-topics. A promotion cannot be undone.
+        after_help = "First stop the producers and consumers at the source. The command waits until nothing is missing, and \
+takes over delayed messages and retries. It refuses if something would stay at the source, such as dead letters or open \
+transactions. With --now it promotes anyway, and the status lists what stayed. Without --topic, the mirror ends: it copies no \
+further topics. A promotion cannot be undone.
 
 Examples:
+  ledgermq mirror promote dr --dry-run
   ledgermq mirror promote dr
   ledgermq mirror promote dr --topic orders --yes
   ledgermq mirror promote dr --now"
@@ -174,9 +181,12 @@ pub struct PromoteArgs {
     /// Only this topic
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
-    /// Do not wait until nothing is missing: the source is lost
+    /// Do not wait until nothing is missing, and accept that something stays at the source
     #[arg(long)]
     now: bool,
+    /// Only list what would stay at the source
+    #[arg(long, conflicts_with = "now")]
+    dry_run: bool,
     /// Timeout of this command; the promotion continues
     #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = parse_duration)]
     wait: Duration,
@@ -193,9 +203,10 @@ impl MirrorCommand {
                 MirrorCommand::Update(args) => args.run().await,
                 MirrorCommand::List { common } => list(&common).await,
                 MirrorCommand::Status { of } => {
-                    let mirror = of.status(&of.common.target.connect().await?).await?;
+                    let broker = of.common.target.connect().await?;
+                    let (mirror, known) = ask_until_known(async || of.status(&broker).await, unknown).await?;
                     of.print(&mirror);
-                    Ok(())
+                    known
                 }
                 MirrorCommand::Promote(args) => args.run().await,
                 MirrorCommand::Pause { of } => pause(&of, false).await,
@@ -211,11 +222,12 @@ impl MirrorArgs {
         let request = admin::ListMirrorsRequest { name: self.name.clone() };
         let request = broker.headers.request(request, ADMIN_TIMEOUT);
         let found = broker.answer(broker.admin().list_mirrors(request).await)?;
-        let mirror = found.mirrors.into_iter().next();
+        let mirror = found.mirrors.into_iter().next().map(assessed);
         mirror.ok_or_else(|| Failure::Failed(format!("there is no mirror {}", self.name)))
     }
 
     fn print(&self, mirror: &admin::Mirror) {
+        let mirror = &assessed(mirror.clone());
         self.common.output.print(&value(mirror), || text(mirror));
     }
 }
@@ -242,6 +254,9 @@ impl SourceAccessArgs {
         if let Some(file) = &self.from_tls_ca {
             access.tls_ca = std::fs::read_to_string(file)
                 .map_err(|error| Failure::Usage(format!("cannot read {}: {error}", file.display())))?;
+            // In a request, no certificates mean no TLS.
+            ClientTls::trusting_text(&access.tls_ca)
+                .map_err(|why| Failure::Usage(format!("{}: {why}", file.display())))?;
         }
         Ok(access)
     }
@@ -302,6 +317,10 @@ impl CreateArgs {
 impl PromoteArgs {
     async fn run(self) -> Result<(), Failure> {
         let name = &self.of.name;
+        if self.dry_run {
+            return super::mirror_inventory::dry_run(&self.of.common, name, self.topic.unwrap_or_default())
+                .await;
+        }
         let what = match &self.topic {
             Some(topic) => format!("Topic {topic}"),
             None => "All topics".to_owned(),
@@ -318,6 +337,8 @@ impl PromoteArgs {
         let request = broker.headers.request(request, ADMIN_TIMEOUT);
         let mut mirror =
             broker.answer(broker.admin().promote_mirror(request).await)?.mirror.unwrap_or_default();
+        let promoting = mirror.copies.iter().filter(|copy| copy.state == "promoting");
+        let topics: Vec<String> = promoting.map(|copy| copy.topic.clone()).collect();
         let bar = spinner("waiting until nothing is missing");
         let until = Instant::now() + self.wait;
         while mirror.copies.iter().any(|copy| copy.state == "promoting") && Instant::now() < until {
@@ -336,14 +357,27 @@ impl PromoteArgs {
                 .advise("stop the producers at the source, or add --now if the source is lost"));
         }
         self.of.print(&mirror);
+        if !self.now
+            && mirror
+                .copies
+                .iter()
+                .any(|it| it.state == "promoted" && it.missing != Some(0) && topics.contains(&it.topic))
+        {
+            let why = "the topics are promoted, but the source changed in the last moment";
+            return Err(Failure::Failed(why.to_owned()).advise("stop its clients, and read the rest there"));
+        }
         Ok(())
     }
 }
 
 async fn list(common: &CommonArgs) -> Result<(), Failure> {
     let broker = common.target.connect().await?;
-    let request = broker.headers.request(admin::ListMirrorsRequest::default(), ADMIN_TIMEOUT);
-    let found = broker.answer(broker.admin().list_mirrors(request).await)?.mirrors;
+    let ask = async || {
+        let request = broker.headers.request(admin::ListMirrorsRequest::default(), ADMIN_TIMEOUT);
+        let found = broker.answer(broker.admin().list_mirrors(request).await)?.mirrors;
+        Ok::<Vec<_>, Failure>(found.into_iter().map(assessed).collect())
+    };
+    let (found, known) = ask_until_known(ask, |found| found.iter().find_map(unknown)).await?;
     common.output.print(&json!({ "mirrors": found.iter().map(value).collect::<Vec<_>>() }), || {
         if found.is_empty() {
             return "there are no mirrors: create one with `ledgermq mirror create`".to_owned();
@@ -354,13 +388,14 @@ async fn list(common: &CommonArgs) -> Result<(), Failure> {
                 mirror.from.join(","),
                 mirror.state.clone(),
                 mirror.copies.len().to_string(),
-                lag(mirror.behind, mirror.behind_ms),
+                behind(mirror),
+                mirror.health.clone(),
             ]
         };
         let rows: Vec<_> = found.iter().map(row).collect();
-        table(["MIRROR", "FROM", "STATE", "TOPICS", "BEHIND"], &rows)
+        table(["MIRROR", "FROM", "STATE", "TOPICS", "BEHIND", "HEALTH"], &rows)
     });
-    Ok(())
+    known
 }
 
 async fn pause(of: &MirrorArgs, resume: bool) -> Result<(), Failure> {
@@ -383,4 +418,22 @@ async fn delete(of: &MirrorArgs, confirm: ConfirmArgs) -> Result<(), Failure> {
     let value = json!({ "mirror": of.name, "deleted": true });
     of.common.output.print(&value, || format!("mirror {} was deleted", of.name));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_file_of_certificates_does_not_turn_tls_off() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let from_tls_ca = Some(file.path().to_owned());
+        let args = SourceAccessArgs {
+            from_user: None,
+            from_secret_file: None,
+            from_tls_ca,
+            from_tls_server_name: None,
+        };
+        assert!(matches!(args.read(), Err(Failure::Usage(_))));
+    }
 }

@@ -1,16 +1,42 @@
 //! Prints the state of mirrors.
 
+use doctor::log_time::span;
 use proto::admin;
 use serde_json::{Value, json};
+use wire::health::{GOOD, UNKNOWN};
 use wire::moment::print_unix_ms;
 use wire::table::table;
 
+use super::mirror_inventory;
+
 /// `12 messages, 3 s`
-pub(super) fn lag(messages: u64, ms: u64) -> String {
+fn lag(messages: u64, ms: u64) -> String {
     match messages {
         0 => "nothing".to_owned(),
         messages => format!("{messages} messages, {} s", ms.div_ceil(1000)),
     }
+}
+
+/// Whether `behind` counts all that the copies lack.
+fn is_counted(mirror: &admin::Mirror) -> bool {
+    mirror.health != UNKNOWN && mirror.copies.iter().all(|copy| copy.health == GOOD)
+}
+
+/// How far a mirror is behind, or the age of the last count.
+pub(super) fn behind(mirror: &admin::Mirror) -> String {
+    match mirror.age_ms {
+        _ if is_counted(mirror) => lag(mirror.behind, mirror.behind_ms),
+        _ if mirror.health != UNKNOWN && mirror.state != "paused" => {
+            format!("{} messages, and others that are not copied", mirror.behind)
+        }
+        Some(age_ms) => format!("unknown (last answer {} ago)", span(age_ms)),
+        None => UNKNOWN.to_owned(),
+    }
+}
+
+/// Why the health of a mirror is unknown, if it is.
+pub(super) fn unknown(mirror: &admin::Mirror) -> Option<String> {
+    (mirror.health == UNKNOWN).then(|| format!("mirror {}: {}", mirror.name, mirror.health_reason))
 }
 
 /// A mirror as JSON.
@@ -20,15 +46,17 @@ pub(super) fn value(mirror: &admin::Mirror) -> Value {
             "topic": copy.topic, "state": copy.state, "behind": copy.behind, "behind_ms": copy.behind_ms,
             "missed": copy.missed, "error": copy.error, "nodes": copy.nodes, "read_unix_ms": copy.read_unix_ms,
             "promoted_unix_ms": copy.promoted_unix_ms, "missing": copy.missing,
-            "source_answered": copy.source_answered,
+            "source_answered": copy.source_answered, "health": copy.health,
         })
     });
     let refused = mirror.refused.iter().map(|it| json!({ "topic": it.topic, "why": it.why }));
     json!({
         "name": mirror.name, "from": mirror.from, "source": mirror.source, "source_id": mirror.source_id,
         "topics": mirror.topics, "groups": mirror.groups, "access_key": mirror.access_key, "state": mirror.state,
+        "left_behind": mirror_inventory::value(&mirror.left_behind),
         "created_unix_ms": mirror.created_unix_ms, "error": mirror.error, "waiting": mirror.waiting,
         "behind": mirror.behind, "behind_ms": mirror.behind_ms, "read_unix_ms": mirror.read_unix_ms,
+        "health": mirror.health, "health_reason": mirror.health_reason, "age_ms": mirror.age_ms,
         "copies": copies.collect::<Vec<_>>(), "refused": refused.collect::<Vec<_>>(),
     })
 }
@@ -41,15 +69,17 @@ pub(super) fn text(mirror: &admin::Mirror) -> String {
         mirror.name,
         mirror.from.join(", "),
         mirror.state,
-        lag(mirror.behind, mirror.behind_ms)
+        behind(mirror)
     );
-    if !mirror.error.is_empty() {
-        text += &format!("error: {}\n", mirror.error);
+    if mirror.health != GOOD {
+        text += &format!("health: {}: {}\n", mirror.health, mirror.health_reason);
     }
     let row = |copy: &admin::MirroredTopic| {
         let nodes: Vec<String> = copy.nodes.iter().map(ToString::to_string).collect();
         let behind = match copy.behind {
             None => "-".to_owned(),
+            Some(0) if copy.health != GOOD => UNKNOWN.to_owned(),
+            Some(messages) if copy.health != GOOD => format!("at least {messages} messages"),
             Some(messages) => lag(messages, copy.behind_ms),
         };
         [copy.topic.clone(), copy.state.clone(), behind, nodes.join(","), note(copy)]
@@ -60,6 +90,9 @@ pub(super) fn text(mirror: &admin::Mirror) -> String {
     }
     for refused in &mirror.refused {
         text += &format!("\nnot copied: {}", refused.why);
+    }
+    if !mirror.left_behind.is_empty() {
+        text += &format!("\nLeft at the source:{}", mirror_inventory::lines(&mirror.left_behind));
     }
     if let Some(loss) = loss(mirror) {
         text += &format!("\n{loss}");
@@ -73,11 +106,8 @@ fn loss(mirror: &admin::Mirror) -> Option<String> {
         mirror.copies.iter().filter(|copy| matches!(copy.state.as_str(), "copying" | "promoting")).peekable();
     written.peek()?;
     let mut text = "If the source were lost now:\n".to_owned();
-    text += &match written.any(|copy| copy.behind.is_none()) {
-        true => {
-            "- an unknown number of messages would be missing: the source has not answered for all topics\n"
-                .to_owned()
-        }
+    text += &match !is_counted(mirror) || written.any(|copy| copy.behind.is_none()) {
+        true => "- an unknown number of messages would be missing\n".to_owned(),
         false if mirror.behind == 0 => "- no message that the mirror knows of would be missing\n".to_owned(),
         false => format!("- {} messages would be missing\n", mirror.behind),
     };
@@ -106,6 +136,7 @@ fn note(copy: &admin::MirroredTopic) -> String {
         let missing = match (copy.missing, copy.source_answered) {
             (Some(0), true) => "nothing was missing".to_owned(),
             (Some(missing), true) => format!("{missing} messages were missing"),
+            (None, true) => "not everything was copied".to_owned(),
             (None | Some(0), _) => "the source did not answer: messages may be missing".to_owned(),
             (Some(missing), false) => {
                 format!("the source did not answer: {missing} messages are missing, and maybe more")
@@ -129,6 +160,7 @@ mod tests {
         let copy = |topic: &str, state: &str| admin::MirroredTopic {
             topic: topic.into(),
             state: state.into(),
+            health: GOOD.into(),
             ..admin::MirroredTopic::default()
         };
         let promoted = admin::MirroredTopic { promoted_unix_ms: Some(0), ..copy("prices", "promoted") };
@@ -165,6 +197,9 @@ mod tests {
         assert_eq!(value(&mirror)["copies"][1]["missing"], Value::Null);
         let unknown = admin::Mirror { copies: vec![copy("orders", "copying")], ..mirror.clone() };
         assert!(loss(&unknown).is_some_and(|loss| loss.contains("an unknown number")));
+        let lost =
+            admin::Mirror { health: UNKNOWN.into(), behind: 0, age_ms: Some(540_000), ..mirror.clone() };
+        assert_eq!(super::behind(&lost), "unknown (last answer 9 min ago)");
         let ended = admin::Mirror { copies: vec![copy("orders", "promoted")], ..mirror };
         assert_eq!(loss(&ended), None);
     }

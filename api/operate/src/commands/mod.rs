@@ -12,6 +12,7 @@ pub mod log;
 pub mod log_messages;
 pub mod log_time;
 pub mod mirror;
+mod mirror_inventory;
 mod mirror_status;
 pub mod move_replica;
 pub mod nodes;

@@ -6,7 +6,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use client::access::{Broker, ClientError, resource};
 use client::producer::Producer;
 use machine::catalog::{Catalog, Topic, TopicType};
-use machine::settings::TopicSettings;
 use proto::{admin, v2};
 use raft::salvage::{MessageState, Salvaged};
 use serde_json::{Value, json};
@@ -284,14 +283,14 @@ fn kind_for(record: &MessageRecord) -> TopicType {
 }
 
 fn settings(topic: &Topic) -> admin::TopicSettings {
-    // The cluster that gets the messages may have no place for tiered topics.
-    let settings = TopicSettings { tier: None, ..topic.settings.clone() };
+    let settings = topic.settings.clone().for_copy();
     machine::convert_topic_settings!(settings => admin::TopicSettings)
 }
 
 #[cfg(test)]
 mod tests {
     use machine::names::{RaftGroupId, TopicId};
+    use machine::settings::TopicSettings;
 
     use super::*;
 

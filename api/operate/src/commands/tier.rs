@@ -9,6 +9,7 @@ use proto::admin;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
 use terminal::output::spinner;
+use terminal::report::ask_until_known;
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
 use wire::moment::print_unix_ms;
@@ -28,7 +29,7 @@ pub enum TierCommand {
   ledgermq tier status
 
 A part of the log always waits for its upload: small objects would cost more than the messages in them. `late` and errors are \
-the signs of trouble.")]
+the signs of trouble. It fails if old messages cannot be read, or if that is unknown.")]
     Status {
         #[command(flatten)]
         common: CommonArgs,
@@ -38,7 +39,7 @@ the signs of trouble.")]
   ledgermq tier check
   ledgermq tier check --group g1 --timeout 10m
 
-It lists objects, and neither reads nor deletes any. If objects are missing, it fails.")]
+It lists objects, and neither reads nor deletes any. It fails if objects are missing, or if it cannot compare all of them.")]
     Check(CheckArgs),
 }
 
@@ -73,9 +74,19 @@ async fn get(broker: &Broker) -> Result<admin::GetTierResponse, Failure> {
 }
 
 async fn status(common: &CommonArgs) -> Result<(), Failure> {
-    let tier = get(&common.target.connect().await?).await?;
+    let broker = common.target.connect().await?;
+    let (tier, known) = ask_until_known(async || get(&broker).await, unknown).await?;
     common.output.print(&value(&tier), || text(&tier));
-    Ok(())
+    if tier.groups.iter().any(|group| group.unreadable.is_some()) {
+        return Err(Failure::Failed("some old messages cannot be read".to_owned())
+            .advise("`ledgermq tier check` lists missing objects"));
+    }
+    known
+}
+
+fn unknown(tier: &admin::GetTierResponse) -> Option<String> {
+    let groups = doctor::tier::unknown_groups(tier);
+    (!groups.is_empty()).then(|| format!("no report on the objects of {}", groups.join(", ")))
 }
 
 /// The state as JSON.
@@ -86,13 +97,14 @@ fn value(tier: &admin::GetTierResponse) -> Value {
                 "topic": it.topic, "objects": it.objects, "bytes": it.bytes, "behind_bytes": it.behind_bytes,
             })
         });
-        let fault = group.fault.as_ref();
+        let fault = |it: &admin::TierFault| json!({ "since_unix_ms": it.since_unix_ms, "text": it.text });
         json!({
             "group": group.group, "node": group.node, "objects": group.objects, "bytes": group.bytes,
             "ending": group.ending, "behind_bytes": group.behind_bytes,
             "waiting_since_unix_ms": group.waiting_since_unix_ms, "overdue_ms": group.overdue_ms,
             "uploaded_unix_ms": group.uploaded_unix_ms,
-            "fault": fault.map(|it| json!({ "since_unix_ms": it.since_unix_ms, "text": it.text })),
+            "fault": group.fault.as_ref().map(fault), "unreadable": group.unreadable.as_ref().map(fault),
+            "checked_unix_ms": group.checked_unix_ms, "unchecked": group.unchecked,
             "shared_notice": group.shared_notice, "topics": topics.collect::<Vec<_>>(),
         })
     };
@@ -104,6 +116,7 @@ fn value(tier: &admin::GetTierResponse) -> Value {
     };
     json!({
         "place": tier.place,
+        "silent_groups": tier.silent_groups,
         "groups": tier.groups.iter().map(group).collect::<Vec<_>>(),
         "nodes": tier.nodes.iter().map(node).collect::<Vec<_>>(),
     })
@@ -126,7 +139,9 @@ fn text(tier: &admin::GetTierResponse) -> String {
             without.join(", ")
         );
     }
-    if tier.groups.is_empty() {
+    if let Some(why) = unknown(tier) {
+        text += &format!("unknown: {why}\n");
+    } else if tier.groups.is_empty() {
         return text + "no topic is tiered: `ledgermq topic create NAME --tier`, or `topic update`";
     }
     let row = |group: &admin::TierGroup| {
@@ -138,10 +153,11 @@ fn text(tier: &admin::GetTierResponse) -> String {
             size(group.behind_bytes),
             group.uploaded_unix_ms.map_or_else(|| "-".to_owned(), print_unix_ms),
             state(group),
+            reads(group),
         ]
     };
     let rows: Vec<_> = tier.groups.iter().map(row).collect();
-    let header = ["GROUP", "LEADER", "OBJECTS", "SIZE", "NOT UPLOADED", "LAST UPLOAD", "UPLOADS"];
+    let header = ["GROUP", "LEADER", "OBJECTS", "SIZE", "NOT UPLOADED", "LAST UPLOAD", "UPLOADS", "READS"];
     text += &format!("\n{}", table(header, &rows));
     for (group, fault) in tier.groups.iter().filter_map(|group| Some((group, group.fault.as_ref()?))) {
         text += &format!(
@@ -150,6 +166,10 @@ fn text(tier: &admin::GetTierResponse) -> String {
             print_unix_ms(fault.since_unix_ms),
             fault.text
         );
+    }
+    for (group, fault) in tier.groups.iter().filter_map(|it| Some((&it.group, it.unreadable.as_ref()?))) {
+        let since = print_unix_ms(fault.since_unix_ms);
+        text += &format!("\nold messages of {group} have been unreadable since {since}: {}\n", fault.text);
     }
     if let Some(notice) = tier.groups.iter().find_map(|group| group.shared_notice.as_ref()) {
         text += &format!(
@@ -177,6 +197,15 @@ fn state(group: &admin::TierGroup) -> String {
     }
 }
 
+fn reads(group: &admin::TierGroup) -> String {
+    match (&group.unreadable, group.checked_unix_ms) {
+        (Some(_), _) => "failing".to_owned(),
+        (None, _) if group.objects == 0 => "-".to_owned(),
+        (None, Some(checked_ms)) => format!("good at {}", print_unix_ms(checked_ms)),
+        (None, None) => "unknown".to_owned(),
+    }
+}
+
 fn size(bytes: u64) -> String {
     let units = [("TiB", 1_u64 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     match units.into_iter().find(|(_, unit)| bytes >= *unit) {
@@ -188,9 +217,10 @@ fn size(bytes: u64) -> String {
 impl CheckArgs {
     async fn run(self) -> Result<(), Failure> {
         let broker = self.common.target.connect().await?;
+        let tier = get(&broker).await?;
         let groups = match &self.group {
             Some(group) => vec![group.clone()],
-            None => get(&broker).await?.groups.into_iter().map(|it| it.group).collect(),
+            None => tier.groups.iter().map(|it| &it.group).chain(&tier.silent_groups).cloned().collect(),
         };
         let mut compared = Vec::new();
         for group in groups {
@@ -206,7 +236,19 @@ impl CheckArgs {
         }
         let value = json!({ "groups": compared.iter().map(compared_value).collect::<Vec<_>>() });
         self.common.output.print(&value, || compared_text(&compared));
-        outcome(&compared)
+        outcome(&compared).and_then(|()| same_place(&tier))
+    }
+}
+
+/// The comparison is about the place of one node. It says nothing about another one, as during a move.
+fn same_place(tier: &admin::GetTierResponse) -> Result<(), Failure> {
+    match tier.nodes.iter().find(|it| it.place.trim_end_matches('/') != tier.place.trim_end_matches('/')) {
+        None => Ok(()),
+        Some(node) => Err(Failure::Failed(format!(
+            "the place of {} was not checked, because it is another one",
+            node.name
+        ))
+        .advise("set the same `tier.place` on every node")),
     }
 }
 
@@ -303,11 +345,14 @@ mod tests {
             place: "s3://old".into(),
             groups: vec![failing, group("g2", 1 << 29)],
             nodes: vec![node("node1", "s3://old"), node("node2", "")],
+            silent_groups: vec!["g3".into()],
         };
+        assert!(same_place(&tier).is_err());
         let text = text(&tier);
         for part in [
             "old messages are in s3://old",
             "nodes without an object store: node2.",
+            "unknown: no report on the objects of g3",
             "1.5 GiB",
             "2 min late",
             "in time",

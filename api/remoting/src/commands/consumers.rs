@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Refusal, check_length};
+use crate::lenient;
+use crate::limits::JSON_BODY_BYTES_MAX;
 
 /// The body of a heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -33,15 +35,25 @@ pub struct ProducerData {
 pub struct ConsumerData {
     /// Its name.
     pub group_name: String,
-    /// How it reads.
-    #[serde(flatten)]
-    pub manner: Manner,
+    consume_type: Value,
+    message_model: Value,
+    consume_from_where: Value,
     /// What it reads.
     pub subscription_data_set: Vec<SubscriptionData>,
 }
 
-/// How a consumer group reads, as its clients say it: with names or, from C++, with their numbers. The broker only passes it on
-/// to the tools of administrators.
+impl ConsumerData {
+    /// How it reads.
+    pub fn manner(&self) -> Manner {
+        Manner {
+            consume_type: self.consume_type.clone(),
+            message_model: self.message_model.clone(),
+            consume_from_where: self.consume_from_where.clone(),
+        }
+    }
+}
+
+/// How a consumer group reads, as its clients say it: with names or, from C++, with their numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Manner {
@@ -54,6 +66,12 @@ pub struct Manner {
 }
 
 impl Manner {
+    /// Whether these are push consumers, of which each message should reach one.
+    pub fn shares_queues(&self) -> bool {
+        let is = |value: &Value, name: &str| *value == name || *value == 0;
+        !is(&self.consume_type, "CONSUME_ACTIVELY") && !is(&self.message_model, "BROADCASTING")
+    }
+
     /// Checks that these are short names or numbers.
     ///
     /// # Errors
@@ -115,6 +133,18 @@ pub struct AssignmentRequest {
     pub message_model: String,
 }
 
+/// The body of a request that decides how a consumer group reads a topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ModeRequest {
+    /// The topic.
+    pub topic: String,
+    /// The consumer group.
+    pub consumer_group: String,
+    /// `POP` or `PULL`.
+    pub mode: String,
+}
+
 /// The body of a request that locks or unlocks queues.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -133,7 +163,8 @@ pub struct LockRequest {
 pub struct MessageQueue {
     /// The broker's name in the route.
     pub broker_name: String,
-    /// The number of the queue.
+    /// The number of the queue. The client for .NET leaves out a 0.
+    #[serde(default)]
     pub queue_id: u32,
     /// The topic.
     pub topic: String,
@@ -144,7 +175,13 @@ pub struct MessageQueue {
 /// # Errors
 /// If it is not such a body.
 pub fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
-    let read = serde_json::from_slice(body);
+    if body.len() > JSON_BODY_BYTES_MAX {
+        let bytes = body.len();
+        return Err(Refusal::parameter(format!(
+            "the body has {bytes} bytes; at most {JSON_BODY_BYTES_MAX} are allowed"
+        )));
+    }
+    let read = lenient::read(body);
     read.map_err(|error| Refusal::parameter(format!("the body of the request is not valid: {error}")))
 }
 
@@ -168,11 +205,9 @@ mod tests {
             client_id: "10.0.0.7@42".to_owned(),
             consumer_data_set: vec![ConsumerData {
                 group_name: "g".to_owned(),
-                manner: Manner {
-                    consume_type: "CONSUME_PASSIVELY".into(),
-                    message_model: "CLUSTERING".into(),
-                    consume_from_where: "CONSUME_FROM_LAST_OFFSET".into(),
-                },
+                consume_type: "CONSUME_PASSIVELY".into(),
+                message_model: "CLUSTERING".into(),
+                consume_from_where: "CONSUME_FROM_LAST_OFFSET".into(),
                 subscription_data_set: vec![subscription],
             }],
             producer_data_set: vec![ProducerData { group_name: "p".to_owned() }],

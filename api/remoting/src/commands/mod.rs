@@ -3,6 +3,7 @@
 pub mod consumers;
 pub mod pull;
 pub mod send;
+mod unserved;
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -68,6 +69,14 @@ pub mod request {
     pub const LITE_PULL_MESSAGE: i32 = 361;
     /// The queues that a client of a consumer group reads.
     pub const QUERY_ASSIGNMENT: i32 = 400;
+    /// Whether the clients of a consumer group pop a topic, or pull it.
+    pub const SET_MESSAGE_REQUEST_MODE: i32 = 401;
+    /// Leases messages.
+    pub const POP_MESSAGE: i32 = 200_050;
+    /// Acknowledges such a message.
+    pub const ACK_MESSAGE: i32 = 200_051;
+    /// Changes the end of its lease.
+    pub const CHANGE_MESSAGE_INVISIBLE_TIME: i32 = 200_053;
     /// Recalls a delayed message.
     pub const RECALL_MESSAGE: i32 = 370;
 
@@ -114,6 +123,8 @@ pub enum Code {
     InvalidParameter = 29,
     /// The consumer group has no connected clients.
     ConsumerNotOnline = 206,
+    /// No message came while a pop waited.
+    PollingTimeout = 210,
     /// This node stops: connect again, and repeat the request.
     GoAway = 1500,
 }
@@ -168,10 +179,9 @@ impl Refusal {
         Refusal::Error(Code::InvalidParameter, why.to_string())
     }
 
-    /// This node does not know the code of a request.
+    /// This node does not serve requests with this code.
     pub fn not_served(code: i32) -> Refusal {
-        let why = format!("LedgerMQ does not serve the request code {code} of RocketMQ 4");
-        Refusal::Error(Code::NotSupported, why)
+        Refusal::Error(Code::NotSupported, unserved::why(code))
     }
 
     /// The topic does not exist.
@@ -247,6 +257,11 @@ pub fn number<T: FromStr>(fields: &Fields, name: &str) -> Result<T, Refusal> {
 /// As [`number`].
 pub fn offset(fields: &Fields, name: &str) -> Result<u64, Refusal> {
     Ok(number::<u64>(fields, name)?.min(i64::MAX as u64))
+}
+
+/// Whether a field is there, and true in any spelling.
+pub fn is_true(fields: &Fields, name: &str) -> bool {
+    fields.get(name).is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"))
 }
 
 /// A number, or its default if the field is missing.

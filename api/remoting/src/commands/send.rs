@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::{Refusal, check_length, number, number_or, request, text};
+use super::{Refusal, check_length, is_true, number, number_or, request, text};
 use crate::frame::{BigEndian, Fields, Frame};
-use crate::limits::PROPERTIES_BYTES_MAX;
+use crate::limits::SENT_PROPERTIES_BYTES_MAX;
 
 /// Attempts of a consumer before a message becomes a dead letter, if the request names no number.
 const MAX_RECONSUME_TIMES: i32 = 16;
@@ -63,12 +63,7 @@ impl SendHeader {
             NAMES.map(|names| names[column]);
         let fields: &Fields = &frame.fields;
         let properties = fields.get(properties).unwrap_or_default();
-        if properties.len() > PROPERTIES_BYTES_MAX {
-            let bytes = properties.len();
-            return Err(Refusal::illegal(format!(
-                "the properties have {bytes} bytes; at most {PROPERTIES_BYTES_MAX} are allowed"
-            )));
-        }
+        check_properties(properties.len())?;
         let queue: i32 = number(fields, queue)?;
         let producer_group = text(fields, group)?;
         check_length("producerGroup", producer_group)?;
@@ -85,6 +80,24 @@ impl SendHeader {
             max_reconsume_times: number_or(fields, reconsumed_max, MAX_RECONSUME_TIMES)?,
         })
     }
+}
+
+/// Checks the bytes of a message's properties.
+///
+/// # Errors
+/// If consumers could not get all of them.
+pub fn check_properties(bytes: usize) -> Result<(), Refusal> {
+    match bytes {
+        ..=SENT_PROPERTIES_BYTES_MAX => Ok(()),
+        _ => Err(Refusal::illegal(format!(
+            "the properties have {bytes} bytes; at most {SENT_PROPERTIES_BYTES_MAX} are allowed"
+        ))),
+    }
+}
+
+/// Whether the body has several messages. Java clients have a code for that, those on the C++ client only a field.
+pub fn is_batch(frame: &Frame) -> bool {
+    frame.code == request::SEND_BATCH_MESSAGE || is_true(&frame.fields, ["batch", "m"][column(frame.code)])
 }
 
 /// Which of its [`NAMES`] a field has in a request.

@@ -37,8 +37,9 @@ struct Written<'a> {
 /// # Errors
 /// [`FrameError::Json`].
 pub fn decode(header: &[u8]) -> Result<Frame, FrameError> {
-    let read: Read<'_> =
-        serde_json::from_slice(header).map_err(|error| FrameError::Json(error.to_string()))?;
+    // The strict reader is much faster, and nearly all headers suit it.
+    let read = serde_json::from_slice(header).or_else(|_| crate::lenient::read(header));
+    let read: Read<'_> = read.map_err(|error| FrameError::Json(error.to_string()))?;
     Ok(Frame {
         encoding: Encoding::Json,
         code: read.code,

@@ -75,7 +75,8 @@ async fn join(
 ) -> Result<(), Refusal> {
     let (broker, name) = (&handler.broker, consumer.group_name.as_str());
     broker.access.admit(caller, &[permission::group(name, &[Subscribe])])?;
-    consumer.manner.check()?;
+    let manner = consumer.manner();
+    manner.check()?;
     let subscriptions = &consumer.subscription_data_set;
     let bytes: usize = subscriptions.iter().map(|it| it.topic.len() + it.sub_string.len()).sum();
     if subscriptions.len() > SUBSCRIPTIONS_MAX || bytes > SUBSCRIPTION_BYTES_MAX {
@@ -111,7 +112,7 @@ async fn join(
         }
     }
     let member = Member { client: client.clone(), user: broker.access.user_of(caller) };
-    handler.members.join(name, client_id, member, consumer.manner, subscriptions);
+    handler.members.join(name, client_id, member, manner, subscriptions);
     refused.map_or(Ok(()), |fault| Err(fault.into()))
 }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use broker::access::known_user::KnownUser;
+use broker::reports::stuck::Subscribed;
 use broker::session::report::ClientReport;
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -29,8 +30,8 @@ pub struct Member {
 /// A client in a consumer group.
 struct Consumer {
     member: Member,
-    /// The topics of its subscriptions.
-    topics: Vec<String>,
+    /// The topics of its subscriptions, with a hash of each filter.
+    filters: BTreeMap<String, u64>,
 }
 
 /// The id of a client, and the name of its user: a user cannot replace or remove a client of another one.
@@ -138,11 +139,12 @@ impl Members {
         }
         let known = groups.consumers.entry(group.to_owned()).or_default();
         known.manner = manner;
-        let (key, topics) = (key(client_id, member.user.as_ref()), subscriptions.keys().cloned().collect());
-        let is_new = known.members.insert(key, Consumer { member, topics }).is_none();
+        let filters = subscriptions.iter().map(|(topic, it)| (topic.clone(), it.digest())).collect();
+        let key = key(client_id, member.user.as_ref());
+        let is_new = known.members.insert(key, Consumer { member, filters }).is_none();
         let mut is_changed = false;
         if known.subscriptions.len() + subscriptions.len() > SUBSCRIPTIONS_MAX {
-            let read: BTreeSet<&String> = known.members.values().flat_map(|it| &it.topics).collect();
+            let read: BTreeSet<&String> = known.members.values().flat_map(|it| it.filters.keys()).collect();
             known.subscriptions.retain(|topic, _| read.contains(topic));
         }
         for (topic, subscription) in subscriptions {
@@ -284,9 +286,26 @@ impl Members {
         let groups = self.lock();
         let Some(group) = groups.consumers.get(group) else { return Vec::new() };
         match group.members.values().find(|it| std::ptr::eq(Arc::as_ptr(&it.member.client), client)) {
-            Some(own) => own.topics.clone(),
+            Some(own) => own.filters.keys().cloned().collect(),
             None => group.subscriptions.keys().cloned().collect(),
         }
+    }
+
+    /// See [`broker::protocol::Protocol::subscribed`].
+    pub fn subscribed_clients(&self) -> Vec<Subscribed> {
+        let mut found = Vec::new();
+        // Pull consumers may choose their own queues, so different subscriptions are no fault there.
+        for (name, group) in self.lock().consumers.iter().filter(|(_, group)| group.manner.shares_queues()) {
+            let mut clients = group.members.iter().map(|((id, _), it)| Subscribed {
+                group: name.clone(),
+                client: id.clone(),
+                filters: it.filters.clone(),
+            });
+            let Some(first) = clients.next() else { continue };
+            let differing = clients.find(|other| other.filters != first.filters);
+            found.extend([first].into_iter().chain(differing));
+        }
+        found
     }
 
     /// The subscription of a consumer group to a topic.

@@ -9,12 +9,14 @@ mod assignment;
 pub mod awaited;
 pub mod callers;
 mod heartbeat;
+pub mod light_queues;
 pub mod locking;
 mod locks;
 mod members;
 pub mod neighbours;
 mod offsets;
 pub mod own_topics;
+mod pop;
 mod pull;
 mod recall;
 pub mod reply;
@@ -31,6 +33,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker::connections::usage::{LimitedResource, Reservation};
 use broker::protocol::Protocol;
+use broker::reports::stuck::Subscribed;
 use broker::session::report::ClientReport;
 use broker::{Broker, Fault};
 use futures::future::BoxFuture;
@@ -128,7 +131,10 @@ impl Handler {
                     names::route(&self, &caller, &asked.fields, false).await
                 }
                 (Some(refusal), _) | (None, Err(refusal)) => Err(refusal),
-                (None, Ok(())) => table::answer(&self, &client, &caller, asked).await,
+                (None, Ok(())) => {
+                    light_queues::open(&self.broker, &caller, &asked).await;
+                    table::answer(&self, &client, &caller, asked).await
+                }
             };
             pending.answer(&self, &client, replied)
         })
@@ -212,7 +218,9 @@ impl Pending {
         let mut unread = None;
         match replied {
             // A pull that waited for messages ends when the node stops.
-            Ok(Reply { code: Code::PullNotFound, .. }) | Err(Refusal::Silence) if goes_away => {
+            Ok(Reply { code: Code::PullNotFound | Code::PollingTimeout, .. }) | Err(Refusal::Silence)
+                if goes_away =>
+            {
                 frame.code = Code::GoAway as i32;
             }
             Ok(reply) => {
@@ -240,6 +248,10 @@ impl Protocol for Handler {
 
     fn reports(&self) -> Vec<ClientReport> {
         self.members.reports()
+    }
+
+    fn subscribed(&self) -> Vec<Subscribed> {
+        self.members.subscribed_clients()
     }
 
     fn check_transaction(

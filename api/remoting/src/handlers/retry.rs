@@ -11,7 +11,7 @@ use super::Handler;
 use super::own_topics::create_retry_topic;
 use crate::commands::{Refusal, Reply, number, number_or, text};
 use crate::frame::Fields;
-use crate::message::number::{message_id, queued};
+use crate::message::number::{may_be_rounded, message_id, queued};
 use crate::message::stored::{property, reconsume_times};
 use crate::message::{names, sent};
 use crate::server::client::Client;
@@ -35,6 +35,11 @@ pub async fn send_back(
     let unknown = || Refusal::illegal("there is no such message");
     let found = broker.message_at(caller, queued(place).ok_or_else(unknown)?, deadline).await?;
     let record = MessageRecord::decode(&found.ok_or_else(unknown)?.2).map_err(Refusal::illegal)?;
+    if may_be_rounded(place) && fields.get("originMsgId") != Some(&record.message_id) {
+        return Err(Refusal::illegal(
+            "the offset may be rounded, and its message has another id: send the copy yourself",
+        ));
+    }
     let consumer = resolve::known_consumer(&broker.node, group, deadline).await?;
     let level: i64 = number(fields, "delayLevel")?;
     let times = reconsume_times(&record);

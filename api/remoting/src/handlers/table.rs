@@ -9,13 +9,13 @@ use broker::access::permission::{group, route, topic};
 use machine::access::Action::{Create, Delete, Get, Subscribe, Update};
 
 use super::administration::{
-    Call, accounts, brokers, codes, connections, errands, groups, messages, offsets as progress, reset,
-    statistics, topics, users,
+    Call, accounts, brokers, codes, connections, errands, figures, groups, keys, messages,
+    offsets as progress, reset, statistics, topics, users,
 };
 use super::{
-    Handler, assignment, heartbeat, locking, offsets, pull, recall, reply, retry, send, transactions,
+    Handler, assignment, heartbeat, locking, offsets, pop, pull, recall, reply, retry, send, transactions,
 };
-use crate::commands::consumers::{self, AssignmentRequest, LockRequest};
+use crate::commands::consumers::{self, AssignmentRequest, LockRequest, ModeRequest};
 use crate::commands::{Refusal, Reply, request, text};
 use crate::frame::Frame;
 use crate::names;
@@ -83,6 +83,12 @@ requests! {
 
     // Consumers.
     request::PULL_MESSAGE | request::LITE_PULL_MESSAGE => BY_PERMIT, pull::pull(handler, client, caller, &asked.fields).await;
+    request::POP_MESSAGE => BY_PERMIT, pop::pop(handler, client, caller, &asked.fields).await;
+    request::ACK_MESSAGE => BY_PERMIT, pop::acknowledge(handler, caller, &asked.fields).await;
+    request::CHANGE_MESSAGE_INVISIBLE_TIME => BY_PERMIT, pop::change_lease(handler, caller, &asked.fields).await;
+    request::SET_MESSAGE_REQUEST_MODE =>
+        [group(consumers::read::<ModeRequest>(&asked.body)?.consumer_group, &[Update])],
+        assignment::set_mode(handler, caller, &asked.body).await;
     request::QUERY_CONSUMER_OFFSET => BY_PERMIT, offsets::committed(handler, caller, &asked.fields).await;
     request::UPDATE_CONSUMER_OFFSET => BY_PERMIT, offsets::commit(handler, caller, &asked.fields).await;
     request::SEARCH_OFFSET_BY_TIMESTAMP => BY_PERMIT, offsets::at_time(handler, caller, &asked.fields).await;
@@ -110,14 +116,20 @@ requests! {
     request::CHECK_CLIENT_CONFIG => SIGNED, heartbeat::check_filter(&asked.body);
     // The cluster stores no such keys, and a key that does not exist counts as deleted.
     codes::DELETE_KEY_FROM_NAMES => SIGNED, Ok(Reply::done());
+    codes::PUT_KEY => [topic(field("key")?, &[Create, Update])], keys::put(call);
+    codes::GET_KEY => [route(field("key")?)], keys::get(call);
+    // Retention and the deletion of a topic leave nothing for these to clean.
+    codes::CLEAN_EXPIRED_QUEUES | codes::CLEAN_UNUSED_TOPICS => [Cluster(Update)], Ok(Reply::done());
 
     // Tools. A list has only the entries that the caller may list.
     codes::GET_ALL_TOPICS_FROM_NAMES => SIGNED, topics::names(call);
     codes::GET_SYSTEM_TOPICS_FROM_NAMES | codes::GET_SYSTEM_TOPICS => SIGNED, topics::system_names(call);
+    codes::GET_TOPICS_BY_CLUSTER => SIGNED, topics::of_cluster(call);
+    codes::GET_BROKER_CONSUME_STATS => SIGNED, progress::of_all_groups(call).await;
     codes::GET_ALL_TOPIC_CONFIG => SIGNED, topics::all(call);
     codes::GET_ALL_GROUP_CONFIG => SIGNED, groups::all(call);
     codes::GET_BROKER_CLUSTER_INFO => [Cluster(Get)], brokers::all(call);
-    codes::GET_BROKER_RUNTIME_INFO => [Cluster(Get)], brokers::figures(call).await;
+    codes::GET_BROKER_RUNTIME_INFO => [Cluster(Get)], figures::of_node(call).await;
     codes::GET_BROKER_CONFIG => [Cluster(Get)], brokers::configuration(call);
     codes::GET_ACCOUNTS_VERSION => [Cluster(Get)], accounts::version(call);
     // A producer group belongs to no topic.
@@ -127,20 +139,27 @@ requests! {
     codes::GET_TOPIC_STATS_INFO => [topic(field("topic")?, &[Get])], progress::of_topic(call).await;
     codes::QUERY_TOPIC_CONSUME_BY_WHO => [topic(field("topic")?, &[Get])], topics::readers(call).await;
     // The admin service checks the one of both actions that applies.
-    codes::UPDATE_TOPIC => [topic(field("topic")?, &[Create, Update])], topics::update(call).await;
+    codes::UPDATE_TOPICS =>
+        topics::names_in(&asked.body)?.into_iter().map(|name| topic(name, &[Create, Update])), topics::update_all(call).await;
+    codes::UPDATE_GROUPS =>
+        groups::names_in(&asked.body)?.into_iter().map(|name| group(name, &[Create, Update])), groups::update_all(call).await;
+    codes::UPDATE_TOPIC | codes::UPDATE_STATIC_TOPIC => [topic(field("topic")?, &[Create, Update])], topics::update(call).await;
     codes::UPDATE_GROUP => [group(groups::name_in(&asked.body)?, &[Create, Update])], groups::update(call).await;
     codes::DELETE_TOPIC => [topic(field("topic")?, &[Delete])], topics::delete(call).await;
     codes::DELETE_TOPIC_FROM_NAMES => [topic(field("topic")?, &[Delete])], topics::forget(call).await;
     codes::DELETE_GROUP => [group(field("groupName")?, &[Delete])], groups::delete(call).await;
     codes::GET_GROUP_CONFIG => [group(field("group")?, &[Get])], groups::one(call);
-    codes::GET_CONSUME_STATS => [group(field("consumerGroup")?, &[Get])], progress::of_group(call).await;
+    // Consumers for .NET find their start here.
+    codes::GET_CONSUME_STATS => [group(field("consumerGroup")?, &[Get, Subscribe])], progress::of_group(call).await;
+    codes::QUERY_TOPICS_BY_CONSUMER => [group(field("group")?, &[Get])], progress::topics(call).await;
+    codes::QUERY_CONSUME_TIME_SPAN => [topic(field("topic")?, &[Get]), group(field("group")?, &[Get])], progress::time_spans(call).await;
     codes::GET_CONSUMER_CONNECTION_LIST => [group(field("consumerGroup")?, &[Get])], connections::consumers(call).await;
     // The stacks of threads show the whole program, as for clients of the newer protocol.
     codes::GET_CONSUMER_RUNNING_INFO =>
         [group(field("consumerGroup")?, &[Get])].into_iter().chain((field("jstackEnable") == Ok("true")).then_some(Cluster(Get))),
         errands::running_info(call).await;
     codes::RESET_OFFSET => [topic(field("topic")?, &[Subscribe]), group(field("group")?, &[Update])], reset::reset(call).await;
-    codes::VIEW_BROKER_STATS_DATA => of_statistics(field("statsKey")?), statistics::view(call).await;
+    codes::VIEW_BROKER_STATS_DATA => of_statistics(field("statsName")?, field("statsKey")?), statistics::view(call).await;
     codes::QUERY_MESSAGE => [topic(field("topic")?, &[Subscribe])], messages::search(call).await;
     codes::VIEW_MESSAGE_BY_ID => BY_PERMIT, messages::view(call).await;
     codes::CONSUME_MESSAGE_DIRECTLY => [group(field("consumerGroup")?, &[Update]), Cluster(Update)], messages::consume(call).await;
@@ -171,8 +190,9 @@ fn of_locks(asked: &Frame) -> Result<Needs<'static>, Refusal> {
     Ok(reading(asked.mq_set.into_iter().map(|queue| queue.topic), asked.consumer_group))
 }
 
-fn of_statistics(key: &str) -> Needs<'_> {
+fn of_statistics<'a>(kind: &str, key: &'a str) -> Needs<'a> {
     match key.rsplit_once('@') {
+        _ if kind.starts_with(statistics::OF_BROKER) => vec![Cluster(Get)],
         Some((read, reader)) => vec![topic(read, &[Get]), group(reader, &[Get])],
         None => vec![topic(key, &[Get])],
     }

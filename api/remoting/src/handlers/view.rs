@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use broker::access::known_user::KnownUser;
-use broker::delivery::filter::Expression;
+use broker::delivery::filter::{self, Expression};
+use machine::hash::hash64;
+use machine::request::Filter;
 use serde::{Deserialize, Serialize};
 
 /// The subscription of a consumer group to a topic.
@@ -18,6 +20,15 @@ pub struct Subscription {
 }
 
 impl Subscription {
+    /// The same number for filters that differ only in blanks around tags, or in their order.
+    pub fn digest(&self) -> u64 {
+        match filter::parse(&self.filter()) {
+            Ok(Filter::All) => 0,
+            Ok(Filter::AnyOf(tags)) => tags.into_iter().fold(1, u64::wrapping_add),
+            Ok(Filter::Sql(_)) | Err(_) => hash64(self.expression.as_bytes()),
+        }
+    }
+
     /// The filter for the broker.
     pub fn filter(&self) -> Expression {
         Expression::of_kind(self.kind, &self.expression)

@@ -10,6 +10,8 @@ pub mod zstd;
 
 /// Names of properties with a meaning for clients or brokers. [`broker::check::reserved`] has all reserved names.
 pub mod names {
+    use broker::operations::letter_copies;
+
     /// The message id that the client created.
     pub const UNIQUE_KEY: &str = "UNIQ_KEY";
     /// The keys, separated by blanks.
@@ -29,14 +31,14 @@ pub mod names {
     /// A due time, in milliseconds since 1970.
     pub const DUE_MS: &str = "TIMER_DELIVER_MS";
     /// The first topic of a message that is delivered again.
-    pub const RETRY_TOPIC: &str = "RETRY_TOPIC";
+    pub const RETRY_TOPIC: &str = letter_copies::RETRY_TOPIC;
     /// The id of the message that it is a copy of.
-    pub const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
+    pub const ORIGIN_MESSAGE_ID: &str = letter_copies::ORIGIN_MESSAGE_ID;
     /// The [number](super::number) that a message had when it was delivered for the first time. Consumers return it with a copy. The
     /// name is reserved and otherwise unused.
-    pub const PLACE: &str = "DUP_INFO";
+    pub const PLACE: &str = letter_copies::PLACE;
     /// How often a consumer group has failed to process the message. In the stored form it is a field.
-    pub const RECONSUME_TIMES: &str = "RECONSUME_TIME";
+    pub const RECONSUME_TIMES: &str = letter_copies::RECONSUME_TIMES;
     /// The trace context.
     pub const TRACE_CONTEXT: &str = "TRACE_CONTEXT";
     /// The cluster's name. Answers to a request message go to a topic of this name.
@@ -45,6 +47,10 @@ pub mod names {
     pub const REPLY_TO: &str = "REPLY_TO_CLIENT";
     /// Pairs a request message with its reply.
     pub const CORRELATION_ID: &str = "CORRELATION_ID";
+    /// The light queues that get the message, too, separated by commas.
+    pub const LIGHT_QUEUES: &str = "INNER_MULTI_DISPATCH";
+    /// Names the lease of a popped message.
+    pub const LEASE: &str = "POP_CK";
     /// A region, for traces.
     pub const REGION: &str = "MSG_REGION";
     /// Whether clients trace the message.

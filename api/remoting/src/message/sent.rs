@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use broker::check::reserved;
+use broker::check::{Rules, reserved};
 use broker::message::new::NewMessage;
 use broker::names::RETRIES;
 use bytes::Bytes;
@@ -13,11 +13,12 @@ use wire::properties::SHARDING_KEY;
 
 use super::{bits, names};
 use crate::commands::Refusal;
-use crate::limits::RESERVED_PROPERTIES_BYTES_MAX;
 
 /// Properties that are not stored: this broker sets them for its consumers, or clients need them only to send.
-const NOT_STORED: [&str; 11] = [
+const NOT_STORED: [&str; 13] = [
     "WAIT",
+    "1ST_POP_TIME",
+    names::LEASE,
     "MIN_OFFSET",
     "MAX_OFFSET",
     "CONSUME_START_TIME",
@@ -51,7 +52,7 @@ pub struct Sent {
 /// `new_id`: creates the message id, if the message has none.
 ///
 /// # Errors
-/// If a delay is not a number, or the reserved properties are too long.
+/// If a delay is not a number.
 pub fn convert<'p>(
     sent: Sent,
     properties: impl Iterator<Item = (&'p str, &'p str)>,
@@ -61,7 +62,7 @@ pub fn convert<'p>(
 ) -> Result<NewMessage, Refusal> {
     let Sent { topic, flag, sys_flag, born_ms, reconsume_times, body } = sent;
     let mut delays = Delays::default();
-    let (mut message_id, mut check_after, mut is_half) = (None, None, false);
+    let (mut message_id, mut keys, mut check_after, mut is_half) = (None, "", None, false);
     let mut record = MessageRecord::default();
     let mut reserved = Vec::new();
     // A copy for the consumer group keeps the first place of its message.
@@ -70,12 +71,16 @@ pub fn convert<'p>(
         match name {
             names::UNIQUE_KEY => message_id = Some(value.to_owned()),
             names::TAGS => record.tag = Some(value.to_owned()),
-            names::KEYS => record.keys = value.split_whitespace().map(str::to_owned).collect(),
+            names::KEYS => keys = value,
             SHARDING_KEY => record.message_group = Some(value.to_owned()),
             names::TRACE_CONTEXT => record.trace_context = Some(value.to_owned()),
             // A copy of a message that a consumer group failed to process is no half message.
             names::HALF => is_half = value == "true" && reconsume_times == 0,
-            names::CHECK_AFTER_SECONDS => check_after = Some(value),
+            names::CHECK_AFTER_SECONDS => {
+                // -1 means the default, and so does every other text that is no time.
+                check_after = value.parse::<u32>().ok();
+                record.properties.push((name.to_owned(), value.to_owned()));
+            }
             names::DELAY_LEVEL => delays.level = Some(value),
             names::DELAY_SECONDS => delays.seconds = Some(value),
             names::DELAY_MS => delays.ms = Some(value),
@@ -86,7 +91,15 @@ pub fn convert<'p>(
         }
     }
     let due_ms = delays.due_ms(now_ms)?;
-    let check_after: Option<u64> = number(names::CHECK_AFTER_SECONDS, check_after)?;
+    record.keys = keys.split(' ').filter(|key| !key.is_empty()).map(str::to_owned).collect();
+    if keys.starts_with(' ') || keys.ends_with(' ') || keys.contains("  ") {
+        // Consumers get the text as it was sent.
+        replace(&mut reserved, names::KEYS, keys);
+    }
+    if due_ms.is_some() && !is_half {
+        // A delayed message has no order, so its sharding key is a property like others.
+        reserved.extend(record.message_group.take().map(|key| (SHARDING_KEY.to_owned(), key)));
+    }
     let is_gzip = sys_flag & bits::COMPRESSED != 0 && is_zlib(sys_flag);
     // The sort is stable, so the last of two properties with the same name stays.
     record.properties.reverse();
@@ -95,6 +108,10 @@ pub fn convert<'p>(
     let record = MessageRecord {
         message_id: message_id.unwrap_or_else(new_id),
         half: is_half,
+        in_queue_order: record.message_group.as_ref().is_none_or(String::is_empty)
+            && !is_half
+            && due_ms.is_none()
+            && delays.due_ms.is_none(),
         body_encoding: if is_gzip { BodyEncoding::Gzip } else { BodyEncoding::Identity },
         born_ms,
         born_host: from,
@@ -104,14 +121,8 @@ pub fn convert<'p>(
         ..record
     };
     reserved.extend(fields(flag, sys_flag, reconsume_times));
-    let bytes: usize = reserved.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if bytes > RESERVED_PROPERTIES_BYTES_MAX {
-        return Err(Refusal::illegal(format!(
-            "the message's system properties have {bytes} bytes; at most {RESERVED_PROPERTIES_BYTES_MAX} are allowed"
-        )));
-    }
-    let check_after = check_after.filter(|_| is_half).map(Duration::from_secs);
-    Ok(NewMessage { record, reserved, check_after, ..NewMessage::default() })
+    let check_after = check_after.filter(|_| is_half).map(|seconds| Duration::from_secs(seconds.into()));
+    Ok(NewMessage { record, reserved, check_after, rules: Rules::Broker, ..NewMessage::default() })
 }
 
 /// Adds a property, or replaces the one of the same name.

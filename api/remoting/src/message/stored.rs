@@ -115,37 +115,45 @@ pub fn put(out: &mut Vec<u8>, record: &MessageRecord, place: &Place<'_>) {
     out[start..start + 4].copy_from_slice(&length.to_be_bytes());
 }
 
-/// All properties for the client. Those with a meaning for the broker come first: they must not be left out for lack of space.
+/// All properties for the client. Those of the producer come first: if room is short, only those of the broker are left out.
 fn properties(record: &MessageRecord, place: &Place<'_>) -> String {
+    const OF_BROKER: [&str; 3] = [names::PLACE, names::ORIGIN_MESSAGE_ID, names::LEASE];
+    const FIELDS: [&str; 2] = [names::RECONSUME_TIMES, names::FLAGS];
     let mut text = String::with_capacity(256);
     let mut put = |name: &str, value: &str| properties::put(&mut text, name, value, PROPERTIES_BYTES_MAX);
     put(names::UNIQUE_KEY, &record.message_id);
     put(names::TAGS, record.tag.as_deref().unwrap_or_default());
-    put(names::KEYS, &record.keys.join(" "));
+    if property(record, names::KEYS).is_none() {
+        put(names::KEYS, &record.keys.join(" "));
+    }
     put(SHARDING_KEY, record.message_group.as_deref().unwrap_or_default());
     if record.half {
         put(names::HALF, "true");
+    }
+    for (name, value) in &record.properties {
+        if !OF_BROKER.contains(&name.as_str()) && !FIELDS.contains(&name.as_str()) {
+            put(name, value);
+        }
+    }
+    if let Some(context) = record.trace_context.as_deref().filter(|it| it.len() <= TRACE_CONTEXT_BYTES_MAX) {
+        put(names::TRACE_CONTEXT, context);
+    }
+    if place.topic.starts_with(DEAD_LETTERS) && property(record, names::RETRY_TOPIC).is_none() {
+        put(names::RETRY_TOPIC, &record.topic);
     }
     if record.topic != place.topic {
         put(ORIGIN_TOPIC, &record.topic);
         put(ORIGIN_MESSAGE_ID, &record.message_id);
     }
-    put(names::CLUSTER, place.cluster);
-    put(names::REGION, REGION);
-    put(names::TRACE_ON, "true");
+    for name in OF_BROKER {
+        put(name, property(record, name).unwrap_or_default());
+    }
     if property(record, names::PLACE).is_none() {
         put(names::PLACE, &place.number.to_string());
     }
-    if place.topic.starts_with(DEAD_LETTERS) && property(record, names::RETRY_TOPIC).is_none() {
-        put(names::RETRY_TOPIC, &record.topic);
-    }
-    let is_field = |name: &str| [names::RECONSUME_TIMES, names::FLAGS].contains(&name);
-    for (name, value) in record.properties.iter().filter(|(name, _)| !is_field(name)) {
-        put(name, value);
-    }
-    if let Some(context) = record.trace_context.as_deref().filter(|it| it.len() <= TRACE_CONTEXT_BYTES_MAX) {
-        put(names::TRACE_CONTEXT, context);
-    }
+    put(names::CLUSTER, place.cluster);
+    put(names::REGION, REGION);
+    put(names::TRACE_ON, "true");
     text
 }
 
@@ -199,7 +207,7 @@ mod tests {
     fn a_message_has_these_bytes() {
         let mut out = vec![9];
         put(&mut out, &record(), &place());
-        let properties = "UNIQ_KEY\u{1}ID\u{2}CLUSTER\u{1}c\u{2}MSG_REGION\u{1}DefaultRegion\u{2}TRACE_ON\u{1}true\u{2}DUP_INFO\u{1}4660\u{2}";
+        let properties = "UNIQ_KEY\u{1}ID\u{2}DUP_INFO\u{1}4660\u{2}CLUSTER\u{1}c\u{2}MSG_REGION\u{1}DefaultRegion\u{2}TRACE_ON\u{1}true\u{2}";
         #[rustfmt::skip]
         let head = [
             0xda, 0xa3, 0x20, 0xa7, 0x36, 0x10, 0xa6, 0x86, // magic number, CRC32 of "hello"

@@ -20,6 +20,7 @@ use serde::Serialize;
 use crate::commands::{Refusal, Reply, text};
 use crate::frame::Fields;
 use crate::handlers::Handler;
+use crate::handlers::light_queues::{self, is_light};
 use crate::handlers::own_topics::{RETRY_QUEUES, TRACES, create_trace_topic};
 use crate::handlers::reply::is_reply_topic;
 
@@ -27,8 +28,8 @@ pub use brokers::Brokers;
 
 /// Producers ask for this topic if a topic does not exist. Its route tells them where to send the message that creates the topic.
 const TOPIC_OF_NEW: &str = "TBW102";
-/// Queues of the topic that replies name.
-const REPLY_QUEUES: u32 = 1;
+/// Queues in the routes of replies and of brokers.
+const QUEUES_OF_NO_TOPIC: u32 = 1;
 
 const READ: u32 = 4;
 const WRITE: u32 = 2;
@@ -87,11 +88,21 @@ pub async fn route(
     if name == TRACES {
         create_trace_topic(handler, caller).await?;
     }
-    let queues = if is_reply { REPLY_QUEUES } else { queues(broker, caller, name).await? };
-    let others = handler.brokers.by_name(broker);
+    let (catalog, others) = (broker.node.catalog(), handler.brokers.by_name(broker));
+    let topic = catalog.topics.get(name);
+    // Programs find the brokers by the route of the cluster's name, or of a broker's.
+    let is_broker = topic.is_none() && (name == own.0 || others.iter().any(|(node, _)| node == name));
+    let queues = match is_reply || is_broker {
+        true => QUEUES_OF_NO_TOPIC,
+        false => queues(broker, caller, name).await?,
+    };
     let others: Vec<(&str, &str)> =
         others.iter().map(|(name, address)| (name.as_str(), dialled.as_deref().unwrap_or(address))).collect();
-    Ok(encoded(&listed(own, &others, queues)))
+    let mut route = listed(own, &others, queues);
+    if topic.is_some_and(|topic| topic.settings.is_read_only()) {
+        route.queue_datas.iter_mut().for_each(|queues| queues.perm &= READ);
+    }
+    Ok(encoded(&route))
 }
 
 /// The address of all brokers for this caller, if it is not the advertised one. Requests do not say what their client has dialled,
@@ -119,6 +130,7 @@ pub async fn queues(broker: &Broker, caller: &Caller, name: &str) -> Result<u32,
         TOPIC_OF_NEW if broker.options.auto_create_topics => Ok(broker.options.default_queues),
         // Its first heartbeat creates the consumer group, and this topic with it.
         name if name.starts_with(RETRIES) && check::name::topic(name).is_ok() => Ok(RETRY_QUEUES),
+        name if is_light(name) && check::name::topic(name).is_ok() => Ok(light_queues::QUEUES),
         name => match resolve::known_topic(&broker.node, name, caller.deadline()).await {
             Ok(topic) => Ok(topic.queues.len() as u32),
             Err(fault) => {

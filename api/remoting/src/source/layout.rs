@@ -24,6 +24,8 @@ pub struct Layout {
     /// The name of the cluster.
     pub cluster: String,
     brokers: Vec<Queues>,
+    /// The brokers with queues that consumers cannot read.
+    closed: Vec<String>,
 }
 
 /// The queues of a topic on one broker.
@@ -40,6 +42,8 @@ impl Layout {
     /// The queues in a route. `None` if no broker lets consumers read the topic.
     pub fn of(route: Route) -> Option<Layout> {
         let cluster = route.broker_datas.first()?.cluster.clone();
+        let is_closed = |it: &&QueueData| it.perm & READABLE == 0 || it.write_queue_nums > it.read_queue_nums;
+        let closed = route.queue_datas.iter().filter(is_closed).map(|it| it.broker_name.clone()).collect();
         let readable = route.queue_datas.into_iter().filter(|queues| queues.perm & READABLE != 0);
         let mut counts: BTreeMap<String, u32> = readable
             .map(|QueueData { broker_name, read_queue_nums, .. }| (broker_name, read_queue_nums))
@@ -57,7 +61,7 @@ impl Layout {
         let longest = brokers.iter().map(|queues| queues.count).max()?;
         let names: Vec<&str> = brokers.iter().map(|queues| queues.broker.as_str()).collect();
         let id = hash64(names.join("\n").as_bytes()) as u32;
-        Some(Layout { id, queues: longest.saturating_mul(brokers.len() as u32), cluster, brokers })
+        Some(Layout { id, queues: longest.saturating_mul(brokers.len() as u32), cluster, brokers, closed })
     }
 
     /// The address of the broker with a queue of the copy, and the queue's number there. `None`: other brokers have more queues than
@@ -78,13 +82,13 @@ impl Layout {
         self.brokers.iter().map(|queues| queues.address.as_str())
     }
 
-    /// Whether the topic belongs to RocketMQ itself: each cluster and each broker has topics with its name.
-    pub fn is_of_system(&self, topic: &str) -> bool {
-        let is_replies = topic.strip_suffix("_REPLY_TOPIC") == Some(self.cluster.as_str());
-        is_replies
-            || topic == PROXIES
-            || topic == self.cluster
-            || self.brokers.iter().any(|queues| queues.broker == topic)
+    /// Why a copy that began with the layout `original` does not get all queues of the topic, if so.
+    pub fn uncopied(&self, topic: &str, original: u32) -> Option<String> {
+        if self.id != original {
+            return Some(self.has_changed(topic));
+        }
+        let brokers = self.closed.join(", ");
+        (!brokers.is_empty()).then(|| format!("topic {topic} has queues on {brokers} that consumers cannot read: check `perm` and `readQueueNums` there"))
     }
 
     /// Why a copy does not continue whose original had other brokers.
@@ -92,10 +96,16 @@ impl Layout {
         let brokers: Vec<&str> = self.brokers.iter().map(|queues| queues.broker.as_str()).collect();
         format!(
             "topic {topic} is on other brokers of the source than before, now on {}. If one is down, the copy continues when it is \
-             back. Otherwise promote the topic here, or delete it to copy it again",
+             back. Otherwise delete the topic here: the mirror then copies it again, from all brokers",
             brokers.join(", ")
         )
     }
+}
+
+/// Whether the topic belongs to RocketMQ itself: each cluster and each broker has topics with its name.
+pub fn is_of_system(route: &Route, topic: &str) -> bool {
+    let cluster = topic.strip_suffix("_REPLY_TOPIC").unwrap_or(topic);
+    topic == PROXIES || route.broker_datas.iter().any(|it| it.cluster == cluster || it.broker_name == topic)
 }
 
 #[cfg(test)]
@@ -112,6 +122,7 @@ mod tests {
             broker_name: (*name).to_owned(),
             perm: *perm,
             read_queue_nums: *count,
+            write_queue_nums: *count,
         });
         Route { broker_datas: broker_datas.collect(), queue_datas: queue_datas.collect() }
     }
@@ -135,7 +146,20 @@ mod tests {
             .map(|brokers| Layout::of(route(brokers)).unwrap());
         assert_ne!(one.id, two.id);
         assert_eq!(Layout::of(route(&[("a", 2, 4)])), None);
-        assert!(one.is_of_system("c") && one.is_of_system("a") && one.is_of_system("c_REPLY_TOPIC"));
-        assert!(!one.is_of_system("orders"));
+        let topics = ["c", "a", "c_REPLY_TOPIC", "orders"];
+        assert_eq!(
+            topics.map(|topic| is_of_system(&route(&[("a", 1, 4)]), topic)),
+            [true, true, true, false]
+        );
+    }
+
+    #[test]
+    fn queues_that_consumers_cannot_read_are_named() {
+        let uncopied = |route| Layout::of(route).and_then(|layout| layout.uncopied("orders", layout.id));
+        let mut wider = route(&[("a", 6, 4)]);
+        wider.queue_datas[0].write_queue_nums = 8;
+        assert!(uncopied(wider).is_some_and(|why| why.contains("on a ")));
+        assert!(uncopied(route(&[("a", 6, 4), ("b", 2, 4)])).is_some_and(|why| why.contains("on b ")));
+        assert_eq!(uncopied(route(&[("a", 6, 4), ("b", 4, 4)])), None);
     }
 }

@@ -118,12 +118,11 @@ impl StoredMessage {
         (size_of::<StoredMessage>() + self.body.len() + self.properties.len()) as u64
     }
 
-    /// Converts it for the copy of its topic, as if its producer had sent it here. It keeps its message id, so that the producer may
-    /// repeat the send after the switch.
+    /// Checks that it is one intact message.
     ///
     /// # Errors
-    /// The message is damaged, or of a kind that cannot be copied.
-    pub fn convert(self, topic: &Topic, now_ms: u64) -> Result<MirroredMessage, String> {
+    /// It is damaged, or a batch.
+    pub fn check(&self) -> Result<(), String> {
         let checksum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, &self.body) as u32;
         if checksum & 0x7fff_ffff != self.checksum {
             return Err("its checksum is wrong".to_owned());
@@ -131,6 +130,16 @@ impl StoredMessage {
         if self.sys_flag & bits::BATCH != 0 {
             return Err("it is a batch that the broker has stored as one message".to_owned());
         }
+        Ok(())
+    }
+
+    /// Converts it for the copy of its topic, as if its producer had sent it here. It keeps its message id, so that the producer may
+    /// repeat the send after the switch.
+    ///
+    /// # Errors
+    /// The message is damaged, or of a kind that cannot be copied.
+    pub fn convert(self, topic: &Topic, now_ms: u64) -> Result<MirroredMessage, String> {
+        self.check()?;
         let properties = String::from_utf8_lossy(&self.properties);
         let half = (self.sys_flag & bits::COMMITTED != 0).then_some((names::HALF, "true"));
         let properties =
@@ -138,7 +147,7 @@ impl StoredMessage {
         let (mut sys_flag, mut body) = (self.sys_flag, self.body);
         if compression::needs_zlib(sys_flag)
             && let Some(zlib) = compression::to_zlib(sys_flag, &body, FRAME_BYTES_MAX)
-            // A command could be too small for a longer body. Then the mirror could not copy the rest of the queue.
+            // A command could be too small for a longer body. Then the message would be left out.
             && zlib.len() <= BODY_BYTES_MAX
         {
             (sys_flag, body) = ((sys_flag & !bits::COMPRESSION) | bits::ZLIB, zlib.into());

@@ -5,15 +5,17 @@
 //! created again, unless its queues are shorter then.
 
 mod connections;
+mod inventory;
 mod layout;
 mod messages;
 mod reading;
+pub mod retries;
 mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use broker::check;
+use broker::check::{self, reserved};
 use client::credentials::Credentials;
 use client::tls::ClientTls;
 use futures::future::join_all;
@@ -32,8 +34,8 @@ use crate::commands::{Code, request};
 use crate::frame::{Fields, Frame};
 use crate::limits::{SOURCE_ATTEMPTS, SOURCE_REASON_MAX, SOURCE_ROUTE_AGE_MAX};
 use connections::{Asked, Connections};
-use layout::Layout;
-use tables::{GroupConfig, Groups, Offsets, TopicNames};
+use layout::{Layout, is_of_system};
+use tables::{GroupConfig, Groups, Offsets, Route, TopicNames};
 
 /// Asks a broker for the progress of all consumer groups.
 const GET_ALL_CONSUMER_OFFSET: i32 = 43;
@@ -87,9 +89,11 @@ impl RocketMq {
     pub async fn describe(&self, link: &NewMirror, catalog: &Catalog) -> Result<SourceFacts, String> {
         let answers = self.ask_names(vec![(GET_ALL_TOPICS, Fields::new())]).await?;
         let names: Vec<TopicNames> = answers.iter().map(table).collect::<Result<_, _>>()?;
-        let is_wanted = |name: &String| matches(&link.topics, name) && check::name::topic(name).is_ok();
+        let is_reserved =
+            |name: &str| reserved::TOPIC_NAMES.contains(&name) || name.starts_with(reserved::TOPIC_PREFIX);
+        let is_wanted = |name: &String| matches(&link.topics, name) && !is_reserved(name);
         let names: Vec<String> = names.into_iter().flat_map(|it| it.topic_list).filter(is_wanted).collect();
-        let layouts = self.look_up(&names).await?;
+        let routes = self.routes_of(&names).await?;
         // The brokers that the copy of a topic began with.
         let original = |name: &str| {
             let mirror = catalog.mirrors.get(&link.name)?;
@@ -98,11 +102,21 @@ impl RocketMq {
         };
         let (mut topics, mut refused) = (Vec::new(), Vec::new());
         let (mut clusters, mut brokers) = (BTreeSet::new(), BTreeSet::new());
-        for (name, layout) in names.into_iter().zip(layouts) {
-            let Some(layout) = layout.filter(|layout| !layout.is_of_system(&name)) else { continue };
-            if original(&name).is_some_and(|original| original != layout.id) {
-                let why = layout.has_changed(&name);
-                refused.push((name, why));
+        for (name, route) in names.into_iter().zip(routes) {
+            let Some(route) = route.filter(|route| !is_of_system(route, &name)) else { continue };
+            let layout = check::name::topic(&name).map_err(|why| why.to_string()).and_then(|()| {
+                Layout::of(route).ok_or_else(|| "no broker lets consumers read it".to_owned())
+            });
+            let layout = match layout {
+                Ok(layout) => layout,
+                Err(why) => {
+                    refused.push((name.clone(), format!("topic {name}: {why}")));
+                    continue;
+                }
+            };
+            let original = original(&name).unwrap_or(layout.id);
+            refused.extend(layout.uncopied(&name, original).map(|why| (name.clone(), why)));
+            if original != layout.id {
                 continue;
             }
             brokers.extend(layout.addresses().map(str::to_owned));
@@ -118,15 +132,21 @@ impl RocketMq {
             });
             clusters.insert(layout.cluster);
         }
-        let groups = match link.groups.is_empty() {
+        let mut groups = match link.groups.is_empty() {
             true => Vec::new(),
             false => self.groups(link, &brokers, &topics).await?,
         };
+        groups.retain(|NewConsumerGroup { name, .. }| {
+            let checked = check::name::group(name);
+            checked
+                .map_err(|why| refused.push((name.clone(), format!("consumer group {name}: {why}"))))
+                .is_ok()
+        });
         let name = match clusters.is_empty() {
             true => "RocketMQ".to_owned(),
             false => clusters.into_iter().collect::<Vec<_>>().join(", "),
         };
-        Ok(SourceFacts { cluster: id(), name, topics, refused, groups, waiting: None })
+        Ok(SourceFacts { cluster: id(), name, topics, refused, groups, waiting: None, retentions: None })
     }
 
     /// The consumer groups that have read these topics.
@@ -141,7 +161,8 @@ impl RocketMq {
             let offsets = self.offsets(broker).await?;
             let readers =
                 topics.iter().flat_map(|topic| offsets.of_topic(&topic.name)).map(|(group, _)| group);
-            let is_wanted = |group: &&str| matches(&link.groups, group) && check::name::group(group).is_ok();
+            let is_wanted =
+                |group: &&str| matches(&link.groups, group) && !group.starts_with(reserved::GROUP_PREFIX);
             names.extend(readers.filter(is_wanted).map(str::to_owned));
             let known: Groups = table(&self.ask(broker, GET_ALL_GROUP_CONFIG).await?)?;
             settings.extend(known.subscription_group_table);
@@ -228,31 +249,39 @@ impl RocketMq {
             }
         }
         let routes = self.routes();
+        let layout = |topic: &str| routes.get(topic)?.layout.as_ref();
+        Ok(queues.iter().map(|queue| locate(queue, layout(&queue.topic))).collect())
+    }
+
+    /// As [`RocketMq::places`], but by the routes of this moment, and only if the queues are all that their topic has.
+    async fn exact_places(&self, queues: &[SourceQueue]) -> Result<Vec<Located>, String> {
+        let names: BTreeSet<String> = queues.iter().map(|queue| queue.topic.clone()).collect();
+        let names = Vec::from_iter(names);
+        let found = self.look_up(&names).await?;
+        let layouts: BTreeMap<String, Option<Layout>> = names.into_iter().zip(found).collect();
         let place = |queue: &SourceQueue| {
-            let layout = routes.get(&queue.topic).and_then(|known| known.layout.as_ref());
-            let layout = layout.ok_or_else(|| format!("topic {} was deleted at the source", queue.topic))?;
-            if layout.id != queue.original {
-                return Err(layout.has_changed(&queue.topic));
+            let layout = layouts.get(&queue.topic).and_then(Option::as_ref);
+            match layout.and_then(|layout| layout.uncopied(&queue.topic, queue.original)) {
+                Some(why) => Err(why),
+                None => locate(queue, layout),
             }
-            Ok(layout.place(queue.queue).map(|(address, number)| Place {
-                address: address.to_owned(),
-                has_master: layout.has_master(queue.queue),
-                queue: number,
-                queues: layout.queues,
-            }))
         };
         Ok(queues.iter().map(place).collect())
     }
 
     /// Looks up the brokers of topics. `None`: there is no such topic.
     async fn look_up(&self, topics: &[String]) -> Result<Vec<Option<Layout>>, String> {
+        Ok(self.routes_of(topics).await?.into_iter().map(|route| route.and_then(Layout::of)).collect())
+    }
+
+    async fn routes_of(&self, topics: &[String]) -> Result<Vec<Option<Route>>, String> {
         let route = |topic: &String| (request::GET_ROUTEINFO_BY_TOPIC, fields([("topic", topic.clone())]));
         let answers = self.ask_names(topics.iter().map(route).collect()).await?;
-        let layout = |answer: &Frame| match answer.code == Code::TopicNotExist as i32 {
+        let found = |answer: &Frame| match answer.code == Code::TopicNotExist as i32 {
             true => Ok(None),
-            false => table(answer).map(Layout::of),
+            false => table(answer).map(Some),
         };
-        answers.iter().map(layout).collect()
+        answers.iter().map(found).collect()
     }
 
     /// Asks the first name server that answers.
@@ -278,6 +307,19 @@ impl RocketMq {
     }
 }
 
+fn locate(queue: &SourceQueue, layout: Option<&Layout>) -> Located {
+    let layout = layout.ok_or_else(|| format!("the source has no readable topic {}", queue.topic))?;
+    if layout.id != queue.original {
+        return Err(layout.has_changed(&queue.topic));
+    }
+    Ok(layout.place(queue.queue).map(|(address, number)| Place {
+        address: address.to_owned(),
+        has_master: layout.has_master(queue.queue),
+        queue: number,
+        queues: layout.queues,
+    }))
+}
+
 /// The id of every source of this kind: clusters of RocketMQ have none.
 fn id() -> ClusterId {
     ClusterId(hash128(b"Apache RocketMQ"))
@@ -290,7 +332,8 @@ fn fields<const N: usize>(fields: [(&str, String); N]) -> Fields {
 /// The table in a successful answer.
 fn table<T: DeserializeOwned>(answer: &Frame) -> Result<T, String> {
     succeeded(answer)?;
-    tables::read(&answer.body).map_err(|error| format!("the source answered in an unknown form: {error}"))
+    crate::lenient::read(&answer.body)
+        .map_err(|error| format!("the source answered in an unknown form: {error}"))
 }
 
 fn succeeded(answer: &Frame) -> Result<(), String> {

@@ -20,7 +20,7 @@ use crate::limits::{
 };
 
 /// The consumer group of RocketMQ's own tools. It exists on every broker.
-const READER: &str = "TOOLS_CONSUMER";
+pub(super) const READER: &str = "TOOLS_CONSUMER";
 /// `sysFlag` of a pull that has its filter and does not wait.
 const HAS_FILTER: &str = "4";
 
@@ -46,16 +46,18 @@ impl RocketMq {
         max_bytes: u64,
         catalog: Arc<Catalog>,
     ) -> Result<Vec<QueueRead>, String> {
+        if max_bytes == 0 {
+            // A promotion relies on these ends.
+            let places = self.exact_places(queues).await?;
+            let mut reads = self.ends(queues, &places).await;
+            refuse_replicas(&mut reads, &places);
+            return Ok(reads);
+        }
         let places = self.places(queues).await?;
         let pause = SOURCE_LOOK_EVERY.max(SOURCE_LOOK_A_QUEUE * queues.len() as u32);
         let until = Instant::now() + SOURCE_WAIT;
         loop {
             let mut reads = self.ends(queues, &places).await;
-            if max_bytes == 0 {
-                // A promotion relies on these ends.
-                refuse_replicas(&mut reads, &places);
-                return Ok(reads);
-            }
             let messages = self.messages(queues, &places, &mut reads, max_bytes).await;
             if reads.iter().zip(queues).any(|(read, queue)| read.next > queue.offset) {
                 let names: Vec<String> = queues.iter().map(|queue| queue.topic.clone()).collect();
@@ -230,7 +232,7 @@ fn refuse_replicas(reads: &mut [QueueRead], places: &[Located]) {
     }
 }
 
-fn queue_fields(topic: &str, queue: u32) -> Fields {
+pub(super) fn queue_fields(topic: &str, queue: u32) -> Fields {
     fields([("topic", topic.to_owned()), ("queueId", queue.to_string())])
 }
 
@@ -252,7 +254,7 @@ fn pull_fields(queue: &Fields, offset: u64) -> Fields {
 }
 
 /// The offset in an answer. A queue that has never had messages can have a negative one.
-fn offset(answer: &Frame) -> Result<u64, String> {
+pub(super) fn offset(answer: &Frame) -> Result<u64, String> {
     succeeded(answer)?;
     let offset = answer.fields.get("offset").and_then(|offset| offset.parse::<i64>().ok());
     let offset = offset.ok_or_else(|| "the source answered without an offset".to_owned())?;
@@ -280,8 +282,18 @@ fn convert(
     for ((read, name), messages) in reads.iter_mut().zip(names).zip(messages) {
         match catalog.topics.get(name) {
             Some(topic) => {
-                let converted = messages.into_iter().map(|it| (it.offset, it.convert(topic, now_ms)));
+                let mut left_out = Vec::new();
+                let converted =
+                    messages.into_iter().filter_map(|it| match it.clone().convert(topic, now_ms) {
+                        // Another read would bring the same message.
+                        Err(why) if it.check().is_ok() => {
+                            left_out.push((it.offset, why));
+                            None
+                        }
+                        converted => Some((it.offset, converted)),
+                    });
                 read.fill(name, converted);
+                read.left_out = left_out;
             }
             None => read.refusal = Some(format!("topic {name} was deleted here")),
         }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
 /// All topics.
 #[derive(Debug, Default, Deserialize)]
@@ -43,8 +42,10 @@ pub struct QueueData {
     pub broker_name: String,
     /// Bits: 4 readable, 2 writable.
     pub perm: u32,
-    /// The number of queues.
+    /// The number of queues that consumers read.
     pub read_queue_nums: u32,
+    /// The number of queues that producers fill.
+    pub write_queue_nums: u32,
 }
 
 /// The progress of all consumer groups on a broker.
@@ -85,41 +86,12 @@ pub struct GroupConfig {
     pub retry_max_times: i64,
 }
 
-/// Reads a table. The Java side writes maps with numbers as keys, as in `{0:5}`. In JSON they need quotes.
-///
-/// # Errors
-/// It is no such table.
-pub fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, serde_json::Error> {
-    let mut json = Vec::with_capacity(body.len() + body.len() / 4);
-    let (mut rest, mut in_text) = (body, false);
-    while let Some(byte) = rest.first() {
-        let digits = match json.last() {
-            Some(b'{' | b',') if !in_text => rest.iter().take_while(|byte| byte.is_ascii_digit()).count(),
-            _ => 0,
-        };
-        let is_key = digits > 0 && rest.get(digits) == Some(&b':');
-        let length = match byte {
-            _ if is_key => digits,
-            // The next byte is no end of the text.
-            b'\\' => 2,
-            _ => 1,
-        };
-        in_text ^= *byte == b'"';
-        let (taken, after) = rest.split_at(length.min(rest.len()));
-        let quote: &[u8] = if is_key { b"\"" } else { b"" };
-        for part in [quote, taken, quote] {
-            json.extend_from_slice(part);
-        }
-        rest = after;
-    }
-    serde_json::from_slice(&json)
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::lenient::read;
 
     #[test]
     fn numbers_are_keys() {

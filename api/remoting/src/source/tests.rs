@@ -53,10 +53,16 @@ fn answer(asked: &Frame, address: &str) -> (Fields, Bytes) {
         ([("offset".to_owned(), offset)].into(), Bytes::new())
     };
     match asked.code {
-        206 => table(r#"{"topicList":["orders","%RETRY%billing","DefaultCluster","broker-a","TBW102"]}"#),
+        206 => table(
+            r#"{"topicList":["orders","%RETRY%billing","DefaultCluster","broker-a","TBW102","old.name"]}"#,
+        ),
         105 if asked.fields.get("topic") == Some("without_master") => table(
             r#"{"brokerDatas":[{"brokerAddrs":{1:"ADDRESS"},"brokerName":"broker-a","cluster":"DefaultCluster"}],
             "queueDatas":[{"brokerName":"broker-a","perm":6,"readQueueNums":2}]}"#,
+        ),
+        105 if asked.fields.get("topic") == Some("wider") => table(
+            r#"{"brokerDatas":[{"brokerAddrs":{0:"ADDRESS"},"brokerName":"broker-a"},{"brokerAddrs":{0:"ADDRESS"},"brokerName":"broker-b"}],
+            "queueDatas":[{"brokerName":"broker-a","perm":6,"readQueueNums":2},{"brokerName":"broker-b","perm":6,"readQueueNums":2}]}"#,
         ),
         105 => table(
             r#"{"brokerDatas":[{"brokerAddrs":{0:"ADDRESS"},"brokerName":"broker-a","cluster":"DefaultCluster"}],
@@ -206,4 +212,21 @@ async fn a_copy_does_not_continue_with_other_brokers() {
 fn a_long_reason_of_the_source_is_cut() {
     let refused = Frame { code: 1, remark: Some("é".repeat(10_000)), ..Frame::default() };
     assert!(super::succeeded(&refused).is_err_and(|why| why.chars().count() < 400));
+}
+
+#[tokio::test]
+async fn a_known_route_does_not_hide_a_new_broker() {
+    let source = source().await;
+    let layout = source.look_up(&["orders".to_owned()]).await.unwrap().remove(0);
+    let queue =
+        SourceQueue { topic: "wider".to_owned(), original: layout.as_ref().unwrap().id, queue: 0, offset: 0 };
+    source.routes().insert(queue.topic.clone(), super::Known { layout, at: tokio::time::Instant::now() });
+    let read = source.read(&[queue], 0, catalog()).await.unwrap().remove(0);
+    assert!(read.refusal.is_some_and(|why| why.contains("broker-b")));
+}
+
+#[tokio::test]
+async fn a_name_that_is_invalid_here_is_listed() {
+    let facts = source().await.describe(&link(), &Catalog::default()).await.unwrap();
+    assert_eq!(facts.refused.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["old.name"]);
 }

@@ -324,6 +324,11 @@ fn messages() -> Vec<Case> {
             &[&[SUBSCRIBE]],
         ),
         case(
+            path!(own "ReadDelayed"),
+            admin::ReadDelayedRequest { topic: topic.clone(), ..Default::default() },
+            &[&[SUBSCRIBE]],
+        ),
+        case(
             path!(own "GetByKey"),
             admin::GetByKeyRequest { topic: topic.clone(), key: "k".into() },
             &[&[SUBSCRIBE]],
@@ -458,6 +463,8 @@ fn cluster() -> Vec<Case> {
         case(path!(own "DescribeSource"), admin::DescribeSourceRequest::default(), &[]),
         case(path!(own "ReadQueues"), admin::ReadQueuesRequest::default(), &[]),
         case(path!(own "ReadCursors"), admin::ReadCursorsRequest::default(), &[]),
+        case(path!(own "ReadInventory"), admin::ReadInventoryRequest::default(), &[]),
+        case(path!(own "CheckPromotion"), admin::CheckPromotionRequest::default(), &[&[GET_CLUSTER]]),
         admins(path!(own "CopyReplica"), admin::CopyRequest::default()),
         admins(path!(own "CreateUser"), admin::CreateUserRequest::default()),
         admins(

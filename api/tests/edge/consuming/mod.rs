@@ -3,10 +3,12 @@
 mod consumers;
 pub(crate) mod dead_letters;
 pub(crate) mod flow;
+mod lag;
 mod lite;
 mod priority;
 pub(crate) mod pull;
 mod receipts;
+mod repeats;
 mod retries;
 mod stuck;
 mod subscriptions;

@@ -11,34 +11,34 @@ use proto::v2::{
 use crate::sessions::{Telemetry, open, producer};
 use crate::support::*;
 
-fn now() -> Duration {
+pub(super) fn now() -> Duration {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970")
 }
 
-fn delayed(topic: &str, body: &str, due: Duration) -> Message {
+pub(super) fn delayed(topic: &str, body: &str, due: Duration) -> Message {
     message_with(topic, body, |system| {
         let nanos = due.subsec_millis() as i32 * 1_000_000;
         system.delivery_timestamp = Some(prost_types::Timestamp { seconds: due.as_secs() as i64, nanos });
     })
 }
 
-fn half(body: &str) -> Message {
+pub(super) fn half(body: &str) -> Message {
     message_with("demo", body, |system| system.message_type = MessageType::Transaction as i32)
 }
 
-async fn sent(client: &Client, message: Message) -> SendResultEntry {
+pub(super) async fn sent(client: &Client, message: Message) -> SendResultEntry {
     let mut answer = client.send_all(vec![message]).await;
     assert_eq!(answer.status, Some(ok()));
     answer.entries.remove(0)
 }
 
-async fn recall(client: &Client, topic: &str, handle: &str) -> (Code, String) {
+pub(super) async fn recall(client: &Client, topic: &str, handle: &str) -> (Code, String) {
     let request = RecallMessageRequest { topic: Some(resource(topic)), recall_handle: handle.to_owned() };
     let answer = client.stub.clone().recall_message(client.request(request)).await.unwrap().into_inner();
     (answer.status.unwrap().code(), answer.message_id)
 }
 
-async fn end(client: &Client, entry: &SendResultEntry, resolution: TransactionResolution) -> Code {
+pub(super) async fn end(client: &Client, entry: &SendResultEntry, resolution: TransactionResolution) -> Code {
     let request = EndTransactionRequest {
         topic: Some(resource("demo")),
         message_id: entry.message_id.clone(),

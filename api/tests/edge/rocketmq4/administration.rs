@@ -94,7 +94,7 @@ async fn tools_create_change_and_delete_topics_and_groups() {
     }
     assert!(!server.node.catalog().topics.contains_key("orders"));
     let unknown = tool.call(999, &[], b"").await;
-    let expected = "LedgerMQ does not serve the request code 999 of RocketMQ 4";
+    let expected = "LedgerMQ does not serve the request code 999 of RocketMQ 4: `ledgermq --help` lists its own commands";
     assert_eq!((unknown.code, unknown.remark.as_str()), (3, expected));
 }
 

@@ -40,6 +40,10 @@ pub mod code {
     pub const PUSH_REPLY: i32 = 326;
     pub const RECALL: i32 = 370;
     pub const ASSIGNMENT: i32 = 400;
+    pub const SET_MODE: i32 = 401;
+    pub const POP: i32 = 200_050;
+    pub const ACK: i32 = 200_051;
+    pub const CHANGE_LEASE: i32 = 200_053;
 }
 
 const ANSWER: i32 = 1;
@@ -286,6 +290,19 @@ impl Older {
             ("expressionType", "TAG"),
         ];
         self.ask(code::PULL, &fields, b"").await
+    }
+
+    /// Leases messages of all queues. Both times are in milliseconds.
+    pub async fn pops(&mut self, group: &str, topic: &str, lease: &str, wait: &str) -> Frame {
+        let fields = [
+            ("consumerGroup", group),
+            ("topic", topic),
+            ("queueId", "-1"),
+            ("maxMsgNums", "32"),
+            ("invisibleTime", lease),
+            ("pollTime", wait),
+        ];
+        self.call(code::POP, &fields, b"").await
     }
 
     /// Waits for messages of queue 0.

@@ -263,7 +263,7 @@ async fn a_pull_waits_for_a_message_with_its_tag() {
 }
 
 /// Gives a message back that may fail once.
-async fn send_back(client: &mut Older, message: &Pulled) {
+pub(super) async fn send_back(client: &mut Older, message: &Pulled) {
     let number = message.number.to_string();
     // The first level is 1 s.
     let fields =

@@ -1,11 +1,16 @@
 //! The older protocol, with a simple client of its frames.
 
 mod administration;
+mod as_rocketmq;
 pub mod client;
 mod consuming;
+mod light_queues;
 mod limits;
+mod meeting;
 mod permissions;
+mod pop;
 mod producing;
 mod requests;
+mod settings;
 pub mod traces;
 mod users;

@@ -35,8 +35,8 @@ enum Needs {
 const CASES: &[(&[i32], Needs)] = &[
     // Sends, recalls.
     (&[10, 310, 320, 370], Needs::Rights(&[PUBLISH])),
-    // Pulls, offsets, heartbeats, send-back, locks, assignments.
-    (&[11, 361, 14, 15, 34, 36, 41, 42, 400], Needs::Rights(&[READ, MEMBER])),
+    // Pulls, offsets, heartbeats, send-back, locks, assignments, pops.
+    (&[11, 361, 14, 15, 34, 36, 41, 42, 400, 200_050, 200_051, 200_053], Needs::Rights(&[READ, MEMBER])),
     // The end of a client, the list of clients.
     (&[35, 38], Needs::Rights(&[MEMBER])),
     // Offsets and times of a queue.
@@ -46,16 +46,27 @@ const CASES: &[(&[i32], Needs)] = &[
     // Ends of transactions, routes, replies.
     (&[37, 105, 324, 325], Needs::Scenario),
     // Filter checks, keys of the name server, lists.
-    (&[46, 102, 21, 201, 206, 304, 305], Needs::Rights(&[])),
+    (&[46, 102, 21, 201, 206, 224, 304, 305, 317], Needs::Rights(&[])),
     (&[26, 28, 52, 106, 204, 328], Needs::Rights(&[CLUSTER])),
     (&[202, 300, 351], Needs::Rights(&[TOPIC])),
-    (&[203, 208, 352], Needs::Rights(&[GROUP])),
-    (&[315], Needs::Rights(&[TOPIC, GROUP])),
+    (
+        &[101],
+        Needs::Rights(&[&[
+            ("subscribe", "topic:orders"),
+            ("get", "topic:orders"),
+            ("publish", "topic:orders"),
+        ]]),
+    ),
+    (&[306, 316], Needs::Rights(&[&[("update", "cluster:test")]])),
+    (&[203, 343, 352], Needs::Rights(&[GROUP])),
+    (&[208], Needs::Rights(&[&[("get", "group:g"), ("subscribe", "group:g")]])),
+    (&[303, 315], Needs::Rights(&[TOPIC, GROUP])),
     (&[307], Needs::Rights(&[GROUP, CLUSTER])),
     (&[309], Needs::Rights(&[READ, CHANGE_GROUP, &[("update", "cluster:test")]])),
     (&[222], Needs::Rights(&[READ, CHANGE_GROUP])),
-    (&[17], Needs::Rights(&[&[("update", "topic:orders")]])),
-    (&[200], Needs::Rights(&[CHANGE_GROUP])),
+    (&[17, 18, 513], Needs::Rights(&[&[("update", "topic:orders")]])),
+    (&[100], Needs::Rights(&[&[("create", "topic:orders"), ("update", "topic:orders")]])),
+    (&[200, 225, 401], Needs::Rights(&[CHANGE_GROUP])),
     (&[50, 51, 53, 54, 3001, 3002, 3003, 3004, 3005, 3006, 3007, 3008, 3009, 3010], Needs::Administrator),
     (&[207], Needs::Rights(&[&[("delete", "group:g")]])),
     (&[215, 216], Needs::Rights(&[&[("delete", "topic:orders")]])),
@@ -72,9 +83,9 @@ impl Asker {
     async fn ask(&mut self, user: Option<(&str, &str)>, code: i32) -> Frame {
         let number = number_in(&self.message_id);
         let named = [
-            (&["topic", "b"][..], "orders"),
+            (&["topic", "b", "key"][..], "orders"),
             (&["consumerGroup", "group", "groupName"], "g"),
-            (&["producerGroup", "a", "clientID", "clientId", "key", "recallHandle"], "x"),
+            (&["producerGroup", "a", "clientID", "clientId", "recallHandle"], "x"),
             (&["accessKey", "username", "subject"], "other"),
             (&["queueId", "e", "sysFlag", "f", "bornTimestamp", "g", "flag", "h"], "0"),
             (&["queueOffset", "commitOffset", "timestamp", "beginTimestamp", "endTimestamp"], "0"),
@@ -90,6 +101,7 @@ impl Asker {
         let fields: Vec<(&str, &str)> = fields.collect();
         let body = json!({
             "topic": "orders", "consumerGroup": "g", "groupName": "g", "clientID": "x", "clientId": "x",
+            "topicConfigList": [{"topicName": "orders", "writeQueueNums": 1}], "groupConfigList": [{"groupName": "g"}],
             "mqSet": [{"brokerName": "test", "queueId": 0, "topic": "orders"}],
             "consumerDataSet": [{"groupName": "g", "subscriptionDataSet": [{"topic": "orders", "subString": "*"}]}],
         });

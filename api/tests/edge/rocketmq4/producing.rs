@@ -173,11 +173,13 @@ async fn what_cannot_be_served_gets_a_clear_error() {
     let mut client = Older::connect(remoting.broker, "c").await;
     let refused = client.call(999, &[], b"").await;
     assert_eq!(refused.code, 3);
-    assert_eq!(refused.remark, "LedgerMQ does not serve the request code 999 of RocketMQ 4");
+    assert!(refused.remark.starts_with("LedgerMQ does not serve the request code 999 of RocketMQ 4"));
+    let refused = client.call(25, &[], b"").await.remark;
+    assert!(refused.contains("updateBrokerConfig") && refused.contains("configuration file"), "{refused}");
     let refused = client.call(code::SEND_SHORT, &[("a", "p")], b"x").await;
     assert_eq!((refused.code, refused.remark.as_str()), (29, "the request has no field e"));
     // It must not be repeated on another broker, as other errors are.
-    let refused = client.sends("orders", "", &[]).await;
+    let refused = client.sends("orders", "x", &[("DELAY", "soon")]).await;
     assert_eq!(refused.code, 13, "{}", refused.remark);
 }
 

@@ -146,6 +146,7 @@ pub const CALLS: &[Call] = calls! {
     Delete "/mirrors/{name}" => "DeleteMirror" delete_mirror;
     Post "/mirrors/{name}/pause" => "PauseMirror" pause_mirror;
     Post "/mirrors/{name}/promote" => "PromoteMirror" promote_mirror;
+    Get "/mirrors/{name}/inventory" => "CheckPromotion" check_promotion;
 
     Get "/tier" => "GetTier" get_tier;
     Get "/tier/objects" => "CompareTier" compare_tier;

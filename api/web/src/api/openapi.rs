@@ -340,7 +340,10 @@ mod tests {
         // They drain the node that receives them. The HTTP API has leadership transfers instead, which work for any node.
         unary.retain(|name| !["DrainNode", "StepAside"].contains(&name.as_str()));
         // They are for the nodes of other clusters.
-        unary.retain(|name| !["DescribeSource", "ReadQueues", "ReadCursors"].contains(&name.as_str()));
+        unary.retain(|name| {
+            !["DescribeSource", "ReadQueues", "ReadCursors", "ReadInventory", "ReadDelayed"]
+                .contains(&name.as_str())
+        });
         let mut called: Vec<String> = CALLS.iter().map(|call| call.method.to_owned()).collect();
         unary.sort();
         called.sort();

@@ -46,7 +46,7 @@ pub(super) fn write(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
     };
     gauges(
         "rocketmq_consumer_lag_messages",
-        "Messages from the first unacknowledged one of each queue to its end.",
+        "Messages that the consumer group has not acknowledged.",
         &|lag| lag.messages,
     )?;
     gauges(

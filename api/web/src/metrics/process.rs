@@ -31,7 +31,7 @@ pub(super) fn write(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
     page.gauge("ledgermq_disk_free_bytes", "Free disk space.", disk.free_bytes)?;
     page.gauge(
         "ledgermq_disk_level",
-        "0: normal, 1: warning, 2: the oldest messages are deleted, 3: new messages are rejected.",
+        "0: normal, 1: warning, 2: messages are deleted early, 3: new messages are rejected.",
         disk.level as u64,
     )?;
     page.counter(

@@ -29,6 +29,15 @@ pub(super) fn write(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
         "How late the uploads are. 0 if they are in time.",
         rows(|group| group.overdue_ms as f64 / MILLISECONDS),
     )?;
+    page.gauges(
+        "ledgermq_tier_unreadable",
+        "1 if some old messages cannot be read, or the leader has not checked that yet.",
+        rows(|group| {
+            let is_good =
+                group.audit.as_ref().is_some_and(|it| it.checked_ms.is_some() && it.unreadable.is_none());
+            f64::from(u8::from(group.objects > 0 && !is_good))
+        }),
+    )?;
     let counts = tier.cache().unwrap_or_default();
     page.gauge("ledgermq_tier_cache_bytes", "Size of the cache for old messages.", counts.bytes)?;
     page.counter("ledgermq_tier_read_bytes", "Bytes of old messages that were read.", counts.read_bytes)?;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{Action, Effect, Role, Rule, Target, User};
+use super::{Action, Effect, Kind, Pattern, Resource, Role, Rule, Target, User};
 
 /// A request to check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -47,6 +47,31 @@ impl User {
             (true, Role::Admin) => Decision::Admin,
             (true, Role::Normal) => decide(&self.rules, asked).map_or(Decision::NoRule, Decision::ByRule),
         }
+    }
+
+    /// Whether the user may do an action on every topic whose name begins with `prefix`. Only the rules decide this, not the topics
+    /// that exist: otherwise a caller could find their names by trying prefixes.
+    pub fn may_on_all_topics(&self, action: Action, prefix: &str, source: IpAddr) -> bool {
+        // No rule has a `*` in a name. So a name with it gets only the rules that cover all names with the same beginning.
+        let after = |start: &str| match start.starts_with(prefix) {
+            true => format!("{start}*"),
+            false => format!("{prefix}*"),
+        };
+        let denying = self.rules.iter().filter(|rule| rule.effect == Effect::Deny);
+        // For each rule, the name that the fewest other rules cover.
+        let names = denying.filter_map(|rule| match &rule.resource {
+            Resource::Named(Kind::Topic, Pattern::Literal(name)) => {
+                name.starts_with(prefix).then(|| name.clone())
+            }
+            Resource::Named(Kind::Topic, Pattern::Prefixed(start)) => Some(after(start)),
+            Resource::Named(Kind::Namespace, Pattern::Literal(space)) => Some(after(&format!("{space}%"))),
+            Resource::Named(Kind::Namespace, Pattern::Prefixed(start)) => Some(after(start) + "%"),
+            Resource::Named(Kind::Namespace, Pattern::Any) => Some(after("") + "%"),
+            _ => None,
+        });
+        names
+            .chain([after("")])
+            .all(|name| self.may(Asked { action, target: Target::topic(&name), source }).is_allowed())
     }
 }
 
@@ -180,6 +205,31 @@ mod tests {
                 sources,
                 effect: if allows { Effect::Allow } else { Effect::Deny },
             })
+    }
+
+    #[test]
+    fn a_rule_that_hides_one_topic_of_a_prefix_is_found() {
+        let may = |allowed: &str, denied: &str, prefix| {
+            let rules = [(Effect::Allow, allowed), (Effect::Deny, denied)];
+            let user = user(
+                rules.map(|(effect, resource)| rule(effect, resource, &[Action::Subscribe], &[])).into(),
+            );
+            user.may_on_all_topics(Action::Subscribe, prefix, "::1".parse().unwrap())
+        };
+        for denied in [
+            "topic:orders-eu",
+            "topic:orders-*",
+            "topic:or*",
+            "namespace:orders2",
+            "namespace:o*",
+            "namespace:*",
+        ] {
+            assert!(!may("*", denied, "orders"), "{denied}");
+        }
+        for denied in ["topic:order", "topic:prices*", "namespace:shop", "group:*"] {
+            assert!(may("*", denied, "orders"), "{denied}");
+        }
+        assert!(may("topic:orders*", "topic:*", "orders") && !may("topic:orders", "group:*", "orders"));
     }
 
     proptest! {

@@ -8,10 +8,8 @@ use std::str::FromStr;
 use errors::ErrorText;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::catalog::DEAD_LETTERS_PREFIX;
+use crate::catalog::{DEAD_LETTERS_PREFIX, RETRIES_PREFIX};
 
-/// Prefix of the retry topics of the older protocol. The rest of the name is a consumer group.
-const RETRIES_PREFIX: &str = "%RETRY%";
 /// Separates a namespace from the name of a topic or consumer group, as in the protocol.
 const NAMESPACE_SEPARATOR: char = '%';
 

@@ -10,7 +10,8 @@ use super::encode::{
 };
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
-    RELOCATE_HEADER_BYTES, ReceiveCommand, Verdict, abandon, compact, lite, mirror, spread, tier, waiting,
+    RELOCATE_HEADER_BYTES, ReceiveCommand, Verdict, abandon, compact, drop_timers, lite, mirror, resent,
+    spread, tier, waiting,
 };
 use crate::catalog::StartFrom;
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
@@ -25,6 +26,7 @@ static NO_OPTIONS: PublishOptions = PublishOptions {
     lite_hash: None,
     generation: 0,
     compacted: None,
+    business_key: None,
 };
 
 /// The message, if the bytes are exactly one command that stores a message without options.
@@ -127,6 +129,9 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
         Kind::Meta => {
             return Some(Command::Meta { request: reader.u128()?, json: body.slice(start + 16..end) });
         }
+        Kind::MirrorStart | Kind::MirrorNoCursor | Kind::TakeOver => {
+            return super::handover::payload(kind, body, start, end);
+        }
         Kind::MirrorAppend | Kind::SealMirrored | Kind::MirrorCursor => {
             return mirror::payload(kind, body, start, end);
         }
@@ -156,6 +161,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
             late: kind == Kind::LateDeadLetter,
         },
         Kind::Abandon => abandon::payload(&mut reader)?,
+        Kind::NoteResent => resent::payload(&mut reader)?,
         Kind::Resend => {
             let queue = queue(&mut reader)?;
             let count = reader.varint()?;
@@ -189,6 +195,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
         }
         Kind::SetBack => Command::SetBack,
         Kind::DeleteTopic => Command::DeleteTopic(TopicId(reader.varint32()?)),
+        Kind::DropTimers => drop_timers::payload(&mut reader)?,
         Kind::DeleteSubscription => Command::DeleteSubscription {
             consumer: ConsumerGroupId(reader.varint32()?),
             topic: TopicId(reader.varint32()?),

@@ -44,10 +44,16 @@ pub struct MirroredMessage {
 
 /// The command that appends messages of another cluster to a queue.
 pub fn encode_mirror_append(queue: QueueKey, append: &MirrorAppend) -> Bytes {
+    encode_append(Kind::MirrorAppend, &[], queue, append)
+}
+
+/// A command whose payload is `head`, and then the messages.
+pub(super) fn encode_append(kind: Kind, head: &[u8], queue: QueueKey, append: &MirrorAppend) -> Bytes {
     let bytes = |message: &MirroredMessage| {
         MESSAGE_BYTES + message.key_hashes.len() * size_of::<u64>() + message.record.len()
     };
-    let mut out = begin(Kind::MirrorAppend, 32 + append.messages.iter().map(bytes).sum::<usize>());
+    let mut out = begin(kind, 32 + head.len() + append.messages.iter().map(bytes).sum::<usize>());
+    out.extend_from_slice(head);
     put_queue(&mut out, queue);
     put_varint(&mut out, append.expected);
     put_varint(&mut out, append.end);
@@ -81,13 +87,13 @@ pub fn encode_seal_mirrored(topic: TopicId) -> Bytes {
     finish(out)
 }
 
-/// The command that moves the cursor of a consumer group in a copy to its place at the source. `fifo`: the consumer group
-/// gets message groups in order.
-pub fn encode_mirror_cursor(place: &CursorPlace, fifo: bool) -> Bytes {
+/// The command that moves the cursor of a consumer group in a copy to its place at the source. See
+/// [`Command::MirrorCursor`].
+pub fn encode_mirror_cursor(place: &CursorPlace, fifo: bool, is_noted: bool) -> Bytes {
     let mut out = begin(Kind::MirrorCursor, 24 + place.unacked.len() * 2);
     put_varint(&mut out, u64::from(place.consumer.0));
     put_queue(&mut out, place.queue);
-    out.push(u8::from(fifo));
+    out.push(u8::from(fifo) | u8::from(is_noted) << 1);
     put_varint(&mut out, place.next);
     put_varint(&mut out, place.unacked.len() as u64);
     let mut behind = 0;
@@ -109,18 +115,19 @@ pub(super) fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Opt
         }
         Kind::MirrorCursor => {
             let consumer = ConsumerGroupId(reader.varint32()?);
-            let (queue, fifo) = (queue(&mut reader)?, reader.u8()? != 0);
+            let (queue, flags) = (queue(&mut reader)?, reader.u8()?);
+            let (fifo, is_noted) = (flags & 1 != 0, flags & 2 != 0);
             let (next, count) = (reader.varint()?, reader.varint()?);
             let unacked = offsets(&mut reader, 0, count)?;
             let fits = unacked.last().is_none_or(|last| *last < next);
             let place = CursorPlace { consumer, queue, next, unacked };
-            (fits && reader.is_empty()).then_some(Command::MirrorCursor { place, fifo })
+            (fits && reader.is_empty()).then_some(Command::MirrorCursor { place, fifo, is_noted })
         }
         _ => None,
     }
 }
 
-fn append(reader: &mut Reader<'_>, body: &Bytes, start: usize, end: usize) -> Option<Command> {
+pub(super) fn append(reader: &mut Reader<'_>, body: &Bytes, start: usize, end: usize) -> Option<Command> {
     let queue = queue(reader)?;
     let (expected, append_end, count) = (reader.varint()?, reader.varint()?, reader.varint()?);
     let (mut messages, mut lengths, mut behind) = (Vec::new(), Vec::new(), expected);
@@ -158,7 +165,7 @@ fn append(reader: &mut Reader<'_>, body: &Bytes, start: usize, end: usize) -> Op
     (at == end && behind <= append_end).then_some(Command::MirrorAppend { queue, append, records_at })
 }
 
-fn queue(reader: &mut Reader<'_>) -> Option<QueueKey> {
+pub(super) fn queue(reader: &mut Reader<'_>) -> Option<QueueKey> {
     Some(QueueKey { topic: TopicId(reader.varint32()?), number: reader.varint32()? })
 }
 
@@ -219,10 +226,19 @@ mod tests {
         assert_eq!(hex(&bytes), "020000003107");
         assert_eq!(decode(&bytes), Ok(Command::SealMirrored(queue.topic)));
         let place = CursorPlace { consumer: ConsumerGroupId(9), queue, next: 300, unacked: vec![5, 6, 9] };
-        let bytes = encode_mirror_cursor(&place, true);
+        let bytes = encode_mirror_cursor(&place, true, false);
         assert_eq!(hex(&bytes), "0b0000003209070101ac0203050002");
-        assert_eq!(decode(&bytes), Ok(Command::MirrorCursor { place: place.clone(), fifo: true }));
-        let beyond = encode_mirror_cursor(&CursorPlace { next: 9, ..place }, false);
+        assert_eq!(
+            decode(&bytes),
+            Ok(Command::MirrorCursor { place: place.clone(), fifo: true, is_noted: false })
+        );
+        let noted = encode_mirror_cursor(&place, false, true);
+        assert_eq!(hex(&noted), "0b0000003209070102ac0203050002");
+        assert_eq!(
+            decode(&noted),
+            Ok(Command::MirrorCursor { place: place.clone(), fifo: false, is_noted: true })
+        );
+        let beyond = encode_mirror_cursor(&CursorPlace { next: 9, ..place }, false, false);
         assert!(decode(&beyond).is_err(), "an unread message cannot be unacked");
     }
 }

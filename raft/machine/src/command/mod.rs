@@ -7,11 +7,14 @@
 mod abandon;
 mod compact;
 mod decode;
+mod drop_timers;
 mod encode;
 mod frame;
+mod handover;
 mod lite;
 mod mirror;
 mod publish;
+mod resent;
 mod spread;
 mod tier;
 mod waiting;
@@ -19,6 +22,7 @@ mod waiting;
 pub use abandon::{Abandoned, encode_abandon};
 pub use compact::{CompactCommand, Outdated, encode_compact};
 pub use decode::{Commands, decode};
+pub use drop_timers::encode_drop_timers;
 pub use encode::{
     encode_acknowledge, encode_change_lease, encode_dead_letter, encode_delete_consumer,
     encode_delete_subscription, encode_delete_topic, encode_late_dead_letter, encode_meta, encode_postpone,
@@ -27,12 +31,14 @@ pub use encode::{
     encode_set_offset, encode_shorten_leases, encode_trim, publish_bytes,
 };
 pub use frame::FrameBuilder;
+pub use handover::{Due, TakeOver, encode_mirror_no_cursor, encode_mirror_start, encode_take_over};
 pub use lite::encode_expire_lite;
 pub use mirror::{
     MirrorAppend, MirroredMessage, encode_mirror_append, encode_mirror_cursor, encode_seal_mirrored,
 };
 pub(crate) use publish::NewMessage;
 pub use publish::{PublishCommand, QueuedMessage};
+pub use resent::{ResentCopy, encode_note_resent};
 pub use spread::{encode_clear_spread, encode_fence_queues};
 pub use tier::{
     BeginPack, PackEnd, encode_begin_pack, encode_end_pack, encode_finish_pack, encode_pin_in_pack,
@@ -42,9 +48,11 @@ pub use waiting::{encode_end_transaction, encode_note_checks, encode_recall, enc
 
 use bytes::Bytes;
 use store::position::LogPosition;
+use store::tables::waiting::timer::TimerKey;
 use thiserror::Error;
 
 use crate::catalog::StartFrom;
+use crate::handover::Lane;
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, TopicId};
 use crate::query::CursorPlace;
 use crate::request::{Receive, Resolution};
@@ -81,16 +89,21 @@ pub(crate) enum Kind {
     Relocate = 19,
     RaiseFloor = 20,
     Resend = 21,
+    NoteResent = 22,
     ExpireLite = 25,
     DeleteSubscription = 30,
+    DropTimers = 31,
     FenceQueues = 35,
     ClearSpread = 36,
     Postpone = 37,
     LateDeadLetter = 38,
     Compact = 45,
+    MirrorStart = 46,
+    MirrorNoCursor = 47,
     MirrorAppend = 48,
     SealMirrored = 49,
     MirrorCursor = 50,
+    TakeOver = 51,
     Abandon = 52,
     TierTopic = 56,
     BeginPack = 57,
@@ -125,8 +138,10 @@ impl Kind {
             Kind::Relocate,
             Kind::RaiseFloor,
             Kind::Resend,
+            Kind::NoteResent,
             Kind::ExpireLite,
             Kind::DeleteSubscription,
+            Kind::DropTimers,
             Kind::FenceQueues,
             Kind::ClearSpread,
             Kind::Postpone,
@@ -135,6 +150,9 @@ impl Kind {
             Kind::MirrorAppend,
             Kind::SealMirrored,
             Kind::MirrorCursor,
+            Kind::MirrorStart,
+            Kind::MirrorNoCursor,
+            Kind::TakeOver,
             Kind::Abandon,
             Kind::TierTopic,
             Kind::BeginPack,
@@ -259,6 +277,8 @@ pub enum Command {
     },
     /// Moves a message to the dead letters that no client has leased.
     Abandon(Abandoned),
+    /// Marks a copy among the dead letters as sent again, once. Needs [`crate::features::FeatureLevel::RESENT_COPIES`].
+    NoteResent(ResentCopy),
     /// Sends dead letters again, to the end of their original queues.
     Resend {
         /// The queue of dead letters.
@@ -299,6 +319,8 @@ pub enum Command {
     },
     /// Deletes the queues of a topic and all cursors in them.
     DeleteTopic(TopicId),
+    /// Deletes those of these delayed messages whose topic was deleted. Needs [`crate::features::FeatureLevel::OWNERS`].
+    DropTimers(Vec<TimerKey>),
     /// Deletes the state of a consumer group.
     DeleteConsumer(ConsumerGroupId),
     /// Deletes the state of a consumer group in a topic. Its next receive starts there as if it were the first.
@@ -378,6 +400,33 @@ pub enum Command {
         place: CursorPlace,
         /// Whether the consumer group gets message groups in order.
         fifo: bool,
+        /// Whether the copy remembers the place, to find a later reset at the source. Needs
+        /// [`crate::features::FeatureLevel::HANDOVER`].
+        is_noted: bool,
+    },
+    /// Sets where a consumer group without a cursor starts in a queue of a copy, unless it starts at the first message.
+    MirrorStart {
+        /// The consumer group.
+        consumer: ConsumerGroupId,
+        /// The queue.
+        queue: QueueKey,
+        /// Its start at the source.
+        offset: u64,
+    },
+    /// Deletes a cursor that the source does not have. Leaves the same cursors alone as [`Command::MirrorCursor`].
+    MirrorNoCursor {
+        /// The consumer group.
+        consumer: ConsumerGroupId,
+        /// The queue.
+        queue: QueueKey,
+    },
+    /// Stores delayed messages or retries of the source during a promotion. The first one for a queue of a copy ends the work of
+    /// its mirror there, even if it stores nothing.
+    TakeOver {
+        /// The messages.
+        command: TakeOver,
+        /// Bytes from the start of the command to the first record.
+        records_at: u32,
     },
     /// Raises the floor: the log is not needed below it. Rejected if a row still refers to an older record.
     RaiseFloor(LogPosition),
@@ -440,7 +489,8 @@ impl Command {
             Command::Relocate { record, .. } if !record.is_empty() => {
                 vec![(None, at + (COMMAND_HEADER_BYTES + RELOCATE_HEADER_BYTES) as u64, record)]
             }
-            Command::MirrorAppend { queue, append, records_at } => {
+            Command::MirrorAppend { queue, append, records_at }
+            | Command::TakeOver { command: TakeOver { lane: Lane { queue, .. }, append, .. }, records_at } => {
                 let mut at = at + u64::from(records_at);
                 let place = |message: MirroredMessage| {
                     let position = at;

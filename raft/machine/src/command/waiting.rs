@@ -5,7 +5,7 @@ use store::coding::{Reader, put_varint};
 
 use super::encode::{begin, finish};
 use super::{Command, Kind};
-use crate::request::{CompactedKey, PublishOptions, Resolution, Timer, Transaction};
+use crate::request::{BusinessKey, CompactedKey, PublishOptions, Resolution, Timer, Transaction};
 
 const HAS_DUE: u8 = 1;
 const HAS_CHECK: u8 = 2;
@@ -20,7 +20,7 @@ const ROLLBACK: u8 = 2;
 const GIVE_UP: u8 = 3;
 
 /// The options of a publish: `u8 flags | varint due_ms | varint check_after_ms | varint count, u64 key hashes | varint
-/// dedup_window_ms | u64 lite hash | varint generation | u128 hash of the key, u8 deletes`.
+/// dedup_window_ms | u64 lite hash | varint generation | u128 hash of the key, u8 deletes | business key`.
 pub(super) fn encode_extras(options: &PublishOptions) -> Vec<u8> {
     let mut out = Vec::with_capacity(32);
     let flag = |present: bool, flag: u8| if present { flag } else { 0 };
@@ -55,6 +55,7 @@ pub(super) fn encode_extras(options: &PublishOptions) -> Vec<u8> {
         out.extend_from_slice(&hash.to_le_bytes());
         out.push(u8::from(deletes));
     }
+    BusinessKey::put(options.business_key, &mut out);
     out
 }
 
@@ -84,6 +85,7 @@ pub(super) fn decode_extras(bytes: &[u8]) -> Option<PublishOptions> {
     if flags & IS_COMPACTED != 0 {
         options.compacted = Some(CompactedKey { hash: reader.u128()?, deletes: reader.u8()? != 0 });
     }
+    options.business_key = BusinessKey::read(&mut reader)?;
     reader.is_empty().then_some(options)
 }
 

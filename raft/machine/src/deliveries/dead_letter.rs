@@ -1,4 +1,7 @@
 //! Moves messages to the dead letters, and back. Both append another entry for the same record.
+//!
+//! Every message in a topic of dead letters is one. A *copy* was published there, so it has no row: the original of a consumer of
+//! RocketMQ 4 may be gone. Only its record names its topic, so the edge sends it again, and [`Machine::note_resent`] follows.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -11,14 +14,14 @@ use store::tables::queues::consume_queue::Entry;
 
 use super::acknowledge::LeaseStatus;
 use super::cursor::CursorKey;
-use crate::command::{Abandoned, LeaseRef};
+use crate::command::{Abandoned, LeaseRef, ResentCopy};
 use crate::limits::RESEND_MAX;
 use crate::messages::publish::WRITTEN_BY_MIRROR;
 use crate::messages::window::Window;
 use crate::names::{QueueKey, QueueOffset, TopicId};
 use crate::outcome::Outcome;
 use crate::request::{MessageLocation, Rejection, ResendResult};
-use crate::{DeadLettered, Machine, MachineFailure};
+use crate::{DeadLettered, Machine, MachineFailure, QueueView};
 
 /// Dead letters that the current frame has created or changed, by queue and offset. The tables do not have them yet.
 pub(crate) type DeadLetters = BTreeMap<(QueueKey, u64), DeadLetterRow>;
@@ -188,18 +191,64 @@ impl<T: TableStore> Machine<T> {
         from: u64,
         max: usize,
     ) -> Result<Vec<FoundDeadLetter>, MachineFailure> {
-        let mut rows = Vec::new();
-        DeadLetterRow::scan(self.progress.tables(), queue.numbers(), from, |row| {
-            if rows.len() == max {
+        self.view(queue, from).dead_letters(from, max)
+    }
+
+    /// See [`crate::command::Command::NoteResent`].
+    pub(crate) fn note_resent(&mut self, copy: &ResentCopy) -> Result<Outcome, MachineFailure> {
+        let ResentCopy { letter: (queue, offset), to: (to, at), attempts } = *copy;
+        if offset >= self.queues.bounds(queue).0
+            && self.dead_letter_at(queue, offset)?.is_none()
+            && let Some((_, stored_ms)) = self.queues.entry(self.progress.tables(), queue, offset)?
+        {
+            let resent = Some(Resent { offset: at, resent_ms: self.progress.log_time_ms() });
+            let row = DeadLetterRow {
+                from: to.numbers(),
+                from_offset: at,
+                attempts,
+                resent,
+                ..row_of_copy(queue, offset, stored_ms)
+            };
+            self.dead_letters.insert((queue, offset), row);
+        }
+        Ok(Outcome::Done)
+    }
+}
+
+impl<T: TableStore> QueueView<T> {
+    /// As [`Machine::dead_letters`]. The list ends early if retention deletes some of them meanwhile.
+    ///
+    /// # Errors
+    /// The tables cannot be read, or are damaged.
+    pub fn dead_letters(&self, from: u64, max: usize) -> Result<Vec<FoundDeadLetter>, MachineFailure> {
+        let mut places = Vec::new();
+        let _trimmed = self.walk(from, |place, _| {
+            if places.len() == max {
                 return ControlFlow::Break(());
             }
-            rows.push(row);
+            places.push(place);
             ControlFlow::Continue(())
         })?;
-        let found = rows.into_iter().map(|row| {
-            let entry = self.queues.peek(self.progress.tables(), queue, row.offset)?;
-            Ok((row, entry.map(|(entry, _)| (entry.position, entry.length))))
+        let found = places.into_iter().map(|place| {
+            let row = DeadLetterRow::get(&self.tables, self.queue.numbers(), place.offset)?;
+            let row = row.unwrap_or_else(|| row_of_copy(self.queue, place.offset, place.stored_ms));
+            Ok((row, Some((place.position, place.length))))
         });
         found.collect()
+    }
+}
+
+/// A copy is its own origin: see [`crate::request::DeadLetter::is_copy`].
+fn row_of_copy(queue: QueueKey, offset: u64, dead_lettered_ms: u64) -> DeadLetterRow {
+    let queue = queue.numbers();
+    DeadLetterRow {
+        queue,
+        offset,
+        consumer: 0,
+        from: queue,
+        from_offset: offset,
+        attempts: 0,
+        dead_lettered_ms,
+        resent: None,
     }
 }

@@ -5,6 +5,7 @@ use store::tables::TableStore;
 use super::cursor::{Cursor, CursorKey};
 use super::receive;
 use crate::Machine;
+use crate::catalog::StartFrom;
 use crate::limits::{PARKED_MAX, UNACKED_MAX};
 use crate::names::{ConsumerGroupId, QueueKey};
 use crate::query::{Delivery, DeliveryState};
@@ -43,6 +44,7 @@ impl<T: TableStore> Machine<T> {
             is_full: unacked >= UNACKED_MAX || parked >= PARKED_MAX,
             delivery,
             behind_spread: is_unread && order_hash != 0 && offset >= limit,
+            is_before_start: self.copied_start(consumer, queue, StartFrom::Last).map(|start| offset < start),
         }
     }
 }

@@ -1,12 +1,22 @@
-//! The lag of consumer groups, for a limited number of cursors at a time. This only reads the machine.
-
-use std::ops::Bound;
+//! The lag of consumer groups: the number of messages that they have not acknowledged. Every report takes it from here. This
+//! only reads the machine.
+//!
+//! A consumer group *subscribes* to a topic if it has a cursor in one of its queues, in any broker group. Then all queues of the
+//! topic count: those without a cursor from the group's start on. A lite topic counts only with a cursor, because clients choose
+//! their lite topics.
+//!
+//! A consumer of RocketMQ 4 acknowledges a failed message, and leaves a delayed copy in the topic of its group's retries. So that topic
+//! counts without a cursor, and with its delayed messages.
 
 use store::tables::TableStore;
 
 use super::cursor::{Cursor, CursorKey};
-use crate::Machine;
-use crate::names::{ConsumerGroupId, QueueKey};
+use crate::catalog::StartFrom;
+use crate::limits::LITE_QUEUES_FROM;
+use crate::names::{ConsumerGroupId, QueueKey, TopicId};
+use crate::query::QueuePlace;
+use crate::request::{Gone, QueueState};
+use crate::{Machine, MachineFailure};
 
 /// The lag of a consumer group in one queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,12 +25,8 @@ pub struct CursorLag {
     pub consumer: ConsumerGroupId,
     /// The queue.
     pub queue: QueueKey,
-    /// Number of messages from the first unacked one to the end, as in `ledgermq group offsets`.
-    pub lag: u64,
-    /// Messages that are leased.
-    pub in_flight: u64,
-    /// Messages that are unread, or wait for redelivery.
-    pub ready: u64,
+    /// Its offsets and counts: see [`QueueState::lag`].
+    pub place: QueuePlace,
     /// The offset of the oldest message that is unacked or unread, if there is one.
     pub oldest: Option<u64>,
     /// When that message was stored, in milliseconds since 1970. `None` if a row would have to be read for it.
@@ -46,43 +52,119 @@ impl<T: TableStore> Machine<T> {
         MachineSizes {
             queues: self.queues.count() as u64,
             cursors: self.cursors.len() as u64,
-            timers: self.timers.count,
+            timers: self.timer_count(),
         }
     }
 
-    /// The lag for up to `max` cursors after `after`, in order. To continue, pass the last one. Fewer than `max`
-    /// results: the list is complete.
-    pub fn lags(&self, after: Option<(ConsumerGroupId, QueueKey)>, max: usize) -> Vec<CursorLag> {
-        let after = after.map(|(consumer, queue)| CursorKey { consumer, queue });
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let cursors = self.cursors.range((from, Bound::Unbounded)).take(max);
-        cursors.map(|(key, cursor)| self.lag(*key, cursor)).collect()
+    /// Up to `max` pairs of a consumer group and a topic with a cursor here, ascending, after `after`.
+    pub fn subscriptions(
+        &self,
+        after: (ConsumerGroupId, TopicId),
+        max: usize,
+    ) -> Vec<(ConsumerGroupId, TopicId)> {
+        let next = |pair: &(ConsumerGroupId, TopicId)| self.cursor_after(Some(*pair));
+        std::iter::successors(next(&after), next).take(max).collect()
     }
 
-    fn lag(&self, key: CursorKey, cursor: &Cursor) -> CursorLag {
-        let (first, _) = self.queues.bounds(key.queue);
-        let acked_below = cursor.acked_below().max(first);
-        let held_from = (self.progress.log_time_ms() + 1, 0);
-        // Ended leases are few, because the next receive removes them.
-        let ended = cursor.deadlines.range(..held_from).count();
-        let in_flight = (cursor.deadlines.len() - ended) as u64;
-        let unread = self.queues.count_from(key.queue, cursor.next);
-        let lag = self.queues.count_from(key.queue, acked_below);
-        // The last offsets may have no message.
-        let oldest = (lag > 0).then_some(acked_below);
-        let oldest_ms = oldest.and_then(|offset| {
-            let block = self.queues.in_memory(key.queue, offset)?;
-            Some(block.messages_from(offset).next().map_or(block.newest_ms(), |(_, stored_ms, _)| stored_ms))
-        });
-        CursorLag {
-            consumer: key.consumer,
-            queue: key.queue,
-            lag,
-            in_flight,
-            ready: unread + (cursor.unacked.len() as u64).saturating_sub(in_flight),
+    /// The queues of up to `max` lite topics in which a consumer group has a cursor, ascending, after the queue `after` of their
+    /// topic.
+    pub fn lite_cursors(&self, consumer: ConsumerGroupId, after: QueueKey, max: usize) -> Vec<QueueKey> {
+        let key = |number| CursorKey { consumer, queue: QueueKey { number, ..after } };
+        let cursors = self.cursors.range(key(after.number.max(LITE_QUEUES_FROM))..=key(u32::MAX));
+        cursors.map(|(key, _)| key.queue).filter(|queue| *queue > after).take(max).collect()
+    }
+
+    /// The lag of a consumer group in a queue. Without a cursor the group is at `start`. `has_retries`: the queue is in the topic
+    /// of the group's retries. May read some rows.
+    ///
+    /// # Errors
+    /// The tables cannot be read.
+    pub fn lag(
+        &self,
+        consumer: ConsumerGroupId,
+        queue: QueueKey,
+        start: StartFrom,
+        has_retries: bool,
+    ) -> Result<CursorLag, MachineFailure> {
+        let cursor = self.cursors.get(&CursorKey { consumer, queue });
+        let mut state = match cursor {
+            Some(cursor) => self.state_at(queue, cursor),
+            None => self.state_at(queue, &Cursor::at(self.offset_of_start(consumer, queue, start)?, 0)),
+        };
+        let unread_from = state.next.max(state.first);
+        let unread = self.queues.count_exactly_from(self.progress.tables(), queue, unread_from)?;
+        state.gone.unread = state.end.saturating_sub(unread_from) - unread;
+        let oldest = match state.unsettled {
+            0 => (unread > 0).then_some(unread_from),
+            _ => Some(state.settled),
+        };
+        if has_retries {
+            // They are in flight, like messages with a lease that wait for their retry.
+            state.unsettled += self.timers.count_in(queue);
+            state.in_flight += self.timers.count_in(queue);
+        }
+        Ok(CursorLag {
+            consumer,
+            queue,
+            place: QueuePlace { state, begun: cursor.is_some() },
             oldest,
-            oldest_ms,
-            newest_ms: self.queues.newest_ms(key.queue),
+            oldest_ms: oldest.and_then(|offset| self.stored_ms_in_memory(queue, offset)),
+            newest_ms: self.queues.newest_ms(queue),
+        })
+    }
+
+    /// The offsets of a queue, and the cursor of a consumer group in it. Without a cursor the group is at the first offset.
+    pub fn queue_state(&self, queue: QueueKey, consumer: Option<ConsumerGroupId>) -> QueueState {
+        match consumer.and_then(|consumer| self.cursors.get(&CursorKey { consumer, queue })) {
+            Some(cursor) => self.state_at(queue, cursor),
+            None => self.state_at(queue, &Cursor::at(self.queues.bounds(queue).0, 0)),
         }
+    }
+
+    fn state_at(&self, queue: QueueKey, cursor: &Cursor) -> QueueState {
+        let (first, end) = self.queues.bounds(queue);
+        let without_message =
+            |from: u64| end.saturating_sub(from.max(first)) - self.queues.count_from(queue, from);
+        QueueState {
+            first,
+            end,
+            settled: cursor.acked_below(),
+            next: cursor.next,
+            unsettled: cursor.unacked.len() as u64,
+            in_flight: cursor.in_flight(self.progress.log_time_ms()),
+            gone: Gone {
+                in_queue: without_message(first),
+                unsettled: without_message(cursor.acked_below()),
+                unread: without_message(cursor.next),
+            },
+        }
+    }
+
+    fn offset_of_start(
+        &self,
+        consumer: ConsumerGroupId,
+        queue: QueueKey,
+        start: StartFrom,
+    ) -> Result<u64, MachineFailure> {
+        if let Some(offset) = self.copied_start(consumer, queue, start) {
+            return Ok(offset);
+        }
+        let (first, end) = self.queues.bounds(queue);
+        Ok(match start {
+            StartFrom::First => first,
+            StartFrom::Time(time_ms) if self.queues.newest_ms(queue) >= Some(time_ms) => {
+                self.view(queue, first).first_stored_at(time_ms)?.unwrap_or(first)
+            }
+            StartFrom::Time(_) | StartFrom::Last => end,
+        })
+    }
+
+    /// When the first message from `offset` on was stored.
+    fn stored_ms_in_memory(&self, queue: QueueKey, offset: u64) -> Option<u64> {
+        if let Some((_, stored_ms)) = self.queues.retained_at(queue, offset) {
+            return Some(stored_ms);
+        }
+        let block = self.queues.in_memory(queue, offset)?;
+        Some(block.messages_from(offset).next().map_or(block.newest_ms(), |(_, stored_ms, _)| stored_ms))
     }
 }

@@ -18,6 +18,7 @@ impl<T: TableStore> Machine<T> {
         &mut self,
         place: &CursorPlace,
         fifo: bool,
+        is_noted: bool,
     ) -> Result<Outcome, MachineFailure> {
         let key = CursorKey { consumer: place.consumer, queue: place.queue };
         let gone = self.consumer_is_gone(key.consumer).or_else(|| self.topic_is_gone(key.queue.topic));
@@ -25,9 +26,7 @@ impl<T: TableStore> Machine<T> {
             return Ok(rejected);
         }
         let last_lease = self.deleted_subscriptions.last_lease(key);
-        // It has received here, or an operator or a client has set its offset here.
-        let has_own_place = self.cursors.get(&key).is_some_and(|cursor| cursor.last_lease > last_lease);
-        if has_own_place || !self.mirrored.is_written(key.queue.topic) {
+        if !self.follows_source(key) {
             return Ok(Outcome::Done);
         }
         // Messages that are not copied yet stay unread. The place can be before the present one: a receive that got nothing
@@ -63,8 +62,41 @@ impl<T: TableStore> Machine<T> {
             cursor.is_changed = true;
         }
         self.changed_cursors.insert(key);
+        if is_noted {
+            self.note_copied_progress(key, place);
+        }
         self.wake(key.queue);
         Ok(Outcome::Done)
+    }
+
+    /// Whether a mirror may change a cursor.
+    pub(crate) fn follows_source(&self, key: CursorKey) -> bool {
+        self.mirrored.is_written(key.queue.topic)
+            && !self.handovers.has_begun(key.queue)
+            && !self.has_own_place(key)
+    }
+
+    /// Whether the consumer group has received here, or an operator or a client has set its offset here.
+    pub(crate) fn has_own_place(&self, key: CursorKey) -> bool {
+        self.cursors
+            .get(&key)
+            .is_some_and(|cursor| cursor.last_lease > self.deleted_subscriptions.last_lease(key))
+    }
+
+    /// How many messages a cursor of the source needs that the copy will never have.
+    ///
+    /// # Errors
+    /// The tables cannot be read.
+    pub fn lacking(&self, place: &CursorPlace) -> Result<u64, MachineFailure> {
+        if self.has_own_place(CursorKey { consumer: place.consumer, queue: place.queue }) {
+            return Ok(0);
+        }
+        let (first, end) = self.queues.bounds(place.queue);
+        let mut lacking = first.saturating_sub(place.next);
+        for offset in place.unacked.iter().filter(|offset| **offset < end) {
+            lacking += u64::from(self.queues.peek(self.progress.tables(), place.queue, *offset)?.is_none());
+        }
+        Ok(lacking)
     }
 
     /// The progress of a consumer group in a queue, for a mirror of this cluster; `None` if it has no cursor there. With

@@ -16,7 +16,9 @@ impl<T: TableStore> Machine<T> {
         if let Some(cursor) = self.cursors.get(&key) {
             return Ok(cursor.last_lease);
         }
-        let next = self.resolve(key.queue, OffsetTarget::Start(start))?;
+        let copied = self.copied_start(key.consumer, key.queue, start);
+        let next =
+            self.resolve(key.queue, copied.map_or(OffsetTarget::Start(start), OffsetTarget::Offset))?;
         let last_lease = self.deleted_subscriptions.last_lease(key);
         self.cursors.insert(key, Cursor::at(next, last_lease));
         self.changed_cursors.insert(key);
@@ -47,6 +49,7 @@ impl<T: TableStore> Machine<T> {
         if self.mirrored.is_written(queue.topic) {
             // As after a receive, the consumer group has its own place in the copy: the mirror does not move it.
             cursor.new_lease();
+            self.limit_copied_progress(key, next);
         }
         self.release_retained(queue, ..);
         self.changed_cursors.insert(key);

@@ -13,7 +13,7 @@ use crate::command::LeaseRef;
 use crate::limits::{PARKED_MAX, RECEIVE_SCAN_MAX, UNACKED_MAX};
 use crate::messages::queues::Queues;
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, TopicId};
-use crate::request::{Filter, Gone, QueueState, Receive};
+use crate::request::{Filter, Receive};
 use crate::{Machine, MachineFailure};
 
 /// Messages of a queue.
@@ -53,9 +53,9 @@ impl<T: TableStore> Machine<T> {
         receive.queues.iter().any(|number| {
             let queue = QueueKey { topic: receive.topic, number: *number };
             let key = CursorKey { consumer: receive.consumer, queue };
-            let entries = self.queues.get(queue);
             match self.cursors.get(&key) {
-                None => receive.start != StartFrom::First || entries.is_some_and(|queue| queue.end > 0),
+                // Also in an empty queue: the cursor shows that the consumer group reads the topic, so it has a lag there.
+                None => !self.lite_is_gone(queue) && !self.is_deleted(queue.topic),
                 Some(cursor) => {
                     let limit = || if receive.fifo { self.spreads.fence(key) } else { u64::MAX };
                     let next = || {
@@ -81,7 +81,7 @@ impl<T: TableStore> Machine<T> {
             let key = CursorKey { consumer: receive.consumer, queue };
             let (first, end) = self.queues.bounds(queue);
             let next = match self.cursors.get(&key) {
-                None => (receive.start == StartFrom::First).then_some(first)?,
+                None => (receive.start == StartFrom::First && first < end).then_some(first)?,
                 Some(cursor) => {
                     let others = cursor.has_granted(receive.attempt, now_ms) || cursor.has_redelivery(now_ms);
                     (!others).then_some(cursor.next.max(first))?
@@ -183,6 +183,12 @@ impl<T: TableStore> Machine<T> {
         (found, None)
     }
 
+    /// The number and the revision of a message's last lease. `None` if it was not delivered, or is acknowledged.
+    pub fn lease_of(&self, consumer: ConsumerGroupId, queue: QueueKey, offset: u64) -> Option<(u64, u32)> {
+        let slot = self.cursors.get(&CursorKey { consumer, queue })?.unacked.get(&offset)?;
+        slot.is_leased().then_some((slot.lease, slot.revision))
+    }
+
     /// The earliest log time at which a lease in one of these queues ends: check again then. `None` if there is no
     /// lease.
     pub fn next_wake_ms(&self, consumer: ConsumerGroupId, topic: TopicId, queues: &[u32]) -> Option<u64> {
@@ -209,32 +215,6 @@ impl<T: TableStore> Machine<T> {
             }
         }
         clients.into_iter().collect()
-    }
-
-    /// The offsets of a queue, and the cursor of a consumer group in it.
-    pub fn queue_state(&self, queue: QueueKey, consumer: Option<ConsumerGroupId>) -> QueueState {
-        let (first, end) = self.queues.bounds(queue);
-        let cursor = consumer.and_then(|consumer| self.cursors.get(&CursorKey { consumer, queue }));
-        let leased_from = (self.progress.log_time_ms() + 1, 0);
-        let without_message = |from: u64| {
-            let from = from.max(first);
-            end.saturating_sub(from) - self.queues.count_from(queue, from)
-        };
-        let settled = cursor.map_or(first, Cursor::acked_below);
-        let next = cursor.map_or(first, |cursor| cursor.next);
-        QueueState {
-            first,
-            end,
-            settled,
-            next,
-            unsettled: cursor.map_or(0, |cursor| cursor.unacked.len() as u64),
-            in_flight: cursor.map_or(0, |cursor| cursor.deadlines.range(leased_from..).count() as u64),
-            gone: Gone {
-                in_queue: without_message(first),
-                unsettled: without_message(settled),
-                unread: without_message(next),
-            },
-        }
     }
 }
 

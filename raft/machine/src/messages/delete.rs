@@ -32,15 +32,22 @@ impl<T: TableStore> Machine<T> {
         self.deleted_subscriptions.forget(|_, of| of == topic, self.progress.batch());
         self.spreads.forget_topic(topic, self.progress.batch());
         self.mirrored.forget_topic(topic, self.progress.batch());
+        self.handovers.forget_topic(topic, self.progress.batch());
         self.packs.forget_topic(topic, self.progress.batch());
         self.remember_deleted(Deleted::Topic(topic.0));
         self.effects.ready.retain(|queue| queue.topic != topic);
         Ok(Outcome::Done)
     }
 
+    /// Whether the topic was deleted in this broker group.
+    pub(crate) fn is_deleted(&self, topic: TopicId) -> bool {
+        self.deleted.contains(&Deleted::Topic(topic.0))
+    }
+
     pub(crate) fn delete_consumer(&mut self, consumer: ConsumerGroupId) -> Outcome {
         self.delete_cursors(|key| key.consumer == consumer);
         self.deleted_subscriptions.forget(|of, _| of == consumer, self.progress.batch());
+        self.handovers.forget_starts(|of, _| of == consumer, self.progress.batch());
         self.spreads.forget_consumer(consumer, self.progress.batch());
         self.remember_deleted(Deleted::Consumer(consumer.0));
         Outcome::Done
@@ -51,6 +58,7 @@ impl<T: TableStore> Machine<T> {
         let keys = self.cursors.keys().copied().filter(|key| of_it(key)).collect::<Vec<_>>();
         for key in &keys {
             self.cursors.remove(key);
+            self.forget_copied_progress(*key);
             self.unacked_cursors.remove(key);
             self.changed_cursors.remove(key);
             CursorRow::delete(key.numbers(), self.progress.batch());

@@ -124,7 +124,8 @@ impl<T: TableStore> Machine<T> {
             Some(End::Committed { queue, offset }) => {
                 self.queued_at(QueueKey { topic: TopicId(queue.0), number: queue.1 }, offset)
             }
-            Some(End::GivenUp { message, stored_ms, checks }) => {
+            // Its record is not pinned.
+            Some(End::GivenUp { message, stored_ms, checks }) if message.entry.position >= self.floor => {
                 Ok(Some(FoundPlace::waiting(number, stored_ms, Wait::GivenUp { checks }, &message)))
             }
             _ => Ok(None),

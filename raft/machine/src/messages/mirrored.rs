@@ -9,15 +9,21 @@ use store::planted::{PlantedBug, planted};
 use store::position::LogPosition;
 use store::tables::queues::consume_queue::Entry;
 use store::tables::queues::mirrored::MirroredRow;
+use store::tables::waiting::pending::Pending;
+use store::tables::waiting::timer::TimerKey;
 use store::tables::{Batch, RowKind, TableStore};
 
 use super::window::Window;
 use crate::broker::each_row;
-use crate::command::MirrorAppend;
+use crate::command::{Due, MirrorAppend, MirroredMessage};
+use crate::limits::DEDUP_WINDOW_MS;
 use crate::names::{QueueKey, QueueOffset, TopicId};
 use crate::outcome::Outcome;
-use crate::request::{MessageLocation, Rejection};
+use crate::request::{BusinessKey, MessageLocation, Rejection};
 use crate::{Machine, MachineFailure};
+
+/// The refusal of messages of the source for a sealed copy.
+pub(crate) const PROMOTED: &str = "the topic was promoted: it takes nothing more from its mirror";
 
 /// The copies in this broker group, and whether each is sealed.
 #[derive(Default)]
@@ -75,9 +81,9 @@ impl<T: TableStore> Machine<T> {
         if let Some(rejected) = self.topic_is_gone(queue.topic) {
             return rejected;
         }
-        if self.is_sealed(queue.topic) && !planted(PlantedBug::PromotedWithoutSeal) {
-            let why = "the topic was promoted: it takes nothing more from its mirror";
-            return Outcome::Rejected(Rejection::Invalid(why.into()));
+        let is_closed = self.is_sealed(queue.topic) || self.handovers.has_begun(queue);
+        if is_closed && !planted(PlantedBug::PromotedWithoutSeal) {
+            return Outcome::Rejected(Rejection::Invalid(PROMOTED.into()));
         }
         let (_, end) = self.queues.bounds(queue);
         if end != append.expected && !planted(PlantedBug::MirrorIgnoresExpectedOffset) {
@@ -89,24 +95,46 @@ impl<T: TableStore> Machine<T> {
         let log_time_ms = self.progress.log_time_ms();
         for message in &append.messages {
             self.queues.skip_to(queue, message.offset, log_time_ms);
-            let length = message.record.len() as u32;
-            let (tag_hash, order_hash) = (message.tag_hash, message.order_hash);
-            let entry = Entry { position, length, tag_hash, order_hash, is_pinned: false };
-            position = position + u64::from(length);
-            let offset = self.queues.append(queue, entry, log_time_ms);
-            if let Some(key) = message.compacted {
-                self.note_key(queue, offset, key);
-            }
-            let place = MessageLocation::Queued(QueueOffset(offset));
-            // The ids are for the time after the promotion: a producer that repeats a send here gets the first one's offset.
-            self.dedup.put(queue, place, message.dedup, Window { now_ms: log_time_ms, length_ms: None });
-            if !message.key_hashes.is_empty() {
-                self.index_keys(&message.key_hashes, queue, place, None);
-            }
+            position = self.store_mirrored(queue, message, None, position);
         }
         self.queues.skip_to(queue, append.end, log_time_ms);
         self.wake(queue);
         Outcome::Mirrored { end: self.queues.bounds(queue).1 }
+    }
+
+    /// Stores a message of the source whose record is at `position`. Returns the position after the record.
+    pub(crate) fn store_mirrored(
+        &mut self,
+        queue: QueueKey,
+        message: &MirroredMessage,
+        due: Option<Due>,
+        position: LogPosition,
+    ) -> LogPosition {
+        let (length, log_time_ms) = (message.record.len() as u32, self.progress.log_time_ms());
+        let (tag_hash, order_hash) = (message.tag_hash, message.order_hash);
+        let entry = Entry { position, length, tag_hash, order_hash, is_pinned: false };
+        let place = match due {
+            Some(Due { due_ms, id }) if due_ms > log_time_ms => {
+                let key = TimerKey { due_ms, number: position.0 };
+                let business_key = (message.dedup != id)
+                    .then_some(BusinessKey { hash: message.dedup, window_ms: DEDUP_WINDOW_MS });
+                self.wait_until(key, Pending { queue: queue.numbers(), entry, id }, business_key);
+                MessageLocation::Waiting(key.number)
+            }
+            _ => {
+                let offset = self.queues.append(queue, entry, log_time_ms);
+                if let Some(key) = message.compacted {
+                    self.note_key(queue, offset, key);
+                }
+                MessageLocation::Queued(QueueOffset(offset))
+            }
+        };
+        // The ids are for the time after the promotion: a producer that repeats a send here gets the first one's offset.
+        self.dedup.put(queue, place, message.dedup, Window { now_ms: log_time_ms, length_ms: None });
+        if !message.key_hashes.is_empty() {
+            self.index_keys(&message.key_hashes, queue, place, due.map(|due| due.due_ms));
+        }
+        position + u64::from(length)
     }
 
     /// The copies that are not sealed here.

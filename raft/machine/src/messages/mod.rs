@@ -1,11 +1,13 @@
 //! Messages in their queues: storage, deduplication, indexes, retention.
 
+mod business_keys;
 pub(crate) mod compaction;
 pub(crate) mod delete;
 pub(crate) mod find;
 pub(crate) mod keys;
 mod known_ids;
 pub(crate) mod mirrored;
+mod needed;
 pub(crate) mod outdated;
 pub(crate) mod pack_needs;
 pub(crate) mod packs;

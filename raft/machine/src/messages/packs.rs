@@ -322,7 +322,21 @@ impl<T: TableStore> Machine<T> {
         looks: usize,
     ) -> Result<Option<Option<(LogPosition, QueueKey)>>, MachineFailure> {
         let tables = self.progress.durability.tables();
-        let Some(mut lowest) = self.queues.lowest(tables, looks)? else { return Ok(None) };
+        let Some(untiered) = self.queues.lowest(tables, looks)? else { return Ok(None) };
+        Ok(self.lowest_unpacked(looks)?.map(|tiered| untiered.into_iter().chain(tiered).min()))
+    }
+
+    /// The lowest log position that tiered topics need because no pack has it yet, and the queue. Checks a limited number of
+    /// queues; `None` if that was not enough.
+    ///
+    /// # Errors
+    /// The tables cannot be read.
+    pub fn lowest_unpacked(
+        &mut self,
+        looks: usize,
+    ) -> Result<Option<Option<(LogPosition, QueueKey)>>, MachineFailure> {
+        let tables = self.progress.durability.tables();
+        let mut lowest: Option<(LogPosition, QueueKey)> = None;
         for (topic, tiered) in &self.packs.topics {
             let Some(of_topic) = self.queues.lowest_among(tables, Some(*topic), looks)? else {
                 return Ok(None);
@@ -352,7 +366,7 @@ impl<T: TableStore> Machine<T> {
         Ok(lowest.map(|lowest| lowest.map(|(position, _)| position)))
     }
 
-    /// As [`Machine::lowest_in_order`], as if there were no packs.
+    /// As [`Machine::lowest_unpacked`], as if there were no packs.
     ///
     /// # Errors
     /// The tables cannot be read.
@@ -361,7 +375,7 @@ impl<T: TableStore> Machine<T> {
         looks: usize,
     ) -> Result<Option<Option<LogPosition>>, MachineFailure> {
         let tables = self.progress.durability.tables();
-        let Some(mut lowest) = self.queues.lowest(tables, looks)? else { return Ok(None) };
+        let mut lowest: Option<(LogPosition, QueueKey)> = None;
         for topic in self.packs.topics.keys() {
             let Some(of_topic) = self.queues.lowest_among(tables, Some(*topic), looks)? else {
                 return Ok(None);

@@ -32,6 +32,11 @@ impl<T: TableStore> Machine<T> {
         if let Some((queue, place)) = self.dedup.get(queue.topic, message.dedup, window) {
             return Outcome::Published(Published { queue, place, duplicate: true });
         }
+        let business_key = message.options.business_key;
+        let key_to_take = business_key.filter(|_| message.options.check_after_ms.is_none());
+        if let Some(first) = key_to_take.and_then(|key| self.holder_of(queue.topic, key)) {
+            return Outcome::Published(first);
+        }
         if !self.spreads.accepts(message) {
             return Outcome::Rejected(Rejection::Respread);
         }
@@ -66,7 +71,9 @@ impl<T: TableStore> Machine<T> {
         let number = position.0;
         let place = match (message.options.check_after_ms, message.options.due_ms) {
             (Some(check_after_ms), _) => {
-                if let Err(rejection) = self.begin_transaction(number, pending(), check_after_ms) {
+                if let Err(rejection) =
+                    self.begin_transaction(number, pending(), check_after_ms, business_key)
+                {
                     return Outcome::Rejected(rejection);
                 }
                 if planted(PlantedBug::HalfMessageIndexed) {
@@ -75,7 +82,7 @@ impl<T: TableStore> Machine<T> {
                 MessageLocation::Waiting(number)
             }
             (None, Some(due_ms)) if due_ms > log_time_ms => {
-                self.wait_until(TimerKey { due_ms, number }, pending());
+                self.wait_until(TimerKey { due_ms, number }, pending(), business_key);
                 MessageLocation::Waiting(number)
             }
             (None, _) => {
@@ -87,6 +94,9 @@ impl<T: TableStore> Machine<T> {
             }
         };
         self.dedup.put(queue, place, message.dedup, window);
+        if let Some(key) = key_to_take {
+            self.take_key(key, queue, place);
+        }
         if !message.options.key_hashes.is_empty() {
             self.index_keys(&message.options.key_hashes, queue, place, message.options.due_ms);
         }

@@ -47,6 +47,11 @@ pub(crate) struct QueueStart {
 }
 
 impl QueueStart {
+    /// An offset before which all records are pinned, if a later one may be below `end` without a pin.
+    pub(crate) fn unpinned_below(&self, end: LogPosition) -> Option<u64> {
+        self.low.filter(|(_, position)| *position < end).map(|(offset, _)| offset % SOMEWHERE)
+    }
+
     /// Whether an appended entry must be noted.
     pub(crate) fn lacks(&self, entry: &Entry) -> bool {
         self.oldest.is_none() || (self.low.is_none() && !entry.is_pinned)

@@ -34,6 +34,21 @@ impl Queues {
         offsets.saturating_sub(later + here)
     }
 
+    /// As [`Queues::count_from`], but reads the block if `offset` is within a sparse one that is not in memory.
+    pub(crate) fn count_exactly_from(
+        &self,
+        tables: &impl TableStore,
+        key: QueueKey,
+        offset: u64,
+    ) -> Result<u64, MachineFailure> {
+        let before = self.sparse.get(&key).and_then(|sparse| sparse.range(..offset).next_back());
+        if before.is_none_or(|(_, summary)| summary.end <= offset) || self.in_memory(key, offset).is_some() {
+            return Ok(self.count_from(key, offset));
+        }
+        let block = stored_block(tables, key, offset)?;
+        Ok(block.messages_from(offset).count() as u64 + self.count_from(key, block.end()))
+    }
+
     /// Number of messages from `from` on and before `to`. Unlike [`Queues::count_from`] it reads blocks that are not in
     /// memory, so it depends on the queue alone.
     pub(crate) fn count_between(
@@ -178,6 +193,10 @@ mod tests {
         let mut queues = Queues::open(&tables).unwrap();
         assert_eq!((queues.bounds(KEY), queues.count_from(KEY, 0)), ((0, 20), 5));
         assert_eq!([10, 20].map(|offset| queues.count_from(KEY, offset)), [2, 0]);
+        assert_eq!(
+            [1, 5, 9].map(|offset| queues.count_exactly_from(&tables, KEY, offset).unwrap()),
+            [4, 3, 3]
+        );
         // With the block in memory the count is exact.
         queues.block(&tables, KEY, 5).unwrap();
         assert_eq!([1, 5, 9].map(|offset| queues.count_from(KEY, offset)), [4, 3, 3]);

@@ -19,6 +19,7 @@ use store::tables::{Batch, RowKind, TableStore};
 use crate::broker::each_row;
 use crate::command::NewMessage;
 use crate::deliveries::cursor::CursorKey;
+use crate::hash::is_named_order;
 use crate::limits::{CLEARED_AFTER_OFFSET_SET_MS, LITE_QUEUES_FROM};
 use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 use crate::outcome::Outcome;
@@ -83,7 +84,7 @@ impl Spreads {
 
     /// Whether to accept a message: one with a message group must be of the current generation.
     pub(crate) fn accepts(&self, message: &NewMessage<'_>) -> bool {
-        let is_ordered = message.order_hash != 0 && message.options.lite_hash.is_none();
+        let is_ordered = is_named_order(message.order_hash) && message.options.lite_hash.is_none();
         !is_ordered || message.options.generation == self.generation(message.queue.topic)
     }
 

@@ -17,7 +17,7 @@ use crate::{Machine, MachineFailure};
 
 /// A queue as of one moment. If retention deletes its messages meanwhile, the methods return [`Trimmed`].
 pub struct QueueView<T> {
-    tables: T,
+    pub(crate) tables: T,
     pub(crate) queue: QueueKey,
     /// The first offset that can be read.
     pub first: u64,

@@ -12,6 +12,8 @@ use crate::request::MessageLocation;
 
 /// A flag in a stored location: the message is not in its queue yet.
 const WAITING: u64 = 1 << 63;
+/// The stored location of an id that counts as unknown.
+const FORGOTTEN: u64 = u64::MAX;
 
 /// The message ids of a frame, in order.
 struct Frame {
@@ -61,7 +63,7 @@ impl DedupWindow {
         window: Window,
     ) -> Option<(QueueKey, MessageLocation)> {
         let id = id_within(topic, id)?;
-        let (queue, place) = self.locations.get(id)?;
+        let (queue, place) = self.locations.get(id).filter(|(_, place)| *place != FORGOTTEN)?;
         if let Some(length_ms) = window.length_ms
             && self.stored_at(id, window.now_ms).saturating_add(length_ms) < window.now_ms
         {
@@ -92,6 +94,11 @@ impl DedupWindow {
             }
             self.entries.push(DedupEntry { id, queue: queue.numbers(), place });
         }
+    }
+
+    /// Makes an id unknown. The rows of earlier frames do not change, so this is stored like a new location.
+    pub(crate) fn forget(&mut self, queue: QueueKey, id: u128, now_ms: u64) {
+        self.put(queue, from_number(FORGOTTEN), id, Window { now_ms, length_ms: None });
     }
 
     /// The number of the frame that is stored next.

@@ -63,6 +63,16 @@ impl<T: TableStore> MetaMachine<T> {
         Ok(consumer)
     }
 
+    pub(crate) fn delete_consumer_and_topics(&mut self, name: &str) -> Result<ConsumerGroup, Rejection> {
+        let consumer = self.delete_consumer(name)?;
+        for topic in consumer.own_topics() {
+            if self.catalog.topics.contains_key(&topic) {
+                self.delete_topic(&topic)?;
+            }
+        }
+        Ok(consumer)
+    }
+
     /// The topic of a consumer group's dead letters. It may exist already: it outlives a deleted group of the same
     /// name.
     fn dead_letters_of(&mut self, consumer: &str) -> TopicId {
@@ -90,7 +100,7 @@ impl<T: TableStore> MetaMachine<T> {
         .id
     }
 
-    fn put_consumer(&mut self, consumer: ConsumerGroup) -> ConsumerGroup {
+    pub(crate) fn put_consumer(&mut self, consumer: ConsumerGroup) -> ConsumerGroup {
         self.put(CatalogKey::Consumer(&consumer.name), &consumer);
         self.change().consumers.insert(consumer.name.clone(), consumer.clone());
         consumer
@@ -100,6 +110,11 @@ impl<T: TableStore> MetaMachine<T> {
 fn check_consumer(max_attempts: u16, settings: &GroupSettings) -> Result<(), Rejection> {
     if max_attempts == 0 {
         return Err(Rejection::Invalid("max attempts must be at least 1".into()));
+    }
+    if settings.pop_topics.len() > crate::limits::POP_TOPICS_MAX {
+        return Err(Rejection::Invalid(
+            "the consumer group pops too many topics: set some of them to PULL".into(),
+        ));
     }
     settings.retry.check().map_err(Rejection::Invalid)
 }

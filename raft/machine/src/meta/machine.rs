@@ -76,6 +76,12 @@ pub enum MetaAction {
         /// The consumer group's name.
         name: String,
     },
+    /// As [`MetaAction::DeleteConsumer`], with its [own topics](ConsumerGroup::own_topics). Needs
+    /// [`FeatureLevel::OWNERS`].
+    DeleteConsumerAndTopics {
+        /// The consumer group's name.
+        name: String,
+    },
     /// Stores the name and addresses of a node.
     RegisterNode(NodeInfo),
     /// Allocates an id for a new node.
@@ -130,6 +136,8 @@ pub enum MetaAction {
     RaiseFeatureLevel(FeatureLevel),
     /// Sets the cluster's id, unless it has one.
     SetClusterId(ClusterId),
+    /// Sets [`Catalog::refuses_when_full`].
+    RefuseWhenFull,
     /// A restore appends this to the log of a backup. It deletes what is only true of the original cluster: its id, and from
     /// [`FeatureLevel::FRESH_RESTORE`] on its removed nodes, and the placements of its broker groups.
     Restored,
@@ -183,6 +191,9 @@ pub(crate) struct Counters {
     /// See [`Catalog`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) retired: BTreeMap<RaftGroupId, RetiredGroup>,
+    /// See [`Catalog`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    refuses_when_full: bool,
 }
 
 /// The deterministic state machine of `meta`.
@@ -241,6 +252,7 @@ impl<T: TableStore> MetaMachine<T> {
         catalog.founders.clone_from(&counters.founders);
         catalog.feature_level = counters.feature_level;
         catalog.cluster_id = counters.cluster_id;
+        catalog.refuses_when_full = counters.refuses_when_full;
         catalog.placements.clone_from(&counters.placements);
         catalog.retired.clone_from(&counters.retired);
         let progress = Progress::open(tables)?;
@@ -294,6 +306,9 @@ impl<T: TableStore> MetaMachine<T> {
             MetaAction::CreateConsumer(new) => self.create_consumer_group(new).map(consumer),
             MetaAction::UpdateConsumer { name, change } => self.update_consumer(&name, change).map(consumer),
             MetaAction::DeleteConsumer { name } => self.delete_consumer(&name).map(consumer),
+            MetaAction::DeleteConsumerAndTopics { name } => {
+                self.delete_consumer_and_topics(&name).map(consumer)
+            }
             MetaAction::RegisterNode(node) => self.register_node(node),
             MetaAction::AdmitNode { node, above } => self.admit_node(node, above),
             MetaAction::RemoveNode { node } => self.remove_node(node),
@@ -309,6 +324,11 @@ impl<T: TableStore> MetaMachine<T> {
             MetaAction::SetGroups(groups) => self.set_groups(groups),
             MetaAction::RaiseFeatureLevel(level) => Ok(self.raise_feature_level(level)),
             MetaAction::SetClusterId(id) => Ok(self.set_cluster_id(id)),
+            MetaAction::RefuseWhenFull => {
+                self.counters.refuses_when_full = true;
+                self.change().refuses_when_full = true;
+                Ok(Outcome::Done)
+            }
             MetaAction::Restored => Ok(self.forget_original()),
             MetaAction::Recovered { topic, consumer } => Ok(self.recover(topic, consumer)),
             MetaAction::Access(action) => self.change_access(action),

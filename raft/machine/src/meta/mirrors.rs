@@ -1,5 +1,6 @@
 //! Mirrors in the catalog: creation, new copies, pauses and promotion. See [`crate::mirror`].
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -7,10 +8,12 @@ use store::tables::TableStore;
 use store::tables::catalog::CatalogKey;
 
 use crate::catalog::{Mapping, Topic};
-use crate::limits::{MIRROR_COPIES_MAX, MIRROR_HOPS_MAX, MIRROR_PATTERNS_MAX, MIRRORS_MAX};
+use crate::handover::{Followed, LeftBehind};
+use crate::limits::{LEFT_BEHIND_MAX, MIRROR_COPIES_MAX, MIRROR_HOPS_MAX, MIRROR_PATTERNS_MAX, MIRRORS_MAX};
 use crate::meta::machine::MetaMachine;
 use crate::meta::topics::topic_not_found;
 use crate::mirror::{Copied, CopyState, Mirror, NewMirror, Original, SealedCopy};
+use crate::names::TopicId;
 use crate::outcome::Outcome;
 use crate::request::Rejection;
 use crate::settings::TopicSettings;
@@ -43,6 +46,38 @@ pub enum MirrorAction {
         /// The original.
         original: Original,
     },
+    /// Applies the settings that have changed at the source. Needs [`crate::features::FeatureLevel::HANDOVER`].
+    Follow {
+        /// The mirror's name.
+        name: String,
+        /// Some of its topics and consumer groups.
+        source: Followed,
+    },
+    /// Notes a message that this cluster cannot store, before its queue continues without it.
+    LeaveOut {
+        /// The mirror's name.
+        name: String,
+        /// The copy.
+        topic: TopicId,
+        /// The queue's number.
+        queue: u32,
+        /// The message's offset.
+        offset: u64,
+        /// The reason, for people.
+        why: String,
+    },
+    /// Notes messages that the source deleted before they were copied, before their queue continues. Needs
+    /// [`crate::features::FeatureLevel::LEFT_OUT`].
+    Gap {
+        /// The mirror's name.
+        name: String,
+        /// The copy.
+        topic: TopicId,
+        /// The queue's number.
+        queue: u32,
+        /// The offsets of the messages.
+        offsets: Range<u64>,
+    },
     /// Starts to promote copies.
     Promote {
         /// The mirror's name.
@@ -58,6 +93,9 @@ pub enum MirrorAction {
         name: String,
         /// The copies.
         copies: Vec<SealedCopy>,
+        /// Everything that they did not get. Needs [`crate::features::FeatureLevel::HANDOVER`].
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        left_behind: Vec<LeftBehind>,
     },
 }
 
@@ -71,13 +109,41 @@ impl<T: TableStore> MetaMachine<T> {
                 self.put_mirror(mirror);
                 Ok(Outcome::Done)
             }
+            MirrorAction::LeaveOut { name, topic, queue, offset, why } => {
+                self.note_in_copy(&name, topic, |copy| copy.leave_out(queue, offset, why))
+            }
+            MirrorAction::Gap { name, topic, queue, offsets } => {
+                self.note_in_copy(&name, topic, |copy| copy.note_gap(queue, offsets))
+            }
             MirrorAction::Delete { name } => self.delete_mirror(&name),
             MirrorAction::Copy { mirror, original } => {
                 self.copy_topic(&mirror, original).map(|topic| Outcome::Topic(topic.into()))
             }
             MirrorAction::Promote { name, topic, now } => self.promote(&name, topic.as_deref(), now),
-            MirrorAction::Promoted { name, copies } => self.promoted(&name, &copies),
+            MirrorAction::Promoted { name, copies, left_behind } => {
+                self.promoted(&name, &copies, left_behind)
+            }
+            MirrorAction::Follow { name, source } => {
+                let mut mirror = self.mirror(&name)?;
+                self.follow_source(&mut mirror, source);
+                self.put_mirror(mirror);
+                Ok(Outcome::Done)
+            }
         }
+    }
+
+    fn note_in_copy(
+        &mut self,
+        name: &str,
+        topic: TopicId,
+        note: impl FnOnce(&mut Copied),
+    ) -> Result<Outcome, Rejection> {
+        let mut mirror = self.mirror(name)?;
+        if let Some(copy) = mirror.copies.values_mut().find(|it| it.topic == topic && it.is_written()) {
+            note(copy);
+        }
+        self.put_mirror(mirror);
+        Ok(Outcome::Done)
     }
 
     fn create_mirror(&mut self, new: NewMirror) -> Result<Outcome, Rejection> {
@@ -99,6 +165,8 @@ impl<T: TableStore> MetaMachine<T> {
             paused: false,
             ended: false,
             copies: Default::default(),
+            followed: Followed::default(),
+            left_behind: Vec::new(),
         });
         Ok(Outcome::Done)
     }
@@ -168,6 +236,8 @@ impl<T: TableStore> MetaMachine<T> {
                     original: original.id,
                     via: original.via,
                     state: CopyState::Copying,
+                    left_out: Vec::new(),
+                    gaps: Vec::new(),
                 };
                 mirror.copies.insert(original.name, copied);
                 self.put_mirror(mirror);
@@ -250,14 +320,27 @@ impl<T: TableStore> MetaMachine<T> {
         Ok(Outcome::Done)
     }
 
-    fn promoted(&mut self, name: &str, sealed: &[SealedCopy]) -> Result<Outcome, Rejection> {
+    fn promoted(
+        &mut self,
+        name: &str,
+        sealed: &[SealedCopy],
+        left_behind: Vec<LeftBehind>,
+    ) -> Result<Outcome, Rejection> {
         let mut mirror = self.mirror(name)?;
         let at_ms = self.progress.log_time_ms();
-        for copy in mirror.copies.values_mut().filter(|copy| copy.is_written()) {
+        for (topic, copy) in mirror.copies.iter_mut().filter(|(_, copy)| copy.is_written()) {
             if let Some(SealedCopy { missing, answered, .. }) =
                 sealed.iter().find(|it| it.topic == copy.topic)
             {
                 copy.state = CopyState::Promoted { at_ms, missing: *missing, answered: *answered };
+                if let Some(source) = mirror.followed.topics.remove(topic) {
+                    self.follow_finally(topic, &source);
+                }
+            }
+        }
+        for item in left_behind {
+            if mirror.left_behind.len() < LEFT_BEHIND_MAX && !mirror.left_behind.contains(&item) {
+                mirror.left_behind.push(item);
             }
         }
         self.put_mirror(mirror);

@@ -8,5 +8,5 @@ pub(crate) mod machine;
 pub(crate) mod mirrors;
 pub(crate) mod nodes;
 pub(crate) mod spread_steps;
-mod tiered;
+pub(crate) mod tiered;
 mod topics;

@@ -6,9 +6,9 @@ use store::tables::TableStore;
 use store::tables::catalog::CatalogKey;
 
 use super::{compacted, tiered};
-use crate::catalog::{Mapping, Topic, TopicType};
+use crate::catalog::{Growth, Mapping, Topic, TopicType};
 use crate::features::FeatureLevel;
-use crate::limits::QUEUES_MAX;
+use crate::limits::{GROWTHS_MAX, QUEUES_MAX};
 use crate::meta::machine::MetaMachine;
 use crate::names::{RaftGroupId, TopicId};
 use crate::request::{NewTopic, Rejection};
@@ -147,7 +147,16 @@ impl<T: TableStore> MetaMachine<T> {
         TopicId(self.counters.last_topic)
     }
 
-    pub(crate) fn put_topic(&mut self, topic: Topic) -> Topic {
+    pub(crate) fn put_topic(&mut self, mut topic: Topic) -> Topic {
+        if let Some(before) = self.catalog.topics.get(&topic.name)
+            && before.queues.len() < topic.queues.len()
+            && self.catalog.feature_level >= FeatureLevel::GROWTHS
+            && topic.groups().len() > 1
+        {
+            let growths = &mut topic.mapping.growths;
+            growths.push(Growth { from: before.queues.len() as u32, at_ms: self.progress.log_time_ms() });
+            growths.drain(..growths.len().saturating_sub(GROWTHS_MAX));
+        }
         self.put(CatalogKey::Topic(&topic.name), &topic);
         self.change().topics.insert(topic.name.clone(), topic.clone());
         topic

@@ -70,6 +70,9 @@ pub struct DeliveryState {
     /// The consumer group gets it after it has acknowledged all messages from before a spread.
     #[serde(default)]
     pub behind_spread: bool,
+    /// In a copy: whether the message is before the start that the consumer group had at the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub is_before_start: Option<bool>,
 }
 
 /// The kind of an event in the delivery journal.

@@ -22,7 +22,7 @@ use crate::limits::{RELEASE_MAX, TIMERS_LISTED_MAX, TIMERS_LOOKED_AT_MAX};
 use crate::names::{QueueKey, TopicId};
 use crate::outcome::Outcome;
 use crate::query::{TimerPlace, TimersFound, TimersWanted};
-use crate::request::Rejection;
+use crate::request::{BusinessKey, Rejection};
 use crate::{Machine, MachineFailure};
 
 /// This node's clock. A state machine must never read it (rule R4); a planted bug does.
@@ -33,13 +33,13 @@ fn local_clock_ms() -> u64 {
 /// Numbers about the delayed messages. Their rows are only in the tables.
 #[derive(Default)]
 pub(crate) struct Timers {
-    /// Number of delayed messages.
-    pub count: u64,
+    /// Number of delayed messages by queue, also of deleted topics. Queues without any are not listed.
+    pub counts: BTreeMap<QueueKey, u64>,
     /// No message is due before this time, in milliseconds since 1970. `None` if there are no delayed messages.
     pub next_due_ms: Option<u64>,
     /// All rows up to this one are deleted. Scans start after it, to skip deleted rows that RocksDB has not compacted
     /// yet.
-    gone_to: TimerKey,
+    pub gone_to: TimerKey,
     /// Rows that the current frame has removed without releasing the message.
     removed: BTreeSet<TimerKey>,
     /// Rows whose records the current frame has relocated, with the new positions.
@@ -53,7 +53,7 @@ impl Timers {
         let mut timers = Timers::default();
         each_row(tables, RowKind::Timer, |key, value| {
             let row = TimerRow::read(key, value)?;
-            timers.count += 1;
+            *timers.counts.entry(queue_of(&row.message)).or_default() += 1;
             timers.next_due_ms.get_or_insert(row.key.due_ms);
             if planted(PlantedBug::LastTimerIsNext) {
                 timers.next_due_ms = Some(row.key.due_ms);
@@ -69,6 +69,11 @@ impl Timers {
         self.added_due_ms = None;
     }
 
+    /// Number of delayed messages for a queue.
+    pub(crate) fn count_in(&self, queue: QueueKey) -> u64 {
+        self.counts.get(&queue).copied().unwrap_or(0)
+    }
+
     /// Decodes a row, with the changes of the current frame.
     fn row(&self, key: &[u8], value: &[u8]) -> Option<TimerRow> {
         let mut row = TimerRow::read(key, value)?;
@@ -79,9 +84,9 @@ impl Timers {
     }
 
     /// Updates the numbers for an added row.
-    fn added(&mut self, due_ms: u64) {
+    fn added(&mut self, queue: QueueKey, due_ms: u64) {
         let earlier = |before: Option<u64>| Some(before.map_or(due_ms, |before| before.min(due_ms)));
-        self.count += 1;
+        *self.counts.entry(queue).or_default() += 1;
         self.added_due_ms = earlier(self.added_due_ms);
         self.next_due_ms = earlier(self.next_due_ms);
     }
@@ -89,10 +94,10 @@ impl Timers {
 
 impl<T: TableStore> Machine<T> {
     /// Stores a message until it is due.
-    pub(crate) fn wait_until(&mut self, key: TimerKey, message: Pending) {
-        TimerRow { key, message }.put(self.progress.batch());
+    pub(crate) fn wait_until(&mut self, key: TimerKey, message: Pending, business_key: Option<BusinessKey>) {
+        TimerRow { key, message, business_key }.put(self.progress.batch());
         self.pinned.put(message.entry.position, message.entry.length, owner_of(key));
-        self.timers.added(key.due_ms);
+        self.timers.added(queue_of(&message), key.due_ms);
         self.effects.waiting_changed = true;
     }
 
@@ -111,13 +116,14 @@ impl<T: TableStore> Machine<T> {
         };
         let mut released = 0;
         for row in rows {
-            row.key.delete(self.progress.batch());
+            self.delete_timer(&row);
             self.timers.gone_to = row.key;
-            self.timers.count -= 1;
-            self.pinned.remove(row.message.entry.position, owner_of(row.key));
             let queue = queue_of(&row.message);
             if self.topic_is_gone(queue.topic).is_none() {
-                self.append_pinned(queue, row.message.entry);
+                let offset = self.append_pinned(queue, row.message.entry);
+                if let Some(key) = row.business_key {
+                    self.note_release(key, queue, row.key.number, offset);
+                }
                 self.effects
                     .released_late_ms
                     .push(self.progress.log_time_ms().saturating_sub(row.key.due_ms));
@@ -159,22 +165,45 @@ impl<T: TableStore> Machine<T> {
                 false => not_waiting,
             });
         }
-        if due_ms <= self.progress.log_time_ms() || self.timers.removed.contains(&key) {
+        let Some(row) = self.waiting_timer(key)? else { return Ok(not_waiting) };
+        // The sender of a repeat knows only the business key.
+        if row.message.id != id && row.business_key.is_none_or(|it| it.hash != id) {
             return Ok(not_waiting);
         }
-        let Some(value) = self.progress.tables().get(&key.bytes())? else { return Ok(not_waiting) };
-        let row = self.timers.row(&key.bytes(), &value);
-        let row = row.ok_or_else(|| RowKind::Timer.malformed(&key.bytes()))?;
-        if row.message.id != id {
-            return Ok(not_waiting);
+        if let Some(business_key) = row.business_key {
+            self.free_key(business_key, queue_of(&row.message).topic, number);
         }
-        key.delete(self.progress.batch());
-        self.timers.removed.insert(key);
-        self.pinned.remove(row.message.entry.position, owner_of(key));
-        self.timers.count -= 1;
+        self.cancel_timer(&row);
         let ended = ResolvedRow { ended_ms: self.progress.log_time_ms(), number, id, end: End::Recalled };
         self.resolved.put(ended, self.progress.batch());
         Ok(Outcome::Done)
+    }
+
+    /// A delayed message of an earlier frame that is neither due nor cancelled.
+    pub(super) fn waiting_timer(&self, key: TimerKey) -> Result<Option<TimerRow>, MachineFailure> {
+        if key.due_ms <= self.progress.log_time_ms() || self.timers.removed.contains(&key) {
+            return Ok(None);
+        }
+        let Some(value) = self.progress.tables().get(&key.bytes())? else { return Ok(None) };
+        let row = self.timers.row(&key.bytes(), &value);
+        Ok(Some(row.ok_or_else(|| RowKind::Timer.malformed(&key.bytes()))?))
+    }
+
+    /// Deletes a delayed message without releasing it.
+    pub(super) fn cancel_timer(&mut self, row: &TimerRow) {
+        self.delete_timer(row);
+        self.timers.removed.insert(row.key);
+    }
+
+    fn delete_timer(&mut self, row: &TimerRow) {
+        row.key.delete(self.progress.batch());
+        self.pinned.remove(row.message.entry.position, owner_of(row.key));
+        let queue = queue_of(&row.message);
+        let count = self.timers.counts.get_mut(&queue).expect("each row is counted");
+        *count -= 1;
+        if *count == 0 {
+            self.timers.counts.remove(&queue);
+        }
     }
 
     /// Updates a delayed message: its record was relocated to `to`.
@@ -201,7 +230,7 @@ impl<T: TableStore> Machine<T> {
         let (mut places, mut looked_at, mut malformed) = (Vec::new(), 0, None);
         let (mut last_ms, mut cut_at_ms) = (from.due_ms, None);
         self.progress.tables().scan(&from.bytes(), Some(&RowKind::Timer.end_key()), &mut |key, value| {
-            let Some(TimerRow { key, message }) = self.timers.row(key, value) else {
+            let Some(TimerRow { key, message, .. }) = self.timers.row(key, value) else {
                 malformed = Some(RowKind::Timer.malformed(key));
                 return ControlFlow::Break(());
             };
@@ -211,7 +240,8 @@ impl<T: TableStore> Machine<T> {
             }
             (looked_at, last_ms) = (looked_at + 1, key.due_ms);
             let topic = message.queue.0;
-            if !self.timers.removed.contains(&key) && wanted.topic.is_none_or(|wanted| wanted.0 == topic) {
+            let is_live = !self.timers.removed.contains(&key) && !self.is_deleted(TopicId(topic));
+            if is_live && wanted.topic.is_none_or(|wanted| wanted.0 == topic) {
                 let Entry { position, length, .. } = message.entry;
                 places.push(TimerPlace {
                     due_ms: key.due_ms,
@@ -224,14 +254,19 @@ impl<T: TableStore> Machine<T> {
             }
             ControlFlow::Continue(())
         })?;
-        malformed.map_or(Ok(TimersFound { places, total: self.timers.count, cut_at_ms }), |error| {
+        malformed.map_or(Ok(TimersFound { places, total: self.timer_count(), cut_at_ms }), |error| {
             Err(error.into())
         })
     }
 
-    /// Number of delayed messages; for tests.
+    /// Number of delayed messages, without those of deleted topics.
     pub fn timer_count(&self) -> u64 {
-        self.timers.count
+        self.timers
+            .counts
+            .iter()
+            .filter(|(queue, _)| !self.is_deleted(queue.topic))
+            .map(|(_, count)| count)
+            .sum()
     }
 }
 

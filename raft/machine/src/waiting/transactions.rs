@@ -18,7 +18,7 @@ use crate::limits::HALVES_MAX;
 use crate::messages::pinned::PinnedRecords;
 use crate::names::{QueueKey, QueueOffset, TopicId};
 use crate::outcome::Outcome;
-use crate::request::{MessageLocation, Published, Rejection, Resolution};
+use crate::request::{BusinessKey, MessageLocation, Published, Rejection, Resolution};
 use crate::{Machine, MachineFailure, TransactionEnded};
 
 /// The half messages of open transactions.
@@ -103,6 +103,7 @@ impl<T: TableStore> Machine<T> {
         number: u64,
         message: Pending,
         check_after_ms: u64,
+        business_key: Option<BusinessKey>,
     ) -> Result<(), Rejection> {
         if self.halves.rows.len() >= HALVES_MAX {
             let why = format!("this broker group has {HALVES_MAX} open transactions, which is the maximum");
@@ -110,7 +111,7 @@ impl<T: TableStore> Machine<T> {
         }
         let stored_ms = self.progress.log_time_ms();
         let next_check_ms = stored_ms.saturating_add(check_after_ms);
-        let row = HalfRow { number, message, stored_ms, next_check_ms, checks: 0 };
+        let row = HalfRow { number, message, stored_ms, next_check_ms, checks: 0, business_key };
         self.effects.waiting_changed = true;
         self.halves.put(row, self.progress.batch());
         self.pinned.put(message.entry.position, message.entry.length, PinOwner::Half { number });
@@ -142,9 +143,9 @@ impl<T: TableStore> Machine<T> {
         self.effects.transactions_ended.push(TransactionEnded { topic: queue.topic, resolution, waited_ms });
         let (end, outcome) = match resolution {
             Resolution::Commit => {
-                let offset = self.append_pinned(queue, row.message.entry);
+                let (queue, offset, duplicate) = self.commit(&row);
                 let place = MessageLocation::Queued(QueueOffset(offset));
-                let published = Published { queue, place, duplicate: false };
+                let published = Published { queue, place, duplicate };
                 (End::Committed { queue: queue.numbers(), offset }, Outcome::Published(published))
             }
             Resolution::Rollback => (End::RolledBack, Outcome::Done),
@@ -155,6 +156,22 @@ impl<T: TableStore> Machine<T> {
         };
         self.resolved.put(ResolvedRow { ended_ms: log_time_ms, number, id, end }, self.progress.batch());
         outcome
+    }
+
+    /// Puts a half message into its queue, unless it repeats a message that is in one. A delayed one could still be recalled.
+    /// Returns the queue, the offset, and whether it was a repeat.
+    fn commit(&mut self, row: &HalfRow) -> (QueueKey, u64, bool) {
+        let queue = queue_of(&row.message);
+        if let Some(first) = row.business_key.and_then(|key| self.holder_of(queue.topic, key))
+            && let Some(offset) = first.offset()
+        {
+            return (first.queue, offset.0, true);
+        }
+        let offset = self.append_pinned(queue, row.message.entry);
+        if let Some(key) = row.business_key {
+            self.take_key(key, queue, MessageLocation::Queued(QueueOffset(offset)));
+        }
+        (queue, offset, false)
     }
 
     /// A planted bug: delivers the message of an expired transaction.
@@ -200,7 +217,10 @@ impl<T: TableStore> Machine<T> {
 
     /// The half messages of transactions that expired within the last day, the oldest first.
     pub fn given_up(&self) -> impl Iterator<Item = &ResolvedRow> {
-        self.resolved.given_up()
+        self.resolved.given_up().filter(|row| match &row.end {
+            End::GivenUp { message, .. } => !self.is_deleted(TopicId(message.queue.0)),
+            _ => false,
+        })
     }
 }
 

@@ -6,15 +6,18 @@ use bytes::Bytes;
 use machine::catalog::{StartFrom, TopicType};
 use machine::command::{
     OffsetTarget, encode_clear_spread, encode_delete_consumer, encode_delete_subscription,
-    encode_delete_topic, encode_expire_lite, encode_fence_queues, encode_publish, encode_seal_mirrored,
-    encode_set_offset, encode_trim,
+    encode_delete_topic, encode_drop_timers, encode_expire_lite, encode_fence_queues, encode_publish,
+    encode_seal_mirrored, encode_set_offset, encode_trim,
 };
-use machine::limits::LITE_QUEUES_FROM;
+use machine::limits::{LITE_QUEUES_FROM, TIMERS_DROPPED_MAX};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use machine::outcome::Outcome;
+use machine::query::TimersWanted;
 use machine::request::{NewConsumerGroup, NewTopic, Publish, PublishOptions};
 use machine::{CatalogIds, MetaAction};
+use store::position::LogPosition;
 use store::tables::MemoryTables;
+use store::tables::waiting::timer::TimerKey;
 
 use crate::metadata::Meta;
 use crate::rig::Rig;
@@ -88,6 +91,33 @@ fn every_topic_and_consumer_group_with_rows_is_found_until_it_is_deleted() {
     let topics = wanted.topics.iter().map(|topic| encode_delete_topic(*topic));
     rig.apply(&topics.collect::<Vec<_>>()).unwrap();
     assert_eq!(found(&rig, 1), CatalogIds::default());
+}
+
+#[test]
+fn the_delayed_messages_of_a_deleted_topic_are_not_listed_and_are_dropped_in_steps() {
+    let tables = MemoryTables::new();
+    let mut rig = Rig::open(tables.clone());
+    let delayed = PublishOptions { due_ms: Some(2 * rig.now_ms), ..PublishOptions::default() };
+    for topic in std::iter::repeat_n(1, TIMERS_DROPPED_MAX + 1).chain([2]) {
+        rig.apply(&[publish(topic, delayed.clone())]).unwrap();
+    }
+    assert_eq!(found(&rig, 1), ids(&[1, 2], &[]));
+    rig.apply(&[encode_delete_topic(TopicId(1))]).unwrap();
+    rig.reopen(tables);
+    assert_eq!(found(&rig, 1), ids(&[2], &[]));
+    let listed = rig.machine.timers(TimersWanted { topic: None, from_ms: 0, max: 10 }).unwrap();
+    assert_eq!((listed.total, listed.places.len()), (1, 1));
+
+    let live = TimerKey { due_ms: listed.places[0].due_ms, number: listed.places[0].number };
+    let mut next = Some(TimerKey::default());
+    while let Some(from) = next {
+        let (keys, reached) = rig.machine.leftover_timers(from).unwrap();
+        rig.apply(&[encode_drop_timers(&keys), encode_drop_timers(&keys), encode_drop_timers(&[live])])
+            .unwrap();
+        next = reached;
+    }
+    let pins = rig.machine.pinned_between(LogPosition(0), rig.end(), 10).unwrap();
+    assert_eq!((pins.len(), rig.machine.timer_count()), (1, 1));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Copies of another cluster's topics: in a broker group, and in the catalog.
 
+mod handover;
+
 use bytes::Bytes;
 use machine::catalog::{StartFrom, TopicType};
 use machine::command::{
@@ -124,7 +126,7 @@ fn offsets(messages: &[LeasedMessage]) -> Vec<u64> {
 
 fn place(next: u64, unacked: &[u64]) -> Bytes {
     let place = CursorPlace { consumer: CONSUMER, queue: QUEUE, next, unacked: unacked.to_vec() };
-    encode_mirror_cursor(&place, false)
+    encode_mirror_cursor(&place, false, true)
 }
 
 #[test]
@@ -244,7 +246,7 @@ fn r4_a_message_group_of_a_copy_is_delivered_alike_after_a_restart() {
         // Between two copies of the cursor, the offset was set back at the source, and the messages were received again.
         for unacked in [vec![2], vec![0, 1, 2]] {
             let place = CursorPlace { consumer: CONSUMER, queue: QUEUE, next: 3, unacked };
-            target.one(encode_mirror_cursor(&place, true));
+            target.one(encode_mirror_cursor(&place, true, true));
         }
         target.one(encode_seal_mirrored(QUEUE.topic));
         if is_reopened {
@@ -381,7 +383,8 @@ fn a_copy_has_the_queues_of_the_original_and_follows_it() {
     let found = meta.act(copy(original("orders", 8, 9)));
     assert!(matches!(found, Outcome::Topic(topic) if topic.queues.len() == 6), "no queue is added");
     let sealed = SealedCopy { topic: anew.id, missing: Some(3), answered: false };
-    let promoted = MirrorAction::Promoted { name: "dr".into(), copies: vec![sealed] };
+    let promoted =
+        MirrorAction::Promoted { left_behind: Vec::new(), name: "dr".into(), copies: vec![sealed] };
     for _ in 0..2 {
         assert_eq!(meta.act(MetaAction::Mirror(promoted.clone())), Outcome::Done);
         assert_eq!(state(&meta), CopyState::Promoted { at_ms: 7, missing: Some(3), answered: false });
@@ -448,4 +451,21 @@ fn a_restored_cluster_does_not_work_for_the_mirrors_of_the_original() {
     assert!(meta.machine.catalog().mirrors["dr"].paused);
     assert!(refusal(meta.act(promote(None, false))).contains("resume"));
     meta.reopened();
+}
+
+#[test]
+fn messages_that_are_left_out_are_counted_once_and_remembered() {
+    let mut meta = Meta::with_groups(&[1]);
+    meta.act(mirror());
+    let Outcome::Topic(made) = meta.act(copy(original("orders", 5, 3))) else { panic!("no copy") };
+    // A new leader reads some of them again.
+    for (queue, offset) in (0..20).chain(10..20).map(|offset| (2, offset)).chain([(0, 7)]) {
+        let action =
+            MirrorAction::LeaveOut { name: "dr".into(), topic: made.id, queue, offset, why: "large".into() };
+        assert_eq!(meta.act(MetaAction::Mirror(action)), Outcome::Done);
+    }
+    meta.reopened();
+    let left_out = meta.machine.catalog().mirrors["dr"].copies["orders"].left_out.clone();
+    let found: Vec<_> = left_out.into_iter().map(|it| (it.queue, it.messages, it.offsets)).collect();
+    assert_eq!(found, [(0, 1, vec![7]), (2, 20, (4..20).collect())]);
 }

@@ -1,50 +1,41 @@
 //! Properties of a broker group's machine that hold for all random commands.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 
-use machine::names::TopicId;
+use machine::catalog::StartFrom;
+use machine::names::{ConsumerGroupId, TopicId};
 use machine::outcome::Outcome;
-use machine::query::MessagePlace;
-use machine::{AppliedFrame, CursorLag, Machine, QueueUsage, StateMachine};
+use machine::query::Delivery;
+use machine::{AppliedFrame, Machine, QueueUsage, StateMachine};
 use proptest::prelude::*;
-use store::tables::queues::consume_queue::Entry;
 use store::tables::{MemoryTables, RocksTables, TableOptions, TableStore};
 
 use crate::rig::Rig;
 use crate::steps::{Author, Frames, Step, frames, rare_step, receive, step};
 use crate::witness::Witness;
 
-/// The numbers for metrics are equal to the results of queries, for any number of cursors in one scan.
+/// The numbers for metrics are equal to the results of queries, for any number of queues in one scan.
 fn what_is_told_is_true<T: TableStore>(machine: &Machine<T>, together: usize) {
-    let mut told = Vec::new();
-    loop {
-        let after = told.last().map(|lag: &CursorLag| (lag.consumer, lag.queue));
-        let more = machine.lags(after, together);
-        let is_all = more.len() < together;
-        told.extend(more);
-        if is_all {
-            break;
-        }
-    }
-    assert_eq!(told.len() as u64, machine.sizes().cursors);
-    assert!(told.is_sorted_by_key(|lag| (lag.consumer, lag.queue)));
-    for lag in told {
-        let state = machine.queue_state(lag.queue, Some(lag.consumer));
-        let committed = state.settled.max(state.first);
-        assert_eq!((lag.lag, lag.in_flight), (state.end - committed, state.in_flight), "{lag:?} {state:?}");
-        assert_eq!(lag.ready, state.end - state.next.max(state.first) + state.unsettled - state.in_flight);
-        assert_eq!(lag.oldest, (committed < state.end).then_some(committed), "{lag:?} {state:?}");
-        assert!(lag.oldest_ms.is_none_or(|oldest_ms| Some(oldest_ms) <= lag.newest_ms), "{lag:?}");
-        if let (Some(offset), Some(oldest_ms)) = (lag.oldest, lag.oldest_ms) {
-            let view = machine.view(lag.queue, offset);
-            let mut stored_ms = None;
-            let visit = |place: MessagePlace, _: &Entry| {
-                stored_ms = Some(place.stored_ms);
-                ControlFlow::Break(())
+    for (consumer, topic) in machine.subscriptions((ConsumerGroupId(0), TopicId(0)), usize::MAX) {
+        let queues = machine.queue_usage(None, usize::MAX).into_iter().map(|usage| usage.queue);
+        for queue in queues.filter(|queue| queue.topic == topic) {
+            let lag = machine.lag(consumer, queue, StartFrom::First, false).unwrap();
+            let state = lag.place.state;
+            let is_unacked = |offset: &u64| {
+                let delivery = machine.delivery(consumer, queue, *offset, 0, 0).delivery;
+                !matches!(delivery, Delivery::Settled | Delivery::Gone)
             };
-            view.walk(offset, visit).unwrap().unwrap();
-            assert_eq!(stored_ms, Some(oldest_ms), "{lag:?}");
+            let unacked: Vec<u64> = (0..state.end).filter(is_unacked).collect();
+            assert_eq!(
+                (state.lag(), lag.oldest),
+                (unacked.len() as u64, unacked.first().copied()),
+                "{lag:?}"
+            );
+            assert_eq!(state, machine.queue_state(queue, Some(consumer)));
+            assert!(lag.oldest_ms <= lag.newest_ms, "{lag:?}");
+            if let (Some(offset), Some(oldest_ms)) = (lag.oldest, lag.oldest_ms) {
+                assert_eq!(machine.place_of(queue, offset).unwrap().unwrap().stored_ms, oldest_ms, "{lag:?}");
+            }
         }
     }
     let mut queues = Vec::new();

@@ -14,8 +14,8 @@ use machine::command::{
 use machine::hash::{hash64, hash128};
 use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
 use machine::request::{
-    CompactedKey, Filter, Publish, PublishOptions, Receipt, Receive, Resolution, Timer, TopicRules,
-    Transaction,
+    BusinessKey, CompactedKey, Filter, Publish, PublishOptions, Receipt, Receive, Resolution, Timer,
+    TopicRules, Transaction,
 };
 
 use crate::rig::{EPOCH_MS, Words, time_ms};
@@ -47,6 +47,10 @@ pub fn command(line: &str) -> Bytes {
                 compacted: words
                     .text("key")
                     .map(|key| CompactedKey { hash: hash128(key.as_bytes()), deletes: words.has("delete") }),
+                business_key: words.text("value").map(|value| BusinessKey {
+                    hash: hash128(value.as_bytes()),
+                    window_ms: words.time_ms("within", 600_000),
+                }),
             },
             record: Bytes::from(words.text("body").unwrap_or("x").to_string()),
         }),

@@ -16,6 +16,7 @@ pub mod members;
 mod moved;
 mod open_checks;
 mod open_error;
+mod pause;
 pub mod propose;
 pub mod rejoin;
 pub mod snapshot;

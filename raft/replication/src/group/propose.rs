@@ -15,7 +15,8 @@ use machine::outcome::Outcome;
 use machine::request::Rejection;
 use openraft::Raft;
 use store::limits::FRAME_HEADER_BYTES;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 use crate::clock;
 use crate::group::coming::Announced;
@@ -23,6 +24,7 @@ use crate::group::consensus::applier::Applier;
 use crate::group::consensus::types::{CommandFrame, TypeConfig};
 use crate::group::counters::Counters;
 use crate::group::in_flight::{Caller, InFlight, fail};
+use crate::group::pause;
 use crate::group::stall::Stall;
 use crate::group::traced::{Traced, TracedFrame};
 use crate::group::wakers::Wakers;
@@ -74,6 +76,7 @@ struct Proposal {
 #[derive(Clone)]
 pub struct Proposer {
     queue: mpsc::Sender<Proposal>,
+    pub(super) paused_until: watch::Sender<Option<Instant>>,
 }
 
 impl Proposer {
@@ -103,8 +106,9 @@ impl Proposer {
             in_flight: Vec::new(),
             ended: Arc::default(),
         };
-        tokio::spawn(packer.run());
-        Proposer { queue }
+        let (paused_until, pauses) = watch::channel(None);
+        tokio::spawn(packer.run(pauses));
+        Proposer { queue, paused_until }
     }
 
     /// Number of pieces that wait for a frame.
@@ -183,7 +187,7 @@ fn in_flight_max(is_full: bool, callers: usize, last_callers: usize) -> usize {
 }
 
 impl Packer {
-    async fn run(mut self) {
+    async fn run(mut self, mut pauses: watch::Receiver<Option<Instant>>) {
         clock::synchronized().await;
         let (stall, ended) = (self.stall.clone(), self.ended.clone());
         let mut stalls = Box::pin(stall.begins());
@@ -218,6 +222,7 @@ impl Packer {
                     continue;
                 }
                 (has_yielded, last_callers) = (false, replies.callers.len());
+                pause::until_over(&mut pauses).await;
                 self.propose(frame.finish(), std::mem::take(&mut replies)).await;
                 continue;
             }

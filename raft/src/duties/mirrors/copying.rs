@@ -144,7 +144,7 @@ impl Copying {
         if self.lost.contains(&key) {
             return;
         }
-        let from = wanted.offset;
+        let (from, gap) = (wanted.offset, read.gap(wanted.offset));
         let report = self.reports.entry(key).or_default();
         report.error = if read.refusal.is_some() {
             read.refusal
@@ -161,7 +161,7 @@ impl Copying {
             (read.end < from).then(|| {
                 format!(
                     "queue {} of topic {} ends at {} at the source, and here at {from}: the source has lost messages. \
-                     Promote the topic here, or delete it to copy it again",
+                     Promote the topic with --now, or delete it to copy it again",
                     key.number, wanted.topic, read.end
                 )
             })
@@ -169,8 +169,7 @@ impl Copying {
         if report.error.is_some() {
             self.resting.insert(key, Instant::now() + REST);
         } else if read.next > from {
-            // A new copy begins where the source does.
-            let missed = if from > 0 { read.first.saturating_sub(from) } else { 0 };
+            let missed = gap.end - gap.start;
             if missed > 0 {
                 tracing::warn!(
                     topic = wanted.topic,
@@ -234,7 +233,7 @@ impl Copying {
 }
 
 /// Whether the offsets of an answer ascend from `from` on, and stay in the range that clients know. No command can have others.
-fn is_ordered(from: u64, read: &QueueRead) -> bool {
+pub(super) fn is_ordered(from: u64, read: &QueueRead) -> bool {
     let after = read
         .messages
         .iter()

@@ -1,99 +1,214 @@
-//! Copies the cursors of consumer groups. Offsets are equal here and at the source, so a cursor needs no translation.
+//! Copies the progress of consumer groups: their cursors, the deletions of cursors, and their starts. Offsets are equal here and at
+//! the source, so they need no translation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use machine::catalog::Catalog;
-use machine::command::encode_mirror_cursor;
-use machine::mirror::Mirror;
+use machine::catalog::{Catalog, StartFrom};
+use machine::command::{encode_mirror_cursor, encode_mirror_no_cursor, encode_mirror_start};
+use machine::features::FeatureLevel;
+use machine::handover::{Cause, HandoverQuery, LeftBehind};
+use machine::mirror::{Mirror, matches};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
-use machine::outcome::Outcome;
-use machine::query::CursorPlace;
+use machine::query::{CursorPlace, Query};
 use tokio::time::{Instant, sleep};
 
 use super::pull::active;
-use super::queues_of;
-use super::source::{MirrorClient, SourceCursor, SourceQueue};
+use super::source::{MirrorClient, SourceCursor, SourceProgress, SourceQueue};
+use super::{queues_of, sentence};
 use crate::duties::Duties;
 use crate::group::Group;
 use crate::limits::MIRROR_CURSOR_QUEUES;
+use crate::routing::submit::done;
 
 /// How often the cursors are copied.
 const COPY_EVERY: Duration = Duration::from_secs(10);
 /// Timeout of the commands.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The cursors as they were last copied.
-type Copied = BTreeMap<(ConsumerGroupId, QueueKey), CursorPlace>;
+/// The progress as it was last copied.
+#[derive(Default)]
+pub(super) struct Copied {
+    /// `None`: the source has no cursor.
+    cursors: BTreeMap<(ConsumerGroupId, QueueKey), Option<CursorPlace>>,
+    starts: BTreeSet<(ConsumerGroupId, QueueKey)>,
+}
 
-/// Copies the cursors of a mirror's consumer groups, again and again.
+/// At most [`MIRROR_CURSOR_QUEUES`] queues of a mirror's copies in one broker group.
+pub(super) struct Queues<'a> {
+    pub duties: &'a Duties,
+    pub catalog: &'a Catalog,
+    pub mirror: &'a Mirror,
+    pub client: &'a dyn MirrorClient,
+    pub group: RaftGroupId,
+    pub queues: &'a [(QueueKey, SourceQueue)],
+}
+
+/// Copies the progress of a mirror's consumer groups, again and again.
 pub(super) async fn follow(duties: &Duties, group: &Group, name: &str, client: &dyn MirrorClient) {
-    let mut copied = Copied::new();
+    let mut copied = Copied::default();
     loop {
         let catalog = active(duties, group, name);
         if let Some(catalog) = &catalog
             && let Some(mirror) = catalog.mirrors.get(name)
         {
-            let is_copied = |place: &CursorPlace| {
-                // Without a cursor here, its subscription was deleted: it follows the source again.
-                copied.get(&(place.consumer, place.queue)) == Some(place)
-                    && group.replica().broker().cursor_place(place.consumer, place.queue, 0).is_some()
-            };
-            let queues = queues_of(catalog, mirror, group.id);
-            let sent = copy(duties, catalog, mirror, (group.id, &queues), client, &is_copied).await;
-            match sent {
-                Err(why) => tracing::debug!(mirror = name, group = %group.id, why, "no cursors copied"),
-                Ok(places) => {
-                    // A cursor stops at the end of the copy. It moves on when more has been copied.
-                    let is_whole =
-                        |place: &CursorPlace| place.next <= group.replica().broker().bounds(place.queue).1;
-                    let whole = places.into_iter().filter(is_whole);
-                    copied.extend(whole.map(|place| ((place.consumer, place.queue), place)));
+            // A cursor stops at the end of the copy, and its subscription can be deleted here. Both are copied again.
+            copied.cursors.retain(|(consumer, queue), place| {
+                let here = group.replica().broker().queue_place(*queue, Some(*consumer));
+                here.begun && place.as_ref().is_none_or(|place| place.next <= here.state.next)
+            });
+            let mut error = None;
+            for queues in queues_of(catalog, mirror, group.id).chunks(MIRROR_CURSOR_QUEUES) {
+                let queues = Queues { duties, catalog, mirror, client, group: group.id, queues };
+                if let Err(why) = queues.copy(&mut copied).await {
+                    error = Some(format!("the progress of consumer groups is not copied: {why}"));
+                    break;
                 }
             }
+            duties.mirrors.set_cursor_error(name, group.id, error);
         }
         sleep(COPY_EVERY).await;
     }
 }
 
-/// Copies the cursors in queues of a broker group once, without those that are copied already. Returns what it has copied.
-pub(super) async fn copy(
-    duties: &Duties,
-    catalog: &Catalog,
-    mirror: &Mirror,
-    (group, queues): (RaftGroupId, &[(QueueKey, SourceQueue)]),
-    client: &dyn MirrorClient,
-    is_copied: &(dyn Fn(&CursorPlace) -> bool + Sync),
-) -> Result<Vec<CursorPlace>, String> {
-    let mut copied = Vec::new();
-    if mirror.link.groups.is_empty() {
-        return Ok(copied);
+impl Queues<'_> {
+    /// Copies the progress once, as far as it is not in `copied`. Returns it.
+    pub async fn copy(&self, copied: &mut Copied) -> Result<SourceProgress, String> {
+        let is_whole = self.catalog.feature_level >= FeatureLevel::HANDOVER;
+        let starts_of = if is_whole { self.without_start(copied) } else { Vec::new() };
+        let progress = self.read(&starts_of).await?;
+        let (mut commands, mut new) = (Vec::new(), Copied::default());
+        for (start, _) in self.here(&progress.starts) {
+            commands.push(encode_mirror_start(start.consumer, start.queue, start.next));
+            new.starts.insert((start.consumer, start.queue));
+        }
+        for (place, fifo) in self.here(&progress.cursors) {
+            let key = (place.consumer, place.queue);
+            if copied.cursors.get(&key).and_then(Option::as_ref) != Some(&place) {
+                commands.push(encode_mirror_cursor(&place, fifo, is_whole));
+                new.cursors.insert(key, Some(place));
+            }
+        }
+        for key in self.only_here(&progress).await? {
+            if is_whole && copied.cursors.get(&key) != Some(&None) {
+                commands.push(encode_mirror_no_cursor(key.0, key.1));
+                new.cursors.insert(key, None);
+            }
+        }
+        self.submit(commands).await?;
+        copied.cursors.append(&mut new.cursors);
+        copied.starts.append(&mut new.starts);
+        Ok(progress)
     }
-    for queues in queues.chunks(MIRROR_CURSOR_QUEUES) {
-        let wanted: Vec<_> = queues.iter().map(|(_, wanted)| wanted.clone()).collect();
-        let found = client.cursors(&mirror.link, &wanted).await?;
-        // The leader of `meta` creates missing consumer groups in a moment.
-        let found = found.into_iter().filter_map(|cursor| here(catalog, cursor));
-        let (places, commands): (Vec<CursorPlace>, Vec<Bytes>) = found
-            .filter(|(place, _)| !is_copied(place))
-            .map(|(place, fifo)| {
-                let command = encode_mirror_cursor(&place, fifo);
-                (place, command)
-            })
-            .unzip();
-        let outcomes = duties.router.submit_all(group, commands, Instant::now() + WAIT_MAX).await;
-        let done = places.into_iter().zip(outcomes);
-        copied
-            .extend(done.filter(|(_, outcome)| matches!(outcome, Ok(Outcome::Done))).map(|(place, _)| place));
+
+    /// Reads the progress at the source.
+    pub async fn read(&self, starts_of: &[String]) -> Result<SourceProgress, String> {
+        if self.mirror.link.groups.is_empty() {
+            return Ok(SourceProgress::default());
+        }
+        let wanted: Vec<_> = self.queues.iter().map(|(_, wanted)| wanted.clone()).collect();
+        self.client.cursors(&self.mirror.link, &wanted, starts_of).await
     }
-    Ok(copied)
+
+    /// The parts of the progress that the copies cannot get.
+    pub async fn left_behind(&self, progress: &SourceProgress) -> Result<Vec<LeftBehind>, String> {
+        if progress.is_partial {
+            return Err(
+                "the source has not reported the progress of consumer groups in all queues".to_owned()
+            );
+        }
+        let (mut found, mut places) = (Vec::new(), Vec::new());
+        for cursor in progress.cursors.iter().filter(|cursor| progress.exact.contains(&cursor.group)) {
+            let Some((mut place, _)) = place_here(self.catalog, cursor) else {
+                found.push(LeftBehind::new(&cursor.topic, &cursor.group, Cause::Group));
+                continue;
+            };
+            if self.catalog.topics[&cursor.topic].settings.is_compacted() {
+                // Unread offsets may have no message at the source, either.
+                place.next = u64::MAX;
+            }
+            places.push((cursor, place));
+        }
+        found.extend(self.count(places, HandoverQuery::Lacking, Cause::Deleted).await?);
+        if let Err(error) = self.duties.router.needs(FeatureLevel::HANDOVER) {
+            let starts = self.here(&progress.cursors).map(|(it, _)| (it.consumer, it.queue)).collect();
+            let late = self.without_start(&Copied { starts, ..Copied::default() });
+            if late.iter().any(|name| progress.exact.contains(name))
+                || !self.only_here(progress).await?.is_empty()
+            {
+                let text =
+                    format!("starts and deleted subscriptions of consumer groups are not copied: {error}");
+                found.push(LeftBehind::new("", "", Cause::Settings(text)));
+            }
+            return Ok(found);
+        }
+        let places = progress.cursors.iter().filter_map(|it| Some((it, place_here(self.catalog, it)?.0)));
+        found.extend(self.count(places.collect(), HandoverQuery::Skipped, Cause::Skipped).await?);
+        Ok(found)
+    }
+
+    /// Asks for a number of messages at each place. Returns an item for each consumer group and topic with some.
+    async fn count(
+        &self,
+        places: Vec<(&SourceCursor, CursorPlace)>,
+        query: fn(Vec<CursorPlace>) -> HandoverQuery,
+        cause: fn(u64) -> Cause,
+    ) -> Result<Vec<LeftBehind>, String> {
+        let (cursors, places): (Vec<_>, Vec<_>) = places.into_iter().unzip();
+        let counts =
+            self.duties.mirrors().ask_each::<_, u64>(self.group, places, query, Instant::now() + WAIT_MAX);
+        let mut sums: BTreeMap<_, u64> = BTreeMap::new();
+        for (cursor, count) in cursors.into_iter().zip(counts.await.map_err(sentence)?) {
+            *sums.entry((&cursor.topic, &cursor.group)).or_default() += count;
+        }
+        sums.retain(|_, count| *count > 0);
+        Ok(sums
+            .into_iter()
+            .map(|((topic, group), count)| LeftBehind::new(topic, group, cause(count)))
+            .collect())
+    }
+
+    /// The consumer groups that need a start from the source in one of the queues.
+    fn without_start(&self, copied: &Copied) -> Vec<String> {
+        let groups = self.catalog.consumers.values().filter(|group| {
+            group.start != StartFrom::First
+                && matches(&self.mirror.link.groups, &group.name)
+                && self.queues.iter().any(|(queue, _)| !copied.starts.contains(&(group.id, *queue)))
+        });
+        groups.map(|group| group.name.clone()).collect()
+    }
+
+    /// The cursors here that the source does not have.
+    async fn only_here(&self, progress: &SourceProgress) -> Result<Vec<(ConsumerGroupId, QueueKey)>, String> {
+        let consumers: Vec<_> =
+            progress.exact.iter().filter_map(|name| Some(self.catalog.consumers.get(name)?.id)).collect();
+        if consumers.is_empty() {
+            return Ok(Vec::new());
+        }
+        let query = Query::Cursors { queues: self.queues.iter().map(|(key, _)| *key).collect(), consumers };
+        let here: Vec<CursorPlace> =
+            self.duties.requests.ask(self.group, query, Instant::now() + WAIT_MAX).await.map_err(sentence)?;
+        let there: BTreeSet<_> =
+            self.here(&progress.cursors).map(|(it, _)| (it.consumer, it.queue)).collect();
+        Ok(here.iter().map(|it| (it.consumer, it.queue)).filter(|key| !there.contains(key)).collect())
+    }
+
+    /// Leaves out missing consumer groups: the leader of `meta` creates them in a moment.
+    fn here(&self, cursors: &[SourceCursor]) -> impl Iterator<Item = (CursorPlace, bool)> {
+        cursors.iter().filter_map(|cursor| place_here(self.catalog, cursor))
+    }
+
+    async fn submit(&self, commands: Vec<Bytes>) -> Result<(), String> {
+        let outcomes = self.duties.router.submit_all(self.group, commands, Instant::now() + WAIT_MAX).await;
+        outcomes.into_iter().try_for_each(|outcome| done(outcome?)).map_err(sentence)
+    }
 }
 
 /// A cursor with the numbers that its consumer group and queue have here, and whether the consumer group is FIFO.
-fn here(catalog: &Catalog, cursor: SourceCursor) -> Option<(CursorPlace, bool)> {
+fn place_here(catalog: &Catalog, cursor: &SourceCursor) -> Option<(CursorPlace, bool)> {
     let SourceCursor { group, topic, queue, next, unacked } = cursor;
-    let consumer = catalog.consumers.get(&group)?;
-    let queue = QueueKey { topic: catalog.topics.get(&topic)?.id, number: queue };
-    Some((CursorPlace { consumer: consumer.id, queue, next, unacked }, consumer.fifo))
+    let consumer = catalog.consumers.get(group)?;
+    let queue = QueueKey { topic: catalog.topics.get(topic)?.id, number: *queue };
+    Some((CursorPlace { consumer: consumer.id, queue, next: *next, unacked: unacked.clone() }, consumer.fifo))
 }

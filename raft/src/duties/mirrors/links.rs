@@ -1,6 +1,6 @@
 //! Looks at the sources of mirrors: the leader of `meta` creates copies, their queues and consumer groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +10,9 @@ use machine::catalog::{Catalog, Topic};
 use machine::mirror::{CopyState, Mirror, Original};
 use machine::names::TopicId;
 use machine::request::RequestError;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
+use super::deleted::{self, Trimmed};
 use super::reports::LinkReport;
 use super::source::{MirrorClient, SourceQueue};
 use crate::clock;
@@ -19,7 +20,6 @@ use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::MIRROR_QUEUES_AT_ONCE;
-use crate::routing::route::invalid;
 
 /// How often the leader looks for new mirrors.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -27,9 +27,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const DESCRIBE_EVERY: Duration = Duration::from_secs(10);
 /// Timeout of a command.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// How long a request to promote waits for the source.
-const LAST_LOOK_MAX: Duration = Duration::from_secs(5);
 
 /// The last look at a source.
 struct Look {
@@ -41,7 +38,7 @@ struct Look {
 type Refused = BTreeMap<String, (u64, String)>;
 
 /// For copies, how many messages of the source they lack, or why that is unknown.
-pub(super) type Behind = BTreeMap<TopicId, Result<u64, String>>;
+type Behind = BTreeMap<TopicId, Result<u64, String>>;
 
 /// Looks after all mirrors while this node leads `meta`.
 pub(crate) async fn keep_looking(duties: Arc<Duties>, meta: Group) {
@@ -73,7 +70,14 @@ async fn look_at(
     mut refused: Refused,
 ) -> (String, Look) {
     let (name, at) = (&mirror.link.name, Instant::now());
-    let found = describe(duties, catalog, mirror, client, &mut refused).await;
+    let work = async {
+        let (mut report, trimmed) = describe(duties, catalog, mirror, client, &mut refused).await?;
+        let deleted =
+            super::in_time(Instant::now() + WAIT_MAX, deleted::look(mirror, client, &trimmed)).await?;
+        report.refused.extend(deleted.into_iter().map(|item| (item.topic, item.text)));
+        Ok(report)
+    };
+    let found = work.await;
     duties.mirrors.link(name, |report| match found {
         Ok(found) => *report = found,
         Err(why) => report.error = Some(why),
@@ -81,18 +85,20 @@ async fn look_at(
     (name.clone(), Look { at, refused })
 }
 
-/// Asks the source for topics and consumer groups, and creates what is missing here.
-async fn describe(
+/// Asks the source for topics and consumer groups, and creates what is missing here. Also returns the copies that may have deleted
+/// too much.
+pub(super) async fn describe(
     duties: &Duties,
     catalog: &Catalog,
     mirror: &Mirror,
     client: &dyn MirrorClient,
     refused_before: &mut Refused,
-) -> Result<LinkReport, String> {
+) -> Result<(LinkReport, Vec<Trimmed>), String> {
     let link = &mirror.link;
     let facts = timeout(DESCRIBE_EVERY, client.describe(link)).await;
     let facts = facts.unwrap_or_else(|_| Err("the source does not answer".to_owned()))?;
     link.check_source(facts.cluster)?;
+    let described = facts.clone();
     let mut refused = facts.refused;
     for name in link.topics.iter().filter(|name| !name.ends_with('*')) {
         let is_there = facts.topics.iter().any(|topic| topic.name == *name)
@@ -137,43 +143,38 @@ async fn describe(
             Err(error) => return Err(error.to_string()),
         }
     }
+    super::settings::follow(duties, &link.name, &described).await.map_err(|error| error.to_string())?;
+    // With the copies and queues of this look.
+    let catalog = duties.router.catalog.latest();
+    let mirror = catalog.mirrors.get(&link.name).unwrap_or(mirror);
     let written = mirror.copies.iter().filter(|(_, copy)| copy.is_written()).filter_map(|(name, copy)| {
         let topic = catalog.topics.get(name).filter(|topic| topic.id == copy.topic)?;
         Some((topic, copy.original))
     });
     let written: Vec<(&Topic, u32)> = written.collect();
-    let behind = behind(duties, mirror, &written, client).await?;
+    let (behind, mut trimmed) = behind(duties, mirror, &written, client).await?;
+    // RocketMQ's inventory takes many requests, so only a promotion asks for it.
+    trimmed.retain(|_| described.retentions.is_some());
+    let mut error = None;
+    for (topic, _) in &written {
+        if let Some(Err(why)) = behind.get(&topic.id)
+            && refused.iter().all(|(name, _)| *name != topic.name)
+        {
+            error = Some(why.clone());
+        }
+    }
     let known = written
         .iter()
         .filter_map(|(topic, _)| Some((topic.name.clone(), *behind.get(&topic.id)?.as_ref().ok()?)));
-    Ok(LinkReport {
+    let report = LinkReport {
         source: facts.name,
-        error: None,
+        error,
         refused,
         waiting: facts.waiting,
         behind: known.collect(),
         read_ms: Some(clock::now_ms()),
-    })
-}
-
-/// Creates the copies and queues that the source got in the last seconds. A promotion finds none later, and their messages
-/// would be missing.
-pub(crate) async fn find_last_topics(
-    duties: &Duties,
-    name: &str,
-    deadline: Instant,
-) -> Result<(), RequestError> {
-    let catalog = duties.router.catalog.latest();
-    let mirror = catalog.mirrors.get(name).filter(|mirror| !mirror.paused && !mirror.ended);
-    let (Some(mirror), Some(client)) = (mirror, duties.mirrors.client()) else { return Ok(()) };
-    let (mut refused, deadline) = (Refused::new(), deadline.min(Instant::now() + LAST_LOOK_MAX));
-    let found = timeout_at(deadline, describe(duties, &catalog, mirror, &**client, &mut refused)).await;
-    match found.unwrap_or_else(|_| Err("the source does not answer".to_owned())) {
-        Ok(_) => Ok(()),
-        Err(why) => Err(invalid(errors::text!(
-            "messages may be missing: {why}. If the source is lost, promote with --now"
-        ))),
-    }
+    };
+    Ok((report, trimmed))
 }
 
 /// Whether nothing is to be done for the copy of a topic: it is as the original is now, or its promotion has begun.
@@ -188,14 +189,15 @@ fn is_current(catalog: &Catalog, mirror: &Mirror, original: &Original) -> bool {
     copy.state != CopyState::Copying || topic.is_some_and(is_same)
 }
 
-/// How many messages of the source copies lack. The topics have the numbers of their originals.
-pub(super) async fn behind(
+/// How many messages of the source copies lack at their ends, and the copies that begin later than the source. The topics have the
+/// numbers of their originals.
+async fn behind(
     duties: &Duties,
     mirror: &Mirror,
     topics: &[(&Topic, u32)],
     client: &dyn MirrorClient,
-) -> Result<Behind, String> {
-    let (mut queues, mut copies) = (Vec::new(), Vec::new());
+) -> Result<(Behind, Vec<Trimmed>), String> {
+    let (mut queues, mut copies, mut firsts) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (topic, original) in topics {
         // A replica here may lag behind its leader. Then the copy lacks less than this says.
         let places = duties.requests.offsets().local_cursors(topic, None, Instant::now() + WAIT_MAX).await;
@@ -205,14 +207,18 @@ pub(super) async fn behind(
             queues.push(SourceQueue { topic: topic.name.clone(), original: *original, queue, offset });
             copies.push(*topic);
         }
+        firsts.insert(topic.id, places.iter().map(|place| place.state.first).collect::<Vec<_>>());
     }
-    let mut behind = Behind::new();
+    let (mut behind, mut later) = (Behind::new(), BTreeSet::new());
     for (queues, copies) in queues.chunks(MIRROR_QUEUES_AT_ONCE).zip(copies.chunks(MIRROR_QUEUES_AT_ONCE)) {
         let found = client.read(&mirror.link, queues, 0).await?;
         if found.len() != queues.len() {
             return Err("the source answered for other queues".to_owned());
         }
         for ((queue, copy), read) in queues.iter().zip(copies).zip(found) {
+            if firsts[&copy.id][queue.queue as usize] > read.first {
+                later.insert(copy.id);
+            }
             let lacks = match read.refusal {
                 Some(why) => Err(why),
                 None if read.topic_queues as usize > copy.queues.len() => {
@@ -228,5 +234,13 @@ pub(super) async fn behind(
             };
         }
     }
-    Ok(behind)
+    let trimmed = topics.iter().filter(|(copy, _)| later.contains(&copy.id) && behind[&copy.id].is_ok());
+    let trimmed = trimmed
+        .map(|(copy, original)| Trimmed {
+            copy: (*copy).clone(),
+            original: *original,
+            firsts: firsts[&copy.id].clone(),
+        })
+        .collect();
+    Ok((behind, trimmed))
 }

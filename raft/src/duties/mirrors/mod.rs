@@ -7,11 +7,17 @@
 
 mod copying;
 pub(crate) mod cursors;
+mod deleted;
+mod inventory;
+mod left_out;
 pub(crate) mod links;
 pub(crate) mod promote;
 pub(crate) mod pull;
 pub(crate) mod reports;
+mod serving;
+mod settings;
 pub(crate) mod source;
+mod take_over;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +26,7 @@ use futures::future::BoxFuture;
 use machine::MirrorAction;
 use machine::catalog::Catalog;
 use machine::features::FeatureLevel;
+use machine::handover::LeftBehind;
 use machine::mirror::{Copied, Mirror, NewMirror};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{CursorPlace, Query, QueuePlace};
@@ -28,7 +35,6 @@ use tokio::time::Instant;
 
 use self::source::SourceQueue;
 use crate::duties::Mirrors;
-use crate::duties::mirrors::links::find_last_topics;
 use crate::duties::mirrors::reports::MirrorReports;
 use crate::duties::mirrors::source::{MirrorClient, SourceFacts};
 use crate::routing::Reply;
@@ -68,7 +74,7 @@ impl<'a> Mirrors<'a> {
         Box::pin(async move {
             let mut ends = BTreeMap::new();
             for (group, queues) in by_group(queues) {
-                let question = Query::Places { queues: queues.clone(), consumer: None };
+                let question = Query::Places { queues: queues.clone(), consumer: None, start: None };
                 let places: Vec<QueuePlace> = self.requests.ask(group, question, deadline).await?;
                 ends.extend(queues.into_iter().zip(places));
             }
@@ -108,15 +114,25 @@ impl<'a> Mirrors<'a> {
     ///
     /// # Errors
     /// [`machine::request::Rejection::Invalid`] if the state of the mirror does not allow it, the cluster is below the
-    /// feature level [`machine::features::FeatureLevel::MIRRORS`], or the source of a promotion that waits cannot be read.
+    /// feature level [`machine::features::FeatureLevel::MIRRORS`], or a planned promotion would leave something behind.
     #[inline(never)]
     pub fn change(self, action: MirrorAction, deadline: Instant) -> Reply<'a, ()> {
         Box::pin(async move {
-            if let MirrorAction::Promote { name, now: false, .. } = &action {
-                find_last_topics(self.duties, name, deadline).await?;
+            if let MirrorAction::Promote { name, topic, now } = &action {
+                promote::admit(self.duties, name, topic.as_deref(), *now, deadline).await?;
             }
             self.requests.change_mirror(action, deadline).await
         })
+    }
+
+    /// Everything that a promotion of one topic, or of all, would leave at the source.
+    pub fn check_promotion(
+        self,
+        name: &'a str,
+        topic: Option<&'a str>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Vec<LeftBehind>> {
+        Box::pin(promote::check(self.duties, name, topic, deadline))
     }
 
     /// Asks a source for its id, and for what a mirror would copy.
@@ -142,4 +158,15 @@ fn by_group(queues: &[(RaftGroupId, QueueKey)]) -> BTreeMap<RaftGroupId, Vec<Que
         groups.entry(*group).or_default().push(*queue);
     }
     groups
+}
+
+/// Waits for work with the source until the deadline.
+async fn in_time<T>(deadline: Instant, work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let done = tokio::time::timeout_at(deadline, work).await;
+    done.unwrap_or_else(|_| Err("the source does not answer".to_owned()))
+}
+
+/// An error as a sentence for people.
+fn sentence(error: impl std::fmt::Display) -> String {
+    error.to_string()
 }

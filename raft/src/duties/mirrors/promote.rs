@@ -1,8 +1,12 @@
-//! Promotes copies. The leader of `meta` waits until nothing is missing, unless an operator does not want to wait. Then all
-//! broker groups seal the copies, and `meta` notes it: from then on they take sends.
+//! Promotes copies. The leader of `meta` makes these steps, each for all copies of a mirror at once:
 //!
-//! Meanwhile the copies take no messages at all. So each step is made for all copies of a mirror at once, and a source that
-//! is lost is asked once.
+//! 1. It takes the inventory ([`super::inventory`]), until the mirror has caught up and nothing would stay behind.
+//! 2. It copies the progress of consumer groups, and takes over the delayed messages ([`super::take_over`]).
+//! 3. All broker groups seal the copies.
+//! 4. It takes the inventory again, and takes over the retries. No cursor moves after the seal, so none has passed a later retry.
+//! 5. `meta` notes the promotion, with everything that stayed behind. From then on the copies take sends.
+//!
+//! A planned promotion repeats a step that fails. One with `now` notes the failure, and asks a lost source only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,35 +16,109 @@ use futures::future::join_all;
 use machine::MirrorAction;
 use machine::catalog::{Catalog, Topic};
 use machine::command::encode_seal_mirrored;
+use machine::features::FeatureLevel;
+use machine::handover::{Cause, LeftBehind};
+use machine::limits::LEFT_BEHIND_MAX;
 use machine::mirror::{CopyState, Mirror, SealedCopy};
 use machine::names::{RaftGroupId, TopicId};
 use machine::outcome::Outcome;
 use machine::query::Query;
-use tokio::time::{Instant, timeout};
+use machine::request::RequestError;
+use tokio::time::Instant;
 
-use super::links::{Behind, behind};
-use super::source::MirrorClient;
-use super::{cursors, queues_of};
+use super::in_time;
+use super::inventory::{Comparison, Promotion, QueuePair, look};
 use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
+use crate::limits::LEFT_BEHIND_NAMED_MAX;
+use crate::routing::route::invalid;
 
 /// How often the leader of `meta` looks for copies to promote.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How often the leader of a broker group looks for promoted copies that are not sealed.
 const SEAL_EVERY: Duration = Duration::from_secs(1);
-/// Timeout of a command.
+/// Timeout of a command, and of a step of a planned promotion.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// How long a step of a promotion waits for the source.
-const SOURCE_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Timeout of a step of a promotion with `now`. It is longer than a source waits for a leader.
+const NOW_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Timeout of a question that a later step asks again.
+const SHORT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// A copy that is being promoted.
-struct Promoting<'c> {
-    topic: &'c Topic,
-    /// The number of the original.
-    original: u32,
-    /// Whether to promote it although messages may be missing.
+/// The queues of copies, as an inventory found them.
+type Seen = BTreeMap<TopicId, Vec<QueuePair>>;
+
+/// Refuses a planned promotion that would leave something behind. The mirror then continues as before.
+pub(super) async fn admit(
+    duties: &Duties,
+    name: &str,
+    topic: Option<&str>,
     now: bool,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    let catalog = duties.router.catalog.latest();
+    // `meta` refuses the others, or their promotion has begun.
+    let Some(mirror) = catalog.mirrors.get(name).filter(|it| !it.paused && !it.ended) else { return Ok(()) };
+    if topic.and_then(|topic| mirror.copies.get(topic)).is_some_and(|copy| copy.state != CopyState::Copying) {
+        return Ok(());
+    }
+    if now {
+        // The last chance for new topics to get a copy. The promotion lists those without one.
+        if let Some(client) = duties.mirrors.client() {
+            let _ = look(duties, &catalog, mirror, &**client, Instant::now() + SHORT_WAIT_MAX).await;
+        }
+        return Ok(());
+    }
+    match summary(&check(duties, name, topic, deadline).await) {
+        Some(list) => Err(invalid(errors::promotion_incomplete(name, list))),
+        None => Ok(()),
+    }
+}
+
+/// See [`crate::duties::Mirrors::check_promotion`].
+pub(super) async fn check(
+    duties: &Duties,
+    name: &str,
+    topic: Option<&str>,
+    deadline: Instant,
+) -> Vec<LeftBehind> {
+    let deadline = deadline.min(Instant::now() + WAIT_MAX);
+    let work = async {
+        let client = &**duties.mirrors.client().ok_or("this program cannot read other clusters")?;
+        let catalog = duties.router.catalog.latest();
+        let mirror = catalog.mirrors.get(name).filter(|it| !it.paused).ok_or("the mirror is paused")?;
+        let mut found = look(duties, &catalog, mirror, client, deadline).await?;
+        let catalog = &*duties.router.catalog.latest();
+        let mirror = catalog.mirrors.get(name).ok_or("the mirror was deleted")?;
+        let mut copies: Vec<&Topic> = catalog.topics.values().filter(|it| mirror.writes(it)).collect();
+        copies.retain(|copy| topic.is_none_or(|topic| topic == copy.name));
+        if let Some(topic) = topic.filter(|topic| !mirror.copies.contains_key(*topic)) {
+            let text = format!("mirror {name} does not copy a topic {topic}");
+            return Ok(vec![LeftBehind::new(topic, "", Cause::Topic(text))]);
+        }
+        let promotion = Promotion {
+            duties,
+            catalog,
+            mirror,
+            client,
+            copies,
+            is_whole: topic.is_none(),
+            patience: WAIT_MAX,
+        };
+        found.extend(promotion.compare().await.left_behind);
+        found.extend(promotion.progress(false).await);
+        Ok(promotion.relevant(found))
+    };
+    in_time(deadline, work).await.unwrap_or_else(|why| vec![LeftBehind::unknown("", why)])
+}
+
+/// The first items as one text; `None` if there are none.
+fn summary(items: &[LeftBehind]) -> Option<String> {
+    let mut texts: Vec<String> = items.iter().take(LEFT_BEHIND_NAMED_MAX).map(|it| it.text.clone()).collect();
+    if items.len() > texts.len() {
+        texts.push(format!("{} more, which --dry-run lists", items.len() - texts.len()));
+    }
+    (!texts.is_empty()).then(|| texts.join("; "))
 }
 
 /// Promotes copies while this node leads `meta`.
@@ -48,86 +126,172 @@ pub(crate) async fn keep_promoting(duties: Arc<Duties>, meta: Group) {
     duties.while_leading(&meta, LOOK_EVERY, promote_all, || ()).await;
 }
 
-async fn promote_all(duties: &Duties, _meta: &Group, (): &mut ()) {
-    let catalog = duties.router.catalog.latest();
-    let Some(client) = duties.mirrors.client() else { return };
-    let each = catalog.mirrors.values().map(|mirror| promote(duties, &catalog, mirror, &**client));
-    join_all(each.collect::<Vec<_>>()).await;
-}
-
-async fn promote(duties: &Duties, catalog: &Catalog, mirror: &Mirror, client: &dyn MirrorClient) {
-    let name = &mirror.link.name;
-    let copies = mirror.copies.iter().filter_map(|(topic, copy)| {
-        let CopyState::Promoting { now } = copy.state else { return None };
-        let topic = catalog.topics.get(topic).filter(|topic| topic.id == copy.topic)?;
-        Some(Promoting { topic, original: copy.original, now })
-    });
-    let mut copies: Vec<Promoting<'_>> = copies.collect();
-    if copies.is_empty() {
-        return;
-    }
-    let before = missing(duties, mirror, &copies, client).await;
-    let waiting = copies.iter().filter(|copy| is_ready(copy, &before) != Ok(true)).map(|copy| copy.topic);
-    let sealed = sealed_copies(duties, waiting.collect()).await;
-    let hindrance = keep_ready(&mut copies, &before, &sealed);
-    duties.mirrors.link(name, |report| report.error = hindrance);
-    if copies.is_empty() {
-        return;
-    }
-    if before.is_ok() {
-        // The last chance: after the seal, cursors do not follow the source. The ones that are here are some seconds old.
-        let _ = timeout(SOURCE_WAIT_MAX, copy_cursors(duties, catalog, mirror, &copies, client)).await;
-    }
-    seal(duties, name, &mut copies).await;
-    if copies.is_empty() {
-        return;
-    }
-    // What came to the source in the last moment is missing, too.
-    let after = match before.is_ok() {
-        true => missing(duties, mirror, &copies, client).await,
-        false => Err("the source does not answer".to_owned()),
-    };
-    let last = duties.mirrors.reports().links.remove(name).unwrap_or_default().behind;
-    let sealed = copies.iter().map(|copy| {
-        let found = after.as_ref().ok().and_then(|behind| behind.get(&copy.topic.id)?.as_ref().ok().copied());
-        let missing = found.or_else(|| last.get(&copy.topic.name).copied());
-        tracing::info!(mirror = name, topic = copy.topic.name, ?missing, "topic promoted");
-        SealedCopy { topic: copy.topic.id, missing, answered: found.is_some() }
-    });
-    let promoted = MirrorAction::Promoted { name: name.clone(), copies: sealed.collect() };
-    if let Err(error) = duties.requests.change_mirror(promoted, Instant::now() + WAIT_MAX).await {
-        tracing::warn!(mirror = name, %error, "sealed copies are not promoted yet");
-    }
-}
-
-/// Whether a copy lacks nothing, or is promoted anyway. An error if that is not known.
-fn is_ready(copy: &Promoting<'_>, before: &Result<Behind, String>) -> Result<bool, String> {
-    match before {
-        _ if copy.now => Ok(true),
-        Err(why) => Err(why.clone()),
-        Ok(behind) => behind.get(&copy.topic.id).cloned().unwrap_or(Ok(u64::MAX)).map(|lacks| lacks == 0),
-    }
-}
-
-/// Keeps the copies that can be promoted. Returns what hinders another one.
-fn keep_ready(
-    copies: &mut Vec<Promoting<'_>>,
-    before: &Result<Behind, String>,
-    sealed: &BTreeSet<TopicId>,
-) -> Option<String> {
-    let mut hindrance = None;
-    copies.retain(|copy| {
-        // An earlier attempt was interrupted after the seal. The copy takes nothing more from the source, so it must not wait
-        // for messages.
-        if sealed.contains(&copy.topic.id) {
-            return true;
+async fn promote_all(duties: &Duties, _meta: &Group, seen: &mut Seen) {
+    let (catalog, mut each) = (duties.router.catalog.latest(), Vec::new());
+    for mirror in catalog.mirrors.values() {
+        for now in [true, false] {
+            if !promoting(&catalog, mirror, now).is_empty() {
+                each.push(promote(duties, &catalog, mirror, now, seen));
+            }
         }
-        let ready = is_ready(copy, before);
-        let stays = ready == Ok(true);
-        hindrance = hindrance.take().or(ready.err());
-        stays
-    });
-    hindrance
+    }
+    let found = join_all(each).await;
+    *seen = found.into_iter().flatten().flatten().collect();
+}
+
+fn promoting<'c>(catalog: &'c Catalog, mirror: &Mirror, now: bool) -> Vec<&'c Topic> {
+    let copies = mirror.copies.iter().filter(|(_, copy)| copy.state == CopyState::Promoting { now });
+    copies.filter_map(|(name, copy)| catalog.topics.get(name).filter(|it| it.id == copy.topic)).collect()
+}
+
+/// Makes one attempt. `seen` is the result of the previous one.
+async fn promote(
+    duties: &Duties,
+    catalog: &Catalog,
+    mirror: &Mirror,
+    now: bool,
+    seen: &Seen,
+) -> Option<Seen> {
+    let (name, client) = (&mirror.link.name, &**duties.mirrors.client()?);
+    let patience = if now { NOW_WAIT_MAX } else { WAIT_MAX };
+    let looked = match mirror.paused {
+        true => Ok(vec![LeftBehind::new(
+            "",
+            "",
+            Cause::Settings("the mirror is paused, so new topics and settings are not copied".to_owned()),
+        )]),
+        false => look(duties, catalog, mirror, client, Instant::now() + patience).await,
+    };
+    let catalog = &*duties.router.catalog.latest();
+    let mirror = catalog.mirrors.get(name)?;
+    let copies = promoting(catalog, mirror, now);
+    let promotion = Promotion { duties, catalog, mirror, client, copies, is_whole: mirror.ended, patience };
+    let before = match &looked {
+        Ok(_) => promotion.compare().await,
+        Err(why) => Comparison::unknown(why),
+    };
+    let mut attempt = Attempt { promotion, now, found: looked.unwrap_or_default(), hindrances: Vec::new() };
+    attempt.run(&before, seen).await;
+    duties.mirrors.link(name, |report| report.error = summary(&attempt.hindrances));
+    Some(before.queues)
+}
+
+/// The steps of a promotion. Each removes the copies that must wait for the next attempt.
+struct Attempt<'a> {
+    promotion: Promotion<'a>,
+    now: bool,
+    /// The items that the last inventory does not have.
+    found: Vec<LeftBehind>,
+    /// The items that made copies wait.
+    hindrances: Vec<LeftBehind>,
+}
+
+impl Attempt<'_> {
+    async fn run(&mut self, before: &Comparison, seen: &Seen) {
+        let Promotion { duties, mirror, .. } = self.promotion;
+        let sealed = sealed_copies(duties, self.promotion.copies.clone()).await;
+        // An earlier attempt was interrupted. The mirror brings nothing more for these copies, so waiting would not help.
+        let mut begun = sealed.clone();
+        begun.extend(
+            before.queues.iter().filter(|(_, pairs)| pairs.iter().any(|it| it.has_begun)).map(|it| *it.0),
+        );
+        self.wait_for([&self.found[..], &before.left_behind].concat(), &begun);
+        self.promotion.copies.retain(|copy| {
+            let pairs = before.queues.get(&copy.id);
+            self.now
+                || begun.contains(&copy.id)
+                || pairs.is_some_and(|pairs| has_caught_up(pairs, seen.get(&copy.id).map(Vec::as_slice)))
+        });
+        let answers = !before.queues.is_empty();
+        if answers {
+            let lacking = self.promotion.progress(true).await;
+            self.wait_for(lacking.clone(), &begun);
+            self.found.extend(lacking);
+            // The last inventory counts the messages that this leaves.
+            let mut failures = self.promotion.take_delayed(before, self.now).await;
+            failures.retain(|it| !sealed.contains(&mirror.copies[&it.topic].topic));
+            self.wait_for(failures, &begun);
+        }
+        seal(duties, &mirror.link.name, &mut self.promotion.copies).await;
+        if self.promotion.copies.is_empty() {
+            return;
+        }
+        let mut after = match answers {
+            true => self.promotion.compare().await,
+            false => Comparison { left_behind: before.left_behind.clone(), ..Comparison::default() },
+        };
+        let retries = self.promotion.take_retries(&after).await;
+        after.left_behind.extend(retries);
+        begun.extend(self.promotion.copies.iter().map(|copy| copy.id));
+        self.wait_for(after.left_behind.clone(), &begun);
+        if !self.promotion.copies.is_empty() {
+            self.finish(&after).await;
+        }
+    }
+
+    /// Lets the copies of a planned promotion wait that the items concern. Those in `begun` wait only for answers.
+    fn wait_for(&mut self, items: Vec<LeftBehind>, begun: &BTreeSet<TopicId>) {
+        if self.now {
+            return;
+        }
+        let (promotion, mut waiting) = (&self.promotion, BTreeSet::new());
+        for item in promotion.relevant(items) {
+            let concerned = promotion.copies.iter().filter(|copy| promotion.concerns(&item, &copy.name));
+            let stopped: Vec<_> =
+                concerned.map(|copy| copy.id).filter(|id| item.is_unknown() || !begun.contains(id)).collect();
+            self.hindrances.extend((!stopped.is_empty()).then_some(item));
+            waiting.extend(stopped);
+        }
+        self.promotion.copies.retain(|copy| !waiting.contains(&copy.id));
+    }
+
+    /// Notes the promotion of the sealed copies.
+    async fn finish(&self, after: &Comparison) {
+        let promotion = &self.promotion;
+        let (duties, name) = (promotion.duties, &promotion.mirror.link.name);
+        let last = duties.mirrors.reports().links.remove(name).unwrap_or_default().behind;
+        let mut items = [&after.left_behind[..], &self.found].concat();
+        for copy in &promotion.copies {
+            let (visible, delayed) = match after.queues.contains_key(&copy.id) {
+                true => after.lacks(copy),
+                false => (last.get(&copy.name).copied().unwrap_or(0), 0),
+            };
+            let lacking = [Cause::Messages(visible), Cause::Delayed(delayed)]
+                .map(|it| LeftBehind::new(&copy.name, "", it));
+            items.extend(lacking.into_iter().filter(|item| item.messages > Some(0)));
+        }
+        let mut left_behind = promotion.relevant(items);
+        for item in &left_behind {
+            tracing::warn!(mirror = name, text = item.text, "a promotion leaves something at the source");
+        }
+        let sealed = |copy: &&Topic| {
+            let items: Vec<_> = left_behind.iter().filter(|it| promotion.concerns(it, &copy.name)).collect();
+            let own = items.iter().filter(|it| it.topic == copy.name).filter_map(|it| it.messages);
+            let missing =
+                Some(own.fold(0, u64::saturating_add)).filter(|count| *count > 0 || items.is_empty());
+            tracing::info!(mirror = name, topic = copy.name, ?missing, "topic promoted");
+            SealedCopy { topic: copy.id, missing, answered: !items.iter().any(|it| it.is_unknown()) }
+        };
+        let copies = promotion.copies.iter().map(sealed).collect();
+        let is_kept = promotion.catalog.feature_level >= FeatureLevel::HANDOVER;
+        left_behind.truncate(if is_kept { LEFT_BEHIND_MAX } else { 0 });
+        let promoted = MirrorAction::Promoted { name: name.clone(), copies, left_behind };
+        if let Err(error) = duties.requests.change_mirror(promoted, Instant::now() + WAIT_MAX).await {
+            tracing::warn!(mirror = name, %error, "sealed copies are not promoted yet");
+        }
+    }
+}
+
+/// Whether the mirror has done its part for the queues of a copy. Queues with delayed messages can grow without a pause. Then it
+/// is enough that no producer has changed them since the `earlier` inventory, and that the copy has all messages of that time.
+fn has_caught_up(pairs: &[QueuePair], earlier: Option<&[QueuePair]>) -> bool {
+    if pairs.iter().all(|it| it.there.delayed == 0) {
+        return pairs.iter().all(|it| it.next >= it.there.end);
+    }
+    let rests = |(now, then): (&QueuePair, &QueuePair)| {
+        now.there.final_end() == then.there.final_end() && now.next >= then.there.end
+    };
+    earlier.is_some_and(|earlier| pairs.iter().zip(earlier).all(rests))
 }
 
 /// Which of these copies a broker group has sealed already.
@@ -138,54 +302,20 @@ async fn sealed_copies(duties: &Duties, copies: Vec<&Topic>) -> BTreeSet<TopicId
             groups.entry(group).or_default().push(copy.id);
         }
     }
-    let deadline = Instant::now() + SOURCE_WAIT_MAX;
+    let deadline = Instant::now() + SHORT_WAIT_MAX;
     let ask =
         |(group, topics)| duties.requests.ask::<Vec<TopicId>>(group, Query::Sealed { topics }, deadline);
     // After a failure the next look asks again.
     join_all(groups.into_iter().map(ask)).await.into_iter().flatten().flatten().collect()
 }
 
-/// How many messages of the source copies lack. An error if the source does not answer in time.
-async fn missing(
-    duties: &Duties,
-    mirror: &Mirror,
-    copies: &[Promoting<'_>],
-    client: &dyn MirrorClient,
-) -> Result<Behind, String> {
-    let topics: Vec<(&Topic, u32)> = copies.iter().map(|copy| (copy.topic, copy.original)).collect();
-    let found = timeout(SOURCE_WAIT_MAX, behind(duties, mirror, &topics, client)).await;
-    found.unwrap_or_else(|_| Err("the source does not answer".to_owned()))
-}
-
-/// Copies the cursors of consumer groups in these copies.
-async fn copy_cursors(
-    duties: &Duties,
-    catalog: &Catalog,
-    mirror: &Mirror,
-    copies: &[Promoting<'_>],
-    client: &dyn MirrorClient,
-) {
-    let topics: BTreeSet<TopicId> = copies.iter().map(|copy| copy.topic.id).collect();
-    let groups: BTreeSet<RaftGroupId> = copies.iter().flat_map(|copy| copy.topic.groups()).collect();
-    let each = groups.into_iter().map(|group| {
-        let mut queues = queues_of(catalog, mirror, group);
-        queues.retain(|(key, _)| topics.contains(&key.topic));
-        async move { cursors::copy(duties, catalog, mirror, (group, &queues), client, &|_| false).await }
-    });
-    for copied in join_all(each.collect::<Vec<_>>()).await {
-        if let Err(why) = copied {
-            tracing::info!(mirror = mirror.link.name, why, "cursors are as of some seconds ago");
-        }
-    }
-}
-
 /// Lets all broker groups seal the copies. Removes those that are not sealed everywhere: the next look repeats it.
-async fn seal(duties: &Duties, mirror: &str, copies: &mut Vec<Promoting<'_>>) {
+async fn seal(duties: &Duties, mirror: &str, copies: &mut Vec<&Topic>) {
     let (mut topics, mut seals) = (Vec::new(), Vec::new());
     for copy in copies.iter() {
-        let seal = encode_seal_mirrored(copy.topic.id);
-        for group in copy.topic.groups() {
-            topics.push(copy.topic.id);
+        let seal = encode_seal_mirrored(copy.id);
+        for group in copy.groups() {
+            topics.push(copy.id);
             seals.push((group, seal.clone()));
         }
     }
@@ -197,7 +327,7 @@ async fn seal(duties: &Duties, mirror: &str, copies: &mut Vec<Promoting<'_>>) {
             unsealed.insert(topic);
         }
     }
-    copies.retain(|copy| !unsealed.contains(&copy.topic.id));
+    copies.retain(|copy| !unsealed.contains(&copy.id));
 }
 
 /// Seals promoted copies in a broker group that has missed it, while this node leads the group. Backups copy `meta` last. So a
@@ -226,35 +356,21 @@ async fn seal_promoted(duties: &Duties, group: &Group, (): &mut ()) {
 
 #[cfg(test)]
 mod tests {
-    use machine::catalog::{Mapping, TopicType};
-
+    use super::super::source::{OwedQueue, SourceQueue};
     use super::*;
 
+    fn pair(next: u64, end: u64, delayed: u64) -> [QueuePair; 1] {
+        let queue = SourceQueue { topic: "orders".into(), original: 7, queue: 0, offset: 0 };
+        [QueuePair { there: OwedQueue { queue, end, delayed, kept_from: None }, next, has_begun: false }]
+    }
+
     #[test]
-    fn a_copy_that_is_sealed_in_part_waits_for_no_message() {
-        let topics = [1, 2, 3, 4].map(|id| Topic {
-            id: TopicId(id),
-            name: format!("t{id}"),
-            kind: TopicType::Normal,
-            queues: vec![RaftGroupId(1), RaftGroupId(2)],
-            created_ms: 0,
-            revision: 0,
-            settings: Default::default(),
-            spread: 0,
-            mapping: Mapping::default(),
-        });
-        let left = |before: &Result<Behind, String>, sealed: &[u32]| {
-            let copy = |topic| Promoting { topic, original: 7, now: topic.id == TopicId(4) };
-            let mut copies: Vec<Promoting<'_>> = topics.iter().map(copy).collect();
-            let sealed = sealed.iter().copied().map(TopicId).collect();
-            let hindrance = keep_ready(&mut copies, before, &sealed);
-            (copies.iter().map(|copy| copy.topic.id.0).collect::<Vec<_>>(), hindrance)
-        };
-        // Producers still send to the source.
-        let behind = Ok(Behind::from([(TopicId(1), Ok(0)), (TopicId(2), Ok(5)), (TopicId(3), Ok(5))]));
-        assert_eq!(left(&behind, &[]), (vec![1, 4], None));
-        assert_eq!(left(&behind, &[2]), (vec![1, 2, 4], None));
-        let lost = Err("the source does not answer".to_owned());
-        assert_eq!(left(&lost, &[2]), (vec![2, 4], lost.clone().err()));
+    fn a_promotion_waits_for_producers_and_not_for_timers() {
+        assert!(has_caught_up(&pair(5, 5, 0), None) && !has_caught_up(&pair(4, 5, 0), None));
+        let earlier = pair(4, 5, 10);
+        assert!(!has_caught_up(&pair(5, 5, 10), None));
+        assert!(has_caught_up(&pair(6, 8, 7), Some(&earlier)));
+        assert!(!has_caught_up(&pair(4, 8, 7), Some(&earlier)), "the mirror is behind");
+        assert!(!has_caught_up(&pair(5, 5, 11), Some(&earlier)), "a producer still sends");
     }
 }

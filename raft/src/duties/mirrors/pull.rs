@@ -17,7 +17,7 @@ use machine::outcome::Outcome;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::copying::{Appended, Appends, Copying, Failed, REST, ReadMessages};
-use super::{cursors, is_followed, queues_of};
+use super::{cursors, is_followed, left_out, queues_of};
 use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
@@ -89,7 +89,13 @@ async fn follow(duties: &Duties, group: &Group, name: String) -> String {
             let found = match wanted.is_empty() {
                 true => Ok(Vec::new()),
                 false => {
-                    let read = client.read(&mirror.link, &wanted, max_bytes);
+                    let read = async {
+                        let mut found = client.read(&mirror.link, &wanted, max_bytes).await?;
+                        for ((key, queue), read) in keys.iter().zip(&wanted).zip(&mut found) {
+                            left_out::note(duties, &name, *key, queue.offset, read).await;
+                        }
+                        Ok::<_, String>(found)
+                    };
                     copying.meanwhile(&mut appends, &report, read).await
                 }
             };

@@ -72,6 +72,7 @@ pub(crate) struct MirrorState {
     // Mutexes, because several tasks report. Never locked across an await.
     links: Mutex<BTreeMap<String, LinkReport>>,
     copies: Mutex<Copies>,
+    cursor_errors: Mutex<BTreeMap<(String, RaftGroupId), String>>,
 }
 
 impl MirrorState {
@@ -87,8 +88,13 @@ impl MirrorState {
 
     pub(crate) fn reports(&self) -> MirrorReports {
         let copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
-        let each = copies.iter().flat_map(|((mirror, group), topics)| {
-            topics.iter().map(|(topic, report)| (mirror.clone(), *group, *topic, report.clone()))
+        let cursor_errors = self.cursor_errors.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let each = copies.iter().flat_map(|(key, topics)| {
+            let of_cursors = cursor_errors.get(key);
+            topics.iter().map(move |(topic, report)| {
+                let error = report.error.as_ref().or(of_cursors).cloned();
+                (key.0.clone(), key.1, *topic, CopyReport { error, ..report.clone() })
+            })
         });
         let copies = each.collect();
         MirrorReports { links: self.links.lock().unwrap_or_else(PoisonError::into_inner).clone(), copies }
@@ -116,6 +122,15 @@ impl MirrorState {
         copies.insert((mirror.to_owned(), group), reports);
     }
 
+    /// Notes why the cursors in a broker group were not copied; `None` if they were.
+    pub(super) fn set_cursor_error(&self, mirror: &str, group: RaftGroupId, error: Option<String>) {
+        let mut errors = self.cursor_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        match error {
+            Some(error) => errors.insert((mirror.to_owned(), group), error),
+            None => errors.remove(&(mirror.to_owned(), group)),
+        };
+    }
+
     /// Maximum bytes of records in the next read of a broker group. All reads of this node share a limit.
     pub(super) fn read_bytes(&self) -> u64 {
         let copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
@@ -125,6 +140,7 @@ impl MirrorState {
 
     /// Deletes them: this node does not work for the mirror there.
     pub(super) fn forget_copies(&self, mirror: &str, group: RaftGroupId) {
+        self.set_cursor_error(mirror, group, None);
         self.copies.lock().unwrap_or_else(PoisonError::into_inner).remove(&(mirror.to_owned(), group));
     }
 }
@@ -157,5 +173,15 @@ mod tests {
             state.set_copies("dr", RaftGroupId(group), copies);
         }
         assert_eq!(state.read_bytes(), MIRROR_NODE_BYTES / 64);
+    }
+
+    #[test]
+    fn a_copy_fails_while_its_cursors_are_not_copied() {
+        let (state, group) = (MirrorState::default(), RaftGroupId(1));
+        for error in [Some("denied".to_owned()), None] {
+            state.set_cursor_error("dr", group, error.clone());
+            state.set_copies("dr", group, BTreeMap::from([(TopicId(1), CopyReport::default())]));
+            assert_eq!(state.reports().copies[0].3.error, error);
+        }
     }
 }

@@ -1,16 +1,19 @@
 //! How a node reads the source of a mirror. The binary implements it with the client of the public port, so that this
 //! crate needs neither.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::ops::Range;
 
 use futures::future::BoxFuture;
-use machine::command::MirroredMessage;
+use machine::command::{Due, MirroredMessage};
+use machine::handover::LeftBehind;
 use machine::mirror::{NewMirror, Original};
 use machine::names::ClusterId;
 use machine::request::NewConsumerGroup;
 
-/// Reads other clusters. An error is a sentence for people. Only the source itself may answer [`MirrorClient::read`] and
-/// [`MirrorClient::cursors`]: [`NewMirror::check_source`].
+/// Reads other clusters. An error is a sentence for people. Only the source itself may answer calls other than
+/// [`MirrorClient::describe`]: [`NewMirror::check_source`].
 pub trait MirrorClient: Send + Sync {
     /// The source, with its topics and consumer groups that match the names in `link`.
     fn describe<'a>(&'a self, link: &'a NewMirror) -> BoxFuture<'a, Result<SourceFacts, String>>;
@@ -24,12 +27,32 @@ pub trait MirrorClient: Send + Sync {
         max_bytes: u64,
     ) -> BoxFuture<'a, Result<Vec<QueueRead>, String>>;
 
-    /// The cursors in these queues, of the consumer groups that match the names in `link`.
+    /// The cursors in these queues, of the consumer groups that match the names in `link`, and the starts of those in
+    /// `starts_of`.
     fn cursors<'a>(
         &'a self,
         link: &'a NewMirror,
         queues: &'a [SourceQueue],
-    ) -> BoxFuture<'a, Result<Vec<SourceCursor>, String>>;
+        starts_of: &'a [String],
+    ) -> BoxFuture<'a, Result<SourceProgress, String>>;
+
+    /// Everything that the source owes for the topics of these queues, as of now.
+    fn inventory<'a>(
+        &'a self,
+        link: &'a NewMirror,
+        queues: &'a [SourceQueue],
+    ) -> BoxFuture<'a, Result<Inventory, String>>;
+
+    /// The next delayed messages of a queue of the inventory. `last` is from the previous answer, or zeros.
+    fn delayed<'a>(
+        &'a self,
+        link: &'a NewMirror,
+        queue: &'a SourceQueue,
+        last: (u64, u64),
+    ) -> BoxFuture<'a, Result<SourceDelayed, String>>;
+
+    /// Makes a retry of the source refer to the copy of its original. Returns the name of that topic; empty if it names none.
+    fn adopt_retry(&self, link: &NewMirror, message: &mut MirroredMessage) -> Result<String, String>;
 }
 
 /// A source and what a mirror copies from it.
@@ -45,9 +68,20 @@ pub struct SourceFacts {
     pub refused: Vec<(String, String)>,
     /// The consumer groups whose cursors to copy.
     pub groups: Vec<NewConsumerGroup>,
-    /// Delayed messages and open transactions at the source. They are in no queue yet, so they are not copied. `None`: the
+    /// Delayed messages and open transactions at the source. They are in no queue yet, so they are lost with it. `None`: the
     /// user may not know.
     pub waiting: Option<u64>,
+    /// `None`: the source is no LedgerMQ, so copies do not follow its settings.
+    pub retentions: Option<Retentions>,
+}
+
+/// How long a source keeps messages.
+#[derive(Clone, Debug, Default)]
+pub struct Retentions {
+    /// For topics without a time of their own, in milliseconds. Older versions do not report it.
+    pub default_ms: Option<u64>,
+    /// `retention_ms` and `retention_bytes` of each topic.
+    pub topics: BTreeMap<String, (Option<u64>, Option<u64>)>,
 }
 
 /// A queue of the source.
@@ -74,6 +108,8 @@ pub struct QueueRead {
     pub next: u64,
     /// The messages, by ascending offset.
     pub messages: Vec<MirroredMessage>,
+    /// The offsets of intact messages that this cluster cannot store, each with the reason.
+    pub left_out: Vec<(u64, String)>,
     /// How long ago the first of them was stored, by the clock of the source.
     pub age_ms: u64,
     /// The number of queues that the topic has there.
@@ -83,6 +119,13 @@ pub struct QueueRead {
 }
 
 impl QueueRead {
+    /// The offsets from `from` on that this read passes because the source has deleted them. A new copy has none: it begins where
+    /// the source does.
+    pub(super) fn gap(&self, from: u64) -> Range<u64> {
+        let passes = from > 0 && self.refusal.is_none();
+        from..if passes { self.first.min(self.next).max(from) } else { from }
+    }
+
     /// Adds messages, each with its offset. One that cannot be copied stops its queue, and no other: the messages before it
     /// are copied first, and then the queue is refused.
     pub fn fill<E: Display>(
@@ -121,4 +164,80 @@ pub struct SourceCursor {
     pub next: u64,
     /// The unacked offsets below it, ascending.
     pub unacked: Vec<u64>,
+}
+
+/// The progress of consumer groups in some queues of the source.
+#[derive(Clone, Debug, Default)]
+pub struct SourceProgress {
+    /// The cursors.
+    pub cursors: Vec<SourceCursor>,
+    /// Where consumer groups start without a cursor.
+    pub starts: Vec<SourceCursor>,
+    /// Consumer groups that are known to have no other cursors in the queues, and whose cursors name only existing messages.
+    pub exact: Vec<String>,
+    /// Whether some queues may not have been read.
+    pub is_partial: bool,
+}
+
+/// Everything that a source owes for some topics.
+#[derive(Clone, Debug, Default)]
+pub struct Inventory {
+    /// The queues of the topics.
+    pub queues: Vec<OwedQueue>,
+    /// The queues with unfinished retries of RocketMQ 4. They can be of any topic.
+    pub retries: Vec<OwedQueue>,
+    /// The rest, which cannot be copied.
+    pub left_behind: Vec<LeftBehind>,
+}
+
+impl Inventory {
+    /// An inventory with only the ends of queues, from [`MirrorClient::read`].
+    pub fn of_ends(queues: &[SourceQueue], reads: Vec<QueueRead>) -> Inventory {
+        let mut inventory = Inventory::default();
+        for (queue, read) in queues.iter().zip(reads) {
+            match read.refusal {
+                Some(why) => inventory.left_behind.push(LeftBehind::unknown(&queue.topic, why)),
+                None => inventory.queues.push(OwedQueue {
+                    queue: queue.clone(),
+                    end: read.end,
+                    delayed: 0,
+                    kept_from: None,
+                }),
+            }
+        }
+        inventory
+    }
+}
+
+/// A queue of the source at one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwedQueue {
+    /// The queue, with the first offset that is needed.
+    pub queue: SourceQueue,
+    /// Where it ends.
+    pub end: u64,
+    /// The delayed messages that will follow.
+    pub delayed: u64,
+    /// The first offset that the copy must still have. `None`: the source does not say.
+    pub kept_from: Option<u64>,
+}
+
+impl OwedQueue {
+    /// Where it ends once all delayed messages are due. Only producers change this.
+    pub fn final_end(&self) -> u64 {
+        self.end.saturating_add(self.delayed)
+    }
+}
+
+/// See [`machine::handover::DelayedPage`].
+#[derive(Clone, Debug, Default)]
+pub struct SourceDelayed {
+    /// Where the queue ended.
+    pub end: u64,
+    /// The number of all its delayed messages.
+    pub delayed: u64,
+    /// The next ones. They have no offsets.
+    pub messages: Vec<(MirroredMessage, Due)>,
+    /// The last scanned timer.
+    pub last: (u64, u64),
 }

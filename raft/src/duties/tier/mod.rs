@@ -5,6 +5,7 @@
 //! or if a disk is too full. Retention then lets the log go ([`super::retention`]). Each step is a command, so a new leader
 //! knows what was finished. It cancels the unfinished packs of earlier leaders, and starts again under a new number.
 
+pub(crate) mod audit;
 mod expired;
 mod objects;
 mod place;

@@ -2,10 +2,11 @@
 //!
 //! ```text
 //! key: 63 | u64 number                                   (big endian)
-//! value: the message (see [`super::pending`]) | varint stored_ms | varint next check_ms | varint checks
+//! value: the message (see [`super::pending`]) | varint stored_ms | varint next check_ms | varint checks | [`super::business_key`]
 //! ```
 //! The number is the log position at which the message was first stored; see [`super::timer`].
 
+use super::business_key::BusinessKey;
 use super::pending::Pending;
 use crate::coding::{Reader, put_varint};
 use crate::tables::row_kind::key_u64;
@@ -24,6 +25,8 @@ pub struct HalfRow {
     pub next_check_ms: u64,
     /// The number of transaction checks so far.
     pub checks: u32,
+    /// Decides at the commit whether the message is a repeat.
+    pub business_key: Option<BusinessKey>,
 }
 
 impl HalfRow {
@@ -34,6 +37,7 @@ impl HalfRow {
         put_varint(&mut value, self.stored_ms);
         put_varint(&mut value, self.next_check_ms);
         put_varint(&mut value, u64::from(self.checks));
+        BusinessKey::put(self.business_key, &mut value);
         batch.put(&half_key(self.number), &value);
     }
 
@@ -46,6 +50,7 @@ impl HalfRow {
             stored_ms: reader.varint()?,
             next_check_ms: reader.varint()?,
             checks: reader.varint32()?,
+            business_key: BusinessKey::read(&mut reader)?,
         })
     }
 
@@ -74,7 +79,14 @@ mod tests {
         let entry =
             Entry { position: LogPosition(4096), length: 300, tag_hash: 5, order_hash: 0, is_pinned: false };
         let message = Pending { queue: (1, 2), entry, id: 3 };
-        let row = HalfRow { number: 4096, message, stored_ms: 1 << 40, next_check_ms: 1 << 41, checks: 3 };
+        let row = HalfRow {
+            number: 4096,
+            message,
+            stored_ms: 1 << 40,
+            next_check_ms: 1 << 41,
+            checks: 3,
+            business_key: None,
+        };
         let mut batch = Batch::default();
         row.put(&mut batch);
         let Some(Operation::Put(key, value)) = batch.operations().next() else { panic!("no put") };

@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! key: 60 | u64 due_ms | u64 number                      (big endian)
-//! value: see [`super::pending`]
+//! value: [`super::pending`] | [`super::business_key`]
 //! ```
 //! The number is the log position where the message was first stored. It identifies the timer as long as the timer
 //! exists, even if its record is relocated.
 
+use super::business_key::BusinessKey;
 use super::pending::Pending;
 use crate::coding::Reader;
 use crate::tables::row_kind::key_u64;
@@ -43,6 +44,8 @@ pub struct TimerRow {
     pub key: TimerKey,
     /// The message.
     pub message: Pending,
+    /// A recall frees it for other messages.
+    pub business_key: Option<BusinessKey>,
 }
 
 impl TimerRow {
@@ -50,6 +53,7 @@ impl TimerRow {
     pub fn put(&self, batch: &mut Batch) {
         let mut value = Vec::with_capacity(64);
         self.message.put(&mut value);
+        BusinessKey::put(self.business_key, &mut value);
         batch.put(&self.key.bytes(), &value);
     }
 
@@ -58,7 +62,8 @@ impl TimerRow {
         let key = TimerKey { due_ms: key_u64(key, 1)?, number: key_u64(key, 9)? };
         let mut reader = Reader::new(value);
         let message = Pending::read(&mut reader)?;
-        reader.is_empty().then_some(TimerRow { key, message })
+        let business_key = BusinessKey::read(&mut reader)?;
+        reader.is_empty().then_some(TimerRow { key, message, business_key })
     }
 }
 
@@ -80,7 +85,8 @@ mod tests {
             is_pinned: false,
         };
         let key = TimerKey { due_ms: 7, number: 9 };
-        let row = TimerRow { key, message: Pending { queue: (1, 200), entry, id: 1 << 127 } };
+        let row =
+            TimerRow { key, message: Pending { queue: (1, 200), entry, id: 1 << 127 }, business_key: None };
         let mut batch = Batch::default();
         row.put(&mut batch);
         let Some(Operation::Put(bytes, value)) = batch.operations().next() else { panic!("no put") };

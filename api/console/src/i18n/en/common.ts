@@ -11,7 +11,7 @@ const common = {
   notFound: "There is no such page",
   notFoundHint: "The address may be mistyped, or belong to another version of the console.",
   toOverview: "Go to the overview",
-  level: { ok: "OK", warn: "Warning", bad: "Critical" },
+  level: { ok: "OK", warn: "Warning", unknown: "Unknown", bad: "Critical" },
   role: { see: "may view", operate: "may operate", administer: "may administer" },
   needs: {
     see: "You may not view this.",

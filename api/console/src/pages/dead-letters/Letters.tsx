@@ -84,7 +84,9 @@ function Origin(props: { letter: DeadLetter }): VNode {
   return (
     <span>
       <Link to="topics/:name" params={{ name: topic }}>{topic}</Link>{" "}
-      <Link to="messages" query={{ topic, by: "offset", queue: topic_queue, offset: topic_offset }}>{t.place(topic_queue, topic_offset)}</Link>
+      {!props.letter.is_copy && (
+        <Link to="messages" query={{ topic, by: "offset", queue: topic_queue, offset: topic_offset }}>{t.place(topic_queue, topic_offset)}</Link>
+      )}
     </span>
   );
 }

@@ -5,7 +5,8 @@ import { compact, number } from "../../format";
 import { useText } from "../../i18n";
 import { useQueryState } from "../../router";
 import { Time } from "../../time";
-import { Await, Button, Card, Empty, Facts, Link, Stat, Stats, Table, type Column } from "../../ui";
+import { Button, Card, Empty, Facts, Link, Stat, Stats, Table, type Column } from "../../ui";
+import { KnownLags } from "../parts/KnownLags";
 import { retryText } from "../groups/retry";
 import { HistoryCard } from "../parts/History";
 import { ChangeGroup } from "./change";
@@ -18,7 +19,7 @@ export function GroupOverview(props: { group: Group; lags: Loaded<ListLagsRespon
   const change = <Button need="operate" onClick={() => act("change")}>{t.change}</Button>;
   return (
     <>
-      <Await of={props.lags}>
+      <KnownLags of={props.lags}>
         {(lags) => (
           <>
             <Figures total={lags.total} />
@@ -26,7 +27,7 @@ export function GroupOverview(props: { group: Group; lags: Loaded<ListLagsRespon
             <Card title={t.byTopic}><ByTopic group={group.name} lags={lags.lags} /></Card>
           </>
         )}
-      </Await>
+      </KnownLags>
       <Card title={t.settings} actions={change}>
         <Settings group={group} />
       </Card>

@@ -8,6 +8,7 @@ import { useText } from "../../i18n";
 import { useQueryState } from "../../router";
 import { Time } from "../../time";
 import { Await, Badge, Button, Empty, Link, Page, Table, type Column } from "../../ui";
+import { lacksGroups } from "../parts/KnownLags";
 import { CreateGroup } from "./create";
 import { lagsBy, type LagSum } from "../topics/lags";
 
@@ -46,7 +47,7 @@ function GroupTable(props: { groups: Group[]; create: VNode }): VNode {
   const lags = useLoad((signal) => observe.lags({}, signal), [], LAGS_MS);
   const clients = useLoad((signal) => observe.clients({}, signal), [], CLIENTS_MS);
   const rows = useMemo<Row[]>(() => {
-    const sums = lagsBy("group", lags.data?.lags ?? []);
+    const sums = lagsBy("group", lags.data && !lacksGroups(lags.data) ? lags.data.lags : []);
     const counts = clients.data ? countByGroup(clients.data.clients) : null;
     return props.groups.map((group) => ({ group, lag: sums.get(group.name), clients: counts ? (counts.get(group.name) ?? 0) : null }));
   }, [props.groups, lags.data, clients.data]);
@@ -71,7 +72,7 @@ function GroupTable(props: { groups: Group[]; create: VNode }): VNode {
   ];
   return (
     <>
-      {lags.error ? <p class="muted" role="status">{t.lagsFailed}</p> : null}
+      {lags.error || lacksGroups(lags.data) ? <p class="muted" role="status">{t.lagsFailed}</p> : null}
       {clients.error ? <p class="muted" role="status">{t.clientsFailed}</p> : null}
       <Table
         caption={t.title}

@@ -13,9 +13,19 @@ const TONES: Record<Mirror["state"] | MirroredTopic["state"], Tone> = {
   copying: "ok", paused: "warn", promoting: "info", promoted: "neutral", deleted: "warn",
 };
 
+const EVERY_MS = 10_000;
+
+/** The state of a mirror or a copy. It is green only if the health is good. */
+function State(props: { of: Mirror | MirroredTopic }): VNode {
+  const t = useText().mirrors;
+  const { state, health } = props.of;
+  if (state !== "copying" || health === "good") return <Badge tone={TONES[state]}>{t.states[state]}</Badge>;
+  return <Badge tone="warn">{health === "bad" ? t.incomplete : t.unknown}</Badge>;
+}
+
 export default function MirrorsPage(): VNode {
   const t = useText().mirrors;
-  const loaded = useLoad(async (signal) => (await mirrors.list(signal)).mirrors, []);
+  const loaded = useLoad(async (signal) => (await mirrors.list(signal)).mirrors, [], EVERY_MS);
   const [creating, create] = useState(false);
   const actions = (
     <>
@@ -45,6 +55,7 @@ function MirrorCard(props: { mirror: Mirror; onChanged: () => void }): VNode {
   const [now, setNow] = useState(false);
   const close = () => ask(null);
   const isPaused = mirror.state === "paused";
+  const isCounted = mirror.copies.every((copy) => copy.health === "good");
   const pause = async () => {
     await mirrors.pause(mirror.name, { resume: isPaused });
     toast.done(isPaused ? t.resumed(mirror.name) : t.paused(mirror.name));
@@ -62,7 +73,7 @@ function MirrorCard(props: { mirror: Mirror; onChanged: () => void }): VNode {
   };
   const actions = (
     <>
-      <Badge tone={TONES[mirror.state]}>{t.states[mirror.state]}</Badge>
+      <State of={mirror} />
       {mirror.state !== "promoted" && <Button need="operate" onClick={pause}>{isPaused ? t.resume : t.pause}</Button>}
       {mirror.state !== "promoted" && <Button need="operate" kind="danger" onClick={() => ask("promote")}>{t.promote}</Button>}
       <Button need="operate" kind="danger" onClick={() => ask("delete")}>{t.delete}</Button>
@@ -71,14 +82,24 @@ function MirrorCard(props: { mirror: Mirror; onChanged: () => void }): VNode {
   const source = [mirror.source || mirror.source_id, `(${mirror.from.join(", ")})`].join(" ");
   return (
     <Card title={mirror.name} lead={t.copiesFrom(source)} actions={actions}>
-      {mirror.error && <Notice tone="bad" title={t.notRead}><p><Foreign text={mirror.error} /></p></Notice>}
+      {mirror.health === "unknown" && (
+        <Notice tone="bad" title={t.notKnown}>
+          <p><Foreign text={mirror.health_reason} max={1_000} /></p>
+          {!!mirror.read_unix_ms && <p>{t.lastAnswer} <Time ms={mirror.read_unix_ms} show="relative" /></p>}
+        </Notice>
+      )}
       {mirror.refused.length > 0 && (
         <Notice tone="warn" title={t.notCopied}>
-          <ul>{mirror.refused.map((it) => <li key={it.topic}><Foreign text={it.why} /></li>)}</ul>
+          <ul>{mirror.refused.map((it) => <li key={it.why}><Foreign text={it.why} max={1_000} /></li>)}</ul>
+        </Notice>
+      )}
+      {mirror.left_behind.length > 0 && (
+        <Notice tone="warn" title={t.leftBehind}>
+          <ul>{mirror.left_behind.map((it) => <li key={it.text}><Foreign text={it.text} max={1_000} /></li>)}</ul>
         </Notice>
       )}
       <Copies mirror={mirror} />
-      {!!mirror.read_unix_ms && <p class="muted">{t.lossNow(mirror.behind)} <Time ms={mirror.read_unix_ms} /></p>}
+      {isCounted && !!mirror.read_unix_ms && <p class="muted">{t.lossNow(mirror.behind)} <Time ms={mirror.read_unix_ms} /></p>}
       {!!mirror.waiting && <p class="muted">{t.waiting(mirror.waiting)}</p>}
       {asked === "promote" && (
         <Confirm title={t.promote} name={mirror.name} action={t.promote} onConfirm={promote} onClose={close}>
@@ -97,12 +118,12 @@ function Copies(props: { mirror: Mirror }): VNode {
   const t = useText().mirrors;
   const behind = (copy: MirroredTopic) => {
     if (copy.state === "promoted" || copy.state === "deleted") return "–";
-    if (copy.behind === undefined || copy.behind === null) return t.unknown;
+    if (copy.health !== "good" || copy.behind === undefined || copy.behind === null) return t.unknown;
     return copy.behind === 0 ? t.upToDate : t.behindBy(copy.behind, duration(copy.behind_ms));
   };
   const columns: Column<MirroredTopic>[] = [
     { key: "topic", title: t.topics, cell: (c) => <Link to="topics/:name" params={{ name: c.topic }}><Foreign text={c.topic} /></Link>, value: (c) => c.topic },
-    { key: "state", title: t.state, cell: (c) => <Badge tone={TONES[c.state]}>{t.states[c.state]}</Badge>, value: (c) => c.state, text: (c) => t.states[c.state] },
+    { key: "state", title: t.state, cell: (c) => <State of={c} />, value: (c) => c.state, text: (c) => t.states[c.state] },
     { key: "behind", title: t.behind, cell: behind, value: (c) => c.behind ?? 0, text: () => "" },
     { key: "nodes", title: t.nodes, cell: (c) => c.nodes.join(", ") || "–", text: () => "" },
     { key: "note", title: t.note, cell: (c) => <Note copy={c} />, text: (c) => c.error },
@@ -126,7 +147,8 @@ function Note(props: { copy: MirroredTopic }): VNode | null {
   const { copy } = props;
   if (copy.error) return <Foreign text={copy.error} />;
   if (copy.promoted_unix_ms) {
-    const missing = copy.missing ? t.wereMissing(copy.missing) : copy.source_answered ? t.nothingMissing : "";
+    const isComplete = copy.source_answered && copy.missing === 0;
+    const missing = copy.missing ? t.wereMissing(copy.missing) : isComplete ? t.nothingMissing : copy.source_answered ? t.incomplete : "";
     return <span><Time ms={copy.promoted_unix_ms} /> {missing} {!copy.source_answered && t.maybeMissing}</span>;
   }
   return copy.missed > 0 ? <span>{t.missed(copy.missed)}</span> : null;

@@ -11,15 +11,23 @@ export function GroupCard(props: { group: TierGroup; onCompare: () => void }): V
   const { oldMessages: t, clusterGroup } = useText();
   const nodeName = useNodeName();
   const { group } = props;
-  const { fault, overdue_ms: late } = group;
+  const { fault, unreadable, overdue_ms: late } = group;
   const actions = (
     <>
-      <Badge tone={fault ? "bad" : late > 0 ? "warn" : "ok"}>{late > 0 ? t.late(duration(late)) : fault ? t.failing : t.onTime}</Badge>
+      <Badge tone={fault || unreadable ? "bad" : late > 0 || group.unchecked ? "warn" : "ok"}>
+        {late > 0 ? t.late(duration(late)) : fault || unreadable ? t.failing : group.unchecked ? t.unchecked : t.onTime}
+      </Badge>
       <Button onClick={props.onCompare}>{t.compare}</Button>
     </>
   );
   return (
     <Card title={clusterGroup.title(group.group)} lead={t.uploadedBy(nodeName(group.node))} actions={actions}>
+      {unreadable && (
+        <Notice tone="bad" title={t.unreadable}>
+          <p><Foreign text={unreadable.text} max={1_000} /></p>
+          <p>{t.since} <Time ms={unreadable.since_unix_ms} /></p>
+        </Notice>
+      )}
       {fault && (
         <Notice tone="bad" title={t.failed}>
           <p><Foreign text={fault.text} max={1_000} /></p>
@@ -33,6 +41,7 @@ export function GroupCard(props: { group: TierGroup; onCompare: () => void }): V
           [t.objects, group.ending > 0 ? t.objectsEnding(group.objects, group.ending) : number(group.objects)],
           [t.size, bytes(group.bytes)],
           [t.waiting, bytes(group.behind_bytes)],
+          [t.lastCheck, <Time ms={group.checked_unix_ms} />],
           [t.lastUpload, <Time ms={group.uploaded_unix_ms} />],
         ]}
       />

@@ -24,13 +24,15 @@ export default function OldMessagesPage(): VNode {
 }
 
 function Uploads(props: { of: GetTierResponse; onCompare: (group: string) => void }): VNode {
-  const { groups, nodes } = props.of;
+  const t = useText().stuck;
+  const { groups, nodes, silent_groups: silent } = props.of;
   const hasPlace = nodes.some((node) => node.place !== "");
-  if (groups.length === 0 && !hasPlace) return <Beginning hasPlace={false} />;
+  if (groups.length === 0 && silent.length === 0 && !hasPlace) return <Beginning hasPlace={false} />;
   return (
     <>
       <Unready nodes={nodes} />
-      {groups.length === 0 ? <Beginning hasPlace /> : <Figures groups={groups} />}
+      {silent.length > 0 && <Notice tone="warn" title={t.silent(silent.join(", "))} />}
+      {silent.length === 0 && (groups.length === 0 ? <Beginning hasPlace /> : <Figures groups={groups} />)}
       {groups.map((group) => <GroupCard key={group.group} group={group} onCompare={() => props.onCompare(group.group)} />)}
       <NodesCard nodes={nodes} />
     </>

@@ -7,6 +7,7 @@ import { compact } from "../../format";
 import { useText } from "../../i18n";
 import { Time } from "../../time";
 import { Await, Card, Empty, Link, Table, type Column } from "../../ui";
+import { KnownLags } from "../parts/KnownLags";
 import { DiskMeter, NodeState } from "../cluster/nodes";
 
 const SHOWN = 6;
@@ -24,7 +25,7 @@ export function LagCard(): VNode {
   ];
   return (
     <Card title={t.behindGroups} lead={t.behindLead} actions={<Link to="groups">{t.allGroups}</Link>}>
-      <Await of={lags}>
+      <KnownLags of={lags}>
         {(now) => (
           <Table
             caption={t.behindGroups}
@@ -36,7 +37,7 @@ export function LagCard(): VNode {
             empty={<Empty title={t.noLag} />}
           />
         )}
-      </Await>
+      </KnownLags>
     </Card>
   );
 }

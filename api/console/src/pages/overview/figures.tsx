@@ -8,6 +8,7 @@ import { useText } from "../../i18n";
 import { useNodeName } from "../../session";
 import { sum } from "../../traffic";
 import { Stat, Stats, type Tone } from "../../ui";
+import { lacksGroups } from "../parts/KnownLags";
 
 const UNKNOWN = "–";
 const CLIENTS_EVERY_MS = 15_000;
@@ -40,7 +41,7 @@ function TrafficFigures(): VNode {
       <Stat
         label={t.failed}
         value={all ? <Rate of={all.failed_per_s} /> : UNKNOWN}
-        tone={all && all.failed_per_s > 0 ? "warn" : "ok"}
+        tone={!all ? "neutral" : all.failed_per_s > 0 ? "warn" : "ok"}
         hint={t.failedHint}
       />
     </>
@@ -54,7 +55,7 @@ function Rate(props: { of: number }): VNode {
 function LagFigure(): VNode {
   const t = useText().overview;
   const lags = useLatest(useLags(), (signal) => observe.lags({}, signal)).data;
-  const total = lags?.total;
+  const total = lacksGroups(lags) ? undefined : lags?.total;
   return (
     <Stat
       label={t.lag}
@@ -67,8 +68,8 @@ function LagFigure(): VNode {
 
 function StuckFigure(): VNode {
   const t = useText().overview;
-  const found = useLoad((signal) => observe.stuck({}, signal), [], STUCK_EVERY_MS).data;
-  if (!found) return <Stat label={t.stuck} value={UNKNOWN} to="stuck" />;
+  const { data: found, error } = useLoad((signal) => observe.stuck({}, signal), [], STUCK_EVERY_MS);
+  if (!found || error || found.silent_groups.length > 0 || found.readers_unknown) return <Stat label={t.stuck} value={UNKNOWN} to="stuck" />;
   const causes = found.stuck.length + found.left_out;
   const urgent = found.stuck.some((cause) => cause.urgent);
   return <Stat label={t.stuck} value={number(causes)} tone={urgent ? "warn" : "ok"} hint={t.stuckHint(causes)} to="stuck" />;
@@ -102,7 +103,7 @@ function NodesFigure(): VNode {
       label={t.nodes}
       value={nodes ? `${number(alive)}/${number(nodes.length)}` : UNKNOWN}
       hint={nodes ? t.nodesAlive(alive, nodes.length) : ""}
-      tone={nodes && alive < nodes.length ? "bad" : "ok"}
+      tone={!nodes ? "neutral" : alive < nodes.length ? "bad" : "ok"}
       to="cluster"
     />
   );

@@ -5,7 +5,7 @@ import type { Query } from "../../router";
 import { Link } from "../../ui";
 
 /** The order of levels, worst first. */
-export const SEVERITY: Record<Level, number> = { bad: 0, warn: 1, ok: 2 };
+export const SEVERITY: Record<Level, number> = { bad: 0, unknown: 1, warn: 2, ok: 3 };
 
 /** The findings that need attention, worst first. */
 export function alertsOf(findings: readonly Finding[]): Finding[] {
@@ -14,7 +14,7 @@ export function alertsOf(findings: readonly Finding[]): Finding[] {
 
 /** The number of findings of each level. */
 export function countLevels(findings: readonly Finding[]): Record<Level, number> {
-  const counts: Record<Level, number> = { bad: 0, warn: 0, ok: 0 };
+  const counts: Record<Level, number> = { bad: 0, unknown: 0, warn: 0, ok: 0 };
   for (const finding of findings) counts[finding.level] += 1;
   return counts;
 }
@@ -50,7 +50,7 @@ export function usePlaceOf(): (finding: Finding) => string {
   };
 }
 
-type Where = "group" | "nodes" | "topic" | "rebalance" | "level" | "stuck" | "oldMessages";
+type Where = "group" | "nodes" | "topic" | "rebalance" | "level" | "stuck" | "oldMessages" | "mirrors";
 
 interface Target {
   where: Where;
@@ -66,6 +66,7 @@ export function targetOf(finding: Finding): Target | null {
   const { check, place } = finding;
   if (check === "spread") return { where: "rebalance", to: "cluster", query: { do: "rebalance" } };
   if (check === "stuck") return { where: "stuck", to: "stuck" };
+  if (check === "mirrors") return { where: "mirrors", to: "mirrors" };
   if (check === "old messages") return { where: "oldMessages", to: "old-messages" };
   if (check === "feature level") return { where: "level", to: "cluster", query: { do: "feature-level" } };
   const topic = TOPIC.exec(place)?.[1];

@@ -6,6 +6,7 @@ import { number } from "../../format";
 import { useText } from "../../i18n";
 import { Time } from "../../time";
 import { Await, Card, Empty, Link, Table, type Column } from "../../ui";
+import { KnownLags } from "../parts/KnownLags";
 import { ClientTable } from "../parts/clients-table";
 
 const POLL_MS = 5_000;
@@ -19,7 +20,7 @@ export function TopicClients(props: { topic: string }): VNode {
   return (
     <>
       <Card title={t.groups}>
-        <Await of={lags}>{(data) => <GroupTable lags={data.lags} />}</Await>
+        <KnownLags of={lags}>{(data) => <GroupTable lags={data.lags} />}</KnownLags>
       </Card>
       <Card title={t.consumers}>
         <Await of={clients}>

@@ -5,6 +5,7 @@ import type { DescribeTopicResponse } from "../../api/types";
 import { useText } from "../../i18n";
 import { href, navigate } from "../../router";
 import { Confirm, toast } from "../../ui";
+import { lacksGroups } from "../parts/KnownLags";
 import { isCounted, messagesIn } from "./parts";
 
 const SHOWN = 10;
@@ -32,7 +33,7 @@ function Readers(props: { topic: string }): VNode {
   const t = useText();
   const d = t.topic.deleting;
   const lags = useLoad((signal) => observe.lags({ topic: props.topic }, signal), [props.topic]);
-  if (!lags.data) return <p class="muted" role="status">{lags.error ? d.unknown : d.asking}</p>;
+  if (!lags.data || lacksGroups(lags.data)) return <p class="muted" role="status">{lags.error || lags.data ? d.unknown : d.asking}</p>;
   const readers = lags.data.lags;
   if (readers.length === 0) return <p>{d.noReaders}</p>;
   return (

@@ -8,6 +8,7 @@ import { useQueryState } from "../../router";
 import { defaults } from "../../session";
 import { Time } from "../../time";
 import { Button, Card, Facts, Link, Stat, Stats } from "../../ui";
+import { lacksGroups } from "../parts/KnownLags";
 import { HistoryCard } from "../parts/History";
 import { kindOf, OF_COMPACTION, plainSettings, textsOf, type Setting } from "../topics/settings";
 import { TypeBadges } from "../topics/TypeBadges";
@@ -71,7 +72,7 @@ function Figures(props: { data: DescribeTopicResponse; rates: QueueRates }): VNo
       <Stat label={t.size} value={messages === 0 ? bytes(0) : shown(usage?.bytes, bytes)} hint={t.sizeHint} />
       <Stat label={t.rateIn} value={shown(coming, rate)} hint={usage ? t.rateOut(rate(usage.messages_out_per_s)) : t.rateInHint} />
       <Stat label={t.newest} value={<Time ms={usage?.newest_unix_ms} show="relative" />} hint={<Time ms={usage?.newest_unix_ms} show="absolute" />} />
-      <Stat label={t.lag} value={lags.data ? compact(lags.data.total.messages) : "–"} hint={lags.data ? t.lagHint(lags.data.lags.length) : ""} />
+      <Stat label={t.lag} value={lags.data && !lacksGroups(lags.data) ? compact(lags.data.total.messages) : "–"} hint={lags.data ? t.lagHint(lags.data.lags.length) : ""} />
     </Stats>
   );
 }
@@ -96,6 +97,7 @@ function Settings(props: { topic: Topic }): VNode {
   };
   const shown = (key: Setting): ComponentChildren => {
     const value = settings[key];
+    if (key === "read_only") return value ? t.readOnly : t.writable;
     if (typeof value !== "number") return value?.toString() ?? ifUnset[key] ?? t.byDefault;
     if (key.endsWith("_per_s")) return kindOf(key) === "size" ? byteRate(value) : t.perSecond(number(value));
     return kindOf(key) === "time" ? span(value) : kindOf(key) === "size" ? bytes(value) : number(value);

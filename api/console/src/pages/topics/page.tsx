@@ -8,6 +8,7 @@ import { useText } from "../../i18n";
 import { useQueryState } from "../../router";
 import { Time } from "../../time";
 import { Await, Button, CheckField, Empty, Link, Page, Table, type Column } from "../../ui";
+import { lacksGroups } from "../parts/KnownLags";
 import { CreateTopic } from "./create";
 import { lagsBy, type LagSum } from "./lags";
 import { TypeBadges } from "./TypeBadges";
@@ -48,7 +49,7 @@ function TopicTable(props: { topics: Topic[]; all: boolean; setAll: (all: boolea
   const lags = useLoad((signal) => observe.lags({}, signal), [], LAGS_MS);
   const usage = useLoad((signal) => observe.usage({}, signal), [], USAGE_MS);
   const rows = useMemo<Row[]>(() => {
-    const sums = lagsBy("topic", lags.data?.lags ?? []);
+    const sums = lagsBy("topic", lags.data && !lacksGroups(lags.data) ? lags.data.lags : []);
     const used = usage.data && new Map(usage.data.topics.map((one) => [one.topic, one]));
     return props.topics.map((topic) => ({ topic, lag: sums.get(topic.name), usage: used && (used.get(topic.name) ?? NOTHING) }));
   }, [props.topics, lags.data, usage.data]);
@@ -74,7 +75,7 @@ function TopicTable(props: { topics: Topic[]; all: boolean; setAll: (all: boolea
   ];
   return (
     <>
-      {lags.error ? <p class="muted" role="status">{t.lagsFailed}</p> : null}
+      {lags.error || lacksGroups(lags.data) ? <p class="muted" role="status">{t.lagsFailed}</p> : null}
       {usage.error ? <p class="muted" role="status">{t.usageFailed}</p> : null}
       <Table
         caption={t.title}

@@ -9,14 +9,16 @@ use proto::admin::{CreateGroupRequest, DeleteGroupRequest, UpdateGroupRequest};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::retry_policy::Policy;
 use super::topics::data_version;
-use super::{Call, fastjson};
+use super::{Call, check_listed, fastjson};
 use crate::commands::{Code, Refusal, Reply, consumers};
 
 /// The settings of a consumer group. Those that it lacks in a request keep the values that the tools assume.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct GroupConfig {
+    attributes: BTreeMap<String, String>,
     broker_id: u64,
     consume_broadcast_enable: bool,
     /// Whether the consumer group gets messages.
@@ -25,6 +27,8 @@ struct GroupConfig {
     /// Whether clients of the newer protocol get the messages in order.
     consume_message_orderly: bool,
     group_name: String,
+    /// For clients of the newer protocol.
+    group_retry_policy: Policy,
     notify_consumer_ids_changed_enable: bool,
     /// Attempts before a message becomes a dead letter.
     retry_max_times: i64,
@@ -35,12 +39,14 @@ struct GroupConfig {
 impl Default for GroupConfig {
     fn default() -> GroupConfig {
         GroupConfig {
+            attributes: BTreeMap::new(),
             broker_id: 0,
             consume_broadcast_enable: true,
             consume_enable: true,
             consume_from_min_enable: true,
             consume_message_orderly: false,
             group_name: String::new(),
+            group_retry_policy: Policy::default(),
             notify_consumer_ids_changed_enable: true,
             retry_max_times: 16,
             retry_queue_nums: 1,
@@ -55,6 +61,7 @@ impl GroupConfig {
             consume_enable: !group.settings.paused,
             consume_message_orderly: group.fifo,
             group_name: group.name.clone(),
+            group_retry_policy: Policy::of(&group.settings.retry),
             retry_max_times: group.max_attempts.into(),
             ..GroupConfig::default()
         }
@@ -96,31 +103,72 @@ pub fn name_in(body: &[u8]) -> Result<String, Refusal> {
 
 /// Creates a consumer group, or changes its settings.
 pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
-    let asked: GroupConfig = consumers::read(call.body)?;
-    let attempts = u32::try_from(asked.retry_max_times)
-        .map_err(|_| Refusal::parameter(format!("retryMaxTimes is {}", asked.retry_max_times)))?;
-    let (service, name) = (call.service(), asked.group_name);
-    let is_known = call.broker().node.catalog().consumers.contains_key(&name);
-    if !is_known {
-        let new = CreateGroupRequest {
-            name: name.clone(),
-            fifo: asked.consume_message_orderly,
-            max_attempts: attempts,
-            if_not_exists: true,
-            ..CreateGroupRequest::default()
-        };
-        service.create_group(call.request(new)).await?;
-    }
-    if is_known || !asked.consume_enable {
-        let change = UpdateGroupRequest {
-            name,
-            max_attempts: Some(attempts),
-            paused: Some(!asked.consume_enable),
-            ..UpdateGroupRequest::default()
-        };
-        service.update_group(call.request(change)).await?;
+    apply(call, consumers::read(call.body)?).await?;
+    Ok(Reply::done())
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct GroupList {
+    group_config_list: Vec<GroupConfig>,
+}
+
+/// As [`name_in`], for a list.
+///
+/// # Errors
+/// If the body is invalid.
+pub fn names_in(body: &[u8]) -> Result<Vec<String>, Refusal> {
+    Ok(consumers::read::<GroupList>(body)?.group_config_list.into_iter().map(|it| it.group_name).collect())
+}
+
+/// As [`update`], for one consumer group after the other until one fails.
+pub async fn update_all(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let all = consumers::read::<GroupList>(call.body)?.group_config_list;
+    check_listed(all.len())?;
+    for asked in all {
+        apply(call, asked).await?;
     }
     Ok(Reply::done())
+}
+
+async fn apply(call: &Call<'_>, asked: GroupConfig) -> Result<(), Refusal> {
+    let attempts = u32::try_from(asked.retry_max_times)
+        .map_err(|_| Refusal::parameter(format!("retryMaxTimes is {}", asked.retry_max_times)))?;
+    let (service, name, retry) = (call.service(), asked.group_name, asked.group_retry_policy.asked()?);
+    if let Some(attribute) = asked.attributes.keys().find(|attribute| !attribute.starts_with('-')) {
+        let why = format!(
+            "LedgerMQ has no attribute {attribute} of consumer groups: see `ledgermq group update --help`"
+        );
+        return Err(Refusal::parameter(why));
+    }
+    let is_fifo = call.broker().node.catalog().consumers.get(&name).map(|group| group.fifo);
+    match is_fifo {
+        Some(is_fifo) if is_fifo != asked.consume_message_orderly => {
+            return Err(Refusal::parameter(format!(
+                "consumeMessageOrderly of consumer group {name} is {is_fifo}, and cannot be changed: repeat that value \
+                 (updateSubGroup -o {is_fifo}), or create another consumer group"
+            )));
+        }
+        Some(_) => {}
+        None => {
+            let new = CreateGroupRequest {
+                name: name.clone(),
+                fifo: asked.consume_message_orderly,
+                max_attempts: attempts,
+                retry: retry.clone(),
+                if_not_exists: true,
+                ..CreateGroupRequest::default()
+            };
+            service.create_group(call.request(new)).await?;
+        }
+    }
+    if is_fifo.is_some() || !asked.consume_enable {
+        let paused = Some(!asked.consume_enable);
+        let change =
+            UpdateGroupRequest { name, max_attempts: Some(attempts), retry, paused, in_flight_max: None };
+        service.update_group(call.request(change)).await?;
+    }
+    Ok(())
 }
 
 /// Deletes a consumer group. The tools ask for it several times, so it may be gone.
@@ -141,9 +189,9 @@ mod tests {
     fn the_settings_of_a_consumer_group_have_this_form() {
         let config = GroupConfig { group_name: "g".to_owned(), retry_max_times: 3, ..GroupConfig::default() };
         let text = concat!(
-            r#"{"brokerId":0,"consumeBroadcastEnable":true,"consumeEnable":true,"consumeFromMinEnable":true,"#,
-            r#""consumeMessageOrderly":false,"groupName":"g","notifyConsumerIdsChangedEnable":true,"#,
-            r#""retryMaxTimes":3,"retryQueueNums":1,"whichBrokerWhenConsumeSlowly":0}"#
+            r#"{"attributes":{},"brokerId":0,"consumeBroadcastEnable":true,"consumeEnable":true,"consumeFromMinEnable":true,"#,
+            r#""consumeMessageOrderly":false,"groupName":"g","groupRetryPolicy":{"type":""},"#,
+            r#""notifyConsumerIdsChangedEnable":true,"retryMaxTimes":3,"retryQueueNums":1,"whichBrokerWhenConsumeSlowly":0}"#
         );
         assert_eq!(fastjson::json(&config), text);
         let older = br#"{"consumeEnable":true,"groupName":"g","retryMaxTimes":3,"retryQueueNums":1}"#;

@@ -33,9 +33,8 @@ pub async fn search(call: &Call<'_>) -> Result<Reply, Refusal> {
         true => by_id(key),
         false => By::Key { hash: hash64(key.as_bytes()), key: key.to_owned() },
     };
-    let asker = call.caller.source().map(|source| source.to_string()).unwrap_or_default();
-    let user = broker.access.user_of(call.caller).map(|user| user.name).unwrap_or_default();
-    if !once::is_first(call, &["search", &(user + &asker), name, &format!("{by:?}")], SEARCH_ONCE_IN).await {
+    if !once::is_first(call, &["search", &once::asker(call), name, &format!("{by:?}")], SEARCH_ONCE_IN).await
+    {
         return none();
     }
     let Ok(Ok(_room)) = timeout_at(call.deadline, broker.searches.acquire()).await else {

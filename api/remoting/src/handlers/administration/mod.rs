@@ -7,18 +7,22 @@
 //! Message rates they add up: see [`statistics`]. Messages they list: see [`once`].
 
 pub mod accounts;
+mod attributes;
 pub mod brokers;
 pub mod codes;
 pub mod connections;
 mod days;
 pub mod errands;
 mod fastjson;
+pub mod figures;
 pub mod groups;
+pub mod keys;
 pub mod messages;
 pub mod offsets;
 mod once;
 mod permissions;
 pub mod reset;
+mod retry_policy;
 pub mod statistics;
 pub mod topics;
 pub mod users;
@@ -38,7 +42,7 @@ use super::{Handler, neighbours};
 use crate::commands::consumers::MessageQueue;
 use crate::commands::{Code, Refusal, text};
 use crate::frame::{Fields, Frame};
-use crate::limits::TOOL_WAIT;
+use crate::limits::{LISTED_CHANGES_MAX, TOOL_WAIT};
 use crate::server::client::Client;
 use connections::{Consumers, Producers};
 use days::Days;
@@ -155,6 +159,16 @@ impl<'a> Call<'a> {
 /// The topic of a request.
 fn known<'c>(catalog: &'c Catalog, name: &str) -> Result<&'c Topic, Refusal> {
     catalog.topics.get(name).ok_or_else(|| Refusal::no_topic(name))
+}
+
+/// Checks the length of a list of changes.
+fn check_listed(count: usize) -> Result<(), Refusal> {
+    match count {
+        ..=LISTED_CHANGES_MAX => Ok(()),
+        _ => Err(Refusal::parameter(format!(
+            "the list has {count} entries; at most {LISTED_CHANGES_MAX} are allowed"
+        ))),
+    }
 }
 
 impl From<Status> for Refusal {

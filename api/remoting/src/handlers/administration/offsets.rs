@@ -1,18 +1,24 @@
 //! The offsets of queues, and those of consumer groups in them.
 
-use admin::limits::DESCRIBED_TOPICS_MAX;
+use std::collections::BTreeSet;
+
 use broker::operations::offsets::committed;
 use broker::{Fault, remote};
 use futures::future::try_join_all;
-use machine::catalog::Topic;
+use machine::access::{Action, Target};
+use machine::catalog::{Catalog, ConsumerGroup, Topic, TopicType};
 use machine::names::QueueKey;
 use machine::query::QueuePlace;
+use raft::clock;
 use serde::Serialize;
+use serde_json::json;
 
 use super::groups::missing;
-use super::{Call, fastjson, known, statistics};
-use crate::commands::{Refusal, Reply};
+use super::{Call, fastjson, known, once, statistics};
+use crate::commands::consumers::MessageQueue;
+use crate::commands::{Refusal, Reply, is_true};
 use crate::handlers::offsets::{asked_queue, start};
+use crate::limits::SEARCH_ONCE_IN;
 
 /// The offsets of a queue.
 #[derive(Debug, Serialize)]
@@ -28,6 +34,8 @@ struct TopicOffset {
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct GroupOffset {
+    /// Tools show its distance from `consumer_offset` as the lag. So it is the end of the queue only if each offset in between has
+    /// an unacked message.
     broker_offset: u64,
     consumer_offset: u64,
     /// When the last message that the group has processed was stored; 0 if there is none.
@@ -37,19 +45,18 @@ struct GroupOffset {
 }
 
 impl GroupOffset {
-    /// `last_timestamp` is still missing.
-    fn of(place: &QueuePlace) -> GroupOffset {
-        let state = &place.state;
-        let consumer_offset = match place.begun {
-            true => committed(state),
-            // Where it would start now.
-            false => start(place).unwrap_or(state.end),
+    /// `last_timestamp` is still missing. `pulls`: the group has clients of this protocol, which choose their own start.
+    fn of(place: &QueuePlace, pulls: bool) -> GroupOffset {
+        let state = match pulls && !place.begun {
+            true => place.state.moved_to(start(place).unwrap_or(place.state.end)),
+            false => place.state,
         };
+        let consumer_offset = committed(&state);
         GroupOffset {
-            broker_offset: state.end,
+            broker_offset: consumer_offset + state.lag(),
             consumer_offset,
             last_timestamp: 0,
-            pull_offset: state.next.max(consumer_offset),
+            pull_offset: consumer_offset + state.in_flight,
         }
     }
 }
@@ -92,43 +99,149 @@ pub async fn first_time(call: &Call<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::with([("timestamp", time)]))
 }
 
-/// Answers with the offsets of a consumer group, in one topic or in all that it reads.
+/// The topics that a consumer group has read or subscribes to, and whether its clients choose their own start there.
+async fn topics_of<'c>(
+    call: &Call<'_>,
+    catalog: &'c Catalog,
+    consumer: &ConsumerGroup,
+) -> Result<Vec<(&'c Topic, bool)>, Fault> {
+    let subscriptions = call.handler.group(&consumer.name).await.subscriptions;
+    let clients = remote::clients_of(call.broker(), &consumer.name, call.deadline).await;
+    let with_cursor = call.broker().node.offsets().topics_read(consumer.id, call.deadline).await?;
+    let all = catalog.topics.values().map(|topic| (topic, subscriptions.contains_key(&topic.name)));
+    let read = all.filter(|(topic, pulls)| {
+        *pulls
+            || with_cursor.contains(&topic.id)
+            || clients.iter().any(|client| client.topics.contains(&topic.name))
+    });
+    Ok(read.collect())
+}
+
+/// The offsets of a consumer group in a topic. `pulls`: as in [`topics_of`]; `None` if it does not read the topic.
+async fn in_topic(
+    call: &Call<'_>,
+    consumer: &ConsumerGroup,
+    topic: &Topic,
+    pulls: Option<bool>,
+) -> Result<Vec<(MessageQueue, GroupOffset)>, Fault> {
+    let places = call.broker().node.offsets().lags(topic, consumer, call.deadline).await?;
+    let mut queues = Vec::new();
+    for (number, place) in (0u32..).zip(places) {
+        let offset = match pulls {
+            Some(pulls) => GroupOffset::of(&place, pulls),
+            None => GroupOffset::of(
+                &QueuePlace { state: place.state.moved_to(place.state.first), ..place },
+                false,
+            ),
+        };
+        queues.push(async move {
+            let last_timestamp =
+                stored_ms(call, topic, number, offset.consumer_offset.checked_sub(1)).await?;
+            Ok((call.queue(&topic.name, number as usize), GroupOffset { last_timestamp, ..offset }))
+        });
+    }
+    try_join_all(queues).await
+}
+
+fn statistics_of(rate: f64, queues: Vec<(MessageQueue, GroupOffset)>) -> String {
+    format!(r#"{{"consumeTps":{rate:.2},"offsetTable":{}}}"#, fastjson::by_queue(queues))
+}
+
+/// Answers with the offsets of a consumer group in all topics that it reads, or in the named ones. A named topic that it has not
+/// read is listed with its first offsets.
 pub async fn of_group(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, name) = (call.broker(), call.text("consumerGroup")?);
     let catalog = broker.node.catalog();
     let consumer = catalog.consumers.get(name).ok_or_else(|| missing(name))?;
-    let only = call.fields.get("topic").filter(|topic| !topic.is_empty());
-    let subscriptions = call.handler.group(name).await.subscriptions;
-    let clients = remote::clients_of(broker, name, call.deadline).await;
-    let subscribes = |topic: &str| {
-        subscriptions.contains_key(topic)
-            || clients.iter().any(|client| client.topics.iter().any(|read| read == topic))
-    };
-    let offsets = broker.node.offsets();
+    let named = ["topic", "topicList"].into_iter().filter_map(|field| call.fields.get(field));
+    let named: BTreeSet<&str> =
+        named.flat_map(|list| list.split(';')).filter(|topic| !topic.is_empty()).collect();
+    let read = topics_of(call, &catalog, consumer).await?;
+    // Without `get` on the consumer group, the caller sees only topics on which it has `get` or `subscribe`.
+    let may_look = broker.access.may(call.caller, Action::Get, Target::group(name));
     let mut queues = Vec::new();
-    let asked = catalog.topics.values().filter(|topic| only.is_none_or(|only| only == topic.name));
-    let asked: Vec<&Topic> = asked.take(DESCRIBED_TOPICS_MAX).collect();
-    for topic in asked {
-        let near =
-            offsets.local_cursors(topic, Some(consumer.id), call.deadline).await.map_err(Fault::from)?;
-        if !subscribes(&topic.name) && !near.iter().any(|place| place.begun) {
+    for topic in
+        catalog.topics.values().filter(|topic| named.is_empty() || named.contains(topic.name.as_str()))
+    {
+        let pulls = read.iter().find(|(it, _)| it.id == topic.id).map(|(_, pulls)| *pulls);
+        // The right to see a consumer group tells nothing about topics that it does not read.
+        let may = |action| broker.access.may(call.caller, action, Target::topic(&topic.name));
+        let is_asked = pulls.is_some() || !named.is_empty();
+        if (pulls.is_some() && may_look) || (is_asked && (may(Action::Get) || may(Action::Subscribe))) {
+            queues.extend(in_topic(call, consumer, topic, pulls).await?);
+        }
+    }
+    let rate = if may_look { statistics::group_rate(call, name).await? } else { 0.0 };
+    Ok(Reply::body(statistics_of(rate, queues).into_bytes()))
+}
+
+/// Answers with the topics that a consumer group reads.
+pub async fn topics(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let (catalog, name) = (call.broker().node.catalog(), call.text("group")?);
+    let read = topics_of(call, &catalog, catalog.consumers.get(name).ok_or_else(|| missing(name))?).await?;
+    let names: Vec<&str> = read.iter().map(|(topic, _)| topic.name.as_str()).collect();
+    Ok(Reply::body(fastjson::json(&json!({ "topicList": names })).into_bytes()))
+}
+
+/// Answers with the offsets of all consumer groups that the caller may see; with `isOrder`, only in FIFO topics.
+pub async fn of_all_groups(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let (broker, only_fifo) = (call.broker(), is_true(call.fields, "isOrder"));
+    let catalog = broker.node.catalog();
+    let (mut groups, mut lag, mut in_flight) = (Vec::new(), 0, 0);
+    for consumer in catalog.consumers.values() {
+        if !broker.access.may(call.caller, Action::Get, Target::group(&consumer.name)) {
             continue;
         }
-        let places = offsets.cursors(topic, Some(consumer.id), call.deadline).await.map_err(Fault::from)?;
-        let read = (0u32..).zip(&places).map(|(number, place)| async move {
-            let offset = GroupOffset::of(place);
-            let last = offset.consumer_offset.checked_sub(1);
-            let last_timestamp = stored_ms(call, topic, number, last).await?;
-            Ok::<_, Fault>((
-                call.queue(&topic.name, number as usize),
-                GroupOffset { last_timestamp, ..offset },
-            ))
-        });
-        queues.extend(try_join_all(read).await?);
+        let mut topics = Vec::new();
+        for (topic, pulls) in topics_of(call, &catalog, consumer).await? {
+            if only_fifo && topic.kind != TopicType::Fifo {
+                continue;
+            }
+            let queues = in_topic(call, consumer, topic, Some(pulls)).await?;
+            for (_, offset) in &queues {
+                lag += offset.broker_offset - offset.consumer_offset;
+                in_flight += offset.pull_offset - offset.consumer_offset;
+            }
+            topics.push(statistics_of(
+                statistics::delivery_rate(call, &topic.name, &consumer.name).await?,
+                queues,
+            ));
+        }
+        groups.push(format!("{{{}:[{}]}}", fastjson::json(&consumer.name), topics.join(",")));
     }
-    let rate = statistics::group_rate(call, name).await?;
-    let queues = fastjson::by_queue(queues);
-    Ok(Reply::body(format!(r#"{{"consumeTps":{rate:.2},"offsetTable":{queues}}}"#).into_bytes()))
+    let (address, groups) = (fastjson::json(&call.handler.address), groups.join(","));
+    let body = format!(
+        r#"{{"brokerAddr":{address},"consumeStatsList":[{groups}],"totalDiff":{lag},"totalInflightDiff":{in_flight}}}"#
+    );
+    Ok(Reply::body(body.into_bytes()))
+}
+
+/// Answers with the times of each queue of a topic: of its first message, its last one, and the last one that a consumer group has
+/// processed. A time that does not exist is -1.
+pub async fn time_spans(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let (broker, name, group) = (call.broker(), call.text("topic")?, call.text("group")?);
+    let catalog = broker.node.catalog();
+    let (topic, consumer) = (known(&catalog, name)?, catalog.consumers.get(group).map(|it| it.id));
+    let mut spans = Vec::new();
+    // The tools ask every broker of the route, and list all answers.
+    if once::is_first(call, &["spans", &once::asker(call), name, group], SEARCH_ONCE_IN).await {
+        let places =
+            broker.node.offsets().cursors(topic, consumer, call.deadline).await.map_err(Fault::from)?;
+        for (number, QueuePlace { state, begun }) in (0u32..).zip(places) {
+            let next = if begun { committed(&state) } else { state.first };
+            let offsets = [Some(state.first), state.end.checked_sub(1), next.checked_sub(1), Some(next)];
+            let times = try_join_all(offsets.map(|offset| stored_ms(call, topic, number, offset))).await?;
+            let time = |at: usize| if times[at] == 0 { -1 } else { times[at] as i64 };
+            spans.push(json!({
+                "consumeTimeStamp": time(2),
+                "delayTime": if times[3] == 0 { 0 } else { clock::now_ms().saturating_sub(times[3]) },
+                "maxTimeStamp": time(1),
+                "messageQueue": call.queue(name, number as usize),
+                "minTimeStamp": time(0),
+            }));
+        }
+    }
+    Ok(Reply::body(fastjson::json(&json!({ "consumeTimeSpanSet": spans })).into_bytes()))
 }
 
 #[cfg(test)]
@@ -148,7 +261,7 @@ mod tests {
             unsettled: 2,
             ..QueueState::default()
         };
-        let offset = GroupOffset::of(&QueuePlace { state, begun: true });
+        let offset = GroupOffset::of(&QueuePlace { state, begun: true }, false);
         let text = r#"{"brokerOffset":9,"consumerOffset":4,"lastTimestamp":0,"pullOffset":6}"#;
         assert_eq!(fastjson::json(&offset), text);
         let offset = TopicOffset { last_update_timestamp: 5, max_offset: 9, min_offset: 2 };
@@ -157,10 +270,17 @@ mod tests {
     }
 
     #[test]
+    fn the_difference_of_the_offsets_is_the_lag() {
+        let state = QueueState { end: 53, settled: 1, next: 51, unsettled: 1, ..QueueState::default() };
+        let offset = GroupOffset::of(&QueuePlace { state, begun: true }, false);
+        assert_eq!((offset.consumer_offset, offset.broker_offset), (1, 4));
+    }
+
+    #[test]
     fn a_group_without_a_cursor_is_where_it_would_start() {
         let consumer_offset = |first, end| {
             let state = QueueState { first, end, settled: first, next: first, ..QueueState::default() };
-            GroupOffset::of(&QueuePlace { state, begun: false }).consumer_offset
+            GroupOffset::of(&QueuePlace { state, begun: false }, true).consumer_offset
         };
         assert_eq!(consumer_offset(0, 9), 0, "it reads a young queue from its start");
         assert_eq!(consumer_offset(3, 9), 9);

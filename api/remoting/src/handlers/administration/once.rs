@@ -60,6 +60,12 @@ pub(super) async fn is_first(call: &Call<'_>, parts: &[&str], within: Duration) 
     !matches!(call.ask(judge, question, call.deadline).await, Some(Told::Event(false)))
 }
 
+/// The user and the address of a tool.
+pub(super) fn asker(call: &Call<'_>) -> String {
+    let user = call.broker().access.user_of(call.caller).map(|user| user.name).unwrap_or_default();
+    user + &call.caller.source().map(|source| source.to_string()).unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

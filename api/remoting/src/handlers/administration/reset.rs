@@ -43,6 +43,7 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
     let only = u32::try_from(number_or::<i64>(fields, "queueId", -1)?).ok();
     let catalog = broker.node.catalog();
     let topic = known(&catalog, topic)?;
+    topic.check_reset().map_err(Fault::from)?;
     let consumer = catalog.consumers.get(group).ok_or_else(|| missing(group))?;
 
     let places = offsets.cursors(topic, Some(consumer.id), call.deadline).await.map_err(Fault::from)?;

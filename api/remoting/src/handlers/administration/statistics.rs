@@ -3,6 +3,10 @@
 //! The tools ask every broker of a topic's route, and add up the answers. Each node knows the sum of all of them, so it answers
 //! with one share of it.
 
+use std::collections::BTreeMap;
+
+use broker::meters::traffic::{HISTORY_INTERVAL_MS, Rates};
+use broker::remote;
 use proto::admin::admin_server::Admin;
 use proto::admin::{HistoryRequest, HistorySample};
 use serde_json::{Value, json};
@@ -14,10 +18,8 @@ use crate::commands::{Code, Refusal, Reply};
 const SAMPLE_SECONDS: f64 = 10.0;
 const SAMPLES_A_MINUTE: usize = 6;
 
-/// The messages that a topic has got.
-const TOPIC_PUT_NUMS: &str = "TOPIC_PUT_NUMS";
-/// The messages that a consumer group has received from a topic.
-const GROUP_GET_NUMS: &str = "GROUP_GET_NUMS";
+/// The statistics whose key is the cluster's name begin with this.
+pub const OF_BROKER: &str = "BROKER_";
 
 /// One of the shares whose sum a tool computes.
 #[derive(Clone, Copy, Debug)]
@@ -48,19 +50,22 @@ impl Share {
 /// Answers with the messages of the last minute and the last hour. Those of the last day are not known; the tools then show the hour.
 pub async fn view(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (kind, key) = (call.text("statsName")?, call.text("statsKey")?);
-    let (topic, group) = match (kind, key.rsplit_once('@')) {
-        (TOPIC_PUT_NUMS, _) => (key, ""),
-        (GROUP_GET_NUMS, Some(both)) => both,
+    let of = async |topic, group, rate: fn(&HistorySample) -> f64| {
+        Ok::<Vec<f64>, Refusal>(history(call, topic, group).await?.iter().map(rate).collect())
+    };
+    let rates = match (kind, key.rsplit_once('@')) {
+        ("TOPIC_PUT_NUMS", _) => of(key, "", |it| it.messages_in_per_s).await?,
+        ("TOPIC_PUT_SIZE", _) => of(key, "", |it| it.bytes_in_per_s).await?,
+        ("GROUP_GET_NUMS", Some((topic, group))) => of(topic, group, |it| it.messages_out_per_s).await?,
+        ("GROUP_GET_SIZE", Some((topic, group))) => of(topic, group, |it| it.bytes_out_per_s).await?,
+        ("BROKER_PUT_NUMS", _) => of_cluster(call, |it| it.messages_in).await,
+        ("BROKER_GET_NUMS", _) => of_cluster(call, |it| it.messages_out).await,
         _ => {
-            let why = format!("LedgerMQ has no statistics {kind} for {key}");
+            let why =
+                format!("LedgerMQ has no statistics {kind} for {key}: its own metrics have more figures");
             return Err(Refusal::Error(Code::SystemError, why));
         }
     };
-    let rate = |sample: &HistorySample| match group {
-        "" => sample.messages_in_per_s,
-        _ => sample.messages_out_per_s,
-    };
-    let rates: Vec<f64> = history(call, topic, group).await?.iter().map(rate).collect();
     let share = Share::own(call);
     let body = json!({
         "statsDay": item(&[], share),
@@ -68,6 +73,17 @@ pub async fn view(call: &Call<'_>) -> Result<Reply, Refusal> {
         "statsMinute": item(&rates[rates.len().saturating_sub(SAMPLES_A_MINUTE)..], share),
     });
     Ok(Reply::body(fastjson::json(&body).into_bytes()))
+}
+
+/// A rate of all nodes together, for each ten seconds.
+async fn of_cluster(call: &Call<'_>, rate: fn(&Rates) -> f64) -> Vec<f64> {
+    let mut sums: BTreeMap<u64, f64> = BTreeMap::new();
+    for (_, node) in remote::traffic(call.broker(), 0, call.deadline).await {
+        for sample in &node.history {
+            *sums.entry(sample.unix_ms / HISTORY_INTERVAL_MS).or_default() += rate(&sample.per_second);
+        }
+    }
+    sums.into_values().collect()
 }
 
 async fn history(call: &Call<'_>, topic: &str, group: &str) -> Result<Vec<HistorySample>, Refusal> {
@@ -89,10 +105,15 @@ fn item(rates: &[f64], share: Share) -> Value {
 
 /// The messages per second that a consumer group received in the last minute: the share of this node.
 pub(super) async fn group_rate(call: &Call<'_>, group: &str) -> Result<f64, Refusal> {
-    let samples = history(call, "", group).await?;
+    Ok(delivery_rate(call, "", group).await? / Share::own(call).of as f64)
+}
+
+/// The same of all nodes together, from one topic or from all.
+pub(super) async fn delivery_rate(call: &Call<'_>, topic: &str, group: &str) -> Result<f64, Refusal> {
+    let samples = history(call, topic, group).await?;
     let last = &samples[samples.len().saturating_sub(SAMPLES_A_MINUTE)..];
     let rates: Vec<f64> = last.iter().map(|sample| sample.messages_out_per_s).collect();
-    Ok(sum(&rates) / last.len().max(1) as f64 / Share::own(call).of as f64)
+    Ok(sum(&rates) / last.len().max(1) as f64)
 }
 
 #[cfg(test)]

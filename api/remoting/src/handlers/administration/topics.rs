@@ -6,20 +6,23 @@ use broker::check::{self, reserved};
 use broker::names::RETRIES;
 use broker::remote;
 use machine::access::{Action, Target};
-use machine::catalog::{Catalog, Topic, TopicType};
+use machine::catalog::{Catalog, Topic};
+use machine::settings::TopicSettings;
 use proto::admin::admin_server::Admin;
 use proto::admin::{self, CreateTopicRequest, DeleteTopicRequest, UpdateTopicRequest};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::timeout_at;
 
-use super::{Call, fastjson, known};
-use crate::commands::{Code, Refusal, Reply, number};
+use super::attributes::{self, Asked};
+use super::{Call, check_listed, fastjson, known};
+use crate::commands::{Code, Refusal, Reply, consumers, number};
 
-/// Readable and writable: a topic always is both.
-const PERMISSION: u32 = 6;
-/// The attribute with the type of a topic. Changes have a sign before the name.
-const MESSAGE_TYPE: &str = "message.type";
+/// The values of `perm`.
+const READ: u32 = 4;
+const READ_AND_WRITE: u32 = 6;
+/// A bit that lets sends create other topics. The client for .NET always sets it; here the configuration decides that.
+const TEMPLATE: u32 = 1;
 
 /// The settings of a topic.
 #[derive(Debug, Serialize)]
@@ -39,9 +42,9 @@ impl<'a> TopicConfig<'a> {
     fn of(topic: &'a Topic) -> TopicConfig<'a> {
         let queues = topic.queues.len();
         TopicConfig {
-            attributes: [(MESSAGE_TYPE, type_name(topic.kind))].into(),
+            attributes: attributes::of(topic),
             order: false,
-            perm: PERMISSION,
+            perm: if topic.settings.is_read_only() { READ } else { READ_AND_WRITE },
             read_queue_nums: queues,
             topic_filter_type: "SINGLE_TAG",
             topic_name: &topic.name,
@@ -49,35 +52,6 @@ impl<'a> TopicConfig<'a> {
             write_queue_nums: queues,
         }
     }
-}
-
-/// The name of a type. The tools know no others.
-fn type_name(kind: TopicType) -> &'static str {
-    match kind {
-        TopicType::Normal => "NORMAL",
-        TopicType::Fifo => "FIFO",
-        TopicType::Delay => "DELAY",
-        TopicType::Transaction => "TRANSACTION",
-        TopicType::Mixed => "MIXED",
-        TopicType::Priority | TopicType::Lite => "UNSPECIFIED",
-    }
-}
-
-/// The type in the changed attributes of a topic, such as `+message.type=FIFO,-other`.
-fn asked_type(attributes: &str) -> Result<admin::TopicType, Refusal> {
-    let named = attributes.split(',').find_map(|change| {
-        let (name, value) = change.split_once('=')?;
-        (name.trim_start_matches('+') == MESSAGE_TYPE).then_some(value)
-    });
-    Ok(match named {
-        None | Some("UNSPECIFIED") => admin::TopicType::Unspecified,
-        Some("NORMAL") => admin::TopicType::Normal,
-        Some("FIFO") => admin::TopicType::Fifo,
-        Some("DELAY") => admin::TopicType::Delay,
-        Some("TRANSACTION") => admin::TopicType::Transaction,
-        Some("MIXED") => admin::TopicType::Mixed,
-        Some(other) => return Err(Refusal::parameter(format!("{other} is not a type of topics"))),
-    })
 }
 
 /// The topics that the caller may list.
@@ -130,29 +104,108 @@ pub fn one(call: &Call<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::body(fastjson::json(&TopicConfig::of(known(&catalog, name)?)).into_bytes()))
 }
 
-/// Creates a topic, or changes its type and its number of queues.
-pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
-    let name = call.text("topic")?.to_owned();
-    // Those that nobody writes to would have no messages.
-    let queues: u32 = number(call.fields, "writeQueueNums")?;
-    let permission: u32 = number(call.fields, "perm")?;
-    if permission != PERMISSION {
-        return Err(Refusal::parameter(format!(
-            "perm is {permission}, but a topic is always readable and writable (6): use the rules of users instead"
-        )));
+/// The requested settings of a topic. `readQueueNums` is ignored: consumers read every queue that producers write to.
+#[derive(Debug, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Wanted {
+    topic_name: String,
+    write_queue_nums: u32,
+    perm: u32,
+    attributes: BTreeMap<String, String>,
+}
+
+impl Default for Wanted {
+    fn default() -> Wanted {
+        Wanted {
+            topic_name: String::new(),
+            write_queue_nums: 16,
+            perm: READ_AND_WRITE,
+            attributes: BTreeMap::new(),
+        }
     }
-    let kind = asked_type(call.fields.get("attributes").unwrap_or_default())?;
-    let (service, is_known) = (call.service(), call.broker().node.catalog().topics.contains_key(&name));
-    if is_known {
-        let kind = (kind != admin::TopicType::Unspecified).then_some(kind as i32);
-        let change = UpdateTopicRequest { name, r#type: kind, queues: Some(queues), settings: None };
-        service.update_topic(call.request(change)).await?;
-    } else {
-        let new =
-            CreateTopicRequest { name, r#type: kind as i32, queues, if_not_exists: true, settings: None };
-        service.create_topic(call.request(new)).await?;
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct WantedList {
+    topic_config_list: Vec<Wanted>,
+}
+
+/// Creates a topic, or changes its settings. Every topic is static: its queues keep their numbers when nodes come and go.
+pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let changes =
+        call.fields.get("attributes").unwrap_or_default().split(',').filter(|change| !change.is_empty());
+    let changes = changes.map(|change| change.split_once('=').unwrap_or((change, "")));
+    let wanted = Wanted {
+        topic_name: call.text("topic")?.to_owned(),
+        write_queue_nums: number(call.fields, "writeQueueNums")?,
+        perm: number(call.fields, "perm")?,
+        attributes: changes.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+    };
+    apply(call, wanted).await?;
+    Ok(Reply::done())
+}
+
+/// The topics that the body of a request creates or changes.
+///
+/// # Errors
+/// If the body is invalid.
+pub fn names_in(body: &[u8]) -> Result<Vec<String>, Refusal> {
+    Ok(consumers::read::<WantedList>(body)?.topic_config_list.into_iter().map(|it| it.topic_name).collect())
+}
+
+/// As [`update`], for one topic after the other until one fails.
+pub async fn update_all(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let all = consumers::read::<WantedList>(call.body)?.topic_config_list;
+    check_listed(all.len())?;
+    for wanted in all {
+        apply(call, wanted).await?;
     }
     Ok(Reply::done())
+}
+
+async fn apply(call: &Call<'_>, wanted: Wanted) -> Result<(), Refusal> {
+    let Wanted { topic_name: name, write_queue_nums: queues, perm, attributes } = wanted;
+    let perm = perm & !TEMPLATE;
+    if ![READ, READ_AND_WRITE].contains(&perm) {
+        return Err(Refusal::parameter(format!(
+            "perm is {perm}, but a topic is readable and writable (6) or read-only (4): stop its readers with `ledgermq group pause`, \
+             or with the rules of users"
+        )));
+    }
+    if queues == 0 {
+        return Err(Refusal::parameter(
+            "writeQueueNums is 0: stop the sends to a topic with updateTopicPerm -p 4",
+        ));
+    }
+    let Asked { kind, compact } = attributes::asked(&attributes)?;
+    let before = call.broker().node.catalog().topics.get(&name).map(|topic| topic.settings.clone());
+    // Only changes are named: a setting may need a feature level.
+    let changed = |wanted: bool, is: fn(&TopicSettings) -> bool| {
+        (wanted != before.as_ref().is_some_and(is)).then_some(wanted)
+    };
+    let settings = Some(admin::TopicSettings {
+        read_only: changed(perm == READ, TopicSettings::is_read_only),
+        compact: compact.and_then(|compact| changed(compact, TopicSettings::is_compacted)),
+        ..admin::TopicSettings::default()
+    });
+    if before.is_some() {
+        let kind = (kind != admin::TopicType::Unspecified).then_some(kind as i32);
+        let change = UpdateTopicRequest { name, r#type: kind, queues: Some(queues), settings };
+        call.service().update_topic(call.request(change)).await?;
+    } else {
+        let new = CreateTopicRequest { name, r#type: kind as i32, queues, if_not_exists: true, settings };
+        call.service().create_topic(call.request(new)).await?;
+    }
+    Ok(())
+}
+
+/// As [`names`], if the request names this cluster.
+pub fn of_cluster(call: &Call<'_>) -> Result<Reply, Refusal> {
+    match call.text("cluster")? == call.broker().options.cluster {
+        true => names(call),
+        false => Ok(Reply::body(fastjson::json(&json!({ "topicList": [] })).into_bytes())),
+    }
 }
 
 /// Deletes a topic. The tools ask for it several times, so it may be gone.
@@ -184,7 +237,7 @@ pub async fn readers(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, name) = (call.broker(), call.text("topic")?);
     known(&broker.node.catalog(), name)?;
     let mut groups: BTreeSet<String> = call.handler.members.subscribers(name).into_iter().collect();
-    let lags = remote::lags(broker, call.deadline).await;
+    let lags = remote::lags(broker, call.deadline).await.lags;
     groups.extend(lags.into_iter().filter(|lag| lag.topic == name).map(|lag| lag.group));
     let clients = remote::clients_of(broker, "", call.deadline).await;
     let subscribed = clients.into_iter().filter(|client| client.topics.iter().any(|topic| topic == name));
@@ -198,6 +251,7 @@ pub async fn readers(call: &Call<'_>) -> Result<Reply, Refusal> {
 
 #[cfg(test)]
 mod tests {
+    use machine::catalog::TopicType;
     use machine::names::{RaftGroupId, TopicId};
 
     use super::*;
@@ -217,13 +271,5 @@ mod tests {
         };
         let expected = r#"{"attributes":{"message.type":"FIFO"},"order":false,"perm":6,"readQueueNums":8,"topicFilterType":"SINGLE_TAG","topicName":"orders","topicSysFlag":0,"writeQueueNums":8}"#;
         assert_eq!(fastjson::json(&TopicConfig::of(&topic)), expected);
-    }
-
-    #[test]
-    fn the_type_is_an_attribute() {
-        assert_eq!(asked_type(""), Ok(admin::TopicType::Unspecified));
-        assert_eq!(asked_type("+cleanup.policy=DELETE,+message.type=DELAY"), Ok(admin::TopicType::Delay));
-        assert_eq!(asked_type("-message.type"), Ok(admin::TopicType::Unspecified));
-        assert!(asked_type("+message.type=ODD").is_err());
     }
 }

@@ -5,8 +5,9 @@ const doctor = {
   title: "Doctor",
   lead: "The results of the cluster's health checks, which run every 10 seconds.",
   findings: "Findings",
-  worst: { ok: "Everything is OK", warn: "Something needs attention", bad: "Something is wrong" },
+  worst: { ok: "Everything is OK", warn: "Something needs attention", unknown: "Some results are unknown", bad: "Something is wrong" },
   summary: (bad: number, warn: number, ok: number) => `${number(bad)} critical, ${plural(warn, "warning", "warnings")}, ${number(ok)} in order`,
+  unknown: (count: number) => `, ${number(count)} unknown`,
   level: "Level",
   check: "Check",
   place: "Where",
@@ -34,6 +35,7 @@ const doctor = {
     rebalance: (_name: string) => "Rebalance …",
     level: (_name: string) => "Raise the feature level …",
     stuck: (_name: string) => "Open the stuck messages",
+    mirrors: (_name: string) => "Open the mirrors",
     oldMessages: (_name: string) => "Open the uploads of old messages",
   },
 };

@@ -38,7 +38,10 @@ const mirrors = {
   maybeMissing: "The source did not answer: more messages may be missing.",
   lossNow: (messages: number) =>
     `If the source were lost now, ${plural(messages, "known message", "known messages")} would be missing, and all that came there after this time:`,
-  notRead: "The source cannot be read",
+  notKnown: "It is unknown how much is missing",
+  lastAnswer: "Last answer of the source:",
+  incomplete: "incomplete",
+  leftBehind: "Left at the source",
   notCopied: "These topics are not copied",
   waiting: (messages: number) =>
     `${number(messages)} delayed messages and open transactions wait at the source. They are copied when they become visible there, and missing if the source is lost before.`,

@@ -15,6 +15,8 @@ const stuck = {
   nothing: "Nothing is stuck.",
   nothingHint: "No action is needed.",
   leftOut: (n: number) => `${plural(n, "further cause is", "further causes are")} not shown. All of them:`,
+  unknown: "It is unknown whether messages are stuck.",
+  readersUnknown: "A node has not reported its consumers",
   silent: (groups: string) => `No answer from ${groups}`,
   silentHint: "The list lacks what the queues of these broker groups hold up.",
   timers: (n: number) => `${plural(n, "delayed message waits", "delayed messages wait")} for the delivery time.`,
@@ -42,6 +44,7 @@ const stuck = {
     message_unfinished: "message not finished",
     dead_letters: "dead letters",
     transaction_open: "open transaction",
+    subscriptions_differ: "subscriptions differ",
     timers_overdue: "overdue",
   } as Readonly<Record<string, string>>,
   go: {

@@ -39,7 +39,10 @@ const mirrors: Like<typeof en> = {
   maybeMissing: "源集群没有响应：可能还缺失其他消息。",
   lossNow: (messages: number) =>
     `若源集群此刻丢失，将缺失 ${number(messages)} 条已知消息，以及在此时间之后到达源集群的全部消息：`,
-  notRead: "无法读取源集群",
+  notKnown: "无法确定缺失多少消息",
+  lastAnswer: "源集群最近一次响应：",
+  incomplete: "不完整",
+  leftBehind: "留在源集群的内容",
   notCopied: "以下主题未被复制",
   waiting: (messages: number) =>
     `源集群中有 ${number(messages)} 条定时消息和未结束的事务。它们在源端可见后才会被复制；若源集群在此之前丢失，这些消息也会丢失。`,

@@ -16,6 +16,8 @@ const stuck: Like<typeof en> = {
   nothing: "没有被阻塞的消息。",
   nothingHint: "无需处理。",
   leftOut: (n: number) => `另有 ${number(n)} 个原因未显示。查看全部：`,
+  unknown: "无法确定是否有消息被阻塞。",
+  readersUnknown: "有节点未报告其消费者",
   silent: (groups: string) => `${groups} 没有响应`,
   silentHint: "列表中缺少这些 Broker 组的队列中受阻的消息。",
   timers: (n: number) => `${number(n)} 条定时消息在等待投递时间。`,
@@ -42,6 +44,7 @@ const stuck: Like<typeof en> = {
     message_unfinished: "消息未完成",
     dead_letters: "死信",
     transaction_open: "事务未结束",
+    subscriptions_differ: "订阅不一致",
     timers_overdue: "已逾期",
   },
   go: {

@@ -1,0 +1,263 @@
+//! Serves the promotions of other clusters: the inventory of everything that this cluster owes for some topics, and their delayed
+//! messages. Topics and consumer groups that the caller may not see are listed without their names.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker::connections::usage::LimitedResource;
+use broker::names::{DEAD_LETTERS, RETRIES};
+use broker::{Broker, Caller, Fault, check};
+use futures::future::join_all;
+use machine::access::{Action, Target};
+use machine::catalog::{Catalog, Topic};
+use machine::handover::{Cause, DeadLetterCount, LeftBehind, QueueOwed};
+use machine::limits::DELAYED_PAGE_BYTES;
+use machine::mirror::matches;
+use machine::names::{QueueKey, RaftGroupId, TopicId};
+use machine::request::RequestError;
+use proto::admin::{
+    self, OwedQueue, ReadDelayedRequest, ReadDelayedResponse, ReadInventoryRequest, ReadInventoryResponse,
+    SourceQueues,
+};
+use tokio::time::Instant;
+
+use crate::limits::SOURCE_ELECTION_WAIT_MAX;
+use crate::mirror_source::{id, readable};
+
+/// An inventory while it is taken.
+struct Inventory<'a> {
+    broker: &'a Broker,
+    caller: &'a Caller,
+    catalog: &'a Catalog,
+    request: &'a ReadInventoryRequest,
+    /// The requested topics that can be read, and the topics for the retries of the selected consumer groups.
+    topics: BTreeMap<TopicId, &'a Topic>,
+    answer: ReadInventoryResponse,
+}
+
+pub(super) async fn read(
+    broker: &Broker,
+    caller: &Caller,
+    request: &ReadInventoryRequest,
+    deadline: Instant,
+) -> Result<ReadInventoryResponse, Fault> {
+    let answer =
+        ReadInventoryResponse { cluster_id: id(broker, deadline).await?.to_string(), ..Default::default() };
+    let deadline = deadline.min(Instant::now() + SOURCE_ELECTION_WAIT_MAX);
+    let catalog = &*broker.node.mirrors().confirmed_catalog(deadline).await?;
+    let mut inventory = Inventory { broker, caller, catalog, request, topics: BTreeMap::new(), answer };
+    inventory.choose_topics();
+    let asked: Vec<_> = catalog.groups.iter().map(|group| inventory.ask(*group, deadline)).collect();
+    let found = join_all(asked).await;
+    let (mut queues, mut dead_letters) = (Vec::new(), Vec::new());
+    for (group, found) in catalog.groups.iter().zip(found) {
+        match found {
+            Ok((owed, counts)) => {
+                queues.extend(owed);
+                dead_letters.extend(counts);
+            }
+            // Any broker group can have retries and dead letters of a topic.
+            Err(error) => {
+                inventory.list("", "", Cause::Unknown(format!("the source cannot read {group}: {error}")))
+            }
+        }
+    }
+    inventory.add_queues(&queues);
+    inventory.add_dead_letters(&dead_letters);
+    Ok(inventory.answer)
+}
+
+impl Inventory<'_> {
+    fn list(&mut self, topic: &str, group: &str, cause: Cause) {
+        let group = if self.may(Action::Get, Target::group(group)) { group } else { "" };
+        self.answer.left_behind.push(wire_item(LeftBehind::new(topic, group, cause)));
+    }
+
+    fn may(&self, action: Action, target: Target<'_>) -> bool {
+        self.broker.access.may(self.caller, action, target)
+    }
+
+    /// Whether the mirror copies a consumer group.
+    fn is_selected(&self, group: &str) -> bool {
+        self.catalog.consumers.contains_key(group)
+            && matches(&self.request.group_patterns, group)
+            && self.may(Action::Get, Target::group(group))
+    }
+
+    fn choose_topics(&mut self) {
+        let Inventory { catalog, request, .. } = *self;
+        for asked in request.topics.iter().filter(|asked| !check::name::is_system_topic(&asked.topic)) {
+            match readable(self.broker, self.caller, catalog, asked) {
+                Err(why) => self.list(&asked.topic, "", Cause::Unknown(why)),
+                Ok(topic) => {
+                    self.topics.insert(topic.id, topic);
+                    if catalog.mirror_of(topic).is_some() {
+                        let why = "it is a copy at the source, too: promote it there first";
+                        self.list(&topic.name, "", Cause::Unknown(why.to_owned()));
+                    }
+                }
+            }
+        }
+        for topic in catalog.topics.values() {
+            if topic.name.strip_prefix(RETRIES).is_some_and(|group| self.is_selected(group)) {
+                self.topics.insert(topic.id, topic);
+            }
+        }
+    }
+
+    /// The queues in a broker group, each after its first unexpired offset, and the dead letters there.
+    async fn ask(
+        &self,
+        group: RaftGroupId,
+        deadline: Instant,
+    ) -> Result<(Vec<(u64, QueueOwed)>, Vec<DeadLetterCount>), RequestError> {
+        let mirrors = self.broker.node.mirrors();
+        let queues = self.topics.values().flat_map(|topic| topic.queues_of(group)).collect();
+        let owed = mirrors.owed(group, queues, deadline).await?;
+        let letters = self
+            .catalog
+            .topics
+            .values()
+            .filter(|topic| topic.name.starts_with(DEAD_LETTERS))
+            .flat_map(|topic| topic.queues_of(group))
+            .collect();
+        let unexpired = mirrors.unexpired(group, self.topics.values().copied().collect(), deadline).await?;
+        let owed =
+            owed.into_iter().map(|it| (unexpired.get(&it.queue).copied().unwrap_or(it.first), it)).collect();
+        Ok((owed, mirrors.dead_letters(group, letters, deadline).await?))
+    }
+
+    fn add_queues(&mut self, queues: &[(u64, QueueOwed)]) {
+        let names: BTreeMap<_, _> = self.catalog.consumers.values().map(|it| (it.id, &it.name)).collect();
+        let (mut readers, mut counted, mut open) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
+        for (unexpired, owed) in queues {
+            let topic = self.topics[&owed.queue.topic];
+            if let Some(group) = topic.name.strip_prefix(RETRIES) {
+                self.add_retries(topic, group, owed);
+                continue;
+            }
+            self.answer
+                .queues
+                .push(OwedQueue { unexpired_offset: *unexpired, ..wire_queue(topic, owed, owed.first) });
+            readers.extend(owed.readers.iter().filter_map(|(id, _)| Some((&topic.name, *names.get(id)?))));
+            if owed.transactions > 0 && counted.insert((topic.id, topic.queues[owed.queue.number as usize])) {
+                *open.entry(&topic.name).or_default() += owed.transactions;
+            }
+        }
+        for (topic, count) in open {
+            self.list(topic, "", Cause::Transactions(count));
+        }
+        for (topic, group) in readers {
+            if !self.is_selected(group) {
+                self.list(topic, group, Cause::Group);
+            }
+        }
+    }
+
+    fn add_retries(&mut self, topic: &Topic, group: &str, owed: &QueueOwed) {
+        let cursor = owed.readers.iter().find(|(id, _)| *id == self.catalog.consumers[group].id);
+        let first = cursor.map_or(0, |(_, offset)| *offset).max(owed.first);
+        if first >= owed.end && owed.delayed == 0 {
+            return;
+        }
+        if self.may(Action::Subscribe, Target::topic(&topic.name)) {
+            self.answer.retries.push(wire_queue(topic, owed, first));
+        } else {
+            let why = format!(
+                "consumer group {group} has retries: allow the user of the mirror to subscribe to this consumer group"
+            );
+            self.list("", group, Cause::Unknown(why));
+        }
+    }
+
+    fn add_dead_letters(&mut self, counts: &[DeadLetterCount]) {
+        let names: BTreeMap<_, _> =
+            self.catalog.topics.values().map(|it| (it.id, it.name.as_str())).collect();
+        let mut sums = BTreeMap::new();
+        for letters in counts {
+            let group = &names[&letters.topic][DEAD_LETTERS.len()..];
+            let is_of_group =
+                |id: &TopicId| names.get(id).is_some_and(|name| check::name::is_system_topic(name));
+            let topic = match letters.from.filter(|from| !is_of_group(from)) {
+                Some(from) if self.topics.contains_key(&from) => names[&from],
+                None if self.is_selected(group) => "",
+                _ => continue,
+            };
+            *sums.entry((topic, group)).or_default() += letters.count;
+        }
+        for ((topic, group), count) in sums {
+            self.list(topic, group, Cause::DeadLetters(count));
+        }
+    }
+}
+
+pub(super) async fn delayed(
+    broker: &Broker,
+    caller: &Caller,
+    request: ReadDelayedRequest,
+    deadline: Instant,
+) -> Result<ReadDelayedResponse, Fault> {
+    let (cluster_id, catalog) = (id(broker, deadline).await?.to_string(), broker.node.catalog());
+    let asked = SourceQueues {
+        topic: request.topic,
+        id: request.id,
+        queues: vec![request.queue],
+        offsets: Vec::new(),
+    };
+    let topic = readable(broker, caller, &catalog, &asked).map_err(|why| Fault::NotFound(why.into()))?;
+    let queue = (topic.queues[request.queue as usize], QueueKey { topic: topic.id, number: request.queue });
+    let _reserved = broker.usage.reserve(caller.peer(), LimitedResource::AnswerBytes, DELAYED_PAGE_BYTES)?;
+    let (page, records) =
+        broker.node.mirrors().delayed(queue, (request.last_due_ms, request.last_number), deadline).await?;
+    let (last_due_ms, last_number) = page.last;
+    Ok(ReadDelayedResponse {
+        cluster_id,
+        end_offset: page.end,
+        delayed: page.delayed,
+        records,
+        last_due_ms,
+        last_number,
+    })
+}
+
+fn wire_queue(topic: &Topic, owed: &QueueOwed, first_offset: u64) -> OwedQueue {
+    OwedQueue {
+        topic: topic.name.clone(),
+        id: topic.id.0,
+        queue: owed.queue.number,
+        first_offset,
+        end_offset: owed.end,
+        delayed: owed.delayed,
+        unexpired_offset: owed.first,
+    }
+}
+
+pub(super) fn wire_item(LeftBehind { kind, topic, group, messages, text }: LeftBehind) -> admin::LeftBehind {
+    admin::LeftBehind { kind, topic, group, messages, text }
+}
+
+/// The inventory of a source, for the cluster that promotes its copies.
+pub fn inventory(answer: ReadInventoryResponse) -> raft::node::Inventory {
+    let queue = |it: OwedQueue| raft::node::OwedQueue {
+        queue: raft::node::SourceQueue {
+            topic: it.topic,
+            original: it.id,
+            queue: it.queue,
+            offset: it.first_offset,
+        },
+        end: it.end_offset,
+        delayed: it.delayed,
+        kept_from: Some(it.unexpired_offset),
+    };
+    let item = |admin::LeftBehind { kind, topic, group, messages, text }| LeftBehind {
+        kind,
+        topic,
+        group,
+        messages,
+        text,
+    };
+    raft::node::Inventory {
+        queues: answer.queues.into_iter().map(queue).collect(),
+        retries: answer.retries.into_iter().map(queue).collect(),
+        left_behind: answer.left_behind.into_iter().map(item).collect(),
+    }
+}

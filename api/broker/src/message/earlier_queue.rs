@@ -1,0 +1,67 @@
+//! Leads a repeated send to its first queue after the topic got more queues.
+//!
+//! A message without a message group gets its queue by a hash. With more queues that can be in another broker group, which does
+//! not know the first send. So the earlier broker group is asked, for as long as it remembers. If it does not answer, the message
+//! goes to its new queue: a second copy is better than a failed send.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use machine::catalog::Topic;
+use machine::limits::DEDUP_WINDOW_MS;
+use machine::names::RaftGroupId;
+use machine::request::Publish;
+use raft::clock;
+use raft::node::Node;
+use tokio::time::Instant;
+
+use super::id::{born_ms, tells_when_it_came};
+use super::new::NewMessage;
+use super::publish::{business_key_of, queue_by_hash};
+use crate::limits::{CLOCKS_APART_MS, GROUP_TRY_TIMEOUT};
+
+/// Broker groups, each with the indexes of the messages that it may have from an earlier send.
+pub(crate) type Candidates = BTreeMap<RaftGroupId, BTreeSet<usize>>;
+
+/// Empty, unless the topic got queues in the last minutes.
+pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
+    let mut found = Candidates::new();
+    for growth in &topic.mapping.growths {
+        let (known_ms, now_ms) = (growth.at_ms + CLOCKS_APART_MS, clock::now_ms());
+        if known_ms + DEDUP_WINDOW_MS < now_ms {
+            continue;
+        }
+        for (at, NewMessage { record, send_id, .. }) in messages.iter().enumerate() {
+            let key = business_key_of(record, &topic.settings);
+            // The time in an id proves nothing if the client's clock is ahead.
+            let id = &record.message_id;
+            let is_new =
+                send_id.is_some() || (born_ms(id) > Some(known_ms) && tells_when_it_came(id, now_ms));
+            let group = |queues| topic.queues[queue_by_hash(record, key, queues) as usize];
+            if record.message_group.is_none()
+                && record.lite_topic.is_none()
+                && (key.is_some() || !is_new)
+                && group(growth.from) != group(topic.queues.len() as u32)
+            {
+                found.entry(group(growth.from)).or_default().insert(at);
+            }
+        }
+    }
+    found
+}
+
+/// Gives each message that a candidate knows its queue there. The state machine then decides whether it is a repeat.
+pub(crate) async fn lead_back(node: &Node, topic: &Topic, candidates: Candidates, messages: &mut [Publish]) {
+    let (sent, deadline) = (&*messages, Instant::now() + GROUP_TRY_TIMEOUT);
+    let asked = candidates.into_iter().map(|(group, indexes)| async move {
+        let ids = indexes.iter().map(|at| sent[*at].repeat_key()).collect();
+        let known = node.messages().known(group, topic.id, ids, deadline).await.unwrap_or_default();
+        (group, indexes.into_iter().zip(known))
+    });
+    for (group, answers) in futures::future::join_all(asked).await {
+        for (at, known) in answers {
+            if let Some(known) = known {
+                (messages[at].group, messages[at].queue) = (group, known.queue);
+            }
+        }
+    }
+}

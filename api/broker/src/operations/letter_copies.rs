@@ -1,0 +1,87 @@
+//! Dead letters that are [copies](machine::request::DeadLetter::is_copy): their origin, and sending them again.
+
+use machine::catalog::{Topic, TopicType};
+use machine::command::ResentCopy;
+use machine::features::FeatureLevel;
+use machine::hash::hash128;
+use machine::names::{QueueKey, RaftGroupId};
+use machine::request::{DeadLettersWanted, ResendResult};
+use store::record::MessageRecord;
+use tokio::time::Instant;
+use wire::properties::SHARDING_KEY;
+
+use crate::message::new::NewMessage;
+use crate::message::publish::{Accepting, publish};
+use crate::names::DEAD_LETTERS;
+use crate::{Broker, Caller, Fault};
+
+/// The property of a retry with the topic of its original.
+pub const RETRY_TOPIC: &str = "RETRY_TOPIC";
+/// The one with the id of the original.
+pub const ORIGIN_MESSAGE_ID: &str = "ORIGIN_MESSAGE_ID";
+/// The one with the number of the original, which names its queue and offset.
+pub const PLACE: &str = "DUP_INFO";
+/// The one with the number of failed attempts.
+pub const RECONSUME_TIMES: &str = "RECONSUME_TIME";
+
+/// The message of a copy as its producer sent it, and its attempts: 0 if they are unknown.
+pub fn original(mut copy: MessageRecord) -> (MessageRecord, u16) {
+    let mut attempts = 0;
+    for (name, value) in std::mem::take(&mut copy.properties) {
+        match name.as_str() {
+            RETRY_TOPIC => copy.topic = value,
+            RECONSUME_TIMES => attempts = value.parse().unwrap_or(0),
+            SHARDING_KEY => copy.message_group = Some(value),
+            ORIGIN_MESSAGE_ID | PLACE => {}
+            _ => copy.properties.push((name, value)),
+        }
+    }
+    (MessageRecord { due_ms: None, half: false, ..copy }, attempts)
+}
+
+impl Broker {
+    /// Publishes a copy to the topic of its original, then marks it as sent again. If the mark fails, a repeated call within the
+    /// deduplication window publishes nothing.
+    ///
+    /// # Errors
+    /// If the caller may not send to that topic: a consumer can write a copy that names any topic. Also below the feature level,
+    /// and if the cluster cannot store the message now.
+    pub async fn resend_copy(
+        &self,
+        caller: &Caller,
+        (group, queue): (RaftGroupId, QueueKey),
+        offset: u64,
+        deadline: Instant,
+    ) -> Result<ResendResult, Fault> {
+        let wanted = DeadLettersWanted { group, queue, from: offset, max: 1, with_records: true };
+        let letter = self.node.search().dead_letters(&wanted, deadline).await?.pop();
+        let letter = letter.filter(|letter| letter.offset.0 == offset && letter.is_copy());
+        let found = letter.and_then(|letter| MessageRecord::decode(&letter.record).ok()).map(original);
+        let Some((record, attempts)) = found.filter(|(record, _)| !record.topic.starts_with(DEAD_LETTERS))
+        else {
+            return Ok(ResendResult::Unknown);
+        };
+        self.producer(caller, record.topic.as_str().into())?;
+        let catalog = self.node.catalog();
+        let level = catalog.feature_level;
+        if level < FeatureLevel::RESENT_COPIES {
+            return Err(Fault::BadRequest(errors::needs_level(FeatureLevel::RESENT_COPIES, level)));
+        }
+        let topic = match catalog.topics.get(&record.topic) {
+            Some(topic) if topic.settings.is_compacted() => return Ok(ResendResult::Compacted),
+            Some(topic) if (topic.kind == TopicType::Lite) == record.lite_topic.is_some() => topic,
+            _ => return Ok(ResendResult::TopicGone),
+        };
+        // With its dedup property the topic could take the message for a repeat of the original.
+        let plain = Topic { settings: Default::default(), ..topic.clone() };
+        let place = [group.0.into(), queue.topic.0.into(), queue.number.into(), offset].map(u64::to_be_bytes);
+        let message = NewMessage { send_id: Some(hash128(&place.concat())), ..record.into() };
+        let node = Accepting { store_host: self.store_host(), level, ..Accepting::default() };
+        let mut messages = [publish(message, &plain, node)];
+        let sent = self.node.messages().publish(topic, &mut messages, deadline).await.remove(0)?;
+        let at = sent.offset().expect("the message does not wait");
+        let copy = ResentCopy { letter: (queue, offset), to: (sent.queue, at.0), attempts };
+        self.node.search().note_resent(group, copy, deadline).await?;
+        Ok(ResendResult::Resent { queue: sent.queue, offset: at })
+    }
+}

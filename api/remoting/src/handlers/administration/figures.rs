@@ -1,0 +1,155 @@
+//! The figures of a node. The exporter for Prometheus drops all of them if one is missing, so those without a meaning here are listed,
+//! too.
+
+use std::collections::BTreeMap;
+
+use admin::limits::DESCRIBED_TOPICS_MAX;
+use broker::meters::traffic::Sample;
+use machine::query::By;
+use raft::clock;
+use raft::node::MessageQuery;
+use serde_json::json;
+
+use super::days::totals;
+use super::statistics::sum;
+use super::{Call, fastjson};
+use crate::commands::{Refusal, Reply};
+
+/// The release whose protocol this node speaks, as tools number it.
+const VERSION: i32 = 479;
+
+/// Always 0: requests do not queue for threads, writes lock no page cache, and an acknowledged message is in its queue.
+const NONE: [&str; 14] = [
+    "dispatchBehindBytes",
+    "dispatchMaxBuffer",
+    "pageCacheLockTimeMills",
+    "pullThreadPoolQueueCapacity",
+    "pullThreadPoolQueueHeadWaitTimeMills",
+    "pullThreadPoolQueueSize",
+    "queryThreadPoolQueueCapacity",
+    "queryThreadPoolQueueHeadWaitTimeMills",
+    "queryThreadPoolQueueSize",
+    "remainTransientStoreBufferNumbs",
+    "sendThreadPoolQueueCapacity",
+    "sendThreadPoolQueueHeadWaitTimeMills",
+    "sendThreadPoolQueueSize",
+    "startAcceptSendRequestTimeStamp",
+];
+/// Always -1: a node has several logs, and does not time its reads.
+const UNKNOWN: [&str; 3] = ["commitLogMaxOffset", "commitLogMinOffset", "getMessageEntireTimeMax"];
+
+/// Answers with the figures of this node.
+pub async fn of_node(call: &Call<'_>) -> Result<Reply, Refusal> {
+    let broker = call.broker();
+    let [got, delivered] = totals(broker);
+    let midnights = call.handler.administration.days.midnights();
+    let disk = broker.node.reports().disk();
+    let used = disk.total_bytes.saturating_sub(disk.free_bytes) as f64 / disk.total_bytes.max(1) as f64;
+    let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);
+    let history = broker.traffic.history(0);
+    let rates = |rate: fn(&Sample) -> f64| averages(&history.iter().map(rate).collect::<Vec<_>>());
+    let (taken, sent) =
+        (rates(|sample| sample.per_second.messages_in), rates(|sample| sample.per_second.messages_out));
+    let mut table = BTreeMap::from([
+        ("brokerActive", "true".to_owned()),
+        ("brokerVersion", VERSION.to_string()),
+        ("brokerVersionDesc", format!("LedgerMQ {}", env!("CARGO_PKG_VERSION"))),
+        ("bootTimestamp", call.handler.started_ms.to_string()),
+        (
+            "commitLogDirCapacity",
+            format!("Total : {:.3} GiB, Free : {:.3} GiB.", gib(disk.total_bytes), gib(disk.free_bytes)),
+        ),
+        ("commitLogDiskRatio", format!("{used:.4}")),
+        ("consumeQueueDiskRatio", format!("{used:.4}")),
+        // A read of a replica finds every message that exists.
+        ("getMissTps", averages(&[])),
+        ("getFoundTps", sent.clone()),
+        ("getTotalTps", sent.clone()),
+        // RocketMQ 4 and 5 spell it differently.
+        ("getTransferedTps", sent.clone()),
+        ("getTransferredTps", sent),
+        ("msgGetTotalTodayMorning", midnights.last[1].to_string()),
+        ("msgGetTotalTodayNow", delivered.to_string()),
+        ("msgGetTotalYesterdayMorning", midnights.before[1].to_string()),
+        ("msgPutTotalTodayMorning", midnights.last[0].to_string()),
+        ("msgPutTotalTodayNow", got.to_string()),
+        ("msgPutTotalYesterdayMorning", midnights.before[0].to_string()),
+        ("putTps", taken),
+        // An acknowledged message is on the disks.
+        ("remainHowManyDataToFlush", "0 B".to_owned()),
+        (
+            "runtime",
+            format!("[ {} seconds ]", clock::now_ms().saturating_sub(call.handler.started_ms) / 1_000),
+        ),
+    ]);
+    table.extend(of_sends(call));
+    table.extend(NONE.map(|name| (name, "0".to_owned())));
+    table.extend(UNKNOWN.map(|name| (name, "-1".to_owned())));
+    table.insert(
+        "earliestMessageTimeStamp",
+        oldest_ms(call).await.map_or("-1".to_owned(), |ms| ms.to_string()),
+    );
+    Ok(Reply::body(fastjson::json(&json!({ "table": table })).into_bytes()))
+}
+
+/// The figures of all sends since the start. A time is the upper bound of its range, in milliseconds.
+fn of_sends(call: &Call<'_>) -> [(&'static str, String); 7] {
+    let (incoming, _, times) = call.broker().counts.read();
+    let [messages, bytes] = incoming
+        .names
+        .iter()
+        .fold(incoming.others, |[messages, bytes], (_, more)| [messages + more[0], bytes + more[1]]);
+    let time = |share| times.quantile(share).div_ceil(1_000).to_string();
+    [
+        ("putLatency99", time(0.99)),
+        ("putLatency999", time(0.999)),
+        ("putMessageAverageSize", format!("{:.2}", bytes as f64 / messages.max(1) as f64)),
+        // The ranges of RocketMQ are not those that a node counts in. Tools know this text for none.
+        ("putMessageDistributeTime", "null".to_owned()),
+        ("putMessageEntireTimeMax", time(1.0)),
+        ("putMessageSizeTotal", bytes.to_string()),
+        ("putMessageTimesTotal", messages.to_string()),
+    ]
+}
+
+/// The averages of the last ten seconds, the last minute and the last ten minutes. A value covers ten seconds.
+fn averages(values: &[f64]) -> String {
+    let average = |count: usize| {
+        let last = &values[values.len().saturating_sub(count)..];
+        format!("{:.2}", sum(last) / last.len().max(1) as f64)
+    };
+    [1, 6, 60].map(average).join(" ")
+}
+
+/// When the oldest message on this node was stored.
+async fn oldest_ms(call: &Call<'_>) -> Option<u64> {
+    let broker = call.broker();
+    let mut oldest_ms: Option<u64> = None;
+    for topic in broker.node.catalog().topics.values().take(DESCRIBED_TOPICS_MAX) {
+        let query = MessageQuery {
+            topic: topic.clone(),
+            by: By::Time(0, u64::MAX),
+            after: None,
+            limit: 1,
+            from_replica: true,
+        };
+        // Some broker groups may have no replica here.
+        let Ok(page) = broker.node.search().messages(query, call.deadline).await else { continue };
+        let first = page.messages.iter().find(|found| found.place.wait.is_none());
+        oldest_ms = oldest_ms.into_iter().chain(first.map(|found| found.place.stored_ms)).min();
+    }
+    oldest_ms
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_cover_three_periods() {
+        let values: Vec<f64> = (1..=60).map(f64::from).collect();
+        assert_eq!(averages(&values), "60.00 57.50 30.50");
+        assert_eq!(averages(&[4.0]), "4.00 4.00 4.00");
+        assert_eq!(averages(&[]), "0.00 0.00 0.00");
+    }
+}

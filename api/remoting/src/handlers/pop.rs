@@ -1,0 +1,165 @@
+//! Pop consumers: they lease messages, as the simple consumers of gRPC do, and acknowledge each one.
+//!
+//! A client names a lease by a text of eight parts, separated by blanks: the first offset of the answer, its time, the time of the
+//! lease, two numbers without a meaning here, the broker, the queue and the offset. This broker adds its own handle as a ninth part.
+//! Where a client composes the text itself, the broker looks the lease up by the offset.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use broker::check::Rules;
+use broker::handles::receipt::Handle;
+use broker::operations::Consumer;
+use broker::operations::leases::{LeaseChange, Leased};
+use broker::operations::offsets::MissingTopic;
+use broker::operations::receive::{Delivery, ReceiveRequest};
+use broker::{Caller, Fault};
+use machine::request::RequestError;
+use raft::clock;
+
+use super::{Handler, offsets};
+use crate::commands::pull::filter;
+use crate::commands::{Code, Refusal, Reply, is_true, number, offset, text};
+use crate::frame::Fields;
+use crate::limits::SQL_POP_WAIT_MIN;
+use crate::message::names::{LEASE, RECONSUME_TIMES};
+use crate::message::number::of_queued;
+use crate::message::stored::{self, Place};
+use crate::server::client::Client;
+
+/// The places of the time and of the handle in the text of a lease.
+const TIME_PART: usize = 1;
+const HANDLE_PART: usize = 8;
+
+/// Leases messages, after a wait if there are none.
+///
+/// # Errors
+/// If the caller may not read, or asks for an order that its consumer group does not keep.
+pub async fn pop(
+    handler: &Handler,
+    client: &Client,
+    caller: &Caller,
+    fields: &Fields,
+) -> Result<Reply, Refusal> {
+    let consumer = offsets::consumer(handler, caller, fields)?;
+    if is_true(fields, "order") && !consumer.group(true, caller.deadline()).await?.fifo {
+        return Err(Refusal::parameter(format!(
+            "consumer group {} keeps no order: use one that `ledgermq group create --fifo` has created",
+            text(fields, "consumerGroup")?
+        )));
+    }
+    let field = |name| fields.get(name).unwrap_or_default();
+    let lease_ms = number(fields, "invisibleTime")?;
+    let filter = filter(field("expType"), field("exp"));
+    let wait = Duration::from_millis(number::<i64>(fields, "pollTime")?.try_into().unwrap_or(0));
+    let request = ReceiveRequest {
+        queue: number::<i32>(fields, "queueId")?.try_into().ok(),
+        max: number(fields, "maxMsgNums")?,
+        lease: Some(Duration::from_millis(lease_ms)),
+        attempt_id: fields.get("attemptId").map(str::to_owned),
+        wait: Some(if filter.is_sql { wait.max(SQL_POP_WAIT_MIN) } else { wait }),
+        filter,
+        rules: Rules::Broker,
+    };
+    let received = tokio::select! {
+        received = consumer.receive(request) => received,
+        () = client.gone.cancelled() => return Err(Refusal::Silence),
+    };
+    match received {
+        Ok(received) => Ok(popped(handler, client, text(fields, "topic")?, lease_ms, received.collect())),
+        // As an empty topic: clients ask again, wherever the leader is then.
+        Err(
+            Fault::NoMessage
+            | Fault::Request(
+                RequestError::NoLeader { .. } | RequestError::Unknown { .. } | RequestError::Stopping,
+            ),
+        ) => Ok(Reply { code: Code::PollingTimeout, ..leased(clock::now_ms(), lease_ms) }),
+        Err(fault) => Err(fault.into()),
+    }
+}
+
+/// The answer with messages.
+fn popped(
+    handler: &Handler,
+    client: &Client,
+    topic: &str,
+    lease_ms: u64,
+    mut messages: Vec<Delivery>,
+) -> Reply {
+    let (cluster, now_ms) = (handler.broker.options.cluster.as_str(), clock::now_ms());
+    // Clients sort the offsets of a queue, and pair them with the listed ones.
+    messages.sort_by_key(|it| (it.handle.receipt.queue.number, it.handle.receipt.offset.0));
+    let (mut body, mut by_queue) = (Vec::new(), BTreeMap::<u32, Vec<String>>::new());
+    for Delivery { mut record, handle, stored_ms, .. } in messages {
+        let (key, offset) = (handle.receipt.queue, handle.receipt.offset.0);
+        let (queue, offsets) = (key.number, by_queue.entry(key.number).or_default());
+        offsets.push(offset.to_string());
+        let lease =
+            format!("{} {now_ms} {lease_ms} 0 0 {cluster} {queue} {offset} {}", offsets[0], handle.encode());
+        let added = [(LEASE, lease), (RECONSUME_TIMES, handle.attempt.saturating_sub(1).to_string())];
+        record.properties.retain(|(name, _)| name != LEASE && name != RECONSUME_TIMES);
+        record.properties.extend(added.map(|(name, value)| (name.to_owned(), value)));
+        let (number, store_host) = (of_queued(key, offset), handler.store_host(client));
+        stored::put(
+            &mut body,
+            &record,
+            &Place { topic, queue, offset, number, stored_ms, store_host, cluster },
+        );
+    }
+    let listed = |count: usize| {
+        let queues = by_queue
+            .iter()
+            .map(|(queue, all)| format!("0 {queue} {}", all[..count.min(all.len())].join(",")));
+        queues.collect::<Vec<_>>().join(";")
+    };
+    let mut reply = Reply { body: body.into(), ..leased(now_ms, lease_ms) };
+    reply.fields.extend([("startOffsetInfo", listed(1)), ("msgOffsetInfo", listed(usize::MAX))]);
+    reply
+}
+
+/// The fields about a lease. The number of remaining messages is not known.
+fn leased(now_ms: u64, lease_ms: u64) -> Reply {
+    let fields = [("popTime", now_ms), ("invisibleTime", lease_ms), ("reviveQid", 0), ("restNum", 0)];
+    Reply::with(fields.map(|(name, value)| (name, value.to_string())))
+}
+
+/// Acknowledges a message.
+///
+/// # Errors
+/// If its lease has ended: then it is delivered again.
+pub async fn acknowledge(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
+    let consumer = offsets::consumer(handler, caller, fields)?;
+    let handle = handle(&consumer, fields).await?;
+    consumer.acknowledge(&[Leased { handle: &handle, message_id: "" }]).await?.remove(0)?;
+    Ok(Reply::done())
+}
+
+/// Changes the end of a lease. Push consumers do that with a message that they have failed to process.
+///
+/// # Errors
+/// As [`acknowledge`].
+pub async fn change_lease(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
+    let consumer = offsets::consumer(handler, caller, fields)?;
+    let (handle, lease_ms) = (handle(&consumer, fields).await?, number(fields, "invisibleTime")?);
+    let change =
+        LeaseChange { duration: Duration::from_millis(lease_ms), follows_policy: false, postpones: false };
+    consumer.change_lease(Leased { handle: &handle, message_id: "" }, change).await?;
+    Ok(leased(clock::now_ms(), lease_ms))
+}
+
+/// The handle of the lease that a request names.
+async fn handle(consumer: &Consumer<'_>, fields: &Fields) -> Result<String, Refusal> {
+    let (lease, queue, offset) =
+        (text(fields, "extraInfo")?, number::<u32>(fields, "queueId")?, offset(fields, "offset")?);
+    let part = |at: usize| lease.split(' ').nth(at);
+    let is_meant =
+        |Handle { receipt, .. }: &Handle| (receipt.queue.number, receipt.offset.0) == (queue, offset);
+    if let Some(own) = part(HANDLE_PART).filter(|own| Handle::decode(own).as_ref().is_ok_and(is_meant)) {
+        return Ok(own.to_owned());
+    }
+    let got_ms = part(TIME_PART).and_then(|time| time.parse().ok());
+    let got_ms = got_ms
+        .ok_or_else(|| Refusal::parameter(format!("the field extraInfo is {lease:?}, which is not valid")))?;
+    let queue = consumer.queue(queue.into(), MissingTopic::Refuse).await?;
+    Ok(consumer.handle_at(&queue, offset, got_ms).await?.encode())
+}

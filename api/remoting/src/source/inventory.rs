@@ -1,0 +1,210 @@
+//! The inventory of Apache RocketMQ. It keeps retries, dead letters, delayed and half messages in topics of its own. None of them is
+//! copied, and RocketMQ counts most of them only for a consumer group or for a whole broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use broker::names::{DEAD_LETTERS, RETRIES};
+use machine::catalog::Catalog;
+use machine::handover::{Cause, LeftBehind};
+use machine::mirror::{NewMirror, matches};
+use machine::settings::RETRY_LEVELS_MS;
+use raft::node::{Inventory, OwedQueue, SourceQueue};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use super::reading::{READER, offset, queue_fields};
+use super::tables::Offsets;
+use super::{GET_ALL_CONSUMER_OFFSET, RocketMq, succeeded, table};
+use crate::commands::{Code, request};
+
+/// Asks a broker for its configuration.
+const GET_BROKER_CONFIG: i32 = 26;
+/// Asks a broker how far it has released the messages of each delay level.
+const GET_ALL_DELAY_OFFSET: i32 = 45;
+/// Asks a broker of version 5 for the number of timers in each topic.
+const GET_TIMER_METRICS: i32 = 61;
+/// It has a queue for each delay level.
+const DELAYED: &str = "SCHEDULE_TOPIC_XXXX";
+/// The topic of half messages, and the consumer group that checks their transactions.
+const HALVES: (&str, &str) = ("RMQ_SYS_TRANS_HALF_TOPIC", "CID_RMQ_SYS_TRANS");
+
+/// The next offset of each delay level, from 1.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct DelayOffsets {
+    offset_table: BTreeMap<u32, u64>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct TimerMetrics {
+    timing_count: BTreeMap<String, TimerCount>,
+}
+
+#[derive(Deserialize)]
+struct TimerCount {
+    count: i64,
+}
+
+impl RocketMq {
+    /// See [`raft::node::MirrorClient::inventory`].
+    ///
+    /// # Errors
+    /// A sentence for people.
+    pub async fn inventory(
+        &self,
+        link: &NewMirror,
+        queues: &[SourceQueue],
+        catalog: Arc<Catalog>,
+    ) -> Result<Inventory, String> {
+        let topics: BTreeSet<String> = queues.iter().map(|queue| queue.topic.clone()).collect();
+        // The ends come last: a delayed message that is released meanwhile is in one of both.
+        let waiting = self.left_behind(link, &Vec::from_iter(topics)).await;
+        let mut reads = self.read(queues, 0, catalog.clone()).await?;
+        for (queue, read) in queues.iter().zip(&mut reads) {
+            if catalog
+                .topics
+                .get(&queue.topic)
+                .is_some_and(|copy| copy.queues.len() < read.topic_queues as usize)
+            {
+                read.refusal = Some(format!("topic {} has more queues at the source", queue.topic));
+            }
+        }
+        let mut inventory = Inventory::of_ends(queues, reads);
+        self.add_kept_from(link, &mut inventory.queues).await?;
+        inventory.left_behind.extend(waiting.unwrap_or_else(|why| vec![LeftBehind::unknown("", why)]));
+        Ok(inventory)
+    }
+
+    /// RocketMQ keeps messages for up to a day beyond its retention. So a copy needs only those that a consumer group has not
+    /// finished, and all of a queue without one.
+    async fn add_kept_from(&self, link: &NewMirror, owed: &mut [OwedQueue]) -> Result<(), String> {
+        let queues: Vec<SourceQueue> = owed.iter().map(|it| it.queue.clone()).collect();
+        let mut unread_from: BTreeMap<(String, u32), u64> = BTreeMap::new();
+        for cursor in self.cursors(link, &queues).await? {
+            let lowest = unread_from.entry((cursor.topic, cursor.queue)).or_insert(u64::MAX);
+            *lowest = cursor.next.min(*lowest);
+        }
+        let mut brokers: BTreeMap<String, Vec<(&mut OwedQueue, u32)>> = BTreeMap::new();
+        for (it, place) in owed.iter_mut().zip(self.exact_places(&queues).await?) {
+            if let Some(place) = place? {
+                brokers.entry(place.address).or_default().push((it, place.queue));
+            }
+        }
+        for (broker, there) in brokers {
+            let first = |(it, queue): &(&mut OwedQueue, u32)| {
+                (request::GET_MIN_OFFSET, queue_fields(&it.queue.topic, *queue))
+            };
+            let requests = there.iter().map(first).collect();
+            for ((it, _), answer) in there.into_iter().zip(self.connections.ask(&broker, requests).await?) {
+                let unread = unread_from.get(&(it.queue.topic.clone(), it.queue.queue)).copied();
+                it.kept_from = Some(offset(&answer)?.max(unread.unwrap_or(0)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn left_behind(&self, link: &NewMirror, topics: &[String]) -> Result<Vec<LeftBehind>, String> {
+        let layouts = self.look_up(topics).await?;
+        let brokers: BTreeSet<&str> = layouts.iter().flatten().flat_map(|it| it.addresses()).collect();
+        let (mut found, mut readers, mut tables) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+        for broker in brokers {
+            let Some(offsets) = self.table_if_served::<Offsets>(broker, GET_ALL_CONSUMER_OFFSET).await?
+            else {
+                continue;
+            };
+            for topic in topics {
+                readers.extend(offsets.of_topic(topic).map(|(group, _)| (group.to_owned(), topic.as_str())));
+            }
+            for mut item in self.waiting(broker, &offsets, topics).await? {
+                item.text = format!("broker {broker}: {}", item.text);
+                found.push(item);
+            }
+            tables.insert(broker.to_owned(), offsets);
+        }
+        // The topics of consumer groups, each with its consumer group and with the topic that its messages came from.
+        let mut own = BTreeMap::new();
+        for (group, topic) in readers.iter().filter(|(group, _)| group != READER) {
+            if !matches(&link.groups, group) {
+                found.push(LeftBehind::new(topic, group, Cause::Group));
+            }
+            own.extend([RETRIES, DEAD_LETTERS].map(|prefix| (format!("{prefix}{group}"), (group, ""))));
+            // Consumers of version 5 have retries for each topic.
+            own.extend(['_', '+'].map(|mark| (format!("{RETRIES}{group}{mark}{topic}"), (group, *topic))));
+        }
+        let names: Vec<String> = own.keys().cloned().collect();
+        for (name, layout) in names.iter().zip(self.look_up(&names).await?) {
+            let (Some(layout), (group, topic), mut count) = (layout, own[name], 0) else { continue };
+            for number in 0..layout.queues {
+                let Some((broker, queue)) = layout.place(number) else { continue };
+                if !tables.contains_key(broker) {
+                    tables.insert(broker.to_owned(), self.offsets(broker).await?);
+                }
+                let next = committed(&tables[broker], (name, group), queue);
+                count += self.unread(broker, name, &[(queue, next)]).await?;
+            }
+            let cause =
+                if name.starts_with(RETRIES) { Cause::Retries(count) } else { Cause::DeadLetters(count) };
+            found.push(LeftBehind::new(topic, group, cause));
+        }
+        found.retain(|item| item.messages != Some(0));
+        Ok(found)
+    }
+
+    /// The delayed and half messages of a broker. Retries that are not due are delayed messages.
+    async fn waiting(
+        &self,
+        broker: &str,
+        offsets: &Offsets,
+        topics: &[String],
+    ) -> Result<Vec<LeftBehind>, String> {
+        let halves = self.unread(broker, HALVES.0, &[(0, committed(offsets, HALVES, 0))]).await?;
+        let mut open = LeftBehind::new("", "", Cause::Transactions(halves));
+        open.text += " (RocketMQ counts ended ones until its next check, for about a minute)";
+        let released = table::<DelayOffsets>(&self.ask(broker, GET_ALL_DELAY_OFFSET).await?)?.offset_table;
+        let mut levels: BTreeMap<u32, u64> =
+            (0..RETRY_LEVELS_MS.len() as u32).map(|queue| (queue, 0)).collect();
+        levels.extend(released.into_iter().map(|(level, next)| (level.saturating_sub(1), next)));
+        let delayed = self.unread(broker, DELAYED, &Vec::from_iter(levels)).await?;
+        let mut found = vec![open, LeftBehind::new("", "", Cause::Delayed(delayed))];
+        let config = self.ask(broker, GET_BROKER_CONFIG).await?;
+        succeeded(&config)?;
+        if String::from_utf8_lossy(&config.body).contains("timerWheelEnable=true") {
+            let timers: TimerMetrics = table(&self.ask(broker, GET_TIMER_METRICS).await?)?;
+            for topic in topics {
+                let count = timers.timing_count.get(topic).and_then(|it| u64::try_from(it.count).ok());
+                found.extend(count.map(|count| LeftBehind::new(topic, "", Cause::Delayed(count))));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The number of messages in queues of a broker, each from an offset on.
+    async fn unread(&self, broker: &str, topic: &str, queues: &[(u32, u64)]) -> Result<u64, String> {
+        let bounds = |(queue, _): &(u32, u64)| {
+            [request::GET_MIN_OFFSET, request::GET_MAX_OFFSET].map(|code| (code, queue_fields(topic, *queue)))
+        };
+        let requests = queues.iter().flat_map(bounds).collect();
+        let answers = self.connections.ask(broker, requests).await?;
+        answers.chunks_exact(2).zip(queues).try_fold(0u64, |sum, (bounds, (_, next))| {
+            Ok(sum.saturating_add(offset(&bounds[1])?.saturating_sub(offset(&bounds[0])?.max(*next))))
+        })
+    }
+
+    /// `None` from a server that speaks the protocol, but does not have the tables of RocketMQ.
+    async fn table_if_served<T: DeserializeOwned>(
+        &self,
+        broker: &str,
+        code: i32,
+    ) -> Result<Option<T>, String> {
+        let answer = self.ask(broker, code).await?;
+        (answer.code != Code::NotSupported as i32).then(|| table(&answer)).transpose()
+    }
+}
+
+/// The next offset of a consumer group in a queue; 0 if it has none.
+fn committed(offsets: &Offsets, (topic, group): (&str, &str), queue: u32) -> u64 {
+    let queues = offsets.of_topic(topic).find(|(name, _)| *name == group);
+    queues.and_then(|(_, queues)| u64::try_from(*queues.get(&queue)?).ok()).unwrap_or(0)
+}

@@ -1,0 +1,127 @@
+//! A send is dropped only as a repeat of a message that is, or will be, delivered.
+
+use std::time::Duration;
+
+use machine::catalog::TopicType;
+use machine::request::NewTopic;
+use machine::settings::TopicSettings;
+use proto::v2::TransactionResolution::{Commit, Rollback};
+use proto::v2::{Code, Message};
+
+use super::waiting::{delayed, end, half, now, recall, sent};
+use crate::support::*;
+
+async fn deduplicating(ttl_ms: Option<u64>) -> (Server, Client) {
+    let server = Server::start_with(2, |_| {}).await;
+    let settings = TopicSettings { dedup_property: Some("KEYS".into()), ttl_ms, ..TopicSettings::default() };
+    let topic =
+        NewTopic { name: "demo".into(), kind: TopicType::Mixed, queues: 1, if_not_exists: false, settings };
+    server.node.topics().create(topic, test_deadline()).await.expect("the topic is created");
+    let client = server.client("c1").await;
+    (server, client)
+}
+
+fn keyed(key: &str, mut message: Message) -> Message {
+    message.system_properties.as_mut().unwrap().keys = vec![key.into()];
+    message
+}
+
+async fn delivered(client: &Client) -> Vec<String> {
+    let mut all = Vec::new();
+    loop {
+        match client.bodies(receive("demo", "g", 200)).await {
+            bodies if bodies.is_empty() => return all,
+            bodies => all.extend(bodies),
+        }
+    }
+}
+
+#[tokio::test]
+async fn of_transactions_with_one_key_the_first_committed_one_is_delivered() {
+    let (_server, client) = deduplicating(None).await;
+    let mut open = Vec::new();
+    for body in ["rolled back", "committed later", "committed first"] {
+        open.push(sent(&client, keyed("k", half(body))).await);
+    }
+    for (at, resolution) in [(0, Rollback), (2, Commit), (1, Commit), (1, Commit)] {
+        assert_eq!(end(&client, &open[at], resolution).await, Code::Ok);
+    }
+    client.send(keyed("k", message("demo", "plain"))).await;
+    assert_eq!(delivered(&client).await, ["committed first"]);
+}
+
+#[tokio::test]
+async fn an_open_transaction_makes_no_send_a_repeat() {
+    let (_server, client) = deduplicating(None).await;
+    let open = sent(&client, keyed("k", half("half"))).await;
+    client.send(keyed("k", message("demo", "plain"))).await;
+    assert_eq!(end(&client, &open, Rollback).await, Code::Ok);
+    assert_eq!(delivered(&client).await, ["plain"]);
+}
+
+#[tokio::test]
+async fn a_recall_frees_the_key_but_not_the_message_id() {
+    let (_server, client) = deduplicating(None).await;
+    let due = now() + Duration::from_secs(3_600);
+    let first = keyed("k", delayed("demo", "recalled", due));
+    client.send(first.clone()).await;
+    let repeat = sent(&client, keyed("k", delayed("demo", "repeat", due))).await;
+    assert_eq!(recall(&client, "demo", &repeat.recall_handle).await.0, Code::Ok);
+    // A late copy of the first request.
+    client.send(first).await;
+    for body in ["moved", "repeat of moved"] {
+        client.send(keyed("k", message("demo", body))).await;
+    }
+    assert_eq!(delivered(&client).await, ["moved"]);
+}
+
+#[tokio::test]
+async fn an_expired_message_makes_no_send_a_repeat() {
+    let (_server, client) = deduplicating(Some(100)).await;
+    let first = client.send(keyed("k", message("demo", "expires"))).await;
+    let deadline = test_deadline();
+    while client.send(keyed("k", message("demo", "again"))).await == first {
+        assert!(tokio::time::Instant::now() < deadline, "the key stays taken");
+    }
+}
+
+#[tokio::test]
+async fn a_repeat_is_recognized_after_the_topic_got_queues() {
+    let (server, client) = deduplicating(None).await;
+    let mut by_id: Vec<Message> = (0..10).map(|_| message("demo", "by id")).collect();
+    by_id.extend((0..10).map(|number| {
+        let id = format!("01AABBCCDDEEFF0001F0000000{number:08X}");
+        message_with("demo", "by an id from the future", |system| system.message_id = id)
+    }));
+    for queues in [2, 3, 3] {
+        let by_key = (0..20).map(|key| keyed(&key.to_string(), message("demo", "by key")));
+        assert_eq!(client.send_all(by_key.chain(by_id.clone()).collect()).await.status, Some(ok()));
+        let topics = server.node.topics();
+        topics.update("demo", None, Some(queues), TopicSettings::default(), test_deadline()).await.unwrap();
+    }
+    assert_eq!(delivered(&client).await.len(), 40);
+}
+
+#[tokio::test]
+async fn a_message_that_was_deleted_unread_makes_no_send_a_repeat() {
+    let (server, client) = deduplicating(None).await;
+    client.send(keyed("plain", message("demo", "deleted"))).await;
+    client.send(keyed("late", delayed("demo", "deleted", now() + Duration::from_millis(300)))).await;
+    let tiny = TopicSettings { retention_bytes: Some(4096), ..TopicSettings::default() };
+    let topic = server.node.topics().update("demo", None, None, tiny, test_deadline()).await.unwrap();
+    let deadline = test_deadline();
+    let queue = async || server.node.offsets().local_cursors(&topic, None, deadline).await.unwrap()[0].state;
+    while queue().await.end < 2 {
+        assert!(tokio::time::Instant::now() < deadline, "the delayed message is not released");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    assert_eq!(sent(&client, keyed("late", message("demo", "repeat"))).await.offset, 1);
+    while queue().await.first < 2 {
+        assert!(tokio::time::Instant::now() < deadline, "retention deletes nothing");
+        client.send(message("demo", &"x".repeat(1000))).await;
+    }
+    let end = queue().await.end as i64;
+    for (key, offset) in [("plain", end), ("late", end + 1)] {
+        assert_eq!(sent(&client, keyed(key, message("demo", "again"))).await.offset, offset, "{key}");
+    }
+}

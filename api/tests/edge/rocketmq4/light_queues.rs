@@ -1,0 +1,51 @@
+//! Light queues.
+
+use machine::access::Role;
+
+use super::client::*;
+use crate::access::support::{Guarded, all_but};
+use crate::support::*;
+
+const DISPATCH: &str = "INNER_MULTI_DISPATCH";
+
+fn bodies(messages: Vec<Pulled>) -> Vec<String> {
+    messages.into_iter().map(|message| message.body).collect()
+}
+
+#[tokio::test]
+async fn each_light_queue_gets_its_messages_once() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    let offset = [("consumerGroup", "g"), ("topic", "%LMQ%a"), ("queueId", "0")];
+    assert_eq!(
+        client.call(code::COMMITTED, &offset, b"").await.ok().field("offset"),
+        "0",
+        "a consumer may be first"
+    );
+    client.sends("parent", "one", &[(DISPATCH, "%LMQ%a,%LMQ%b,%LMQ%a")]).await.ok();
+    client.sends("parent", "two", &[(DISPATCH, "%LMQ%b")]).await.ok();
+    client.joins("g", "parent", "*").await.ok();
+    client.sends("%RETRY%g", "retry", &[(DISPATCH, "%LMQ%b")]).await.ok();
+
+    assert_eq!(bodies(client.pulls("g", "parent", 0).await), ["one", "two"]);
+    assert_eq!(bodies(client.pulls("g", "%LMQ%a", 0).await), ["one"]);
+    assert_eq!(bodies(client.pulls("g", "%LMQ%b", 0).await), ["one", "two"]);
+    assert_eq!(
+        bodies(messages(client.pops("h", "%LMQ%b", "60000", "20000").await.ok().body)),
+        ["one", "two"]
+    );
+}
+
+#[tokio::test]
+async fn a_send_that_cannot_reach_a_light_queue_stores_nothing() {
+    let guarded = Guarded::start().await;
+    guarded.user("app", Role::Normal, all_but(&[("publish", "topic:%LMQ%secret")])).await;
+    let mut client = Older::connect_as(serve(&guarded.server).await.broker, "c", "app").await;
+    for (queues, half, code) in
+        [("%LMQ%a,%LMQ%secret", "false", 16), ("%LMQ%a", "true", 13), ("%LMQ%a b", "false", 13)]
+    {
+        let refused = client.sends("parent", "x", &[(DISPATCH, queues), ("TRAN_MSG", half)]).await;
+        assert_eq!(refused.code, code, "{queues}: {}", refused.remark);
+    }
+    assert!(guarded.server.node.catalog().topics.is_empty());
+}

@@ -1,0 +1,97 @@
+//! Messages of the older protocol where they meet FIFO consumer groups and deletions.
+
+use std::time::Duration;
+
+use machine::catalog::TopicType;
+use proto::admin::admin_client::AdminClient;
+use proto::admin::resend_result::Kind;
+use proto::admin::{
+    CreateGroupRequest, DeadLetterPlace, DescribeGroupRequest, ListDeadLettersRequest, ListLagsRequest,
+    ResendDeadLettersRequest,
+};
+
+use super::client::*;
+use super::consuming::send_back;
+use crate::support::*;
+
+#[tokio::test]
+async fn a_fifo_group_keeps_the_order_of_a_queue_also_after_a_spread() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    let topics = server.node.topics();
+    topics.update("orders", None, Some(2), Default::default(), test_deadline()).await.unwrap();
+    topics.spread("orders", Duration::from_secs(60), test_deadline()).await.unwrap();
+    server.node.catalog_changes().wait_for(|it| it.topics["orders"].mapping.generation == 1).await.unwrap();
+    let mut admin = AdminClient::connect(format!("http://{}", server.address)).await.unwrap();
+    admin
+        .create_group(CreateGroupRequest { name: "g".into(), fifo: true, ..Default::default() })
+        .await
+        .unwrap();
+    let (mut older, newer) = (Older::connect(remoting.broker, "p").await, server.client("c").await);
+    assert_eq!(older.sends("orders", "created", &[]).await.ok().field("queueId"), "0");
+    let (_, leased) = newer.receive(receive("orders", "g", 10_000)).await;
+    older.sends("orders", "paid", &[]).await.ok();
+    newer.send(message("orders", "without order")).await;
+    assert_eq!(newer.bodies(receive("orders", "g", 10_000)).await, ["without order"]);
+    newer.ack("orders", "g", &leased).await;
+    assert_eq!(newer.bodies(receive("orders", "g", 10_000)).await, ["paid"]);
+}
+
+#[tokio::test]
+async fn a_dead_letter_outlives_its_original_but_not_its_consumer_group() {
+    let server = Server::start_with(2, |_| {}).await;
+    let remoting = serve(&server).await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    let mut client = Older::connect(remoting.broker, "c").await;
+    client.joins("g", "orders", "*").await.ok();
+    client.sends("orders", "bad", &[]).await.ok();
+    let first = client.pulls("g", "orders", 0).await.remove(0);
+    send_back(&mut client, &first).await;
+    let retry = client.pulls("g", "%RETRY%g", 0).await.remove(0);
+    server.node.topics().delete("orders", test_deadline()).await.unwrap();
+    send_back(&mut client, &retry).await;
+
+    let mut admin = AdminClient::connect(format!("http://{}", server.address)).await.unwrap();
+    let list = ListDeadLettersRequest { group: "g".into(), ..Default::default() };
+    let letter = admin.list_dead_letters(list.clone()).await.unwrap().into_inner().dead_letters.remove(0);
+    assert_eq!((&letter.body[..], letter.topic.as_str(), letter.attempts), (&b"bad"[..], "orders", 2));
+    let places = vec![DeadLetterPlace { queue: letter.queue, offset: letter.offset }];
+    let resend = ResendDeadLettersRequest { group: "g".into(), places };
+    let mut resend =
+        async || admin.resend_dead_letters(resend.clone()).await.unwrap().into_inner().results[0].kind();
+    assert_eq!(resend().await, Kind::TopicGone);
+    server.topic("orders", TopicType::Mixed, 1).await;
+    assert_eq!([resend().await, resend().await], [Kind::Resent, Kind::Already]);
+    let again = client.pulls("g", "orders", 0).await;
+    assert_eq!((again.len(), again[0].body.as_str(), again[0].failed_attempts), (1, "bad", 0));
+    assert_eq!(admin.list_dead_letters(list).await.unwrap().into_inner().dead_letters, []);
+
+    server.node.topics().delete_group("g", test_deadline()).await.unwrap();
+    assert_eq!(server.node.catalog().topics.keys().collect::<Vec<_>>(), ["orders"]);
+}
+
+#[tokio::test]
+async fn a_retry_counts_in_the_lag_before_it_is_due_and_before_it_is_read() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    let mut client = Older::connect(remoting.broker, "c").await;
+    client.joins("g", "orders", "*").await.ok();
+    client.sends("%RETRY%g", "due", &[]).await.ok();
+    client.sends("%RETRY%g", "in two hours", &[("DELAY", "18")]).await.ok();
+    drop(client);
+    let mut admin = AdminClient::connect(format!("http://{}", server.address)).await.unwrap();
+    let described =
+        admin.describe_group(DescribeGroupRequest { name: "g".into() }).await.unwrap().into_inner();
+    assert_eq!(described.queues.iter().map(|queue| queue.lag).sum::<u64>(), 2, "{described:?}");
+    let deadline = test_deadline();
+    loop {
+        let total = admin.list_lags(ListLagsRequest::default()).await.unwrap().into_inner().total.unwrap();
+        if (total.messages, total.ready) == (2, 1) {
+            break;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{total:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}

@@ -1,0 +1,83 @@
+//! Pop consumers.
+
+use machine::catalog::TopicType;
+use serde_json::json;
+
+use super::client::*;
+use crate::support::*;
+
+const NOTHING: i64 = 210;
+const MINUTE: &str = "60000";
+
+/// Sends a request about the lease of a message.
+async fn about(client: &mut Older, code: i32, message: &Pulled, lease: &str, time: &str) -> Frame {
+    let (queue, offset) = (message.queue.to_string(), message.offset.to_string());
+    let fields = [
+        ("consumerGroup", "g"),
+        ("topic", "orders"),
+        ("queueId", queue.as_str()),
+        ("offset", offset.as_str()),
+        ("extraInfo", lease),
+        ("invisibleTime", time),
+    ];
+    client.call(code, &fields, b"").await
+}
+
+#[tokio::test]
+async fn the_mode_decides_what_a_client_is_assigned() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    server.topic("orders", TopicType::Mixed, 2).await;
+    client.joins("g", "orders", "*").await.ok();
+    for (mode, queues) in [("POP", json!([-1])), ("PULL", json!([0, 1]))] {
+        let body =
+            json!({"topic": "orders", "consumerGroup": "g", "clientId": "c", "mode": mode}).to_string();
+        client.call(code::SET_MODE, &[], body.as_bytes()).await.ok();
+        let answer = client.call(code::ASSIGNMENT, &[], body.as_bytes()).await.ok().json();
+        let assigned = answer["messageQueueAssignments"].as_array().unwrap();
+        assert!(assigned.iter().all(|it| it["mode"] == mode), "{answer}");
+        assert_eq!(
+            json!(assigned.iter().map(|it| &it["messageQueue"]["queueId"]).collect::<Vec<_>>()),
+            queues
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_popped_message_comes_again_until_it_is_acknowledged() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    server.topic("orders", TopicType::Mixed, 2).await;
+    client.joins("g", "orders", "*").await.ok();
+    for body in ["done", "failed"] {
+        client.sends("orders", body, &[]).await.ok();
+    }
+    let answer = client.pops("g", "orders", MINUTE, "20000").await.ok();
+    assert_eq!((answer.field("startOffsetInfo"), answer.field("msgOffsetInfo")), ("0 0 0", "0 0 0,1"));
+    let [done, failed] = <[Pulled; 2]>::try_from(messages(answer.body)).unwrap();
+    assert_eq!(client.pops("g", "orders", MINUTE, "0").await.code, NOTHING, "both are leased");
+
+    about(&mut client, code::ACK, &done, done.property("POP_CK"), "0").await.ok();
+    about(&mut client, code::CHANGE_LEASE, &failed, failed.property("POP_CK"), "1").await.ok();
+    let [again] =
+        <[Pulled; 1]>::try_from(messages(client.pops("g", "orders", MINUTE, "20000").await.ok().body))
+            .unwrap();
+    assert_eq!((again.body.as_str(), failed.failed_attempts, again.failed_attempts), ("failed", 0, 1));
+    assert_ne!(
+        about(&mut client, code::ACK, &failed, failed.property("POP_CK"), "0").await.code,
+        0,
+        "that lease has ended"
+    );
+
+    // After a change, clients compose the text of the lease themselves.
+    let changed = about(&mut client, code::CHANGE_LEASE, &again, again.property("POP_CK"), MINUTE).await.ok();
+    let composed = |time: &str| format!("1 {time} {MINUTE} 0 0 test 0 1");
+    assert_ne!(
+        about(&mut client, code::ACK, &again, &composed("1"), "0").await.code,
+        0,
+        "the topic is younger"
+    );
+    about(&mut client, code::ACK, &again, &composed(changed.field("popTime")), "0").await.ok();
+    let committed = [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0")];
+    assert_eq!(client.call(code::COMMITTED, &committed, b"").await.ok().field("offset"), "2");
+}

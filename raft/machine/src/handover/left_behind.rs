@@ -1,0 +1,154 @@
+//! The items of an inventory that are not copied, with their sentences.
+
+use std::fmt::Display;
+
+use serde::{Deserialize, Serialize};
+
+const UNKNOWN: &str = "unknown";
+
+/// Something that the source has and a copy does not get. It stops a planned promotion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftBehind {
+    /// The name of its [`Cause`]. A newer source may know others.
+    pub kind: String,
+    /// Empty: it can concern every topic.
+    pub topic: String,
+    /// The consumer group. Empty: none, or the user of the mirror may not know it.
+    pub group: String,
+    /// The number of messages, if it is known.
+    pub messages: Option<u64>,
+    /// A description and the remedy, for people.
+    pub text: String,
+}
+
+/// Why something is not copied. Numbers count messages; texts are whole sentences.
+#[derive(Clone, Debug)]
+pub enum Cause {
+    /// Messages in queues, which the mirror has not read.
+    Messages(u64),
+    /// Delayed messages that are not due.
+    Delayed(u64),
+    /// Messages that a consumer group gets again from a topic for retries.
+    Retries(u64),
+    /// Half messages.
+    Transactions(u64),
+    /// Dead letters that were not sent again.
+    DeadLetters(u64),
+    /// Messages that a consumer group still needs, and that retention or compaction has removed.
+    Deleted(u64),
+    /// A consumer group reads the topic, and the mirror does not copy its progress.
+    Group,
+    /// Messages that a reset at the source has brought back for a consumer group, which has its own progress in the copy.
+    Skipped(u64),
+    /// Messages that the copy has deleted, and the source still keeps.
+    DeletedHere(u64),
+    /// Messages that the source deleted before they were copied.
+    Missed(u64),
+    /// A selected topic is not copied.
+    Topic(String),
+    /// A topic or a consumer group would behave in another way here.
+    Settings(String),
+    /// The source could not be asked.
+    Unknown(String),
+}
+
+impl LeftBehind {
+    /// An item of a topic and a consumer group. Both names may be empty.
+    pub fn new(topic: &str, group: &str, cause: Cause) -> LeftBehind {
+        let of = if topic.is_empty() { "unknown topics".to_owned() } else { format!("topic {topic}") };
+        let reader =
+            if group.is_empty() { "a consumer group".to_owned() } else { format!("consumer group {group}") };
+        let (kind, messages, text) = match cause {
+            Cause::Messages(count) => (
+                "messages",
+                Some(count),
+                format!(
+                    "{count} messages of {of} are not copied: stop its producers at the source, and read the messages there"
+                ),
+            ),
+            Cause::Delayed(count) => (
+                "delayed",
+                Some(count),
+                format!(
+                    "{count} delayed messages of {of} are not copied: keep the source until they are due"
+                ),
+            ),
+            Cause::Retries(count) => (
+                "retries",
+                Some(count),
+                format!(
+                    "{count} retries of {reader} are not copied: let its consumers finish them at the source"
+                ),
+            ),
+            Cause::Transactions(count) => (
+                "transactions",
+                Some(count),
+                format!("{count} transactions of {of} are open: commit them or roll them back at the source"),
+            ),
+            Cause::DeadLetters(count) => (
+                "dead_letters",
+                Some(count),
+                format!(
+                    "{reader} has {count} dead letters of {of}: send them again at the source, or save them"
+                ),
+            ),
+            Cause::Deleted(count) => (
+                "deleted",
+                Some(count),
+                format!(
+                    "{reader} needs {count} messages of {of} that retention or compaction has removed: let its consumers \
+                     acknowledge them at the source"
+                ),
+            ),
+            Cause::Group => (
+                "group",
+                None,
+                format!(
+                    "{reader} reads {of}, and its progress is not copied: add it with `ledgermq mirror update --groups` and \
+                     allow the user of the mirror to get it, or delete its subscription at the source"
+                ),
+            ),
+            Cause::Skipped(count) => (
+                "group",
+                Some(count),
+                format!(
+                    "{reader} has its own progress in the copy of {of}, and would skip {count} messages that a reset at the source \
+                     has brought back: run `ledgermq group delete-subscription` here, and it follows the source again"
+                ),
+            ),
+            Cause::DeletedHere(count) => (
+                "deleted",
+                Some(count),
+                format!(
+                    "the copy of {of} has deleted {count} messages that the source still has: give it more space or a longer \
+                     retention, and delete the copy. The mirror then copies the topic again"
+                ),
+            ),
+            Cause::Missed(count) => (
+                "missed",
+                Some(count),
+                format!(
+                    "the source deleted {count} messages of {of} before they were copied: accept that with --now, or delete the \
+                     copy. The mirror then copies the topic again"
+                ),
+            ),
+            Cause::Topic(text) => ("topic", None, text),
+            Cause::Settings(text) => ("settings", None, text),
+            Cause::Unknown(why) if topic.is_empty() => {
+                (UNKNOWN, None, format!("messages may be missing: {why}"))
+            }
+            Cause::Unknown(why) => (UNKNOWN, None, format!("messages of {of} may be missing: {why}")),
+        };
+        LeftBehind { kind: kind.to_owned(), topic: topic.to_owned(), group: group.to_owned(), messages, text }
+    }
+
+    /// The item for a question about a topic that the source has not answered.
+    pub fn unknown(topic: &str, why: impl Display) -> LeftBehind {
+        LeftBehind::new(topic, "", Cause::Unknown(why.to_string()))
+    }
+
+    /// Whether its cause is [`Cause::Unknown`].
+    pub fn is_unknown(&self) -> bool {
+        self.kind == UNKNOWN
+    }
+}

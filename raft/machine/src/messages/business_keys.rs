@@ -1,0 +1,62 @@
+//! Deduplication by a property. A key is taken only by a message that is in its queue, or will get there by itself. So a half
+//! message takes its key at the commit, and a recalled or deleted message frees its key. Everything else knows a message by its id.
+
+use store::tables::TableStore;
+
+use super::window::Window;
+use crate::Machine;
+use crate::hash::hash128;
+use crate::limits::DEDUP_WINDOW_MS;
+use crate::names::{QueueKey, QueueOffset, TopicId};
+use crate::request::{BusinessKey, MessageLocation, Published};
+
+impl<T: TableStore> Machine<T> {
+    /// The message that has taken a key, as the answer to a repeat of it.
+    pub(crate) fn holder_of(&self, topic: TopicId, key: BusinessKey) -> Option<Published> {
+        let mut holder = self.known(topic, key.hash, own_window(key), 0)?;
+        if let MessageLocation::Waiting(number) = holder.place {
+            holder = self.known(topic, release_id(number), None, 0).unwrap_or(holder);
+        }
+        // A deleted message may never have been read. A second delivery is better than none.
+        let (first, end) = self.queues.bounds(holder.queue);
+        holder.offset().is_none_or(|offset| (first..end).contains(&offset.0)).then_some(holder)
+    }
+
+    /// Notes the offset of the delayed message with this number, if it still holds its key. The key's own entry does not change,
+    /// because its window began with the send.
+    pub(crate) fn note_release(&mut self, key: BusinessKey, queue: QueueKey, number: u64, offset: u64) {
+        if self.waits_with(key, queue.topic, number).is_some() {
+            let window = Window { now_ms: self.progress.log_time_ms(), length_ms: None };
+            self.dedup.put(queue, MessageLocation::Queued(QueueOffset(offset)), release_id(number), window);
+        }
+    }
+
+    /// From now on, messages with this key are repeats of the one at this place.
+    pub(crate) fn take_key(&mut self, key: BusinessKey, queue: QueueKey, place: MessageLocation) {
+        let window = Window { now_ms: self.progress.log_time_ms(), length_ms: own_window(key) };
+        self.dedup.put(queue, place, key.hash, window);
+    }
+
+    /// Frees the key of the delayed message with this number, unless a later message has taken it.
+    pub(crate) fn free_key(&mut self, key: BusinessKey, topic: TopicId, number: u64) {
+        if let Some(holder) = self.waits_with(key, topic, number) {
+            self.dedup.forget(holder.queue, key.hash, self.progress.log_time_ms());
+        }
+    }
+
+    /// The entry of a key, if the delayed message with this number has taken it.
+    fn waits_with(&self, key: BusinessKey, topic: TopicId, number: u64) -> Option<Published> {
+        // The topic may have a longer window by now.
+        self.known(topic, key.hash, None, 0).filter(|holder| holder.place == MessageLocation::Waiting(number))
+    }
+}
+
+/// The id under which the window has the offset of a released message.
+fn release_id(number: u64) -> u128 {
+    hash128(&[*b"\0release", number.to_be_bytes()].concat())
+}
+
+/// `None` for the general window, which needs no memory for the time of each key.
+fn own_window(key: BusinessKey) -> Option<u64> {
+    (key.window_ms < DEDUP_WINDOW_MS).then_some(key.window_ms)
+}

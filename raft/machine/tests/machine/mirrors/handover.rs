@@ -1,0 +1,146 @@
+//! Delayed messages, starts and settings come over from the source.
+
+use machine::command::{
+    Due, TakeOver, encode_mirror_no_cursor, encode_mirror_start, encode_release_due, encode_take_over,
+};
+use machine::handover::{Followed, FollowedTopic, Lane, Taken};
+
+use super::*;
+use crate::rig::EPOCH_MS;
+
+/// Takes over the message with this future offset.
+fn take(offset: u64, due_ms: u64) -> Bytes {
+    let id = u128::from(offset) + 1000;
+    let message = MirroredMessage {
+        offset,
+        dedup: id,
+        tag_hash: 0,
+        order_hash: 0,
+        key_hashes: Vec::new(),
+        compacted: None,
+        record: offset.to_string().into(),
+    };
+    let append = MirrorAppend { expected: offset, end: offset + 1, messages: vec![message] };
+    encode_take_over(&TakeOver {
+        lane: Lane::own(QUEUE),
+        append,
+        dues: vec![Some(Due { due_ms, id })],
+        timer: (due_ms, 9),
+    })
+}
+
+#[test]
+fn a_delayed_message_is_taken_over_once_and_keeps_its_time() {
+    let (mut target, due_ms) = (Target::new(), EPOCH_MS + 500);
+    target.append(0, &[0], 1);
+    assert_eq!(target.one(take(0, due_ms)), Outcome::Mirrored { end: 1 }, "the mirror was first");
+    assert!(matches!(target.append(1, &[1], 2), Outcome::Rejected(_)), "now the promotion is");
+    target.one(take(1, EPOCH_MS));
+    for _ in 0..2 {
+        assert_eq!(target.one(take(2, due_ms)), Outcome::Mirrored { end: 3 });
+        target.one(encode_release_due(due_ms, 9));
+        assert_eq!(target.stored(0), plain(&[0, 1]));
+    }
+    let machine = &target.0.machine;
+    assert_eq!(machine.taken(Lane::own(QUEUE)), Some(Taken { next: 3, timer: (due_ms, 9) }));
+    let page = machine.delayed(QUEUE, (0, 0)).unwrap();
+    assert_eq!((page.end, page.delayed, page.records.len()), (2, 1, 1));
+    assert!(machine.delayed(QUEUE, page.last).unwrap().records.is_empty());
+    target.one(encode_seal_mirrored(QUEUE.topic));
+    assert!(matches!(target.one(take(3, due_ms)), Outcome::Rejected(_)));
+    target.0.now_ms = due_ms;
+    target.one(encode_release_due(due_ms, 9));
+    assert_eq!((target.0.machine.owed(QUEUE).delayed, target.stored(0)), (0, plain(&[0, 1, 2])));
+    target.one(encode_delete_topic(QUEUE.topic));
+    target.stored(0);
+    assert_eq!(target.0.machine.taken(Lane::own(QUEUE)), None);
+}
+
+#[test]
+fn a_message_that_is_due_passes_no_earlier_one() {
+    let mut target = Target::new();
+    target.one(take(0, EPOCH_MS + 1));
+    target.0.now_ms += 5;
+    target.one(take(1, EPOCH_MS + 2));
+    target.0.now_ms += 1;
+    target.one(encode_release_due(u64::MAX, 9));
+    assert_eq!(target.stored(0), plain(&[0, 1]));
+}
+
+#[test]
+fn without_a_cursor_at_the_source_a_group_starts_where_it_would_there() {
+    let mut target = Target::new();
+    target.append(0, &[0, 1, 2], 3);
+    target.one(place(3, &[]));
+    target.one(encode_mirror_start(CONSUMER, QUEUE, 1));
+    target.one(encode_mirror_no_cursor(CONSUMER, QUEUE));
+    target.stored(0);
+    assert!(target.0.machine.owed(QUEUE).readers.is_empty());
+    assert_eq!(offsets(&target.receive_from(StartFrom::Time(EPOCH_MS + 1))), [1, 2]);
+    target.one(encode_mirror_no_cursor(CONSUMER, QUEUE));
+    assert_eq!(target.0.machine.owed(QUEUE).readers, [(CONSUMER, 1)], "it has received here");
+}
+
+#[test]
+fn unacked_messages_that_the_copy_never_got_are_counted() {
+    let mut target = Target::new();
+    target.append(0, &[3, 5], 6);
+    let place = CursorPlace { consumer: CONSUMER, queue: QUEUE, next: 9, unacked: vec![1, 3, 4, 7] };
+    assert_eq!(target.0.machine.lacking(&place).unwrap(), 2);
+}
+
+#[test]
+fn settings_follow_the_source_unless_an_operator_has_changed_them() {
+    let mut meta = Meta::with_groups(&[1]);
+    meta.act(mirror());
+    let Outcome::Topic(made) = meta.act(copy(original("orders", 5, 3))) else { panic!("no copy") };
+    let follow = |value| {
+        let copying =
+            TopicSettings { ttl_ms: Some(value), max_bytes_per_s: Some(value), ..Default::default() };
+        let promoted = TopicSettings { retention_ms: Some(value), ..copying.clone() };
+        let topic = FollowedTopic { id: made.id, kind: TopicType::Mixed, copying, promoted };
+        let source = Followed { topics: [("orders".into(), topic)].into(), ..Followed::default() };
+        MetaAction::Mirror(MirrorAction::Follow { name: "dr".into(), source })
+    };
+    let state = |meta: &Meta| {
+        let topic = &meta.machine.catalog().topics["orders"];
+        (topic.kind, topic.settings.ttl_ms, topic.settings.max_bytes_per_s, topic.settings.retention_ms)
+    };
+    meta.act(follow(1));
+    let settings = TopicSettings { max_bytes_per_s: Some(7), ..TopicSettings::default() };
+    meta.act(MetaAction::UpdateTopic { name: "orders".into(), kind: None, queues: None, settings });
+    meta.reopened();
+    meta.act(follow(2));
+    assert_eq!(state(&meta), (TopicType::Mixed, Some(2), Some(7), None));
+    let copies = vec![SealedCopy { topic: made.id, missing: Some(0), answered: true }];
+    meta.act(MetaAction::Mirror(MirrorAction::Promoted {
+        name: "dr".into(),
+        copies,
+        left_behind: Vec::new(),
+    }));
+    meta.act(follow(3));
+    assert_eq!(state(&meta), (TopicType::Mixed, Some(2), Some(7), Some(2)));
+}
+
+#[test]
+fn a_reset_at_the_source_is_found_after_the_group_has_received_here() {
+    let mut target = Target::new();
+    target.append(0, &[0, 1, 2, 3, 4, 5], 6);
+    let skipped = |target: &Target, next, unacked: &[u64]| {
+        let place = CursorPlace { consumer: CONSUMER, queue: QUEUE, next, unacked: unacked.to_vec() };
+        target.0.machine.skipped_by_own_progress(&place)
+    };
+    target.one(place(4, &[2]));
+    assert_eq!(skipped(&target, 0, &[]), 0, "the cursor still follows the source");
+    assert_eq!(offsets(&target.receive()), [2, 4, 5]);
+    target.one(place(0, &[]));
+    target.stored(0);
+    assert_eq!(skipped(&target, 4, &[2]), 0, "nothing has changed at the source");
+    assert_eq!(skipped(&target, 0, &[]), 3, "0, 1 and 3");
+    assert_eq!(skipped(&target, 6, &[1, 5]), 1, "the source has read on after its reset");
+    target.one(encode_set_offset(CONSUMER, QUEUE, OffsetTarget::Offset(1)));
+    assert_eq!((skipped(&target, 0, &[]), skipped(&target, 1, &[])), (1, 0));
+    target.one(encode_delete_topic(QUEUE.topic));
+    target.stored(0);
+    assert_eq!(skipped(&target, 0, &[]), 0);
+}

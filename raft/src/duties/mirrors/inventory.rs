@@ -1,0 +1,240 @@
+//! Compares copies with everything that their source owes. A question without an answer is an item of the result, like a message
+//! that cannot be copied.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use machine::catalog::{Catalog, Topic};
+use machine::features::FeatureLevel;
+use machine::handover::{Cause, HandoverQuery, Lane, LeftBehind, Taken};
+use machine::mirror::Mirror;
+use machine::names::{QueueKey, RaftGroupId, TopicId};
+use tokio::time::Instant;
+
+use super::cursors::{Copied, Queues};
+use super::source::{MirrorClient, OwedQueue, SourceQueue};
+use super::{by_group, deleted, in_time, links, queues_of, sentence, settings};
+use crate::duties::Duties;
+use crate::limits::MIRROR_CURSOR_QUEUES;
+
+/// Copies of one mirror that are promoted together.
+pub(super) struct Promotion<'a> {
+    pub duties: &'a Duties,
+    pub catalog: &'a Catalog,
+    pub mirror: &'a Mirror,
+    pub client: &'a dyn MirrorClient,
+    pub copies: Vec<&'a Topic>,
+    /// Whether the mirror ends with it. Then selected topics without a copy count, too.
+    pub is_whole: bool,
+    /// Timeout of a step.
+    pub patience: Duration,
+}
+
+/// The inventory of the source, beside the state of the copies.
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// The queues of each copy by number, if all of them are known.
+    pub queues: BTreeMap<TopicId, Vec<QueuePair>>,
+    /// See [`super::source::Inventory::retries`].
+    pub retries: Vec<OwedQueue>,
+    /// Everything that neither the mirror nor the promotion can copy.
+    pub left_behind: Vec<LeftBehind>,
+}
+
+/// A queue here and at the source.
+#[derive(Clone, Debug)]
+pub(super) struct QueuePair {
+    pub there: OwedQueue,
+    /// The first offset of the source that the copy lacks.
+    pub next: u64,
+    /// Whether a promotion has begun to take it over.
+    pub has_begun: bool,
+}
+
+impl Comparison {
+    /// The result without an answer of the source.
+    pub fn unknown(why: &str) -> Comparison {
+        Comparison { left_behind: vec![LeftBehind::unknown("", why)], ..Comparison::default() }
+    }
+
+    /// The numbers of visible and of delayed messages that a copy lacks.
+    pub fn lacks(&self, copy: &Topic) -> (u64, u64) {
+        self.queues.get(&copy.id).into_iter().flatten().fold((0, 0), |(visible, delayed), it| {
+            (
+                visible.saturating_add(it.there.end.saturating_sub(it.next)),
+                delayed.saturating_add(it.there.final_end().saturating_sub(it.next.max(it.there.end))),
+            )
+        })
+    }
+}
+
+/// Creates the copies, queues and consumer groups that the source has now, with their settings. Returns those that it cannot.
+pub(super) async fn look(
+    duties: &Duties,
+    catalog: &Catalog,
+    mirror: &Mirror,
+    client: &dyn MirrorClient,
+    deadline: Instant,
+) -> Result<Vec<LeftBehind>, String> {
+    let work = async {
+        let refused = links::describe(duties, catalog, mirror, client, &mut BTreeMap::new()).await?.0.refused;
+        let facts = client.describe(&mirror.link).await?;
+        let catalog = duties.requests.confirmed_catalog(deadline).await.map_err(sentence)?.catalog;
+        let mirror = catalog.mirrors.get(&mirror.link.name).unwrap_or(mirror);
+        let mut found = settings::differences(duties, &catalog, mirror, &facts);
+        for (name, mut why) in refused {
+            if !mirror.copies.contains_key(&name) {
+                why += &format!(" (leave {name} out with `ledgermq mirror update`)");
+            }
+            found.push(LeftBehind::new(&name, "", Cause::Topic(why)));
+        }
+        Ok(found)
+    };
+    in_time(deadline, Box::pin(work)).await
+}
+
+impl Promotion<'_> {
+    /// The end of a step that begins now.
+    pub fn deadline(&self) -> Instant {
+        Instant::now() + self.patience
+    }
+
+    /// Whether an item stops the planned promotion of a copy.
+    pub fn concerns(&self, item: &LeftBehind, copy: &str) -> bool {
+        item.topic.is_empty()
+            || item.topic == copy
+            || (self.is_whole && !self.mirror.copies.contains_key(&item.topic))
+    }
+
+    /// The items that concern this promotion, each once.
+    pub fn relevant(&self, mut items: Vec<LeftBehind>) -> Vec<LeftBehind> {
+        let mut seen = BTreeSet::new();
+        items.retain(|item| {
+            let concerns = self.concerns(item, "") || self.copies.iter().any(|copy| copy.name == item.topic);
+            concerns && seen.insert(item.text.clone())
+        });
+        items
+    }
+
+    /// Takes the inventory.
+    pub async fn compare(&self) -> Comparison {
+        self.try_compare().await.unwrap_or_else(|why| Comparison::unknown(&why))
+    }
+
+    async fn try_compare(&self) -> Result<Comparison, String> {
+        let (mut keys, mut wanted) = (Vec::new(), Vec::new());
+        for copy in &self.copies {
+            let original = self.mirror.copies[&copy.name].original;
+            for (queue, group) in (0..).zip(&copy.queues) {
+                keys.push((*group, QueueKey { topic: copy.id, number: queue }));
+                wanted.push(SourceQueue { topic: copy.name.clone(), original, queue, offset: 0 });
+            }
+        }
+        // The copies come first, so they are ahead only of a source that has lost messages.
+        let ends = self.duties.mirrors().ends(&keys, self.deadline()).await.map_err(sentence)?;
+        let taken = self.taken(&keys).await?;
+        let inventory = in_time(self.deadline(), self.client.inventory(&self.mirror.link, &wanted)).await?;
+        let mut found = Comparison {
+            queues: BTreeMap::new(),
+            retries: inventory.retries,
+            left_behind: inventory.left_behind,
+        };
+        // A gap is noted before its queue passes it, so this catalog has all gaps below `ends`.
+        let catalog =
+            self.duties.requests.confirmed_catalog(self.deadline()).await.map_err(sentence)?.catalog;
+        let noted = &catalog.mirrors.get(&self.mirror.link.name).unwrap_or(self.mirror).copies;
+        for (name, copy) in self.copies.iter().filter_map(|it| noted.get_key_value(&it.name)) {
+            found.left_behind.extend(copy.left_out.iter().map(|it| LeftBehind {
+                messages: Some(it.messages),
+                ..LeftBehind::new(name, "", Cause::Topic(it.text(name)))
+            }));
+            found
+                .left_behind
+                .extend((copy.missed() > 0).then(|| LeftBehind::new(name, "", Cause::Missed(copy.missed()))));
+        }
+        let owed: BTreeMap<_, _> =
+            inventory.queues.iter().map(|it| ((&it.queue.topic, it.queue.queue), it)).collect();
+        for copy in &self.copies {
+            let (name, count) = (&copy.name, copy.queues.len() as u32);
+            let pair = |number| {
+                let key = QueueKey { topic: copy.id, number };
+                let next = taken.get(&key).map_or(ends.get(&key)?.state.end, |taken| taken.next);
+                Some(QueuePair {
+                    there: (*owed.get(&(name, number))?).clone(),
+                    next,
+                    has_begun: taken.contains_key(&key),
+                })
+            };
+            let pairs: Option<Vec<QueuePair>> = (0..count).map(pair).collect();
+            let Some(pairs) = pairs.filter(|_| !owed.contains_key(&(name, count))) else {
+                if !found.left_behind.iter().any(|item| item.is_unknown() && item.topic == *name) {
+                    found.left_behind.push(LeftBehind::unknown(name, "the source has reported other queues"));
+                }
+                continue;
+            };
+            if pairs.iter().any(|it| it.next > if it.has_begun { it.there.final_end() } else { it.there.end })
+            {
+                let text = format!(
+                    "the copy of topic {name} has messages that the source has lost or recalled, and may lack others"
+                );
+                found.left_behind.push(LeftBehind::new(name, "", Cause::Topic(text)));
+            }
+            let firsts = pairs.iter().map(|it| {
+                (ends[&QueueKey { topic: copy.id, number: it.there.queue.queue }].state.first, &it.there)
+            });
+            found.left_behind.extend(deleted::item(copy, firsts));
+            found.queues.insert(copy.id, pairs);
+        }
+        if let Err(error) = self.duties.router.needs(FeatureLevel::HANDOVER)
+            && (!found.retries.is_empty() || inventory.queues.iter().any(|it| it.delayed > 0))
+        {
+            let text = format!("delayed messages and retries of RocketMQ 4 are not copied: {error}");
+            found.left_behind.push(LeftBehind::new("", "", Cause::Settings(text)));
+        }
+        Ok(found)
+    }
+
+    async fn taken(&self, queues: &[(RaftGroupId, QueueKey)]) -> Result<BTreeMap<QueueKey, Taken>, String> {
+        let mut all = BTreeMap::new();
+        if self.catalog.feature_level < FeatureLevel::HANDOVER {
+            return Ok(all);
+        }
+        for (group, queues) in by_group(queues) {
+            let lanes: Vec<Lane> = queues.iter().copied().map(Lane::own).collect();
+            let found: Vec<Option<Taken>> = self
+                .duties
+                .mirrors()
+                .ask_each(group, lanes, HandoverQuery::Taken, self.deadline())
+                .await
+                .map_err(sentence)?;
+            all.extend(queues.into_iter().zip(found).filter_map(|(queue, taken)| Some((queue, taken?))));
+        }
+        Ok(all)
+    }
+
+    /// The progress of consumer groups that the copies cannot get. `copies_rest`: whether to copy all other progress.
+    pub async fn progress(&self, copies_rest: bool) -> Vec<LeftBehind> {
+        let Promotion { duties, catalog, mirror, client, .. } = *self;
+        let topics: BTreeSet<TopicId> = self.copies.iter().map(|copy| copy.id).collect();
+        let mut found = Vec::new();
+        for group in &catalog.groups {
+            let mut all = queues_of(catalog, mirror, *group);
+            all.retain(|(key, _)| topics.contains(&key.topic));
+            for some in all.chunks(MIRROR_CURSOR_QUEUES) {
+                let queues = Queues { duties, catalog, mirror, client, group: *group, queues: some };
+                let work = async {
+                    let progress = match copies_rest {
+                        true => queues.copy(&mut Copied::default()).await?,
+                        false => queues.read(&[]).await?,
+                    };
+                    queues.left_behind(&progress).await
+                };
+                match in_time(self.deadline(), work).await {
+                    Ok(items) => found.extend(items),
+                    Err(why) => found.extend(some.iter().map(|(_, it)| LeftBehind::unknown(&it.topic, &why))),
+                }
+            }
+        }
+        found
+    }
+}

@@ -1,0 +1,104 @@
+//! Messages that a copy will never have: this cluster cannot store them, or the source has deleted them. `meta` notes them before
+//! their queue continues, so no election or restart hides the gap from the status and from a promotion.
+
+use std::time::Duration;
+
+use machine::MirrorAction;
+use machine::features::FeatureLevel;
+use machine::names::QueueKey;
+use tokio::time::Instant;
+
+use super::source::QueueRead;
+use crate::duties::Duties;
+use crate::limits::MIRROR_RECORD_BYTES_MAX;
+
+/// Timeout of a command.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Removes such messages from a read that began at `from`, and notes them. The read ends before one that cannot be noted.
+pub(super) async fn note(duties: &Duties, mirror: &str, key: QueueKey, from: u64, read: &mut QueueRead) {
+    let (topic, queue) = (key.topic, key.number);
+    let offsets = read.gap(from);
+    // Below the feature level only the report of this leader has the gap.
+    if !offsets.is_empty() && duties.router.knows(FeatureLevel::LEFT_OUT) {
+        let action = MirrorAction::Gap { name: mirror.to_owned(), topic, queue, offsets };
+        if let Err(error) = Box::pin(duties.requests.change_mirror(action, Instant::now() + WAIT_MAX)).await {
+            let why = format!(
+                "the source has deleted messages of queue {queue}, and that cannot be noted: {error}"
+            );
+            return end_before(read, from, why);
+        }
+    }
+    for (offset, why) in take(read) {
+        let action =
+            MirrorAction::LeaveOut { name: mirror.to_owned(), topic, queue, offset, why: why.clone() };
+        let noted = async {
+            duties.router.needs(FeatureLevel::LEFT_OUT)?;
+            duties.requests.change_mirror(action, Instant::now() + WAIT_MAX).await
+        };
+        if let Err(error) = Box::pin(noted).await {
+            let why = format!(
+                "the message at offset {offset} of queue {queue} cannot be copied ({why}), nor left out: {error}"
+            );
+            return end_before(read, offset, why);
+        }
+        tracing::warn!(mirror, topic = topic.0, queue, offset, why, "message not copied");
+    }
+}
+
+/// The offsets to leave out, ascending, each with the reason.
+fn take(read: &mut QueueRead) -> Vec<(u64, String)> {
+    let mut found = std::mem::take(&mut read.left_out);
+    read.messages.retain(|message| {
+        let bytes = message.record.len();
+        let fits = bytes <= MIRROR_RECORD_BYTES_MAX;
+        if !fits {
+            found.push((
+                message.offset,
+                format!("it has {bytes} bytes; the limit is {MIRROR_RECORD_BYTES_MAX}"),
+            ));
+        }
+        fits
+    });
+    found.sort_unstable();
+    found
+}
+
+fn end_before(read: &mut QueueRead, offset: u64, why: String) {
+    read.messages.retain(|message| message.offset < offset);
+    read.next = offset;
+    if read.messages.is_empty() {
+        read.refusal = Some(why);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::command::MirroredMessage;
+
+    use super::*;
+
+    #[test]
+    fn a_queue_passes_a_large_message_only_once_that_is_noted() {
+        let message = |(offset, bytes): (u64, usize)| MirroredMessage {
+            offset,
+            dedup: 0,
+            tag_hash: 0,
+            order_hash: 0,
+            key_hashes: Vec::new(),
+            compacted: None,
+            record: vec![0; bytes].into(),
+        };
+        let messages =
+            [(0, 1), (1, MIRROR_RECORD_BYTES_MAX + 1), (3, MIRROR_RECORD_BYTES_MAX)].map(message).to_vec();
+        let mut read =
+            QueueRead { next: 4, messages, left_out: vec![(2, "odd".into())], ..QueueRead::default() };
+        let state = |read: &QueueRead| (read.messages.len(), read.next, read.refusal.is_some());
+        assert_eq!(take(&mut read).iter().map(|it| it.0).collect::<Vec<_>>(), [1, 2]);
+        assert_eq!(state(&read), (2, 4, false));
+        end_before(&mut read, 1, "no leader".into());
+        assert_eq!(state(&read), (1, 1, false));
+        end_before(&mut read, 0, "no leader".into());
+        assert_eq!(state(&read), (0, 0, true));
+    }
+}

@@ -1,0 +1,121 @@
+//! Reads this cluster for the promotions of other clusters. Each call fails if its Raft group has no leader until the deadline.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use machine::catalog::{Catalog, ConsumerGroup, StartFrom, Topic};
+use machine::handover::{DeadLetterCount, DelayedPage, HandoverQuery, QueueOwed};
+use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
+use machine::query::Query;
+use tokio::time::Instant;
+
+use crate::clock;
+use crate::duties::Mirrors;
+use crate::limits::MIRROR_CURSOR_QUEUES;
+use crate::requests::expected::Expected;
+use crate::routing::Reply;
+
+impl<'a> Mirrors<'a> {
+    /// The catalog with every change that was answered before this call.
+    pub fn confirmed_catalog(self, deadline: Instant) -> Reply<'a, Arc<Catalog>> {
+        Box::pin(async move { Ok(self.requests.confirmed_catalog(deadline).await?.catalog) })
+    }
+
+    /// The retention of topics without their own, in milliseconds.
+    pub fn default_retention_ms(self) -> u64 {
+        self.duties.tuning.retention.keep.as_millis() as u64
+    }
+
+    /// See [`HandoverQuery::Owed`].
+    pub fn owed(
+        self,
+        group: RaftGroupId,
+        queues: Vec<QueueKey>,
+        deadline: Instant,
+    ) -> Reply<'a, Vec<QueueOwed>> {
+        self.ask_each(group, queues, HandoverQuery::Owed, deadline)
+    }
+
+    /// See [`HandoverQuery::DeadLetters`].
+    pub fn dead_letters(
+        self,
+        group: RaftGroupId,
+        queues: Vec<QueueKey>,
+        deadline: Instant,
+    ) -> Reply<'a, Vec<DeadLetterCount>> {
+        self.ask_each(group, queues, HandoverQuery::DeadLetters, deadline)
+    }
+
+    /// See [`HandoverQuery::Starts`].
+    pub fn starts(
+        self,
+        consumer: &ConsumerGroup,
+        group: RaftGroupId,
+        queues: Vec<QueueKey>,
+        deadline: Instant,
+    ) -> Reply<'a, Vec<u64>> {
+        let (id, start) = (consumer.id, consumer.first_start());
+        self.ask_each(group, queues, move |queues| HandoverQuery::Starts(id, start, queues), deadline)
+    }
+
+    /// The first offset within its retention and time to live, for each queue of these topics in a broker group. A queue can begin
+    /// earlier, because retention deletes from time to time.
+    pub fn unexpired(
+        self,
+        group: RaftGroupId,
+        topics: Vec<&'a Topic>,
+        deadline: Instant,
+    ) -> Reply<'a, BTreeMap<QueueKey, u64>> {
+        Box::pin(async move {
+            let mut by_life: BTreeMap<u64, Vec<QueueKey>> = BTreeMap::new();
+            for topic in topics {
+                let settings = &topic.settings;
+                let default_ms = if settings.is_compacted() { u64::MAX } else { self.default_retention_ms() };
+                let kept_ms = settings.retention_ms.unwrap_or(default_ms);
+                let life_ms = kept_ms.min(settings.ttl_ms.filter(|ms| *ms > 0).unwrap_or(u64::MAX));
+                by_life.entry(life_ms).or_default().extend(topic.queues_of(group));
+            }
+            let mut all = BTreeMap::new();
+            for (life_ms, queues) in by_life {
+                let start = StartFrom::Time(clock::now_ms().saturating_sub(life_ms));
+                // Ids start at 1, so this one has no start that a mirror has copied.
+                let query = move |queues| HandoverQuery::Starts(ConsumerGroupId(0), start, queues);
+                let offsets: Vec<u64> = self.ask_each(group, queues.clone(), query, deadline).await?;
+                all.extend(queues.into_iter().zip(offsets));
+            }
+            Ok(all)
+        })
+    }
+
+    /// See [`HandoverQuery::Delayed`]. Also returns the records.
+    pub fn delayed(
+        self,
+        queue: (RaftGroupId, QueueKey),
+        last: (u64, u64),
+        deadline: Instant,
+    ) -> Reply<'a, (DelayedPage, Vec<Bytes>)> {
+        Box::pin(self.requests.delayed(queue, last, deadline))
+    }
+
+    /// Asks a broker group about many things, with queries of a bounded size.
+    pub(super) fn ask_each<S: Clone + Send + Sync + 'a, T: Send + 'a>(
+        self,
+        group: RaftGroupId,
+        subjects: Vec<S>,
+        query: impl Fn(Vec<S>) -> HandoverQuery + Send + 'a,
+        deadline: Instant,
+    ) -> Reply<'a, Vec<T>>
+    where
+        Vec<T>: Expected,
+    {
+        Box::pin(async move {
+            let mut all = Vec::new();
+            for some in subjects.chunks(MIRROR_CURSOR_QUEUES) {
+                let query = Query::Handover(query(some.to_vec()));
+                all.extend(self.requests.ask::<Vec<T>>(group, query, deadline).await?);
+            }
+            Ok(all)
+        })
+    }
+}

@@ -1,0 +1,141 @@
+//! Lets copies and consumer groups follow the settings of the source, and lists those that cannot.
+
+use std::time::Duration;
+
+use machine::MirrorAction;
+use machine::catalog::{Catalog, ConsumerGroup, Topic};
+use machine::features::FeatureLevel;
+use machine::handover::{Cause, Followed, FollowedGroup, FollowedTopic, LeftBehind};
+use machine::mirror::{Mirror, Original};
+use machine::request::{NewConsumerGroup, RequestError};
+use machine::settings::TopicSettings;
+use tokio::time::Instant;
+
+use super::source::{Retentions, SourceFacts};
+use crate::duties::Duties;
+use crate::limits::MIRROR_SETTINGS_AT_ONCE;
+
+/// Timeout of a command.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Applies the changes of the source's settings.
+pub(super) async fn follow(duties: &Duties, name: &str, facts: &SourceFacts) -> Result<(), RequestError> {
+    let Some(retentions) = &facts.retentions else { return Ok(()) };
+    let catalog = duties.requests.confirmed_catalog(Instant::now() + WAIT_MAX).await?.catalog;
+    let Some(mirror) = catalog.mirrors.get(name) else { return Ok(()) };
+    let follows = catalog.feature_level >= FeatureLevel::HANDOVER;
+    let mut changed = Followed::default();
+    for original in &facts.topics {
+        let Some(copy) = copy_of(&catalog, mirror, original) else { continue };
+        let source = topic_at_source(duties, copy, original, retentions);
+        let retention_ms = source.copying.retention_ms;
+        if !follows && retention_ms.is_some() && copy.settings.retention_ms.is_none() {
+            // A long retention must not wait for the feature level.
+            let settings = TopicSettings { retention_ms, ..TopicSettings::default() };
+            duties
+                .requests
+                .topics()
+                .update(&copy.name, None, None, settings, Instant::now() + WAIT_MAX)
+                .await?;
+        }
+        if mirror.followed.topics.get(&copy.name) != Some(&source) {
+            changed.topics.insert(copy.name.clone(), source);
+        }
+    }
+    for group in &facts.groups {
+        let Some(here) = catalog.consumers.get(&group.name) else { continue };
+        let source = group_at_source(here, group);
+        if is_followed(mirror, here, group) && mirror.followed.groups.get(&group.name) != Some(&source) {
+            changed.groups.insert(group.name.clone(), source);
+        }
+    }
+    while follows && !changed.is_empty() {
+        let source = Followed {
+            topics: std::iter::from_fn(|| changed.topics.pop_first()).take(MIRROR_SETTINGS_AT_ONCE).collect(),
+            groups: std::iter::from_fn(|| changed.groups.pop_first()).take(MIRROR_SETTINGS_AT_ONCE).collect(),
+        };
+        let action = MirrorAction::Follow { name: name.to_owned(), source };
+        duties.requests.change_mirror(action, Instant::now() + WAIT_MAX).await?;
+    }
+    Ok(())
+}
+
+/// The copies and consumer groups that differ from the source, other than by an operator's change here.
+pub(super) fn differences(
+    duties: &Duties,
+    catalog: &Catalog,
+    mirror: &Mirror,
+    facts: &SourceFacts,
+) -> Vec<LeftBehind> {
+    let mut found = Vec::new();
+    for original in &facts.topics {
+        let Some(copy) = copy_of(catalog, mirror, original) else { continue };
+        let name = &copy.name;
+        let is_equal = |retentions| {
+            topic_at_source(duties, copy, original, retentions).promoted == copy.settings.clone().for_copy()
+        };
+        let text = if copy.kind != original.kind || copy.queues.len() < original.queues as usize {
+            format!(
+                "topic {name} has another type or more queues at the source, and its copy cannot follow: delete the copy, and copy it again"
+            )
+        } else if catalog.feature_level < FeatureLevel::HANDOVER
+            && !facts.retentions.as_ref().is_none_or(is_equal)
+        {
+            format!(
+                "topic {name} has other settings at the source: set them here with `ledgermq topic update`"
+            )
+        } else {
+            continue;
+        };
+        found.push(LeftBehind::new(name, "", Cause::Settings(text)));
+    }
+    for group in facts.groups.iter().filter(|_| facts.retentions.is_some()) {
+        let name = &group.name;
+        if catalog.consumers.get(name).is_some_and(|here| !is_followed(mirror, here, group)) {
+            let text = format!(
+                "consumer group {name} has other settings at the source: set them here with `ledgermq group update`, or delete the \
+                 consumer group here, and the mirror creates it again"
+            );
+            found.push(LeftBehind::new("", name, Cause::Settings(text)));
+        }
+    }
+    found
+}
+
+fn copy_of<'c>(catalog: &'c Catalog, mirror: &Mirror, original: &Original) -> Option<&'c Topic> {
+    mirror.copies.get(&original.name).filter(|copy| copy.original == original.id)?;
+    catalog.topics.get(&original.name).filter(|topic| mirror.writes(topic))
+}
+
+fn topic_at_source(
+    duties: &Duties,
+    copy: &Topic,
+    original: &Original,
+    retentions: &Retentions,
+) -> FollowedTopic {
+    let (default_ms, expires) = (duties.mirrors().default_retention_ms(), !original.settings.is_compacted());
+    let (own_ms, retention_bytes) = retentions.topics.get(&original.name).copied().unwrap_or_default();
+    let retention_ms = own_ms.or(retentions.default_ms.filter(|ms| expires && *ms != default_ms));
+    let long_ms = retention_ms.filter(|ms| expires && *ms >= default_ms);
+    FollowedTopic {
+        id: copy.id,
+        kind: original.kind,
+        copying: TopicSettings { retention_ms: long_ms, ..original.settings.clone() },
+        promoted: TopicSettings { retention_ms, retention_bytes, ..original.settings.clone() },
+    }
+}
+
+fn group_at_source(here: &ConsumerGroup, group: &NewConsumerGroup) -> FollowedGroup {
+    FollowedGroup {
+        id: here.id,
+        max_attempts: group.max_attempts,
+        start: group.start,
+        settings: group.settings.clone(),
+    }
+}
+
+/// A consumer group follows the source once both were equal. One that existed here before may serve other topics.
+fn is_followed(mirror: &Mirror, here: &ConsumerGroup, group: &NewConsumerGroup) -> bool {
+    let was_equal = mirror.followed.groups.get(&here.name).is_some_and(|before| before.id == here.id);
+    here.fifo == group.fifo && (was_equal || FollowedGroup::of(here) == group_at_source(here, group))
+}

@@ -1,0 +1,139 @@
+//! Measures the messages in the old segments of a log. Blocks on the disk.
+//!
+//! Long queues are sampled. A wrong estimate costs time, and no message: the state machine refuses a floor above one.
+
+use std::ops::ControlFlow;
+
+use machine::names::{QueueKey, TopicId};
+use store::position::LogPosition;
+use store::tables::pinned::PinOwner;
+
+use super::finished::Readers;
+use super::plan::{Class, Contents};
+use crate::duties::pinned::pinned_page;
+use crate::duties::retention::{RetentionError, stored_up_to};
+use crate::group::Group;
+use crate::limits::{QUEUES_AT_ONCE, SURVEY_RUN, SURVEY_SAMPLES, SURVEY_SAMPLES_OF_QUEUE};
+use crate::requests::pull::look;
+
+/// The sealed segments above the floor that end at `ceiling` or before it. Without `readers` all messages count as kept.
+pub(super) fn survey(
+    group: &Group,
+    ceiling: LogPosition,
+    readers: Option<&Readers>,
+    can_pin: bool,
+) -> Result<Vec<Contents>, RetentionError> {
+    let floor = group.replica().broker().floor();
+    let mut segments = Vec::new();
+    for span in group.store.log().segments() {
+        let Some(end) = span.end.filter(|end| floor < *end && *end <= ceiling) else { continue };
+        let newest_ms = match readers.and(span.last_index) {
+            Some(last) => stored_up_to(group, last)?.unwrap_or(0),
+            None => 0,
+        };
+        segments.push(Contents { end, bytes: end.bytes_since(span.base), newest_ms, ..Contents::default() });
+    }
+    let Some(end) = segments.last().map(|last| last.end) else { return Ok(segments) };
+    let mut survey = Survey { group, readers, can_pin, segments, end };
+    survey.add_pinned()?;
+    let length = |queue, from| group.replica().broker().bounds(queue).1.saturating_sub(from);
+    let total: u64 = unpinned(group, end).map(|(queue, from)| length(queue, from)).sum();
+    for (queue, from) in unpinned(group, end) {
+        let stride = (total / SURVEY_SAMPLES).min(length(queue, from) / SURVEY_SAMPLES_OF_QUEUE);
+        survey.add_queue(queue, from, (stride / SURVEY_RUN).max(1))?;
+    }
+    Ok(survey.segments)
+}
+
+/// See [`machine::Machine::unpinned_below`]. Locks the state machine for a few queues at a time.
+pub(super) fn unpinned(group: &Group, end: LogPosition) -> impl Iterator<Item = (QueueKey, u64)> + Send {
+    let page = move |after| group.replica().broker().unpinned_below(end, after, QUEUES_AT_ONCE);
+    let pages = std::iter::successors(Some(page(None)), move |(_, last)| last.map(|last| page(Some(last))));
+    pages.flat_map(|(queues, _)| queues)
+}
+
+struct Survey<'a> {
+    group: &'a Group,
+    readers: Option<&'a Readers>,
+    can_pin: bool,
+    segments: Vec<Contents>,
+    end: LogPosition,
+}
+
+impl Survey<'_> {
+    fn segment(&mut self, position: LogPosition) -> &mut Contents {
+        let at = self.segments.partition_point(|segment| segment.end <= position);
+        &mut self.segments[at]
+    }
+
+    fn finished_below(&self, queue: QueueKey) -> Result<Option<u64>, RetentionError> {
+        self.readers.map_or(Ok(None), |readers| readers.finished_below(self.group, queue))
+    }
+
+    fn add_pinned(&mut self) -> Result<(), RetentionError> {
+        let mut next = Some(LogPosition(0));
+        while let Some(from) = next {
+            let mut page;
+            (page, next) = pinned_page(self.group, from, self.end)?;
+            page.retain(|record| record.in_use);
+            for owners in page.chunk_by(|a, b| a.key.position == b.key.position) {
+                let (position, mut class) = (owners[0].key.position, Class::Dead);
+                for record in owners {
+                    class = class.max(self.class_of_pin(position, record.key.owner)?);
+                }
+                self.segment(position).add(class, owners[0].length, 1);
+            }
+        }
+        Ok(())
+    }
+
+    fn class_of_pin(&mut self, position: LogPosition, owner: PinOwner) -> Result<Class, RetentionError> {
+        let PinOwner::Entry { queue: (topic, number), offset } = owner else { return Ok(Class::Kept) };
+        let queue = QueueKey { topic: TopicId(topic), number };
+        let class = class_at(offset, self.finished_below(queue)?);
+        if class != Class::Unread {
+            return Ok(class);
+        }
+        // Unread messages are deleted by age, and a dead letter or a delayed message is younger than its record.
+        let message = self.group.replica().broker().message_at(queue, offset)?;
+        let is_young = message.is_some_and(|message| message.stored_ms > self.segment(position).newest_ms);
+        Ok(if is_young { Class::Kept } else { class })
+    }
+
+    /// Adds the records of a queue that are not pinned. Reads runs of neighbours, each of which stands for `times` runs.
+    fn add_queue(&mut self, queue: QueueKey, from: u64, times: u64) -> Result<(), RetentionError> {
+        let (finished, can_pin) = (self.finished_below(queue)?, self.can_pin);
+        let (_, end) = self.group.replica().broker().bounds(queue);
+        let run = if times == 1 { end } else { SURVEY_RUN };
+        let (mut at, mut is_beyond) = (from, false);
+        while at < end && !is_beyond {
+            look(self.group, queue, u64::MAX, |view| {
+                view.walk(at, |place, entry| {
+                    is_beyond = !entry.is_pinned && entry.position >= self.end;
+                    if is_beyond || place.offset >= at + run {
+                        return ControlFlow::Break(());
+                    }
+                    if !entry.is_pinned {
+                        let (class, segment) =
+                            (class_at(place.offset, finished), self.segment(entry.position));
+                        segment.add(class, entry.length, times);
+                        if !can_pin {
+                            segment.fixed = segment.fixed.max(class);
+                        }
+                    }
+                    ControlFlow::Continue(())
+                })
+            })?;
+            at += run * times;
+        }
+        Ok(())
+    }
+}
+
+fn class_at(offset: u64, finished_below: Option<u64>) -> Class {
+    match finished_below {
+        None => Class::Kept,
+        Some(finished) if offset < finished => Class::Finished,
+        Some(_) => Class::Unread,
+    }
+}

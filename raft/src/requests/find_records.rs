@@ -1,0 +1,112 @@
+//! The part of a search that no index answers: it reads records, from the log or from packs, and compares them.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use machine::limits::FIND_RECORDS_MAX;
+use machine::names::{QueueKey, TopicId};
+use machine::query::{By, Found, FoundPlace, Mark, Search};
+use store::record::MessageRecord;
+use store::tables::queues::key_index::{KeyRow, KeyedPlace};
+
+use crate::group::Group;
+use crate::limits::{FIND_COMPARED_BYTES_AT_ONCE, FIND_COMPARED_BYTES_MAX};
+use crate::requests::Requests;
+use crate::requests::ask::{AskError, blocking};
+use crate::requests::find::{find, first_page, is_meant};
+use crate::requests::pull::look;
+
+/// Messages whose records decide whether a search means them.
+#[derive(Default)]
+pub(super) struct Candidates {
+    /// In the order in which they are read.
+    places: BTreeMap<Mark, FoundPlace>,
+    /// The rows in the index of delayed and half messages that may be among them.
+    rows: Vec<KeyRow>,
+    /// Whether there are more than the limit.
+    is_cut: bool,
+}
+
+impl Candidates {
+    pub(super) fn add(&mut self, place: FoundPlace) {
+        match self.places.len() < FIND_RECORDS_MAX {
+            true => _ = self.places.insert(place.mark, place),
+            false => self.is_cut = true,
+        }
+    }
+
+    /// Adds the messages that a delayed or half message may have become. Its row names the position that its record had before
+    /// it was relocated.
+    pub(super) fn add_relocated(&mut self, group: &Group, row: KeyRow) -> Result<(), AskError> {
+        // Rows come by ascending time, so an earlier one of the queue has added these messages.
+        let is_added = self.rows.iter().any(|earlier| earlier.queue == row.queue && earlier.ms <= row.ms);
+        self.rows.push(row);
+        if is_added {
+            return Ok(());
+        }
+        let queue = QueueKey { topic: TopicId(row.topic), number: row.queue };
+        let from = look(group, queue, 0, |view| view.first_stored_at(row.ms))?;
+        look(group, queue, from, |view| {
+            let mut seen = 0;
+            view.walk(from, |at, entry| {
+                if entry.is_pinned {
+                    self.add(FoundPlace::queued(queue, at, entry));
+                }
+                seen += 1;
+                self.is_cut |= seen > FIND_RECORDS_MAX;
+                if seen > FIND_RECORDS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            })
+        })
+    }
+
+    /// The next ones to read together.
+    fn next_batch(&mut self) -> Vec<FoundPlace> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while bytes < FIND_COMPARED_BYTES_AT_ONCE
+            && let Some((_, place)) = self.places.pop_first()
+        {
+            bytes += place.length as usize;
+            batch.push(place);
+        }
+        batch
+    }
+
+    /// Removes the row of a message, and returns its mark: pages follow the order of the index.
+    fn take_row(&mut self, place: &FoundPlace, record: &Bytes) -> Option<Mark> {
+        let due_ms = MessageRecord::decode(record).ok()?.due_ms;
+        let fits = |row: &KeyRow| {
+            (row.queue == place.queue.number && row.ms <= place.stored_ms)
+                && (row.place == KeyedPlace::Half || due_ms == Some(row.ms))
+        };
+        let row = self.rows.remove(self.rows.iter().position(fits)?);
+        Some(Mark { stored_ms: row.ms, queue: row.queue, number: row.number })
+    }
+}
+
+impl Requests {
+    /// Searches this node's replica of a broker group.
+    pub(super) async fn find_here(&self, group: &Group, search: Search) -> Result<Found, AskError> {
+        let (searched, wanted) = (group.clone(), search.clone());
+        let (mut found, mut candidates) = blocking(move || find(&searched, &wanted)).await?;
+        let (is_id, mut bytes) = (matches!(search.by, By::Id { .. }), 0);
+        while if is_id { found.places.is_empty() } else { !candidates.rows.is_empty() } {
+            let batch = candidates.next_batch();
+            if batch.is_empty() || bytes >= FIND_COMPARED_BYTES_MAX {
+                found.cut |= candidates.is_cut || !batch.is_empty();
+                break;
+            }
+            let places = batch.iter().map(|place| (place.position, place.length)).collect();
+            for (place, record) in batch.into_iter().zip(self.read_records(group, places).await?) {
+                bytes += record.len();
+                let is_same =
+                    |other: &FoundPlace| (other.queue, other.position) == (place.queue, place.position);
+                if is_meant(&search.by, &record) && !found.places.iter().any(is_same) {
+                    let mark = candidates.take_row(&place, &record).or(is_id.then_some(place.mark));
+                    found.places.extend(mark.map(|mark| FoundPlace { mark, ..place }));
+                }
+            }
+        }
+        Ok(first_page(found, search.limit))
+    }
+}

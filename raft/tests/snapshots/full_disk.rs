@@ -1,0 +1,117 @@
+//! The order in which space is freed: dead bytes, acknowledged messages, and unread ones only by choice.
+
+use std::path::PathBuf;
+
+use machine::catalog::Topic;
+use machine::features::FeatureLevel;
+use machine::request::RequestError;
+use raft::node::{DiskLevel, DiskMarks, Tuning};
+use tokio::time::Instant;
+
+use crate::cluster::{Cluster, GROUP, LOOK_EVERY, lease, message, read_all, test_deadline};
+use crate::retention::{eager, number_of, until_deleted};
+
+/// A node without ballast is below all marks.
+fn with_quota(tuning: &mut Tuning) {
+    eager(tuning);
+    tuning.disk = DiskMarks {
+        warn_percent: 18,
+        clean_percent: 19,
+        refuse_percent: 20,
+        spare_bytes: 0,
+        quota_bytes: 256 << 20,
+        look_every: LOOK_EVERY,
+        ..DiskMarks::default()
+    };
+}
+
+/// Fills the disk of a node with a file, and returns its path.
+async fn fill(cluster: &Cluster, id: u64) -> PathBuf {
+    let ballast = cluster.options(id).data.join("ballast");
+    std::fs::write(&ballast, vec![7; 52 << 20]).expect("written");
+    until_level(cluster, id, DiskLevel::Refuse).await;
+    ballast
+}
+
+async fn until_level(cluster: &Cluster, id: u64, level: DiskLevel) {
+    let deadline = test_deadline();
+    while cluster.node(id).reports().disk().level != level {
+        assert!(Instant::now() < deadline, "{:?}", cluster.node(id).reports().disk());
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn first(cluster: &Cluster, topic: &Topic) -> u64 {
+    cluster.node(1).offsets().cursors(topic, None, test_deadline()).await.expect("the states")[0].state.first
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_topic_is_freed_between_unread_messages_and_without_new_ones() {
+    let at_rest = |tuning: &mut Tuning| {
+        (tuning.retention.look_every, tuning.snapshot_entries_kept) = (LOOK_EVERY, 4096);
+    };
+    let cluster = Cluster::start_with(3, at_rest).await;
+    let (orders, junk) = (cluster.topic(1, "orders").await, cluster.topic(1, "junk").await);
+    for round in 0..7 {
+        cluster.send(1, &orders, round * 2..round * 2 + 2).await;
+        cluster.send(1, &junk, round * 100..round * 100 + 100).await;
+    }
+    cluster.node(1).topics().delete("junk", test_deadline()).await.expect("deleted");
+    until_deleted(&cluster, 1..=3).await;
+    cluster.same_digest(1, 2, GROUP).await;
+    read_all(cluster.node(1), &orders, &cluster.consumer(1, "workers").await, 0..14).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_full_disk_of_a_follower_costs_only_what_all_consumer_groups_have_acknowledged() {
+    let refusing = |tuning: &mut Tuning| {
+        with_quota(tuning);
+        tuning.disk.when_full = Some(raft::node::WhenFull::Refuse);
+    };
+    let cluster = Cluster::start_with(3, refusing).await;
+    let (unread, orders) = (cluster.topic(1, "unread").await, cluster.topic(1, "orders").await);
+    let (fast, slow) = (cluster.consumer(1, "fast").await, cluster.consumer(1, "slow").await);
+    cluster.send(1, &unread, 0..5).await;
+    cluster.send(1, &orders, 0..700).await;
+    let full = cluster.leader(GROUP).await % 3 + 1;
+    let (ballast, node) = (fill(&cluster, full).await, cluster.node(full));
+    let refused = node.messages().publish_to(vec![message(&unread, 5)], test_deadline()).await;
+    assert!(matches!(refused[0], Err(RequestError::DiskFull { .. })), "{refused:?}");
+    node.messages().publish_copy(&unread, message(&unread, 5), test_deadline()).await.expect("a retry");
+
+    let leased = lease(node, &orders, &slow, 1, 1).await;
+    read_all(node, &orders, &slow, 1..129).await;
+    // Several passes, while the other consumer group has read nothing yet.
+    tokio::time::sleep(10 * LOOK_EVERY).await;
+    read_all(node, &orders, &fast, 0..700).await;
+    until_deleted(&cluster, 1..=3).await;
+    assert!((1..=129).contains(&first(&cluster, &orders).await));
+    node.messages().change_lease(leased[0].receipt, 0, test_deadline()).await.expect("nacked");
+    assert_eq!(lease(node, &orders, &slow, 2, 2).await.iter().map(number_of).collect::<Vec<_>>(), [0, 129]);
+    read_all(node, &unread, &slow, 0..6).await;
+
+    std::fs::remove_file(ballast).expect("removed");
+    until_level(&cluster, full, DiskLevel::Normal).await;
+    cluster.send(full, &orders, 700..701).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_upgraded_cluster_deletes_unread_messages_by_default() {
+    let new = Cluster::start_with(1, with_quota).await;
+    assert!(new.node(1).catalog().refuses_when_full);
+    let mut old = Cluster::unstarted(1, new.tuning());
+    old.reads_up_to = FeatureLevel::ID_HASH;
+    old.start_all().await;
+    old.stop(1).await;
+    old.reads_up_to = FeatureLevel::NEWEST;
+    old.start_all().await;
+    old.node(1).cluster().raise_feature_level(None, test_deadline()).await.expect("raised");
+    let (kept, lost) = (new.topic(1, "orders").await, old.topic(1, "orders").await);
+    for (cluster, topic) in [(&new, &kept), (&old, &lost)] {
+        cluster.send(1, topic, 0..400).await;
+        fill(cluster, 1).await;
+    }
+    until_deleted(&old, 1..=1).await;
+    assert!(first(&old, &lost).await > 0);
+    assert_eq!(first(&new, &kept).await, 0);
+}
