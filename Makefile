@@ -89,7 +89,7 @@ proof-model: install ## Try the decisions of founding, joining and moving in eve
 # Uses a build of tokio with simulated time and with random numbers from the seed, which is never part of the shipped binary.
 # These flags would compile RocksDB again, so the library of an earlier build is linked.
 proof-simulation: BUILT_ROCKSDB = $(firstword $(wildcard $(CARGO_TARGET_DIR)/release/build/librocksdb-sys-*/out/librocksdb.a))
-proof-simulation: install ## Test whole clusters in one process, deterministic for a seed (SIMULATION_SEEDS=1..51)
+proof-simulation: install test-tools ## Test whole clusters in one process, deterministic for a seed (SIMULATION_SEEDS=1..51)
 	@$(if $(ROCKSDB_LIB_DIR),,$(if $(BUILT_ROCKSDB),ROCKSDB_STATIC=1 ROCKSDB_LIB_DIR=$(dir $(BUILT_ROCKSDB)))) \
 	  RUSTFLAGS="$${RUSTFLAGS:-} --cfg tokio_unstable" \
 	  $(CARGO) test --release --locked --workspace --features raft/simulation --test simulation $(ARGS)
@@ -107,7 +107,7 @@ interop: $(call chosen,interop,clients) ## Test the official clients and tools o
 
 interop-clients: build interop-checks ## Test all official clients with three nodes, while leaders are killed (only those of RocketMQ 5: ARGS="--language go")
 	@python3 -B interop/run.py --binary $(LEDGERMQ) $(ARGS)
-	@$(if $(ARGS),,$(MAKE) --no-print-directory interop-older interop-spring)
+	@$(if $(ARGS),,$(MAKE) --no-print-directory interop-older interop-spring interop-ecosystem)
 
 interop-older: build ## Test the official clients of RocketMQ 4 with three nodes, while leaders are killed, and mqadmin
 	@python3 -B interop/rocketmq4.py --binary $(LEDGERMQ) $(ARGS)
@@ -129,6 +129,12 @@ interop-zones: build interop-checks ## Kill each of three zones with two nodes e
 
 interop-moving: build ## Move topics and a consumer group from Apache RocketMQ 5 with a mirror, and compare each message
 	@python3 -B interop/mirror_from_rocketmq.py --binary $(LEDGERMQ) $(ARGS)
+
+interop-ecosystem: build interop-checks ## Test other people's clients and frameworks with three nodes (ARGS="--program dotnet")
+	@python3 -B interop/ecosystem/run.py --binary $(LEDGERMQ) $(ARGS)
+
+interop-differential: build ## Compare the answers to requests of RocketMQ 4 with those of Apache RocketMQ (ARGS="--seed 2")
+	@python3 -B interop/differential/compare.py --binary $(LEDGERMQ) $(ARGS)
 
 interop-tools: ## Only download and build the official clients
 	@python3 -B interop/run.py --prepare-only $(ARGS)
@@ -195,6 +201,7 @@ planted: install
 
 interop-checks:
 	@cd interop && python3 -B -m unittest -q test_checks test_rocketmq4 test_tier
+	@cd interop/ecosystem && python3 -B -m unittest -q test_report
 
 peers-checks:
 	@cd scripts/measure/peers && python3 -B -m unittest -q test_results

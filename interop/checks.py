@@ -38,6 +38,7 @@ LET_GO_NS = 5_000_000
 # with NO_ERROR: then h2 opens no further stream, but hyper does not know it yet.
 TAKEN_BACK = (
     "operation was canceled: connection closed",
+    "operation was canceled: connection was not ready",
     "http2 error: connection error received: not a result of an error",
 )
 # The errors of the Python and the Java client for a call that met the graceful end of its connection.

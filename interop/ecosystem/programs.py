@@ -1,0 +1,81 @@
+"""The programs, their cases, and how to install and start each one. Packages are stored outside the checkout."""
+
+import dataclasses
+import functools
+import pathlib
+import shutil
+import sys
+from collections.abc import Callable
+
+import clients
+import rocketmq4_clients as older
+
+HERE = pathlib.Path(__file__).resolve().parent
+BUILT = clients.CACHE / "interop-ecosystem"
+JAVA_TOOLS = ("java", "javac", "mvn")
+
+Command = list[str | pathlib.Path]
+
+
+@dataclasses.dataclass(frozen=True)
+class Program:
+    name: str
+    # Tools that must be installed.
+    needs: tuple[str, ...]
+    # Installs the program, and returns the command that starts it, given its home directory.
+    prepare: Callable[[pathlib.Path], Command]
+    # Each of these cases gets a topic of its name.
+    cases: tuple[str, ...]
+    # These create their topics themselves.
+    creating_cases: tuple[str, ...] = ()
+    has_credentials: bool = True
+
+
+def install(project: str, steps: Callable[[pathlib.Path], None]) -> pathlib.Path:
+    """Installs the packages of a project in an empty directory, unless its sources are unchanged. Returns the directory."""
+    built = BUILT / project
+    needed, digest = older.is_new(HERE / project, built)
+    if needed:
+        shutil.rmtree(built, ignore_errors=True)
+        shutil.copytree(HERE / project, built)
+        steps(built)
+        (built / "sources").write_text(digest, encoding="utf-8")
+    return built
+
+
+def ali_ons(_home: pathlib.Path) -> Command:
+    def steps(built: pathlib.Path) -> None:
+        clients.run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error", cwd=built)
+
+    return ["node", install("node", steps) / "ali-ons.js"]
+
+
+def cpp(_home: pathlib.Path) -> Command:
+    def steps(built: pathlib.Path) -> None:
+        clients.run(sys.executable, "-m", "venv", built / "venv")
+        clients.run(built / "venv/bin/pip", "install", "--quiet", "--disable-pip-version-check", "-r", built / "requirements.txt")
+
+    return [install("cpp", steps) / "venv/bin/python", "-B", HERE / "cpp/client.py"]
+
+
+def dotnet(_home: pathlib.Path) -> Command:
+    return [sys.executable, "-B", HERE / "dotnet/replay.py"]
+
+
+def java(profile: str, main: str, home: pathlib.Path) -> Command:
+    built = BUILT / profile
+    older.build(HERE / "java", built, f"-P{profile}")
+    return ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx384m", f"-Duser.home={home}", f"-Djava.io.tmpdir={home}",
+            "-cp", f"{built}/classes:{built}/lib/*", f"ledgermq.interop.{main}"]
+
+
+PROGRAMS = (
+    Program("ali-ons", ("node", "npm"), ali_ons, ("plain", "tags", "compressed", "delayed", "retry")),
+    Program("cpp", (), cpp, ("push", "tags", "batch", "ordered", "retry", "pull")),
+    Program("dotnet", (), dotnet, ("send", "batch", "delayed", "offsets", "locks", "retry", "transaction"), ("create",)),
+    Program("examples", JAVA_TOOLS, functools.partial(java, "examples", "Examples"), ("pop", "pop-retry", "large-batch"),
+            ("create", "light-pull", "light-push", "light-pop")),
+    Program("cloud-stream", JAVA_TOOLS, functools.partial(java, "cloud-stream", "CloudStream"),
+            ("headers", "tags", "sql", "ordered", "delayed", "retry", "transaction")),
+    Program("streams", JAVA_TOOLS, functools.partial(java, "streams", "WordCount"), ("lines", "counts"), has_credentials=False),
+)
