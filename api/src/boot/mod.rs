@@ -67,12 +67,13 @@ pub async fn run(options: Options, announce: impl FnOnce(&Options)) -> Result<()
         let shutdown = stopping.clone().cancelled_owned();
         let control = access.as_ref().map_or_else(Default::default, |access| access.control.clone());
         let http_options = http_options(&options, control.clone())?;
-        let http = web::serve(node.clone(), exporter.clone(), http_options).await?;
         let edge_options = EdgeOptions { traces: traces.clone(), access: control, ..edge_options(&options)? };
         let edge =
             grpc::serve(node.clone(), edge_options, admin::services(logging::change_level), shutdown).await?;
         exporter.watch(&edge);
         let remoting = serve_remoting(&options, &edge).await?;
+        // This port opens last: whoever gets an answer from it expects that the client ports listen.
+        let http = web::serve(node.clone(), exporter, http_options).await?;
         anyhow::Ok((http, edge, remoting))
     };
     let (http, mut edge, remoting) = ports.await.map_err(|error| not_started(&error))?;
