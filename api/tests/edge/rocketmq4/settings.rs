@@ -64,6 +64,15 @@ async fn a_setting_is_applied_or_refused() {
     let expected = RetryPolicy::Exponential { initial_ms: 1_000, max_ms: 9_000, multiplier_percent: 300 };
     assert_eq!(server.node.catalog().consumers["g"].settings.retry, expected);
     assert_eq!(client.call(200, &[], br#"{"groupName":"g","consumeMessageOrderly":true}"#).await.code, 29);
+
+    // A script that changes another setting does not repeat the order.
+    client.call(200, &[], br#"{"groupName":"fifo","consumeMessageOrderly":true}"#).await.ok();
+    client
+        .call(200, &[], br#"{"groupName":"fifo","consumeMessageOrderly":false,"retryMaxTimes":5}"#)
+        .await
+        .ok();
+    let fifo = server.node.catalog().consumers["fifo"].clone();
+    assert_eq!((fifo.fifo, fifo.max_attempts), (true, 5));
 }
 
 #[tokio::test]

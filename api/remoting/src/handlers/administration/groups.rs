@@ -143,10 +143,11 @@ async fn apply(call: &Call<'_>, asked: GroupConfig) -> Result<(), Refusal> {
     }
     let is_fifo = call.broker().node.catalog().consumers.get(&name).map(|group| group.fifo);
     match is_fifo {
-        Some(is_fifo) if is_fifo != asked.consume_message_orderly => {
+        // The tools send `false` if the user said nothing, so only `true` asks for a change.
+        Some(false) if asked.consume_message_orderly => {
             return Err(Refusal::parameter(format!(
-                "consumeMessageOrderly of consumer group {name} is {is_fifo}, and cannot be changed: repeat that value \
-                 (updateSubGroup -o {is_fifo}), or create another consumer group"
+                "consumer group {name} is not a FIFO group, and cannot become one: leave consumeMessageOrderly \
+                 (updateSubGroup -o) out, or create another consumer group"
             )));
         }
         Some(_) => {}
