@@ -28,6 +28,8 @@ pub(super) fn message() -> MessageRecord {
     ]
     .into();
     MessageRecord {
+        message_id: "ID".into(),
+        message_group: Some("customer-7".into()),
         tag: Some("paid".into()),
         keys: vec!["k1".into(), "k2".into()],
         properties: properties.into_iter().map(|(name, value)| (name.into(), value.into())).collect(),
@@ -155,9 +157,10 @@ fn tags_and_keys() {
         ("KEYS = 'k1 k2'", True),
         ("KEYS CONTAINS 'k2'", True),
         ("tags = 'paid'", Unknown),
+        ("UNIQ_KEY = 'ID' AND __SHARDINGKEY = 'customer-7'", True),
     ]);
     let bare = MessageRecord::default();
-    for text in ["TAGS IS NULL", "KEYS IS NULL", "a IS NULL"] {
+    for text in ["TAGS IS NULL", "KEYS IS NULL", "__SHARDINGKEY IS NULL", "a IS NULL"] {
         assert!(SqlFilter::parse(text).unwrap().matches(&bare), "{text}");
     }
 }

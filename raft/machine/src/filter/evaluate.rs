@@ -13,6 +13,10 @@ use super::tree::{Condition, Place, Relation, Term, Truth};
 const TAG_PROPERTY: &str = "TAGS";
 /// The property name for a message's keys.
 const KEYS_PROPERTY: &str = "KEYS";
+/// The one for its id.
+const ID_PROPERTY: &str = "UNIQ_KEY";
+/// The one for its message group. A delayed message has no message group, and keeps this name among its properties.
+const GROUP_PROPERTY: &str = "__SHARDINGKEY";
 
 /// The properties of a message that a filter can read.
 pub trait Properties {
@@ -25,6 +29,10 @@ impl Properties for MessageRecord {
         match name {
             TAG_PROPERTY => self.tag.as_deref().map(Cow::Borrowed),
             KEYS_PROPERTY => (!self.keys.is_empty()).then(|| Cow::Owned(self.keys.join(" "))),
+            ID_PROPERTY => Some(Cow::Borrowed(&self.message_id)),
+            GROUP_PROPERTY if self.message_group.is_some() => {
+                self.message_group.as_deref().map(Cow::Borrowed)
+            }
             name => {
                 let at = self.properties.binary_search_by(|(held, _)| held.as_str().cmp(name));
                 at.ok().map(|at| Cow::Borrowed(self.properties[at].1.as_str()))

@@ -20,7 +20,7 @@
 //! Properties are texts. In a comparison with a number, a property counts as the number that it spells. If it is
 //! missing or spells no number, it is *unknown*, and so is every comparison with it. Logic has three values, and a
 //! message is delivered only if the filter is true. `TAGS` is the message's tag, `KEYS` are its keys with a space
-//! between them.
+//! between them, `UNIQ_KEY` is its id, and `__SHARDINGKEY` its message group.
 //!
 //! The text comes from clients, so everything has a limit (see [`crate::limits`]): its length, its nesting, and the
 //! number of steps for one message.
