@@ -63,7 +63,7 @@ pub(super) async fn resend(
     if topic.settings.is_compacted() {
         return Err(Fault::BadRequest(errors::compacted_resend(&topic.name)));
     }
-    let is_reserved = |(name, _): &(String, String)| check::reserved::is_property_name(name);
+    let is_reserved = |(name, _): &(String, String)| wire::properties::is_reserved(name);
     let (reserved, properties) = record.properties.into_iter().partition(is_reserved);
     let born_ms = clock::now_ms();
     let record =

@@ -1,7 +1,8 @@
 //! Reads JSON as leniently as RocketMQ does. Its clients in other languages rely on that.
 //!
-//! Keys need no quotes, texts can have single quotes, and a comma can end a list. The name of a field can have any case and
-//! underscores. A field with `null` is missing. Numbers, texts and truth values stand for each other.
+//! Keys need no quotes, texts can have single quotes, and a comma can end a list. Comments and the zero byte that ends a text of C
+//! are skipped. The name of a field can have any case and underscores. A field with `null` is missing. Numbers, texts and truth
+//! values stand for each other.
 
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{IntoDeserializer, Visitor};
@@ -26,6 +27,9 @@ fn strict(mut rest: &[u8]) -> Vec<u8> {
             rest.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"_$-+.".contains(byte)).count();
         rest = match byte {
             b'"' | b'\'' => quoted(byte, after, &mut json),
+            0 => after,
+            b'/' if after.starts_with(b"/") => behind(after, b"\n"),
+            b'/' if after.starts_with(b"*") => behind(&after[1..], b"*/"),
             b',' if matches!(after.trim_ascii_start().first(), Some(b'}' | b']')) => after,
             _ => {
                 let (word, after) = rest.split_at(length.max(1));
@@ -37,6 +41,11 @@ fn strict(mut rest: &[u8]) -> Vec<u8> {
         };
     }
     json
+}
+
+/// What follows the first `end`.
+fn behind<'t>(text: &'t [u8], end: &[u8]) -> &'t [u8] {
+    text.windows(end.len()).position(|bytes| bytes == end).map_or(&[], |at| &text[at + end.len()..])
 }
 
 /// Appends the text that ends with `quote`, and returns what follows it.
@@ -194,6 +203,7 @@ mod tests {
             r#"{"subVersion":17,"name":"7","isOn":true,"offsets":{"0":-5},"parts":[{"name":"it's \"7\",}"}]}"#,
             r#"{"subVersion":"17","name":7,"isOn":"True","offsets":{0:"-5"},"parts":[null,{"name":"it's \"7\",}","parts":null}]}"#,
             r#"{SubVersion: 17.0, name: '7', is_on: 1, offsets: {0: -5,}, parts: [{Name: 'it\'s "7",}'},], other: [1]}"#,
+            "{/* a */ subVersion: 17, // b\n name: 7, isOn: 1, offsets: {0: -5}, parts: [{name: 'it\\'s \"7\",}'}]}\0",
         ] {
             assert_eq!(read::<Sample>(text.as_bytes()).as_ref().ok(), Some(&expected), "{text}");
         }

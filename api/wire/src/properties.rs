@@ -9,3 +9,76 @@ pub const SHARDING_KEY: &str = "__SHARDINGKEY";
 pub const TRANSACTION_ID: &str = "__transactionId__";
 /// All properties of this kind. If a sent message has them, the broker replaces them.
 pub const BROKER_PROPERTIES: [&str; 2] = [SHARDING_KEY, TRANSACTION_ID];
+
+/// Whether the producer of RocketMQ 4 wants to wait for the disk. Each of its messages has it, and every send waits anyway.
+pub const WAIT: &str = "WAIT";
+
+/// Property names that only clients of RocketMQ 4 send and get, ascending: those of RocketMQ 5.
+const RESERVED: [&str; 49] = [
+    "1ST_POP_TIME",
+    "ARRIVE_TIME",
+    "BORN_TIMESTAMP",
+    "BUYER_ID",
+    "CLUSTER",
+    "CONSUME_START_TIME",
+    "CORRECTION_FLAG",
+    "CORRELATION_ID",
+    "DELAY",
+    "DUP_INFO",
+    "EXTEND_UNIQ_INFO",
+    "INNER_MULTI_QUEUE_OFFSET",
+    "INSTANCE_ID",
+    "KEYS",
+    "MAX_OFFSET",
+    "MAX_RECONSUME_TIMES",
+    "MIN_OFFSET",
+    "MQ2_FLAG",
+    "MSG_REGION",
+    "MSG_TYPE",
+    "ORIGIN_MESSAGE_ID",
+    "PGROUP",
+    "POP_CK",
+    "POP_CK_OFFSET",
+    "PUSH_REPLY_TIME",
+    "REAL_QID",
+    "REAL_TOPIC",
+    "RECONSUME_TIME",
+    "REPLY_TO_CLIENT",
+    "RETRY_TOPIC",
+    "TAGS",
+    "TIMER_DELAY_LEVEL",
+    "TIMER_DELAY_MS",
+    "TIMER_DELAY_SEC",
+    "TIMER_DELIVER_MS",
+    "TIMER_DEL_UNIQKEY",
+    "TIMER_DEQUEUE_MS",
+    "TIMER_ENQUEUE_MS",
+    "TIMER_OUT_MS",
+    "TIMER_ROLL_TIMES",
+    "TRACE_ON",
+    "TRANSFER_FLAG",
+    "TRAN_MSG",
+    "TRAN_PREPARED_QUEUE_OFFSET",
+    "TTL",
+    "UNIQ_KEY",
+    WAIT,
+    "__BORNHOST",
+    "__CRC32#",
+];
+
+/// Whether a user may not set this property.
+pub fn is_reserved(name: &str) -> bool {
+    RESERVED.binary_search(&name).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reserved_names_are_in_ascending_order() {
+        assert!(RESERVED.is_sorted(), "binary search needs order");
+        assert!(is_reserved("KEYS") && is_reserved("TTL"));
+        assert!(!is_reserved("keys"));
+    }
+}

@@ -22,6 +22,17 @@ use crate::routing::submit::unexpected;
 const ROWS_WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl<'a> Topics<'a> {
+    /// Whether the cluster has no such topic. This node's own catalog may be old, so a quorum confirms the answer.
+    ///
+    /// # Errors
+    /// If `meta` had no leader until the deadline.
+    #[inline(never)]
+    pub fn is_missing(self, name: &'a str, deadline: Instant) -> Reply<'a, bool> {
+        Box::pin(async move {
+            Ok(!self.requests.confirmed_catalog(deadline).await?.catalog.topics.contains_key(name))
+        })
+    }
+
     /// Creates a topic.
     ///
     /// # Errors

@@ -16,6 +16,7 @@ use raft::node::{FoundMessage, MessagePage, MessageQuery};
 use store::record::{BodyEncoding, MessageRecord};
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, timeout_at};
+use wire::properties::WAIT;
 
 use crate::limits::{FOUND_MESSAGES_DEFAULT, FOUND_MESSAGES_MAX, SEARCHED_TOPICS_MAX};
 
@@ -148,7 +149,7 @@ pub(super) fn wire_message(topic: &Topic, found: &FoundMessage) -> Option<admin:
         tag: record.tag,
         keys: record.keys,
         message_group: record.message_group,
-        properties: record.properties.into_iter().collect(),
+        properties: record.properties.into_iter().filter(|(name, _)| name != WAIT).collect(),
         body_bytes: record.body.len() as u64,
         body_truncated: false,
         body: record.body,

@@ -5,9 +5,10 @@ use std::time::Duration;
 use machine::catalog::TopicType;
 use raft::clock;
 use store::record::MessageRecord;
+use wire::properties::is_reserved;
 
 use crate::Fault;
-use crate::check::{Rules, reserved};
+use crate::check::Rules;
 use crate::limits::{
     BROKER_PROPERTIES_BYTES_MAX, LITE_TOPIC_BYTES_MAX, MESSAGE_GROUP_BYTES_END, MESSAGE_ID_BYTES_MAX,
     ORPHAN_RECOVERY_MAX, PROPERTIES_BYTES_MAX, PROPERTIES_MAX,
@@ -106,7 +107,7 @@ fn properties(record: &MessageRecord) -> Result<(), Fault> {
         if key.trim().is_empty() {
             return Err(Fault::IllegalProperty(errors::property_blank()));
         }
-        if reserved::is_property_name(key) {
+        if is_reserved(key) {
             return Err(Fault::IllegalProperty(errors::property_reserved(key)));
         }
         if has_control(key) || has_control(value) {

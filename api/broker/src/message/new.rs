@@ -21,7 +21,7 @@ pub const ORIGIN_ATTEMPTS: &str = "DLQ_ORIGIN_ATTEMPTS";
 pub struct NewMessage {
     /// Its content. No two properties have the same name. The broker sets the topic and the store host.
     pub record: MessageRecord,
-    /// Properties with [reserved](crate::check::reserved) names, which the protocol stores for itself.
+    /// Properties with [reserved](wire::properties::is_reserved) names, which the protocol stores for itself.
     pub reserved: Vec<(String, String)>,
     /// The time until the first check of its transaction, if it is not the default.
     pub check_after: Option<Duration>,

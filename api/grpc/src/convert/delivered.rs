@@ -1,7 +1,6 @@
 //! Converts a record into a message for a consumer, or for the producer that a transaction check asks.
 
 use broker::Caller;
-use broker::check::reserved;
 use broker::message::new::{ORIGIN_ATTEMPTS, ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
 use broker::names::client_name;
 use broker::operations::receive::Delivery;
@@ -11,7 +10,7 @@ use proto::v2::{
     DeadLetterQueue, Digest, DigestType, Encoding, Message, MessageType, Resource, SystemProperties,
 };
 use store::record::{BodyEncoding, MessageRecord, RecordError};
-use wire::properties::{SHARDING_KEY, TRANSACTION_ID};
+use wire::properties::{SHARDING_KEY, TRANSACTION_ID, is_reserved};
 
 use crate::convert::name::named;
 use crate::convert::time;
@@ -90,7 +89,7 @@ pub fn half(record: &Bytes, namespace: &str) -> Result<Message, RecordError> {
 /// Converts a record into a message, without the fields of a delivery. Properties with reserved names are left out: only clients
 /// of the older protocol know them.
 pub(super) fn wire_message(record: MessageRecord, topic: Resource) -> Message {
-    let is_for_all = |(name, _): &(String, String)| !reserved::is_property_name(name);
+    let is_for_all = |(name, _): &(String, String)| !is_reserved(name);
     let message_type = match (record.half, record.due_ms, &record.message_group) {
         (true, ..) => MessageType::Transaction,
         (_, Some(_), _) => MessageType::Delay,

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use store::record::{BodyEncoding, MessageRecord};
 use terminal::exit::Failure;
 use terminal::target::ADMIN_TIMEOUT;
+use wire::properties::is_reserved;
 
 /// Maximum messages in one call, and maximum bytes of their bodies. A larger body is sent alone.
 const BATCH_MAX: usize = 32;
@@ -253,7 +254,8 @@ fn message_of(record: MessageRecord) -> v2::Message {
     let at = |unix_ms: u64| UNIX_EPOCH + Duration::from_millis(unix_ms);
     v2::Message {
         topic: Some(resource(&record.topic)),
-        user_properties: record.properties.into_iter().collect(),
+        // A message of RocketMQ 4 can have properties that the broker refuses in this protocol.
+        user_properties: record.properties.into_iter().filter(|(name, _)| !is_reserved(name)).collect(),
         system_properties: Some(v2::SystemProperties {
             tag: record.tag,
             keys: record.keys,
@@ -293,6 +295,13 @@ mod tests {
     use machine::settings::TopicSettings;
 
     use super::*;
+
+    #[test]
+    fn a_message_of_rocketmq_4_is_sent_without_its_reserved_properties() {
+        let properties = ["MQ2_FLAG", "PGROUP", "colour"].map(|name| (name.to_owned(), "x".to_owned()));
+        let message = message_of(MessageRecord { properties: properties.into(), ..MessageRecord::default() });
+        assert_eq!(message.user_properties.into_keys().collect::<Vec<_>>(), ["colour"]);
+    }
 
     #[test]
     fn a_deleted_key_of_a_compacted_topic_does_not_come_back() {

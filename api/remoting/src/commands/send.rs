@@ -65,7 +65,7 @@ impl SendHeader {
         let properties = fields.get(properties).unwrap_or_default();
         check_properties(properties.len())?;
         let queue: i32 = number(fields, queue)?;
-        let producer_group = text(fields, group)?;
+        let producer_group = fields.get(group).unwrap_or_default();
         check_length("producerGroup", producer_group)?;
         Ok(SendHeader {
             topic: text(fields, topic)?.to_owned(),
@@ -73,7 +73,7 @@ impl SendHeader {
             queue: u32::try_from(queue).unwrap_or_else(|_| rand::random()),
             queues_of_new: number_or(fields, queues, QUEUES_OF_NEW)?,
             sys_flag: number(fields, sys_flag)?,
-            born_ms: number(fields, born)?,
+            born_ms: number::<i64>(fields, born)?.try_into().unwrap_or(0),
             flag: number(fields, flag)?,
             properties: properties.to_owned(),
             reconsume_times: number_or(fields, reconsumed, 0)?,
@@ -218,8 +218,8 @@ mod tests {
         let full = full_names(&frame(request::SEND_REPLY_MESSAGE_V2, &short));
         assert_eq!(full, full_names(&frame(request::SEND_REPLY_MESSAGE, &long)));
         assert_eq!((full.len(), full.get("defaultTopic")), (12, Some("TBW102")));
-        let missing = SendHeader::read(&frame(request::SEND_MESSAGE_V2, &short[1..])).unwrap_err();
-        assert_eq!(missing, Refusal::parameter("the request has no field a"));
+        let missing = SendHeader::read(&frame(request::SEND_MESSAGE_V2, &short[2..])).unwrap_err();
+        assert_eq!(missing, Refusal::parameter("the request has no field b"));
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod assignment;
 pub mod awaited;
 pub mod callers;
 mod heartbeat;
+mod letters;
 pub mod light_queues;
 pub mod locking;
 mod locks;

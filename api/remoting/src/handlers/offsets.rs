@@ -89,7 +89,10 @@ pub async fn committed(handler: &Handler, caller: &Caller, fields: &Fields) -> R
     let progress = match consumer.queue(queue.into(), MissingTopic::Refuse).await {
         Ok(queue) => consumer.progress(&queue, deadline).await,
         Err(Fault::IllegalQueue(_)) => return Err(none()),
-        Err(_) => return Err(Refusal::Silence),
+        Err(_) => {
+            let is_missing = handler.broker.node.topics().is_missing(text(fields, "topic")?, deadline).await;
+            return Err(if is_missing == Ok(true) { none() } else { Refusal::Silence });
+        }
     };
     let Progress { place, was_lost, .. } = progress.map_err(|fault| match fault {
         Fault::Request(RequestError::Rejected(_)) => none(),

@@ -38,6 +38,24 @@ pub async fn create_trace_topic(handler: &Handler, caller: &Caller) -> Result<()
     }
 }
 
+/// Whether a topic is one of these.
+pub fn is_own(name: &str) -> bool {
+    name == TRACES || name.starts_with(RETRIES)
+}
+
+/// Creates such a topic for a send that comes before the heartbeat, or the request for a route, that would create it.
+///
+/// # Errors
+/// If the cluster cannot create it now.
+pub async fn create_for_send(handler: &Handler, caller: &Caller, name: &str) -> Result<(), Refusal> {
+    let is_known = |group| handler.broker.node.catalog().consumers.contains_key(group);
+    match name.strip_prefix(RETRIES) {
+        Some(group) if is_known(group) => create_retry_topic(handler, caller, group).await,
+        Some(_) => Ok(()),
+        None => create_trace_topic(handler, caller).await,
+    }
+}
+
 async fn create(handler: &Handler, caller: &Caller, name: String, queues: u32) -> Result<(), Refusal> {
     let broker = &handler.broker;
     let new =

@@ -13,6 +13,7 @@ use machine::query::{Pulled, PulledPlaces};
 use machine::request::RequestError;
 use tokio::time::{Instant, timeout_at};
 
+use super::letters::Letters;
 use super::{Handler, offsets};
 use crate::commands::pull::{PullHeader, PullOffsets, filter as filter_of, reply};
 use crate::commands::{Code, Refusal, Reply};
@@ -57,15 +58,21 @@ pub async fn pull(
         }
     };
     let wait = Some(Duration::from_millis(header.wait_ms));
-    let read = tokio::select! {
-        read = consumer.pull(&queue, PullRequest { offset, max: header.max, filter, wait }) => read,
+    let read = async {
+        let (pulled, unread) =
+            consumer.pull(&queue, PullRequest { offset, max: header.max, filter, wait }).await?;
+        let letters = Letters::of(broker, &queue, &pulled.found.places, caller.deadline()).await?;
+        Ok((pulled, unread, letters))
+    };
+    let read: Result<_, Fault> = tokio::select! {
+        read = read => read,
         () = client.gone.cancelled() => return Err(Refusal::Silence),
     };
     let nothing = PullOffsets { next: offset, first: 0, end: offset };
     match read {
-        Ok((pulled, unread)) => {
+        Ok((pulled, unread, letters)) => {
             let (code, offsets) = judge(offset, &pulled.found);
-            let body = encode(handler, client, queue.topic(), header.queue, pulled);
+            let body = encode(handler, client, queue.topic(), header.queue, pulled, &letters);
             Ok(reply(code, offsets, body.into(), Some(unread)))
         }
         // As an empty queue: clients ask again, wherever the leader is then.
@@ -130,12 +137,20 @@ fn judge(asked: u64, found: &PulledPlaces) -> (Code, PullOffsets) {
 }
 
 /// The messages in the form that clients read.
-fn encode(handler: &Handler, client: &Client, topic: &Topic, queue: u32, pulled: Pulled) -> Vec<u8> {
+fn encode(
+    handler: &Handler,
+    client: &Client,
+    topic: &Topic,
+    queue: u32,
+    pulled: Pulled,
+    letters: &Letters,
+) -> Vec<u8> {
     let key = QueueKey { topic: topic.id, number: queue };
     let store_host = handler.store_host(client);
     let mut body = Vec::new();
     for (place, record) in pulled.found.places.iter().zip(&pulled.records) {
-        let Some(record) = decoded(key, place.offset, record) else { continue };
+        let Some(mut record) = decoded(key, place.offset, record) else { continue };
+        letters.add_origin(&mut record, place.offset, store_host);
         let place = Place {
             topic: &topic.name,
             queue,

@@ -40,7 +40,7 @@ pub async fn send_back(
             "the offset may be rounded, and its message has another id: send the copy yourself",
         ));
     }
-    let consumer = resolve::known_consumer(&broker.node, group, deadline).await?;
+    let consumer = resolve::consumer(broker, caller, group, false, deadline).await?;
     let level: i64 = number(fields, "delayLevel")?;
     let times = reconsume_times(&record);
     let most = number_or(fields, "maxReconsumeTimes", i32::from(consumer.max_attempts))?;

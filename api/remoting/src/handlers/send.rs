@@ -16,7 +16,7 @@ use store::record::MessageRecord;
 use tokio::task::spawn_blocking;
 use wire::properties::SHARDING_KEY;
 
-use super::{Handler, light_queues, recall};
+use super::{Handler, light_queues, own_topics, recall};
 use crate::commands::send::{BatchEntry, SendHeader, check_properties, is_batch, read_batch, topic};
 use crate::commands::{Refusal, Reply, check_length};
 use crate::frame::Frame;
@@ -56,6 +56,9 @@ pub async fn send(
         && Box::pin(broker.abandon(caller, group, queued, header.reconsume_times, caller.deadline())).await?
     {
         return Ok(stored_at(number::message_id(handler.store_host(client), place), (0, 0), String::new()));
+    }
+    if own_topics::is_own(&header.topic) {
+        Box::pin(own_topics::create_for_send(handler, caller, &header.topic)).await?;
     }
     // The client asks a question before its first heartbeat. Others may send a copy of a question.
     let asker = properties::get(&header.properties, names::REPLY_TO);

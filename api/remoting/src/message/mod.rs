@@ -8,7 +8,7 @@ pub mod sent;
 pub mod stored;
 pub mod zstd;
 
-/// Names of properties with a meaning for clients or brokers. [`broker::check::reserved`] has all reserved names.
+/// Names of properties with a meaning for clients or brokers. [`wire::properties`] has all reserved names.
 pub mod names {
     use broker::operations::letter_copies;
 
@@ -30,6 +30,8 @@ pub mod names {
     pub const DELAY_MS: &str = "TIMER_DELAY_MS";
     /// A due time, in milliseconds since 1970.
     pub const DUE_MS: &str = "TIMER_DELIVER_MS";
+    /// The time at which a timer was due. A message that has it is not delayed again when a consumer sends it on.
+    pub const WAS_DUE_MS: &str = "TIMER_OUT_MS";
     /// The first topic of a message that is delivered again.
     pub const RETRY_TOPIC: &str = letter_copies::RETRY_TOPIC;
     /// The id of the message that it is a copy of.

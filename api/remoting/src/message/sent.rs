@@ -3,26 +3,21 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use broker::check::{Rules, reserved};
+use broker::check::Rules;
 use broker::message::new::NewMessage;
 use broker::names::RETRIES;
 use bytes::Bytes;
 use machine::settings::RETRY_LEVELS_MS;
 use store::record::{BodyEncoding, MessageRecord};
-use wire::properties::SHARDING_KEY;
+use wire::properties::{SHARDING_KEY, is_reserved};
 
 use super::{bits, names};
 use crate::commands::Refusal;
 
-/// Properties that are not stored: this broker sets them for its consumers, or clients need them only to send.
-const NOT_STORED: [&str; 13] = [
-    "WAIT",
+/// Properties that are not stored: this broker sets them for its consumers.
+const NOT_STORED: [&str; 8] = [
     "1ST_POP_TIME",
     names::LEASE,
-    "MIN_OFFSET",
-    "MAX_OFFSET",
-    "CONSUME_START_TIME",
-    "MAX_RECONSUME_TIMES",
     names::RECONSUME_TIMES,
     names::CLUSTER,
     names::REGION,
@@ -75,7 +70,7 @@ pub fn convert<'p>(
             SHARDING_KEY => record.message_group = Some(value.to_owned()),
             names::TRACE_CONTEXT => record.trace_context = Some(value.to_owned()),
             // A copy of a message that a consumer group failed to process is no half message.
-            names::HALF => is_half = value == "true" && reconsume_times == 0,
+            names::HALF if value.eq_ignore_ascii_case("true") => is_half = reconsume_times == 0,
             names::CHECK_AFTER_SECONDS => {
                 // -1 means the default, and so does every other text that is no time.
                 check_after = value.parse::<u32>().ok();
@@ -85,12 +80,13 @@ pub fn convert<'p>(
             names::DELAY_SECONDS => delays.seconds = Some(value),
             names::DELAY_MS => delays.ms = Some(value),
             names::DUE_MS => delays.due_ms = Some(value),
+            names::WAS_DUE_MS => delays.was_due_ms = Some(value),
             name if NOT_STORED.contains(&name) && !is_kept(name) => {}
-            name if reserved::is_property_name(name) => replace(&mut reserved, name, value),
+            name if is_reserved(name) => replace(&mut reserved, name, value),
             name => record.properties.push((name.to_owned(), value.to_owned())),
         }
     }
-    let due_ms = delays.due_ms(now_ms)?;
+    let due_ms = delays.settle(now_ms, &mut reserved)?;
     record.keys = keys.split(' ').filter(|key| !key.is_empty()).map(str::to_owned).collect();
     if keys.starts_with(' ') || keys.ends_with(' ') || keys.contains("  ") {
         // Consumers get the text as it was sent.
@@ -120,6 +116,8 @@ pub fn convert<'p>(
         body,
         ..record
     };
+    // Consumers get this bit with every half message.
+    let sys_flag = if is_half { sys_flag & !bits::COMMITTED } else { sys_flag };
     reserved.extend(fields(flag, sys_flag, reconsume_times));
     let check_after = check_after.filter(|_| is_half).map(|seconds| Duration::from_secs(seconds.into()));
     Ok(NewMessage { record, reserved, check_after, rules: Rules::Broker, ..NewMessage::default() })
@@ -135,9 +133,9 @@ fn replace(properties: &mut Vec<(String, String)>, name: &str, value: &str) {
 
 /// The fields of a message that only the older protocol has, as properties.
 fn fields(flag: i32, sys_flag: i32, reconsume_times: i32) -> impl Iterator<Item = (String, String)> {
-    // The newer protocol knows only one compression.
-    let compression = if is_zlib(sys_flag) { 0 } else { bits::COMPRESSED | bits::COMPRESSION };
-    let others = sys_flag & (bits::SEVERAL_TAGS | compression);
+    // The record has a field for zlib, the only compression that the newer protocol knows.
+    let compressed = if is_zlib(sys_flag) { 0 } else { bits::COMPRESSED };
+    let others = sys_flag & (bits::SEVERAL_TAGS | bits::COMMITTED | bits::COMPRESSION | compressed);
     let flags = (flag != 0 || others != 0).then(|| (names::FLAGS.to_owned(), format!("{flag} {others}")));
     let times =
         (reconsume_times > 0).then(|| (names::RECONSUME_TIMES.to_owned(), reconsume_times.to_string()));
@@ -155,21 +153,36 @@ struct Delays<'p> {
     seconds: Option<&'p str>,
     ms: Option<&'p str>,
     due_ms: Option<&'p str>,
+    was_due_ms: Option<&'p str>,
 }
 
 impl Delays<'_> {
-    /// The due time, in milliseconds since 1970. A level comes before the other properties, which only newer clients set.
-    fn due_ms(&self, now_ms: u64) -> Result<Option<u64>, Refusal> {
+    /// Returns the due time, in milliseconds since 1970, and adds the properties that consumers get to `kept`. A level replaces the
+    /// other properties, which only newer clients set.
+    fn settle(&self, now_ms: u64, kept: &mut Vec<(String, String)>) -> Result<Option<u64>, Refusal> {
+        let mut keep = |name: &str, value: Option<&str>| {
+            kept.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        };
+        keep(names::DELAY_LEVEL, self.level);
         let level: Option<i64> = number(names::DELAY_LEVEL, self.level)?;
-        let seconds: Option<u64> = number(names::DELAY_SECONDS, self.seconds)?;
-        let ms: Option<u64> = number(names::DELAY_MS, self.ms)?;
-        let due_ms: Option<u64> = number(names::DUE_MS, self.due_ms)?;
         if let Some(level) = level.filter(|level| *level > 0) {
             return Ok(Some(now_ms + delay_ms(level)));
         }
+        keep(names::DELAY_SECONDS, self.seconds);
+        keep(names::DELAY_MS, self.ms);
+        keep(names::DUE_MS, self.due_ms);
+        if self.was_due_ms.is_some() {
+            keep(names::WAS_DUE_MS, self.was_due_ms);
+            return Ok(None);
+        }
+        let seconds: Option<u64> = number(names::DELAY_SECONDS, self.seconds)?;
+        let ms: Option<u64> = number(names::DELAY_MS, self.ms)?;
+        let due_ms: Option<u64> = number(names::DUE_MS, self.due_ms)?;
         let delay_ms = seconds.map(|seconds| seconds.saturating_mul(1_000)).or(ms);
         let due_ms = delay_ms.map(|delay_ms| now_ms.saturating_add(delay_ms)).or(due_ms);
-        Ok(due_ms.filter(|due_ms| *due_ms > now_ms))
+        let due_ms = due_ms.filter(|due_ms| *due_ms > now_ms);
+        keep(names::WAS_DUE_MS, due_ms.map(|due_ms| due_ms.to_string()).as_deref());
+        Ok(due_ms)
     }
 }
 
@@ -220,7 +233,7 @@ mod tests {
             ("WAIT", "true"),
             ("colour", "red"),
             ("RETRY_TOPIC", "first"),
-            ("MIN_OFFSET", "3"),
+            ("CLUSTER", "other"),
             ("__SHARDINGKEY", "customer-7"),
         ];
         let NewMessage { record, reserved, .. } = converted(Sent { flag: 7, ..sent() }, &all);
@@ -230,7 +243,7 @@ mod tests {
         assert_eq!(record.message_group.as_deref(), Some("customer-7"));
         assert_eq!((record.born_host.as_str(), record.due_ms), ("10.0.0.9:4711", None));
         assert_eq!(record.properties, [("colour".to_owned(), "red".to_owned())]);
-        let expected = [("RETRY_TOPIC", "first"), ("MQ2_FLAG", "7 0")];
+        let expected = [("WAIT", "true"), ("RETRY_TOPIC", "first"), ("MQ2_FLAG", "7 0")];
         assert_eq!(reserved, expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
         assert_eq!(converted(sent(), &[]).record.message_id, "new");
     }
@@ -281,8 +294,8 @@ mod tests {
             (record.body_encoding, reserved)
         };
         assert_eq!(encoding(1), (BodyEncoding::Gzip, Vec::new()));
-        assert_eq!(encoding(0x301), (BodyEncoding::Gzip, Vec::new()));
         let flags = |flags: &str| vec![("MQ2_FLAG".to_owned(), flags.to_owned())];
+        assert_eq!(encoding(0x301), (BodyEncoding::Gzip, flags("0 768")));
         assert_eq!(encoding(0x101), (BodyEncoding::Identity, flags("0 257")));
     }
 }

@@ -23,6 +23,7 @@ async fn properties_that_the_proxy_refuses_come_back_unchanged() {
         vec![("BUYER_ID", &long[..20_000])],
         vec![("__SHARDINGKEY", &long[..64])],
         vec![("CHECK_IMMUNITY_TIME_IN_SECONDS", "-1")],
+        vec![("WAIT", "false"), ("DELAY", "0"), ("TRAN_MSG", "false"), ("TIMER_DELIVER_MS", "1000")],
     ];
     server.topic("orders", TopicType::Mixed, 1).await;
     for (offset, properties) in cases.iter().enumerate() {
@@ -112,4 +113,62 @@ async fn stuck_names_clients_of_one_group_with_different_subscriptions() {
         let found: Vec<_> = stuck.iter().map(|it| (&*it.reason, &*it.group, &*it.topic)).collect();
         assert_eq!(found, Vec::from_iter(differs.then_some(("subscriptions_differ", "billing", "orders"))));
     }
+}
+
+#[tokio::test]
+async fn a_delayed_message_has_its_timer_and_is_not_delayed_again_when_it_is_sent_on() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    client.sends("orders", "late", &[("TIMER_DELAY_MS", "200")]).await.ok();
+    let got = client.pulls("g", "orders", 0).await.remove(0);
+    assert_eq!(got.property("TIMER_DELAY_MS"), "200");
+    let again = [("TIMER_DELAY_MS", "3600000"), ("TIMER_OUT_MS", got.property("TIMER_OUT_MS"))];
+    client.sends("orders", "sent on", &again).await.ok();
+    assert_eq!(client.pulls("g", "orders", 1).await[0].body, "sent on");
+}
+
+#[tokio::test]
+async fn a_dead_letter_has_its_attempts_and_names_its_original() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    client.joins("g", "orders", "*").await.ok();
+    let id = client.sends("orders", "failed", &[]).await.ok().field("msgId").to_owned();
+    let number = number_in(&id);
+    let back = [("group", "g"), ("offset", number.as_str()), ("delayLevel", "-1")];
+    client.call(code::SEND_BACK, &back, b"").await.ok();
+    let letter = client.pulls("reader", "%DLQ%g", 0).await.remove(0);
+    assert_eq!((letter.failed_attempts, letter.property("ORIGIN_MESSAGE_ID")), (1, id.as_str()));
+}
+
+#[tokio::test]
+async fn a_consumer_is_answered_before_its_first_heartbeat() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    client.call(200, &[], br#"{"groupName":"g"}"#).await.ok();
+    let place = [("consumerGroup", "g"), ("topic", "missing"), ("queueId", "0")];
+    assert_eq!(client.call(code::COMMITTED, &place, b"").await.code, 22);
+    client.sends("%RETRY%g", "copy", &[]).await.ok();
+    assert_eq!(client.pulls("g", "%RETRY%g", 0).await[0].body, "copy");
+}
+
+#[tokio::test]
+async fn an_id_is_found_as_a_key_and_a_later_group_has_offsets() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    client.sends("orders", "wanted", &[("UNIQ_KEY", "ID1")]).await.ok();
+    let end = i64::MAX.to_string();
+    let search = [
+        ("topic", "orders"),
+        ("key", "ID1"),
+        ("maxNum", "8"),
+        ("beginTimestamp", "0"),
+        ("endTimestamp", &end),
+    ];
+    assert_eq!(messages(client.call(12, &search, b"").await.ok().body)[0].body, "wanted");
+    let offsets = client.call(208, &[("consumerGroup", "later"), ("topic", "orders")], b"").await.ok();
+    let offsets = String::from_utf8_lossy(&offsets.body);
+    assert!(offsets.contains(r#""brokerOffset":1,"consumerOffset":0"#), "{offsets}");
 }

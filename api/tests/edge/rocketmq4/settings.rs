@@ -76,6 +76,32 @@ async fn a_setting_is_applied_or_refused() {
 }
 
 #[tokio::test]
+async fn a_setting_without_effect_is_refused_by_name() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    let topic = |name, value| [("topic", "t"), ("writeQueueNums", "12"), ("perm", "6"), (name, value)];
+    for (name, value) in [("readQueueNums", "2"), ("topicSysFlag", "1"), ("topicFilterType", "MULTI_TAG")] {
+        let answer = client.call(17, &topic(name, value), b"").await;
+        assert!(answer.code == 29 && answer.remark.contains(name), "{answer:?}");
+    }
+    for (name, value) in [("retryQueueNums", 0), ("brokerId", 1), ("consumeTimeoutMinute", 5)] {
+        let answer =
+            client.call(200, &[], json!({"groupName": "g", name: value}).to_string().as_bytes()).await;
+        assert!(answer.code == 29 && answer.remark.contains(name), "{answer:?}");
+    }
+    let catalog = server.node.catalog();
+    assert!(!catalog.topics.contains_key("t") && !catalog.consumers.contains_key("g"));
+
+    // mqadmin sends these values without being asked.
+    client.call(17, &topic("readQueueNums", "8"), b"").await.ok();
+    client
+        .call(200, &[], br#"{"groupName":"g","consumeBroadcastEnable":false,"retryMaxTimes":0}"#)
+        .await
+        .ok();
+    assert_eq!(server.node.catalog().consumers["g"].max_attempts, 1);
+}
+
+#[tokio::test]
 async fn reports_have_what_other_programs_read() {
     let server = Server::start().await;
     let mut client = Older::connect(serve(&server).await.broker, "c").await;

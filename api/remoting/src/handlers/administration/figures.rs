@@ -19,9 +19,17 @@ use crate::commands::{Refusal, Reply};
 const VERSION: i32 = 479;
 
 /// Always 0: requests do not queue for threads, writes lock no page cache, and an acknowledged message is in its queue.
-const NONE: [&str; 14] = [
+const NONE: [&str; 22] = [
+    "EndTransactionQueueSize",
+    "EndTransactionThreadPoolQueueCapacity",
+    "ackThreadPoolQueueCapacity",
+    "ackThreadPoolQueueHeadWaitTimeMills",
+    "ackThreadPoolQueueSize",
     "dispatchBehindBytes",
     "dispatchMaxBuffer",
+    "litePullThreadPoolQueueCapacity",
+    "litePullThreadPoolQueueHeadWaitTimeMills",
+    "litePullThreadPoolQueueSize",
     "pageCacheLockTimeMills",
     "pullThreadPoolQueueCapacity",
     "pullThreadPoolQueueHeadWaitTimeMills",

@@ -26,9 +26,11 @@ struct GroupConfig {
     consume_from_min_enable: bool,
     /// Whether clients of the newer protocol get the messages in order.
     consume_message_orderly: bool,
+    consume_timeout_minute: u32,
     group_name: String,
     /// For clients of the newer protocol.
     group_retry_policy: Policy,
+    group_sys_flag: u32,
     notify_consumer_ids_changed_enable: bool,
     /// Attempts before a message becomes a dead letter.
     retry_max_times: i64,
@@ -45,12 +47,14 @@ impl Default for GroupConfig {
             consume_enable: true,
             consume_from_min_enable: true,
             consume_message_orderly: false,
+            consume_timeout_minute: 15,
             group_name: String::new(),
             group_retry_policy: Policy::default(),
+            group_sys_flag: 0,
             notify_consumer_ids_changed_enable: true,
             retry_max_times: 16,
             retry_queue_nums: 1,
-            which_broker_when_consume_slowly: 0,
+            which_broker_when_consume_slowly: 1,
         }
     }
 }
@@ -64,6 +68,29 @@ impl GroupConfig {
             group_retry_policy: Policy::of(&group.settings.retry),
             retry_max_times: group.max_attempts.into(),
             ..GroupConfig::default()
+        }
+    }
+
+    /// Refuses the settings that would have no effect. Not among them are `consumeBroadcastEnable` and `consumeFromMinEnable`:
+    /// `mqadmin` sends both as false without being asked.
+    fn check(&self) -> Result<(), Refusal> {
+        let usual = GroupConfig::default();
+        let without_effect = [
+            ("brokerId", self.broker_id != usual.broker_id),
+            ("consumeTimeoutMinute", self.consume_timeout_minute != usual.consume_timeout_minute),
+            ("groupSysFlag", self.group_sys_flag != usual.group_sys_flag),
+            ("notifyConsumerIdsChangedEnable", !self.notify_consumer_ids_changed_enable),
+            ("retryQueueNums", self.retry_queue_nums != usual.retry_queue_nums),
+            // Earlier versions have reported 0, and tools send it back.
+            ("whichBrokerWhenConsumeSlowly", self.which_broker_when_consume_slowly > 1),
+        ];
+        let set = without_effect.into_iter().filter_map(|(name, is_set)| is_set.then_some(name));
+        let attributes = self.attributes.keys().map(String::as_str).filter(|name| !name.starts_with('-'));
+        match set.chain(attributes).next() {
+            None => Ok(()),
+            Some(name) => Err(Refusal::parameter(format!(
+                "{name} of a consumer group has no effect in LedgerMQ: leave it out, and see `ledgermq group update --help`"
+            ))),
         }
     }
 }
@@ -132,15 +159,12 @@ pub async fn update_all(call: &Call<'_>) -> Result<Reply, Refusal> {
 }
 
 async fn apply(call: &Call<'_>, asked: GroupConfig) -> Result<(), Refusal> {
+    asked.check()?;
+    // Without retries there is one attempt.
     let attempts = u32::try_from(asked.retry_max_times)
-        .map_err(|_| Refusal::parameter(format!("retryMaxTimes is {}", asked.retry_max_times)))?;
+        .map_err(|_| Refusal::parameter(format!("retryMaxTimes is {}", asked.retry_max_times)))?
+        .max(1);
     let (service, name, retry) = (call.service(), asked.group_name, asked.group_retry_policy.asked()?);
-    if let Some(attribute) = asked.attributes.keys().find(|attribute| !attribute.starts_with('-')) {
-        let why = format!(
-            "LedgerMQ has no attribute {attribute} of consumer groups: see `ledgermq group update --help`"
-        );
-        return Err(Refusal::parameter(why));
-    }
     let is_fifo = call.broker().node.catalog().consumers.get(&name).map(|group| group.fifo);
     match is_fifo {
         // The tools send `false` if the user said nothing, so only `true` asks for a change.
@@ -191,8 +215,8 @@ mod tests {
         let config = GroupConfig { group_name: "g".to_owned(), retry_max_times: 3, ..GroupConfig::default() };
         let text = concat!(
             r#"{"attributes":{},"brokerId":0,"consumeBroadcastEnable":true,"consumeEnable":true,"consumeFromMinEnable":true,"#,
-            r#""consumeMessageOrderly":false,"groupName":"g","groupRetryPolicy":{"type":""},"#,
-            r#""notifyConsumerIdsChangedEnable":true,"retryMaxTimes":3,"retryQueueNums":1,"whichBrokerWhenConsumeSlowly":0}"#
+            r#""consumeMessageOrderly":false,"consumeTimeoutMinute":15,"groupName":"g","groupRetryPolicy":{"type":""},"groupSysFlag":0,"#,
+            r#""notifyConsumerIdsChangedEnable":true,"retryMaxTimes":3,"retryQueueNums":1,"whichBrokerWhenConsumeSlowly":1}"#
         );
         assert_eq!(fastjson::json(&config), text);
         let older = br#"{"consumeEnable":true,"groupName":"g","retryMaxTimes":3,"retryQueueNums":1}"#;

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use broker::message::id::by_id;
 use broker::{Fault, resolve};
 use bytes::Bytes;
+use machine::catalog::Topic;
 use machine::hash::hash64;
 use machine::names::QueueKey;
 use machine::query::By;
@@ -21,32 +22,46 @@ use crate::limits::{FOUND_BYTES_MAX, FOUND_MESSAGES_MAX, SEARCH_ONCE_IN};
 use crate::message::number::{of_queued, queued};
 use crate::message::stored::{self, Place};
 
-/// Answers with the messages that have a key, or a message id.
+/// Answers with the messages that have a key, or a message id. A key that no message has may be an id.
 pub async fn search(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, name, key) = (call.broker(), call.text("topic")?, call.text("key")?);
-    let (from_ms, to_ms): (i64, i64) =
-        (number(call.fields, "beginTimestamp")?, number(call.fields, "endTimestamp")?);
-    let max = number::<usize>(call.fields, "maxNum")?.clamp(1, FOUND_MESSAGES_MAX);
     let topic = resolve::known_topic(&broker.node, name, call.deadline).await?;
+    let by_key = (call.fields.get(BY_MESSAGE_ID) != Some("true"))
+        .then(|| By::Key { hash: hash64(key.as_bytes()), key: key.to_owned() });
     let none = || Err(Refusal::Error(Code::QueryNotFound, format!("topic {name} has no message {key}")));
-    let by = match call.fields.get(BY_MESSAGE_ID).is_some_and(|value| value == "true") {
-        true => by_id(key),
-        false => By::Key { hash: hash64(key.as_bytes()), key: key.to_owned() },
-    };
-    if !once::is_first(call, &["search", &once::asker(call), name, &format!("{by:?}")], SEARCH_ONCE_IN).await
+    let ways: Vec<By> = by_key.into_iter().chain([by_id(key)]).collect();
+    if !once::is_first(call, &["search", &once::asker(call), name, &format!("{:?}", ways[0])], SEARCH_ONCE_IN)
+        .await
     {
         return none();
     }
     let Ok(Ok(_room)) = timeout_at(call.deadline, broker.searches.acquire()).await else {
         return Err(Fault::from(RequestError::Overloaded(errors::searches_full())).into());
     };
+    for by in ways {
+        let body = found(call, &topic, by).await?;
+        if !body.is_empty() {
+            // The index has every message that can be read.
+            let index = [("indexLastUpdatePhyoffset", 0), ("indexLastUpdateTimestamp", clock::now_ms())];
+            let reply = Reply::with(index.map(|(name, value)| (name, value.to_string())));
+            return Ok(Reply { body: body.into(), ..reply });
+        }
+    }
+    none()
+}
+
+/// The messages of a search in the asked time, as clients read them.
+async fn found(call: &Call<'_>, topic: &Topic, by: By) -> Result<Vec<u8>, Refusal> {
+    let (from_ms, to_ms): (i64, i64) =
+        (number(call.fields, "beginTimestamp")?, number(call.fields, "endTimestamp")?);
+    let max = number::<usize>(call.fields, "maxNum")?.clamp(1, FOUND_MESSAGES_MAX);
     let in_time = |stored_ms: u64| (from_ms..=to_ms).contains(&i64::try_from(stored_ms).unwrap_or(i64::MAX));
     let mut body = Vec::new();
     let (mut count, mut after) = (0, None);
     loop {
         let query =
             MessageQuery { topic: topic.clone(), by: by.clone(), after, limit: max, from_replica: false };
-        let page = broker.node.search().messages(query, call.deadline).await.map_err(Fault::from)?;
+        let page = call.broker().node.search().messages(query, call.deadline).await.map_err(Fault::from)?;
         // Others are not in their queue yet.
         let visible = page.messages.iter().filter(|found| found.place.wait.is_none());
         for found in visible.filter(|found| in_time(found.place.stored_ms)) {
@@ -59,16 +74,9 @@ pub async fn search(call: &Call<'_>) -> Result<Reply, Refusal> {
         }
         after = page.next;
         if after.is_none() || count >= max || Instant::now() >= call.deadline {
-            break;
+            return Ok(body);
         }
     }
-    if body.is_empty() {
-        return none();
-    }
-    // The index has every message that can be read.
-    let index = [("indexLastUpdatePhyoffset", 0), ("indexLastUpdateTimestamp", clock::now_ms())];
-    let reply = Reply::with(index.map(|(name, value)| (name, value.to_string())));
-    Ok(Reply { body: body.into(), ..reply })
 }
 
 /// Appends a message as clients read it. The place is its queue, its offset there, and when it was stored.

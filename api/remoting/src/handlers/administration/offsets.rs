@@ -117,23 +117,20 @@ async fn topics_of<'c>(
     Ok(read.collect())
 }
 
-/// The offsets of a consumer group in a topic. `pulls`: as in [`topics_of`]; `None` if it does not read the topic.
+/// The offsets of a consumer group in a topic. `reader`: the group and its flag of [`topics_of`], if it reads the topic.
 async fn in_topic(
     call: &Call<'_>,
-    consumer: &ConsumerGroup,
     topic: &Topic,
-    pulls: Option<bool>,
+    reader: Option<(&ConsumerGroup, bool)>,
 ) -> Result<Vec<(MessageQueue, GroupOffset)>, Fault> {
-    let places = call.broker().node.offsets().lags(topic, consumer, call.deadline).await?;
+    let offsets = call.broker().node.offsets();
+    let places = match reader {
+        Some((consumer, _)) => offsets.lags(topic, consumer, call.deadline).await?,
+        None => offsets.cursors(topic, None, call.deadline).await?,
+    };
     let mut queues = Vec::new();
     for (number, place) in (0u32..).zip(places) {
-        let offset = match pulls {
-            Some(pulls) => GroupOffset::of(&place, pulls),
-            None => GroupOffset::of(
-                &QueuePlace { state: place.state.moved_to(place.state.first), ..place },
-                false,
-            ),
-        };
+        let offset = GroupOffset::of(&place, reader.is_some_and(|(_, pulls)| pulls));
         queues.push(async move {
             let last_timestamp =
                 stored_ms(call, topic, number, offset.consumer_offset.checked_sub(1)).await?;
@@ -148,15 +145,19 @@ fn statistics_of(rate: f64, queues: Vec<(MessageQueue, GroupOffset)>) -> String 
 }
 
 /// Answers with the offsets of a consumer group in all topics that it reads, or in the named ones. A named topic that it has not
-/// read is listed with its first offsets.
+/// read is listed with its first offsets, also if the consumer group does not exist yet.
 pub async fn of_group(call: &Call<'_>) -> Result<Reply, Refusal> {
     let (broker, name) = (call.broker(), call.text("consumerGroup")?);
     let catalog = broker.node.catalog();
-    let consumer = catalog.consumers.get(name).ok_or_else(|| missing(name))?;
+    let consumer = catalog.consumers.get(name);
     let named = ["topic", "topicList"].into_iter().filter_map(|field| call.fields.get(field));
     let named: BTreeSet<&str> =
         named.flat_map(|list| list.split(';')).filter(|topic| !topic.is_empty()).collect();
-    let read = topics_of(call, &catalog, consumer).await?;
+    let read = match consumer {
+        Some(consumer) => topics_of(call, &catalog, consumer).await?,
+        None if named.is_empty() => return Err(missing(name)),
+        None => Vec::new(),
+    };
     // Without `get` on the consumer group, the caller sees only topics on which it has `get` or `subscribe`.
     let may_look = broker.access.may(call.caller, Action::Get, Target::group(name));
     let mut queues = Vec::new();
@@ -168,10 +169,10 @@ pub async fn of_group(call: &Call<'_>) -> Result<Reply, Refusal> {
         let may = |action| broker.access.may(call.caller, action, Target::topic(&topic.name));
         let is_asked = pulls.is_some() || !named.is_empty();
         if (pulls.is_some() && may_look) || (is_asked && (may(Action::Get) || may(Action::Subscribe))) {
-            queues.extend(in_topic(call, consumer, topic, pulls).await?);
+            queues.extend(in_topic(call, topic, consumer.zip(pulls)).await?);
         }
     }
-    let rate = if may_look { statistics::group_rate(call, name).await? } else { 0.0 };
+    let rate = if may_look && consumer.is_some() { statistics::group_rate(call, name).await? } else { 0.0 };
     Ok(Reply::body(statistics_of(rate, queues).into_bytes()))
 }
 
@@ -197,7 +198,7 @@ pub async fn of_all_groups(call: &Call<'_>) -> Result<Reply, Refusal> {
             if only_fifo && topic.kind != TopicType::Fifo {
                 continue;
             }
-            let queues = in_topic(call, consumer, topic, Some(pulls)).await?;
+            let queues = in_topic(call, topic, Some((consumer, pulls))).await?;
             for (_, offset) in &queues {
                 lag += offset.broker_offset - offset.consumer_offset;
                 in_flight += offset.pull_offset - offset.consumer_offset;

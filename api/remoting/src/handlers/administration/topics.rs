@@ -16,13 +16,16 @@ use tokio::time::timeout_at;
 
 use super::attributes::{self, Asked};
 use super::{Call, check_listed, fastjson, known};
-use crate::commands::{Code, Refusal, Reply, consumers, number};
+use crate::commands::{Code, Refusal, Reply, consumers, number, number_or};
 
 /// The values of `perm`.
 const READ: u32 = 4;
 const READ_AND_WRITE: u32 = 6;
 /// A bit that lets sends create other topics. The client for .NET always sets it; here the configuration decides that.
 const TEMPLATE: u32 = 1;
+/// `mqadmin updateTopic` sends this `readQueueNums` without its option `-r`.
+const READ_QUEUES_NOT_GIVEN: u32 = 8;
+const SINGLE_TAG: &str = "SINGLE_TAG";
 
 /// The settings of a topic.
 #[derive(Debug, Serialize)]
@@ -46,7 +49,7 @@ impl<'a> TopicConfig<'a> {
             order: false,
             perm: if topic.settings.is_read_only() { READ } else { READ_AND_WRITE },
             read_queue_nums: queues,
-            topic_filter_type: "SINGLE_TAG",
+            topic_filter_type: SINGLE_TAG,
             topic_name: &topic.name,
             topic_sys_flag: 0,
             write_queue_nums: queues,
@@ -104,22 +107,49 @@ pub fn one(call: &Call<'_>) -> Result<Reply, Refusal> {
     Ok(Reply::body(fastjson::json(&TopicConfig::of(known(&catalog, name)?)).into_bytes()))
 }
 
-/// The requested settings of a topic. `readQueueNums` is ignored: consumers read every queue that producers write to.
+/// The requested settings of a topic.
 #[derive(Debug, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Wanted {
     topic_name: String,
+    read_queue_nums: u32,
     write_queue_nums: u32,
     perm: u32,
+    topic_filter_type: String,
+    topic_sys_flag: u32,
     attributes: BTreeMap<String, String>,
+}
+
+impl Wanted {
+    /// Refuses the settings that would have no effect.
+    fn check(&self) -> Result<(), Refusal> {
+        let Wanted { read_queue_nums: read, write_queue_nums: write, topic_sys_flag: flags, .. } = *self;
+        let why = if write == 0 {
+            "writeQueueNums is 0: stop the sends to a topic with updateTopicPerm -p 4".to_owned()
+        } else if read < write && read != READ_QUEUES_NOT_GIVEN {
+            format!(
+                "readQueueNums is {read}, but consumers read all {write} queues: give -r and -w the same number"
+            )
+        } else if flags != 0 {
+            format!("topicSysFlag is {flags}, but LedgerMQ has no unit topics: leave -u and -s out")
+        } else if self.topic_filter_type == "MULTI_TAG" {
+            format!("topicFilterType is MULTI_TAG, but a message has one tag: use {SINGLE_TAG}")
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::parameter(why))
+    }
 }
 
 impl Default for Wanted {
     fn default() -> Wanted {
         Wanted {
             topic_name: String::new(),
+            read_queue_nums: READ_QUEUES_NOT_GIVEN,
             write_queue_nums: 16,
             perm: READ_AND_WRITE,
+            topic_filter_type: SINGLE_TAG.to_owned(),
+            topic_sys_flag: 0,
             attributes: BTreeMap::new(),
         }
     }
@@ -138,8 +168,11 @@ pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
     let changes = changes.map(|change| change.split_once('=').unwrap_or((change, "")));
     let wanted = Wanted {
         topic_name: call.text("topic")?.to_owned(),
+        read_queue_nums: number_or(call.fields, "readQueueNums", READ_QUEUES_NOT_GIVEN)?,
         write_queue_nums: number(call.fields, "writeQueueNums")?,
         perm: number(call.fields, "perm")?,
+        topic_filter_type: call.fields.get("topicFilterType").unwrap_or(SINGLE_TAG).to_owned(),
+        topic_sys_flag: number_or(call.fields, "topicSysFlag", 0)?,
         attributes: changes.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
     };
     apply(call, wanted).await?;
@@ -165,18 +198,14 @@ pub async fn update_all(call: &Call<'_>) -> Result<Reply, Refusal> {
 }
 
 async fn apply(call: &Call<'_>, wanted: Wanted) -> Result<(), Refusal> {
-    let Wanted { topic_name: name, write_queue_nums: queues, perm, attributes } = wanted;
+    wanted.check()?;
+    let Wanted { topic_name: name, write_queue_nums: queues, perm, attributes, .. } = wanted;
     let perm = perm & !TEMPLATE;
     if ![READ, READ_AND_WRITE].contains(&perm) {
         return Err(Refusal::parameter(format!(
             "perm is {perm}, but a topic is readable and writable (6) or read-only (4): stop its readers with `ledgermq group pause`, \
              or with the rules of users"
         )));
-    }
-    if queues == 0 {
-        return Err(Refusal::parameter(
-            "writeQueueNums is 0: stop the sends to a topic with updateTopicPerm -p 4",
-        ));
     }
     let Asked { kind, compact } = attributes::asked(&attributes)?;
     let before = call.broker().node.catalog().topics.get(&name).map(|topic| topic.settings.clone());

@@ -1,0 +1,55 @@
+//! Dead letters for a pull. A dead letter has the record of its original, and its broker group knows the rest. Clients expect that
+//! rest in the message.
+
+use std::net::SocketAddr;
+
+use broker::names::DEAD_LETTERS;
+use broker::operations::offsets::Queue;
+use broker::{Broker, Fault};
+use machine::query::MessagePlace;
+use machine::request::{DeadLetter, DeadLettersWanted};
+use store::record::MessageRecord;
+use tokio::time::Instant;
+
+use crate::message::names::{ORIGIN_MESSAGE_ID, RECONSUME_TIMES};
+use crate::message::number::{message_id, of_queued};
+
+/// The dead letters among pulled messages. A copy is none of them: its record has everything.
+#[derive(Default)]
+pub struct Letters(Vec<DeadLetter>);
+
+impl Letters {
+    /// Looks up the messages at `places`, if their topic is one of dead letters.
+    ///
+    /// # Errors
+    /// If the broker group had no leader until the deadline.
+    pub async fn of(
+        broker: &Broker,
+        queue: &Queue<'_>,
+        places: &[MessagePlace],
+        deadline: Instant,
+    ) -> Result<Letters, Fault> {
+        let (topic, key) = (queue.topic(), queue.key());
+        let ends = places.first().zip(places.last()).filter(|_| topic.name.starts_with(DEAD_LETTERS));
+        let Some((first, last)) = ends else { return Ok(Letters::default()) };
+        let wanted = DeadLettersWanted {
+            group: topic.queues[key.number as usize],
+            queue: key,
+            from: first.offset,
+            max: (last.offset - first.offset + 1) as usize,
+            with_records: false,
+        };
+        let mut letters = broker.node.search().dead_letters(&wanted, deadline).await?;
+        letters.retain(|letter| !letter.is_copy());
+        Ok(Letters(letters))
+    }
+
+    /// Gives the message at an offset its failed attempts and the id of its original.
+    pub fn add_origin(&self, record: &mut MessageRecord, offset: u64, store_host: SocketAddr) {
+        let Some(letter) = self.0.iter().find(|letter| letter.offset.0 == offset) else { return };
+        let original = message_id(store_host, of_queued(letter.from, letter.from_offset.0));
+        let added = [(RECONSUME_TIMES, letter.attempts.to_string()), (ORIGIN_MESSAGE_ID, original)];
+        record.properties.retain(|(name, _)| name != RECONSUME_TIMES && name != ORIGIN_MESSAGE_ID);
+        record.properties.extend(added.map(|(name, value)| (name.to_owned(), value)));
+    }
+}
