@@ -190,6 +190,7 @@ def progress(side: Side) -> None:
     side.ask(codes.UPDATE_GROUP, {"groupName": new})
     side.note_json("a new group in a topic", side.ask(codes.CONSUME_STATS, consumerGroup=new, topic=side.topic), unmeasured)
     side.note_json("a new group", side.ask(codes.CONSUME_STATS, consumerGroup=new), unmeasured)
+    side.note_json("a later group in a topic", side.ask(codes.CONSUME_STATS, consumerGroup="later", topic=side.topic), unmeasured)
     side.note_json("no such group", side.ask(codes.CONSUME_STATS, consumerGroup="never-created"), unmeasured)
     side.about_queue(codes.COMMIT_OFFSET, commitOffset=2)
     side.note_json("a group", side.ask(codes.CONSUME_STATS, consumerGroup=side.group), unmeasured)

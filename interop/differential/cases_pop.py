@@ -96,6 +96,7 @@ def longer_lease(side: Side) -> None:
 
 
 def ordered(side: Side) -> None:
+    side.ask(codes.UPDATE_GROUP, {"groupName": side.group, "consumeMessageOrderly": True})
     side.prepare(bodies=3)
     (first,) = note_pop(side, "pop", pop(side, order=True, maxMsgNums=1, queueId=0))
     note_pop(side, "pop before the ack", pop(side, order=True, maxMsgNums=1, queueId=0))
@@ -111,6 +112,7 @@ def odd_pops(side: Side) -> None:
         "no filter": {"expType": None, "exp": None}, "one queue": {"queueId": 0}, "an empty queue": {"queueId": 1},
         "no such queue": {"queueId": 2}, "no such topic": {"topic": "never-created"}, "33 messages": {"maxMsgNums": 33},
         "from the end": {"initMode": FROM_END}, "a wait": {"queueId": 1, "pollTime": 1500}, "an old request": {"bornTime": 1},
+        "an order that the group lacks": {"order": True, "queueId": 0},
     }
     for number, (step, fields) in enumerate(requests.items()):
         group = f"{side.group}-{number}"

@@ -35,7 +35,7 @@ PULLS: dict[str, dict[str, Any]] = {
 }
 TAG_FILTERS = ("a", "a||c", " a || b ", "z", "", " ", "||", "a||", "a|b", "a||*", " * ", "A")
 SQL_FILTERS = ("n >= 4", "TAGS in ('a', 'b') and n < 4", "missing = 1", "TRUE", "n = '1'", "n >", "", "n + 1 > 2", "TAGS LIKE 'a%'",
-               "TAGS > 'a'", "KEYS = 'key1 all'", "UNIQ_KEY IS NOT NULL")
+               "TAGS > 'a'", "KEYS = 'key1 all'", "UNIQ_KEY IS NOT NULL", "NOT (missing CONTAINS 'x')")
 
 
 def odd_pulls(side: Side) -> None:

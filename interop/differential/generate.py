@@ -45,4 +45,5 @@ def sql_filter(random: Random, depth: int = 2) -> str:
     return random.choice((f"n {random.choice(('=', '<>', '<', '<=', '>', '>='))} {number}", f"n BETWEEN {number} AND {number + 3}",
                           f"n NOT BETWEEN {number} AND {number + 3}", f"n > {number}.5", f"colour = '{colour}'", f"colour <> '{colour}'",
                           f"colour IN ('{colour}', 'blue')", f"colour NOT IN ('{colour}')", "colour IS NULL", "n IS NOT NULL",
-                          f"colour CONTAINS '{colour[1:3]}'", f"colour STARTSWITH '{colour[0]}'", f"TAGS = '{random.choice(TAGS)}'"))
+                          f"colour IS NOT NULL AND colour CONTAINS '{colour[1:3]}'", f"TAGS = '{random.choice(TAGS)}'",
+                          f"colour IS NOT NULL AND colour STARTSWITH '{colour[0]}'"))

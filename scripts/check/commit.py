@@ -76,6 +76,8 @@ STEPS = [
     Step("kubernetes", f"python3 -B interop/kubernetes/bench.py --short --binary {BINARY} || [ $? -eq 3 ]", 500),
     Step("spring", f"python3 -B interop/spring.py --binary {BINARY}", 150),
     Step("mqadmin", f"python3 -B interop/rocketmq4_admin.py --version 5.3.3 --binary {BINARY}", 400),
+    Step("differential", f"python3 -B interop/differential/compare.py --binary {BINARY}", 150),
+    Step("ecosystem", f"python3 -B interop/ecosystem/run.py --binary {BINARY}", 400),
     Step("zones", f"python3 -B interop/zones.py --binary {BINARY}", 200),
     Step("moving", f"python3 -B interop/mirror_from_rocketmq.py --binary {BINARY}", 250),
     Step("tier", f"python3 -B interop/tier.py --gib 0.5 --kills 1 --recent-rate 0 --binary {BINARY}", 250),
