@@ -1,5 +1,6 @@
 //! Output of commands: aligned text for people, JSON for programs.
 
+use std::borrow::Cow;
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -107,7 +108,7 @@ pub fn lost(error: &std::io::Error) -> ! {
 /// Standard output cannot be written.
 pub fn try_line(text: &str) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
-    writeln!(out, "{text}")?;
+    writeln!(out, "{}", harmless(text, out.is_terminal()))?;
     out.flush()
 }
 
@@ -135,7 +136,22 @@ pub fn note(text: &str) {
 /// Prints text to standard error for a person, in every format. Errors are ignored: the process continues without a standard
 /// error.
 pub fn prompt(text: &str) {
-    let _ = writeln!(std::io::stderr(), "{text}");
+    let mut err = std::io::stderr();
+    let _ = writeln!(err, "{}", harmless(text, err.is_terminal()));
+}
+
+/// Text as it is written. It can contain what any producer has sent, and a terminal obeys control characters. So a terminal gets
+/// them spelled out, in a form that is valid JSON, too. Files and pipes get the text unchanged.
+pub fn harmless(text: &str, is_terminal: bool) -> Cow<'_, str> {
+    let is_obeyed = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
+    if !is_terminal || !text.contains(is_obeyed) {
+        return text.into();
+    }
+    let spelled = |letter: char| match is_obeyed(letter) {
+        true => format!("\\u{:04x}", u32::from(letter)),
+        false => letter.to_string(),
+    };
+    text.replace("\r\n", "\n").chars().map(spelled).collect()
 }
 
 /// `warning: TEXT` as `{"warning": "TEXT"}`. Without such a word it is a `note`.
@@ -225,6 +241,13 @@ mod tests {
         assert_eq!(as_json("g1 is led by node 2"), json!({ "note": "g1 is led by node 2" }));
         assert_eq!(as_json("g1: no leader"), json!({ "note": "g1: no leader" }));
         assert_eq!(as_json("error: no disk"), json!({ "error": "no disk", "code": "failed" }));
+    }
+
+    #[test]
+    fn a_terminal_does_not_obey_a_message() {
+        let text = "a\x1b]0;title\x07\u{9b}2J\rb\r\n\t订单";
+        assert_eq!(harmless(text, true), "a\\u001b]0;title\\u0007\\u009b2J\\u000db\n\t订单");
+        assert_eq!(harmless(text, false), text);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `ledgermq log messages`
 
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use store::commit_log::{FrameKind, FrameLine, Inspection};
 use store::record::MessageRecord;
 use terminal::OUTPUT;
 use terminal::exit::Failure;
-use terminal::output::{add_old_names, lost};
+use terminal::output::{add_old_names, harmless, lost};
 
 use super::log::{failure, logs, open};
 
@@ -47,7 +47,8 @@ enum Format {
 impl MessagesArgs {
     pub fn run(self) -> Result<(), Failure> {
         let out = std::io::stdout().lock();
-        let mut printer = Printer { out: BufWriter::new(out), format: self.output };
+        let mut printer =
+            Printer { is_terminal: out.is_terminal(), out: BufWriter::new(out), format: self.output };
         for directory in logs(&self.path)? {
             let log = open(&directory)?;
             // The log of `meta` has no messages.
@@ -64,6 +65,7 @@ impl MessagesArgs {
 /// Prints lines. The process ends if they cannot be written: see [`lost`].
 struct Printer<W: Write> {
     out: BufWriter<W>,
+    is_terminal: bool,
     format: Format,
 }
 
@@ -77,7 +79,7 @@ impl<W: Write> Printer<W> {
             }
             Format::Text => text(),
         };
-        if let Err(error) = writeln!(self.out, "{line}") {
+        if let Err(error) = writeln!(self.out, "{}", harmless(&line, self.is_terminal)) {
             lost(&error);
         }
     }
