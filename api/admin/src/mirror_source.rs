@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use broker::connections::usage::LimitedResource;
-use broker::{Broker, Caller, Fault, check};
+use broker::{Broker, Caller, Fault};
 use futures::future::join_all;
 use machine::access::{Action, Target};
 use machine::catalog::{Catalog, StartFrom, Topic, TopicType};
@@ -58,7 +58,6 @@ pub(super) async fn describe(
     };
     let is_wanted = |topic: &&Topic| {
         matches(&request.topics, &topic.name)
-            && !check::name::is_system_topic(&topic.name)
             && broker.access.may(caller, Action::Subscribe, Target::topic(&topic.name))
     };
     let (mut topics, mut refused) = (Vec::new(), Vec::new());

@@ -158,3 +158,20 @@ fn a_promotion_copies_or_lists_everything() {
     };
     assert_eq!((timers(&target).len(), timers(&target)), (3, timers(&source)));
 }
+
+#[test]
+fn a_star_takes_light_queues_along() {
+    let (source, _) = Local::start(1, 1);
+    let (target, _) = Local::start(1, 1);
+    source.client(&["send", "%LMQ%phone-7", "--body", "unread"]).code(0);
+    target
+        .client(&["mirror", "create", "dr", "--from", &source.endpoint, "--topics", "*", "--groups", "*"])
+        .code(0);
+    let deadline = Instant::now() + PATIENCE;
+    while target.client(&["topic", "describe", "%LMQ%phone-7"]).code != 0 {
+        assert!(Instant::now() < deadline, "the light queue has no copy");
+    }
+    target.client(&["mirror", "promote", "dr", "--yes"]).code(0);
+    let received = target.client(&["receive", "%LMQ%phone-7", "--group", "g", "-o", "json"]).code(0).json();
+    assert_eq!(received["body"], "unread");
+}

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{Catalog, Topic, TopicType};
+use crate::catalog::{Catalog, DEAD_LETTERS_PREFIX, RETRIES_PREFIX, Topic, TopicType};
 use crate::handover::{Followed, LeftBehind};
 use crate::limits::LEFT_OUT_OFFSETS_MAX;
 use crate::names::{ClusterId, TopicId};
@@ -259,13 +259,13 @@ impl Catalog {
 }
 
 /// Whether a name matches one of the patterns. A pattern is a name, and may end in `*`, or in `.*` as a regular expression
-/// does: names have no dots. Topics of the system have names that begin with `%`: no pattern matches them.
+/// does: names have no dots. No pattern matches the retries or the dead letters of a consumer group, which follow that group.
 pub fn matches(patterns: &[String], name: &str) -> bool {
     let fits = |pattern: &String| match prefix_of(pattern) {
         Some(prefix) => name.starts_with(prefix),
         None => pattern == name,
     };
-    !name.starts_with('%') && patterns.iter().any(fits)
+    !name.starts_with(DEAD_LETTERS_PREFIX) && !name.starts_with(RETRIES_PREFIX) && patterns.iter().any(fits)
 }
 
 /// The beginning of the names that match a pattern; `None` if the pattern is one name.
@@ -287,7 +287,8 @@ mod tests {
             assert!(!matches(&patterns, name), "{name}");
         }
         assert!(matches(&["*".to_owned()], "shop%orders"), "a topic of a namespace");
-        assert!(!matches(&["*".to_owned()], "%DLQ%billing"));
+        assert!(matches(&["*".to_owned()], "%LMQ%phone-7"), "a light queue");
+        assert!(!matches(&["*".to_owned()], "%DLQ%billing") && !matches(&["*".to_owned()], "%RETRY%billing"));
         assert!(!matches(&[], "orders"));
     }
 }

@@ -170,7 +170,15 @@ impl RocketMq {
         let mut found = vec![open, LeftBehind::new("", "", Cause::Delayed(delayed))];
         let config = self.ask(broker, GET_BROKER_CONFIG).await?;
         succeeded(&config)?;
-        if String::from_utf8_lossy(&config.body).contains("timerWheelEnable=true") {
+        let config = String::from_utf8_lossy(&config.body);
+        // They are no topics there, so the name server does not list them.
+        if config.contains("enableLmq=true") {
+            found.push(LeftBehind::unknown(
+                "",
+                "it may have light queues, which are not copied: let their consumers finish",
+            ));
+        }
+        if config.contains("timerWheelEnable=true") {
             let timers: TimerMetrics = table(&self.ask(broker, GET_TIMER_METRICS).await?)?;
             for topic in topics {
                 let count = timers.timing_count.get(topic).and_then(|it| u64::try_from(it.count).ok());
