@@ -46,6 +46,23 @@ const NONE: [&str; 22] = [
 /// Always -1: a node has several logs, and does not time its reads.
 const UNKNOWN: [&str; 3] = ["commitLogMaxOffset", "commitLogMinOffset", "getMessageEntireTimeMax"];
 
+/// The ranges in which tools expect the times of sends, each with its end in milliseconds.
+const TIME_RANGES: [(&str, u64); 13] = [
+    ("<=0ms", 0),
+    ("0~10ms", 10),
+    ("10~50ms", 50),
+    ("50~100ms", 100),
+    ("100~200ms", 200),
+    ("200~500ms", 500),
+    ("500ms~1s", 1_000),
+    ("1~2s", 2_000),
+    ("2~3s", 3_000),
+    ("3~4s", 4_000),
+    ("4~5s", 5_000),
+    ("5~10s", 10_000),
+    ("10s~", u64::MAX),
+];
+
 /// Answers with the figures of this node.
 pub async fn of_node(call: &Call<'_>) -> Result<Reply, Refusal> {
     let broker = call.broker();
@@ -112,12 +129,23 @@ fn of_sends(call: &Call<'_>) -> [(&'static str, String); 7] {
         ("putLatency99", time(0.99)),
         ("putLatency999", time(0.999)),
         ("putMessageAverageSize", format!("{:.2}", bytes as f64 / messages.max(1) as f64)),
-        // The ranges of RocketMQ are not those that a node counts in. Tools know this text for none.
-        ("putMessageDistributeTime", "null".to_owned()),
+        ("putMessageDistributeTime", by_time(times.bounds, &times.counts)),
         ("putMessageEntireTimeMax", time(1.0)),
         ("putMessageSizeTotal", bytes.to_string()),
         ("putMessageTimesTotal", messages.to_string()),
     ]
+}
+
+/// The numbers of sends in [`TIME_RANGES`]. Each count has the times up to its bound, in microseconds, and goes to the range of that
+/// bound. The last count has no bound.
+fn by_time(bounds: &[u64], counts: &[u64]) -> String {
+    let mut sums = [0; TIME_RANGES.len()];
+    for (at, count) in counts.iter().enumerate() {
+        let ms = bounds.get(at).map_or(u64::MAX, |micros| micros.div_ceil(1_000));
+        sums[TIME_RANGES.partition_point(|(_, end_ms)| *end_ms < ms)] += count;
+    }
+    let ranges = TIME_RANGES.iter().zip(sums).map(|((name, _), sum)| format!("[{name}]:{sum} "));
+    ranges.collect::<Vec<_>>().concat()
 }
 
 /// The averages of the last ten seconds, the last minute and the last ten minutes. A value covers ten seconds.
@@ -152,6 +180,13 @@ async fn oldest_ms(call: &Call<'_>) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_send_counts_in_the_range_of_its_bound() {
+        let text = by_time(&[500, 10_000, 25_000], &[1, 2, 4, 8]);
+        assert!(text.starts_with("[<=0ms]:0 [0~10ms]:3 [10~50ms]:4 [50~100ms]:0 "), "{text}");
+        assert!(text.ends_with("[10s~]:8 "), "{text}");
+    }
 
     #[test]
     fn rates_cover_three_periods() {

@@ -41,6 +41,13 @@ impl Share {
         Share { of: nodes + 1, number: if nodes == 0 { 0 } else { place + 1 } }
     }
 
+    /// That of this node, where a tool asks each living node once: it has them from the list of brokers, not from a route.
+    fn of_node(call: &Call<'_>) -> Share {
+        let living = call.handler.brokers.living();
+        let number = living.iter().position(|(node, _)| *node == call.broker().node.id()).unwrap_or(0);
+        Share { of: living.len().max(1), number }
+    }
+
     /// The share of a count. The shares differ by one at most, and have the right sum.
     fn count(self, count: u64) -> u64 {
         (count + self.number as u64) / self.of as u64
@@ -66,7 +73,7 @@ pub async fn view(call: &Call<'_>) -> Result<Reply, Refusal> {
             return Err(Refusal::Error(Code::SystemError, why));
         }
     };
-    let share = Share::own(call);
+    let share = if kind.starts_with(OF_BROKER) { Share::of_node(call) } else { Share::own(call) };
     let body = json!({
         "statsDay": item(&[], share),
         "statsHour": item(&rates, share),
