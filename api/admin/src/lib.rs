@@ -18,6 +18,7 @@ pub mod mirror_source;
 pub mod mirrors;
 mod offsets;
 pub mod rocketmq;
+mod salvaged;
 mod service;
 mod settings;
 mod stuck;
@@ -43,7 +44,8 @@ pub use service::AdminService;
 /// The two admin services of the client port: LedgerMQ's own and RocketMQ's.
 pub fn services(change_level: ChangeLevel) -> MakeServices {
     Box::new(move |broker| {
-        let ours = AdminServer::new(AdminService::new(broker.clone()));
+        let ours = AdminServer::new(AdminService::new(broker.clone()))
+            .max_decoding_message_size(INBOUND_MESSAGE_BYTES_MAX);
         let public = v2::admin_server::AdminServer::new(RocketmqAdmin::new(broker, change_level))
             .max_decoding_message_size(INBOUND_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(OUTBOUND_MESSAGE_BYTES_MAX);

@@ -15,8 +15,8 @@ use wire::old_names;
 use crate::limits::ADMIN_TIMEOUT;
 use crate::{
     clients, cluster, copy, digest, doctor, give_up, group, history, lags, log_time, lookups,
-    mirror_inventory, mirror_source, mirrors, offsets, stuck, test_messages, tier, topic, traffic, usage,
-    users,
+    mirror_inventory, mirror_source, mirrors, offsets, salvaged, stuck, test_messages, tier, topic, traffic,
+    usage, users,
 };
 
 /// The request must be signed, and the answer has only the entries that its user may see.
@@ -215,6 +215,8 @@ methods! {
     // The broker checks the permission to publish.
     resend_message(ResendMessageRequest) -> SendMessageResponse: of_topic(&it.topic)
         => test_messages::resend(broker, caller, it, deadline).await;
+    store_salvaged(StoreSalvagedRequest) -> StoreSalvagedResponse: BY_PERMIT
+        => salvaged::store(broker, caller, it, deadline).await;
     verify_message(VerifyMessageRequest) -> VerifyMessageResponse:
         [topic(&it.topic, &[Subscribe]), group(&it.group, &[Update]), Cluster(Update)]
         => test_messages::verify(broker, caller, it).await;

@@ -32,10 +32,8 @@ pub(super) async fn create(
         false => broker.options.default_topic_type,
     };
     let kind = topic_type(request.r#type)?.unwrap_or(default);
-    let queues = match request.queues {
-        0 => broker.options.queues_of(kind),
-        queues => check_queues(queues)?,
-    };
+    let asked = (request.queues != 0).then(|| check_queues(&request.name, request.queues)).transpose()?;
+    let queues = broker.options.queues_of_new(&request.name, kind, asked);
     check_lite(&request.name, kind, &settings)?;
     let if_not_exists = request.if_not_exists;
     let new = NewTopic { name: request.name, kind, queues, if_not_exists, settings };
@@ -49,7 +47,7 @@ pub(super) async fn update(
     deadline: Instant,
 ) -> Result<TopicResponse, Fault> {
     let kind = request.r#type.map(topic_type).transpose()?.flatten();
-    let queues = request.queues.map(check_queues).transpose()?;
+    let queues = request.queues.map(|queues| check_queues(&request.name, queues)).transpose()?;
     let settings = topic_settings(request.settings)?;
     let known = broker.node.catalog().topics.get(&request.name).map(|topic| topic.kind);
     if let Some(kind) = kind.or(known) {
@@ -83,7 +81,12 @@ fn check_lite(name: &str, kind: TopicType, settings: &TopicSettings) -> Result<(
     }
 }
 
-fn check_queues(queues: u32) -> Result<u32, Fault> {
+fn check_queues(name: &str, queues: u32) -> Result<u32, Fault> {
+    if queues != 1 && broker::names::is_light_queue(name) {
+        return Err(Fault::BadRequest(errors::text!(
+            "{name} is a light queue, whose consumers read one queue: give it 1, not {queues}"
+        )));
+    }
     if (1..=QUEUES_MAX).contains(&queues) {
         return Ok(queues);
     }

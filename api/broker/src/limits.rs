@@ -34,6 +34,12 @@ pub const QUOTA_BUCKETS_MAX: usize = 100_000;
 
 /// Messages of one receive.
 pub const RECEIVE_BATCH_MAX: i32 = 32;
+/// Bytes of the copies that a send causes: of its shared properties for each message, and of messages for light queues.
+pub const COPIED_BYTES_MAX: usize = 64 << 20;
+/// Light queues that get messages of one send.
+pub const LIGHT_QUEUES_MAX: usize = 256;
+/// Those that get them at the same time.
+pub const LIGHT_QUEUES_AT_ONCE: usize = 8;
 /// Lease of a message that the server renews for its consumer.
 pub const AUTO_RENEW_LEASE: Duration = Duration::from_secs(60);
 /// Shortest lease that a receive may ask for.

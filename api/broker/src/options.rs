@@ -147,6 +147,11 @@ impl EdgeOptions {
         }
     }
 
+    /// The number of queues of a new topic, if its creator has `asked` for a number or has not.
+    pub fn queues_of_new(&self, name: &str, kind: TopicType, asked: Option<u32>) -> u32 {
+        if crate::names::is_light_queue(name) { 1 } else { asked.unwrap_or_else(|| self.queues_of(kind)) }
+    }
+
     /// Longest delay of a message.
     pub fn max_delay(&self) -> Duration {
         Duration::from_secs(u64::from(self.max_delay_days) * 24 * 3600)

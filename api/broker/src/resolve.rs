@@ -43,7 +43,7 @@ pub async fn create_topic(
         let new = NewTopic {
             name: name.to_owned(),
             kind,
-            queues: queues.unwrap_or_else(|| broker.options.queues_of(kind)),
+            queues: broker.options.queues_of_new(name, kind, queues),
             if_not_exists: true,
             settings: Default::default(),
         };
@@ -89,7 +89,7 @@ pub async fn topic_or_plan(
         id: PLANNED,
         name: name.to_owned(),
         kind,
-        queues: vec![RaftGroupId::META; broker.options.queues_of(kind) as usize],
+        queues: vec![RaftGroupId::META; broker.options.queues_of_new(name, kind, None) as usize],
         created_ms: 0,
         revision: 0,
         settings: Default::default(),

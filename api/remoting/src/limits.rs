@@ -49,12 +49,6 @@ pub const CLOSING_WAIT_MAX: Duration = Duration::from_secs(8);
 pub const PROPERTIES_BYTES_MAX: usize = 32_767;
 /// Those that a producer may send. The rest is for a message id and for the topic of a retry, without which a consumer fails.
 pub const SENT_PROPERTIES_BYTES_MAX: usize = PROPERTIES_BYTES_MAX - 192;
-/// Bytes of the copies that a send causes: of its shared properties for each message, and of messages for light queues.
-pub const COPIED_BYTES_MAX: usize = 64 << 20;
-/// Light queues that get messages of one send.
-pub const LIGHT_QUEUES_MAX: usize = 256;
-/// Those that get them at the same time.
-pub const LIGHT_QUEUES_AT_ONCE: usize = 8;
 /// Bodies with another compression that are converted at the same time. Each one needs memory for its content.
 pub const CONVERSIONS_MAX: usize = 4;
 /// Memory that a body compressed with Zstandard may claim for its repetitions. All levels below 20 need at most this.

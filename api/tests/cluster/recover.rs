@@ -167,3 +167,17 @@ fn r10_a_new_topic_does_not_get_the_messages_of_one_that_the_catalog_missed() {
     local.client(&["topic", "create", "fresh"]).code(0);
     assert_eq!(stored(local.client(&["topic", "describe", "fresh", "-o", "json"])), 0);
 }
+
+#[test]
+fn salvage_keeps_the_messages_of_a_broker_group_that_the_consumers_have_not_reached() {
+    let (local, _) = Local::start(1, 2);
+    local.client(&["topic", "create", "orders", "--queues", "2"]).code(0);
+    local.client(&["send", "orders", "--count", "40"]).code(0);
+    // One consumer group has read everything, and the other one a single message.
+    local.client(&["receive", "orders", "--group", "done", "--max", "40"]).code(0);
+    local.client(&["receive", "orders", "--group", "late"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let (data, saved) = (data_of(&local, 1), local.data.path().join("saved.jsonl"));
+    let args = ["log", "salvage", arg(&data), "--to", arg(&saved), "--unacked", "-o", "json"];
+    assert_eq!(ledgermq(&args).code(0).json()["written"], 39);
+}

@@ -176,13 +176,26 @@ impl Salvage {
     /// # Errors
     /// If the disk cannot be read or written, or a newer version wrote the log.
     pub fn run(&self, visit: &mut FoundVisitor<'_>) -> Result<(), SalvageError> {
+        // A consumer group that has read a topic in one broker group still needs its messages in the others.
+        let (mut restored, mut readers) = (Vec::new(), rows::Readers::new());
         for group in self.broker_groups()? {
-            let (replica, mut log) = self.restore(group, visit)?;
-            let ended = match replica {
-                Some(replica) => {
-                    let tables = replica.tables().clone();
-                    drop(replica);
-                    let read = rows::Rows { group, catalog: &self.catalog, tables: &tables, log: &mut log };
+            let (replica, log) = self.restore(group, visit)?;
+            let tables = replica.map(|replica| replica.tables().clone());
+            if let Some(tables) = &tables {
+                rows::add_readers(tables, &mut readers).map_err(|source| failed(group, source.into()))?;
+            }
+            restored.push((group, tables, log));
+        }
+        for (group, tables, mut log) in restored {
+            let ended = match tables {
+                Some(tables) => {
+                    let read = rows::Rows {
+                        group,
+                        catalog: &self.catalog,
+                        readers: &readers,
+                        tables: &tables,
+                        log: &mut log,
+                    };
                     read.visit(visit).map_err(|source| failed(group, source.into()))?
                 }
                 None => self.list(group, &mut log, visit)?,

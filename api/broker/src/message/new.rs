@@ -31,6 +31,8 @@ pub struct NewMessage {
     pub send_id: Option<u128>,
     /// The limits that it must keep.
     pub rules: Rules,
+    /// Whether a broker has accepted it before. Then the topic's dedup property does not make it a repeat.
+    pub was_accepted: bool,
 }
 
 impl From<MessageRecord> for NewMessage {

@@ -42,7 +42,7 @@ pub fn publish(message: NewMessage, topic: &Topic, node: Accepting<'_>) -> Publi
     let order = record.lite_topic.as_ref().or(record.message_group.as_ref());
     let order_hash = order.map_or(0, |name| hash64(name.as_bytes()));
     let tag_hash = record.tag.as_ref().map_or(0, |tag| hash64(tag.as_bytes()));
-    let business_key = business_key_of(record, &topic.settings);
+    let business_key = business_key_of(record, &topic.settings).filter(|_| !message.was_accepted);
     let queues = topic.queues.len() as u32;
     let key = record.keys.first().filter(|_| topic.settings.is_compacted());
 

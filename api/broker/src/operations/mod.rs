@@ -7,6 +7,7 @@
 pub mod by_number;
 pub mod leases;
 pub mod letter_copies;
+mod light_queues;
 pub mod offsets;
 pub mod pull;
 pub mod receive;

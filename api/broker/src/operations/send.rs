@@ -8,7 +8,7 @@ use machine::request::{MessageLocation, Publish, Published, RequestError, Timer,
 use raft::spans::within;
 use tokio::time::Instant;
 
-use super::{Client, Producer};
+use super::{Client, Producer, light_queues};
 use crate::check::Rules;
 use crate::check::message::MessageLimits;
 use crate::connections::usage::LimitedResource;
@@ -116,9 +116,25 @@ impl Producer<'_> {
         mut messages: Vec<NewMessage>,
         queues: Option<u32>,
     ) -> Result<Vec<SendResult>, Fault> {
-        let Client { broker, caller, .. } = self.client;
         check_count(messages.len(), messages.first().map(|first| first.rules).unwrap_or_default())?;
         messages.iter_mut().for_each(NewMessage::tidy);
+        let copies = self.copies(&messages)?;
+        let mut results = self.store(messages, queues).await?;
+        // No message may be acknowledged without its copies.
+        if !copies.is_empty() && results.iter().any(|result| result.outcome.is_ok()) {
+            Box::pin(light_queues::store(copies)).await?;
+            // A recall would leave the copies.
+            results.iter_mut().flat_map(|result| &mut result.outcome).for_each(|stored| stored.due_ms = None);
+        }
+        Ok(results)
+    }
+
+    pub(super) async fn store(
+        &self,
+        messages: Vec<NewMessage>,
+        queues: Option<u32>,
+    ) -> Result<Vec<SendResult>, Fault> {
+        let Client { broker, caller, .. } = self.client;
         let bytes = messages.iter().map(|message| message.record.body.len()).sum();
         // Rule R9: the bodies count until they are stored.
         let _room = broker.usage.reserve(caller.peer(), LimitedResource::SendBytes, bytes)?;
@@ -236,7 +252,7 @@ fn type_of_new(broker: &Broker, name: &str, messages: &[NewMessage]) -> Result<T
     Ok(found.unwrap_or(broker.options.default_topic_type))
 }
 
-fn check_all(broker: &Broker, topic: &Topic, messages: &[NewMessage]) -> Result<(), Fault> {
+pub(super) fn check_all(broker: &Broker, topic: &Topic, messages: &[NewMessage]) -> Result<(), Fault> {
     if topic.settings.is_read_only() {
         return Err(Fault::Forbidden(errors::topic_read_only(&topic.name)));
     }

@@ -118,9 +118,10 @@ impl SalvageArgs {
             "lost_tables": copy.lost.tables.iter().map(ToString::to_string).collect::<Vec<_>>(),
         });
         self.output.print(&value, || self.text(copy));
-        match copy.readable {
-            0 => Err(Failure::Failed(format!("no message in {data} can be read"))),
-            _ => Ok(()),
+        match (copy.readable, sent.map_or(0, |(_, not_sent)| not_sent.refused)) {
+            (0, _) => Err(Failure::Failed(format!("no message in {data} can be read"))),
+            (_, 0) => Ok(()),
+            (_, refused) => Err(Failure::Failed(format!("the broker rejected {refused} messages"))),
         }
     }
 
@@ -146,7 +147,14 @@ impl SalvageArgs {
         }
         let lost = &copy.lost;
         if lost.places.is_empty() {
-            return text + "Nothing is lost";
+            let are_left =
+                copy.file.is_none() && copy.sender.as_ref().is_some_and(|it| it.not_sent.are_needed());
+            return text
+                + if are_left {
+                    "Save the messages that were not sent with --to FILE"
+                } else {
+                    "Nothing is lost"
+                };
         }
         let rows: Vec<_> = lost.places.iter().map(Lost::row).collect();
         let more = if lost.places.len() < LOST_LISTED_MAX { "" } else { "There may be more\n" };

@@ -1,26 +1,28 @@
 //! Sends salvaged messages to a running broker, in their original order.
 
-use std::collections::BTreeMap;
-use std::time::{Duration, UNIX_EPOCH};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use client::access::{Broker, ClientError, resource};
-use client::producer::Producer;
+use client::access::{Broker, ClientError};
 use machine::catalog::{Catalog, Topic, TopicType};
-use proto::{admin, v2};
+use proto::admin::{self, SalvagedMessage, StoreSalvagedRequest};
 use raft::salvage::{MessageState, Salvaged};
 use serde_json::{Value, json};
-use store::record::{BodyEncoding, MessageRecord};
+use store::record::MessageRecord;
 use terminal::exit::Failure;
 use terminal::target::ADMIN_TIMEOUT;
-use wire::properties::is_reserved;
+use tokio::time::{Instant, sleep};
+use tonic::Code;
 
-/// Maximum messages in one call, and maximum bytes of their bodies. A larger body is sent alone.
+/// Maximum messages in one call, and maximum bytes of their records. A larger record is sent alone.
 const BATCH_MAX: usize = 32;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Queues of a topic that is not in the catalog.
 const QUEUES: u32 = 8;
 /// Maximum rejected messages that are listed.
 const REFUSALS_SHOWN_MAX: usize = 100;
+/// Pause before a call is repeated.
+const REPEAT_AFTER: Duration = Duration::from_millis(100);
 
 /// Messages that were not sent.
 #[derive(Debug, Default)]
@@ -30,7 +32,7 @@ pub(super) struct NotSent {
     in_transactions: u64,
     /// Their keys have newer values, or were deleted.
     outdated: u64,
-    refused: u64,
+    pub(super) refused: u64,
     /// The broker's errors for the first rejected messages, by message id.
     refusals: BTreeMap<String, String>,
 }
@@ -55,6 +57,11 @@ impl NotSent {
                 None
             }
         }
+    }
+
+    /// Whether consumers may still need some of them.
+    pub(super) fn are_needed(&self) -> bool {
+        self.dead_letters + self.in_transactions + self.refused > 0
     }
 
     pub(super) fn value(&self) -> Value {
@@ -86,10 +93,11 @@ impl NotSent {
 pub(super) struct Sender {
     broker: Broker,
     topics: BTreeMap<String, Topic>,
-    producers: BTreeMap<String, Producer>,
+    /// The topics that exist at the broker.
+    created: BTreeSet<String>,
     timeout: Duration,
-    /// Messages of one topic for the next call.
-    batch: Vec<v2::Message>,
+    /// Messages of one topic for the next call, each with its id.
+    batch: Vec<(String, SalvagedMessage)>,
     batch_topic: String,
     batch_bytes: usize,
     pub(super) sent: u64,
@@ -101,7 +109,7 @@ impl Sender {
         Sender {
             broker,
             topics: catalog.topics.clone(),
-            producers: BTreeMap::new(),
+            created: BTreeSet::new(),
             timeout,
             batch: Vec::new(),
             batch_topic: String::new(),
@@ -122,9 +130,12 @@ impl Sender {
             *count += 1;
             return Ok(());
         }
-        let (bytes, is_half) = (record.body.len(), record.half);
+        let Salvaged { group, queue, offset, stored_ms, .. } = message;
+        let place = format!("{group} {queue} {offset:?} {stored_ms:?}");
+        let salvaged = SalvagedMessage { record: record.encode(), queue, place };
+        let bytes = salvaged.record.len();
         let is_full = self.batch.len() >= BATCH_MAX || self.batch_bytes + bytes > BATCH_BYTES_MAX;
-        if is_full || is_half || self.batch_topic != record.topic {
+        if is_full || self.batch_topic != record.topic {
             self.flush().await?;
         }
         if self.batch_topic != record.topic {
@@ -132,9 +143,8 @@ impl Sender {
             self.batch_topic.clone_from(&record.topic);
         }
         self.batch_bytes += bytes;
-        self.batch.push(message_of(record));
-        // A transaction has one message.
-        if is_half { self.flush().await } else { Ok(()) }
+        self.batch.push((record.message_id, salvaged));
+        Ok(())
     }
 
     /// Sends the waiting messages. If the broker rejects one of several, they are sent one by one.
@@ -148,7 +158,7 @@ impl Sender {
             return Ok(());
         }
         let count = batch.len() as u64;
-        match self.send_all(batch.clone()).await {
+        match self.send_all(batch.iter().map(|(_, message)| message.clone()).collect()).await {
             Ok(()) => {
                 self.sent += count;
                 return Ok(());
@@ -156,14 +166,13 @@ impl Sender {
             Err(error) if !is_about_message(&error) => return Err(self.failure(error)),
             Err(_) => {}
         }
-        for message in batch {
-            let id = message.system_properties.as_ref().map(|system| system.message_id.clone());
+        for (id, message) in batch {
             match self.send_all(vec![message]).await {
                 Ok(()) => self.sent += 1,
                 Err(error) if is_about_message(&error) => {
                     self.not_sent.refused += 1;
                     if self.not_sent.refusals.len() < REFUSALS_SHOWN_MAX {
-                        self.not_sent.refusals.insert(id.unwrap_or_default(), error.to_string());
+                        self.not_sent.refusals.insert(id, error.to_string());
                     }
                 }
                 Err(error) => return Err(self.failure(error)),
@@ -172,38 +181,25 @@ impl Sender {
         Ok(())
     }
 
-    async fn send_all(&self, messages: Vec<v2::Message>) -> Result<(), ClientError> {
-        let topic = &self.batch_topic;
-        let producer = self.producers.get(topic).expect("made with the topic");
-        let is_half = messages.iter().any(|message| {
-            let system = message.system_properties.as_ref();
-            system.is_some_and(|system| system.message_type() == v2::MessageType::Transaction)
-        });
-        for sent in producer.send(messages, self.timeout).await? {
-            if is_half {
-                self.commit(sent.entry).await?;
+    /// Repeats the call until its outcome is known, or the time is over.
+    async fn send_all(&self, messages: Vec<SalvagedMessage>) -> Result<(), ClientError> {
+        let deadline = Instant::now() + self.timeout;
+        let asked = StoreSalvagedRequest { topic: self.batch_topic.clone(), messages };
+        loop {
+            let request = self.broker.headers.request(asked.clone(), ADMIN_TIMEOUT.min(self.timeout));
+            match self.broker.answer(self.broker.admin().store_salvaged(request).await) {
+                Err(error) if error.is_passing() && Instant::now() >= deadline => {
+                    return Err(ClientError::OutOfTime { after: self.timeout, last: Box::new(error) });
+                }
+                Err(error) if error.is_passing() => sleep(REPEAT_AFTER).await,
+                result => return result.map(drop),
             }
         }
-        Ok(())
-    }
-
-    async fn commit(&self, entry: v2::SendResultEntry) -> Result<(), ClientError> {
-        let request = v2::EndTransactionRequest {
-            topic: Some(resource(&self.batch_topic)),
-            message_id: entry.message_id,
-            transaction_id: entry.transaction_id,
-            resolution: v2::TransactionResolution::Commit as i32,
-            source: v2::TransactionSource::SourceClient as i32,
-            ..Default::default()
-        };
-        let request = self.broker.headers.request(request, self.timeout);
-        let answer = self.broker.answer(self.broker.messaging().end_transaction(request).await)?;
-        ClientError::of_answer(answer.status)
     }
 
     /// Creates the topic of a message. An existing topic is not changed.
     async fn create_topic(&mut self, record: &MessageRecord) -> Result<(), Failure> {
-        if self.producers.contains_key(&record.topic) {
+        if self.created.contains(&record.topic) {
             return Ok(());
         }
         let request = match self.topics.get(&record.topic) {
@@ -224,13 +220,15 @@ impl Sender {
         };
         let request = self.broker.headers.request(request, ADMIN_TIMEOUT);
         self.broker.answer(self.broker.admin().create_topic(request).await)?;
-        let producer = Producer::open(&self.broker, &record.topic, self.timeout).await;
-        let producer = producer.map_err(|error| Failure::topic_error(error, &record.topic))?;
-        self.producers.insert(record.topic.clone(), producer);
+        self.created.insert(record.topic.clone());
         Ok(())
     }
 
     fn failure(&self, error: ClientError) -> Failure {
+        if has_code(&error, Code::Unimplemented) {
+            return Failure::Failed("the broker is too old for salvaged messages".to_owned())
+                .advise("upgrade it, or run this command with the broker's version of ledgermq");
+        }
         let sent = self.sent;
         let tail = format!(
             " ({sent} messages were sent before this. If you repeat the command within 10 minutes, they are not stored twice)"
@@ -241,38 +239,11 @@ impl Sender {
 
 /// Whether the broker rejects only this message, because a part of it is invalid or too large.
 fn is_about_message(error: &ClientError) -> bool {
-    let code = error.code().map_or(0, |code| code as i32);
-    matches!(code, 40_000..=40_099 | 41_300..=41_399 | 43_100..=43_199)
+    has_code(error, Code::InvalidArgument)
 }
 
-fn message_of(record: MessageRecord) -> v2::Message {
-    let kind = if record.half { v2::MessageType::Transaction } else { v2::MessageType::Normal };
-    let encoding = match record.body_encoding {
-        BodyEncoding::Identity => v2::Encoding::Identity,
-        BodyEncoding::Gzip => v2::Encoding::Gzip,
-    };
-    let at = |unix_ms: u64| UNIX_EPOCH + Duration::from_millis(unix_ms);
-    v2::Message {
-        topic: Some(resource(&record.topic)),
-        // A message of RocketMQ 4 can have properties that the broker refuses in this protocol.
-        user_properties: record.properties.into_iter().filter(|(name, _)| !is_reserved(name)).collect(),
-        system_properties: Some(v2::SystemProperties {
-            tag: record.tag,
-            keys: record.keys,
-            message_id: record.message_id,
-            body_encoding: encoding as i32,
-            message_type: kind as i32,
-            born_timestamp: Some(at(record.born_ms).into()),
-            born_host: record.born_host,
-            delivery_timestamp: record.due_ms.map(|due_ms| at(due_ms).into()),
-            message_group: record.message_group,
-            priority: record.priority.map(|priority| i32::try_from(priority).unwrap_or(i32::MAX)),
-            lite_topic: record.lite_topic,
-            trace_context: record.trace_context,
-            ..Default::default()
-        }),
-        body: record.body,
-    }
+fn has_code(error: &ClientError, code: Code) -> bool {
+    matches!(error, ClientError::Status(status) if status.code() == code)
 }
 
 /// The type of topic that accepts such a message.
@@ -295,13 +266,6 @@ mod tests {
     use machine::settings::TopicSettings;
 
     use super::*;
-
-    #[test]
-    fn a_message_of_rocketmq_4_is_sent_without_its_reserved_properties() {
-        let properties = ["MQ2_FLAG", "PGROUP", "colour"].map(|name| (name.to_owned(), "x".to_owned()));
-        let message = message_of(MessageRecord { properties: properties.into(), ..MessageRecord::default() });
-        assert_eq!(message.user_properties.into_keys().collect::<Vec<_>>(), ["colour"]);
-    }
 
     #[test]
     fn a_deleted_key_of_a_compacted_topic_does_not_come_back() {

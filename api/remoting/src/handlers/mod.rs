@@ -10,7 +10,7 @@ pub mod awaited;
 pub mod callers;
 mod heartbeat;
 mod letters;
-pub mod light_queues;
+mod light_queues;
 pub mod locking;
 mod locks;
 mod members;

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use broker::Caller;
 use broker::handles::waiting::recall_handle;
-use broker::limits::BROKER_BATCH_MAX;
+use broker::limits::{BROKER_BATCH_MAX, COPIED_BYTES_MAX};
 use broker::message::new::NewMessage;
 use broker::names::{DEAD_LETTERS, RETRIES};
 use broker::operations::send::SendResult;
@@ -16,11 +16,10 @@ use store::record::MessageRecord;
 use tokio::task::spawn_blocking;
 use wire::properties::SHARDING_KEY;
 
-use super::{Handler, light_queues, own_topics, recall};
+use super::{Handler, own_topics, recall};
 use crate::commands::send::{BatchEntry, SendHeader, check_properties, is_batch, read_batch, topic};
 use crate::commands::{Refusal, Reply, check_length};
 use crate::frame::Frame;
-use crate::limits::COPIED_BYTES_MAX;
 use crate::message::sent::{self, Sent};
 use crate::message::{REGION, bits, compression, names, number, properties};
 use crate::server::client::Client;
@@ -80,22 +79,13 @@ pub async fn send(
         // The next transaction check may come before the first heartbeat.
         handler.members.produces(&header.producer_group, client, broker.access.user_of(caller));
     }
-    let queues = match light_queues::is_light(&header.topic) {
-        true => light_queues::QUEUES,
-        false => header.queues_of_new.min(broker.options.default_queues).max(1),
-    };
-    let copies = light_queues::copies(broker, caller, &header.topic, &messages)?;
+    let queues = header.queues_of_new.min(broker.options.default_queues).max(1);
     let results = producer.send(messages, Some(queues)).await?;
     if awaits_reply && let Ok(accepted) = &results[0].outcome {
         // The message may have created its topic.
         client.awaited.note(&header.properties, accepted.queue.topic);
     }
-    // A recall would leave the copies.
-    let reply = reply(handler, client, &header.topic, results, copies.is_empty())?;
-    if !copies.is_empty() {
-        Box::pin(light_queues::store(copies)).await?;
-    }
-    Ok(reply)
+    reply(handler, client, &header.topic, results)
 }
 
 /// Replaces another compression with zlib, which all clients know. A body that cannot be converted stays as it is.
@@ -172,7 +162,7 @@ fn make_plain(NewMessage { record, reserved, .. }: &mut NewMessage) {
 
 /// Identifies this send: see [`NewMessage::send_id`]. The producer of a half message names its transaction by the message id and the
 /// upper half of this number, to which the broker adds the topic.
-pub(super) fn send_id(record: &MessageRecord) -> u128 {
+fn send_id(record: &MessageRecord) -> u128 {
     // Consecutive ids share a block of the deduplication window, which then needs less time and memory.
     static START: LazyLock<u128> = LazyLock::new(|| (rand::random::<u128>() >> 1).max(1));
     static COUNT: AtomicU64 = AtomicU64::new(0);
@@ -189,7 +179,6 @@ fn reply(
     client: &Client,
     topic: &str,
     results: Vec<SendResult>,
-    may_recall: bool,
 ) -> Result<Reply, Refusal> {
     let store_host = handler.store_host(client);
     let (mut ids, mut keys, mut first, mut recall) = (Vec::new(), Vec::new(), None, None);
@@ -203,7 +192,7 @@ fn reply(
                 (number::of_waiting(accepted.group, number), upper)
             }
         };
-        if let Some(timer) = accepted.timer().filter(|_| may_recall) {
+        if let Some(timer) = accepted.timer() {
             let handle = recall_handle(&timer, &message_id);
             recall = Some(recall::handle(topic, &handler.broker.options.cluster, timer.due_ms, &handle));
         }

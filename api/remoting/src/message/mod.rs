@@ -49,8 +49,6 @@ pub mod names {
     pub const REPLY_TO: &str = "REPLY_TO_CLIENT";
     /// Pairs a request message with its reply.
     pub const CORRELATION_ID: &str = "CORRELATION_ID";
-    /// The light queues that get the message, too, separated by commas.
-    pub const LIGHT_QUEUES: &str = "INNER_MULTI_DISPATCH";
     /// Names the lease of a popped message.
     pub const LEASE: &str = "POP_CK";
     /// A region, for traces.

@@ -13,14 +13,13 @@ mod brokers;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use broker::names::RETRIES;
+use broker::names::{RETRIES, is_light_queue};
 use broker::{Broker, Caller, check, resolve};
 use serde::Serialize;
 
 use crate::commands::{Refusal, Reply, text};
 use crate::frame::Fields;
 use crate::handlers::Handler;
-use crate::handlers::light_queues::{self, is_light};
 use crate::handlers::own_topics::{RETRY_QUEUES, TRACES, create_trace_topic};
 use crate::handlers::reply::is_reply_topic;
 
@@ -130,7 +129,10 @@ pub async fn queues(broker: &Broker, caller: &Caller, name: &str) -> Result<u32,
         TOPIC_OF_NEW if broker.options.auto_create_topics => Ok(broker.options.default_queues),
         // Its first heartbeat creates the consumer group, and this topic with it.
         name if name.starts_with(RETRIES) && check::name::topic(name).is_ok() => Ok(RETRY_QUEUES),
-        name if is_light(name) && check::name::topic(name).is_ok() => Ok(light_queues::QUEUES),
+        // Its first use creates it. One that an earlier version has created as a topic can have more queues.
+        name if is_light_queue(name) && check::name::topic(name).is_ok() => {
+            Ok(broker.node.catalog().topics.get(name).map_or(1, |topic| topic.queues.len() as u32))
+        }
         name => match resolve::known_topic(&broker.node, name, caller.deadline()).await {
             Ok(topic) => Ok(topic.queues.len() as u32),
             Err(fault) => {

@@ -376,6 +376,11 @@ fn trying() -> Vec<Case> {
             &[&[SUBSCRIBE]],
         ),
         case(
+            path!(own "StoreSalvaged"),
+            admin::StoreSalvagedRequest { topic: topic.clone(), messages: Vec::new() },
+            &[&[PUBLISH]],
+        ),
+        case(
             path!(own "VerifyMessage"),
             admin::VerifyMessageRequest { id, topic: topic.clone(), group, client_id: "none".into() },
             &[&[SUBSCRIBE], &[UPDATE_GROUP], &[UPDATE_CLUSTER]],

@@ -1,6 +1,8 @@
 //! Light queues.
 
 use machine::access::Role;
+use proto::admin::CreateTopicRequest;
+use proto::admin::admin_client::AdminClient;
 
 use super::client::*;
 use crate::access::support::{Guarded, all_but};
@@ -48,4 +50,26 @@ async fn a_send_that_cannot_reach_a_light_queue_stores_nothing() {
         assert_eq!(refused.code, code, "{queues}: {}", refused.remark);
     }
     assert!(guarded.server.node.catalog().topics.is_empty());
+}
+
+#[tokio::test]
+async fn a_light_queue_has_one_queue_and_gets_a_repeated_send_of_grpc_once() {
+    let server = Server::start().await;
+    let mut older = Older::connect(serve(&server).await.broker, "c").await;
+    let mut admin = AdminClient::connect(format!("http://{}", server.address)).await.expect("a connection");
+    let topic = |queues| CreateTopicRequest { name: "%LMQ%a".into(), queues, ..Default::default() };
+    assert!(admin.create_topic(topic(8)).await.unwrap_err().message().contains("is a light queue"));
+    admin.create_topic(topic(0)).await.unwrap();
+    assert_eq!(server.node.catalog().topics["%LMQ%a"].queues.len(), 1);
+
+    let (newer, mut sent) = (server.client("newer").await, message("parent", "one"));
+    sent.user_properties.insert(DISPATCH.into(), "%LMQ%a".into());
+    newer.send(sent.clone()).await;
+    newer.send(sent).await;
+    assert_eq!(bodies(older.pulls("g", "%LMQ%a", 0).await), ["one"]);
+
+    let read_only = [("topic", "%LMQ%a"), ("writeQueueNums", "1"), ("perm", "4")];
+    older.call(17, &read_only, b"").await.ok();
+    assert_eq!(older.sends("other", "refused", &[(DISPATCH, "%LMQ%a")]).await.code, 16);
+    assert!(!server.node.catalog().topics.contains_key("other"), "the message is not stored");
 }

@@ -11,6 +11,7 @@ mod permissions;
 mod pop;
 mod producing;
 mod requests;
+mod salvaged;
 mod settings;
 pub mod traces;
 mod users;

@@ -344,6 +344,8 @@ mod tests {
             !["DescribeSource", "ReadQueues", "ReadCursors", "ReadInventory", "ReadDelayed"]
                 .contains(&name.as_str())
         });
+        // It takes the records of a log, which only `ledgermq log salvage` has.
+        unary.retain(|name| name != "StoreSalvaged");
         let mut called: Vec<String> = CALLS.iter().map(|call| call.method.to_owned()).collect();
         unary.sort();
         called.sort();

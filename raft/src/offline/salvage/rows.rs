@@ -33,22 +33,32 @@ struct Progress {
     unacked: BTreeSet<u64>,
 }
 
+/// The ids of the consumer groups that read each topic.
+pub(crate) type Readers = BTreeMap<u32, BTreeSet<u32>>;
+
+/// Adds the consumer groups that have a cursor in these tables.
+pub(crate) fn add_readers(tables: &GroupTables, readers: &mut Readers) -> Result<(), TableError> {
+    for CursorRow { cursor: (consumer, topic, _), .. } in rows(tables, RowKind::Cursor, CursorRow::read)? {
+        readers.entry(topic).or_default().insert(consumer);
+    }
+    Ok(())
+}
+
 /// The consumer groups that read each topic, and their progress in each queue.
 #[derive(Default)]
 struct Consumers {
     names: BTreeMap<u32, String>,
-    of_topic: BTreeMap<u32, BTreeSet<u32>>,
+    of_topic: Readers,
     of_queue: BTreeMap<QueueNumbers, Vec<Progress>>,
 }
 
 impl Consumers {
-    fn read(tables: &GroupTables, catalog: &Catalog) -> Result<Consumers, TableError> {
+    fn read(tables: &GroupTables, catalog: &Catalog, of_topic: Readers) -> Result<Consumers, TableError> {
         let names = catalog.consumers.values().map(|consumer| (consumer.id.0, consumer.name.clone()));
-        let mut consumers = Consumers { names: names.collect(), ..Consumers::default() };
+        let mut consumers = Consumers { names: names.collect(), of_topic, ..Consumers::default() };
         for CursorRow { cursor: (consumer, topic, queue), next, .. } in
             rows(tables, RowKind::Cursor, CursorRow::read)?
         {
-            consumers.of_topic.entry(topic).or_default().insert(consumer);
             let progress = Progress { consumer, next, unacked: BTreeSet::new() };
             consumers.of_queue.entry((topic, queue)).or_default().push(progress);
         }
@@ -78,6 +88,7 @@ impl Consumers {
 pub(crate) struct Rows<'a> {
     pub group: RaftGroupId,
     pub catalog: &'a Catalog,
+    pub readers: &'a Readers,
     pub tables: &'a GroupTables,
     pub log: &'a mut Remains,
 }
@@ -85,7 +96,7 @@ pub(crate) struct Rows<'a> {
 impl Rows<'_> {
     /// Visits the messages of all queues, then delayed messages and half messages.
     pub(crate) fn visit(mut self, visit: &mut FoundVisitor<'_>) -> Result<ControlFlow<()>, TableError> {
-        let consumers = Consumers::read(self.tables, self.catalog)?;
+        let consumers = Consumers::read(self.tables, self.catalog, self.readers.clone())?;
         let mut trimmed: BTreeMap<QueueNumbers, Vec<RetainedRow>> = BTreeMap::new();
         for row in rows(self.tables, RowKind::Retained, RetainedRow::read)? {
             trimmed.entry(row.queue).or_default().push(row);

@@ -1,0 +1,51 @@
+//! Stores the messages that `ledgermq log salvage` has read from the log of another node.
+//!
+//! A broker has accepted each of them once, so none is a repeat of another: not by its message id, and not by a property. The
+//! protocols of producers cannot say that, and the one of version 5 refuses much that RocketMQ 4 allows.
+
+use broker::check::Rules;
+use broker::message::new::NewMessage;
+use broker::operations::letter_copies::PLACE;
+use broker::operations::send::{SendResult, check_count};
+use broker::{Broker, Caller, Fault};
+use machine::hash::hash128;
+use machine::request::Resolution;
+use proto::admin::{SalvagedMessage, StoreSalvagedRequest, StoreSalvagedResponse};
+use store::record::MessageRecord;
+use tokio::time::Instant;
+use wire::properties::{SHARDING_KEY, is_reserved};
+
+/// Stores messages of one topic. The call can be repeated.
+pub(super) async fn store(
+    broker: &Broker,
+    caller: &Caller,
+    request: StoreSalvagedRequest,
+    deadline: Instant,
+) -> Result<StoreSalvagedResponse, Fault> {
+    let producer = broker.producer_with_retries(caller, request.topic.into())?;
+    check_count(request.messages.len(), Rules::Proxy)?;
+    let messages = request.messages.iter().map(new_message).collect::<Result<_, _>>()?;
+    for SendResult { message_id, outcome } in producer.send(messages, None).await? {
+        if let Some(transaction) = outcome?.transaction() {
+            broker.end_transaction(caller, transaction, &message_id, Resolution::Commit, deadline).await?;
+        }
+    }
+    Ok(StoreSalvagedResponse {})
+}
+
+fn new_message(message: &SalvagedMessage) -> Result<NewMessage, Fault> {
+    let mut record = MessageRecord::decode(&message.record)
+        .map_err(|error| Fault::Corrupted(errors::text!("a salvaged record cannot be read: {error}")))?;
+    // The number of a retry's original would name another message here.
+    let properties = std::mem::take(&mut record.properties).into_iter().filter(|(name, _)| name != PLACE);
+    let (reserved, properties) = properties.partition(|(name, _)| is_reserved(name) || name == SHARDING_KEY);
+    Ok(NewMessage {
+        record: MessageRecord { properties, ..record },
+        reserved,
+        queue: Some(message.queue),
+        send_id: Some(hash128(&[message.place.as_bytes(), &message.record].concat())),
+        rules: Rules::Broker,
+        was_accepted: true,
+        ..NewMessage::default()
+    })
+}

@@ -1,0 +1,90 @@
+//! Light queues: a producer names them in a property, and consumers of RocketMQ 4 read them like topics.
+//!
+//! Each one is a topic with one queue, which gets a copy of the message. So it has everything that topics have: rules, retention,
+//! retries, mirrors. Its first use creates it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::try_join_all;
+use machine::hash::hash128;
+
+use super::Producer;
+use super::send::check_all;
+use crate::Fault;
+use crate::check::name::{self, is_system_topic};
+use crate::limits::{COPIED_BYTES_MAX, LIGHT_QUEUES_AT_ONCE, LIGHT_QUEUES_MAX};
+use crate::message::id::dedup_key;
+use crate::message::new::NewMessage;
+use crate::names::is_light_queue;
+
+/// The property with the light queues that get a message, too, separated by commas.
+const NAMED_IN: &str = "INNER_MULTI_DISPATCH";
+
+/// The messages for each light queue, with the permit to send them.
+pub(super) type Copies<'a> = Vec<(Producer<'a>, Vec<NewMessage>)>;
+
+impl<'a> Producer<'a> {
+    /// The copies of messages for their light queues. A retry or a salvaged message has none: its original had them.
+    ///
+    /// # Errors
+    /// If the caller may not send to a light queue, or one would refuse its copies.
+    pub(super) fn copies(&self, messages: &[NewMessage]) -> Result<Copies<'a>, Fault> {
+        let (mut by_queue, mut bytes) = (BTreeMap::<&str, Vec<NewMessage>>::new(), 0);
+        for message in messages.iter().filter(|message| !message.was_accepted) {
+            let named = message.record.properties.iter().find(|(name, _)| name == NAMED_IN);
+            let Some((_, named)) = named.filter(|_| !is_system_topic(&self.topic)) else { continue };
+            let size = size_of::<NewMessage>() + message.clone().into_record(&self.topic, "").encode().len();
+            let queues =
+                named.split(',').map(str::trim).filter(|queue| is_light_queue(queue) && *queue != self.topic);
+            for queue in queues.collect::<BTreeSet<_>>() {
+                name::topic(queue)?;
+                by_queue.entry(queue).or_default().push(copy(message, queue)?);
+                bytes += size;
+                if by_queue.len() > LIGHT_QUEUES_MAX || bytes > COPIED_BYTES_MAX {
+                    return Err(Fault::BadRequest(errors::text!(
+                        "one send can reach at most {LIGHT_QUEUES_MAX} light queues, with {COPIED_BYTES_MAX} bytes in all"
+                    )));
+                }
+            }
+        }
+        let broker = self.client.broker;
+        let permitted = |(queue, copies): (&str, Vec<NewMessage>)| {
+            let producer = broker.producer(self.client.caller, queue.to_owned().into())?;
+            if let Some(topic) = broker.node.catalog().topics.get(queue) {
+                check_all(broker, topic, &copies)?;
+            }
+            Ok((producer, copies))
+        };
+        by_queue.into_iter().map(permitted).collect()
+    }
+}
+
+/// The message for a light queue. A repeated send gives the same copy, which is then stored once.
+fn copy(message: &NewMessage, queue: &str) -> Result<NewMessage, Fault> {
+    if message.record.half {
+        return Err(Fault::TypeConflict("a message of a transaction cannot go to light queues".into()));
+    }
+    let sent = message.send_id.unwrap_or_else(|| dedup_key(&message.record.message_id));
+    let send_id = Some(hash128(&[queue.as_bytes(), &sent.to_be_bytes()].concat()));
+    let mut copy = NewMessage { queue: Some(0), send_id, ..message.clone() };
+    copy.record.properties.retain(|(name, _)| name != NAMED_IN);
+    (copy.record.lite_topic, copy.record.priority) = (None, None);
+    Ok(copy)
+}
+
+/// Stores copies.
+///
+/// # Errors
+/// If one of them was not stored.
+pub(super) async fn store(mut copies: Copies<'_>) -> Result<(), Fault> {
+    while !copies.is_empty() {
+        let mut sends = Vec::new();
+        for (producer, messages) in copies.split_off(copies.len().saturating_sub(LIGHT_QUEUES_AT_ONCE)) {
+            sends.push(async move { producer.store(messages, None).await });
+        }
+        for result in try_join_all(sends).await?.into_iter().flatten() {
+            result.outcome?;
+        }
+    }
+    Ok(())
+}
