@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::spawn;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::cli_process::local::Local;
@@ -67,53 +70,61 @@ impl Quiet {
 
     /// Waits for a GOAWAY frame.
     async fn told_to_go(mut self) {
-        let told = async {
-            loop {
-                match self.frame().await {
-                    Some(GOAWAY) => break,
-                    Some(_) => {}
-                    None => panic!("the connection was closed without GOAWAY"),
-                }
-            }
-        };
-        timeout(PATIENCE, told).await.expect("the connection gets GOAWAY when the node is back");
+        while self.frame().await.expect("the connection is not closed without GOAWAY") != GOAWAY {}
     }
 
-    /// Checks that the connection is still open and got no GOAWAY.
-    async fn stays(mut self) {
-        self.0.write_all(b"\0\0\x08\x06\0\0\0\0\0still it").await.expect("the connection is open");
+    /// Checks that the connection gets no GOAWAY, and is still open after the `end`.
+    async fn stays(mut self, mut end: watch::Receiver<()>) {
+        let mut byte = [0];
         loop {
-            match self.frame().await {
-                Some(PING) => return,
-                Some(frame) => assert_ne!(frame, GOAWAY, "this connection must not get GOAWAY"),
-                None => panic!("this connection must stay open"),
+            tokio::select! {
+                _ = self.0.peek(&mut byte) => { self.harmless_frame().await; }
+                _ = end.changed() => break,
             }
         }
+        self.0.write_all(b"\0\0\x08\x06\0\0\0\0\0still it").await.expect("the connection is open");
+        while self.harmless_frame().await != PING {}
+    }
+
+    async fn harmless_frame(&mut self) -> u8 {
+        let frame = self.frame().await.expect("this connection must stay open");
+        assert_ne!(frame, GOAWAY, "this connection must not get GOAWAY");
+        frame
     }
 }
 
-#[tokio::test]
+async fn ends(name: &str, task: JoinHandle<()>) {
+    let ended = timeout(PATIENCE, task).await;
+    assert!(matches!(ended, Ok(Ok(()))), "{name}: {ended:?}");
+}
+
+// Each connection has a task, which answers pings while a command runs. On a busy disk that can outlast the node's keepalive.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn guests_go_home_when_the_neighbour_is_back() {
     let (local, started) = Local::start(3, 1);
     let address = |node: usize| started["nodes"][node]["grpc"].as_str().expect("an address").to_owned();
+    let end = watch::Sender::new(());
+    let stays = |quiet: Quiet| spawn(quiet.stays(end.subscribe()));
+    let own = stays(Quiet::open(&address(1)).await);
     local.local(&["kill", "1"]).code(0);
-    // These connections answer no ping while a command runs, so they are opened as late as possible.
-    let own = Quiet::open(&address(1)).await;
-    let guests = [Quiet::open(&address(0)).await, Quiet::of_agent(&address(0), "grpc-go/1.60").await];
     // This client library would fail calls after a GOAWAY, without repeating them. So it must not get one.
-    let resident = Quiet::of_agent(&address(0), "tonic/0.12.3").await;
+    let resident = stays(Quiet::of_agent(&address(0), "tonic/0.12.3").await);
+    let silent = spawn(Quiet::open(&address(0)).await.told_to_go());
+    let calling = spawn(Quiet::of_agent(&address(0), "grpc-go/1.60").await.told_to_go());
     local.local(&["restart", "1"]).code(0);
-    let late = Quiet::open(&address(0)).await;
-    for guest in guests {
-        guest.told_to_go().await;
+    let late = stays(Quiet::open(&address(0)).await);
+    ends("a guest without a call", silent).await;
+    ends("a guest with a call", calling).await;
+    drop(end);
+    for (name, task) in
+        [("the client of tonic", resident), ("a node's own client", own), ("a late client", late)]
+    {
+        ends(name, task).await;
     }
-    resident.stays().await;
-    own.stays().await;
-    late.stays().await;
 
     // The same must work a second time.
     local.local(&["kill", "1"]).code(0);
-    let guest = Quiet::open(&address(0)).await;
+    let guest = spawn(Quiet::open(&address(0)).await.told_to_go());
     local.local(&["restart", "1"]).code(0);
-    guest.told_to_go().await;
+    ends("a guest of the second time", guest).await;
 }
