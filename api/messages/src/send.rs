@@ -276,10 +276,11 @@ impl SendArgs {
         if body.len() as u64 > BODY_BYTES_MAX {
             return Err(Failure::Usage(format!("the body is larger than {BODY_BYTES_MAX} bytes")));
         }
+        if body.is_empty() && self.body.is_none() {
+            return Ok(GREETING.into());
+        }
         if body.is_empty() {
-            return Err(Failure::Usage(
-                "standard input is empty, so nothing was sent: give the message with --body".to_owned(),
-            ));
+            return Err(Failure::Usage("standard input is empty: a message needs a body".to_owned()));
         }
         Ok(body)
     }

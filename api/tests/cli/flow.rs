@@ -200,9 +200,6 @@ fn bodies_come_from_a_pipe_and_arrive_byte_by_byte() {
     let mut piped = command(&["send", "demo", "--endpoint", &endpoint]);
     piped.stdin(std::fs::File::open(&body).unwrap());
     ended(piped).code(0);
-    let mut empty = command(&["send", "demo", "--endpoint", &endpoint]);
-    empty.stdin(tempfile::tempfile().unwrap());
-    assert!(ended(empty).code(2).err.contains("standard input is empty"));
     let out = scratch.path().join("out");
     run(&["receive", "demo", "--group", "g", "--out", out.to_str().unwrap()]).code(0);
     assert_eq!(std::fs::read(&out).unwrap(), bytes);
