@@ -43,7 +43,7 @@ fn strict(mut rest: &[u8]) -> Vec<u8> {
     json
 }
 
-/// What follows the first `end`.
+/// The text after the first `end`. Empty if the text has no `end`.
 fn behind<'t>(text: &'t [u8], end: &[u8]) -> &'t [u8] {
     text.windows(end.len()).position(|bytes| bytes == end).map_or(&[], |at| &text[at + end.len()..])
 }

@@ -72,7 +72,7 @@ pub async fn run(options: Options, announce: impl FnOnce(&Options)) -> Result<()
             grpc::serve(node.clone(), edge_options, admin::services(logging::change_level), shutdown).await?;
         exporter.watch(&edge);
         let remoting = serve_remoting(&options, &edge).await?;
-        // This port opens last: whoever gets an answer from it expects that the client ports listen.
+        // The HTTP port opens last: probes and `local restart` take its answer as proof that the client ports listen.
         let http = web::serve(node.clone(), exporter, http_options).await?;
         anyhow::Ok((http, edge, remoting))
     };
