@@ -29,6 +29,8 @@ class Program:
     # These create their topics themselves.
     creating_cases: tuple[str, ...] = ()
     has_credentials: bool = True
+    # A program with a broker's name and addresses in its code gets a cluster of this name, in a network of its own.
+    fixed_broker: str | None = None
 
 
 def install(project: str, steps: Callable[[pathlib.Path], None]) -> pathlib.Path:
@@ -75,6 +77,9 @@ PROGRAMS = (
     Program("dotnet", (), dotnet, ("send", "batch", "delayed", "offsets", "locks", "retry", "transaction"), ("create",)),
     Program("examples", JAVA_TOOLS, functools.partial(java, "examples", "Examples"), ("pop", "pop-retry", "large-batch"),
             ("create", "light-pull", "light-push", "light-pop")),
+    Program("apache", JAVA_TOOLS, functools.partial(java, "apache", "ApacheExamples"), (),
+            ("batches", "send", "pop", "push", "broadcast", "lite-pull", "light-send", "light-pull", "light-push", "light-pop"),
+            has_credentials=False, fixed_broker="broker-a"),
     Program("cloud-stream", JAVA_TOOLS, functools.partial(java, "cloud-stream", "CloudStream"),
             ("headers", "tags", "sql", "ordered", "delayed", "retry", "transaction")),
     Program("streams", JAVA_TOOLS, functools.partial(java, "streams", "WordCount"), ("lines", "counts"), has_credentials=False),

@@ -17,6 +17,7 @@ import time
 
 # First in the path: the modules there import their own run.py.
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent))
+import network
 import protection
 import report
 import rocketmq4_clients as older
@@ -79,14 +80,36 @@ def run(program: Program, command: Command, work: pathlib.Path, options: argpars
     """Runs a program against a cluster of its own. Returns whether everything held."""
     slow = float(os.environ.get("LEDGERMQ_SLOW", "1"))
     chosen = protection.chosen(options, options.binary, work) if program.has_credentials else None
+    base_port = network.BASE_PORT if program.fixed_broker else free_base_port(NODES)
     # Most of these clients have no TLS. They sign their requests.
-    with Cluster(options.binary, work / "data", free_base_port(NODES), slow, protection=chosen, plaintext=True) as cluster:
+    with Cluster(options.binary, work / "data", base_port, slow, protection=chosen, plaintext=True) as cluster:
+        if program.fixed_broker:
+            cluster.environment["LEDGERMQ_CLUSTER__NAME"] = program.fixed_broker
         cluster.start(NODES, "--groups", options.groups)
         for topic in program.cases:
             cluster.ask("topic", "create", topic, "--type", "mixed", "--queues", QUEUES)
         # The programs pass it to their clients. Without an address some clients look for one on the internet.
-        variables = {**credentials(cluster), "NAMESRV_ADDR": older.name_servers(cluster)}
+        name_servers = network.NAME_SERVERS if program.fixed_broker else older.name_servers(cluster)
+        variables = {**credentials(cluster), "NAMESRV_ADDR": name_servers}
         return judge(program, observe(program, older.Client(program.name, command, work, variables), slow))
+
+
+def run_in_own_network(program: Program, options: argparse.Namespace) -> int:
+    """Runs this script again, in a new network namespace. That has no registry, so the program is installed first."""
+    if not network.is_available():
+        print(f"{'MISSING' if options.program else 'SKIPPED'}: {program.name}: `unshare --net` does not work here")
+        return 2 if options.program else 0
+    try:
+        program.prepare(pathlib.Path(tempfile.gettempdir()))
+    except subprocess.SubprocessError as error:
+        print(f"cannot install {program.name}: {error}", file=sys.stderr)
+        return 2
+    command = [sys.executable, "-B", __file__, "--in-own-network", "--binary", str(options.binary), "--program", program.name,
+               "--groups", str(options.groups), *(["--keep"] if options.keep else [])]
+    sys.stdout.flush()
+    code = subprocess.run(network.private(command), check=False).returncode
+    # A signal gives a negative code.
+    return code if code >= 0 else 2
 
 
 def parse() -> argparse.Namespace:
@@ -97,6 +120,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--groups", type=int, default=2, help="broker groups of the cluster (default: 2)")
     protection.add_flag(parser)
     parser.add_argument("--keep", action="store_true", help="keep logs and data even if everything held")
+    parser.add_argument("--in-own-network", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
@@ -107,6 +131,8 @@ def exit_code(program: Program, options: argparse.Namespace) -> int:
         required = os.environ.get("CI") == "true" or options.program
         print(f"{'MISSING' if required else 'SKIPPED'}: {program.name}: not installed: {', '.join(missing)}")
         return 2 if required else 0
+    if program.fixed_broker and not options.in_own_network:
+        return run_in_own_network(program, options)
     print(f"preparing {program.name}", flush=True)
     work = pathlib.Path(tempfile.mkdtemp(prefix=f"ledgermq-{program.name}-"))
     held = False
@@ -128,6 +154,8 @@ def main() -> int:
     if not options.binary.exists():
         print(f"{options.binary} does not exist: run `make build` first", file=sys.stderr)
         return 2
+    if options.in_own_network:
+        network.enable_loopback()
     return max([exit_code(program, options) for program in PROGRAMS if not options.program or program.name in options.program])
 
 

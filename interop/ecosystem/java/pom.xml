@@ -24,6 +24,20 @@
       </dependencies>
     </profile>
     <profile>
+      <id>apache</id>
+      <properties>
+        <program>apache</program>
+      </properties>
+      <dependencies>
+        <!-- Maven's repository has no version 5.3.3 of it. -->
+        <dependency>
+          <groupId>org.apache.rocketmq</groupId>
+          <artifactId>rocketmq-example</artifactId>
+          <version>5.5.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>cloud-stream</id>
       <properties>
         <program>cloud-stream</program>
