@@ -32,10 +32,10 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for calls in flight to finish after a shutdown begins.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(8);
-/// Maximum time in which a dead neighbour may still be listed as alive.
-pub const DEATH_NOTICED_WITHIN: Duration = Duration::from_secs(1);
-/// Maximum time from a node's first message to its peers until its client port listens.
-pub const NEIGHBOUR_LISTENS_WITHIN: Duration = Duration::from_millis(200);
+/// While a node serves the clients of a dead neighbour, it probes the neighbour's port after this pause...
+pub const NEIGHBOUR_PROBE_PAUSE: Duration = Duration::from_millis(200);
+/// ...and waits this long for the answer.
+pub const NEIGHBOUR_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Commands that wait for a client to read its telemetry stream.
 pub const TELEMETRY_QUEUE_MAX: usize = 16;
 /// Client properties of a session.

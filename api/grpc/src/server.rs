@@ -66,7 +66,6 @@ pub async fn start(
     let mut listeners = JoinSet::new();
     listeners.spawn(accepting(listener, ready, Some(state.gateways.clone())).run());
     let stand_in = StandIn {
-        node: state.node.clone(),
         services: services.clone(),
         direct: direct.clone(),
         usage: state.usage.clone(),

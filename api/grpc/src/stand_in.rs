@@ -11,16 +11,18 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::connections::usage::ResourceUsage;
-use machine::catalog::NodeInfo;
+use greeting::{Dialled, Greeting, Purpose, Report};
 use port::accept::Connection;
-use raft::node::Node;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::http::Request;
 use tonic::codegen::http::header::USER_AGENT;
@@ -37,8 +39,6 @@ const FAILS_AT_GOAWAY: &str = "tonic/";
 /// This node in the place of its neighbours.
 #[derive(Clone)]
 pub struct StandIn {
-    /// Knows which neighbours are alive.
-    pub node: Node,
     /// The services of the client port.
     pub services: Routes,
     /// The short way to some of them.
@@ -53,35 +53,30 @@ impl StandIn {
     /// Serves a neighbour's clients until this node stops. Sends them back when the neighbour returns.
     pub async fn serve(self, neighbour: SocketAddr, mut connections: mpsc::Receiver<io::Result<Connection>>) {
         let mut guests = JoinSet::new();
-        while let Some(first) = connections.recv().await {
-            // One token for all connections until the neighbour is back.
-            let over = CancellationToken::new();
-            let serve_one = |connection| self.clone().serve_guest(connection, over.clone());
-            guests.spawn(serve_one(first));
-            let back = returned(self.node.live_nodes(), neighbour);
-            tokio::pin!(back);
-            loop {
-                tokio::select! {
-                    () = &mut back => break,
-                    () = self.stopping.cancelled() => break,
-                    Some(_) = guests.join_next() => {}
-                    next = connections.recv() => match next {
-                        Some(connection) => drop(guests.spawn(serve_one(connection))),
-                        None => break,
+        // The start of the last probe that the neighbour answered.
+        let listened = watch::Sender::new(None);
+        let mut probing = pin!(keep_probing(neighbour, &listened));
+        loop {
+            tokio::select! {
+                () = &mut probing, if !listened.is_closed() => {}
+                Some(_) = guests.join_next() => {}
+                next = connections.recv() => match next {
+                    Some(connection) => {
+                        let back = back_after(Instant::now(), listened.subscribe());
+                        guests.spawn(self.clone().serve_guest(connection, back));
                     }
+                    None => break,
                 }
             }
-            tracing::debug!(%neighbour, "neighbour is back: sending its clients back");
-            over.cancel();
         }
         // The caller closes the remaining connections, together with all others.
         while guests.join_next().await.is_some() {}
     }
 
     /// Serves one connection until it ends, or until the client is sent back.
-    async fn serve_guest(self, connection: io::Result<Connection>, over: CancellationToken) {
+    async fn serve_guest(self, connection: io::Result<Connection>, back: impl Future<Output = ()> + Send) {
         let Ok(connection) = connection else { return };
-        let StandIn { services, direct, usage, stopping, .. } = self;
+        let StandIn { services, direct, usage, stopping } = self;
         let may_stay = Arc::new(AtomicBool::new(false));
         let noted = may_stay.clone();
         let note = MapRequestLayer::new(move |request: Request<Incoming>| {
@@ -96,7 +91,7 @@ impl StandIn {
             tokio::select! {
                 () = ended.cancelled() => {}
                 () = stopping.cancelled() => {}
-                () = over.cancelled() => if may_stay.load(Ordering::Relaxed) {
+                () = back => if may_stay.load(Ordering::Relaxed) {
                     tokio::select! {
                         () = ended.cancelled() => {}
                         () = stopping.cancelled() => {}
@@ -114,16 +109,29 @@ impl StandIn {
     }
 }
 
-/// Returns a moment after the neighbour serves its clients again.
-async fn returned(mut live: watch::Receiver<Arc<Vec<NodeInfo>>>, neighbour: SocketAddr) {
-    let address = neighbour.to_string();
-    let lives = |nodes: &Arc<Vec<NodeInfo>>| nodes.iter().any(|node| node.grpc == address);
-    // The neighbour died a moment ago, and this node may not have noticed yet. If it never notices, the neighbour is already
-    // back.
-    let _ = timeout(limits::DEATH_NOTICED_WITHIN, live.wait_for(|nodes| !lives(nodes))).await;
-    if live.wait_for(lives).await.is_err() {
-        return;
+/// Returns when the neighbour has answered a probe that began after a guest came. An earlier probe proves nothing: the
+/// neighbour may have died since.
+async fn back_after(came: Instant, mut listened: watch::Receiver<Option<Instant>>) {
+    let _ = listened.wait_for(|began| began.is_some_and(|began| began > came)).await;
+}
+
+/// Notes each time that the neighbour listens, while a guest waits for that. Never returns.
+async fn keep_probing(neighbour: SocketAddr, listened: &watch::Sender<Option<Instant>>) {
+    loop {
+        sleep(limits::NEIGHBOUR_PROBE_PAUSE).await;
+        let began = Instant::now();
+        if !listened.is_closed()
+            && let Ok(Ok(_)) = timeout(limits::NEIGHBOUR_PROBE_TIMEOUT, greet(neighbour)).await
+        {
+            listened.send_replace(Some(began));
+        }
     }
-    // A node answers its peers shortly before it listens for clients.
-    sleep(limits::NEIGHBOUR_LISTENS_WITHIN).await;
+}
+
+/// Greets a port like a gateway. Only the owner of the port answers: a stand-in closes the connection.
+async fn greet(neighbour: SocketAddr) -> io::Result<Report> {
+    let dialled = Dialled::new(&neighbour.to_string()).ok_or(io::ErrorKind::InvalidInput)?;
+    let mut stream = TcpStream::connect(neighbour).await?;
+    stream.write_all(&Greeting { purpose: Purpose::Client, dialled }.encode()).await?;
+    Report::read(&mut stream).await
 }

@@ -74,21 +74,21 @@ impl Quiet {
     }
 
     /// Checks that the connection gets no GOAWAY, and is still open after the `end`.
-    async fn stays(mut self, mut end: watch::Receiver<()>) {
+    async fn stays(mut self, name: &str, mut end: watch::Receiver<()>) {
         let mut byte = [0];
         loop {
             tokio::select! {
-                _ = self.0.peek(&mut byte) => { self.harmless_frame().await; }
+                _ = self.0.peek(&mut byte) => { self.harmless_frame(name).await; }
                 _ = end.changed() => break,
             }
         }
         self.0.write_all(b"\0\0\x08\x06\0\0\0\0\0still it").await.expect("the connection is open");
-        while self.harmless_frame().await != PING {}
+        while self.harmless_frame(name).await != PING {}
     }
 
-    async fn harmless_frame(&mut self) -> u8 {
+    async fn harmless_frame(&mut self, name: &str) -> u8 {
         let frame = self.frame().await.expect("this connection must stay open");
-        assert_ne!(frame, GOAWAY, "this connection must not get GOAWAY");
+        assert_ne!(frame, GOAWAY, "{name} must not get GOAWAY");
         frame
     }
 }
@@ -104,21 +104,19 @@ async fn guests_go_home_when_the_neighbour_is_back() {
     let (local, started) = Local::start(3, 1);
     let address = |node: usize| started["nodes"][node]["grpc"].as_str().expect("an address").to_owned();
     let end = watch::Sender::new(());
-    let stays = |quiet: Quiet| spawn(quiet.stays(end.subscribe()));
-    let own = stays(Quiet::open(&address(1)).await);
+    let stays = |name: &'static str, quiet: Quiet| (name, spawn(quiet.stays(name, end.subscribe())));
+    let own = stays("a node's own client", Quiet::open(&address(1)).await);
     local.local(&["kill", "1"]).code(0);
     // This client library would fail calls after a GOAWAY, without repeating them. So it must not get one.
-    let resident = stays(Quiet::of_agent(&address(0), "tonic/0.12.3").await);
+    let resident = stays("the client of tonic", Quiet::of_agent(&address(0), "tonic/0.12.3").await);
     let silent = spawn(Quiet::open(&address(0)).await.told_to_go());
     let calling = spawn(Quiet::of_agent(&address(0), "grpc-go/1.60").await.told_to_go());
     local.local(&["restart", "1"]).code(0);
-    let late = stays(Quiet::open(&address(0)).await);
+    let late = stays("a late client", Quiet::open(&address(0)).await);
     ends("a guest without a call", silent).await;
     ends("a guest with a call", calling).await;
     drop(end);
-    for (name, task) in
-        [("the client of tonic", resident), ("a node's own client", own), ("a late client", late)]
-    {
+    for (name, task) in [resident, own, late] {
         ends(name, task).await;
     }
 

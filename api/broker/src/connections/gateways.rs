@@ -44,7 +44,7 @@ impl Gateways {
         let _ = self.broker_ports.set(ports);
     }
 
-    /// Whether a gateway has greeted this node since its start. Gateways greet every node that they know.
+    /// Whether a gateway has watched this node since its start. Gateways watch every node that they know.
     pub fn has_any(&self) -> bool {
         self.has_any.load(Ordering::Relaxed)
     }
@@ -52,7 +52,7 @@ impl Gateways {
     /// Reads a greeting, and answers it.
     pub async fn greet(&self, stream: &mut TcpStream) -> io::Result<Greeting> {
         let greeting = Greeting::read(stream).await?;
-        self.has_any.store(true, Ordering::Relaxed);
+        self.has_any.fetch_or(greeting.purpose == Purpose::Watch, Ordering::Relaxed);
         self.report(stream, &greeting).await?;
         Ok(greeting)
     }
