@@ -143,6 +143,8 @@ async fn a_reader_that_goes_straight_on_fetches_each_chunk_once() {
     let (store, cache) = cache(dir.path(), 24 * MIB, 99);
     for start in 0..LENGTH / MIB {
         assert_reads(&cache, start * MIB..(start + 1) * MIB).await;
+        // A reader that outruns a slow disk finds the cache full of unfinished writes, and may fetch a chunk again.
+        stored(&cache, start * MIB / OLD_CHUNK_BYTES).await;
         assert!(cache.counts().bytes <= 24 * MIB);
     }
     assert_eq!(store.requests.lock().unwrap().len() as u64, LENGTH / OLD_CHUNK_BYTES);
