@@ -17,6 +17,7 @@ use wire::values::parse_duration;
 use crate::ceiling::{Ceiling, EchoProcess};
 use crate::meter::Meter;
 use crate::report::Report;
+use crate::window::Window;
 use crate::{Kind, Load, ceiling, e2e, echo, receive, remoting, send};
 
 /// Default number of concurrent calls: sends, and receives.
@@ -79,11 +80,19 @@ plus their acknowledgement.")]
         lease: Option<Duration>,
     },
     /// Measure sending and receiving together
-    #[command(after_help = "Example:
+    #[command(after_help = "Examples:
   ledgermq bench e2e --rate 1000 --seconds 30
+  ledgermq bench e2e --window 2048
 
-Latency is from the planned start of a send to the arrival.")]
-    E2e(LoadArgs),
+Latency is from the planned start of a send to the arrival. With --window the backlog cannot grow, so the result is a rate that
+the broker can sustain.")]
+    E2e {
+        #[command(flatten)]
+        load: LoadArgs,
+        /// Maximum messages that are sent but not yet acknowledged by a consumer [default: unlimited]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
+        window: Option<u32>,
+    },
     /// Compare a broker with the limits of this machine: a minimal gRPC server, and the disk
     #[command(after_help = "Examples:
   ledgermq bench ceiling --data /var/lib/ledgermq
@@ -184,6 +193,17 @@ fn size(text: &str) -> Result<usize, String> {
     }
 }
 
+/// The window of `bench e2e`. It must have room for the messages of one call.
+fn window_of(messages: Option<u32>, batch: usize) -> Result<Window, Failure> {
+    match messages {
+        None => Ok(Window::default()),
+        Some(messages) if messages as usize >= batch => Ok(Window::new(messages)),
+        Some(messages) => {
+            Err(Failure::Usage(format!("--window {messages} must be at least --batch {batch}")))
+        }
+    }
+}
+
 impl ShapeArgs {
     /// Whether no option changes the load.
     fn is_default(&self) -> bool {
@@ -271,7 +291,7 @@ impl BenchCommand {
                 let result = receive::run(&load, |meter| show(&bar, meter, &load)).await;
                 finish(&bar, result, &load, args.output)
             }
-            BenchCommand::E2e(args) => {
+            BenchCommand::E2e { load: args, window } => {
                 let load = args.shape.load(args.endpoint, SENDS_IN_FLIGHT)?;
                 if load.size < STAMPED_BYTES_MIN {
                     return Err(Failure::Usage(format!(
@@ -279,8 +299,9 @@ impl BenchCommand {
                         load.size
                     )));
                 }
+                let window = window_of(window, load.batch)?;
                 let bar = spinner("sending and receiving");
-                let result = e2e::run(&load, |meter| show(&bar, meter, &load)).await;
+                let result = e2e::run(&load, &window, |meter| show(&bar, meter, &load)).await;
                 finish(&bar, result, &load, args.output)
             }
             BenchCommand::Ceiling { data, endpoint, shape, output } => {

@@ -23,6 +23,7 @@ pub mod send;
 pub mod target;
 pub mod template;
 pub mod verify;
+pub mod window;
 pub mod wire;
 
 use std::time::Duration;

@@ -19,6 +19,7 @@ use super::report::Report;
 use super::send::{check, finish};
 use super::target::{Target, end_sessions};
 use super::template::Stamp;
+use super::window::Window;
 use super::wire::{ACK_PATH, LeanAck, LeanAckEntry, LeanAcked, LeanMessage, LeanReceived, RECEIVE_PATH};
 
 /// Maximum messages in one answer of a broker.
@@ -38,7 +39,7 @@ pub async fn run(load: &Load, show: impl Fn(&Meter)) -> Result<Report, ClientErr
     let sessions = target.begin_sessions(&consumer(load)).await;
     let queues = queues(load, &target).await?;
     let meter = Arc::new(Meter::begin(load));
-    let mut workers = spawn(load, &queues, &meter, None);
+    let mut workers = spawn(load, &queues, &meter, None, &Window::default());
     let drained = |meter: &Meter| meter.silence().is_some_and(|silence| silence > DRAINED_AFTER);
     let ended_early = std::sync::atomic::AtomicBool::new(false);
     let enough = |meter: &Meter| {
@@ -100,12 +101,13 @@ pub async fn queues(load: &Load, target: &Target) -> Result<Vec<(Connection, Byt
 }
 
 /// Starts the workers. If `run` is set, latency is measured from the time stamps in the bodies of that run, and messages of
-/// other runs are not counted.
+/// other runs are not counted. Acknowledged messages of that run free their room in `window`.
 pub fn spawn(
     load: &Load,
     queues: &[(Connection, Bytes)],
     meter: &Arc<Meter>,
     run: Option<u64>,
+    window: &Window,
 ) -> JoinSet<()> {
     let name = |name: &str| Bytes::from(resource(name).encode_to_vec());
     let head = LeanAck { group: name(&load.group), topic: name(&load.topic), entries: Vec::new() };
@@ -121,6 +123,7 @@ pub fn spawn(
             meter: meter.clone(),
             only_leases: load.lease.is_some(),
             run,
+            window: window.clone(),
         };
         workers.spawn(worker.work());
     }
@@ -137,6 +140,7 @@ struct Worker {
     meter: Arc<Meter>,
     only_leases: bool,
     run: Option<u64>,
+    window: Window,
 }
 
 impl Worker {
@@ -182,9 +186,13 @@ impl Worker {
         Ok(messages)
     }
 
+    /// The time stamp of a message, if this run sent it.
+    fn stamp(&self, message: &LeanMessage) -> Option<Stamp> {
+        self.run.and_then(|run| Stamp::read(&message.body).filter(|stamp| stamp.run == run))
+    }
+
     fn arrived(&self, message: &LeanMessage) {
-        let stamp = self.run.and_then(|run| Stamp::read(&message.body).filter(|stamp| stamp.run == run));
-        if let Some(stamp) = stamp {
+        if let Some(stamp) = self.stamp(message) {
             self.meter.success(self.number, 1, stamp.at_ns);
         }
     }
@@ -199,6 +207,8 @@ impl Worker {
         let acked: LeanAcked = self.ack.unary(encoded(&request).into()).await?;
         acked.entries.iter().try_for_each(|entry| check(entry.status.as_ref()))?;
         check(acked.status.as_ref())?;
+        let own = messages.iter().filter_map(|message| self.stamp(message)).count();
+        self.window.release(own as u64);
         Ok(messages.len() as u64)
     }
 }

@@ -17,6 +17,7 @@ use super::pace::Pace;
 use super::report::Report;
 use super::target::{Target, end_sessions};
 use super::template::{Stamp, Template};
+use super::window::Window;
 use super::wire::{END_PATH, LeanAcked, LeanSent, LeanStatus, SEND_PATH};
 use super::{Kind, Load};
 
@@ -32,15 +33,21 @@ pub async fn run(load: &Load, show: impl Fn(&Meter)) -> Result<Report, ClientErr
     let target = Target::open(load).await?;
     let sessions = target.begin_sessions(&Role::Producer { topic: load.topic.clone() }).await;
     let meter = Arc::new(Meter::begin(load));
-    let mut workers = spawn(load, &target, &meter, None);
+    let mut workers = spawn(load, &target, &meter, None, &Window::default());
     finish(&mut workers, &meter, show, |_| false).await;
     end_sessions(sessions).await;
     Ok(meter.report(false))
 }
 
 /// Starts the workers. If `run` is set, bodies contain the planned start of their call. Then `meter` counts only failures
-/// here, and the consumers count the rest.
-pub fn spawn(load: &Load, target: &Target, meter: &Arc<Meter>, run: Option<u64>) -> JoinSet<()> {
+/// here, and the consumers count the rest. Each message needs room in `window`.
+pub fn spawn(
+    load: &Load,
+    target: &Target,
+    meter: &Arc<Meter>,
+    run: Option<u64>,
+    window: &Window,
+) -> JoinSet<()> {
     let pace = Pace::begin(load, meter);
     let template = Arc::new(Template::new(load));
     let ids = Arc::new(MessageIds::new());
@@ -64,6 +71,7 @@ pub fn spawn(load: &Load, target: &Target, meter: &Arc<Meter>, run: Option<u64>)
             }),
             in_flight: load.in_flight as u64,
             run,
+            window: window.clone(),
         };
         workers.spawn(worker.work());
     }
@@ -111,12 +119,13 @@ struct Worker {
     commits: Option<Commits>,
     in_flight: u64,
     run: Option<u64>,
+    window: Window,
 }
 
 impl Worker {
     async fn work(mut self) {
         let mut name = self.number as u64 * self.batch;
-        while let Some(intended_ns) = self.pace.next(&self.meter).await {
+        while let Some(intended_ns) = self.next_start().await {
             let stamp = self.run.map(|run| Stamp { run, at_ns: intended_ns });
             let request = self.template.request(&self.ids, name, self.names, stamp);
             name += self.in_flight * self.batch;
@@ -128,11 +137,24 @@ impl Worker {
                 Ok(()) if self.run.is_none() => self.meter.success(self.number, self.batch, intended_ns),
                 Ok(()) => {}
                 Err(error) => {
+                    self.window.release(self.batch);
                     self.meter.failure(self.batch, || error.to_string());
                     tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
                 }
             }
         }
+    }
+
+    /// Waits for room in the window, then for the next start. In this order the wait for room is no latency, unless it delays
+    /// a planned start.
+    async fn next_start(&mut self) -> Option<u64> {
+        self.window.reserve(self.batch).await;
+        let intended_ns = self.pace.next(&self.meter).await;
+        if intended_ns.is_none() {
+            // The next worker that waits for room must notice the end, too.
+            self.window.release(self.batch);
+        }
+        intended_ns
     }
 
     /// Sends like an official client: after a failure it tries the next broker, with a pause if the broker asks for one.
