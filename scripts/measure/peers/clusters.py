@@ -1,29 +1,29 @@
-"""The brokers, each as a cluster of three replicas on loopback. Their configuration is in the folders beside this file."""
+"""What all brokers have in common: each is a cluster of three replicas on loopback, with a load program."""
 
 from __future__ import annotations
 
 import abc
-import json
+import dataclasses
+import itertools
 import shutil
-import socket
 import string
-import struct
-import sys
-import urllib.request
+from collections.abc import Generator, Mapping
+from contextlib import closing
 from pathlib import Path
 
+from credentials import Credentials
 from install import CACHE, HERE, version
-from processes import BrokerError, Command, Processes, listens, run
-from testbench import cluster as testbench
-from works import LATENCY, PRODUCER, TOPIC, Report, ReportError, Work
+from processes import BrokerError, Command, Processes, lines, run
+from works import JAVA, LATENCY, SUSTAINED, TOPIC, Report, ReportError, Task, Work
 
 NODES = (1, 2, 3)
 START_SECONDS = 180
-# A load program ends this long after its time at the latest.
+# A load program reports this long after its time at the latest. Consumers must first join their group, and a backlog must be sent.
 LOAD_PATIENCE_SECONDS = 60
-KAFKA_CLUSTER_ID = "bGVkZ2VybXEtcGVlcnMtMQ"
-KAFKA_FLUSH_DEFAULT = (1 << 63) - 1
-ROCKETMQ_GET_BROKER_CLUSTER_INFO = 106
+RECEIVE_PATIENCE_SECONDS = 180
+BACKLOG_PATIENCE_SECONDS = 900
+# A warm-up has no fixed length, so it must end before it fills the disk.
+FREE_BYTES_MIN = 5 << 30
 
 
 def render(target: Path, *templates: str, **values: object) -> Path:
@@ -34,19 +34,40 @@ def render(target: Path, *templates: str, **values: object) -> Path:
     return target
 
 
+def flags(options: Mapping[str, object]) -> list[str]:
+    """Options as every load program takes them."""
+    return [f"--{name}={value}" for name, value in options.items()]
+
+
+def servers(ports: int) -> str:
+    """The addresses of the nodes, whose ports follow `ports`."""
+    return ",".join(f"127.0.0.1:{ports + number}" for number in NODES)
+
+
+def time_limit(task: Task) -> int:
+    """The seconds within which a load program must print a report."""
+    if task.work.backlog:
+        return BACKLOG_PATIENCE_SECONDS
+    return task.warm_up + task.seconds + (RECEIVE_PATIENCE_SECONDS if task.work.receives else LOAD_PATIENCE_SECONDS)
+
+
 class Cluster(abc.ABC):
-    """A running cluster. With `fsync` the peer has the setting that calls fsync before an acknowledgement."""
+    """A running cluster. With `fsync` the peer has the setting that calls fsync before an acknowledgement. With `secure` clients
+    need TLS, and access rules apply to them."""
 
     peer: str
     title: str
     # Whether the JVM must first compile the code that the load uses.
     jvm = False
+    has_fsync_setting = True
 
-    def __init__(self, fsync: bool) -> None:
-        self.fsync = fsync
+    def __init__(self, fsync: bool = False, secure: bool = False) -> None:
+        self.fsync, self.secure = fsync, secure
         self.data = CACHE / "data"
-        self.logs = CACHE / "logs" / (f"{self.peer}-fsync" if fsync else self.peer)
+        self.logs = CACHE / "logs" / f"{self.peer}{'-fsync' * fsync}{'-secure' * secure}"
         self.processes = Processes(self.logs)
+        self.credentials = Credentials(self.data)
+        self.topic_numbers = itertools.count(1)
 
     @property
     def name(self) -> str:
@@ -58,14 +79,32 @@ class Cluster(abc.ABC):
         """Starts the processes."""
 
     @abc.abstractmethod
-    def load(self, work: Work, warm_up: int, seconds: int) -> Command:
-        """The load program for this work. It creates the topic if it can, and prints a report."""
+    def load(self, task: Task) -> Command:
+        """The load program for a task. It creates the topic if it can, and prints a report."""
+
+    def readers(self, work: Work) -> tuple[str, ...]:
+        """The names of the broker's kinds of consumers, if it has several. Each gets a line in the table."""
+        return ("",)
+
+    def obstacle(self, work: Work, reader: str) -> str | None:
+        """Why a work is not measured on this broker; `None` if it is."""
+        return None
+
+    def equivalent(self, work: Work) -> Work:
+        """The work whose result stands for `work`. A peer with a protocol of its own always gets its official client."""
+        return SUSTAINED if work == JAVA else work
+
+    def has_jvm_client(self, work: Work) -> bool:
+        """Whether the load program runs on the JVM. It then prints one report after the other, and so stays warm."""
+        return False
 
     def __enter__(self) -> Cluster:
         for directory in (self.data, self.logs):
             shutil.rmtree(directory, ignore_errors=True)
             directory.mkdir(parents=True)
         try:
+            if self.secure:
+                self.credentials.create()
             self.launch()
             self.processes.wait(f"{self.name} acknowledges no messages", START_SECONDS, self.acknowledges)
         except BaseException:
@@ -80,169 +119,46 @@ class Cluster(abc.ABC):
     def acknowledges(self) -> bool:
         """Whether sends succeed."""
         try:
-            report = self.measure(LATENCY, 0, 1)
-        except BrokerError:
+            self.first_report(Task(LATENCY, 0, 1)).check(LATENCY, strictly=True)
+        except (BrokerError, ReportError) as error:
+            (self.logs / "first-sends.log").write_text(f"{error}\n", encoding="utf-8")
             return False
-        return report.messages_per_second > 0 and report.errors == 0
+        return True
 
-    def measure(self, work: Work, warm_up: int, seconds: int) -> Report:
-        """Runs the load program."""
-        output = run(self.load(work, warm_up, seconds), warm_up + seconds + LOAD_PATIENCE_SECONDS)
-        try:
-            return Report.parse(output)
-        except ReportError as error:
-            raise BrokerError(f"the load program of {self.name}: {error}") from error
+    def first_report(self, task: Task) -> Report:
+        """Measures a task once."""
+        with closing(self.reports(task)) as reports:
+            return next(reports)
 
+    def reports(self, task: Task) -> Generator[Report, None, None]:
+        """Measures a task again and again, until the generator is closed."""
+        if self.has_jvm_client(task.work):
+            yield from self.stream(self.with_topic(task))
+        while True:
+            self.check()
+            yield self.measure(self.with_topic(task))
 
-def bench(binary: Path, ports: tuple[int, int], work: Work, warm_up: int, seconds: int) -> Command:
-    """The load program for RocketMQ's protocols, which LedgerMQ speaks too. `ports`: for gRPC, and of the name server."""
-    port = ports[work.remoting]
-    if work == PRODUCER:
-        producer = ["java", f"-Duser.home={CACHE}/logs/producer", "-cp", f"{CACHE}/rocketmq/lib/*",
-                    "org.apache.rocketmq.example.benchmark.Producer", "-n", f"127.0.0.1:{port}", "-t", TOPIC, "-w", str(work.calls),
-                    "-s", str(work.size), "-ri", "1000"]
-        return [sys.executable, "-B", HERE / "rocketmq_producer.py", f"--warm-up={warm_up}", f"--seconds={seconds}", "--", *producer]
-    options = {"endpoint": f"127.0.0.1:{port}", "topic": TOPIC, "size": work.size, "batch": work.batch, "in-flight": work.calls,
-               "rate": work.rate, "warm-up": warm_up, "seconds": seconds, "output": "json"}
-    return [binary, "bench", "send", *["--remoting"] * work.remoting, *(f"--{name}={value}" for name, value in options.items())]
+    def with_topic(self, task: Task) -> Task:
+        """Consumers get a new topic each time: the messages and leases that an earlier run left must not count."""
+        return dataclasses.replace(task, topic=f"{TOPIC}-{next(self.topic_numbers)}") if task.work.receives else task
 
+    def stream(self, task: Task) -> Generator[Report, None, None]:
+        """The reports of a load program that does not end by itself. Its other output is its log."""
+        with closing(lines(self.load(task), "{", time_limit(task), self.logs / "load.log")) as output:
+            for line in output:
+                self.check()
+                yield Report.parse(line)
 
-class LedgerMQ(Cluster):
-    """`ledgermq local` with its defaults. It always calls fsync on a quorum before it acknowledges."""
+    def measure(self, task: Task) -> Report:
+        """Runs a load program that ends after its report."""
+        return self.report_of(self.load(task), task)
 
-    peer, title = "ledgermq", "LedgerMQ"
-    PORT = 19600
+    def report_of(self, command: Command, task: Task) -> Report:
+        """Runs a command that prints a report."""
+        return Report.parse(run(command, time_limit(task)))
 
-    def __init__(self, binary: Path) -> None:
-        super().__init__(fsync=False)
-        self.binary = binary
-        self.nodes = testbench.Cluster(binary, self.data / "local", self.PORT)
-        self.nodes.environment.pop(testbench.DISK_BOUNDS)
-
-    @property
-    def name(self) -> str:
-        return self.title
-
-    def launch(self) -> None:
-        try:
-            self.nodes.start_attached(len(NODES))
-        except testbench.ClusterError as error:
-            raise BrokerError(str(error)) from error
-        self.processes.wait("LedgerMQ is not ready", START_SECONDS, lambda: all(map(self.is_ready, NODES)))
-
-    def __exit__(self, *_: object) -> None:
-        self.nodes.__exit__()
-        super().__exit__()
-
-    def is_ready(self, number: int) -> bool:
-        """Whether a node is ready for clients."""
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.PORT + 10 * (number - 1) + 1}/readyz", timeout=1) as answer:
-                return bool(answer.status == 200)
-        except OSError:
-            return False
-
-    def load(self, work: Work, warm_up: int, seconds: int) -> Command:
-        return bench(self.binary, (self.PORT, self.PORT + 3), work, warm_up, seconds)
-
-
-class Kafka(Cluster):
-    """Kafka in KRaft mode, with the JVM options of its start scripts."""
-
-    peer, title, jvm = "kafka", "Kafka", True
-    SERVERS = "127.0.0.1:19001,127.0.0.1:19002,127.0.0.1:19003"
-    JAVA = ("java", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-            "-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15", "-Djava.awt.headless=true", "-Xms1g", "-Xmx1g",
-            f"-Dlog4j2.configurationFile={HERE / 'kafka/log4j2.xml'}", "-cp", f"{CACHE}/kafka/classes:{CACHE}/kafka/lib/*")
-    # Single sends do not wait for others. Batches may have the 32 messages that a call has for the other brokers.
-    CLIENT = {1: ("linger.ms=0",), 32: ("linger.ms=5", f"batch.size={34 * 1024}")}
-
-    def launch(self) -> None:
-        for number in NODES:
-            flush = 1 if self.fsync else KAFKA_FLUSH_DEFAULT
-            settings = render(self.data / f"{number}.properties", "kafka/server.properties", number=number, data=self.data,
-                              flush_messages=flush)
-            run([*self.JAVA, "kafka.tools.StorageTool", "format", "-t", KAFKA_CLUSTER_ID, "-c", settings], START_SECONDS)
-            self.processes.start(f"node{number}", [*self.JAVA, "kafka.Kafka", settings])
-
-    def load(self, work: Work, warm_up: int, seconds: int) -> Command:
-        options = {"topic": TOPIC, "size": work.size, "in-flight": work.in_flight, "rate": work.rate, "warm-up": warm_up,
-                   "seconds": seconds}
-        return [*self.JAVA, "Load", *(f"--{name}={value}" for name, value in options.items()), f"bootstrap.servers={self.SERVERS}",
-                *self.CLIENT[work.batch]]
-
-
-class Nats(Cluster):
-    """NATS with JetStream: one stream with three replicas in files."""
-
-    peer, title = "nats", "NATS"
-    SERVERS = "127.0.0.1:19201,127.0.0.1:19202,127.0.0.1:19203"
-
-    def launch(self) -> None:
-        for number in NODES:
-            settings = render(self.data / f"{number}.conf", "nats/server.conf", number=number, data=self.data,
-                              sync_interval="always" if self.fsync else "2m")
-            self.processes.start(f"node{number}", [CACHE / "nats/nats-server", "-c", settings])
-
-    def load(self, work: Work, warm_up: int, seconds: int) -> Command:
-        options = {"servers": self.SERVERS, "topic": TOPIC, "size": work.size, "in-flight": work.in_flight, "rate": work.rate,
-                   "warm-up": warm_up, "seconds": seconds}
-        return [CACHE / "nats/load", *(f"-{name}={value}" for name, value in options.items())]
-
-
-class RocketMQ(Cluster):
-    """RocketMQ with a name server and the gRPC proxy. Its replicas use DLedger, and with fsync a master with two slaves."""
-
-    peer, title, jvm = "rocketmq", "RocketMQ", True
-    NAME_SERVER, PROXY = 19400, 19481
-    JAVA = ("java", "-server", "-XX:+UseG1GC", "-XX:G1HeapRegionSize=16m", "-XX:G1ReservePercent=25",
-            "-XX:InitiatingHeapOccupancyPercent=30", "-XX:SoftRefLRUPolicyMSPerMB=0", "-XX:-OmitStackTraceInFastThrow")
-
-    def __init__(self, fsync: bool, binary: Path) -> None:
-        super().__init__(fsync)
-        self.binary = binary
-
-    def spawn(self, name: str, heap: str, main: str, *arguments: str | Path) -> None:
-        """Starts one of the programs. It writes more logs to its home directory."""
-        # The start scripts give a broker 8 GiB, which three of them rarely have beside each other.
-        command = [*self.JAVA, f"-Xms{heap}", f"-Xmx{heap}", f"-Duser.home={self.logs / name}", "-cp", f"{CACHE}/rocketmq/lib/*",
-                   f"org.apache.rocketmq.{main}", *arguments]
-        self.processes.start(name, command, {"ROCKETMQ_HOME": str(self.data), "RMQ_PROXY_HOME": str(self.data)})
-
-    def launch(self) -> None:
-        self.spawn("namesrv", "256m", "namesrv.NamesrvStartup", "-c", HERE / "rocketmq/namesrv.conf")
-        self.processes.wait("the name server does not listen", START_SECONDS, lambda: listens(self.NAME_SERVER))
-        for number in NODES:
-            # Creating the topic with an administrator's command would need a leader first.
-            render(self.data / f"node{number}/config/topics.json", "rocketmq/topics.json", topic=TOPIC)
-            replication = "rocketmq/sync-flush.conf" if self.fsync else "rocketmq/dledger.conf"
-            settings = render(self.data / f"{number}.conf", "rocketmq/broker.conf", replication, number=number, data=self.data,
-                              id=number - 1, role="SYNC_MASTER" if number == 1 else "SLAVE")
-            self.spawn(f"node{number}", "2g", "broker.BrokerStartup", "-c", settings)
-        # The proxy creates a topic when it starts, and ends if it cannot.
-        self.processes.wait("RocketMQ has no leader", START_SECONDS, self.has_leader)
-        self.spawn("proxy", "1g", "proxy.ProxyStartup", "-pc", HERE / "rocketmq/proxy.json")
-        self.processes.wait("the proxy does not listen", START_SECONDS, lambda: listens(self.PROXY))
-
-    def has_leader(self) -> bool:
-        """Asks the name server whether a broker has registered as the leader, which has the id 0."""
-        request = {"code": ROCKETMQ_GET_BROKER_CLUSTER_INFO, "language": "OTHER", "version": 0, "opaque": 1, "flag": 0}
-        header = json.dumps(request).encode()
-        with socket.create_connection(("127.0.0.1", self.NAME_SERVER), START_SECONDS) as connection:
-            connection.sendall(struct.pack(">II", 4 + len(header), len(header)) + header)
-            with connection.makefile("rb") as stream:
-                (length,) = struct.unpack(">I", stream.read(4))
-                return b'"brokerAddrs":{0:' in stream.read(length).replace(b'"0"', b"0")
-
-    def load(self, work: Work, warm_up: int, seconds: int) -> Command:
-        return bench(self.binary, (self.PROXY, self.NAME_SERVER), work, warm_up, seconds)
-
-
-PEERS = ("kafka", "nats", "rocketmq")
-
-
-def peer(name: str, fsync: bool, binary: Path) -> Cluster:
-    """The cluster of a peer."""
-    if name == "rocketmq":
-        return RocketMQ(fsync, binary)
-    return {"kafka": Kafka, "nats": Nats}[name](fsync)
+    def check(self) -> None:
+        """Raises an error if the cluster cannot take more load."""
+        self.processes.check()
+        if shutil.disk_usage(self.data).free < FREE_BYTES_MIN:
+            raise BrokerError(f"{self.data} has less than {FREE_BYTES_MIN >> 30} GiB free")

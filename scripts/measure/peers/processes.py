@@ -8,9 +8,11 @@ import signal
 import socket
 import struct
 import subprocess
+import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from pathlib import Path
+from typing import TextIO
 
 POLL_SECONDS = 0.1
 STOP_SECONDS = 25
@@ -91,6 +93,36 @@ def run(command: Command, seconds: float, environment: Mapping[str, str] | None 
         tail = (done.stdout + done.stderr).strip()[-LOG_TAIL_BYTES:]
         raise BrokerError(f"{command[0]} ended with exit code {done.returncode}: {tail}")
     return done.stdout
+
+
+def lines(command: Command, prefix: str, seconds: float, log: Path) -> Generator[str, None, None]:
+    """Runs a program until the generator is closed. Yields the lines of its output that begin with `prefix`, and appends the others
+    to `log`. It is an error if the program ends, or prints no such line for `seconds`."""
+    with open(log, "a", encoding="utf-8", buffering=1) as rest, subprocess.Popen(
+        guarded(command), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=rest, text=True, errors="replace",
+        start_new_session=True,
+    ) as process:
+        try:
+            while (line := next_line(process, prefix, seconds, rest)) is not None:
+                yield line
+        finally:
+            process.kill()
+    tail = log.read_bytes()[-LOG_TAIL_BYTES:].decode(errors="replace").strip()
+    raise BrokerError(f"{command[0]} ended, or printed no report for {seconds:.0f} s; the end of {log}:\n{tail}")
+
+
+def next_line(process: subprocess.Popen[str], prefix: str, seconds: float, rest: TextIO) -> str | None:
+    """The next line that begins with `prefix`; `None` if the process ends. The process is killed after `seconds`."""
+    timer = threading.Timer(seconds, process.kill)
+    timer.start()
+    try:
+        for line in process.stdout or ():
+            if line.startswith(prefix):
+                return line
+            rest.write(line)
+        return None
+    finally:
+        timer.cancel()
 
 
 def listens(port: int) -> bool:

@@ -6,7 +6,7 @@ import dataclasses
 import statistics
 from collections.abc import Iterable, Sequence
 
-from works import WORKS, Report, Work
+from works import DRAIN, WORKS, Report, Work
 
 FIGURES = ("messages_per_second", "p50_ms", "p99_ms")
 HEADER = ("Work", "Broker", "Messages/s", "p50", "p99", "LedgerMQ / this broker (minimum to maximum)")
@@ -14,8 +14,8 @@ HEADER = ("Work", "Broker", "Messages/s", "p50", "p99", "LedgerMQ / this broker 
 RIGHT = (2, 3, 4)
 
 
-def milliseconds(latency: float) -> str:
-    """A latency for people. A load program without percentiles reports 0."""
+def milliseconds(latency: float | None) -> str:
+    """A latency for people. A load program without percentiles reports 0, and a backlog has no latency."""
     return f"{latency:.1f} ms" if latency else "-"
 
 
@@ -28,6 +28,18 @@ class Result:
     broker: str
     work: str
     report: Report
+
+
+@dataclasses.dataclass(frozen=True)
+class Missing:
+    """A measurement without a result: it failed, or the broker does not get this work."""
+
+    round: int
+    peer: str
+    broker: str
+    work: str
+    failed: bool
+    reason: str
 
 
 @dataclasses.dataclass(frozen=True)
@@ -49,20 +61,26 @@ class Ratio:
 
 @dataclasses.dataclass(frozen=True)
 class Line:
-    """A broker's results for one work: medians of all rounds."""
+    """A broker's results for one work: medians of all rounds. Without any result it has no medians."""
 
     work: Work
     broker: str
-    medians: dict[str, float]
+    medians: dict[str, float | None]
     ratios: dict[str, Ratio]
     errors: int
+    measured: int
+    missing: Sequence[Missing]
 
     def cells(self) -> tuple[str, ...]:
         """The line of the table, without the work."""
+        if not self.measured:
+            return self.broker, "-", "-", "-", "failed" if self.missing[0].failed else self.missing[0].reason
         # A fixed rate says nothing about throughput, and a full queue nothing about latency.
         compared = {"p50": "p50_ms", "p99": "p99_ms"} if self.work.rate else {"messages/s": "messages_per_second"}
         ratios = [f"{name} {self.ratios[figure]}" for name, figure in compared.items() if figure in self.ratios]
         failed = f" ({self.errors:,} sends failed)" if self.errors else ""
+        if self.missing:
+            failed += f" ({len(self.missing)} of {len(self.missing) + self.measured} measurements failed)"
         return (
             self.broker + failed,
             f"{self.medians['messages_per_second']:,.0f}",
@@ -80,22 +98,29 @@ def divide(own: Iterable[Result], other: Iterable[Result]) -> dict[str, Ratio]:
         partner = partners.get((result.round, result.peer))
         for figure in FIGURES:
             divisor = getattr(result.report, figure)
-            if partner is not None and divisor > 0:
+            if partner is not None and divisor and getattr(partner, figure):
                 found.setdefault(figure, []).append(getattr(partner, figure) / divisor)
     return {figure: Ratio.of(values) for figure, values in found.items()}
 
 
-def compare(results: Sequence[Result], ledgermq: str) -> list[Line]:
+def median(found: Sequence[Result], figure: str) -> float | None:
+    """The median of a figure; `None` if no result has the figure."""
+    values = [value for result in found if (value := getattr(result.report, figure)) is not None]
+    return statistics.median(values) if values else None
+
+
+def compare(results: Sequence[Result], ledgermq: str, missing: Sequence[Missing] = ()) -> list[Line]:
     """A line for each work and broker. `ledgermq` is LedgerMQ's name, and comes first."""
-    brokers = sorted(dict.fromkeys(result.broker for result in results), key=lambda name: name != ledgermq)
+    brokers = sorted({it.broker for it in results} | {it.broker for it in missing}, key=lambda name: (name != ledgermq, name))
     lines = []
     for work in WORKS:
         by_broker = {name: [it for it in results if (it.work, it.broker) == (work.name, name)] for name in brokers}
         for name, found in by_broker.items():
-            if found:
-                medians = {figure: statistics.median(getattr(it.report, figure) for it in found) for figure in FIGURES}
+            absent = [it for it in missing if (it.work, it.broker) == (work.name, name)]
+            if found or absent:
+                medians = {figure: median(found, figure) for figure in FIGURES if found}
                 compared = divide(by_broker.get(ledgermq, []), found) if name != ledgermq else {}
-                lines.append(Line(work, name, medians, compared, sum(it.report.errors for it in found)))
+                lines.append(Line(work, name, medians, compared, sum(it.report.errors for it in found), len(found), absent))
     return lines
 
 
@@ -109,7 +134,7 @@ def table(lines: Sequence[Line]) -> str:
     widths = [max(len(row[column]) for row in rows) for column in range(len(HEADER))]
 
     def drawn(row: Sequence[str]) -> str:
-        padded = zip(row, widths)
+        padded = zip(row, widths, strict=True)
         cells = (cell.rjust(width) if column in RIGHT else cell.ljust(width) for column, (cell, width) in enumerate(padded))
         return f"| {' | '.join(cells)} |"
 
@@ -117,8 +142,8 @@ def table(lines: Sequence[Line]) -> str:
     return "\n".join([drawn(rows[0]), f"| {' | '.join(ruler)} |", *map(drawn, rows[1:])])
 
 
-def document(lines: Sequence[Line], results: Sequence[Result]) -> dict[str, object]:
-    """The same for programs, with the results of each round."""
+def document(lines: Sequence[Line], results: Sequence[Result], backlog: int = DRAIN.backlog) -> dict[str, object]:
+    """The same for programs, with the results of each round. Measurements without a result are only in `missing`."""
     summary = [
         {
             "work": line.work.name,
@@ -128,6 +153,9 @@ def document(lines: Sequence[Line], results: Sequence[Result]) -> dict[str, obje
             "ledgermq_ratio": {figure: dataclasses.asdict(ratio) for figure, ratio in line.ratios.items()},
         }
         for line in lines
+        if line.measured
     ]
     rounds = [{**dataclasses.asdict(result), "report": dataclasses.asdict(result.report)} for result in results]
-    return {"works": [dataclasses.asdict(work) for work in WORKS], "summary": summary, "rounds": rounds}
+    works = [dataclasses.asdict(work.with_backlog(backlog)) for work in WORKS]
+    missing = [dataclasses.asdict(it) for line in lines for it in line.missing]
+    return {"works": works, "summary": summary, "rounds": rounds, "missing": missing}

@@ -1,18 +1,31 @@
-"""Tests the reading of reports, the ratios, the table and the order of a run. No broker runs."""
+"""Tests the reading of reports, the ratios, the table, the warm-up and the order of a run. No broker runs."""
 
+import contextlib
+import io
+import itertools
 import json
 import pathlib
 import re
+import sys
 import tempfile
 import unittest
+from collections.abc import Generator
+from unittest import mock
 
 import clusters
 import install
+import plan
 import rocketmq_producer
 import run
-from results import Result, compare, document, table
-from works import LATENCY, PRODUCER, SINGLE, WORKS, Report, ReportError
+from kafka_cluster import Kafka
+from ledgermq_cluster import LedgerMQ
+from measurement import Findings, measure_turn
+from processes import BrokerError, lines
+from results import Missing, Result, compare, document, table
+from warm_up import first_warm
+from works import DRAIN, FIFO, JAVA, LATENCY, PRODUCER, SINGLE, SUSTAINED, WORKS, Report, ReportError, Task, Work
 
+BINARY = pathlib.Path("ledgermq")
 OUTPUT = {"messages": 30, "seconds": 3.0, "messages_per_second": 10.0, "errors": 2, "latency_ms": {"p50": 1.5, "p99": 9.0},
           "last_error": "timeout"}
 
@@ -22,19 +35,46 @@ def result(number: int, peer: str, broker: str, rate: float, work: str = "single
     return Result(number, peer, broker, work, Report(rate, 1.0, p99_ms, errors, None))
 
 
+def cells(text: str) -> list[list[str]]:
+    """The rows of a table below its header."""
+    return [[cell.strip() for cell in line.strip("|").split("|")] for line in text.splitlines()[2:]]
+
+
 class ReportTest(unittest.TestCase):
     """The output of load programs."""
 
     def test_the_warm_up_of_the_producer_of_rocketmq_does_not_count(self) -> None:
-        lines = [f"Current Time: 12:00 | Send TPS: {rate} | Max RT(ms): 9 | Average RT(ms):   1.500 | Send Failed: {failed} | "
-                 "Response Failed: 0" for rate, failed in ((10, 5), (100, 5), (200, 7), (9, 9))]
-        report = Report.parse(json.dumps(rocketmq_producer.report(["topic: bench", *lines], warm_up=1, seconds=2)))
-        self.assertEqual((report.messages_per_second, report.errors), (150, 2))
-        self.assertIsNone(rocketmq_producer.report(lines, warm_up=1, seconds=4))
+        output = [f"Current Time: 12:00 | Send TPS: {rate} | Max RT(ms): 9 | Average RT(ms):   1.500 | Send Failed: {failed} | "
+                  "Response Failed: 0" for rate, failed in ((10, 5), (100, 5), (200, 7), (9, 9), (11, 10), (1, 10))]
+        reports = [Report.parse(json.dumps(it)) for it in rocketmq_producer.reports(["topic: bench", *output], warm_up=1, seconds=2)]
+        self.assertEqual([(report.messages_per_second, report.errors) for report in reports], [(150, 2), (10, 3)])
+
+    def test_figures_that_say_nothing_about_the_work_are_refused(self) -> None:
+        Report(10, 1, 2, 3, "timeout").check(SINGLE)
+        Report(10, 1, 2, 0, None, DRAIN.backlog).check(DRAIN)
+        for work, report, reason in ((SINGLE, Report(0, 0, 0, 0, None), "no message"), (SUSTAINED, Report(10, 1, 2, 3, "late"), "late"),
+                                     (DRAIN, Report(10, 1, 2, 0, None, 7), "only 7 of"), (DRAIN, Report(10, 1, 2, 0, None), "only 0")):
+            with self.subTest(reason), self.assertRaisesRegex(ReportError, reason):
+                report.check(work)
+
+    def test_a_program_that_ends_or_hangs_is_an_error(self) -> None:
+        for ending in ("exit()", "time.sleep(60)"):
+            with self.subTest(ending), tempfile.TemporaryDirectory() as directory:
+                program = [sys.executable, "-uc", f"import time; print('a warning'); {ending}"]
+                with self.assertRaisesRegex(BrokerError, "no report"):
+                    next(lines(program, "{", 0.2, pathlib.Path(directory) / "log"))
+
+    def test_only_reports_are_read_from_a_running_program(self) -> None:
+        program = [sys.executable, "-uc", "import time; print('a warning'); print('{}'); time.sleep(60)"]
+        with tempfile.TemporaryDirectory() as directory:
+            log = pathlib.Path(directory) / "log"
+            with contextlib.closing(lines(program, "{", 60, log)) as output:
+                self.assertEqual(next(output), "{}\n")
+            self.assertEqual(log.read_text(encoding="utf-8"), "a warning\n")
 
     def test_the_last_line_is_the_report(self) -> None:
         report = Report.parse(f"a warning\n{json.dumps(OUTPUT)}\n")
-        self.assertEqual(report, Report(10.0, 1.5, 9.0, 2, "timeout"))
+        self.assertEqual(report, Report(10.0, 1.5, 9.0, 2, "timeout", 30))
 
     def test_other_output_is_an_error_that_shows_it(self) -> None:
         for output in ("", "no broker", "{}", "3", json.dumps({**OUTPUT, "latency_ms": None})):
@@ -53,7 +93,7 @@ class ComparisonTest(unittest.TestCase):
             # The turn of another peer.
             result(1, "kafka", "LedgerMQ", 7000), result(1, "kafka", "Kafka", 1000),
         ]
-        own, nats, kafka = compare(found, "LedgerMQ")
+        own, kafka, nats = compare(found, "LedgerMQ")
         self.assertEqual([own.broker, nats.broker, kafka.broker], ["LedgerMQ", "NATS", "Kafka"])
         self.assertEqual(str(nats.ratios["messages_per_second"]), "1.00 (0.50 to 2.00)")
         self.assertEqual(str(kafka.ratios["messages_per_second"]), "7.00 (7.00 to 7.00)")
@@ -72,8 +112,7 @@ class ComparisonTest(unittest.TestCase):
             result(1, "nats", "NATS", 12345.6, errors=1234), result(1, "nats", "LedgerMQ", 24691.2),
             result(1, "nats", "NATS", 1000, "latency", 4.0), result(1, "nats", "LedgerMQ", 1000, "latency", 6.0),
         ]
-        rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in table(compare(found, "LedgerMQ")).splitlines()]
-        self.assertEqual(rows[2:], [
+        self.assertEqual(cells(table(compare(found, "LedgerMQ"))), [
             [SINGLE.title, "LedgerMQ", "24,691", "1.0 ms", "2.0 ms", ""],
             ["", "NATS (1,234 sends failed)", "12,346", "1.0 ms", "2.0 ms", "messages/s 2.00 (2.00 to 2.00)"],
             [LATENCY.title, "LedgerMQ", "1,000", "1.0 ms", "6.0 ms", ""],
@@ -87,40 +126,125 @@ class ComparisonTest(unittest.TestCase):
         self.assertEqual(ratio, {"median": 0.5, "minimum": 0.5, "maximum": 0.5})
         self.assertEqual([each["report"]["messages_per_second"] for each in read["rounds"]], [100, 50])
 
+    def test_a_missing_measurement_is_never_a_figure(self) -> None:
+        found = [result(1, "nats", "LedgerMQ", 50, "fifo"), result(1, "nats", "NATS", 100, "fifo")]
+        missing = [Missing(2, "nats", "NATS", "fifo", True, "timeout"), Missing(1, "kafka", "Kafka", "fifo", False, "cannot: no order"),
+                   Missing(1, "rocketmq", "RocketMQ", "fifo", True, "timeout")]
+        compared = compare(found, "LedgerMQ", missing)
+        self.assertEqual([row[1:] for row in cells(table(compared))[1:]], [
+            ["Kafka", "-", "-", "-", "cannot: no order"],
+            ["NATS (1 of 2 measurements failed)", "100", "1.0 ms", "2.0 ms", "messages/s 0.50 (0.50 to 0.50)"],
+            ["RocketMQ", "-", "-", "-", "failed"],
+        ])
+        read = json.loads(json.dumps(document(compared, found)))
+        self.assertEqual([line["broker"] for line in read["summary"]], ["LedgerMQ", "NATS"])
+        self.assertEqual([line["broker"] for line in read["missing"]], ["Kafka", "NATS", "RocketMQ"])
+
+
+class WarmUpTest(unittest.TestCase):
+    """The end of a JVM's warm-up, with a report every ten seconds."""
+
+    def warm_rate(self, *rates: float, seconds_max: float = 300) -> float:
+        reports = (Report(rate, 1, 2, 0, None) for rate in rates)
+        return first_warm(reports, seconds_max, itertools.count(0, 10).__next__).messages_per_second
+
+    def test_the_result_is_the_report_after_thirty_steady_seconds(self) -> None:
+        self.assertEqual(self.warm_rate(100, 102, 90, 101, 97, 1), 97)
+
+    def test_a_pause_in_the_rise_is_not_its_end(self) -> None:
+        self.assertEqual(self.warm_rate(100, 100, 100, 400, 390, 405, 400, 398, 1), 398)
+
+    def test_a_rate_that_still_rises_or_is_zero_has_no_result(self) -> None:
+        for rates in (range(100, 1000, 50), [0] * 10):
+            with self.subTest(rates), self.assertRaisesRegex(BrokerError, "not steady within 60 s"):
+                self.warm_rate(*rates, seconds_max=60)
+
+
+class FakeKafka(Kafka):
+    """Starts nothing. Its FIFO work fails."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.measured: list[str] = []
+
+    def __enter__(self) -> "FakeKafka":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        pass
+
+    def reports(self, task: Task) -> Generator[Report, None, None]:
+        self.measured.append(task.work.name)
+        yield Report(10, 1, 2, int(task.work == FIFO), None, task.work.backlog)
+
+
+class TurnTest(unittest.TestCase):
+    """The measurements of one cluster."""
+
+    def measure(self, cluster: Kafka, *works: Work) -> Findings:
+        findings = Findings()
+        with contextlib.redirect_stderr(io.StringIO()), mock.patch("os.sync"):
+            measure_turn(plan.Turn(1, "kafka", cluster, list(works)), run.parse(["--binary", "ledgermq", "--no-warm-up"]), findings)
+        return findings
+
+    def test_a_failed_or_impossible_work_does_not_end_the_turn(self) -> None:
+        findings = self.measure(FakeKafka(), FIFO, DRAIN)
+        self.assertEqual([(it.broker.split(", ")[1], it.failed) for it in findings.missing],
+                         [("share group", False), ("consumer group", True)])
+        self.assertEqual([(it.work, it.report.p50_ms) for it in findings.results], [("drain", None)] * 2)
+        self.assertEqual(cells(table(compare(findings.results, "LedgerMQ")))[0][2:], ["10", "-", "-", ""])
+
+    def test_a_peer_with_its_official_client_is_measured_once_for_both_works(self) -> None:
+        cluster = FakeKafka()
+        self.assertEqual([it.work for it in self.measure(cluster, SUSTAINED, JAVA).results], ["sustained"] * 2 + ["java"] * 2)
+        self.assertEqual(cluster.measured, ["sustained"] * 2)
+
+    def test_all_works_of_a_cluster_that_does_not_start_have_failed(self) -> None:
+        with mock.patch.object(FakeKafka, "__enter__", side_effect=BrokerError("no leader")):
+            findings = self.measure(FakeKafka(), SINGLE, SUSTAINED)
+        self.assertEqual((findings.results, [(it.failed, it.reason) for it in findings.missing]), ([], [(True, "no leader")] * 3))
+
 
 class RunTest(unittest.TestCase):
     """The order of measurements, and the files of the peers."""
 
     def test_ledgermq_runs_between_both_settings_of_a_peer(self) -> None:
-        options = run.parse(["--binary", "ledgermq", "--peer", "nats", "--rounds", "2"])
+        options = run.parse(["--binary", "ledgermq", "--peer", "nats", "--rounds", "2", "--work", "single"])
         nats = f"NATS {install.version('nats')}"
-        order = [(number, cluster.name) for number, _, cluster in run.turns(options)]
+        order = [(turn.round, turn.cluster.name) for turn in plan.turns(options)]
         self.assertEqual(order, [(1, nats), (1, "LedgerMQ"), (1, f"{nats} with fsync"),
                                  (2, f"{nats} with fsync"), (2, "LedgerMQ"), (2, nats)])
 
-    def test_every_load_program_gets_the_same_work(self) -> None:
-        for name in clusters.PEERS:
-            cluster = clusters.peer(name, False, pathlib.Path("ledgermq"))
-            for work in set(WORKS) - {PRODUCER}:
-                options = dict(re.findall(r" -+([a-z][a-z-]*)=(\d+)(?= |$)", " ".join(map(str, cluster.load(work, 5, 10)))))
-                in_flight = int(options["in-flight"]) * int(options.get("batch", 1))
-                found = (in_flight, int(options["size"]), int(options["rate"]))
-                self.assertEqual(found, (work.in_flight, work.size, work.rate), name)
+    def test_only_the_secure_work_gets_secure_clusters(self) -> None:
+        options = run.parse(["--binary", "ledgermq", "--peer", "rabbitmq", "--rounds", "1", "--work", "secure", "--work", "fifo"])
+        order = [(turn.cluster.peer, turn.cluster.secure, *(work.name for work in turn.works)) for turn in plan.turns(options)]
+        self.assertEqual(order, [("rabbitmq", False, "fifo"), ("ledgermq", False, "fifo"),
+                                 ("rabbitmq", True, "secure"), ("ledgermq", True, "secure")])
 
-    def test_the_document_names_the_installed_versions(self) -> None:
+    def test_every_load_program_gets_the_same_work(self) -> None:
+        for work in set(WORKS) - {PRODUCER, DRAIN}:
+            for cluster in [LedgerMQ(BINARY, work.secure), *(plan.peer(name, BINARY, secure=work.secure) for name in plan.PEERS)]:
+                command = " ".join(map(str, cluster.load(Task(work, 5, 10))))
+                options = {name: int(value) for name, value in re.findall(r" --([a-z-]+)=(\d+)(?= |$)", command)}
+                found = (options["in-flight"] * options.get("batch", 1), options["size"], options["rate"], options.get("window", 0),
+                         options.get("keys", options.get("message-groups", 0)), "--tls-ca=" in command)
+                self.assertEqual(found, (work.in_flight, work.size, work.rate, work.window, work.keys, work.secure), command)
+
+    def test_the_document_names_the_installed_versions_of_its_peers(self) -> None:
         page = (install.HERE.parents[2] / "docs/internals/benchmarks.md").read_text(encoding="utf-8")
-        names = [clusters.peer(name, False, pathlib.Path("ledgermq")).name for name in clusters.PEERS]
-        self.assertEqual([name for name in names if name not in page], [])
+        peers = [plan.peer(name, BINARY) for name in plan.PEERS]
+        self.assertEqual([peer.name for peer in peers if peer.title in page and peer.name not in page], [])
 
     def test_configurations_are_complete(self) -> None:
         values = dict.fromkeys(("number", "data", "flush_messages", "sync_interval", "id", "role", "topic"), "x")
+        values.update(LedgerMQ(BINARY).credentials.values())
         templates = [path for path in install.HERE.glob("*/*") if path.suffix in (".properties", ".conf", ".json")]
-        self.assertEqual(len(templates), 8)
+        self.assertEqual(len(templates), 13)
         with tempfile.TemporaryDirectory() as directory:
             for template in templates:
                 name = str(template.relative_to(install.HERE))
                 written = clusters.render(pathlib.Path(directory) / name, name, **values)
-                self.assertNotIn("$", written.read_text(encoding="utf-8"), name)
+                self.assertNotIn("$", written.read_text(encoding="utf-8").replace("$JS.", ""), name)
 
 
 if __name__ == "__main__":

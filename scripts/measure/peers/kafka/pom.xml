@@ -35,12 +35,17 @@
   </dependencies>
   <build>
     <directory>${peer.build}</directory>
-    <sourceDirectory>${project.basedir}</sourceDirectory>
     <plugins>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-compiler-plugin</artifactId>
         <version>3.13.0</version>
+        <configuration>
+          <compileSourceRoots>
+            <root>${project.basedir}</root>
+            <root>${project.basedir}/../javaload</root>
+          </compileSourceRoots>
+        </configuration>
       </plugin>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>

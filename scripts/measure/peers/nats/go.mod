@@ -4,7 +4,12 @@ go 1.26.0
 
 tool github.com/nats-io/nats-server/v2
 
-require github.com/nats-io/nats.go v1.56.0
+require (
+	github.com/nats-io/nats.go v1.56.0
+	ledgermq/peers/goload v0.0.0
+)
+
+replace ledgermq/peers/goload => ../goload
 
 require (
 	github.com/antithesishq/antithesis-sdk-go v0.9.0-default-no-op // indirect

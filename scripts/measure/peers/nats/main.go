@@ -1,99 +1,71 @@
-// Publishes to a JetStream stream, with a limit on the messages in flight, and prints a report with the fields of
-// `ledgermq bench send -o json`.
+// The load program for NATS: one JetStream stream, and pull consumers with explicit acknowledgements.
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"flag"
-	"log"
-	"os"
-	"slices"
-	"strings"
-	"sync"
+	"fmt"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"ledgermq/peers/goload"
 )
 
 const (
-	replicas       = 3
-	adminTimeout   = 3 * time.Second
-	ackTimeout     = 5 * time.Second
-	pauseAfterFail = 20 * time.Millisecond
+	replicas     = 3
+	adminTimeout = 10 * time.Second
+	ackTimeout   = 5 * time.Second
+	lease        = time.Minute
+	// The server does not confirm a consumer's acknowledgements. This limit keeps it from falling behind with them.
+	unacknowledgedMax = 2048
 )
 
-// load is a run of many workers, each with one message in flight.
-type load struct {
-	start, from, until time.Time
-	// The planned starts of the messages; nil without a rate.
-	planned chan time.Time
-	subject string
-	body    []byte
-}
-
-// result counts what one worker saw within the measured time.
-type result struct {
-	latencies []time.Duration
-	errors    int
-	lastError error
-}
-
-type report struct {
-	Messages          int                `json:"messages"`
-	Seconds           float64            `json:"seconds"`
-	MessagesPerSecond float64            `json:"messages_per_second"`
-	Errors            int                `json:"errors"`
-	LatencyMs         map[string]float64 `json:"latency_ms"`
-	LastError         *string            `json:"last_error"`
+type client struct {
+	senders   []jetstream.JetStream
+	subjects  []string
+	consumers []jetstream.Consumer
 }
 
 func main() {
-	servers := flag.String("servers", "", "the servers, separated by commas; connections are spread over them")
-	subject := flag.String("topic", "", "the stream and its subject; created if it does not exist")
-	size := flag.Int("size", 0, "size of a message body")
-	inFlight := flag.Int("in-flight", 0, "messages without an acknowledgement")
-	connections := flag.Int("connections", 4, "connections")
-	rate := flag.Int("rate", 0, "messages per second; 0: as fast as possible")
-	warmUp := flag.Int("warm-up", 0, "seconds to run before the measurement")
-	seconds := flag.Int("seconds", 0, "seconds to measure")
-	flag.Parse()
-	log.SetFlags(0)
+	goload.Main(open)
+}
 
-	streams, err := connect(strings.Split(*servers, ","), *connections)
+func open(options goload.Options) (goload.Client, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), adminTimeout)
+	defer cancel()
+	senders, err := connect(options)
 	if err != nil {
-		log.Fatalf("cannot connect: %v", err)
+		return nil, err
 	}
-	if err := createStream(streams[0], *subject); err != nil {
-		log.Fatalf("cannot create the stream %s: %v", *subject, err)
+	made := &client{senders: senders}
+	for partition := range options.Partitions() {
+		made.subjects = append(made.subjects, fmt.Sprintf("%s.%d", options.Topic, partition))
 	}
-	start := time.Now()
-	from := start.Add(time.Duration(*warmUp) * time.Second)
-	until := from.Add(time.Duration(*seconds) * time.Second)
-	run := load{start: start, from: from, until: until, subject: *subject, body: bytes.Repeat([]byte("x"), *size)}
-	if *rate > 0 {
-		run.planned = make(chan time.Time, *rate)
-		go run.plan(*rate)
+	config := jetstream.StreamConfig{Name: options.Topic, Subjects: made.subjects, Storage: jetstream.FileStorage, Replicas: replicas}
+	if _, err := senders[0].CreateStream(ctx, config); err != nil && !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+		return nil, err
 	}
-	results := make([]result, *inFlight)
-	var workers sync.WaitGroup
-	for number := range results {
-		workers.Go(func() { results[number] = run.work(streams[number%len(streams)]) })
+	if options.Receives() {
+		err = made.createConsumers(ctx, options)
 	}
-	workers.Wait()
-	if err := json.NewEncoder(os.Stdout).Encode(summary(results, *seconds)); err != nil {
-		log.Fatal(err)
-	}
+	return made, err
 }
 
 // connect opens connections, each to the next of the servers.
-func connect(servers []string, count int) ([]jetstream.JetStream, error) {
-	streams := make([]jetstream.JetStream, count)
+func connect(options goload.Options) ([]jetstream.JetStream, error) {
+	tls, err := options.TLS()
+	if err != nil {
+		return nil, err
+	}
+	settings := []nats.Option{nats.UserInfo(options.User, options.Password)}
+	if tls != nil {
+		settings = append(settings, nats.Secure(tls))
+	}
+	streams := make([]jetstream.JetStream, options.Connections)
 	for number := range streams {
-		connection, err := nats.Connect(servers[number%len(servers)])
+		connection, err := nats.Connect(options.Server(number), settings...)
 		if err != nil {
 			return nil, err
 		}
@@ -104,60 +76,32 @@ func connect(servers []string, count int) ([]jetstream.JetStream, error) {
 	return streams, nil
 }
 
-func createStream(server jetstream.JetStream, name string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), adminTimeout)
-	defer cancel()
-	config := jetstream.StreamConfig{Name: name, Subjects: []string{name}, Storage: jetstream.FileStorage, Replicas: replicas}
-	_, err := server.CreateStream(ctx, config)
-	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-		return nil
+// createConsumers creates a durable consumer for each subject. It has the replicas of the stream.
+func (c *client) createConsumers(ctx context.Context, options goload.Options) error {
+	connections, err := connect(options)
+	if err != nil {
+		return err
 	}
-	return err
+	for reader := range options.Readers() {
+		partition := reader % len(c.subjects)
+		config := jetstream.ConsumerConfig{
+			Durable: fmt.Sprintf("reader-%d", partition), AckPolicy: jetstream.AckExplicitPolicy, AckWait: lease,
+			MaxAckPending: unacknowledgedMax,
+		}
+		if len(c.subjects) > 1 {
+			config.FilterSubject = c.subjects[partition]
+		}
+		consumer, err := connections[reader%len(connections)].CreateOrUpdateConsumer(ctx, options.Topic, config)
+		if err != nil {
+			return err
+		}
+		c.consumers = append(c.consumers, consumer)
+	}
+	return nil
 }
 
-// plan hands out the planned starts. If all workers wait for acknowledgements, later messages are late, and their latency
-// includes that.
-func (run *load) plan(rate int) {
-	defer close(run.planned)
-	for number := 0; ; number++ {
-		at := run.start.Add(time.Duration(number) * time.Second / time.Duration(rate))
-		if !at.Before(run.until) {
-			return
-		}
-		time.Sleep(time.Until(at))
-		run.planned <- at
-	}
-}
-
-func (run *load) work(server jetstream.JetStream) (found result) {
-	for {
-		began := time.Now()
-		if run.planned != nil {
-			at, more := <-run.planned
-			if !more {
-				return found
-			}
-			began = at
-		}
-		if !time.Now().Before(run.until) {
-			return found
-		}
-		err := publish(server, run.subject, run.body)
-		if now := time.Now(); now.Before(run.from) || !now.Before(run.until) {
-			continue
-		} else if err == nil {
-			found.latencies = append(found.latencies, now.Sub(began))
-			continue
-		}
-		found.errors++
-		found.lastError = err
-		time.Sleep(pauseAfterFail)
-	}
-}
-
-// publish sends one message and waits for its acknowledgement.
-func publish(server jetstream.JetStream, subject string, body []byte) error {
-	ack, err := server.PublishAsync(subject, body)
+func (c *client) Send(connection, partition int, body []byte) error {
+	ack, err := c.senders[connection].PublishAsync(c.subjects[partition], body)
 	if err != nil {
 		return err
 	}
@@ -169,24 +113,16 @@ func publish(server jetstream.JetStream, subject string, body []byte) error {
 	}
 }
 
-func summary(results []result, seconds int) report {
-	var latencies []time.Duration
-	made := report{Seconds: float64(seconds), LatencyMs: map[string]float64{"p50": 0, "p99": 0}}
-	for _, each := range results {
-		latencies = append(latencies, each.latencies...)
-		made.Errors += each.errors
-		if each.lastError != nil {
-			reason := each.lastError.Error()
-			made.LastError = &reason
+func (c *client) Receive(load *goload.Load) error {
+	handle := func(message jetstream.Msg) {
+		load.Arrived(message.Data())
+		load.Acknowledged(1, message.Ack())
+	}
+	failed := jetstream.ConsumeErrHandler(func(_ jetstream.ConsumeContext, err error) { load.Failed(err) })
+	for _, consumer := range c.consumers {
+		if _, err := consumer.Consume(handle, failed); err != nil {
+			return err
 		}
 	}
-	made.Messages = len(latencies)
-	made.MessagesPerSecond = float64(made.Messages) / made.Seconds
-	if len(latencies) > 0 {
-		slices.Sort(latencies)
-		for name, percent := range map[string]int{"p50": 50, "p99": 99} {
-			made.LatencyMs[name] = latencies[(len(latencies)-1)*percent/100].Seconds() * 1000
-		}
-	}
-	return made
+	return nil
 }

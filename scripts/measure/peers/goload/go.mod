@@ -1,0 +1,3 @@
+module ledgermq/peers/goload
+
+go 1.26.0

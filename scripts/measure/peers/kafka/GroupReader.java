@@ -1,0 +1,31 @@
+import java.nio.ByteBuffer;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.common.serialization.ByteArrayDeserializer;
+
+/** A member of a consumer group. Its acknowledgement is the commit of its offsets after each poll. */
+final class GroupReader implements Client.Reader {
+    private static final Duration POLL = Duration.ofMillis(100);
+
+    private final KafkaConsumer<byte[], byte[]> consumer;
+
+    GroupReader(Map<String, Object> settings, String topic) {
+        settings.putAll(Map.of("enable.auto.commit", "false", "auto.offset.reset", "earliest"));
+        consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        consumer.subscribe(List.of(topic));
+    }
+
+    @Override
+    public void poll(Client.Sink sink) {
+        var records = consumer.poll(POLL);
+        if (records.isEmpty()) {
+            return;
+        }
+        records.forEach(record -> sink.arrived(ByteBuffer.wrap(record.value())));
+        // The callback of an asynchronous commit would wait for the end of the next poll, and keep the window full.
+        consumer.commitSync();
+        sink.acknowledged(records.count(), null);
+    }
+}

@@ -1,0 +1,44 @@
+"""Kafka as a cluster of three nodes."""
+
+from clusters import NODES, START_SECONDS, Cluster, flags, render, servers
+from install import CACHE, HERE
+from processes import Command, run
+from works import Task, Work
+
+CLUSTER_ID = "bGVkZ2VybXEtcGVlcnMtMQ"
+FLUSH_DEFAULT = (1 << 63) - 1
+CONSUMER_GROUP, SHARE_GROUP = "consumer group", "share group"
+JAVA = ("java", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
+        "-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15", "-Djava.awt.headless=true", "-Xms1g", "-Xmx1g",
+        f"-Dlog4j2.configurationFile={HERE / 'kafka/log4j2.xml'}", "-cp", f"{CACHE}/kafka/classes:{CACHE}/kafka/lib/*")
+# Single sends do not wait for others. Batches may have the 32 messages that a call has for the other brokers.
+PRODUCER = {1: ("linger.ms=0",), 32: ("linger.ms=5", f"batch.size={34 * 1024}")}
+PLAIN_PORTS, SECURE_PORTS = 19000, 19050
+
+
+class Kafka(Cluster):
+    """Kafka in KRaft mode, with the JVM options of its start scripts."""
+
+    peer, title, jvm = "kafka", "Kafka", True
+
+    def readers(self, work: Work) -> tuple[str, ...]:
+        return (CONSUMER_GROUP, SHARE_GROUP) if work.receives else ("",)
+
+    def obstacle(self, work: Work, reader: str) -> str | None:
+        return "cannot: a share group keeps no order" if work.keys and reader == SHARE_GROUP else None
+
+    def has_jvm_client(self, work: Work) -> bool:
+        return True
+
+    def launch(self) -> None:
+        templates = ["kafka/server.properties", *["kafka/secure.properties"] * self.secure]
+        for number in NODES:
+            settings = render(self.data / f"{number}.properties", *templates, number=number, data=self.data,
+                              flush_messages=1 if self.fsync else FLUSH_DEFAULT, **self.credentials.values())
+            run([*JAVA, "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", settings], START_SECONDS)
+            self.processes.start(f"node{number}", [*JAVA, "kafka.Kafka", settings])
+
+    def load(self, task: Task) -> Command:
+        options = {"servers": servers(SECURE_PORTS if self.secure else PLAIN_PORTS), "admin-servers": servers(PLAIN_PORTS),
+                   "reader": task.reader, **task.options(), **(self.credentials.options() if self.secure else {})}
+        return [*JAVA, "KafkaLoad", *flags(options), *PRODUCER[task.work.batch]]

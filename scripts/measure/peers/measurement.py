@@ -1,0 +1,95 @@
+"""Measures the works of one cluster, and records a result or the reason for none."""
+
+import argparse
+import dataclasses
+import os
+import sys
+from contextlib import closing
+
+from clusters import Cluster
+from plan import WARM_UP_SECONDS, Turn, needs_warm_up
+from processes import BrokerError
+from results import Missing, Result, milliseconds
+from warm_up import first_warm
+from works import BATCH, SINGLE, Report, ReportError, Task, Work
+
+
+@dataclasses.dataclass
+class Findings:
+    """Everything that a run has measured so far."""
+
+    results: list[Result] = dataclasses.field(default_factory=list)
+    missing: list[Missing] = dataclasses.field(default_factory=list)
+
+    def add(self, turn: Turn, work: Work, reader: str, report: Report) -> None:
+        """Records a result, and reports it as progress."""
+        name = broker_name(turn.cluster, reader)
+        self.results.append(Result(turn.round, turn.peer, name, work.name, report))
+        say(f"  {name}: {work.title}: {report.messages_per_second:,.0f}/s, p50 {milliseconds(report.p50_ms)}, "
+            f"p99 {milliseconds(report.p99_ms)}")
+        if report.errors:
+            say(f"  {name}: {report.errors:,} sends failed: {report.last_error}")
+
+    def add_missing(self, turn: Turn, work: Work, reader: str, reason: str, failed: bool) -> None:
+        """Records that there is no result."""
+        self.missing.append(Missing(turn.round, turn.peer, broker_name(turn.cluster, reader), work.name, failed, reason))
+
+
+def say(text: str) -> None:
+    """Reports progress. Standard output has only the results."""
+    print(text, file=sys.stderr, flush=True)
+
+
+def broker_name(cluster: Cluster, reader: str) -> str:
+    """The name in the table."""
+    return f"{cluster.name}, {reader}" if reader else cluster.name
+
+
+def measure_turn(turn: Turn, options: argparse.Namespace, findings: Findings) -> None:
+    """Starts the cluster, measures its works, and stops it."""
+    for work in turn.works:
+        for reader in turn.cluster.readers(work):
+            if obstacle := turn.cluster.obstacle(work, reader):
+                findings.add_missing(turn, work, reader, obstacle, failed=False)
+    if not turn.measurable():
+        return
+    try:
+        with turn.cluster:
+            warm_broker(turn.cluster, options)
+            measure_works(turn, options, findings)
+    except (BrokerError, ReportError) as error:
+        say(f"  {turn.cluster.name} failed: {error}")
+        for work, reader in turn.measurable():
+            findings.add_missing(turn, work, reader, str(error), failed=True)
+
+
+def warm_broker(cluster: Cluster, options: argparse.Namespace) -> None:
+    """Runs the code for sends that the JVM has to compile. Small messages use the same code as large ones, and spare the disk."""
+    if cluster.jvm and options.jvm_warm_up > 1 and not options.no_warm_up:
+        for work in (SINGLE, dataclasses.replace(BATCH, size=SINGLE.size)):
+            cluster.first_report(Task(work, 0, options.jvm_warm_up // 2))
+
+
+def measure_works(turn: Turn, options: argparse.Namespace, findings: Findings) -> None:
+    """A work that fails does not end the turn."""
+    reports: dict[tuple[Work, str], Report] = {}
+    for work, reader in turn.measurable():
+        key = (turn.cluster.equivalent(work), reader)
+        try:
+            if key not in reports:
+                reports[key] = measure(turn.cluster, *key, options)
+            findings.add(turn, work, reader, reports[key])
+        except (BrokerError, ReportError) as error:
+            say(f"  {broker_name(turn.cluster, reader)}: {work.title}: failed: {error}")
+            findings.add_missing(turn, work, reader, str(error), failed=True)
+
+
+def measure(cluster: Cluster, work: Work, reader: str, options: argparse.Namespace) -> Report:
+    """Measures one work."""
+    # Otherwise the disk would still write the messages of the work before.
+    os.sync()
+    with closing(cluster.reports(Task(work, 0 if options.no_warm_up else WARM_UP_SECONDS, options.seconds, reader))) as reports:
+        report = first_warm(reports, options.jvm_warm_up_max) if needs_warm_up(cluster, work, options) else next(reports)
+    report.check(work)
+    # The time that a message waited in a backlog says nothing about the broker.
+    return dataclasses.replace(report, p50_ms=None, p99_ms=None) if work.backlog else report
