@@ -213,7 +213,7 @@ pub(super) async fn delayed(
         cluster_id,
         end_offset: page.end,
         delayed: page.delayed,
-        records,
+        records: crate::mirror_source::for_reader(records, request.record_version),
         last_due_ms,
         last_number,
     })

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use broker::connections::usage::LimitedResource;
 use broker::{Broker, Caller, Fault};
+use bytes::Bytes;
 use futures::future::join_all;
 use machine::access::{Action, Target};
 use machine::catalog::{Catalog, StartFrom, Topic, TopicType};
@@ -19,6 +20,7 @@ use proto::admin::{
     self, DescribeSourceRequest, DescribeSourceResponse, ReadCursorsRequest, ReadCursorsResponse, ReadQueue,
     ReadQueuesRequest, ReadQueuesResponse, ReadTopic, RefusedTopic, SourceCursor, SourceQueues, SourceTopic,
 };
+use store::record::MessageRecord;
 use tokio::time::Instant;
 
 use super::convert::{start_from, topic_type, wire_group, wire_topic};
@@ -135,7 +137,7 @@ pub(super) async fn read(
     let max_bytes = request.max_bytes.min(SOURCE_BYTES_MAX);
     let mut pause = SOURCE_LOOK_EVERY_MIN;
     loop {
-        let (topics, is_new) = look(broker, caller, &request.topics, max_bytes, deadline).await?;
+        let (topics, is_new) = look(broker, caller, &request, max_bytes, deadline).await?;
         let answer = ReadQueuesResponse { topics, cluster_id: cluster_id.clone() };
         if is_new || max_bytes == 0 || Instant::now() >= until {
             return Ok(answer);
@@ -152,12 +154,12 @@ pub(super) async fn read(
 async fn look(
     broker: &Broker,
     caller: &Caller,
-    asked: &[SourceQueues],
+    asked: &ReadQueuesRequest,
     max_bytes: u64,
     deadline: Instant,
 ) -> Result<(Vec<ReadTopic>, bool), Fault> {
     let catalog = broker.node.catalog();
-    let (mut topics, wanted) = resolve(broker, caller, &catalog, asked);
+    let (mut topics, wanted) = resolve(broker, caller, &catalog, &asked.topics);
     let ends = ends(broker, &wanted, deadline).await;
     let mut behind = VecDeque::new();
     for it in wanted {
@@ -187,7 +189,8 @@ async fn look(
         let found = join_all(some.iter().map(|it| pull(broker, it, share, deadline))).await;
         for (mut it, found) in some.into_iter().zip(found) {
             let Some(found) = found.filter(|found| found.found.next > it.offset) else { continue };
-            let bytes: u64 = found.records.iter().map(|record| record.len() as u64 + RECORD_OVERHEAD).sum();
+            let records = for_reader(found.records, asked.record_version);
+            let bytes: u64 = records.iter().map(|record| record.len() as u64 + RECORD_OVERHEAD).sum();
             if is_new && bytes > room {
                 // Long messages: the next request begins with another queue.
                 room = 0;
@@ -201,7 +204,7 @@ async fn look(
             queue.first_offset = queue.first_offset.max(found.found.first);
             queue.next_offset = found.found.next;
             queue.offsets.extend(found.found.places.iter().map(|place| place.offset));
-            queue.records.extend(found.records);
+            queue.records.extend(records);
             it.offset = found.found.next;
             if it.offset < queue.end_offset {
                 behind.push_back(it);
@@ -209,6 +212,11 @@ async fn look(
         }
     }
     Ok((topics, is_new))
+}
+
+/// Records for a mirror whose cluster stores versions up to `newest`.
+pub(crate) fn for_reader(records: Vec<Bytes>, newest: u32) -> Vec<Bytes> {
+    records.into_iter().map(|record| MessageRecord::for_reader(record, newest)).collect()
 }
 
 /// Where the queues of a broker group end, or why that is unknown.

@@ -134,7 +134,8 @@ impl MirrorClient for Sources {
                 tracing::debug!(mirror = link.name, why, "the source does not name its nodes");
             }
             let wait_ms = WAIT.as_millis() as u32;
-            let request = ReadQueuesRequest { topics: by_topic(queues), max_bytes, wait_ms };
+            let record_version = self.catalog.latest().feature_level.record_version() as u32;
+            let request = ReadQueuesRequest { topics: by_topic(queues), max_bytes, wait_ms, record_version };
             let read = source.call(|broker| {
                 let request = broker.headers.request(request.clone(), WAIT + CALL_TIMEOUT);
                 async move {
@@ -237,6 +238,7 @@ impl MirrorClient for Sources {
         Box::pin(async move {
             let source = self.link(link)?;
             let request = ReadDelayedRequest {
+                record_version: self.catalog.latest().feature_level.record_version() as u32,
                 topic: queue.topic.clone(),
                 id: queue.original,
                 queue: queue.queue,

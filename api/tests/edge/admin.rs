@@ -173,7 +173,7 @@ async fn a_cluster_without_an_object_store_says_so() {
 }
 
 #[tokio::test]
-async fn a_mirror_gets_no_more_bytes_than_it_wants() {
+async fn a_mirror_gets_no_more_bytes_and_no_newer_records_than_it_wants() {
     let server = Server::start().await;
     let mut admin = admin(&server).await;
     let create = CreateTopicRequest {
@@ -193,13 +193,17 @@ async fn a_mirror_gets_no_more_bytes_than_it_wants() {
     let mut from = 0;
     while from < 5 {
         let queue = SourceQueues { topic: "long".into(), id, queues: vec![0], offsets: vec![from] };
-        let read = ReadQueuesRequest { topics: vec![queue], max_bytes: 3 << 20, wait_ms: 5_000 };
+        // A mirror of an older version names no version of records, and can store only the first one.
+        let (record_version, expected_version) = if from == 0 { (0, 1) } else { (2, 2) };
+        let read =
+            ReadQueuesRequest { topics: vec![queue], max_bytes: 3 << 20, wait_ms: 5_000, record_version };
         let read = admin.read_queues(read).await.unwrap().into_inner();
         assert_eq!(read.cluster_id, source.cluster_id);
         let queue = &read.topics[0].queues[0];
         let bytes: usize = queue.records.iter().map(|record| record.len()).sum();
         assert!((1 << 20..=3 << 20).contains(&bytes), "{bytes} bytes");
         assert_eq!((queue.end_offset, queue.next_offset), (5, from + queue.records.len() as u64));
+        assert!(queue.records.iter().all(|record| record[0] == expected_version), "from {from}");
         from = queue.next_offset;
     }
 }

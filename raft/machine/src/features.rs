@@ -8,6 +8,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use store::record::RecordVersion;
 
 /// A feature level. Data without one has the first level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -74,8 +75,18 @@ impl FeatureLevel {
     pub const READ_ONLY: FeatureLevel = FeatureLevel(9);
     /// Pop consumers ([`crate::settings::GroupSettings::pop_topics`], [`crate::query::Query::Lease`]).
     pub const POP: FeatureLevel = FeatureLevel(9);
+    /// Records of version 2, and the short commands for messages and acknowledgements
+    /// ([`crate::command::encode_short_publish_in`], [`crate::command::encode_acknowledge_runs`]).
+    pub const SHORT_FORMATS: FeatureLevel = FeatureLevel(10);
+    /// Nodes send appends and forwarded commands on connections without HTTP/2.
+    pub const FRAMED_PEERS: FeatureLevel = FeatureLevel(10);
     /// The highest level that this build can read.
-    pub const NEWEST: FeatureLevel = FeatureLevel(9);
+    pub const NEWEST: FeatureLevel = FeatureLevel(10);
+
+    /// The newest layout of records that a cluster at this level may store.
+    pub fn record_version(self) -> RecordVersion {
+        if self >= FeatureLevel::SHORT_FORMATS { RecordVersion::Second } else { RecordVersion::First }
+    }
 
     /// Whether it is the first level.
     pub fn is_first(&self) -> bool {

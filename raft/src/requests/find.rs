@@ -165,7 +165,7 @@ fn places_to_look(query: &MessageQuery) -> Vec<(RaftGroupId, Vec<QueueKey>)> {
 pub(super) fn is_meant(by: &By, record: &Bytes) -> bool {
     match by {
         By::Time(..) | By::Offset { .. } => true,
-        By::Id { id, .. } => MessageRecord::peek_id(record) == Some(id.as_str()),
+        By::Id { id, .. } => is_record_of(record, id),
         By::LiteTopic { name, .. } => {
             MessageRecord::decode(record).is_ok_and(|record| record.lite_topic.as_ref() == Some(name))
         }
@@ -386,7 +386,11 @@ fn id_between(
 
 pub(crate) fn has_id(log: &CommitLog, place: &FoundPlace, id: &str) -> bool {
     let bytes = log.read_at(place.position, place.length.min(PEEK_BYTES));
-    bytes.is_ok_and(|bytes| MessageRecord::peek_id(&bytes) == Some(id))
+    bytes.is_ok_and(|bytes| is_record_of(&bytes, id))
+}
+
+fn is_record_of(record: &[u8], id: &str) -> bool {
+    MessageRecord::peek_id(record).is_some_and(|found| found.as_bytes() == id.as_bytes())
 }
 
 /// The decision about one message in a walk over a queue.

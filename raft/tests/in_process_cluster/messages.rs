@@ -120,7 +120,7 @@ async fn an_id_is_found_by_its_hash_of_any_feature_level() {
         let page = cluster.any().search().messages(query, test_deadline()).await.expect("answered");
         let found: Vec<_> =
             page.messages.iter().map(|message| MessageRecord::peek_id(&message.record)).collect();
-        assert_eq!(found, [Some(id)]);
+        assert!(matches!(found[..], [Some(found)] if found.as_str() == id), "{found:?}");
     }
 }
 
@@ -326,7 +326,7 @@ async fn an_id_that_tells_when_it_was_made_is_found_by_the_time_of_storage() {
             cluster.any().search().messages(query(&id, Some(born_ms)), test_deadline()).await.expect("found");
         assert_eq!((page.messages.len(), page.cut), (1, false), "{id}");
         assert_eq!(page.messages[0].place.queue.number, i % 4);
-        assert_eq!(MessageRecord::peek_id(&page.messages[0].record), Some(id.as_str()));
+        assert_eq!(MessageRecord::peek_id(&page.messages[0].record).expect("an id").as_str(), id);
     }
     for (id, born_ms) in [("m3", None), ("m3", Some(born_ms - 3_600_000)), ("m99", Some(born_ms))] {
         let page =

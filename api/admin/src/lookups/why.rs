@@ -333,7 +333,7 @@ impl Case<'_> {
             .messages
             .iter()
             .find(|found| found.group == self.message.group && found.place.number == offset)
-            .and_then(|found| MessageRecord::peek_id(&found.record).map(str::to_owned));
+            .and_then(|found| MessageRecord::peek_id(&found.record).map(|id| id.as_str().to_owned()));
         let sentence = match &id {
             Some(id) => LocalizedText::new(
                 "behind_predecessor",

@@ -93,7 +93,7 @@ pub fn publish(message: NewMessage, topic: &Topic, node: Accepting<'_>) -> Publi
         tag_hash,
         order_hash: with_queue_order(order_hash, record, node.level),
         options,
-        record: message.into_record(&topic.name, node.store_host).encode(),
+        record: message.into_record(&topic.name, node.store_host).encode_as(node.level.record_version()),
     }
 }
 
