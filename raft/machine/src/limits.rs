@@ -22,6 +22,9 @@ pub const META_REQUESTS_MAX: usize = 1024;
 /// Deleted topics and consumer groups that a broker group remembers, to reject late commands for them.
 pub const DELETED_MAX: usize = 1 << 16;
 
+/// Leases in the runs of one command that acknowledges them.
+pub const ACKNOWLEDGED_AT_ONCE_MAX: usize = 1024;
+
 // Mirrors of other clusters.
 
 /// Mirrors of a cluster.

@@ -48,7 +48,7 @@ impl<T: TableStore> Machine<T> {
         for key in self.keys_with_unacked() {
             let cursor = self.cursors.get_mut(&key).expect("a cursor with unacked messages");
             let leased = cursor.unacked.iter().filter(|(_, slot)| slot.is_leased());
-            for offset in leased.map(|(offset, _)| *offset).collect::<Vec<_>>() {
+            for offset in leased.map(|(offset, _)| offset).collect::<Vec<_>>() {
                 cursor.change(offset, |slot| {
                     slot.until_ms = step.moved(slot.until_ms);
                     slot.renew_until_ms = step.moved(slot.renew_until_ms);

@@ -1,9 +1,13 @@
 //! Commands of a client for its leased messages: acknowledge them, change their leases, or move them to the dead letters.
 
+use std::convert::identity;
+use std::iter::repeat_n;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use machine::command::{self, Abandoned};
 use machine::features::FeatureLevel;
+use machine::limits::ACKNOWLEDGED_AT_ONCE_MAX;
 use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId};
 use machine::outcome::Outcome;
 use machine::query::Query;
@@ -24,19 +28,27 @@ impl<'a> Messages<'a> {
         deadline: Instant,
     ) -> BoxFuture<'a, Vec<Result<(), RequestError>>> {
         Box::pin(async move {
-            let by_group = receipts
-                .iter()
-                .map(|receipt| (receipt.group, command::encode_acknowledge(std::slice::from_ref(receipt))));
-            let outcomes = self.router.submit_by_group(by_group.collect(), deadline).await;
-            outcomes
-                .into_iter()
-                .map(|outcome| match outcome? {
-                    Outcome::Acknowledged(mut results) if results.len() == 1 => {
-                        results.remove(0).map_err(RequestError::Rejected)
+            let encode = match self.router.knows(FeatureLevel::SHORT_FORMATS) {
+                true => command::encode_acknowledge_runs,
+                false => command::encode_acknowledge,
+            };
+            // The receipts of one receive are all of one broker group, so they are one command.
+            let by_group = receipts.chunk_by(|one, next| one.group == next.group);
+            let parts: Vec<_> = by_group.flat_map(|part| part.chunks(ACKNOWLEDGED_AT_ONCE_MAX)).collect();
+            let commands = parts.iter().map(|part| (part[0].group, encode(part))).collect();
+            let outcomes = self.router.submit_by_group(commands, deadline).await;
+            let mut results = Vec::with_capacity(receipts.len());
+            for (part, outcome) in parts.into_iter().zip(outcomes) {
+                match outcome {
+                    Ok(Outcome::Acknowledged(each)) if each.len() == part.len() => {
+                        results.extend(each.into_iter().map(|it| it.map_err(RequestError::Rejected)));
                     }
-                    other => Err(unexpected(other)),
-                })
-                .collect()
+                    other => {
+                        results.extend(repeat_n(Err(other.map_or_else(identity, unexpected)), part.len()))
+                    }
+                }
+            }
+            results
         })
     }
 

@@ -15,6 +15,7 @@ use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use machine::catalog::{Catalog, Topic};
 use machine::command;
+use machine::features::FeatureLevel;
 use machine::hash::is_named_order;
 use machine::limits::DEDUP_WINDOW_MS;
 use machine::names::{RaftGroupId, TopicId};
@@ -47,7 +48,7 @@ impl<'a> Messages<'a> {
         deadline: Instant,
     ) -> BoxFuture<'a, Vec<Result<Published, RequestError>>> {
         Box::pin(async move {
-            self.publish_commands(commands(messages.iter()), limits(&messages, deadline)).await
+            self.publish_commands(self.commands(messages.iter()), limits(&messages, deadline)).await
         })
     }
 
@@ -75,7 +76,9 @@ impl<'a> Messages<'a> {
             }
             match messages.iter().any(is_ordered) {
                 true => self.publish_ordered(topic, messages, deadline).await,
-                false => self.publish_commands(commands(messages.iter()), limits(messages, deadline)).await,
+                false => {
+                    self.publish_commands(self.commands(messages.iter()), limits(messages, deadline)).await
+                }
             }
         })
     }
@@ -93,6 +96,16 @@ impl<'a> Messages<'a> {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Vec<Option<KnownMessage>>, RequestError>> {
         Box::pin(async move { self.find_known(group, (topic, 0), ids, deadline).await })
+    }
+
+    /// The command for each message.
+    fn commands<'m>(&self, messages: impl Iterator<Item = &'m Publish> + Clone) -> Vec<(RaftGroupId, Bytes)> {
+        let encode = match self.router.knows(FeatureLevel::SHORT_FORMATS) {
+            true => command::encode_short_publish_in,
+            false => command::encode_publish_in,
+        };
+        let mut buffer = BytesMut::with_capacity(messages.clone().map(command::publish_bytes).sum());
+        messages.map(|message| (message.group, encode(&mut buffer, message))).collect()
     }
 
     async fn publish_commands(
@@ -124,7 +137,7 @@ impl<'a> Messages<'a> {
         loop {
             self.answer_known(&topic, messages, &mut results, deadline).await;
             let open: Vec<usize> = (0..messages.len()).filter(|at| results[*at].is_none()).collect();
-            let sent = commands(open.iter().map(|at| &messages[*at]));
+            let sent = self.commands(open.iter().map(|at| &messages[*at]));
             let answers = self.publish_commands(sent, limits(messages, deadline)).await;
             assert_eq!(answers.len(), open.len(), "answers to messages of topic {}", topic.name);
             let give_up = Instant::now() >= deadline || self.router.is_stopping();
@@ -234,12 +247,6 @@ fn limits(messages: &[Publish], deadline: Instant) -> SubmitLimits {
 /// command can wait for the log, and clocks differ: half of the window is for that.
 fn repeat_for(dedup_window_ms: u64) -> Duration {
     Duration::from_millis(dedup_window_ms / 2)
-}
-
-/// The command for each message.
-fn commands<'m>(messages: impl Iterator<Item = &'m Publish> + Clone) -> Vec<(RaftGroupId, Bytes)> {
-    let mut buffer = BytesMut::with_capacity(messages.clone().map(command::publish_bytes).sum());
-    messages.map(|message| (message.group, command::encode_publish_in(&mut buffer, message))).collect()
 }
 
 /// Whether a message has a message group.

@@ -10,15 +10,15 @@ use super::encode::{
 };
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
-    RELOCATE_HEADER_BYTES, ReceiveCommand, Verdict, abandon, compact, drop_timers, lite, mirror, resent,
-    spread, tier, waiting,
+    RELOCATE_HEADER_BYTES, ReceiveCommand, Verdict, abandon, acknowledge_runs, compact, drop_timers, lite,
+    mirror, resent, short_publish, spread, tier, waiting,
 };
 use crate::catalog::StartFrom;
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
 use crate::request::{Filter, PublishOptions, Receive, TopicRules};
 
 /// The options of a message that has none.
-static NO_OPTIONS: PublishOptions = PublishOptions {
+pub(super) static NO_OPTIONS: PublishOptions = PublishOptions {
     due_ms: None,
     check_after_ms: None,
     dedup_window_ms: None,
@@ -69,16 +69,20 @@ impl<'a> Commands<'a> {
         let mut rest = Reader::new(&self.body[self.at..]);
         let length = rest.u32()? as usize;
         let mut reader = Reader::new(rest.take(length)?);
-        if reader.u8()? != Kind::Publish as u8 {
-            return None;
-        }
-        let message = NewMessage {
-            queue: QueueKey { topic: TopicId(reader.u32()?), number: reader.u32()? },
-            dedup: reader.u128()?,
-            tag_hash: reader.u64()?,
-            order_hash: reader.u64()?,
-            options: &NO_OPTIONS,
-            length: reader.rest().len() as u32,
+        let message = match reader.u8()? {
+            kind if kind == Kind::ShortPublish as u8 => {
+                let (message, options) = short_publish::read(&mut reader)?;
+                options.is_none().then_some(message)?
+            }
+            kind if kind == Kind::Publish as u8 => NewMessage {
+                queue: QueueKey { topic: TopicId(reader.u32()?), number: reader.u32()? },
+                dedup: reader.u128()?,
+                tag_hash: reader.u64()?,
+                order_hash: reader.u64()?,
+                options: &NO_OPTIONS,
+                length: reader.rest().len() as u32,
+            },
+            _ => return None,
         };
         let end = self.at + rest.at();
         self.at = end;
@@ -122,6 +126,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
     let mut reader = Reader::new(&body[start..end]);
     let command = match kind {
         Kind::Publish | Kind::PublishWithOptions => return publish(kind, body, start, end),
+        Kind::ShortPublish => return short_publish::payload(body, start, end),
         Kind::Relocate => {
             let from = LogPosition(reader.u64()?);
             return Some(Command::Relocate { from, record: body.slice(start + RELOCATE_HEADER_BYTES..end) });
@@ -150,6 +155,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
             let leases = (0..count).map(|_| lease(&mut reader)).collect::<Option<_>>()?;
             Command::Acknowledge(leases)
         }
+        Kind::AcknowledgeRuns => acknowledge_runs::payload(&mut reader)?,
         Kind::ChangeLease | Kind::Postpone => Command::ChangeLease {
             lease: lease(&mut reader)?,
             invisible_ms: reader.varint()?,
@@ -285,11 +291,11 @@ fn verdict(reader: &mut Reader<'_>) -> Option<Verdict> {
     Some(Verdict { queue, from, to, matches })
 }
 
-fn queue(reader: &mut Reader<'_>) -> Option<QueueKey> {
+pub(super) fn queue(reader: &mut Reader<'_>) -> Option<QueueKey> {
     Some(QueueKey { topic: TopicId(reader.varint32()?), number: reader.varint32()? })
 }
 
-fn lease(reader: &mut Reader<'_>) -> Option<LeaseRef> {
+pub(super) fn lease(reader: &mut Reader<'_>) -> Option<LeaseRef> {
     Some(LeaseRef {
         consumer: ConsumerGroupId(reader.varint32()?),
         queue: queue(reader)?,

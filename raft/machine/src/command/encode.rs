@@ -316,7 +316,7 @@ pub(super) fn put_queue(out: &mut Vec<u8>, queue: QueueKey) {
     put_varint(out, u64::from(queue.number));
 }
 
-fn put_lease(out: &mut Vec<u8>, lease: &LeaseRef) {
+pub(super) fn put_lease(out: &mut Vec<u8>, lease: &LeaseRef) {
     put_varint(out, u64::from(lease.consumer.0));
     put_queue(out, lease.queue);
     put_varint(out, lease.offset.0);

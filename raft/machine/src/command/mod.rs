@@ -5,6 +5,7 @@
 //! contains numbers and slices of the frame.
 
 mod abandon;
+mod acknowledge_runs;
 mod compact;
 mod decode;
 mod drop_timers;
@@ -15,11 +16,13 @@ mod lite;
 mod mirror;
 mod publish;
 mod resent;
+mod short_publish;
 mod spread;
 mod tier;
 mod waiting;
 
 pub use abandon::{Abandoned, encode_abandon};
+pub use acknowledge_runs::encode_acknowledge_runs;
 pub use compact::{CompactCommand, Outdated, encode_compact};
 pub use decode::{Commands, decode};
 pub use drop_timers::encode_drop_timers;
@@ -39,6 +42,7 @@ pub use mirror::{
 pub(crate) use publish::NewMessage;
 pub use publish::{PublishCommand, QueuedMessage};
 pub use resent::{ResentCopy, encode_note_resent};
+pub use short_publish::encode_short_publish_in;
 pub use spread::{encode_clear_spread, encode_fence_queues};
 pub use tier::{
     BeginPack, PackEnd, encode_begin_pack, encode_end_pack, encode_finish_pack, encode_pin_in_pack,
@@ -90,6 +94,8 @@ pub(crate) enum Kind {
     RaiseFloor = 20,
     Resend = 21,
     NoteResent = 22,
+    ShortPublish = 23,
+    AcknowledgeRuns = 24,
     ExpireLite = 25,
     DeleteSubscription = 30,
     DropTimers = 31,
@@ -139,6 +145,8 @@ impl Kind {
             Kind::RaiseFloor,
             Kind::Resend,
             Kind::NoteResent,
+            Kind::ShortPublish,
+            Kind::AcknowledgeRuns,
             Kind::ExpireLite,
             Kind::DeleteSubscription,
             Kind::DropTimers,
@@ -179,6 +187,19 @@ pub struct LeaseRef {
     pub lease: u64,
     /// Its revision.
     pub revision: u32,
+}
+
+impl LeaseRef {
+    /// The lease that the same receive gave to the message `steps` offsets later, if it skipped none.
+    fn after(&self, steps: u64) -> Option<LeaseRef> {
+        let (offset, lease) = (self.offset.0.checked_add(steps)?, self.lease.checked_add(steps)?);
+        Some(LeaseRef { offset: QueueOffset(offset), lease, ..*self })
+    }
+
+    /// Whether the two leases are neighbours in a run.
+    pub(crate) fn is_followed_by(&self, next: &LeaseRef) -> bool {
+        self.after(1).as_ref() == Some(next)
+    }
 }
 
 /// The new cursor of a consumer group in a queue.

@@ -39,8 +39,8 @@ impl LeaseRef {
 
 impl Cursor {
     pub(crate) fn status_of(&self, lease: &LeaseRef, log_time_ms: u64) -> LeaseStatus {
-        let slot = self.unacked.get(&lease.offset.0);
-        match slot.is_some_and(|slot| lease.is_valid(slot, log_time_ms)) {
+        let slot = self.unacked.get(lease.offset.0);
+        match slot.is_some_and(|slot| lease.is_valid(&slot, log_time_ms)) {
             true => LeaseStatus::Leased,
             false if self.was_acknowledged(lease.lease, lease.offset.0) => LeaseStatus::Acknowledged,
             false => LeaseStatus::Ended,
@@ -72,20 +72,25 @@ impl<T: TableStore> Machine<T> {
         };
         let was_full = cursor.unacked.len() >= UNACKED_MAX;
         let (mut is_changed, mut is_ordered) = (false, false);
-        for lease in leases {
-            let removed = cursor.remove_if(lease.offset.0, |slot| lease.is_valid(slot, log_time_ms));
-            results.push(match removed {
-                Some(slot) => {
-                    self.acknowledged.put(key, cursor, lease.lease, lease.offset.0);
-                    self.journal.note(JournalEventKind::Acknowledged, key, lease.offset.0, (0, 0, 0));
+        for mut run in leases.chunk_by(LeaseRef::is_followed_by) {
+            while let Some(lease) = run.first() {
+                let offset = lease.offset.0;
+                // The leases count up in both runs. So if the first one is valid, all are.
+                let removed =
+                    cursor.remove_run(offset, run.len() as u64, |slot| lease.is_valid(slot, log_time_ms));
+                if let Some((slot, count)) = removed {
+                    self.acknowledged.put(key, cursor, (lease.lease, offset), count);
+                    self.journal.note_run(JournalEventKind::Acknowledged, key, (offset, count), (0, 0, 0));
                     is_changed = true;
                     is_ordered |= slot.order_hash != 0;
-                    Ok(())
                 }
                 // A repetition gets the answer of the first one.
-                None if cursor.was_acknowledged(lease.lease, lease.offset.0) => Ok(()),
-                None => Err(Rejection::InvalidReceipt),
-            });
+                let is_acknowledged = removed.is_some() || cursor.was_acknowledged(lease.lease, offset);
+                let result = if is_acknowledged { Ok(()) } else { Err(Rejection::InvalidReceipt) };
+                let count = removed.map_or(1, |(_, count)| count as usize);
+                results.extend(std::iter::repeat_n(result, count));
+                run = &run[count..];
+            }
         }
         if is_changed {
             self.changed_cursors.insert(key);

@@ -21,15 +21,21 @@ pub(crate) struct AcknowledgedWindow {
 }
 
 impl AcknowledgedWindow {
-    /// Stores an acknowledged lease.
-    pub(crate) fn put(&mut self, key: CursorKey, cursor: &mut Cursor, lease: u64, offset: u64) {
+    /// Stores a run of acknowledged leases.
+    pub(crate) fn put(
+        &mut self,
+        key: CursorKey,
+        cursor: &mut Cursor,
+        (lease, offset): (u64, u64),
+        count: u64,
+    ) {
         let numbers = key.numbers();
         if let Some(run) = self.runs.last_mut()
             && run.cursor == numbers
             && run.lease + run.count == lease
             && run.offset + run.count == offset
         {
-            run.count += 1;
+            run.count += count;
             // Most leases are acknowledged in their order, so it is the last run of the cursor.
             if let Some(mut last) = cursor.acknowledged_runs.last_entry()
                 && *last.key() == run.lease
@@ -40,8 +46,8 @@ impl AcknowledgedWindow {
             cursor.acknowledged_runs.insert(run.lease, (run.offset, run.count));
             return;
         }
-        self.runs.push(Run { cursor: numbers, lease, offset, count: 1 });
-        cursor.acknowledged_runs.insert(lease, (offset, 1));
+        self.runs.push(Run { cursor: numbers, lease, offset, count });
+        cursor.acknowledged_runs.insert(lease, (offset, count));
     }
 
     /// Evicts the frames that are too old at `log_time_ms`.

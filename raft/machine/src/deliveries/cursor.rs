@@ -3,7 +3,6 @@
 //! `next` is the first unread offset. An offset below it is acknowledged, unless it is in `unacked`. Everything else
 //! here is derived from these two and from the log time.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
@@ -11,6 +10,7 @@ use store::tables::Batch;
 use store::tables::consumers::cursor::{CursorNumbers, CursorRow};
 use store::tables::consumers::lease::{OFFSETS_PER_ROW, UnackedMessage, delete_rows, put_row};
 
+use super::unacked::{Deadlines, Unacked};
 use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 
 /// A consumer group and a queue.
@@ -48,9 +48,9 @@ pub(crate) struct Cursor {
 /// The unacked messages of a cursor, and recent acknowledgements. A [`Cursor`] dereferences to this. The first write
 /// access allocates it, and [`Cursor::fold`] frees it.
 pub(crate) struct UnackedMessages {
-    pub unacked: BTreeMap<u64, UnackedMessage>,
-    /// (end, offset) of the leases that end after `drained_to_ms`.
-    pub deadlines: BTreeSet<(u64, u64)>,
+    pub unacked: Unacked,
+    /// The leases that end after `drained_to_ms`.
+    pub deadlines: Deadlines,
     /// Messages that may be redelivered now. It may contain messages that their message group blocks. After the
     /// deadlines are drained, all messages that are not blocked are in it.
     pub ready: BTreeSet<u64>,
@@ -80,8 +80,8 @@ struct Grant {
 
 impl UnackedMessages {
     const NOTHING: UnackedMessages = UnackedMessages {
-        unacked: BTreeMap::new(),
-        deadlines: BTreeSet::new(),
+        unacked: Unacked::NONE,
+        deadlines: Deadlines::NONE,
         ready: BTreeSet::new(),
         drained_to_ms: 0,
         parked: 0,
@@ -115,7 +115,7 @@ impl Cursor {
 
     /// All messages below this offset are acknowledged.
     pub(crate) fn acked_below(&self) -> u64 {
-        self.unacked.first_key_value().map_or(self.next, |(offset, _)| *offset)
+        self.unacked.first().unwrap_or(self.next)
     }
 
     /// Returns the number of a new lease.
@@ -134,8 +134,7 @@ impl Cursor {
         if slot.order_hash != 0 {
             self.message_groups.entry(slot.order_hash).or_default().insert(offset);
         }
-        let before = self.unacked.insert(offset, slot);
-        assert!(before.is_none(), "offset {offset} is added twice: {before:?} and {slot:?}");
+        self.unacked.insert(offset, slot);
         if !slot.is_leased() {
             self.parked += 1;
             self.make_ready_if_first(offset, &slot);
@@ -153,48 +152,48 @@ impl Cursor {
 
     /// Removes an unacked message. The next one of its message group may become ready.
     pub(crate) fn remove(&mut self, offset: u64) -> Option<UnackedMessage> {
-        self.remove_if(offset, |_| true)
+        self.remove_run(offset, 1, |_| true).map(|(slot, _)| slot)
     }
 
-    /// Removes an unacked message if `wanted` accepts it.
-    pub(crate) fn remove_if(
+    /// Removes the unacked message at `first` if `wanted` accepts it, and the next ones of its run: at most `most` in all.
+    /// Returns the first message and their number. Messages with a message group go one by one.
+    pub(crate) fn remove_run(
         &mut self,
-        offset: u64,
+        first: u64,
+        most: u64,
         wanted: impl FnOnce(&UnackedMessage) -> bool,
-    ) -> Option<UnackedMessage> {
-        if self.unacked.is_empty() {
-            // Write access would allocate memory.
-            return None;
+    ) -> Option<(UnackedMessage, u64)> {
+        let (slot, end) = self.unacked.run_at(first).filter(|(slot, _)| wanted(slot))?;
+        let count = if slot.order_hash == 0 { most.min(end - first) } else { 1 };
+        let offsets = first..first + count;
+        self.unacked.remove(offsets.clone());
+        self.dirty_rows.extend(first / OFFSETS_PER_ROW..=(offsets.end - 1) / OFFSETS_PER_ROW);
+        if !self.ready.is_empty() {
+            offsets.clone().for_each(|offset| _ = self.ready.remove(&offset));
         }
-        let Entry::Occupied(slot) = self.unacked.entry(offset) else { return None };
-        if !wanted(slot.get()) {
-            return None;
-        }
-        let slot = slot.remove();
-        self.dirty_rows.insert(offset / OFFSETS_PER_ROW);
-        self.ready.remove(&offset);
         if slot.is_leased() {
-            self.deadlines.remove(&(slot.until_ms, offset));
-            self.renewed -= usize::from(slot.renew_until_ms != 0);
-            self.leave_grant(slot.request);
+            self.deadlines.remove(slot.until_ms, offsets);
+            self.renewed -= usize::from(slot.renew_until_ms != 0) * count as usize;
+            self.leave_grant(slot.request, count as usize);
         } else {
-            self.parked -= 1;
+            self.parked -= count as usize;
         }
-        self.leave_message_group(offset, slot.order_hash);
-        Some(slot)
+        self.leave_message_group(first, slot.order_hash);
+        Some((slot, count))
     }
 
     /// Changes a lease in place.
     pub(crate) fn change(&mut self, offset: u64, change: impl FnOnce(&mut UnackedMessage)) {
-        let slot = self.unacked.get_mut(&offset).expect("only an existing lease is changed");
-        let before = *slot;
-        change(slot);
-        let after = *slot;
+        let before = self.unacked.at(offset);
+        let mut after = before;
+        change(&mut after);
+        self.unacked.remove(offset..offset + 1);
+        self.unacked.insert(offset, after);
         self.dirty_rows.insert(offset / OFFSETS_PER_ROW);
         self.renewed -= usize::from(before.renew_until_ms != 0);
         self.renewed += usize::from(after.renew_until_ms != 0);
         if before.until_ms != after.until_ms {
-            self.deadlines.remove(&(before.until_ms, offset));
+            self.deadlines.remove(before.until_ms, offset..offset + 1);
             self.ready.remove(&offset);
             self.await_end(offset, &after);
         }
@@ -221,13 +220,11 @@ impl Cursor {
             return;
         }
         self.drained_to_ms = self.drained_to_ms.max(now_ms);
-        while let Some((until_ms, offset)) = self.deadlines.first().copied() {
-            if until_ms > now_ms {
-                break;
+        while let Some(ended) = self.deadlines.pop_ended(now_ms) {
+            for offset in ended {
+                let slot = self.unacked.at(offset);
+                self.make_ready_if_first(offset, &slot);
             }
-            self.deadlines.pop_first();
-            let slot = self.unacked[&offset];
-            self.make_ready_if_first(offset, &slot);
         }
     }
 
@@ -248,8 +245,12 @@ impl Cursor {
         }
         for row in self.take_dirty_rows() {
             let first = row * OFFSETS_PER_ROW;
-            let slots = self.unacked.range(first..=first + (OFFSETS_PER_ROW - 1));
-            put_row(key.numbers(), row, slots.map(|(offset, slot)| (*offset, slot)), batch);
+            put_row(
+                key.numbers(),
+                row,
+                self.unacked.range(first..first.saturating_add(OFFSETS_PER_ROW)),
+                batch,
+            );
         }
     }
 
@@ -265,7 +266,7 @@ impl Cursor {
     /// Notes the end of a lease. If it has already ended, the message is ready.
     fn await_end(&mut self, offset: u64, slot: &UnackedMessage) {
         if slot.until_ms > self.drained_to_ms {
-            self.deadlines.insert((slot.until_ms, offset));
+            self.deadlines.insert(slot.until_ms, offset);
         } else {
             self.make_ready_if_first(offset, slot);
         }
@@ -284,15 +285,15 @@ impl Cursor {
     }
 
     /// The unacked messages that the receive with this attempt id leased, by ascending offset.
-    pub(crate) fn granted(&self, attempt: u64) -> impl Iterator<Item = (u64, &UnackedMessage)> {
+    pub(crate) fn granted(&self, attempt: u64) -> impl Iterator<Item = (u64, UnackedMessage)> {
         let grant = self.grants.get(&attempt).map(|grant| grant.offsets);
-        let between = grant.into_iter().flat_map(move |(first, last)| self.unacked.range(first..=last));
-        between.filter(move |(_, slot)| slot.request == attempt).map(|(offset, slot)| (*offset, slot))
+        let between = grant.into_iter().flat_map(move |(first, last)| self.unacked.range(first..last + 1));
+        between.filter(move |(_, slot)| slot.request == attempt)
     }
 
-    fn leave_grant(&mut self, request: u64) {
+    fn leave_grant(&mut self, request: u64, count: usize) {
         if let Some(grant) = self.grants.get_mut(&request) {
-            grant.count -= 1;
+            grant.count -= count;
             if grant.count == 0 {
                 self.grants.remove(&request);
             }

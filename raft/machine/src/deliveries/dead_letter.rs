@@ -46,7 +46,7 @@ impl<T: TableStore> Machine<T> {
         let over = if late { Ok(Outcome::Done) } else { invalid };
         let Some(cursor) = self.cursors.get_mut(&key) else { return over };
         let log_time_ms = self.progress.log_time_ms();
-        let slot = cursor.unacked.get(&offset);
+        let slot = cursor.unacked.get(offset);
         let has_ended = slot.is_some_and(|slot| {
             slot.is_leased() && slot.lease == lease.lease && slot.until_ms <= log_time_ms
         });
@@ -61,7 +61,7 @@ impl<T: TableStore> Machine<T> {
         let slot = cursor.remove(offset).expect("a valid lease has an unacked message");
         if status == LeaseStatus::Leased {
             // Otherwise a late acknowledgement would be accepted, though the message is a dead letter.
-            self.acknowledged.put(key, cursor, lease.lease, offset);
+            self.acknowledged.put(key, cursor, (lease.lease, offset), 1);
         }
         self.changed_cursors.insert(key);
         self.free(key.consumer);

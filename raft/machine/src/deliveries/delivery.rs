@@ -53,7 +53,7 @@ impl Cursor {
     fn delivery(&self, offset: u64, order_hash: u64, now_ms: u64) -> Delivery {
         // Without FIFO there are no order hashes here, so no message waits for another.
         let behind = self.before_in_order(offset, order_hash);
-        match self.unacked.get(&offset) {
+        match self.unacked.get(offset) {
             None if offset < self.next => Delivery::Settled,
             None => Delivery::Ahead { behind },
             Some(slot) if !slot.is_leased() => Delivery::Parked { behind },
@@ -63,7 +63,7 @@ impl Cursor {
                 until_ms: slot.until_ms,
                 changed: slot.revision > 0,
                 renewed: slot.renew_until_ms > 0,
-                repeatable: receive::is_repeatable(slot, now_ms),
+                repeatable: receive::is_repeatable(&slot, now_ms),
             },
             Some(slot) => Delivery::Returned { attempt: slot.attempt, since_ms: slot.until_ms, behind },
         }

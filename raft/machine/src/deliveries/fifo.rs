@@ -15,7 +15,7 @@ impl Cursor {
         lone_retries: bool,
     ) -> bool {
         let Some(before) = self.before_in_order(offset, order_hash) else { return false };
-        let before = &self.unacked[&before];
+        let before = self.unacked.at(before);
         before.lease < first_lease || lone_retries && before.attempt > 1
     }
 
@@ -45,7 +45,7 @@ impl Cursor {
             self.message_groups.remove(&order_hash);
             return;
         };
-        let slot = self.unacked[&first];
+        let slot = self.unacked.at(first);
         if !slot.is_leased() || slot.until_ms <= self.drained_to_ms {
             self.make_ready_if_first(first, &slot);
         }

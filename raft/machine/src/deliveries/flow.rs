@@ -4,7 +4,6 @@
 
 use store::tables::TableStore;
 
-use super::cursor::Cursor;
 use crate::Machine;
 use crate::names::ConsumerGroupId;
 use crate::request::Receive;
@@ -24,24 +23,12 @@ impl<T: TableStore> Machine<T> {
 
     /// Number of messages that a consumer group has in flight at `now_ms`.
     pub fn in_flight(&self, consumer: ConsumerGroupId, now_ms: u64) -> u64 {
-        self.cursors_with_unacked_of(consumer).map(|cursor| cursor.in_flight(now_ms)).sum()
+        self.cursors_with_unacked_of(consumer).map(|cursor| cursor.deadlines.count_after(now_ms)).sum()
     }
 
     /// When the next lease of a consumer group ends after `now_ms`, in log time. Ended ones do not count: they stay until a
     /// receive reads their topic again and has room.
     pub fn next_end_ms(&self, consumer: ConsumerGroupId, now_ms: u64) -> Option<u64> {
-        let later = (now_ms.saturating_add(1), 0);
-        self.cursors_with_unacked_of(consumer)
-            .filter_map(|cursor| cursor.deadlines.range(later..).next())
-            .map(|(end_ms, _)| *end_ms)
-            .min()
-    }
-}
-
-impl Cursor {
-    /// Number of leases that end after `now_ms`.
-    pub(crate) fn in_flight(&self, now_ms: u64) -> u64 {
-        let ended = self.deadlines.range(..=(now_ms, u64::MAX)).count();
-        (self.deadlines.len() - ended) as u64
+        self.cursors_with_unacked_of(consumer).filter_map(|cursor| cursor.deadlines.next_ms(now_ms)).min()
     }
 }

@@ -35,14 +35,25 @@ impl Journal {
         what: JournalEventKind,
         key: CursorKey,
         offset: u64,
+        about: (u16, u64, u64),
+    ) {
+        self.note_run(what, key, (offset, 1), about);
+    }
+
+    /// Records the same event of adjacent messages.
+    pub(crate) fn note_run(
+        &mut self,
+        what: JournalEventKind,
+        key: CursorKey,
+        (offset, count): (u64, u64),
         (attempt, client, duration_ms): (u16, u64, u64),
     ) {
-        let run = JournalRun { what, cursor: key.numbers(), offset, count: 1, attempt, client, duration_ms };
+        let run = JournalRun { what, cursor: key.numbers(), offset, count, attempt, client, duration_ms };
         if let Some(last) = self.runs.last_mut()
             && *last == (JournalRun { offset: last.offset, count: last.count, ..run })
             && last.offset + last.count == offset
         {
-            last.count += 1;
+            last.count += count;
             return;
         }
         self.runs.push(run);

@@ -131,7 +131,7 @@ impl<T: TableStore> Machine<T> {
             settled: cursor.acked_below(),
             next: cursor.next,
             unsettled: cursor.unacked.len() as u64,
-            in_flight: cursor.in_flight(self.progress.log_time_ms()),
+            in_flight: cursor.deadlines.count_after(self.progress.log_time_ms()),
             gone: Gone {
                 in_queue: without_message(first),
                 unsettled: without_message(cursor.acked_below()),

@@ -1,7 +1,5 @@
 //! Changes the end of leases.
 
-use std::ops::Bound;
-
 use store::planted::{PlantedBug, planted};
 use store::tables::TableStore;
 use store::tables::consumers::journal::JournalEventKind;
@@ -23,7 +21,7 @@ impl<T: TableStore> Machine<T> {
         let invalid = Outcome::Rejected(Rejection::InvalidReceipt);
         let Some(cursor) = self.cursors.get_mut(&key) else { return invalid };
         if cursor.status_of(lease, log_time_ms) != LeaseStatus::Leased {
-            let slot = cursor.unacked.get(&lease.offset.0);
+            let slot = cursor.unacked.get(lease.offset.0);
             let repeated = slot.filter(|slot| {
                 slot.is_leased()
                     && slot.lease == lease.lease
@@ -39,7 +37,7 @@ impl<T: TableStore> Machine<T> {
             slot.renew_until_ms = 0;
             slot.attempt -= u16::from(!counts && slot.attempt > 0);
         });
-        let slot = cursor.unacked[&lease.offset.0];
+        let slot = cursor.unacked.at(lease.offset.0);
         let about = (slot.attempt, slot.client, invisible_ms);
         self.journal.note(JournalEventKind::Changed, key, lease.offset.0, about);
         self.changed_cursors.insert(key);
@@ -54,10 +52,10 @@ impl<T: TableStore> Machine<T> {
         let mut released = Vec::new();
         for key in self.keys_with_unacked() {
             let cursor = self.cursors.get_mut(&key).expect("a cursor with unacked messages");
-            let leased = cursor.deadlines.range((Bound::Excluded((log_time_ms, u64::MAX)), Bound::Unbounded));
-            let offsets = leased.map(|(_, offset)| *offset).filter(|at| cursor.unacked[at].client == client);
+            let leased = cursor.deadlines.ending_after(log_time_ms);
+            let offsets = leased.filter(|at| cursor.unacked.at(*at).client == client);
             for offset in offsets.collect::<Vec<_>>() {
-                let attempt = cursor.unacked[&offset].attempt;
+                let attempt = cursor.unacked.at(offset).attempt;
                 self.journal.note(JournalEventKind::Released, key, offset, (attempt, client, 0));
                 cursor.change(offset, |slot| slot.until_ms = log_time_ms);
                 released.push(key);
@@ -77,9 +75,9 @@ impl<T: TableStore> Machine<T> {
             if cursor.renewed == 0 || ending_by_ms <= log_time_ms {
                 continue;
             }
-            let ending = cursor.deadlines.range((log_time_ms + 1, 0)..=(ending_by_ms, u64::MAX));
-            let offsets = ending.map(|(_, offset)| *offset).filter(|at| {
-                let slot = &cursor.unacked[at];
+            let ending = cursor.deadlines.ending(log_time_ms + 1..=ending_by_ms);
+            let offsets = ending.filter(|at| {
+                let slot = cursor.unacked.at(*at);
                 slot.renew_until_ms > slot.until_ms && clients.binary_search(&slot.client).is_ok()
             });
             for offset in offsets.collect::<Vec<_>>() {
@@ -108,9 +106,9 @@ impl<T: TableStore> Machine<T> {
             if cursor.renewed == 0 {
                 continue;
             }
-            let leased = cursor.deadlines.range((Bound::Excluded((log_time_ms, u64::MAX)), Bound::Unbounded));
-            let offsets = leased.map(|(_, offset)| *offset).filter(|at| {
-                let renew_until_ms = cursor.unacked[at].renew_until_ms;
+            let leased = cursor.deadlines.ending_after(log_time_ms);
+            let offsets = leased.filter(|at| {
+                let renew_until_ms = cursor.unacked.at(*at).renew_until_ms;
                 renew_until_ms >= given_from_ms.saturating_add(RENEWAL_MS_MAX)
             });
             for offset in offsets.collect::<Vec<_>>() {
@@ -131,7 +129,7 @@ impl<T: TableStore> Machine<T> {
         for key in &keys {
             let cursor = self.cursors.get_mut(key).expect("a cursor with unacked messages");
             let leased = cursor.unacked.iter().filter(|(_, slot)| slot.order_hash != 0 && slot.is_leased());
-            for offset in leased.map(|(offset, _)| *offset).collect::<Vec<_>>() {
+            for offset in leased.map(|(offset, _)| offset).collect::<Vec<_>>() {
                 cursor.change(offset, |slot| slot.until_ms = log_time_ms);
             }
         }

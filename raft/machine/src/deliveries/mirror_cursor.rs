@@ -41,12 +41,12 @@ impl<T: TableStore> Machine<T> {
             unacked.retain(|offset| *offset < beyond);
         }
         let cursor = self.cursors.entry(key).or_insert_with(|| Cursor::at(next, last_lease));
-        let acked = cursor.unacked.keys().filter(|offset| !unacked.contains(*offset));
-        for offset in acked.copied().collect::<Vec<_>>() {
+        let acked = cursor.unacked.offsets().filter(|offset| !unacked.contains(offset));
+        for offset in acked.collect::<Vec<_>>() {
             cursor.remove(offset);
         }
         for offset in unacked {
-            if cursor.unacked.contains_key(&offset) {
+            if cursor.unacked.contains(offset) {
                 continue;
             }
             // It has no lease: the next receive delivers it.
@@ -108,8 +108,8 @@ impl<T: TableStore> Machine<T> {
         max: usize,
     ) -> Option<CursorPlace> {
         let cursor = self.cursors.get(&CursorKey { consumer, queue })?;
-        let unacked = cursor.unacked.keys().copied().take(max).collect();
-        let next = cursor.unacked.keys().nth(max).copied().unwrap_or(cursor.next);
+        let unacked = cursor.unacked.offsets().take(max).collect();
+        let next = cursor.unacked.offsets().nth(max).unwrap_or(cursor.next);
         Some(CursorPlace { consumer, queue, next, unacked })
     }
 }

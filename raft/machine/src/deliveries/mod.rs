@@ -16,6 +16,8 @@ mod old_messages;
 pub(crate) mod priority;
 pub(crate) mod read;
 pub(crate) mod receive;
+mod runs;
 pub(crate) mod subscription;
+mod unacked;
 pub(crate) mod unacked_cursors;
 pub(crate) mod unfinished;

@@ -31,7 +31,7 @@ impl<T: TableStore> Machine<T> {
                     return first < end;
                 };
                 let next = cursor.next.max(first);
-                let ended = cursor.deadlines.range(..=(now_ms, u64::MAX)).map(|(_, offset)| *offset);
+                let ended = cursor.deadlines.ending(0..=now_ms);
                 let again = cursor.ready.iter().copied().take(max).chain(ended.take(max));
                 again.chain((next < end).then_some(next)).any(|offset| is_old(queue, offset))
             })
@@ -52,7 +52,7 @@ impl<T: TableStore> Machine<T> {
             let queue = QueueKey { topic: receive.topic, number: *number };
             let (mut again, next) = match self.cursors.get(&CursorKey { consumer: receive.consumer, queue }) {
                 Some(cursor) => {
-                    let ended = cursor.deadlines.range(..=(now_ms, u64::MAX)).map(|(_, offset)| *offset);
+                    let ended = cursor.deadlines.ending(0..=now_ms);
                     let granted = cursor.granted(receive.attempt).map(|(offset, _)| offset);
                     let again = granted.chain(cursor.ready.iter().copied()).chain(ended);
                     (again.take(room).collect::<Vec<_>>(), cursor.next)

@@ -160,12 +160,11 @@ impl<T: TableStore> Machine<T> {
         let mut found = Vec::new();
         for key in self.keys_with_unacked().into_iter().filter(|key| after.is_none_or(|after| *key > after)) {
             let cursor = &self.cursors[&key];
-            let ended = cursor.deadlines.range(..=(now_ms, u64::MAX)).map(|(_, offset)| offset);
-            for offset in cursor.ready.iter().chain(ended) {
-                let slot = &cursor.unacked[offset];
+            for offset in cursor.ready.iter().copied().chain(cursor.deadlines.ending(0..=now_ms)) {
+                let slot = cursor.unacked.at(offset);
                 let is_last = max_attempts(key.consumer).is_some_and(|max| slot.attempt >= max.max(1));
-                if slot.is_leased() && is_last && cursor.before_in_order(*offset, slot.order_hash).is_none() {
-                    let (consumer, queue, offset) = (key.consumer, key.queue, QueueOffset(*offset));
+                if slot.is_leased() && is_last && cursor.before_in_order(offset, slot.order_hash).is_none() {
+                    let (consumer, queue, offset) = (key.consumer, key.queue, QueueOffset(offset));
                     found.push(LeaseRef {
                         consumer,
                         queue,
@@ -185,7 +184,7 @@ impl<T: TableStore> Machine<T> {
 
     /// The number and the revision of a message's last lease. `None` if it was not delivered, or is acknowledged.
     pub fn lease_of(&self, consumer: ConsumerGroupId, queue: QueueKey, offset: u64) -> Option<(u64, u32)> {
-        let slot = self.cursors.get(&CursorKey { consumer, queue })?.unacked.get(&offset)?;
+        let slot = self.cursors.get(&CursorKey { consumer, queue })?.unacked.get(offset)?;
         slot.is_leased().then_some((slot.lease, slot.revision))
     }
 
@@ -195,7 +194,7 @@ impl<T: TableStore> Machine<T> {
         let ends = queues.iter().filter_map(|number| {
             let queue = QueueKey { topic, number: *number };
             let cursor = self.cursors.get(&CursorKey { consumer, queue })?;
-            cursor.deadlines.first().map(|(until_ms, _)| *until_ms)
+            cursor.deadlines.first_ms()
         });
         ends.min()
     }
@@ -206,8 +205,8 @@ impl<T: TableStore> Machine<T> {
         let mut clients = BTreeSet::new();
         if before_ms > log_time_ms {
             for cursor in self.cursors_with_unacked().filter(|cursor| cursor.renewed > 0) {
-                for (_, offset) in cursor.deadlines.range((log_time_ms + 1, 0)..=(before_ms, u64::MAX)) {
-                    let slot = &cursor.unacked[offset];
+                for offset in cursor.deadlines.ending(log_time_ms + 1..=before_ms) {
+                    let slot = cursor.unacked.at(offset);
                     if slot.renew_until_ms > slot.until_ms {
                         clients.insert(slot.client);
                     }
@@ -220,12 +219,12 @@ impl<T: TableStore> Machine<T> {
 
 impl Cursor {
     fn has_redelivery(&self, now_ms: u64) -> bool {
-        !self.ready.is_empty() || self.deadlines.first().is_some_and(|(until_ms, _)| *until_ms <= now_ms)
+        !self.ready.is_empty() || self.deadlines.first_ms().is_some_and(|until_ms| until_ms <= now_ms)
     }
 
     /// Whether a repeated receive gets messages again.
     pub(crate) fn has_granted(&self, attempt: u64, now_ms: u64) -> bool {
-        self.granted(attempt).any(|(_, slot)| is_repeatable(slot, now_ms))
+        self.granted(attempt).any(|(_, slot)| is_repeatable(&slot, now_ms))
     }
 
     /// Whether there is an unread message to lease or to park, or a long range of unread ones to skip.

@@ -124,12 +124,12 @@ impl<T: TableStore> Machine<T> {
             let overtakes = cursor
                 .before_in_order(offset, slot.order_hash)
                 .is_some_and(|before| !given.contains(&before));
-            if !is_repeatable(slot, batch.log_time_ms) || overtakes {
+            if !is_repeatable(&slot, batch.log_time_ms) || overtakes {
                 continue;
             }
             given.insert(offset);
             if let Some((entry, stored_ms)) = self.queues.entry(self.progress.tables(), key.queue, offset)? {
-                batch.messages.push(leased(key.queue, offset, slot, &entry, stored_ms));
+                batch.messages.push(leased(key.queue, offset, &slot, &entry, stored_ms));
             }
         }
         Ok(())
@@ -151,7 +151,7 @@ impl<T: TableStore> Machine<T> {
         while batch.messages.len() < batch.max && batch.room > 0 && batch.scan > 0 {
             let Some(offset) = cursor.ready.range(at..).next().copied() else { break };
             at = offset + 1;
-            let slot = cursor.unacked[&offset];
+            let slot = cursor.unacked.at(offset);
             if slot.lease >= first_lease {
                 // This receive has leased it, for a duration of 0.
                 continue;

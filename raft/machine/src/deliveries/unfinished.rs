@@ -41,10 +41,9 @@ impl<T: TableStore> Machine<T> {
         let after = after.map(|(consumer, queue)| CursorKey { consumer, queue });
         for key in self.unacked_cursors.after(after) {
             let Some(cursor) = self.cursors.get(key) else { continue };
-            let leased = cursor.deadlines.iter().map(|(_, offset)| offset);
-            for offset in cursor.ready.iter().chain(leased) {
+            for offset in cursor.ready.iter().copied().chain(cursor.deadlines.ending(0..=u64::MAX)) {
                 scan = scan.saturating_sub(1);
-                if let Some(message) = cursor.unfinished(*key, *offset) {
+                if let Some(message) = cursor.unfinished(*key, offset) {
                     visit(message);
                 }
             }
@@ -72,7 +71,7 @@ impl<T: TableStore> Machine<T> {
 
 impl Cursor {
     fn unfinished(&self, key: CursorKey, offset: u64) -> Option<Unfinished> {
-        let slot = &self.unacked[&offset];
+        let slot = self.unacked.at(offset);
         let is_renewed = slot.renew_until_ms != 0;
         let is_first = self.before_in_order(offset, slot.order_hash).is_none();
         if !is_first || (slot.attempt < 2 && !is_renewed) {

@@ -83,7 +83,7 @@ impl<T: TableStore> Machine<T> {
             return false;
         }
         let Some(newest_ms) = self.queues.newest_ms(queue) else { return true };
-        let is_leased = |cursor: &Cursor| cursor.deadlines.last().is_some_and(|(end_ms, _)| *end_ms > now_ms);
+        let is_leased = |cursor: &Cursor| cursor.deadlines.last_ms().is_some_and(|end_ms| end_ms > now_ms);
         idle_ms > 0
             && newest_ms.saturating_add(idle_ms) <= now_ms
             && !self.cursors_in(queue).iter().any(|key| is_leased(&self.cursors[key]))
@@ -106,7 +106,8 @@ impl<T: TableStore> Machine<T> {
             self.unacked_cursors.remove(&key);
             self.changed_cursors.remove(&key);
             let batch = self.progress.batch();
-            let mut rows = cursor.unacked.keys().map(|offset| offset / OFFSETS_PER_ROW).collect::<Vec<_>>();
+            let mut rows =
+                cursor.unacked.offsets().map(|offset| offset / OFFSETS_PER_ROW).collect::<Vec<_>>();
             rows.extend(cursor.dirty_rows());
             rows.dedup();
             rows.into_iter().for_each(|row| delete_row(key.numbers(), row, batch));

@@ -88,7 +88,7 @@ impl<T: TableStore> Machine<T> {
         }
         let mut unacked = BTreeSet::new();
         for key in &cursors {
-            unacked.extend(self.cursors[key].unacked.range(range.clone()).map(|(offset, _)| *offset));
+            unacked.extend(self.cursors[key].unacked.range(range.clone()).map(|(offset, _)| offset));
         }
         for offset in gone.intersection(&unacked) {
             self.retain_unacked(queue, *offset)?;
@@ -143,7 +143,7 @@ impl<T: TableStore> Machine<T> {
         let is_unread = || {
             cursors.iter().any(|key| {
                 let cursor = &self.cursors[key];
-                cursor.next <= offset || cursor.unacked.contains_key(&offset)
+                cursor.next <= offset || cursor.unacked.contains(offset)
             })
         };
         let has_passed = |ms: u64| since_ms.saturating_add(ms) <= now_ms;

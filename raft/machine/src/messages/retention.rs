@@ -52,7 +52,7 @@ impl<T: TableStore> Machine<T> {
         }
         for key in self.cursors_in(queue) {
             let cursor = self.cursors.get_mut(&key).expect("it was found");
-            let pending = cursor.unacked.range(before..first).map(|(offset, _)| *offset);
+            let pending = cursor.unacked.range(before..first).map(|(offset, _)| offset);
             let pending = pending.collect::<Vec<_>>();
             if cursor.next < first {
                 let from = cursor.next.max(before);
@@ -119,7 +119,7 @@ impl<T: TableStore> Machine<T> {
         }
         let cursors = self.cursors_in(queue);
         for (offset, position) in some {
-            if cursors.iter().any(|key| self.cursors[key].unacked.contains_key(&offset)) {
+            if cursors.iter().any(|key| self.cursors[key].unacked.contains(offset)) {
                 continue;
             }
             let retained = self.queues.retained.get_mut(&queue).expect("it has some");

@@ -65,10 +65,10 @@ impl UnackedMessage {
 ///
 /// # Panics
 /// If an offset does not belong to the block.
-pub fn put_row<'a>(
+pub fn put_row(
     cursor: CursorNumbers,
     block: u64,
-    slots: impl Iterator<Item = (u64, &'a UnackedMessage)>,
+    slots: impl Iterator<Item = (u64, UnackedMessage)>,
     batch: &mut Batch,
 ) {
     let (key, mut slots) = (row_key(cursor, block), slots.peekable());
@@ -78,7 +78,7 @@ pub fn put_row<'a>(
     }
 }
 
-fn put_slots<'a>(block: u64, slots: impl Iterator<Item = (u64, &'a UnackedMessage)>, value: &mut Vec<u8>) {
+fn put_slots(block: u64, slots: impl Iterator<Item = (u64, UnackedMessage)>, value: &mut Vec<u8>) {
     let mut before = UnackedMessage::default();
     for (offset, slot) in slots {
         assert_eq!(offset / OFFSETS_PER_ROW, block, "offset {offset} is not of block {block}");
@@ -95,8 +95,8 @@ fn put_slots<'a>(block: u64, slots: impl Iterator<Item = (u64, &'a UnackedMessag
             value.extend_from_slice(&slot.order_hash.to_le_bytes());
         }
         if leased != 0 {
-            put_lease(slot, &before, like != 0, value);
-            before = *slot;
+            put_lease(&slot, &before, like != 0, value);
+            before = slot;
         }
         before.order_hash = slot.order_hash;
     }
@@ -198,7 +198,7 @@ mod tests {
         #[test]
         fn a_row_survives_its_encoding(slots in proptest::collection::btree_map(640u64..704, slot(), 1..64)) {
             let mut batch = Batch::default();
-            put_row((1, 2, 3), 10, slots.iter().map(|(offset, slot)| (*offset, slot)), &mut batch);
+            put_row((1, 2, 3), 10, slots.clone().into_iter(), &mut batch);
             let Some(Operation::Put(key, value)) = batch.operations().next() else { panic!("no put") };
             let expected = slots.into_iter().collect::<Vec<_>>();
             prop_assert_eq!(read_row(key, value), Some(((1, 2, 3), expected)));
@@ -221,7 +221,7 @@ mod tests {
         let waits = UnackedMessage { order_hash: 5, ..UnackedMessage::default() };
         let slots = [(64, lease), (65, next), (127, waits)];
         let mut batch = Batch::default();
-        put_row((1, 2, 3), 1, slots.iter().map(|(offset, slot)| (*offset, slot)), &mut batch);
+        put_row((1, 2, 3), 1, slots.into_iter(), &mut batch);
         let Some(Operation::Put(key, value)) = batch.operations().next() else { panic!("no put") };
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         assert_eq!(hex(key), "210000000100000002000000030000000000000001");
