@@ -8,7 +8,7 @@ use tonic::Status;
 pub const HEADER_BYTES: usize = 5;
 
 /// Writes the header of a message that is not compressed.
-pub(crate) fn put_header(message_len: usize, to: &mut impl BufMut) {
+pub fn put_header(message_len: usize, to: &mut impl BufMut) {
     to.put_u8(0);
     to.put_u32(message_len as u32);
 }

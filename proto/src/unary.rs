@@ -1,4 +1,4 @@
-//! Calls with one request and one response, for methods that are called often: without tonic's buffers and boxes.
+//! Calls with one request, for methods that are called often: without tonic's buffers and boxes.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame};
 use prost::Message;
+use tokio_stream::Stream;
 use tonic::body::Body;
 use tonic::codegen::http::{self, HeaderMap, HeaderValue, header};
 use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataMap};
@@ -110,13 +111,55 @@ impl HttpBody for OneMessage {
         if std::mem::replace(&mut self.has_ended, true) {
             return Poll::Ready(None);
         }
-        let mut trailers = HeaderMap::with_capacity(1);
-        trailers.insert(STATUS, HeaderValue::from_static("0"));
-        Poll::Ready(Some(Ok(Frame::trailers(trailers))))
+        Poll::Ready(Some(Ok(status_ok())))
     }
 
     fn is_end_stream(&self) -> bool {
         self.has_ended
+    }
+}
+
+fn status_ok() -> Frame<Bytes> {
+    let mut trailers = HeaderMap::with_capacity(1);
+    trailers.insert(STATUS, HeaderValue::from_static("0"));
+    Frame::trailers(trailers)
+}
+
+/// A body with messages that are encoded already, and the status OK after them.
+pub struct Pieces(Option<Pin<Box<dyn Stream<Item = Bytes> + Send>>>);
+
+impl Pieces {
+    /// Each of the messages in these bytes has its header.
+    pub fn new(pieces: Pin<Box<dyn Stream<Item = Bytes> + Send>>) -> Pieces {
+        Pieces(Some(pieces))
+    }
+
+    /// The response with this body.
+    pub fn into_response(self) -> http::Response<Body> {
+        let mut response = http::Response::new(Body::new(self));
+        response.headers_mut().insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
+        response
+    }
+}
+
+impl HttpBody for Pieces {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let Some(pieces) = &mut self.0 else { return Poll::Ready(None) };
+        let piece = std::task::ready!(pieces.as_mut().poll_next(context));
+        if piece.is_none() {
+            self.0 = None;
+        }
+        Poll::Ready(Some(Ok(piece.map_or_else(status_ok, Frame::data))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_none()
     }
 }
 

@@ -49,7 +49,7 @@ pub async fn start(
     let address = listener.local_addr().map_err(bind)?;
     let messaging = Messaging(state.clone());
     let services = services(messaging.clone(), more).await?;
-    let direct = DirectLayer(messaging);
+    let direct = DirectLayer(messaging, Arc::default());
 
     let (ready, connections) = mpsc::channel(READY_CONNECTIONS_MAX);
     let accepting = |listener, ready, gateways| Accepting {

@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 use std::pin::pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use machine::catalog::{ConsumerGroup, Topic, TopicType};
 use machine::hash::hash64;
 use machine::request::{Delivered, Receive, RequestError, TopicRules};
-use store::record::MessageRecord;
+use store::record::{MessageRecord, RecordView};
 use tokio::time::Instant;
 use wire::values::Millis;
 
@@ -48,9 +49,9 @@ pub struct ReceiveRequest {
 }
 
 /// A leased message.
-pub struct Delivery {
+pub struct Delivery<R = MessageRecord> {
     /// Its content.
-    pub record: MessageRecord,
+    pub record: R,
     /// Names its lease.
     pub handle: Handle,
     /// When it was stored, in milliseconds since 1970.
@@ -59,6 +60,14 @@ pub struct Delivery {
     pub lease: Duration,
     /// For a dead letter: its attempts before it became one, if they are known.
     pub earlier_attempts: Option<u16>,
+}
+
+impl<R> Delivery<R> {
+    /// The same delivery, with its content in another form.
+    pub fn with<S>(&self, record: S) -> Delivery<S> {
+        let Delivery { handle, stored_ms, lease, earlier_attempts, .. } = *self;
+        Delivery { record, handle, stored_ms, lease, earlier_attempts }
+    }
 }
 
 /// The messages of a receive. Take each one when the client reads it: a slow client then keeps only encoded records in memory,
@@ -71,15 +80,14 @@ pub struct Received {
     spans: Option<Deliveries>,
 }
 
-impl Iterator for Received {
-    type Item = Delivery;
-
-    fn next(&mut self) -> Option<Delivery> {
+impl Received {
+    /// Passes the next message to `take`, with the stored bytes from which its fields are borrowed.
+    pub fn next_with<T>(&mut self, mut take: impl FnMut(Delivery<RecordView<'_>>, &Bytes) -> T) -> Option<T> {
         self.unsent.find_map(|delivered| {
             let Delivered { receipt, attempt, stored_ms, .. } = delivered;
             self.unread.shrink(delivered.record.len());
             // Such a message is not lost: its lease expires, and after the last attempt it becomes a dead letter.
-            let record = MessageRecord::decode(&delivered.record)
+            let record = RecordView::read(&delivered.record)
                 .inspect_err(
                     |error| tracing::error!(?receipt, %error, "cannot read a message: it stays leased"),
                 )
@@ -87,8 +95,25 @@ impl Iterator for Received {
             let trace = self.spans.as_ref().and_then(|spans| spans.deliver(&record, &delivered));
             let earlier_attempts = self.attempts.get(&(receipt.queue.number, receipt.offset.0)).copied();
             let handle = Handle { receipt, attempt, trace };
-            Some(Delivery { record, handle, stored_ms, lease: self.lease, earlier_attempts })
+            Some(take(
+                Delivery { record, handle, stored_ms, lease: self.lease, earlier_attempts },
+                &delivered.record,
+            ))
         })
+    }
+
+    /// The size of the next messages, up to the one that reaches `bytes`. Each counts with its record and `extra` bytes.
+    pub fn bytes_within(&self, bytes: usize, extra: usize) -> usize {
+        let sizes = self.unsent.as_slice().iter().map(|delivered| delivered.record.len() + extra);
+        sizes.fold(0, |sum, size| if sum < bytes { sum + size } else { sum })
+    }
+}
+
+impl Iterator for Received {
+    type Item = Delivery;
+
+    fn next(&mut self) -> Option<Delivery> {
+        self.next_with(|delivery, stored| delivery.with(delivery.record.to_record(stored)))
     }
 }
 

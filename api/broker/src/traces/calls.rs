@@ -9,7 +9,7 @@ use machine::features::FeatureLevel;
 use machine::request::Delivered;
 use raft::clock;
 use raft::spans::{Span, SpanContext, SpanKind, TraceScope, within};
-use store::record::MessageRecord;
+use store::record::{MessageRecord, RecordView};
 
 use super::{Decision, Traces};
 use crate::limits::TRACED_MESSAGES_MAX;
@@ -178,15 +178,15 @@ impl Deliveries {
 
     /// Traces the delivery of a message. Returns the trace for its receipt handle, so that the acknowledgement belongs to the
     /// same trace, unless an older node in the cluster could not read such a handle.
-    pub fn deliver(&self, message: &MessageRecord, delivered: &Delivered) -> Option<SpanContext> {
-        let own = context(message).filter(|context| context.sampled);
+    pub fn deliver(&self, message: &RecordView<'_>, delivered: &Delivered) -> Option<SpanContext> {
+        let own = message.trace_context.and_then(SpanContext::parse).filter(|context| context.sampled);
         own.map(|own| self.span(own, message, delivered).context())
             .or(self.call)
             .filter(|_| self.marks_handles)
     }
 
     /// Creates the span. It starts when the message was stored or when it was requested, whichever is later.
-    fn span(&self, own: SpanContext, message: &MessageRecord, delivered: &Delivered) -> Span {
+    fn span(&self, own: SpanContext, message: &RecordView<'_>, delivered: &Delivered) -> Span {
         let name = format!("deliver {}", self.topic);
         let mut span = Span::begin(self.traces.sink(), Some(own), name, SpanKind::Consumer);
         let age = Duration::from_millis(clock::now_ms().saturating_sub(delivered.stored_ms));

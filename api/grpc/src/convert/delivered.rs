@@ -5,13 +5,13 @@ use broker::message::new::{ORIGIN_ATTEMPTS, ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
 use broker::names::client_name;
 use broker::operations::receive::Delivery;
 use bytes::Bytes;
-use md5::{Digest as _, Md5};
 use proto::v2::{
     DeadLetterQueue, Digest, DigestType, Encoding, Message, MessageType, Resource, SystemProperties,
 };
 use store::record::{BodyEncoding, MessageRecord, RecordError};
 use wire::properties::{SHARDING_KEY, TRANSACTION_ID, is_reserved};
 
+use crate::convert::digests::checksum;
 use crate::convert::name::named;
 use crate::convert::time;
 
@@ -90,25 +90,20 @@ pub fn half(record: &Bytes, namespace: &str) -> Result<Message, RecordError> {
 /// of the older protocol know them.
 pub(super) fn wire_message(record: MessageRecord, topic: Resource) -> Message {
     let is_for_all = |(name, _): &(String, String)| !is_reserved(name);
-    let message_type = match (record.half, record.due_ms, &record.message_group) {
-        (true, ..) => MessageType::Transaction,
-        (_, Some(_), _) => MessageType::Delay,
-        (.., Some(_)) => MessageType::Fifo,
-        _ if record.lite_topic.is_some() => MessageType::Lite,
-        _ if record.priority.is_some() => MessageType::Priority,
-        _ => MessageType::Normal,
-    };
-    let body_encoding = match record.body_encoding {
-        BodyEncoding::Identity => Encoding::Identity,
-        BodyEncoding::Gzip => Encoding::Gzip,
-    };
+    let kinds = [
+        record.half,
+        record.due_ms.is_some(),
+        record.message_group.is_some(),
+        record.lite_topic.is_some(),
+        record.priority.is_some(),
+    ];
     let system = SystemProperties {
         tag: record.tag,
         keys: record.keys,
         message_id: record.message_id,
         body_digest: Some(digest(&record.body)),
-        body_encoding: body_encoding as i32,
-        message_type: message_type as i32,
+        body_encoding: encoding(record.body_encoding) as i32,
+        message_type: message_type(kinds) as i32,
         born_timestamp: Some(time::wire_timestamp(record.born_ms)),
         born_host: record.born_host,
         store_host: record.store_host,
@@ -129,15 +124,24 @@ pub(super) fn wire_message(record: MessageRecord, topic: Resource) -> Message {
     }
 }
 
-/// MD5 in uppercase hex: the only digest that all official clients compute in the same way.
-pub(super) fn digest(body: &Bytes) -> Digest {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    let mut checksum = String::with_capacity(32);
-    for byte in Md5::digest(body) {
-        checksum.push(char::from(DIGITS[usize::from(byte >> 4)]));
-        checksum.push(char::from(DIGITS[usize::from(byte & 15)]));
+/// The type of a message, from whether it was a half message, and has a due time, a message group, a lite topic and a priority.
+pub(super) fn message_type(has: [bool; 5]) -> MessageType {
+    use MessageType::{Delay, Fifo, Lite, Normal, Priority, Transaction};
+    has.into_iter()
+        .zip([Transaction, Delay, Fifo, Lite, Priority])
+        .find(|(has, _)| *has)
+        .map_or(Normal, |(_, kind)| kind)
+}
+
+pub(super) fn encoding(encoding: BodyEncoding) -> Encoding {
+    match encoding {
+        BodyEncoding::Identity => Encoding::Identity,
+        BodyEncoding::Gzip => Encoding::Gzip,
     }
-    Digest { r#type: DigestType::Md5 as i32, checksum }
+}
+
+pub(super) fn digest(body: &Bytes) -> Digest {
+    Digest { r#type: DigestType::Md5 as i32, checksum: String::from_utf8_lossy(&checksum(body)).into_owned() }
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! Converts between the types of this protocol and those of the broker. Each file converts one thing.
 
+pub mod assembled;
 pub mod delivered;
+pub mod digests;
 pub mod filter;
 pub mod name;
 pub mod plain_body;

@@ -15,10 +15,16 @@ use crate::convert::delivered::digest;
 /// The first byte of zlib.
 const ZLIB: u8 = 0x78;
 
+/// Whether the client needs such bodies unpacked.
+pub fn cannot_read_zlib(language: ClientLanguage) -> bool {
+    matches!(language, ClientLanguage::Node | ClientLanguage::Rust)
+}
+
 /// Replaces a body that the client cannot read by its content. A damaged or larger one stays as it is.
 pub fn unpack_for(language: ClientLanguage, message: &mut Message) {
-    let is_unreadable = matches!(language, ClientLanguage::Node | ClientLanguage::Rust);
-    let Some(system) = message.system_properties.as_mut().filter(|_| is_unreadable) else { return };
+    let Some(system) = message.system_properties.as_mut().filter(|_| cannot_read_zlib(language)) else {
+        return;
+    };
     if system.body_encoding() != Encoding::Gzip || message.body.first() != Some(&ZLIB) {
         return;
     }

@@ -2,37 +2,36 @@
 //! Unusual requests, such as compressed ones, and all other methods go to the router.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Frame, SizeHint};
-use proto::codec::SizedCodec;
-use proto::unary::{self, OneMessage};
+use proto::unary::{self, OneMessage, Pieces};
 use proto::v2::messaging_service_server::{MessagingService, SERVICE_NAME};
-use proto::v2::{ReceiveMessageRequest, ReceiveMessageResponse};
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codec::{Codec, EncodeBody};
 use tonic::codegen::Body as HttpBody;
-use tonic::codegen::http::{Request, Response, header};
-use tonic::metadata::GRPC_CONTENT_TYPE;
+use tonic::codegen::http::{Request, Response};
 use tower::{Layer, Service};
 use wire::limits::INBOUND_MESSAGE_BYTES_MAX;
 
 use super::Messaging;
+use super::receive_message::encoded_answer;
 use crate::admission::Incoming;
-use crate::limits::OUTBOUND_MESSAGE_BYTES_MAX;
+use crate::caller::split;
+use crate::convert::digests::Digests;
 
 /// Adds the short way to the services of the client port.
 #[derive(Clone)]
-pub(crate) struct DirectLayer(pub Messaging);
+pub(crate) struct DirectLayer(pub Messaging, pub Arc<Digests>);
 
 impl<S> Layer<S> for DirectLayer {
     type Service = Direct<S>;
 
     fn layer(&self, others: S) -> Direct<S> {
-        Direct { messaging: self.0.clone(), others }
+        Direct { messaging: self.0.clone(), digests: self.1.clone(), others }
     }
 }
 
@@ -40,6 +39,7 @@ impl<S> Layer<S> for DirectLayer {
 #[derive(Clone)]
 pub(crate) struct Direct<S> {
     messaging: Messaging,
+    digests: Arc<Digests>,
     others: S,
 }
 
@@ -92,24 +92,18 @@ where
                 let answer = unary::answer(request, INBOUND_MESSAGE_BYTES_MAX, method).await;
                 Ok(answer.map(DirectBody::One))
             }),
-            Method::Receive => Box::pin(async move {
-                let answer = receive(&messaging, request).await;
-                Ok(answer.map_or_else(Status::into_http, |answer| answer.map(DirectBody::Many)))
-            }),
+            Method::Receive => {
+                let digests = self.digests.clone();
+                Box::pin(async move {
+                    let answer = unary::read(request, INBOUND_MESSAGE_BYTES_MAX).await.map(|request| {
+                        let (caller, request) = split(request);
+                        Pieces::new(encoded_answer(messaging.0, digests, caller, request)).into_response()
+                    });
+                    Ok(answer.unwrap_or_else(Status::into_http).map(DirectBody::Many))
+                })
+            }
         }
     }
-}
-
-/// Answers `ReceiveMessage`, whose response is a stream.
-async fn receive(messaging: &Messaging, request: Request<Incoming>) -> Result<Response<Body>, Status> {
-    let request = unary::read(request, INBOUND_MESSAGE_BYTES_MAX).await?;
-    let messages = messaging.receive_message(request).await?.into_inner();
-    let encoder = SizedCodec::<ReceiveMessageResponse, ReceiveMessageRequest>::default().encoder();
-    let most = Some(OUTBOUND_MESSAGE_BYTES_MAX);
-    let body = EncodeBody::new_server(encoder, messages, None, Default::default(), most);
-    let mut response = Response::new(Body::new(body));
-    response.headers_mut().insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
-    Ok(response)
 }
 
 /// The body of a response.
