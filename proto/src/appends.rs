@@ -62,7 +62,11 @@ impl Append {
         self.fields.encoded_len() + frames.sum::<usize>()
     }
 
-    fn decode(from: &mut impl Buf) -> Result<Append, Status> {
+    /// Decodes all of `from`, without a copy of its frames.
+    ///
+    /// # Errors
+    /// The bytes are not an append.
+    pub fn decode(from: &mut impl Buf) -> Result<Append, Status> {
         let malformed = |error: DecodeError| Status::internal(error.to_string());
         let mut append = Append::default();
         while from.has_remaining() {
@@ -87,19 +91,47 @@ impl Append {
 
 /// The body of a call that sends appends. It ends with the channel.
 pub fn sent(appends: mpsc::Receiver<Append>) -> Body {
-    Body::new(Sent { appends, pieces: VecDeque::new(), joined: BytesMut::with_capacity(BUFFER_BYTES) })
+    Body::new(Sent { appends, encoded: Encoded::default() })
 }
 
 struct Sent {
     appends: mpsc::Receiver<Append>,
-    /// Encoded, and to be sent first.
+    encoded: Encoded,
+}
+
+/// Messages with their headers, in pieces that are ready to be sent.
+#[derive(Default)]
+pub struct Encoded {
+    /// To be sent first.
     pieces: VecDeque<Bytes>,
     /// The small parts after them.
     joined: BytesMut,
 }
 
-impl Sent {
-    fn add(&mut self, append: Append) {
+impl Encoded {
+    /// Adds any message. All of it is copied.
+    pub fn add_message(&mut self, message: &impl Message) {
+        let len = message.encoded_len();
+        self.make_room(HEADER_BYTES + len);
+        put_header(len, &mut self.joined);
+        message.encode_raw(&mut self.joined);
+    }
+
+    /// Takes all pieces out.
+    pub fn take(&mut self) -> Vec<Bytes> {
+        self.end_joined();
+        self.pieces.drain(..).collect()
+    }
+
+    fn make_room(&mut self, bytes: usize) {
+        if self.joined.capacity() - self.joined.len() < bytes {
+            self.joined.reserve(bytes.max(BUFFER_BYTES));
+        }
+    }
+
+    /// Adds an append.
+    pub fn add_append(&mut self, append: Append) {
+        self.make_room(HEADER_BYTES + append.fields.encoded_len());
         put_header(append.encoded_len(), &mut self.joined);
         append.fields.encode_raw(&mut self.joined);
         for (first, second) in append.frames {
@@ -138,14 +170,14 @@ impl HttpBody for Sent {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         loop {
-            if let Some(piece) = self.pieces.pop_front() {
+            if let Some(piece) = self.encoded.pieces.pop_front() {
                 return Poll::Ready(Some(Ok(Frame::data(piece))));
             }
             match self.appends.poll_recv(context) {
-                Poll::Ready(Some(append)) => self.add(append),
-                Poll::Pending if self.joined.is_empty() => return Poll::Pending,
-                Poll::Ready(None) if self.joined.is_empty() => return Poll::Ready(None),
-                Poll::Pending | Poll::Ready(None) => self.end_joined(),
+                Poll::Ready(Some(append)) => self.encoded.add_append(append),
+                Poll::Pending if self.encoded.joined.is_empty() => return Poll::Pending,
+                Poll::Ready(None) if self.encoded.joined.is_empty() => return Poll::Ready(None),
+                Poll::Pending | Poll::Ready(None) => self.encoded.end_joined(),
             }
         }
     }

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-pub use replication::limits::{FRAME_BYTES_TARGET, PEER_HANDSHAKE_WAIT_MAX, PEER_MESSAGE_BYTES_MAX};
+pub use replication::limits::{
+    FRAME_BYTES_TARGET, FRAMED_QUEUED_MAX, PEER_HANDSHAKE_WAIT_MAX, PEER_HANDSHAKES_MAX,
+    PEER_MESSAGE_BYTES_MAX,
+};
 
 /// Maximum time for reading a replica's rows for a digest.
 pub const DIGEST_TIME_MAX: Duration = Duration::from_secs(600);

@@ -12,6 +12,7 @@ mod crowd;
 mod damage;
 mod disk;
 mod error_codes;
+mod framed;
 mod frozen;
 mod give_up;
 mod kill;

@@ -104,6 +104,19 @@ pub const PEER_ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Minimum time between two log lines about rejected peers.
 pub const PEER_REFUSAL_TOLD_EVERY: Duration = Duration::from_secs(5);
 
+/// Each side of a framed connection sends a byte this often, to show that it lives.
+pub const FRAMED_ALIVE_EVERY: Duration = Duration::from_millis(1500);
+/// A framed connection is closed after this many of these intervals without a byte.
+pub const FRAMED_SILENT_TICKS_MAX: u32 = 3;
+/// Minimum time between two attempts of a caller to open one.
+pub const FRAMED_DIAL_EVERY: Duration = Duration::from_secs(5);
+/// Maximum size of its hello.
+pub const FRAMED_HELLO_BYTES_MAX: usize = 1024;
+/// Maximum messages that wait in each of its directions.
+pub const FRAMED_QUEUED_MAX: usize = 2 * APPENDS_IN_FLIGHT_MAX;
+/// Maximum messages in one write.
+pub const FRAMED_WRITTEN_AT_ONCE_MAX: usize = 16;
+
 /// How often a node saves the time of its clock.
 pub const CLOCK_SAVED_EVERY: Duration = Duration::from_secs(30);
 /// A step of the clock into the future is doubted from this length on.

@@ -49,8 +49,8 @@ mod real {
         CommitLog::open(disk, dir, identity, options)
     }
 
-    pub(crate) use crate::tls::accept::connect_lazy;
     pub use crate::tls::accept::{connect, incoming};
+    pub(crate) use crate::tls::accept::{connect_lazy, connect_plain};
 
     /// The addresses of `host:port`. None if the name server does not know it.
     pub(crate) async fn resolve(address: &str) -> Vec<SocketAddr> {

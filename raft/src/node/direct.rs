@@ -27,8 +27,7 @@ pub(super) struct DirectPeer {
 }
 
 impl DirectPeer {
-    pub(super) fn new(service: PeerService) -> DirectPeer {
-        let service = Arc::new(service);
+    pub(super) fn new(service: Arc<PeerService>) -> DirectPeer {
         let others = PeerServer::from_arc(service.clone())
             .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use machine::catalog::Catalog;
+use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
@@ -114,6 +115,14 @@ impl Node {
         router.spawn(async move {
             rooms.membership.catch_up_with_retirements().await;
             rooms.router.follow_remote_leaders().await;
+        });
+        let (router, mut catalog) = (router.clone(), router.catalog.clone());
+        self.rooms.router.spawn(async move {
+            let reached =
+                async { catalog.wait_for(|it| it.feature_level >= FeatureLevel::FRAMED_PEERS).await.is_ok() };
+            if router.unless_stopped(reached).await == Some(true) {
+                router.peers.allow_framed();
+            }
         });
         tick::start(duties);
     }

@@ -3,6 +3,7 @@
 mod direct;
 mod edges;
 mod failure;
+mod framed;
 pub(crate) mod lifecycle;
 mod server;
 

@@ -20,6 +20,7 @@ use proto::peer::{
     SnapshotOfferResponse, SnapshotResponse, StatusRequest, StatusResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
@@ -29,11 +30,12 @@ use crate::group::Group;
 use crate::group::propose::{ProposeError, piece_len};
 use crate::group::snapshot::receive;
 use crate::group::snapshot::receive::ReceiveError;
+use crate::limits::PEER_HANDSHAKES_MAX;
 use crate::membership::bootstrap;
 use crate::membership::hello::Refusal;
 use crate::membership::voters::VoterChange;
 use crate::node::direct::DirectPeer;
-use crate::node::{Rooms, edges};
+use crate::node::{Rooms, edges, framed};
 use crate::peers::pool::{CLUSTER_HEADER, PASS_HEADER};
 use crate::peers::port;
 use crate::peers::runs::{Pass, Rejection};
@@ -53,9 +55,27 @@ pub(super) struct PeerService {
 pub(crate) async fn serve(rooms: Arc<Rooms>, listener: TcpListener, tls: PeerTls) {
     let stopped = rooms.router.stopped();
     let entrance = bootstrap::serve(rooms.membership.clone());
-    let service = DirectPeer::new(PeerService { rooms });
-    let services = Routes::new(platform::dated(service)).add_service(platform::dated(entrance));
-    port::serve(listener, &tls, services, Box::pin(stopped)).await;
+    let service = Arc::new(PeerService { rooms });
+    let services =
+        Routes::new(platform::dated(DirectPeer::new(service.clone()))).add_service(platform::dated(entrance));
+    let (sorted, accepted) = mpsc::channel(PEER_HANDSHAKES_MAX);
+    let calls = port::serve(listener, &tls, services, sorted, Box::pin(stopped));
+    futures::future::join(calls, framed::serve(service, accepted)).await;
+}
+
+/// The cluster and the process that a caller names.
+#[derive(Clone, Copy)]
+pub(super) struct Caller {
+    pub tag: Option<u64>,
+    /// Older versions send none.
+    pub pass: Option<Pass>,
+}
+
+impl Caller {
+    pub(super) fn of<T>(request: &Request<T>) -> Caller {
+        let tag = header(request, CLUSTER_HEADER).and_then(|tag| u64::from_str_radix(tag, 16).ok());
+        Caller { tag, pass: pass(request) }
+    }
 }
 
 /// The reply of a replica that is being rebuilt.
@@ -63,20 +83,22 @@ const NO_VOTE: &str = "this replica is being rebuilt: it cannot vote until it is
 
 impl PeerService {
     /// Checks the cluster and the process of the caller. Every call except the hello does, which exists to explain a mismatch.
-    fn member<T>(&self, request: Request<T>) -> Result<T, Status> {
+    pub(super) fn admit(&self, caller: Caller) -> Result<(), Status> {
         let runs = self.rooms.router.peers.runs();
-        let tag = header(&request, CLUSTER_HEADER).and_then(|tag| u64::from_str_radix(tag, 16).ok());
-        let checked = match tag.is_some() && tag == runs.tag() {
-            true => pass(&request).map_or(Ok(()), |pass| runs.check(pass)),
+        let checked = match caller.tag.is_some() && caller.tag == runs.tag() {
+            true => caller.pass.map_or(Ok(()), |pass| runs.check(pass)),
             false => Err(Rejection::OtherCluster),
         };
-        checked
-            .map(|()| request.into_inner())
-            .map_err(|rejection| Status::failed_precondition(rejection.to_string()))
+        checked.map_err(|rejection| Status::failed_precondition(rejection.to_string()))
+    }
+
+    /// The message of a caller that is admitted.
+    fn member<T>(&self, request: Request<T>) -> Result<T, Status> {
+        self.admit(Caller::of(&request)).map(|()| request.into_inner())
     }
 
     /// Resolves when the streams of a caller must end: this node stops, or has admitted another process in the caller's place.
-    fn ended(&self, pass: Option<Pass>) -> BoxFuture<'static, ()> {
+    pub(super) fn ended(&self, pass: Option<Pass>) -> BoxFuture<'static, ()> {
         let stopped = self.rooms.router.stopped();
         let Some(pass) = pass else { return Box::pin(stopped) };
         let replaced = self.rooms.router.peers.runs().replaced(pass.from);
@@ -251,38 +273,7 @@ impl Peer for PeerService {
     }
 
     async fn forward(&self, request: Request<ForwardRequest>) -> Result<Response<ForwardResponse>, Status> {
-        let request = self.member(request)?;
-        let deadline = Instant::now() + Duration::from_millis(u64::from(request.timeout_ms));
-        let group = self.group(request.group, request.target).map_err(Status::failed_precondition)?;
-        let mut traced = request.traced.iter().peekable();
-        let (mut at, count) = (0, request.commands.len());
-        let mut commands = request.commands.into_iter();
-        let mut proposed = Vec::new();
-        while at < count {
-            let here = traced.next_if(|traced| traced.command as usize == at);
-            let trace_scope =
-                here.and_then(|traced| self.rooms.requests.trace_scope_of(traced.span.as_ref()));
-            // A traced command begins a piece.
-            let end = traced.peek().map_or(count, |next| (next.command as usize).clamp(at + 1, count));
-            let len = piece_len(commands.as_slice()[..end - at].iter().map(Bytes::len));
-            proposed.push((len, group.proposer.propose(commands.by_ref().take(len).collect(), trace_scope)));
-            at += len;
-        }
-        let mut answers = Vec::with_capacity(count);
-        for (len, receiver) in proposed {
-            let error = match receiver {
-                Err(error) => error,
-                Ok(receiver) => match timeout_at(deadline, receiver).await {
-                    Ok(Ok(outcomes)) => {
-                        answers.extend(outcomes);
-                        continue;
-                    }
-                    Ok(Err(_)) | Err(_) => ProposeError::Unknown("no answer in time".to_owned()),
-                },
-            };
-            answers.extend(std::iter::repeat_n(Err(error), len));
-        }
-        Ok(Response::new(ForwardResponse { outcomes: outcomes_out(answers) }))
+        self.answer_forward(self.member(request)?).await.map(Response::new)
     }
 
     async fn receive(&self, request: Request<ReceiveRequest>) -> Result<Response<ReceiveResponse>, Status> {
@@ -417,11 +408,55 @@ impl PeerService {
         &self,
         request: Request<impl Stream<Item = Result<Append, Status>> + Send + Unpin + 'static>,
     ) -> Result<Answers<AppendResponse>, Status> {
-        let ended = self.ended(pass(&request));
-        let requests = self.member(request)?;
+        let caller = Caller::of(&request);
+        self.admit(caller)?;
+        Ok(self.answer_appends(caller, request.into_inner()))
+    }
+
+    /// Answers the appends of a leader that is admitted.
+    pub(super) fn answer_appends(
+        &self,
+        caller: Caller,
+        requests: impl Stream<Item = Result<Append, Status>> + Send + Unpin + 'static,
+    ) -> Answers<AppendResponse> {
         // The headers go out at once: the leader sends nothing before it has them.
         let answers = futures::stream::once(appends(self.rooms.clone(), requests)).flatten();
-        Ok(Box::pin(answers.take_until(ended)))
+        Box::pin(answers.take_until(self.ended(caller.pass)))
+    }
+
+    /// Proposes the commands of a peer that is admitted.
+    pub(super) async fn answer_forward(&self, request: ForwardRequest) -> Result<ForwardResponse, Status> {
+        let deadline = Instant::now() + Duration::from_millis(u64::from(request.timeout_ms));
+        let group = self.group(request.group, request.target).map_err(Status::failed_precondition)?;
+        let mut traced = request.traced.iter().peekable();
+        let (mut at, count) = (0, request.commands.len());
+        let mut commands = request.commands.into_iter();
+        let mut proposed = Vec::new();
+        while at < count {
+            let here = traced.next_if(|traced| traced.command as usize == at);
+            let trace_scope =
+                here.and_then(|traced| self.rooms.requests.trace_scope_of(traced.span.as_ref()));
+            // A traced command begins a piece.
+            let end = traced.peek().map_or(count, |next| (next.command as usize).clamp(at + 1, count));
+            let len = piece_len(commands.as_slice()[..end - at].iter().map(Bytes::len));
+            proposed.push((len, group.proposer.propose(commands.by_ref().take(len).collect(), trace_scope)));
+            at += len;
+        }
+        let mut answers = Vec::with_capacity(count);
+        for (len, receiver) in proposed {
+            let error = match receiver {
+                Err(error) => error,
+                Ok(receiver) => match timeout_at(deadline, receiver).await {
+                    Ok(Ok(outcomes)) => {
+                        answers.extend(outcomes);
+                        continue;
+                    }
+                    Ok(Err(_)) | Err(_) => ProposeError::Unknown("no answer in time".to_owned()),
+                },
+            };
+            answers.extend(std::iter::repeat_n(Err(error), len));
+        }
+        Ok(ForwardResponse { outcomes: outcomes_out(answers) })
     }
 
     async fn ask_vote(&self, request: VoteRequest, pre: bool) -> Result<Response<VoteResponse>, Status> {

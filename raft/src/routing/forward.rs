@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::group::propose::{Answers, Piece, ProposeError, Proposed};
 use crate::limits::{FORWARD_COMMANDS_MAX, FORWARDS_IN_FLIGHT_MAX, FORWARDS_QUEUED_MAX, FRAME_BYTES_TARGET};
+use crate::peers::framed::Forwards;
 use crate::peers::pool::{Lane, PeerPool};
 use crate::spans::{Span, SpanKind, TraceScope};
 
@@ -84,7 +85,8 @@ impl Forwarder {
         let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         let queue = queues.entry((target, group)).or_insert_with(|| {
             let (sender, queue) = mpsc::channel(FORWARDS_QUEUED_MAX);
-            tokio::spawn(ForwardQueue { peers: self.peers.clone(), target, group, queue }.run());
+            let (peers, framed) = (self.peers.clone(), Forwards::new(self.peers.clone(), target));
+            tokio::spawn(ForwardQueue { peers, framed, target, group, queue }.run());
             sender
         });
         match queue.try_send(forward) {
@@ -98,6 +100,7 @@ impl Forwarder {
 /// Sends the queued commands for one Raft group to one node.
 struct ForwardQueue {
     peers: PeerPool,
+    framed: Forwards,
     target: NodeId,
     group: RaftGroupId,
     queue: mpsc::Receiver<Forward>,
@@ -147,8 +150,11 @@ impl ForwardQueue {
         }
     }
 
-    fn call(&self, commands: Vec<Bytes>, replies: Vec<Waiting>) -> impl Future<Output = ()> + Send + 'static {
-        let client = self.peers.client(self.target, Lane::Requests);
+    fn call(
+        &mut self,
+        commands: Vec<Bytes>,
+        replies: Vec<Waiting>,
+    ) -> impl Future<Output = ()> + Send + use<> {
         let sent = commands.len();
         assert_eq!(replies.iter().map(|it| it.commands).sum::<usize>(), sent, "commands without a caller");
         let request = peer::ForwardRequest {
@@ -158,17 +164,24 @@ impl ForwardQueue {
             target: self.target.0,
             traced: traced(&replies),
         };
+        // Changes of the catalog are too rare for a connection of their own.
+        let framed = if self.group == RaftGroupId::META { Err(request) } else { self.framed.send(request) };
+        let way = framed.map_err(|request| (self.peers.client(self.target, Lane::Requests), request));
+        let unknown = |reason: &str| ProposeError::Unknown(reason.to_owned());
+        let answer = async move {
+            match way {
+                Ok(answer) => answer.await.map_err(|_| unknown("the connection to the leader is lost")),
+                Err((Ok(mut client), request)) => match client.forward(request).await {
+                    Ok(response) => Ok(response.into_inner()),
+                    Err(status) => Err(unknown(status.message())),
+                },
+                Err((Err(_), _)) => Err(ProposeError::NotLeader(None)),
+            }
+        };
         async move {
-            let answers = match client {
-                Err(_) => Err(ProposeError::NotLeader(None)),
-                Ok(mut client) => {
-                    match tokio::time::timeout(FORWARD_WAIT_MAX, client.forward(request)).await {
-                        Ok(Ok(response)) => Ok(response.into_inner().outcomes),
-                        Ok(Err(status)) => Err(ProposeError::Unknown(status.message().to_owned())),
-                        Err(_) => Err(ProposeError::Unknown("the leader does not answer".to_owned())),
-                    }
-                }
-            };
+            let answer = tokio::time::timeout(FORWARD_WAIT_MAX, answer).await;
+            let answers =
+                answer.unwrap_or_else(|_| Err(unknown("the leader does not answer"))).map(|it| it.outcomes);
             match answers {
                 Ok(outcomes) if outcomes.len() == sent => {
                     let mut answers = outcomes.into_iter().map(outcome_in);

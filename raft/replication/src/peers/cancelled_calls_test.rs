@@ -62,7 +62,13 @@ async fn a_peer_may_cancel_many_calls_before_they_are_accepted() {
     }
     sent.extend(frame(PING, 0, 0, &[0; 8]));
     peer.write_all(&sent).await.expect("the kernel accepts the connection");
-    let served = tokio::spawn(serve(listener, &PeerTls::off(), Routes::default(), Box::pin(pending())));
+    let served = tokio::spawn(serve(
+        listener,
+        &PeerTls::off(),
+        Routes::default(),
+        tokio::sync::mpsc::channel(1).0,
+        Box::pin(pending()),
+    ));
     while next(&mut peer).await != (PING, ACK, 0) {}
     served.abort();
 }

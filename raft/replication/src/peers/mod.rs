@@ -3,6 +3,7 @@
 #[cfg(all(test, not(feature = "simulation")))]
 mod cancelled_calls_test;
 pub mod clocks;
+pub mod framed;
 pub mod liveness;
 pub mod pool;
 pub mod port;

@@ -1,6 +1,7 @@
 //! Connections to the other nodes.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -108,6 +109,8 @@ pub struct PeerPool {
     peers: Arc<RwLock<BTreeMap<NodeId, Peer>>>,
     /// Wakes the tasks that wait for the next sign of life of a peer at rest.
     heard_at_rest: Arc<Notify>,
+    /// Whether all nodes accept framed connections.
+    may_use_framed: Arc<AtomicBool>,
     runs: Runs,
     tls: PeerTls,
 }
@@ -146,12 +149,27 @@ impl PeerPool {
         for info in members.iter().filter(|info| info.id != runs.node()) {
             peers.insert(info.id, Peer::new(info, &tls)?);
         }
-        Ok(PeerPool { peers: Arc::new(RwLock::new(peers)), heard_at_rest: Arc::default(), runs, tls })
+        Ok(PeerPool {
+            peers: Arc::new(RwLock::new(peers)),
+            heard_at_rest: Arc::default(),
+            may_use_framed: Arc::default(),
+            runs,
+            tls,
+        })
     }
 
     /// The identity of this process, and the admitted processes of its peers.
     pub fn runs(&self) -> &Runs {
         &self.runs
+    }
+
+    /// Records that the cluster has reached [`machine::features::FeatureLevel::FRAMED_PEERS`].
+    pub fn allow_framed(&self) {
+        self.may_use_framed.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn may_use_framed(&self) -> bool {
+        self.may_use_framed.load(Ordering::Relaxed)
     }
 
     pub(super) fn tls(&self) -> &PeerTls {

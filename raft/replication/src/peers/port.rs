@@ -2,25 +2,30 @@
 
 use std::time::Duration;
 
+use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use tokio::sync::mpsc;
 use tonic::service::Routes;
 use tonic::transport::Server;
 
 use crate::limits::{PEER_CANCELLED_CALLS_MAX, PEER_HTTP2_FRAME_BYTES};
+use crate::peers::framed::{Accepted, Sorting};
 use crate::platform::{self, TcpListener};
 use crate::tls::PeerTls;
 
 const WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
-/// Serves these services until `stopped` resolves.
+/// Serves these services until `stopped` resolves. Passes framed connections to `framed`.
 #[inline(never)]
 pub fn serve(
     listener: TcpListener,
     tls: &PeerTls,
     services: Routes,
+    framed: mpsc::Sender<Accepted>,
     stopped: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, ()> {
-    let incoming = platform::incoming(listener, tls);
+    let incoming =
+        platform::incoming(listener, tls).map_ok(move |stream| Sorting::new(stream, framed.clone()));
     Box::pin(async move {
         let served = Server::builder()
             .initial_stream_window_size(WINDOW_BYTES)

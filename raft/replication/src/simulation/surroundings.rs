@@ -96,6 +96,11 @@ pub(crate) fn connect_lazy(endpoint: &Endpoint, _: &PeerTls) -> Channel {
     endpoint.connect_with_connector_lazy(tower::service_fn(dial))
 }
 
+/// Opens a connection to `host:port` without HTTP/2.
+pub(crate) async fn connect_plain(address: &str, _: &PeerTls) -> io::Result<TcpStream> {
+    TcpStream::connect(address.to_owned()).await
+}
+
 /// Opens a connection.
 ///
 /// # Errors

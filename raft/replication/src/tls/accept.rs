@@ -50,14 +50,22 @@ fn connector(
     let shared = tls.0.clone();
     tower::service_fn(move |uri: Uri| -> Dialled {
         let shared = shared.clone();
-        Box::pin(async move {
-            let transport = match shared {
-                None => Transport::Plain(dial_plain(&uri).await?),
-                Some(shared) => shared.dial(&uri).await?,
-            };
-            Ok(TokioIo::new(JoinedWrites::new(transport)))
-        })
+        Box::pin(
+            async move { Ok(TokioIo::new(JoinedWrites::new(transport_to(&uri, shared.as_deref()).await?))) },
+        )
     })
+}
+
+/// Opens a connection to `host:port` without HTTP/2.
+pub(crate) async fn connect_plain(address: &str, tls: &PeerTls) -> io::Result<Transport> {
+    transport_to(&format!("http://{address}").parse().map_err(io::Error::other)?, tls.0.as_deref()).await
+}
+
+async fn transport_to(uri: &Uri, tls: Option<&Shared>) -> io::Result<Transport> {
+    match tls {
+        None => dial_plain(uri).await.map(Transport::Plain),
+        Some(shared) => shared.dial(uri).await,
+    }
 }
 
 /// The host and port of a URI.

@@ -51,7 +51,9 @@ impl JoiningNode {
         let stopped = Box::pin(async move {
             let _ = ended.await;
         });
-        let task = tokio::spawn(port::serve(listener, &options.tls, services, stopped));
+        // A node without an id takes no framed connections.
+        let (framed, _) = tokio::sync::mpsc::channel(1);
+        let task = tokio::spawn(port::serve(listener, &options.tls, services, framed, stopped));
         Ok(JoiningNode { end, task, calls })
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod applier;
 pub(crate) mod convert;
 pub(crate) mod entry;
 mod held;
+mod live_stream;
 pub(crate) mod log_store;
 pub(crate) mod membership;
 pub(crate) mod network;

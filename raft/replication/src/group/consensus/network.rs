@@ -1,13 +1,14 @@
 //! openraft's connections to the other replicas of a Raft group.
 //!
 //! Each follower has one open stream for appends. Many short sessions of openraft share it. Heartbeats and votes use
-//! a connection of their own, so they never wait behind a large append.
+//! a connection of their own, so they never wait behind a large append. The appends of a broker group move to a framed
+//! connection once the follower accepts them.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use machine::names::{NodeId, RaftGroupId};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::entry::RaftEntry;
@@ -22,6 +23,7 @@ use openraft::raft::{
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory};
 use proto::appends::Append;
 use proto::peer;
+use proto::peer::framed_hello::Purpose;
 use store::commit_log::CommitLog;
 use store::planted::{PlantedBug, planted};
 use store::snapshot::Snapshot as Stored;
@@ -34,6 +36,7 @@ use crate::group::consensus::convert::{
     append_out, append_result_in, log_id_out, vote_out, vote_request_out, vote_response_in,
 };
 use crate::group::consensus::held::Held;
+use crate::group::consensus::live_stream::LiveStream;
 use crate::group::consensus::opening::{Opening, leaves_time_for_answer};
 use crate::group::consensus::types::{LogId, Snapshot, TypeConfig, Vote, entry_id_of};
 use crate::group::consensus::unanswered::Unanswered;
@@ -42,6 +45,7 @@ use crate::group::history::frame_hash;
 use crate::group::snapshot::pace::Pace;
 use crate::group::snapshot::send::{SendError, Sending};
 use crate::limits::{APPENDS_IN_FLIGHT_MAX, PEER_RPC_WAIT_MIN, SNAPSHOT_RETRY_PAUSE};
+use crate::peers::framed::Dialler;
 use crate::peers::pool::{Lane, PeerPool};
 
 type Rpc = RPCError<TypeConfig>;
@@ -79,6 +83,7 @@ impl NetworkFactory {
             acknowledged: self.acknowledged.clone(),
             live: None,
             sent_to: None,
+            dialler: Dialler::new(self.peers.clone(), NodeId(target), Purpose::Appends),
             opening: Opening::default(),
         }
     }
@@ -96,12 +101,6 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     }
 }
 
-/// An open append stream. Answers arrive in the order of the requests.
-struct LiveStream {
-    requests: mpsc::Sender<Append>,
-    answers: tonic::Streaming<peer::AppendResponse>,
-}
-
 /// The connection to one replica of one Raft group.
 pub(crate) struct PeerNetwork {
     group: RaftGroupId,
@@ -117,6 +116,7 @@ pub(crate) struct PeerNetwork {
     /// The last entry that the open stream has carried, or named with its hash.
     sent_to: Option<LogId>,
     opening: Opening<Result<LiveStream, Rpc>>,
+    dialler: Dialler<Append>,
 }
 
 /// The peer has ended the call, or the connection is lost.
@@ -134,7 +134,12 @@ impl PeerNetwork {
     /// Whether a request can wait for the next one. Nodes wait until they see a change of the catalog, so those of `meta`
     /// cannot.
     fn holds_back(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
-        request.entries.is_empty() && self.lane == Lane::Replication && self.group != RaftGroupId::META
+        request.entries.is_empty() && self.carries_messages()
+    }
+
+    /// Whether its appends are those with the entries of a broker group.
+    fn carries_messages(&self) -> bool {
+        self.lane == Lane::Replication && self.group != RaftGroupId::META
     }
 
     /// Fails if the follower lacks an entry that it has acknowledged, and does not know that: see [`Acknowledged`].
@@ -179,7 +184,7 @@ async fn open_stream(peers: PeerPool, target: NodeId, lane: Lane) -> Result<Live
     let (requests, receiver) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
     let call = peers.append(target, lane, receiver);
     match tokio::time::timeout(PEER_RPC_WAIT_MIN, call).await {
-        Ok(Ok(answers)) => Ok(LiveStream { requests, answers }),
+        Ok(Ok(answers)) => Ok(LiveStream::of_call(requests, answers)),
         Ok(Err(status)) => Err(unreachable(status.message())),
         Err(_) => Err(unreachable("the peer did not answer the append stream")),
     }
@@ -189,6 +194,8 @@ async fn open_stream(peers: PeerPool, target: NodeId, lane: Lane) -> Result<Live
 struct Session<'s, S> {
     network: &'s mut PeerNetwork,
     live: LiveStream,
+    /// Replaces `live` as soon as all requests on it have their answers.
+    framed: Option<LiveStream>,
     input: Option<S>,
     unanswered: Unanswered,
     held: Held<AppendEntriesRequest<TypeConfig>>,
@@ -201,7 +208,8 @@ where
     /// The next answer. `None` when the input has ended and all requests are answered.
     async fn next(mut self) -> Option<(Result<StreamAppendResult<TypeConfig>, Rpc>, Option<Self>)> {
         loop {
-            let may_send = self.unanswered.rounds.len() < APPENDS_IN_FLIGHT_MAX;
+            self.change_over();
+            let may_send = self.framed.is_none() && self.unanswered.rounds.len() < APPENDS_IN_FLIGHT_MAX;
             // No other request follows, and openraft needs an answer to the last one.
             if self.input.is_none()
                 && may_send
@@ -228,11 +236,11 @@ where
                     _ => std::future::pending().await,
                 }
             };
-            let answers = &mut self.live.answers;
+            let answers = self.live.answers();
             let answer_due = self.unanswered.due;
             let answer = async {
                 match answer_due {
-                    Some(due) => tokio::time::timeout_at(due, answers.message()).await,
+                    Some(due) => tokio::time::timeout_at(due, answers.try_next()).await,
                     None => std::future::pending().await,
                 }
             };
@@ -264,6 +272,16 @@ where
         }
     }
 
+    /// Moves to a framed connection that has become ready. Appends on two connections could overtake each other.
+    fn change_over(&mut self) {
+        if self.framed.is_none() && !self.live.is_framed {
+            self.framed = self.network.dialler.take().map(LiveStream::from);
+        }
+        if let Some(framed) = self.framed.take_if(|_| self.unanswered.rounds.is_empty()) {
+            (self.live, self.network.sent_to) = (framed, None);
+        }
+    }
+
     /// Sends a request. Returns false if the stream is closed.
     async fn send(&mut self, request: AppendEntriesRequest<TypeConfig>) -> bool {
         let round = self.network.read_index.round(request.vote.leader_id.term);
@@ -282,6 +300,9 @@ where
             Ok(Ok(Some(response))) => match append_result_in(&response) {
                 Ok(Ok(log_id)) => {
                     self.network.peers.heard_from(self.network.target);
+                    if !self.live.is_framed && self.network.carries_messages() {
+                        self.network.dialler.dial();
+                    }
                     if let Some(round) = self.unanswered.answered(Instant::now()) {
                         self.network.read_index.accepted(self.network.target, round);
                         if let Some(id) = &log_id {
@@ -345,6 +366,7 @@ impl NetStreamAppend<TypeConfig> for PeerNetwork {
             let session = Session {
                 network: self,
                 live,
+                framed: None,
                 input: Some(input),
                 unanswered: Unanswered::default(),
                 held: Held::default(),

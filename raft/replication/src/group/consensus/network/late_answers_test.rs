@@ -67,7 +67,7 @@ impl Connections {
         let sent = UnboundedReceiverStream::new(sent);
         let body = EncodeBody::new_server(codec.encoder(), sent, None, Default::default(), None);
         let answers = Streaming::new_response(codec.decoder(), body, StatusCode::OK, None, None);
-        PeerNetwork { live: Some(LiveStream { requests, answers }), ..self.factory.to(peer, lane) }
+        PeerNetwork { live: Some(LiveStream::of_call(requests, answers)), ..self.factory.to(peer, lane) }
     }
 }
 
