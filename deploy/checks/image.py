@@ -41,7 +41,7 @@ def look_at_image(root, inspected, version):
 def run_dev(place, root, version):
     said = Container(place, root, "version", ["--version"])
     code = said.process.wait(timeout=30)
-    if code != 0 or said.said().strip() != f"ledgermq {version}":
+    if code != 0 or said.said().split()[:2] != ["ledgermq", version]:
         wrong(f"--version exits with {code} and prints {said.said()}")
     said.remove()
     ok(f"ledgermq --version in the image: {version}")

@@ -166,6 +166,7 @@ impl Meter {
                 max: all.max() as f64 / 1000.0,
             },
             longest_gap_ms: gap_ns as f64 / 1e6,
+            development_build: terminal::IS_DEVELOPMENT_BUILD,
             last_error: self.last_error.lock().expect("no panic while recording").clone(),
         }
     }

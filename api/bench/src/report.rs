@@ -2,6 +2,9 @@
 
 use serde::Serialize;
 
+/// The line that a development build adds to its results.
+const DEVELOPMENT_BUILD: &str = "\nmeasured with a development build: a release is much faster";
+
 /// The result of a run.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Report {
@@ -19,6 +22,8 @@ pub struct Report {
     pub latency_ms: Latency,
     /// The longest time without a successful message.
     pub longest_gap_ms: f64,
+    /// Whether this program is a development build.
+    pub development_build: bool,
     /// The last error.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_error: Option<String>,
@@ -56,6 +61,9 @@ longest gap between successes: {:.1} ms",
             latency.max,
             self.longest_gap_ms
         );
+        if self.development_build {
+            text.push_str(DEVELOPMENT_BUILD);
+        }
         if let Some(error) = &self.last_error {
             text.push_str(&format!("\nlast error: {error}"));
         }
@@ -78,11 +86,12 @@ mod tests {
             errors: 0,
             latency_ms,
             longest_gap_ms: 5.0,
+            development_build: true,
             last_error: None,
         };
         assert_eq!(
             serde_json::to_string(&report).unwrap(),
-            r#"{"messages":1,"seconds":1.0,"messages_per_second":1.0,"mib_per_second":1.0,"errors":0,"latency_ms":{"p50":1.0,"p99":2.0,"p999":3.0,"max":4.0},"longest_gap_ms":5.0}"#
+            r#"{"messages":1,"seconds":1.0,"messages_per_second":1.0,"mib_per_second":1.0,"errors":0,"latency_ms":{"p50":1.0,"p99":2.0,"p999":3.0,"max":4.0},"longest_gap_ms":5.0,"development_build":true}"#
         );
     }
 }

@@ -26,7 +26,7 @@ use crate::boot::panic::stop_on_panic;
 #[derive(Debug, Parser)]
 #[command(
     name = "ledgermq",
-    version,
+    version = terminal::VERSION,
     about = "A message broker for RocketMQ 5 clients. Acknowledged messages are on disk on a majority of nodes",
     after_help = EXIT_CODES,
     propagate_version = true,

@@ -36,3 +36,12 @@ pub struct CommonArgs {
     #[command(flatten)]
     pub output: OutputArgs,
 }
+
+/// Whether this binary lacks the optimizations of the profile `dist`. Its speed says little about that of a release.
+pub const IS_DEVELOPMENT_BUILD: bool = !cfg!(dist);
+
+/// The text of `--version`. Its first word is the version.
+pub const VERSION: &str = match IS_DEVELOPMENT_BUILD {
+    true => concat!(env!("CARGO_PKG_VERSION"), " (development build)"),
+    false => env!("CARGO_PKG_VERSION"),
+};
