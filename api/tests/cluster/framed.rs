@@ -1,12 +1,14 @@
 //! Appends and forwarded commands move to framed connections, and no message is lost when those break.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::cli_process::MORE_PATIENCE;
 use crate::cli_process::local::Local;
+
+/// Long enough for the slowest machine.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 fn ids(printed: &str) -> BTreeSet<String> {
     let id = |line| Some(serde_json::from_str::<Value>(line).ok()?["message_id"].as_str()?.to_owned());
@@ -20,7 +22,7 @@ fn has_accepted(local: &Local, node: u64, peer: u64, purpose: &str) -> bool {
 
 /// Sends until the leader and its followers use framed connections. Returns the leader.
 fn send_until_framed(local: &Local, alive: &[u64], sent: &mut BTreeSet<String>) -> u64 {
-    let deadline = Instant::now() + MORE_PATIENCE;
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let leader = local.leader("g1");
         let is_framed = alive.iter().filter(|node| **node != leader).all(|follower| {
