@@ -9,8 +9,8 @@ Each document gets an empty directory, in which its `sh` blocks run in order. A 
     sh forever    in a terminal of its own, until Ctrl-C
     sh ctrl-c     after Ctrl-C in those terminals
 
-A comment `# -> TEXT` promises that the block prints TEXT. Of the programs, those run whose language and client are installed
-(`make interop-tools`); the client for Python is installed if it is missing.
+A comment `# -> TEXT` promises that the block prints TEXT, and so does `// -> TEXT`. Of the programs, those run whose language and
+client are installed (`make interop-tools`); the client for Python is installed if it is missing.
 
 Exit codes: 0: all commands work. 1: one does not. 3: another process uses a port of the documents.
 """
@@ -44,7 +44,7 @@ PATIENCE_SECONDS = 300.0
 POLL_SECONDS = 0.05
 
 FENCED = re.compile(r"^```(\w+)(?: ([\w-]+))?\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-PROMISED = re.compile(r"# -> (.+)$", re.MULTILINE)
+PROMISED = re.compile(r"(?:#|//) -> (.+)$", re.MULTILINE)
 # Stops at the first command that fails, and names it.
 STRICT = "set -eo pipefail\ntrap 'echo \"*** failed: $BASH_COMMAND\"' ERR\n"
 
@@ -223,13 +223,13 @@ def program(block: Block, directory: Path) -> tuple[list[str], dict[str, str]] |
 
 
 def check_programs(reader: Reader) -> None:
-    """Sends a message with each program, and receives them all."""
+    """Sends a message with each producer, and receives it with the consumer after it. Then the command line receives them all."""
     reader.read_block(Block(PROGRAMS, "sh", "forever", "ledgermq dev"))
     sent = 0
-    for block in blocks(PROGRAMS):
-        if block.language == "toml":
+    for number, block in enumerate(blocks(PROGRAMS)):
+        if block.language in ("toml", "sh"):
             continue
-        directory = reader.directory / block.language
+        directory = reader.directory / f"{block.language}{number}"
         directory.mkdir()
         try:
             prepared = program(block, directory)
@@ -240,7 +240,8 @@ def check_programs(reader: Reader) -> None:
             continue
         command, environment = prepared
         reader.run(block, command, **environment)
-        sent += 1
+        if "Producer" in block.text:
+            sent += 1
     received = f'test "$(ledgermq receive demo --group g --max {sent} | grep -c "^hello")" = {sent}'
     reader.read_block(Block(f"{PROGRAMS}: {sent} messages", "sh", "", received))
 
