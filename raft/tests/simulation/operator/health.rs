@@ -232,8 +232,8 @@ async fn read(
                     Pull { queue, group, offset, max: 256, filter, from_replica: false, max_bytes: None };
                 let pulled = node.messages().pull(pull, Instant::now(), deadline).await?;
                 for (place, record) in pulled.found.places.iter().zip(&pulled.records) {
-                    let id = MessageRecord::peek_id(record).unwrap_or_default();
-                    ids.insert((queue, place.offset), id.to_owned());
+                    let id = MessageRecord::peek_id(record).map(|id| id.as_str().to_owned());
+                    ids.insert((queue, place.offset), id.unwrap_or_default());
                 }
                 offset = pulled.found.next.max(pulled.found.first);
                 if offset >= pulled.found.end {
