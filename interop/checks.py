@@ -29,6 +29,7 @@ CONNECTION_LOST = (
     "io exception",
     "Network closed",
     "Socket closed",
+    "UNKNOWN: channel closed",
     "transport error",
     "broken pipe",
 )
