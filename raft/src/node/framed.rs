@@ -20,7 +20,7 @@ use crate::limits::{FORWARDS_IN_FLIGHT_MAX, FRAMED_QUEUED_MAX, PEER_HANDSHAKE_WA
 use crate::peers::framed::Accepted;
 use crate::peers::runs::Pass;
 
-/// Serves connections until no more can come, and then lets them write their last answers.
+/// Serves framed connections until the peer port closes. Open connections then get a short time to write their last answers.
 pub(super) async fn serve(service: Arc<PeerService>, mut accepted: mpsc::Receiver<Accepted>) {
     let mut connections = JoinSet::new();
     while let Some(connection) = accepted.recv().await {
@@ -65,7 +65,7 @@ async fn serve_one(service: &PeerService, accepted: Accepted) -> io::Result<()> 
     }
 }
 
-/// The answers before the first error. The caller then tries gRPC, which tells the error.
+/// The answers before the first error. The caller then tries gRPC, which reports the error.
 fn until_error<T>(answers: impl Stream<Item = Result<T, Status>>) -> impl Stream<Item = T> {
     answers.scan((), |(), answer| ready(answer.ok()))
 }

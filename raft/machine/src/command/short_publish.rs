@@ -1,4 +1,4 @@
-//! The command that stores a message, in its short form: it leaves out what is 0, and an id that the record has.
+//! The short publish command. It omits hashes that are 0, and omits the message id if the record contains that id.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use store::coding::{Reader, put_bytes, put_varint};

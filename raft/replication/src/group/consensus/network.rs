@@ -2,7 +2,7 @@
 //!
 //! Each follower has one open stream for appends. Many short sessions of openraft share it. Heartbeats and votes use
 //! a connection of their own, so they never wait behind a large append. The appends of a broker group move to a framed
-//! connection once the follower accepts them.
+//! connection after the follower has accepted an append over gRPC.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -272,7 +272,7 @@ where
         }
     }
 
-    /// Moves to a framed connection that has become ready. Appends on two connections could overtake each other.
+    /// Moves to a framed connection once all appends have their answers. Otherwise later appends could overtake earlier ones.
     fn change_over(&mut self) {
         if self.framed.is_none() && !self.live.is_framed {
             self.framed = self.network.dialler.take().map(LiveStream::from);

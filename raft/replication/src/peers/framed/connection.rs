@@ -49,7 +49,7 @@ outgoing!(AppendResponse, ForwardRequest, ForwardResponse);
 /// A connection after its hello.
 pub struct Connection(pub(super) Box<dyn Io>);
 
-/// What the reader of a connection tells its watch. Both are in one task.
+/// How long the peer has been silent. `read_all` resets the count, and `until_silent` checks it. Both run in one task.
 #[derive(Default)]
 struct Silence {
     /// Ticks since bytes last arrived.
