@@ -31,6 +31,7 @@ def usual_loads(nodes: MeasuredCluster, directory: str) -> None:
     # This also trains the server with which `bench ceiling` compares a broker.
     nodes.bench("ceiling", f"--data={directory}", *TIME)
     nodes.bench("e2e", "--topic=slow", "--rate=300", "--seconds=15")
+    nodes.bench("e2e", "--topic=sustained", "--window=2048", *TIME)
     for batch in (1, 16):
         nodes.bench("send", "--remoting", "--topic=older", f"--batch={batch}", *TIME, port=nodes.base_port + NAME_SERVER_OFFSET)
 
