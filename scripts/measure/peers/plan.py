@@ -45,10 +45,10 @@ def peer(name: str, binary: Path, fsync: bool = False, secure: bool = False) -> 
     return kinds[name](fsync, secure)
 
 
-def clusters(name: str, binary: Path) -> list[Cluster]:
+def clusters(name: str, binary: Path, without_fsync: bool = False) -> list[Cluster]:
     """The clusters in the turn of a peer. Each of LedgerMQ's is next to those that it is compared with."""
     plain = peer(name, binary)
-    with_fsync = [peer(name, binary, fsync=True)] if plain.has_fsync_setting else []
+    with_fsync = [peer(name, binary, fsync=True)] if plain.has_fsync_setting and not without_fsync else []
     return [plain, LedgerMQ(binary), *with_fsync, peer(name, binary, secure=True), LedgerMQ(binary, secure=True)]
 
 
@@ -57,7 +57,7 @@ def turns(options: argparse.Namespace) -> Iterator[Turn]:
     wanted = [work.with_backlog(options.backlog) for work in WORKS if not options.work or work.name in options.work]
     for number in range(1, options.rounds + 1):
         for name in options.peer or PEERS:
-            order = clusters(name, options.binary)
+            order = clusters(name, options.binary, options.without_fsync)
             for cluster in order if number % 2 else reversed(order):
                 if works := [work for work in wanted if work.secure == cluster.secure and work not in LEFT_OUT[name]]:
                     yield Turn(number, name, cluster, works)

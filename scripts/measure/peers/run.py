@@ -50,6 +50,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--binary", type=Path, required=True, help="the ledgermq program: also the load program for RocketMQ")
     parser.add_argument("--peer", action="append", choices=PEERS, help="only this peer; may be repeated")
     parser.add_argument("--work", action="append", choices=[work.name for work in WORKS], help="only this work; may be repeated")
+    parser.add_argument("--without-fsync", action="store_true", help="measure the peers only as they come, which takes less time")
     parser.add_argument("--rounds", type=positive, default=3)
     parser.add_argument("--seconds", type=positive, default=10, help="length of a measurement (default: 10)")
     parser.add_argument("--jvm-warm-up", type=int, default=90, metavar="SECONDS",
