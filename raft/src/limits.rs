@@ -102,6 +102,8 @@ pub const FORWARDS_QUEUED_MAX: usize = 16 * 1024;
 pub const FORWARDS_IN_FLIGHT_MAX: usize = 64;
 /// A forwarded batch takes no further piece when it has this number of commands.
 pub const FORWARD_COMMANDS_MAX: usize = 1024;
+/// Bytes of a command that acknowledges and publishes. It fits the longest message, and is well below the largest frame.
+pub const ACKNOWLEDGING_BYTES_MAX: usize = 5 << 20;
 
 /// Maximum bytes of frames in one read of a log that is copied for a backup. A single longer frame is read alone.
 pub const COPY_PART_BYTES_MAX: usize = 1024 * 1024;

@@ -95,6 +95,10 @@ bugs! {
     ReadyWithoutVote = "ready-without-vote",
     /// Nodes learn the new address of a peer only from `meta`.
     AddressNotLearned = "address-not-learned",
+    /// A send that acknowledges a lease stores its messages although the lease has ended.
+    ResultWithoutLease = "result-without-lease",
+    /// A delayed message stays although a later one with its timer key has replaced it.
+    ReplacedTimerStays = "replaced-timer-stays",
 }
 
 /// Whether this process has the bug.

@@ -59,6 +59,7 @@ pub(super) fn wire_group(group: &ConsumerGroup) -> admin::Group {
         retry: Some(wire_retry(&group.settings.retry)),
         paused: group.settings.paused,
         in_flight_max: group.settings.in_flight_max.unwrap_or(0),
+        max_per_s: group.settings.max_per_s.unwrap_or(0),
     }
 }
 

@@ -117,7 +117,7 @@ async fn waiting(broker: &Broker, caller: &Caller, deadline: Instant) -> Option<
     if !broker.access.may(caller, Action::List, Target::topic("")) {
         return None;
     }
-    let wanted = TimersWanted { topic: None, from_ms: 0, max: 1 };
+    let wanted = TimersWanted { topic: None, from_ms: 0, max: 1, key: None };
     let timers = broker.node.search().timers(wanted, deadline).await.ok()?.total;
     let open =
         broker.node.search().transactions(raft::limits::TRANSACTIONS_LISTED_MAX, deadline).await.ok()?;
@@ -415,6 +415,7 @@ pub fn consumer_group(group: admin::Group) -> Result<NewConsumerGroup, String> {
             retry: retry.unwrap_or_default(),
             paused: group.paused,
             in_flight_max: (group.in_flight_max > 0).then_some(group.in_flight_max),
+            max_per_s: (group.max_per_s > 0).then_some(group.max_per_s),
             ..GroupSettings::default()
         },
         name: group.name,

@@ -7,6 +7,7 @@ use broker::access::permission::{group, topic};
 use broker::{Broker, Caller, Fault};
 use grpc::convert::status::ToStatus;
 use machine::access::Action::{Create, Delete, Get, Subscribe, Update};
+use machine::request::Handling;
 use proto::admin as api;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
@@ -85,6 +86,8 @@ methods! {
         => topic::update(broker, it, deadline).await;
     delete_topic(DeleteTopicRequest) -> DeleteTopicResponse: [topic(&it.name, &[Delete])]
         => topic::delete(broker, it, deadline).await;
+    purge_topic(PurgeTopicRequest) -> PurgeTopicResponse: [topic(&it.name, &[Delete])]
+        => topic::purge(broker, it, deadline).await;
     describe_topic(DescribeTopicRequest) -> DescribeTopicResponse: [topic(&it.name, &[Get])]
         => topic::describe(broker, it, deadline).await;
     spread_topic(SpreadTopicRequest) -> TopicResponse: [topic(&it.name, &[Update])]
@@ -120,7 +123,11 @@ methods! {
     list_dead_letters(ListDeadLettersRequest) -> ListDeadLettersResponse: [group(&it.group, &[Subscribe])]
         => lookups::dead_letters::list(broker, it, deadline).await;
     resend_dead_letters(ResendDeadLettersRequest) -> ResendDeadLettersResponse: [group(&it.group, &[Update])]
-        => lookups::dead_letters::resend(broker, caller, it, deadline).await;
+        => lookups::dead_letters::handle(broker, caller, it, Handling::Resent, deadline).await;
+    retry_dead_letters(ResendDeadLettersRequest) -> ResendDeadLettersResponse: [group(&it.group, &[Update])]
+        => lookups::dead_letters::handle(broker, caller, it, Handling::Retried, deadline).await;
+    discard_dead_letters(ResendDeadLettersRequest) -> ResendDeadLettersResponse: [group(&it.group, &[Update])]
+        => lookups::dead_letters::handle(broker, caller, it, Handling::Discarded, deadline).await;
     transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse: [Cluster(Update)]
         => cluster::transfer_leader(broker, it, deadline).await;
     change_voters(ChangeVotersRequest) -> ChangeVotersResponse: [Cluster(Update)]
@@ -224,6 +231,10 @@ methods! {
         => lookups::timers::list(broker, caller, it, deadline).await;
     recall_timer(RecallTimerRequest) -> RecallTimerResponse: BY_PERMIT
         => lookups::timers::recall(broker, caller, it, deadline).await;
+    cancel_timer(CancelTimerRequest) -> RecallTimerResponse: BY_PERMIT
+        => lookups::timers::cancel(broker, caller, it, deadline).await;
+    move_timer(MoveTimerRequest) -> MoveTimerResponse: BY_PERMIT
+        => lookups::timers::move_to(broker, caller, it, deadline).await;
 }
 
 /// Without a topic nothing is required here: the result has only messages of topics that the caller may read.

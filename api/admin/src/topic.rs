@@ -139,3 +139,15 @@ pub(super) fn list(broker: &Broker, caller: &Caller, request: &ListTopicsRequest
     let topics = catalog.topics.values().filter(|topic| listed(&topic.name)).map(wire_topic).collect();
     ListTopicsResponse { topics }
 }
+
+/// Deletes the messages in the queues of a topic.
+pub(super) async fn purge(
+    broker: &Broker,
+    request: proto::admin::PurgeTopicRequest,
+    deadline: Instant,
+) -> Result<proto::admin::PurgeTopicResponse, Fault> {
+    let topic = broker::resolve::known_topic(&broker.node, &request.name, deadline).await?;
+    let (messages, delayed) = broker.node.topics().purge(&topic, deadline).await?;
+    tracing::warn!(topic = topic.name, messages, "topic purged");
+    Ok(proto::admin::PurgeTopicResponse { messages, delayed })
+}

@@ -66,6 +66,8 @@ pub const LAG_MEASURED_EVERY: Duration = Duration::from_secs(60);
 pub const FILTER_TAGS_MAX: usize = 256;
 /// Entries of one acknowledgement.
 pub const ACK_ENTRIES_MAX: usize = 4_096;
+/// Longest timer key.
+pub const TIMER_KEY_BYTES_MAX: usize = 256;
 /// Time limit for releasing the leases of a client that disconnects.
 pub const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Clients whose leases are released at the same time. The same number of polls may release undelivered messages.

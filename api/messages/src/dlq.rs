@@ -227,7 +227,7 @@ async fn resend(group: &str, selection: &SelectionArgs, common: &CommonArgs) -> 
                 Kind::Already => tally.already += 1,
                 Kind::TopicGone => tally.topic_gone += 1,
                 Kind::Compacted => tally.compacted += 1,
-                Kind::Unknown | Kind::Unspecified => tally.unknown += 1,
+                Kind::Discarded | Kind::NotSubscribed | Kind::Full | Kind::Expired | Kind::Unknown | Kind::Unspecified => tally.unknown += 1,
             }
         }
         bar.inc(batch.len() as u64);

@@ -279,6 +279,7 @@ impl GroupCommand {
                     if_not_exists,
                     retry: Some(retry.wire()),
                     in_flight_max,
+                    max_per_s: Default::default(),
                 };
                 let broker = common.target.connect().await?;
                 let request = broker.headers.request(request, ADMIN_TIMEOUT);
@@ -290,7 +291,7 @@ impl GroupCommand {
                 let paused = (pause || resume).then_some(pause);
                 let retry = retry.map(Retry::wire);
                 update(
-                    admin::UpdateGroupRequest { name, max_attempts, retry, paused, in_flight_max },
+                    admin::UpdateGroupRequest { name, max_attempts, retry, paused, in_flight_max, max_per_s: None },
                     &common,
                 )
                 .await

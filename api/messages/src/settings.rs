@@ -75,6 +75,9 @@ impl TopicSettingsArgs {
             deletes_kept_ms: self.deletes_kept,
             tier: self.tier.then_some(true),
             read_only: self.read_only,
+            keep_unacknowledged: None,
+            max_backlog: None,
+            broker_group: None,
         }
     }
 }

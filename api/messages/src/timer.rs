@@ -60,6 +60,7 @@ impl ListArgs {
             topic: self.topic.clone(),
             limit: self.limit,
             from_unix_ms: self.from.unwrap_or(0),
+            key: String::new(),
         };
         let request = broker.headers.request(request, ADMIN_TIMEOUT);
         let found = broker
@@ -115,6 +116,7 @@ mod tests {
         let timer = |message_id: &str| admin::Timer {
             topic: "a|b".into(),
             message_id: message_id.into(),
+            key: String::new(),
             born_unix_ms: 0,
             due_unix_ms: 1_609_459_200_001,
             recall_handle: "01ab".into(),

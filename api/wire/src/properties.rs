@@ -3,6 +3,13 @@
 /// With the value `true`, a message of a compacted topic deletes its key. For clients that cannot send an empty body.
 pub const DELETE_KEY: &str = "DELETE_KEY";
 
+/// Receipt handles, separated by commas. The send acknowledges them in the same step, or stores nothing. The property is not stored.
+pub const ACKNOWLEDGE: &str = "LEDGERMQ_ACK";
+/// The timer key of a delayed message: it replaces the delayed message of its topic that has the same one.
+pub const TIMER_KEY: &str = "LEDGERMQ_TIMER_KEY";
+/// A recall handle with this prefix names a timer key.
+pub const TIMER_KEY_HANDLE: &str = "key:";
+
 /// The message group, under its name in RocketMQ 4.
 pub const SHARDING_KEY: &str = "__SHARDINGKEY";
 /// The id of the transaction that the message was sent in.

@@ -83,7 +83,14 @@ impl ErrorText {
 }
 
 fn declarations() -> impl Iterator<Item = &'static Declaration> {
-    [crate::rejections::DECLARED, crate::cluster::DECLARED, crate::requests::DECLARED].into_iter().flatten()
+    [
+        crate::rejections::DECLARED,
+        crate::cluster::DECLARED,
+        crate::requests::DECLARED,
+        crate::work_queue::DECLARED,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// Finds the values in a text that was printed from the template.

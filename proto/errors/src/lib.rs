@@ -28,8 +28,10 @@ mod cluster;
 mod error_text;
 mod rejections;
 mod requests;
+mod work_queue;
 
 pub use cluster::*;
 pub use error_text::{Code, Declaration, ErrorText};
 pub use rejections::*;
 pub use requests::*;
+pub use work_queue::*;

@@ -21,6 +21,7 @@ use crate::deliveries::acknowledged_window::AcknowledgedWindow;
 use crate::deliveries::cursor::{Cursor, CursorKey};
 use crate::deliveries::dead_letter::DeadLetters;
 use crate::deliveries::journal::Journal;
+use crate::deliveries::rate::Rates;
 use crate::deliveries::subscription::DeletedSubscriptions;
 use crate::deliveries::unacked_cursors::UnackedCursors;
 use crate::handover::Handovers;
@@ -67,6 +68,11 @@ pub struct Machine<T> {
     pub(crate) compacted: BTreeSet<TopicId>,
     /// Dead letters that the current frame has created or changed.
     pub(crate) dead_letters: DeadLetters,
+    /// The backlogs of the topics with a maximum that got a message in the current frame.
+    pub(crate) backlogs: BTreeMap<TopicId, u64>,
+    pub(crate) rates: Rates,
+    /// See [`Machine::accept_all`].
+    pub(crate) accepts_all: bool,
     pub(crate) keys: KeyIndex,
     pub(crate) journal: Journal,
     /// Cursors that the current frame has changed.
@@ -96,7 +102,10 @@ impl<T: TableStore> Machine<T> {
             mirrored: MirroredTopics::open(&tables)?,
             handovers: Handovers::open(&tables)?,
             packs: Packs::open(&tables)?,
+            rates: Rates::open(&tables)?,
             progress: Progress::open(tables)?,
+            backlogs: BTreeMap::new(),
+            accepts_all: false,
             compacted: BTreeSet::new(),
             cursors: BTreeMap::new(),
             unacked_cursors: UnackedCursors::default(),
@@ -120,6 +129,12 @@ impl<T: TableStore> Machine<T> {
             machine.queues.set_tiered(topic);
         }
         Ok(machine)
+    }
+
+    /// Only for a salvage that has skipped a damaged frame. From now on no message is refused for a lease, a backlog or a timer that
+    /// the lost commands may have changed.
+    pub fn accept_all(&mut self) {
+        self.accepts_all = true;
     }
 
     fn load_cursors(&mut self) -> Result<(), MachineFailure> {
@@ -178,8 +193,20 @@ impl<T: TableStore> Machine<T> {
     ) -> Result<Outcome, MachineFailure> {
         match command {
             Command::Publish(message) => {
-                let record_at = at as u64 + u64::from(message.record_at);
-                Ok(self.publish(&message.message(), frame.position + (FRAME_HEADER_BYTES + record_at)))
+                self.publish_command(&message, frame.position + (FRAME_HEADER_BYTES + at as u64))
+            }
+            Command::AcknowledgeAndPublish { leases, messages } => self.acknowledge_and_publish(
+                &leases,
+                &messages,
+                frame.position + (FRAME_HEADER_BYTES + at as u64),
+            ),
+            Command::TrimAcknowledged { queue, first } => self.trim_acknowledged(queue, first),
+            Command::Purge { queue, first } => self.purge(queue, first),
+            Command::HandleDeadLetters { queue, offsets, action } => {
+                self.handle_dead_letters(queue, &offsets, &action)
+            }
+            Command::AllowDeliveries { consumer, interval_ns, count } => {
+                Ok(self.allow_deliveries(consumer, interval_ns, count))
             }
             Command::ReleaseDue { up_to_ms, max } => self.release_due(up_to_ms, max),
             Command::Recall { due_ms, number, id } => self.recall(due_ms, number, id),
@@ -317,6 +344,7 @@ impl<T: TableStore> StateMachine for Machine<T> {
         self.resolved.begin_frame(log_time_ms, self.progress.batch());
         self.journal.begin_frame(log_time_ms, self.progress.batch());
         self.timers.begin_frame();
+        self.backlogs.clear();
         let mut outcomes = Vec::with_capacity(self.last_count);
         let mut commands = Commands::new(body);
         loop {

@@ -191,6 +191,12 @@ impl Topic {
         (order_hash % self.ordered().len() as u64) as u32
     }
 
+    /// A broker group's share of the maximum backlog, by its number of queues; 0 if the topic has no maximum.
+    pub fn backlog_max_in(&self, group: RaftGroupId) -> u64 {
+        let Some(max) = self.settings.max_backlog else { return 0 };
+        max.saturating_mul(self.queues_of(group).count() as u64).div_ceil(self.queues.len() as u64)
+    }
+
     /// Whether operators can move consumer groups in it. The catalog does not have the queues of lite topics.
     ///
     /// # Errors

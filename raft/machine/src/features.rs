@@ -80,8 +80,11 @@ impl FeatureLevel {
     pub const SHORT_FORMATS: FeatureLevel = FeatureLevel(10);
     /// Nodes send appends and forwarded commands on connections without HTTP/2.
     pub const FRAMED_PEERS: FeatureLevel = FeatureLevel(10);
+    /// Work queues: topics that keep unacknowledged messages or are in one broker group, retried and discarded dead letters, purges,
+    /// sends that acknowledge, timer keys, and delivery rates.
+    pub const WORK_QUEUES: FeatureLevel = FeatureLevel(11);
     /// The highest level that this build can read.
-    pub const NEWEST: FeatureLevel = FeatureLevel(10);
+    pub const NEWEST: FeatureLevel = FeatureLevel(11);
 
     /// The newest layout of records that a cluster at this level may store.
     pub fn record_version(self) -> RecordVersion {

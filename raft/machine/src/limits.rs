@@ -82,6 +82,10 @@ pub const POP_TOPICS_MAX: usize = 1_000;
 pub const RETRY_LEVELS_MAX: usize = 64;
 /// Longest pause before a retry. It is the longest lease.
 pub const RETRY_PAUSE_MS_MAX: u64 = 12 * 60 * 60 * 1000;
+/// Highest delivery rate of a consumer group, in messages a second.
+pub const DELIVERIES_PER_S_MAX: u32 = 1_000_000;
+/// A consumer group with a delivery rate can save up this much log time, and use it at once.
+pub const RATE_BURST_MS: u64 = 100;
 /// Dead letters that one command sends again.
 pub const RESEND_MAX: usize = 1024;
 /// In a priority topic, a message that has waited longer than this, in log time, can overtake higher priorities.

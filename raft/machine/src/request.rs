@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+pub use store::tables::consumers::dead_letter::Handling;
 pub use store::tables::waiting::business_key::BusinessKey;
 
 use crate::catalog::{StartFrom, TopicType};
@@ -62,6 +63,13 @@ pub struct PublishOptions {
     pub compacted: Option<CompactedKey>,
     /// Makes it a repeat of another message with this key. Needs [`crate::features::FeatureLevel::BUSINESS_KEYS`].
     pub business_key: Option<BusinessKey>,
+    /// It is refused if its topic has this backlog in the broker group. 0: no limit. This field and the next two need
+    /// [`crate::features::FeatureLevel::WORK_QUEUES`].
+    pub backlog_max: u64,
+    /// The hash of its timer key, 0 for none. It replaces the delayed message of its topic that has this key.
+    pub timer_key: u128,
+    /// It is refused unless it replaces the delayed message with this number. 0: it need not replace one.
+    pub replaces: u64,
 }
 
 /// The key of a message in a compacted topic: the newest message of each key stays.
@@ -201,6 +209,9 @@ pub struct Receive {
     pub dead_letters: QueueKey,
     /// Maximum messages of the consumer group in flight in this broker group.
     pub in_flight_max: Option<u64>,
+    /// The consumer group's delivery rate in this broker group, as the nanoseconds between two deliveries. 0: no limit. Needs
+    /// [`crate::features::FeatureLevel::WORK_QUEUES`].
+    pub interval_ns: u64,
     /// Delivery rules of the topic.
     pub rules: TopicRules,
     /// Hashes of lite topic names. Read these lite topics instead of `queues`; the leader finds their queues.
@@ -247,6 +258,14 @@ pub enum ResendResult {
     TopicGone,
     /// Its original topic is compacted: the old value would replace the newest one of its key.
     Compacted,
+    /// It was discarded, now or earlier.
+    Discarded,
+    /// Its consumer group leases no messages from its original queue, so it cannot get this one there.
+    NotLeasing,
+    /// Its consumer group has too many unacknowledged messages in that queue.
+    Full,
+    /// Its time to live has ended, so it would not be delivered.
+    Expired,
 }
 
 /// A request for a list of dead letters.
@@ -283,6 +302,8 @@ pub struct DeadLetter {
     pub dead_lettered_ms: u64,
     /// If it was sent again: its new offset in the original queue, and the time, in milliseconds since 1970.
     pub resent: Option<(QueueOffset, u64)>,
+    /// How it was handled. It is set together with `resent`, also if the dead letter was discarded.
+    pub handling: Option<Handling>,
     /// The record as it was published. Empty if it was not requested or is deleted.
     pub record: Bytes,
 }

@@ -43,6 +43,7 @@ impl<T: TableStore> Machine<T> {
         // Memory follows from the rows. Only the progress knows more: which of them are durable.
         let mut opened = Machine::open(tables)?;
         std::mem::swap(&mut opened.progress, &mut self.progress);
+        opened.accepts_all = self.accepts_all;
         *self = opened;
 
         for key in self.keys_with_unacked() {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use errors::ErrorText;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{RETRY_LEVELS_MAX, RETRY_PAUSE_MS_MAX};
+use crate::limits::{DEDUP_WINDOW_MS, RETRY_LEVELS_MAX, RETRY_PAUSE_MS_MAX};
 
 /// The pauses of the 18 retry levels, in milliseconds: 1 s, 5 s, 10 s, 30 s, 1 to 10 minutes, 20 and 30 minutes, 1 and
 /// 2 hours.
@@ -19,6 +19,10 @@ pub const RETRY_LEVELS_MS: [u64; 18] = [
 
 /// How long a delete marker of a compacted topic stays by default, in milliseconds.
 pub const DELETES_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// How long a topic that keeps unacknowledged messages keeps the acknowledged ones by default, from their send, in milliseconds.
+/// Consumer groups that start together, and mirrors, get their messages within this time.
+pub const ACKNOWLEDGED_KEPT_MS: u64 = 60 * 1000;
 
 /// Declares [`TopicSettings`], and all code that names each setting.
 macro_rules! topic_settings {
@@ -85,6 +89,13 @@ topic_settings! {
     tier: bool,
     /// Sends are refused. Messages that it has accepted are still delivered. Needs [`crate::features::FeatureLevel::READ_ONLY`].
     read_only: bool,
+    /// A message stays until all consumer groups of the topic have acknowledged it. `retention_ms` then applies only to acknowledged
+    /// messages. This setting and the next two need [`crate::features::FeatureLevel::WORK_QUEUES`].
+    keep_unacknowledged: bool,
+    /// Sends are refused while the slowest consumer group has this many unacknowledged messages.
+    max_backlog: u64,
+    /// The number of the broker group that has all queues of the topic.
+    broker_group: u32,
 }
 
 impl TopicSettings {
@@ -101,6 +112,22 @@ impl TopicSettings {
     /// The settings for another cluster that gets the topic's messages. It may have no object store, and it has to take messages.
     pub fn for_copy(self) -> TopicSettings {
         TopicSettings { tier: None, read_only: None, ..self }
+    }
+
+    /// Whether messages stay until they are acknowledged.
+    pub fn keeps_unacknowledged(&self) -> bool {
+        self.keep_unacknowledged == Some(true)
+    }
+
+    /// How long such a topic keeps acknowledged messages if it has no retention. A business key counts only while its message stays.
+    pub fn acknowledged_kept_ms(&self) -> u64 {
+        let keys_ms = self.dedup_property.as_ref().map(|_| self.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS));
+        ACKNOWLEDGED_KEPT_MS.max(keys_ms.unwrap_or(0))
+    }
+
+    /// The settings without those of [`crate::features::FeatureLevel::WORK_QUEUES`].
+    pub fn before_work_queues(&self) -> TopicSettings {
+        TopicSettings { keep_unacknowledged: None, max_backlog: None, broker_group: None, ..self.clone() }
     }
 
     /// Whether the topic is compacted.
@@ -231,6 +258,9 @@ pub struct GroupSettings {
     /// [`crate::features::FeatureLevel::POP`].
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub pop_topics: BTreeSet<String>,
+    /// Maximum deliveries in a second, over the whole cluster. Needs [`crate::features::FeatureLevel::WORK_QUEUES`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_per_s: Option<u32>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -263,6 +293,9 @@ pub struct GroupChange {
     /// A topic, and whether it is one of [`GroupSettings::pop_topics`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pop: Option<(String, bool)>,
+    /// Maximum deliveries in a second; 0 for no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_per_s: Option<u32>,
 }
 
 impl GroupSettings {
@@ -271,6 +304,7 @@ impl GroupSettings {
         self.retry = change.retry.unwrap_or_else(|| std::mem::take(&mut self.retry));
         self.paused = change.paused.unwrap_or(self.paused);
         set(&mut self.in_flight_max, change.in_flight_max);
+        set(&mut self.max_per_s, change.max_per_s);
         match change.pop {
             Some((topic, true)) => _ = self.pop_topics.insert(topic),
             Some((topic, false)) => _ = self.pop_topics.remove(&topic),

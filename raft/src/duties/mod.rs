@@ -5,6 +5,7 @@ pub(crate) mod balance;
 pub(crate) mod compaction;
 pub(crate) mod exhausted;
 pub(crate) mod keep_time;
+mod kept;
 pub(crate) mod leftovers;
 pub(crate) mod lite_idle;
 pub(crate) mod log_time;

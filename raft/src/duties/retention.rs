@@ -7,6 +7,8 @@
 //! Tiered topics keep their messages for their whole time, however full a log or a disk is. The floor rises over those that
 //! are in packs (`tiered.rs`).
 //!
+//! Some topics keep a message until it is acknowledged, whatever its age (`kept.rs`).
+//!
 //! No message is trimmed before a quorum of `meta` has confirmed the settings of its topic (`requests/confirmed_catalog.rs`).
 
 use std::collections::BTreeSet;
@@ -15,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use machine::catalog::Topic;
-use machine::command::encode_trim;
+use machine::command::{encode_trim, encode_trim_acknowledged};
 use machine::names::{QueueKey, TopicId};
 use machine::outcome::Outcome;
 use machine::request::RequestError;
@@ -28,6 +30,7 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::duties::Duties;
+use crate::duties::kept::Kept;
 use crate::duties::queue_bytes::Sizes;
 use crate::duties::reclaim::Reclaiming;
 use crate::duties::segments::DELETE_LOOK_EVERY;
@@ -98,16 +101,20 @@ pub(super) async fn keep_trimming(duties: Arc<Duties>, group: Group) {
 struct Confirmation {
     /// That log time.
     found_ms: u64,
-    confirmed: Option<ConfirmedCatalog>,
+    confirmed: Option<(ConfirmedCatalog, Arc<Kept>)>,
 }
 
 impl Confirmation {
-    async fn allows(&mut self, duties: &Duties, topic: &Topic) -> Result<bool, RetentionError> {
+    /// The messages that must stay even so. `None` if the settings of the topic are not confirmed.
+    async fn allows(&mut self, duties: &Duties, topic: &Topic) -> Result<Option<Arc<Kept>>, RetentionError> {
         if self.confirmed.is_none() {
-            self.confirmed =
-                Some(duties.requests.catalog_for_deletion().await.map_err(RetentionError::Unconfirmed)?);
+            let confirmed =
+                duties.requests.catalog_for_deletion().await.map_err(RetentionError::Unconfirmed)?;
+            let kept = Kept::find(&duties.requests, &confirmed.catalog).await;
+            self.confirmed = Some((confirmed, Arc::new(kept)));
         }
-        Ok(self.confirmed.as_ref().is_some_and(|confirmed| confirmed.allows(topic, self.found_ms)))
+        let allowed = self.confirmed.as_ref().filter(|(confirmed, _)| confirmed.allows(topic, self.found_ms));
+        Ok(allowed.map(|(_, kept)| kept.clone()))
     }
 }
 
@@ -194,7 +201,14 @@ impl RetentionPass {
                 (true, None) => continue,
                 (true, Some(kept_ms)) => old_before_ms(kept_ms),
                 (false, kept_ms) => {
-                    let kept_ms = kept_ms.unwrap_or(default_ms);
+                    // A copy may serve consumer groups whose cursors its mirror does not copy.
+                    let ends_early =
+                        known.settings.keeps_unacknowledged() && catalog.mirror_of(known).is_none();
+                    let kept_ms = kept_ms.unwrap_or(if ends_early {
+                        known.settings.acknowledged_kept_ms()
+                    } else {
+                        default_ms
+                    });
                     old_before_ms(kept_ms).max(if is_tiered { 0 } else { at_least_ms })
                 }
             };
@@ -220,12 +234,12 @@ impl RetentionPass {
             };
             let ExpiredScan { queues: found, next } = self.blocking(look).await?;
             if !found.is_empty() {
-                if let Some((known, confirmation)) = &mut by
-                    && !confirmation.allows(&self.duties, known).await?
-                {
-                    return Ok(());
-                }
-                self.trim_queues(&found).await?;
+                let kept = match &mut by {
+                    Some((known, confirmation)) => confirmation.allows(&self.duties, known).await?,
+                    None => Some(Arc::default()),
+                };
+                let Some(kept) = kept else { return Ok(()) };
+                self.trim_queues(found, kept).await?;
             }
             match next {
                 Some(next) => after = Some(next),
@@ -252,17 +266,38 @@ impl RetentionPass {
         }
         let mut confirmation = Confirmation { found_ms: clock::now_ms(), confirmed: None };
         for (topic, queue, first) in found {
-            if confirmation.allows(&self.duties, topic).await? {
-                self.trim_queues(&[(queue, first)]).await?;
+            if let Some(kept) = confirmation.allows(&self.duties, topic).await? {
+                self.trim_queues(vec![(queue, first)], kept).await?;
             }
         }
         Ok(())
     }
 
-    /// Gives queues new first offsets.
-    pub(super) async fn trim_queues(&self, trims: &[(QueueKey, u64)]) -> Result<(), RetentionError> {
-        let commands = trims.iter().map(|(queue, first)| encode_trim(*queue, *first)).collect();
-        let outcomes = self.submit(commands).await?;
+    /// Gives queues new first offsets, but none beyond a message that is kept. Every trim goes through here.
+    pub(super) async fn trim_queues(
+        &self,
+        mut trims: Vec<(QueueKey, u64)>,
+        kept: Arc<Kept>,
+    ) -> Result<(), RetentionError> {
+        if trims.iter().any(|(queue, _)| kept.contains(queue.topic)) {
+            let kept = kept.clone();
+            let lower = move |group: &Group| {
+                for (queue, first) in &mut trims {
+                    *first = kept.limit(group, *queue, *first)?;
+                }
+                trims.retain(|(queue, first)| *first > group.replica().broker().bounds(*queue).0);
+                Ok(trims)
+            };
+            trims = self.blocking(lower).await?;
+        }
+        if trims.is_empty() {
+            return Ok(());
+        }
+        let commands = trims.iter().map(|(queue, first)| match kept.follows_cursors(queue.topic) {
+            true => encode_trim_acknowledged(*queue, *first),
+            false => encode_trim(*queue, *first),
+        });
+        let outcomes = self.submit(commands.collect()).await?;
         for ((queue, _), outcome) in trims.iter().zip(outcomes) {
             self.report(*queue, &outcome);
         }

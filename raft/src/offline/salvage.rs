@@ -369,9 +369,18 @@ fn apply(replica: &mut Replica, piece: &Piece) -> Result<(), MachineFailure> {
 
 /// Applies the intact messages of a damaged frame, as far as its commands can be separated. Returns their number.
 fn apply_intact(replica: &mut Replica, piece: &Piece) -> Result<u32, MachineFailure> {
+    if let Replica::Broker(machine) = replica {
+        machine.accept_all();
+    }
+    let messages = |(at, command)| match command {
+        Command::Publish(message) => vec![(at, message)],
+        Command::AcknowledgeAndPublish { messages, .. } => {
+            messages.into_iter().map(|(inner, message)| (at + inner as usize, message)).collect()
+        }
+        _ => Vec::new(),
+    };
     let mut saved = 0;
-    for (at, command) in Commands::new(&piece.body).map_while(Result::ok) {
-        let Command::Publish(message) = command else { continue };
+    for (at, message) in Commands::new(&piece.body).map_while(Result::ok).flat_map(messages) {
         if !MessageRecord::is_intact(&message.record) {
             continue;
         }

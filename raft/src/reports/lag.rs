@@ -116,8 +116,10 @@ impl Known {
         groups.retain(|group| {
             router.groups.get(*group).is_some() || !matches!(router.leader(*group), Leader::Unknown)
         });
-        let answers =
-            join_all(groups.iter().map(|group| requests.subscriptions(*group, None, deadline))).await;
+        let answers = join_all(groups.iter().map(|group| {
+            requests.subscriptions(*group, None, crate::requests::ask::Source::Replica, deadline)
+        }))
+        .await;
         self.subscriptions
             .extend(groups.into_iter().zip(answers).filter_map(|(group, pairs)| Some((group, pairs.ok()?))));
     }

@@ -226,7 +226,7 @@ impl StuckSearch {
         if machine.next_due_ms().is_none_or(|due_ms| due_ms > late_ms) {
             return;
         }
-        let wanted = TimersWanted { topic: None, from_ms: 0, max: TIMERS_LISTED_MAX };
+        let wanted = TimersWanted { topic: None, from_ms: 0, max: TIMERS_LISTED_MAX, key: None };
         let timers = machine.timers(wanted).map(|found| found.places).unwrap_or_default();
         for timer in timers.iter().take_while(|timer| timer.due_ms <= late_ms) {
             let first = OverdueTimers { messages: 0, since_ms: timer.due_ms };

@@ -106,6 +106,9 @@ impl<'a> Topics<'a> {
     #[inline(never)]
     pub fn create_group(self, consumer: NewConsumerGroup, deadline: Instant) -> Reply<'a, ConsumerGroup> {
         Box::pin(async move {
+            if consumer.settings.max_per_s.is_some() {
+                self.router.needs(FeatureLevel::WORK_QUEUES)?;
+            }
             match self.router.change(MetaAction::CreateConsumer(consumer), deadline).await? {
                 Outcome::Consumer(consumer) => Ok(*consumer),
                 other => Err(unexpected(other)),
@@ -128,6 +131,9 @@ impl<'a> Topics<'a> {
         Box::pin(async move {
             if change.pop.is_some() {
                 self.router.needs(FeatureLevel::POP)?;
+            }
+            if change.max_per_s.is_some() {
+                self.router.needs(FeatureLevel::WORK_QUEUES)?;
             }
             let update = MetaAction::UpdateConsumer { name: name.to_owned(), change };
             match self.router.change(update, deadline).await? {
@@ -208,6 +214,9 @@ impl<'a> Topics<'a> {
         }
         if settings.read_only.is_some() {
             self.router.needs(FeatureLevel::READ_ONLY)?;
+        }
+        if *settings != settings.before_work_queues() {
+            self.router.needs(FeatureLevel::WORK_QUEUES)?;
         }
         match settings.is_tiered() && self.requests.tier.is_none() {
             true => Err(invalid(errors::tier_needs_place())),

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use machine::command::ResentCopy;
+use machine::command::{LetterAction, ResentCopy};
+use machine::features::FeatureLevel;
 use machine::limits::DEAD_LETTERS_PAGE_MAX;
 use machine::names::{ConsumerGroupId, NodeId, QueueKey, QueueOffset, RaftGroupId, TopicId};
 use machine::outcome::Outcome;
-use machine::request::{DeadLetter, DeadLettersWanted, ResendResult};
+use machine::request::{DeadLetter, DeadLettersWanted, Handling, ResendResult};
 use machine::{FoundDeadLetter, command};
 use proto::peer;
 use store::tables::consumers::dead_letter::{DeadLetterRow, Resent};
@@ -65,10 +66,38 @@ impl<'a> Search<'a> {
         offsets: &'a [u64],
         deadline: Instant,
     ) -> Reply<'a, Vec<ResendResult>> {
+        self.submit_for_letters(group, command::encode_resend(queue, offsets), offsets.len(), deadline)
+    }
+
+    /// As [`Search::resend_dead_letters`], but retries them for their own consumer group, or discards them.
+    ///
+    /// # Errors
+    /// Also below [`FeatureLevel::WORK_QUEUES`].
+    #[inline(never)]
+    pub fn handle_dead_letters(
+        self,
+        (group, queue): (RaftGroupId, QueueKey),
+        offsets: &'a [u64],
+        action: &'a LetterAction,
+        deadline: Instant,
+    ) -> Reply<'a, Vec<ResendResult>> {
         Box::pin(async move {
-            let command = command::encode_resend(queue, offsets);
+            self.router.needs(FeatureLevel::WORK_QUEUES)?;
+            let command = command::encode_handle_dead_letters(queue, offsets, action);
+            self.submit_for_letters(group, command, offsets.len(), deadline).await
+        })
+    }
+
+    fn submit_for_letters(
+        self,
+        group: RaftGroupId,
+        command: Bytes,
+        count: usize,
+        deadline: Instant,
+    ) -> Reply<'a, Vec<ResendResult>> {
+        Box::pin(async move {
             match self.router.submit(group, command, deadline).await? {
-                Outcome::Resent(results) if results.len() == offsets.len() => Ok(results),
+                Outcome::Resent(results) if results.len() == count => Ok(results),
                 other => Err(unexpected(other)),
             }
         })
@@ -179,7 +208,8 @@ fn letter(row: &DeadLetterRow, record: Bytes) -> DeadLetter {
         from_offset: QueueOffset(row.from_offset),
         attempts: row.attempts,
         dead_lettered_ms: row.dead_lettered_ms,
-        resent: row.resent.map(|Resent { offset, resent_ms }| (QueueOffset(offset), resent_ms)),
+        resent: row.resent.map(|Resent { offset, resent_ms, .. }| (QueueOffset(offset), resent_ms)),
+        handling: row.resent.map(|resent| resent.handling),
         record,
     }
 }
@@ -197,6 +227,7 @@ fn letter_out(letter: DeadLetter) -> peer::DeadLetter {
         buried_ms: letter.dead_lettered_ms,
         resent_offset: letter.resent.map(|(offset, _)| offset.0),
         resent_ms: letter.resent.map_or(0, |(_, resent_ms)| resent_ms),
+        handling: letter.handling.map_or(0, |handling| handling as u32),
         record: letter.record,
     }
 }
@@ -211,6 +242,9 @@ fn letter_in(letter: peer::DeadLetter) -> DeadLetter {
         attempts: u16::try_from(letter.attempts).unwrap_or(u16::MAX),
         dead_lettered_ms: letter.buried_ms,
         resent: letter.resent_offset.map(|offset| (QueueOffset(offset), letter.resent_ms)),
+        handling: letter
+            .resent_offset
+            .map(|_| Handling::of(letter.handling.into()).unwrap_or(Handling::Resent)),
         record: letter.record,
     }
 }

@@ -1,31 +1,51 @@
-//! Paused consumer groups, and polls that wait until they are resumed.
+//! The settings that the leader looks up for a poll, and polls that wait until their consumer group is resumed.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use machine::catalog::Catalog;
-use machine::names::ConsumerGroupId;
+use machine::names::{ConsumerGroupId, TopicId};
 use tokio::time::{Instant, timeout_at};
 
 use crate::latest::Latest;
 use crate::requests::Requests;
 
-/// The ids of the paused consumer groups. The catalog has them by name.
-#[derive(Debug, Default)]
-pub(crate) struct Paused {
+/// The ids of the topics or consumer groups with some setting. The catalog has them by name.
+#[derive(Debug)]
+pub(crate) struct Marked<Id> {
+    find: fn(&Catalog) -> BTreeSet<Id>,
     // A mutex, because every poll reads the ids, and the first poll after a change of the catalog updates them. Never
     // locked across an await.
-    known: Mutex<(u64, Arc<BTreeSet<ConsumerGroupId>>)>,
+    known: Mutex<(u64, BTreeSet<Id>)>,
 }
 
-impl Paused {
-    fn contains(&self, catalog: &Catalog, consumer: ConsumerGroupId) -> bool {
+impl Marked<ConsumerGroupId> {
+    pub(super) fn paused() -> Self {
+        Marked::new(|catalog| {
+            catalog.consumers.values().filter(|it| it.settings.paused).map(|it| it.id).collect()
+        })
+    }
+}
+
+impl Marked<TopicId> {
+    pub(super) fn keeping() -> Self {
+        Marked::new(|catalog| {
+            catalog.topics.values().filter(|it| it.settings.keeps_unacknowledged()).map(|it| it.id).collect()
+        })
+    }
+}
+
+impl<Id: Ord> Marked<Id> {
+    fn new(find: fn(&Catalog) -> BTreeSet<Id>) -> Self {
+        Marked { find, known: Mutex::new((0, BTreeSet::new())) }
+    }
+
+    pub(super) fn contains(&self, catalog: &Catalog, id: Id) -> bool {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.0 != catalog.version {
-            let paused = catalog.consumers.values().filter(|group| group.settings.paused);
-            *known = (catalog.version, Arc::new(paused.map(|group| group.id).collect()));
+            *known = (catalog.version, (self.find)(catalog));
         }
-        known.1.contains(&consumer)
+        known.1.contains(&id)
     }
 }
 

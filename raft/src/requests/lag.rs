@@ -71,7 +71,8 @@ impl<'a> Offsets<'a> {
             let mut topics: BTreeSet<TopicId> = own.map(|topic| topic.id).into_iter().collect();
             for group in self.router.broker_groups() {
                 if self.requests.lists_subscriptions(group) {
-                    let pairs = self.requests.subscriptions(group, Some(consumer), deadline).await?;
+                    let pairs =
+                        self.requests.subscriptions(group, Some(consumer), Source::Replica, deadline).await?;
                     topics.extend(pairs.into_iter().map(|(_, topic)| topic));
                     continue;
                 }
@@ -119,11 +120,12 @@ impl Requests {
         self.router.groups.get(group).is_some() || self.router.knows(FeatureLevel::SUBSCRIPTIONS)
     }
 
-    /// The subscriptions in a broker group, of one consumer group or of all. From this node's replica, if it has one.
+    /// The subscriptions in a broker group, of one consumer group or of all.
     pub(crate) async fn subscriptions(
         &self,
         group: RaftGroupId,
         only: Option<ConsumerGroupId>,
+        source: Source,
         deadline: Instant,
     ) -> Result<Subscriptions, RequestError> {
         let mut found = Subscriptions::new();
@@ -132,7 +134,7 @@ impl Requests {
             let after = found.last().copied().unwrap_or((only.unwrap_or(ConsumerGroupId(0)), TopicId(0)));
             let question = Query::Subscriptions { after, max: LAG_CURSORS_AT_ONCE };
             let (mut page, _): (Vec<(ConsumerGroupId, TopicId)>, _) =
-                self.ask_records(group, question, Source::Replica, deadline, deadline).await?;
+                self.ask_records(group, question, source, deadline, deadline).await?;
             page.retain(|(consumer, _)| only.is_none_or(|only| only == *consumer));
             found.extend(&page);
             if page.len() < LAG_CURSORS_AT_ONCE {

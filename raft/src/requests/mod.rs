@@ -28,6 +28,8 @@ pub(crate) mod newest;
 pub(crate) mod old_messages;
 pub(crate) mod publish;
 pub(crate) mod pull;
+mod purge;
+mod rate;
 pub(crate) mod receive;
 pub(crate) mod spread;
 pub(crate) mod timers;
@@ -35,6 +37,7 @@ pub(crate) mod transactions;
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use machine::names::{ConsumerGroupId, TopicId};
 use proto::peer;
 use tokio::sync::Semaphore;
 
@@ -42,7 +45,7 @@ use crate::limits::READING_KIB_MAX;
 use crate::options::{NodeOptions, TransactionChecks};
 use crate::platform;
 use crate::requests::claims::Claims;
-use crate::requests::flow::Paused;
+use crate::requests::flow::Marked;
 use crate::requests::transactions::Clients;
 use crate::routing::Router;
 use crate::space::Space;
@@ -82,7 +85,9 @@ pub(crate) struct Requests {
     pub(crate) space: Space,
     /// The object store with old messages. `None`: this node has no place for them.
     pub(crate) tier: Option<Arc<TierReader>>,
-    paused: Paused,
+    paused: Marked<ConsumerGroupId>,
+    /// The topics that keep unacknowledged messages.
+    keeping: Marked<TopicId>,
     claims: Claims,
     /// Limits the memory of records that are being read and are not yet counted elsewhere, in KiB.
     reading: Semaphore,
@@ -99,7 +104,8 @@ impl Requests {
         Requests {
             space: Space::new(platform::disk(), &options.data),
             tier: TierReader::configured(options.tuning.tier.clone(), &options.data),
-            paused: Paused::default(),
+            paused: Marked::paused(),
+            keeping: Marked::keeping(),
             claims: Claims::default(),
             reading: Semaphore::new(READING_KIB_MAX as usize),
             clients: OnceLock::new(),

@@ -21,13 +21,15 @@ use machine::limits::DEDUP_WINDOW_MS;
 use machine::names::{RaftGroupId, TopicId};
 use machine::outcome::Outcome;
 use machine::query::{KnownMessage, Query};
-use machine::request::{Publish, Published, Rejection, RequestError};
+use machine::request::{Publish, Published, Receipt, Rejection, RequestError};
 use tokio::time::Instant;
 
 use crate::clock;
 use crate::latest::Latest;
+use crate::limits::ACKNOWLEDGING_BYTES_MAX;
 use crate::requests::Messages;
-use crate::routing::route::SubmitLimits;
+use crate::routing::Reply;
+use crate::routing::route::{SubmitLimits, invalid};
 use crate::routing::submit::unexpected;
 
 /// Rejected messages are sent again after this time, even if no new mapping is known.
@@ -79,6 +81,35 @@ impl<'a> Messages<'a> {
                 false => {
                     self.publish_commands(self.commands(messages.iter()), limits(messages, deadline)).await
                 }
+            }
+        })
+    }
+
+    /// Acknowledges leases and stores messages of one topic, all in the same broker group: either all of it happens, or nothing.
+    ///
+    /// # Errors
+    /// [`Rejection::InvalidReceipt`] if one of the leases has ended, and those of [`Messages::publish`].
+    #[inline(never)]
+    pub fn acknowledge_and_publish(
+        self,
+        receipts: &'a [Receipt],
+        messages: &'a [Publish],
+        deadline: Instant,
+    ) -> Reply<'a, Vec<Published>> {
+        Box::pin(async move {
+            self.router.needs(FeatureLevel::WORK_QUEUES)?;
+            if let Some(refusal) = self.requests.space.refusal(self.router.id) {
+                return Err(refusal);
+            }
+            let (groups, commands): (Vec<_>, Vec<_>) = self.commands(messages.iter()).into_iter().unzip();
+            assert!(groups.iter().all(|group| *group == receipts[0].group), "one step is in one log");
+            let command = command::encode_acknowledge_and_publish(receipts, &commands);
+            if command.len() > ACKNOWLEDGING_BYTES_MAX {
+                return Err(invalid(errors::acknowledging_long(ACKNOWLEDGING_BYTES_MAX, command.len())));
+            }
+            match self.router.submit(receipts[0].group, command, deadline).await? {
+                Outcome::AllPublished(all) if all.len() == messages.len() => Ok(all),
+                other => Err(unexpected(other)),
             }
         })
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use machine::command;
 use machine::command::{Command, ReceiveCommand};
 use machine::features::FeatureLevel;
-use machine::names::{NodeId, RaftGroupId};
+use machine::names::{NodeId, QueueKey, RaftGroupId, TopicId};
 use machine::outcome::{LeasedMessage, Outcome};
 use machine::request::{Delivered, Filter, Receive, Rejection, RequestError, TopicRules};
 use proto::peer;
@@ -17,6 +17,7 @@ use crate::clock;
 use crate::group::Group;
 use crate::group::propose::ProposeError;
 use crate::group::sql_verdicts::Scan;
+use crate::latest::Latest;
 use crate::peers::pool::Lane;
 use crate::requests::ask::AskError;
 use crate::requests::claims::Claim;
@@ -28,6 +29,9 @@ use crate::routing::forward::{forwarding, outcome_in, outcomes_out};
 use crate::routing::on_leader::{ANSWER_MARGIN, AttemptError, Wait};
 use crate::routing::route::Leader;
 use crate::spans::{self, within};
+
+/// Stands for all queues in a claim. Ids of topics start at 1.
+const ALL_QUEUES: QueueKey = QueueKey { topic: TopicId(0), number: 0 };
 
 /// The leader's result of a receive: the leases, and the records of their messages.
 pub(crate) struct Found {
@@ -241,11 +245,16 @@ impl Requests {
         filter: Option<&LeaderFilter>,
     ) -> Result<Seen<'_>, ProposeError> {
         let now_ms = clock::now_ms();
+        // In such a topic unwanted messages count as backlog until they are skipped, so they are skipped at once.
+        let skips = receive.filter != Filter::All
+            && self.keeping.contains(&self.router.catalog.latest(), receive.topic);
+        let unfiltered =
+            (skips && filter.is_none()).then(|| Receive { filter: Filter::All, ..receive.clone() });
         let (due, room, has_packs, unread) = {
             let replica = group.replica();
             let machine = replica.broker();
-            let (is_there, room) =
-                (machine.would_deliver(receive, now_ms), machine.has_room(receive, now_ms));
+            let is_there = machine.would_deliver(unfiltered.as_ref().unwrap_or(receive), now_ms);
+            let room = machine.has_room(receive, now_ms);
             // A SQL filter must read a message before the receive is proposed.
             let coming = |queue| match room && filter.is_none() && machine.would_take_next(receive, queue) {
                 true => group.wakers.coming.count(queue, &receive.filter),
@@ -258,13 +267,21 @@ impl Requests {
                 *count = wanted + coming(*queue);
             }
             let is_coming = filter.is_none() && unread.iter().flatten().any(|(_, count)| *count > 0);
+            if receive.interval_ns != 0 && room {
+                // The rate is scarcer than the messages, so the receives claim deliveries within it.
+                unread = Some(vec![(
+                    ALL_QUEUES,
+                    machine.room_in_rate(receive.consumer, receive.interval_ns, now_ms),
+                )]);
+            }
             (is_there || is_coming, room, machine.has_packs(), unread)
         };
         let scan = match filter {
             Some(filter) if room => filter.scan(self, group, receive).await.map_err(unknown)?,
             _ => Scan::default(),
         };
-        if !due && !scan.due {
+        let has_skipped = skips && scan.verdicts.iter().any(|it| it.matches.first() != Some(&it.from));
+        if !due && !scan.due && !has_skipped {
             return Ok(if scan.more { Seen::Unfiltered } else { Seen::Nothing });
         }
         let claim = unread.map(|unread| self.claims.claim(receive.consumer, &unread, receive.max.into()));
@@ -286,11 +303,12 @@ impl Requests {
         let next_ms = {
             let replica = group.replica();
             let machine = replica.broker();
-            match receive.in_flight_max {
+            let by_leases = || match receive.in_flight_max {
                 // The end of any lease makes room.
                 Some(_) => machine.next_end_ms(receive.consumer, looked_ms),
                 None => machine.next_wake_ms(receive.consumer, receive.topic, &receive.queues),
-            }
+            };
+            machine.next_in_rate_ms(receive.consumer, receive.interval_ns, looked_ms).or_else(by_leases)
         };
         match next_ms {
             None => wait_until,

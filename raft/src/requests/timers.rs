@@ -1,8 +1,10 @@
 //! Lists and recalls timers: delayed messages that are not due yet.
 
 use bytes::Bytes;
+use machine::catalog::Topic;
 use machine::command;
-use machine::names::TopicId;
+use machine::features::FeatureLevel;
+use machine::names::{RaftGroupId, TopicId};
 use machine::query::{Query, TimerPlace, TimersFound, TimersWanted};
 use machine::request::Timer;
 use tokio::time::Instant;
@@ -46,12 +48,9 @@ impl<'a> Search<'a> {
                 let question = Query::Timers(wanted);
                 let (TimersFound { places, total, cut_at_ms: cut }, records) =
                     self.requests.ask_records(group, question, Source::Leader, deadline, deadline).await?;
-                let named = |(place, record): (TimerPlace, Bytes)| {
-                    let TimerPlace { due_ms, number, topic, id, .. } = place;
-                    let timer = Timer { group, topic: TopicId(topic), due_ms, number, id };
-                    WaitingMessage { timer, record }
-                };
-                waiting.messages.extend(places.into_iter().zip(records).map(named));
+                waiting
+                    .messages
+                    .extend(places.into_iter().zip(records).map(|found| waiting_in(group, found)));
                 waiting.total += total;
                 cut_at_ms = cut_at_ms.into_iter().chain(cut).min();
             }
@@ -69,6 +68,29 @@ impl<'a> Search<'a> {
 }
 
 impl<'a> Messages<'a> {
+    /// The timer of a topic that has this hash of a timer key, unless it is due. Such timers are all in the topic's first queue.
+    ///
+    /// # Errors
+    /// Below [`FeatureLevel::WORK_QUEUES`], and if the broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn timer_with_key(
+        self,
+        topic: &'a Topic,
+        key: u128,
+        deadline: Instant,
+    ) -> Reply<'a, Option<WaitingMessage>> {
+        Box::pin(async move {
+            self.router.needs(FeatureLevel::WORK_QUEUES)?;
+            let question =
+                Query::Timers(TimersWanted { topic: Some(topic.id), from_ms: 0, max: 1, key: Some(key) });
+            let (found, records): (TimersFound, _) = self
+                .requests
+                .ask_records(topic.queues[0], question, Source::Leader, deadline, deadline)
+                .await?;
+            Ok(found.places.into_iter().zip(records).next().map(|found| waiting_in(topic.queues[0], found)))
+        })
+    }
+
     /// Recalls a timer: a delayed message that is not due yet.
     ///
     /// # Errors
@@ -79,4 +101,9 @@ impl<'a> Messages<'a> {
             self.router.submit_done(timer.group, command::encode_recall(&timer), deadline).await
         })
     }
+}
+
+fn waiting_in(group: RaftGroupId, (place, record): (TimerPlace, Bytes)) -> WaitingMessage {
+    let TimerPlace { due_ms, number, topic, id, .. } = place;
+    WaitingMessage { timer: Timer { group, topic: TopicId(topic), due_ms, number, id }, record }
 }

@@ -218,6 +218,7 @@ pub fn receive(topic: &Topic, consumer: &ConsumerGroup, group: RaftGroupId, atte
         start: consumer.start,
         dead_letters: QueueKey { topic: consumer.dead_letters, number: group.0 - 1 },
         in_flight_max: None,
+        interval_ns: 0,
         rules: TopicRules::default(),
         lite: None,
     }

@@ -300,6 +300,7 @@ pub fn receive_of(topic: &Topic, consumer: &ConsumerGroup, max: u16, attempt: u6
         start: consumer.start,
         dead_letters: QueueKey { topic: consumer.dead_letters, number: 0 },
         in_flight_max: None,
+        interval_ns: 0,
         rules: TopicRules::default(),
         lite: None,
     }

@@ -97,6 +97,7 @@ async fn dead_letters(
         attempt,
         filter: Filter::All,
         in_flight_max: None,
+        interval_ns: 0,
         rules: Default::default(),
         lite: None,
         max_attempts: 16,

@@ -50,6 +50,10 @@ pub enum RowKind {
     Resolved = 0x69,
     /// The lowest queue number for the next lite topics of a topic: see [`crate::tables::consumers::lite`].
     LiteNumber = 0x6a,
+    /// The delayed message that has a timer key: see [`crate::tables::waiting::keyed_timer`].
+    KeyedTimer = 0x6b,
+    /// How much of its delivery rate a consumer group has used: see [`crate::tables::consumers::rate`].
+    Rate = 0x6c,
     /// The newest lease of a deleted subscription: see [`crate::tables::consumers::deleted_subscription`].
     DeletedSubscription = 0x6d,
     /// The ends of a topic's queues when its message groups were spread over more of them: see [`crate::tables::queues::spread`].
@@ -112,6 +116,8 @@ impl RowKind {
             RowKind::DeadLetter => "dead letter",
             RowKind::Resolved => "resolved",
             RowKind::LiteNumber => "lite topic number",
+            RowKind::KeyedTimer => "keyed timer",
+            RowKind::Rate => "delivery rate",
             RowKind::DeletedSubscription => "deleted subscription",
             RowKind::Spread => "spread",
             RowKind::Cleared => "cleared",

@@ -1,18 +1,20 @@
-//! Lists and resends dead letters.
+//! Lists dead letters, and resends, retries or discards them.
 
 use broker::names::DEAD_LETTERS;
 use broker::operations::letter_copies::original;
 use broker::{Broker, Caller, Fault};
 use machine::catalog::{Catalog, Topic};
+use machine::command::LetterAction;
 use machine::limits::{DEAD_LETTERS_PAGE_MAX, RESEND_MAX};
 use machine::names::QueueKey;
-use machine::request::{self, DeadLettersWanted, Rejection};
+use machine::request::{self, DeadLettersWanted, Handling, Rejection};
 use proto::admin::{
     DeadLetter, ListDeadLettersRequest, ListDeadLettersResponse, ResendDeadLettersRequest,
     ResendDeadLettersResponse, ResendResult, resend_result,
 };
 use store::record::{BodyEncoding, MessageRecord};
 use tokio::time::Instant;
+use wire::properties::is_reserved;
 
 use crate::limits::DEAD_LETTERS_BYTES_MAX;
 
@@ -99,6 +101,7 @@ fn asked_for(
     };
     let from = catalog.topic_by_id(letter.from.topic).filter(|_| !letter.is_copy());
     let record_topic = record.as_ref().map(|record| record.topic.clone());
+    let discarded = letter.handling == Some(Handling::Discarded);
     Some(DeadLetter {
         queue: letter.queue.number,
         offset: letter.offset.0,
@@ -109,7 +112,15 @@ fn asked_for(
         attempts: u32::from(attempts.unwrap_or(letter.attempts)),
         is_copy: letter.is_copy(),
         dead_lettered_unix_ms: dead_lettered_ms,
-        resent_offset: letter.resent.map(|(offset, _)| offset.0),
+        resent_offset: letter.resent.filter(|_| !discarded).map(|(offset, _)| offset.0),
+        retried: letter.handling == Some(Handling::Retried),
+        discarded,
+        message_group: record.as_ref().and_then(|record| record.message_group.clone()).unwrap_or_default(),
+        properties: record
+            .iter()
+            .flat_map(|record| record.properties.clone())
+            .filter(|(name, _)| !is_reserved(name))
+            .collect(),
         resent_unix_ms: letter.resent.map_or(0, |(_, resent_ms)| resent_ms as i64),
         tag: record.as_ref().and_then(|record| record.tag.clone()).unwrap_or_default(),
         keys: record.as_ref().map(|record| record.keys.clone()).unwrap_or_default(),
@@ -129,11 +140,12 @@ fn read_cursor(cursor: &str) -> Result<(u32, u64), Fault> {
     place.ok_or_else(|| Fault::BadRequest(errors::cursor_unknown(format_args!("{cursor:?}"))))
 }
 
-/// Resends dead letters. A dead letter is resent only once, even if the request is repeated.
-pub async fn resend(
+/// Resends, retries or discards dead letters. A dead letter is handled only once, even if the request is repeated.
+pub async fn handle(
     broker: &Broker,
     caller: &Caller,
     request: ResendDeadLettersRequest,
+    handling: Handling,
     deadline: Instant,
 ) -> Result<ResendDeadLettersResponse, Fault> {
     let catalog = broker.node.catalog();
@@ -152,9 +164,19 @@ pub async fn resend(
             continue;
         }
         let queue = QueueKey { topic: topic.id, number: number as u32 };
-        let outcomes = broker.node.search().resend_dead_letters(*group, queue, &offsets, deadline).await?;
+        let (search, letters) = (broker.node.search(), (*group, queue));
+        let outcomes = match handling {
+            Handling::Resent => search.resend_dead_letters(*group, queue, &offsets, deadline).await?,
+            Handling::Discarded => {
+                search.handle_dead_letters(letters, &offsets, &LetterAction::Discard, deadline).await?
+            }
+            Handling::Retried => {
+                let consumer = crate::group::known(catalog.consumers.get(&request.group), &request.group)?;
+                broker.retry_dead_letters(consumer, letters, &offsets, deadline).await?
+            }
+        };
         for (at, mut outcome) in at.into_iter().zip(outcomes) {
-            if outcome == request::ResendResult::Unknown {
+            if outcome == request::ResendResult::Unknown && handling == Handling::Resent {
                 outcome =
                     broker.resend_copy(caller, (*group, queue), request.places[at].offset, deadline).await?;
             }
@@ -172,6 +194,10 @@ fn wire_result(result: request::ResendResult) -> ResendResult {
         Known::Unknown => (resend_result::Kind::Unknown, None),
         Known::TopicGone => (resend_result::Kind::TopicGone, None),
         Known::Compacted => (resend_result::Kind::Compacted, None),
+        Known::Discarded => (resend_result::Kind::Discarded, None),
+        Known::NotLeasing => (resend_result::Kind::NotSubscribed, None),
+        Known::Full => (resend_result::Kind::Full, None),
+        Known::Expired => (resend_result::Kind::Expired, None),
     };
     ResendResult {
         kind: kind as i32,

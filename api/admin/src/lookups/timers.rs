@@ -1,12 +1,16 @@
-//! Lists and recalls delayed messages.
+//! Lists, recalls and moves delayed messages.
 
 use broker::handles::waiting::recall_handle;
+use broker::message::publish::{stored_timer_key, timer_hash};
 use broker::{Broker, Caller, Fault};
 
 use machine::access::{Action, Target};
 use machine::query::TimersWanted;
-use proto::admin::{ListTimersRequest, ListTimersResponse, RecallTimerRequest, RecallTimerResponse, Timer};
-use raft::node::WaitingMessage;
+use proto::admin::{
+    CancelTimerRequest, ListTimersRequest, ListTimersResponse, MoveTimerRequest, MoveTimerResponse,
+    RecallTimerRequest, RecallTimerResponse, Timer,
+};
+use raft::node::{Waiting, WaitingMessage};
 use store::record::MessageRecord;
 use tokio::time::Instant;
 
@@ -33,7 +37,15 @@ pub async fn list(
         limit => limit.min(LISTED_MAX),
     };
     let from_ms = u64::try_from(request.from_unix_ms).unwrap_or(0);
-    let waiting = broker.node.search().timers(TimersWanted { topic, from_ms, max }, deadline).await?;
+    let waiting = match request.key.as_str() {
+        "" => broker.node.search().timers(TimersWanted { topic, from_ms, max, key: None }, deadline).await?,
+        _ if topic.is_none() => return Err(Fault::BadRequest("a timer key needs its topic".into())),
+        key => {
+            let topic = known_topic(broker, &request.topic)?;
+            let found = broker.node.messages().timer_with_key(&topic, timer_hash(key), deadline).await?;
+            Waiting { total: found.iter().count() as u64, messages: Vec::from_iter(found), more: false }
+        }
+    };
     let may_be_listed = |timer: &Timer| broker.access.may(caller, Action::List, Target::topic(&timer.topic));
     let timers = waiting.messages.iter().map(wire).filter(may_be_listed).collect();
     // Only a caller who may list all topics may list the empty name.
@@ -46,6 +58,7 @@ fn wire(waiting: &WaitingMessage) -> Timer {
     let record = MessageRecord::decode(&waiting.record).unwrap_or_default();
     Timer {
         recall_handle: recall_handle(&waiting.timer, &record.message_id),
+        key: stored_timer_key(&record).unwrap_or_default().to_owned(),
         topic: record.topic,
         message_id: record.message_id,
         born_unix_ms: record.born_ms as i64,
@@ -63,4 +76,33 @@ pub async fn recall(
     let message_id =
         broker.producer(caller, request.topic.into())?.recall(&request.recall_handle, deadline).await?;
     Ok(RecallTimerResponse { message_id })
+}
+
+/// Cancels the delayed message that has a timer key.
+pub async fn cancel(
+    broker: &Broker,
+    caller: &Caller,
+    request: CancelTimerRequest,
+    deadline: Instant,
+) -> Result<RecallTimerResponse, Fault> {
+    let message_id =
+        broker.producer(caller, request.topic.into())?.cancel_timer(&request.key, deadline).await?;
+    Ok(RecallTimerResponse { message_id })
+}
+
+/// Gives the delayed message that has a timer key another due time.
+pub async fn move_to(
+    broker: &Broker,
+    caller: &Caller,
+    request: MoveTimerRequest,
+    deadline: Instant,
+) -> Result<MoveTimerResponse, Fault> {
+    let producer = broker.producer(caller, request.topic.into())?;
+    let due_ms = match (request.due_unix_ms, request.delay_ms) {
+        (Some(due_ms @ 1..), None) => due_ms as u64,
+        (None, Some(delay_ms)) => raft::clock::now_ms().saturating_add(delay_ms),
+        _ => return Err(Fault::BadRequest("give either a due time after 1970, or a delay".into())),
+    };
+    let message_id = producer.move_timer(&request.key, due_ms, deadline).await?;
+    Ok(MoveTimerResponse { message_id, due_unix_ms: due_ms as i64 })
 }

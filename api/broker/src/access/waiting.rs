@@ -56,7 +56,8 @@ pub async fn has_timer(
         return Ok(found == InTopic::Message);
     }
     // Producers of RocketMQ 4 send one message id to several queues, and a search ends at the first one.
-    let wanted = TimersWanted { topic: Some(topic.id), from_ms: timer.due_ms, max: TIMERS_LISTED_MAX };
+    let wanted =
+        TimersWanted { topic: Some(topic.id), from_ms: timer.due_ms, max: TIMERS_LISTED_MAX, key: None };
     let listed = node.search().timers(wanted, deadline).await?.messages;
     Ok(listed.iter().any(|it| (it.timer.group, it.timer.number) == (timer.group, timer.number)))
 }

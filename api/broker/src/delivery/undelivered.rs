@@ -169,6 +169,7 @@ mod tests {
             start: StartFrom::First,
             dead_letters: QueueKey { topic: TopicId(2), number: 0 },
             in_flight_max: None,
+            interval_ns: 0,
             rules: TopicRules::default(),
             lite: None,
         }

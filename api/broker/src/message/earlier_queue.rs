@@ -39,6 +39,7 @@ pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
             let group = |queues| topic.queues[queue_by_hash(record, key, queues) as usize];
             if record.message_group.is_none()
                 && record.lite_topic.is_none()
+                && super::publish::stored_timer_key(record).is_none()
                 && (key.is_some() || !is_new)
                 && group(growth.from) != group(topic.queues.len() as u32)
             {

@@ -11,7 +11,7 @@ use store::record::{MessageRecord, RecordError};
 use crate::limits::KEYS_INDEXED_MAX;
 use crate::message::id::{dedup_key, index_hash, tells_when_it_came};
 use crate::message::order::with_queue_order;
-use crate::message::publish::{business_key_of, compacted_key};
+use crate::message::publish::{business_key_of, compacted_key, stored_timer_key, timer_hash};
 
 /// The message in a record. `settings` are those of its topic. The message arrives here at `now_ms`.
 ///
@@ -61,7 +61,8 @@ pub fn delayed(
     now_ms: u64,
 ) -> Result<(MirroredMessage, Due), RecordError> {
     let message = MessageRecord::decode(&record)?;
-    let due = Due { due_ms: message.due_ms.unwrap_or(0), id: dedup_key(&message.message_id) };
+    let timer_key = stored_timer_key(&message).map_or(0, timer_hash);
+    let due = Due { due_ms: message.due_ms.unwrap_or(0), id: dedup_key(&message.message_id), timer_key };
     Ok((mirrored(0, record, settings, now_ms)?, due))
 }
 

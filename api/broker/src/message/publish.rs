@@ -12,8 +12,9 @@ use machine::request::{BusinessKey, CompactedKey, Publish, PublishOptions};
 use machine::settings::TopicSettings;
 use raft::clock;
 use store::record::MessageRecord;
-use wire::properties::DELETE_KEY;
+use wire::properties::{DELETE_KEY, TIMER_KEY};
 
+use crate::check::name::is_system_topic;
 use crate::handles::waiting::with_topic;
 use crate::limits::KEYS_INDEXED_MAX;
 use crate::message::id::{business_key, dedup_key, index_hash, tells_when_it_came};
@@ -42,7 +43,9 @@ pub fn publish(message: NewMessage, topic: &Topic, node: Accepting<'_>) -> Publi
     let order = record.lite_topic.as_ref().or(record.message_group.as_ref());
     let order_hash = order.map_or(0, |name| hash64(name.as_bytes()));
     let tag_hash = record.tag.as_ref().map_or(0, |tag| hash64(tag.as_bytes()));
-    let business_key = business_key_of(record, &topic.settings).filter(|_| !message.was_accepted);
+    let timer_key = timer_key_of(&message, &topic.name).map(timer_hash);
+    let business_key =
+        business_key_of(record, &topic.settings).filter(|_| !message.was_accepted && timer_key.is_none());
     let queues = topic.queues.len() as u32;
     let key = record.keys.first().filter(|_| topic.settings.is_compacted());
 
@@ -52,6 +55,8 @@ pub fn publish(message: NewMessage, topic: &Topic, node: Accepting<'_>) -> Publi
             let group = lite_group(topic, hash64(name.as_bytes()));
             topic.queues.iter().position(|holder| *holder == group).unwrap_or(0) as u32
         }
+        // A key must stay in one broker group when the topic gets more queues, and in a copy of the topic.
+        (None, _) if timer_key.is_some() => 0,
         // Each queue is a priority level. The last queue also gets all higher priorities.
         (None, TopicType::Priority) => record.priority.unwrap_or(0).min(queues - 1),
         (None, _) if order_hash != 0 => topic.queue_of(order_hash),
@@ -80,6 +85,10 @@ pub fn publish(message: NewMessage, topic: &Topic, node: Accepting<'_>) -> Publi
     }
     if record.message_group.is_some() {
         options.generation = topic.mapping.generation;
+    }
+    options.timer_key = timer_key.unwrap_or(0);
+    if !message.was_accepted {
+        options.backlog_max = topic.backlog_max_in(topic.queues[number as usize]);
     }
     options.compacted = compacted_key(record, &topic.settings);
     if options.compacted.is_some() {
@@ -110,6 +119,21 @@ pub(super) fn business_key_of(record: &MessageRecord, settings: &TopicSettings) 
     let name = settings.dedup_property.as_deref()?;
     let value = if name == KEYS { record.keys.first() } else { property(record, name) };
     value.filter(|value| !value.is_empty()).map(|value| business_key(name, value))
+}
+
+/// The timer key of a new message. A retry or a salvaged message has the property of its original, and must replace nothing.
+pub(crate) fn timer_key_of<'m>(message: &'m NewMessage, topic: &str) -> Option<&'m str> {
+    stored_timer_key(&message.record).filter(|_| !message.was_accepted && !is_system_topic(topic))
+}
+
+/// The timer key in a record. Only a delayed message has one.
+pub fn stored_timer_key(record: &MessageRecord) -> Option<&str> {
+    record.due_ms.and_then(|_| property(record, TIMER_KEY)).map(String::as_str)
+}
+
+/// The hash by which the state machine knows a timer key. Never 0.
+pub fn timer_hash(key: &str) -> u128 {
+    hash128(key.as_bytes()).max(1)
 }
 
 fn property<'r>(record: &'r MessageRecord, name: &str) -> Option<&'r String> {
@@ -168,14 +192,11 @@ fn options(message: &NewMessage, node: Accepting<'_>) -> PublishOptions {
         key_hashes.push(index_hash(&record.message_id, node.level));
     }
     PublishOptions {
-        dedup_window_ms: None,
         due_ms,
         check_after_ms: half.then_some(check_after.as_millis() as u64),
         key_hashes,
         lite_hash: record.lite_topic.as_ref().map(|name| hash64(name.as_bytes())),
-        generation: 0,
-        compacted: None,
-        business_key: None,
+        ..PublishOptions::default()
     }
 }
 

@@ -80,7 +80,7 @@ pub(super) async fn store(mut copies: Copies<'_>) -> Result<(), Fault> {
     while !copies.is_empty() {
         let mut sends = Vec::new();
         for (producer, messages) in copies.split_off(copies.len().saturating_sub(LIGHT_QUEUES_AT_ONCE)) {
-            sends.push(async move { producer.store(messages, None).await });
+            sends.push(async move { producer.store(messages, None, &[]).await });
         }
         for result in try_join_all(sends).await?.into_iter().flatten() {
             result.outcome?;

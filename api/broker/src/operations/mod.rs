@@ -4,6 +4,7 @@
 //! permit, after it has checked the caller's permissions, and the permit is for the names that were checked. So a protocol cannot
 //! forget a check: without one it has nothing to call. Requests that name a message only by a number are in [`by_number`].
 
+mod acknowledging;
 pub mod by_number;
 pub mod leases;
 pub mod letter_copies;
@@ -11,8 +12,10 @@ mod light_queues;
 pub mod offsets;
 pub mod pull;
 pub mod receive;
+mod repair;
 pub mod send;
 mod sessions;
+mod timer_keys;
 mod waiting;
 
 use std::borrow::Cow;

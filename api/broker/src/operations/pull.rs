@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use machine::catalog::Catalog;
+use machine::catalog::{Catalog, Topic};
 use machine::names::QueueKey;
 use machine::query::{MessagePlace, Pull, Pulled, PulledPlaces};
 use machine::request::RequestError;
@@ -66,14 +66,17 @@ impl Consumer<'_> {
         };
         let consumer = broker.node.catalog().consumers.get(group).map(|consumer| consumer.id);
         let _reading = consumer.map(|consumer| broker.readers.begin(consumer, topic.id));
-        let pulling = pin!(unless_paused(broker, group, pull, wait_until, deadline));
+        let pulling = pin!(async {
+            let pulled = unless_paused(broker, group, pull, wait_until, deadline).await?;
+            let pulled = living(pulled, broker.node.messages().time_to_live_ms(topic, deadline).await?);
+            within_rate(broker, (group, topic, number), pulled, (wait_until, deadline)).await
+        });
         let pulled = tokio::select! {
             biased;
             pulled = self.while_admitted(pulling) => pulled?,
             // A stopping node ends its long polls; the clients use another node.
             () = broker.stopping.cancelled() => return Err(RequestError::Stopping.into()),
         };
-        let pulled = living(pulled, broker.node.messages().time_to_live_ms(topic, deadline).await?);
         let bytes = pulled.records.iter().map(|record| record.len()).sum();
         if !pulled.records.is_empty() {
             broker.traffic.delivered(pulled.records.len(), bytes);
@@ -107,6 +110,32 @@ fn living(pulled: Pulled, ttl_ms: Option<u64>) -> Pulled {
         .collect();
     found.places.retain(lives);
     Pulled { found, records }
+}
+
+/// Shortens a pull from a queue to the messages that the consumer group's delivery rate allows. Without any, the queue seems to end
+/// before them.
+async fn within_rate(
+    broker: &Broker,
+    (group, topic, queue): (&str, &Topic, u32),
+    mut pulled: Pulled,
+    until: (Instant, Instant),
+) -> Result<Pulled, RequestError> {
+    let (catalog, messages, count) = (broker.node.catalog(), broker.node.messages(), pulled.records.len());
+    let limited = catalog.consumers.get(group).filter(|it| it.settings.max_per_s.is_some() && count > 0);
+    let Some(consumer) = limited else { return Ok(pulled) };
+    let interval_ns = messages.interval_ns(consumer, topic).await;
+    let allowed = messages
+        .allow_deliveries((topic.queues[queue as usize], consumer.id), interval_ns, count, until)
+        .await?;
+    if let Some(refused) = pulled.found.places.get(allowed) {
+        pulled.found.next = refused.offset;
+        if allowed == 0 {
+            pulled.found.end = pulled.found.next;
+        }
+        pulled.found.places.truncate(allowed);
+        pulled.records.truncate(allowed);
+    }
+    Ok(pulled)
 }
 
 /// Pulls for a consumer group. While it is paused its queues seem to end at the asked offset, also for a pull that waited already.

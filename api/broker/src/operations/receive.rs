@@ -310,6 +310,10 @@ async fn receives(
         // The node sets it if all nodes support it.
         lone_retries: false,
     };
+    let interval_ns = match consumer.settings.max_per_s {
+        None => 0,
+        Some(_) => broker.node.messages().interval_ns(consumer, topic).await,
+    };
     let receive = |(group, dead_letters)| {
         let mut queues: Vec<u32> = match wanted.queue {
             Some(number) => vec![number],
@@ -337,6 +341,7 @@ async fn receives(
             start: consumer.first_start(),
             dead_letters,
             in_flight_max: consumer.settings.in_flight_max,
+            interval_ns,
             rules,
             lite: None,
         }

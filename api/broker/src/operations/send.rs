@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use machine::catalog::{Topic, TopicType};
 use machine::names::{QueueKey, RaftGroupId};
-use machine::request::{MessageLocation, Publish, Published, RequestError, Timer, Transaction};
+use machine::request::{MessageLocation, Publish, Published, Receipt, RequestError, Timer, Transaction};
 use raft::spans::within;
 use tokio::time::Instant;
 
@@ -118,8 +118,13 @@ impl Producer<'_> {
     ) -> Result<Vec<SendResult>, Fault> {
         check_count(messages.len(), messages.first().map(|first| first.rules).unwrap_or_default())?;
         messages.iter_mut().for_each(NewMessage::tidy);
+        let receipts = self.take_receipts(&mut messages)?;
         let copies = self.copies(&messages)?;
-        let mut results = self.store(messages, queues).await?;
+        if !copies.is_empty() && !receipts.is_empty() {
+            return Err(Fault::TypeConflict(errors::acknowledging_kind()));
+        }
+        self.check_timer_keys(&messages, !copies.is_empty())?;
+        let mut results = self.store(messages, queues, &receipts).await?;
         // No message may be acknowledged without its copies.
         if !copies.is_empty() && results.iter().any(|result| result.outcome.is_ok()) {
             Box::pin(light_queues::store(copies)).await?;
@@ -129,10 +134,12 @@ impl Producer<'_> {
         Ok(results)
     }
 
+    /// Stores messages, and acknowledges the receipts in the same step.
     pub(super) async fn store(
         &self,
         messages: Vec<NewMessage>,
         queues: Option<u32>,
+        receipts: &[Receipt],
     ) -> Result<Vec<SendResult>, Fault> {
         let Client { broker, caller, .. } = self.client;
         let bytes = messages.iter().map(|message| message.record.body.len()).sum();
@@ -159,10 +166,14 @@ impl Producer<'_> {
             records.map(|it| (it.message_id.clone(), MessageKind::of(it), it.body.len())).collect();
         let earlier = earlier_queue::candidates(topic, &messages);
         let mut publishes: Vec<Publish> = messages.into_iter().map(|it| publish(it, topic, node)).collect();
-        if !earlier.is_empty() {
+        if !earlier.is_empty() && receipts.is_empty() {
             Box::pin(earlier_queue::lead_back(&broker.node, topic, earlier, &mut publishes)).await;
         }
         let results = match publishes.len() {
+            _ if !receipts.is_empty() => {
+                let step = self.acknowledge_and_publish(receipts, topic, &mut publishes, deadline);
+                Box::pin(step).await?.into_iter().map(Ok).collect()
+            }
             ..=SEND_BATCH_MAX => broker.node.messages().publish(topic, &mut publishes, deadline).await,
             _ => Box::pin(publish_in_parts(broker, topic, &mut publishes, deadline)).await,
         };

@@ -57,7 +57,8 @@ impl Producer<'_> {
             .await
     }
 
-    /// Recalls a delayed message before its due time. Returns its message id once it cannot be delivered.
+    /// Recalls a delayed message before its due time, by its handle or by `key:` and its timer key.
+    /// Returns its message id once it cannot be delivered.
     ///
     /// # Errors
     /// If the handle is invalid or belongs to another topic, and the cluster's errors.
@@ -65,6 +66,9 @@ impl Producer<'_> {
         let (Client { broker, caller, .. }, topic) = (&self.client, &*self.topic);
         let (access, node) = (&broker.access, &broker.node);
         let recall = async {
+            if let Some(key) = handle.strip_prefix(wire::properties::TIMER_KEY_HANDLE) {
+                return self.cancel_timer(key, deadline).await;
+            }
             let (mut timer, message_id) = read_recall_handle(handle).ok_or_else(|| {
                 Fault::BadRequest("the recall handle is damaged, or is from another cluster".into())
             })?;

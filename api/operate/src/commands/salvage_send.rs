@@ -256,7 +256,8 @@ fn kind_for(record: &MessageRecord) -> TopicType {
 }
 
 fn settings(topic: &Topic) -> admin::TopicSettings {
-    let settings = topic.settings.clone().for_copy();
+    let settings =
+        machine::settings::TopicSettings { broker_group: None, ..topic.settings.clone().for_copy() };
     machine::convert_topic_settings!(settings => admin::TopicSettings)
 }
 

@@ -5,13 +5,13 @@ use store::coding::Reader;
 use store::position::LogPosition;
 
 use super::encode::{
-    FLAG_AUTO_RENEW, FLAG_BY_PRIORITY, FLAG_FIFO, FLAG_FILTER, FLAG_IN_FLIGHT, FLAG_LONE_RETRIES, FLAG_TTL,
-    START_FIRST, START_LAST, START_TIME, TO_OFFSET,
+    FLAG_AUTO_RENEW, FLAG_BY_PRIORITY, FLAG_FIFO, FLAG_FILTER, FLAG_IN_FLIGHT, FLAG_INTERVAL,
+    FLAG_LONE_RETRIES, FLAG_TTL, START_FIRST, START_LAST, START_TIME, TO_OFFSET,
 };
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
     RELOCATE_HEADER_BYTES, ReceiveCommand, Verdict, abandon, acknowledge_runs, compact, drop_timers, lite,
-    mirror, resent, short_publish, spread, tier, waiting,
+    mirror, resent, short_publish, spread, tier, waiting, work_queue,
 };
 use crate::catalog::StartFrom;
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
@@ -27,6 +27,9 @@ pub(super) static NO_OPTIONS: PublishOptions = PublishOptions {
     generation: 0,
     compacted: None,
     business_key: None,
+    backlog_max: 0,
+    timer_key: 0,
+    replaces: 0,
 };
 
 /// The message, if the bytes are exactly one command that stores a message without options.
@@ -127,6 +130,11 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
     let command = match kind {
         Kind::Publish | Kind::PublishWithOptions => return publish(kind, body, start, end),
         Kind::ShortPublish => return short_publish::payload(body, start, end),
+        Kind::AcknowledgeAndPublish
+        | Kind::TrimAcknowledged
+        | Kind::Purge
+        | Kind::HandleDeadLetters
+        | Kind::AllowDeliveries => return work_queue::payload(kind, body, start, end),
         Kind::Relocate => {
             let from = LogPosition(reader.u64()?);
             return Some(Command::Relocate { from, record: body.slice(start + RELOCATE_HEADER_BYTES..end) });
@@ -268,6 +276,7 @@ fn receive(reader: &mut Reader<'_>) -> Option<Receive> {
         start,
         dead_letters,
         in_flight_max,
+        interval_ns: if flags & FLAG_INTERVAL == 0 { 0 } else { reader.varint()? },
         rules: TopicRules {
             by_priority: flags & FLAG_BY_PRIORITY != 0,
             ttl_ms,

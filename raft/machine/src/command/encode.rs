@@ -22,6 +22,7 @@ pub(super) const FLAG_IN_FLIGHT: u8 = 8;
 pub(super) const FLAG_BY_PRIORITY: u8 = 16;
 pub(super) const FLAG_TTL: u8 = 32;
 pub(super) const FLAG_LONE_RETRIES: u8 = 64;
+pub(super) const FLAG_INTERVAL: u8 = 128;
 
 pub(super) const START_FIRST: u8 = 0;
 pub(super) const START_LAST: u8 = 1;
@@ -215,10 +216,7 @@ pub fn encode_delete_subscription(consumer: ConsumerGroupId, topic: TopicId) -> 
 
 /// The command that deletes the messages before offset `first` from a queue.
 pub fn encode_trim(queue: QueueKey, first: u64) -> Bytes {
-    let mut out = begin(Kind::Trim, 20);
-    put_queue(&mut out, queue);
-    put_varint(&mut out, first);
-    finish(out)
+    super::work_queue::encode_first(Kind::Trim, queue, first)
 }
 
 /// The command that appends the pinned record at `from` to the log again.
@@ -295,6 +293,7 @@ fn put_receive(out: &mut Vec<u8>, receive: &Receive) {
         (receive.rules.by_priority, FLAG_BY_PRIORITY),
         (receive.rules.ttl_ms != 0, FLAG_TTL),
         (receive.rules.lone_retries, FLAG_LONE_RETRIES),
+        (receive.interval_ns != 0, FLAG_INTERVAL),
     ];
     out.push(flags.into_iter().filter(|(set, _)| *set).fold(0, |flags, (_, flag)| flags | flag));
     if let Filter::AnyOf(hashes) = &receive.filter {
@@ -308,6 +307,9 @@ fn put_receive(out: &mut Vec<u8>, receive: &Receive) {
     }
     if receive.rules.ttl_ms != 0 {
         put_varint(out, receive.rules.ttl_ms);
+    }
+    if receive.interval_ns != 0 {
+        put_varint(out, receive.interval_ns);
     }
 }
 

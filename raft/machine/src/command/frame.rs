@@ -105,6 +105,7 @@ mod tests {
             start: StartFrom::Time(9),
             dead_letters: QUEUE,
             in_flight_max: None,
+            interval_ns: 0,
             rules: TopicRules::default(),
             lite: None,
         }

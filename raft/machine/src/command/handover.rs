@@ -28,6 +28,8 @@ pub struct Due {
     pub due_ms: u64,
     /// The message id as 128 bits, for a recall.
     pub id: u128,
+    /// The hash of its timer key, 0 for none. Needs [`crate::features::FeatureLevel::WORK_QUEUES`].
+    pub timer_key: u128,
 }
 
 /// See [`Command::TakeOver`].
@@ -38,10 +40,13 @@ pub fn encode_take_over(command: &TakeOver) -> Bytes {
         put_varint(&mut head, number);
     }
     for due in dues {
-        head.push(u8::from(due.is_some()));
-        if let Some(Due { due_ms, id }) = due {
+        head.push(due.map_or(0, |due| if due.timer_key == 0 { 1 } else { 2 }));
+        if let Some(Due { due_ms, id, timer_key }) = due {
             put_varint(&mut head, *due_ms);
             head.extend_from_slice(&id.to_le_bytes());
+            if *timer_key != 0 {
+                head.extend_from_slice(&timer_key.to_le_bytes());
+            }
         }
     }
     mirror::encode_append(Kind::TakeOver, &head, lane.queue, append)
@@ -84,7 +89,8 @@ fn take_over(reader: &mut Reader<'_>, body: &Bytes, start: usize, end: usize) ->
     for _ in 0..reader.varint()? {
         dues.push(match reader.u8()? {
             0 => None,
-            _ => Some(Due { due_ms: reader.varint()?, id: reader.u128()? }),
+            1 => Some(Due { due_ms: reader.varint()?, id: reader.u128()?, timer_key: 0 }),
+            _ => Some(Due { due_ms: reader.varint()?, id: reader.u128()?, timer_key: reader.u128()? }),
         });
     }
     match mirror::append(reader, body, start, end)? {

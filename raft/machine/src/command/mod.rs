@@ -12,6 +12,7 @@ mod drop_timers;
 mod encode;
 mod frame;
 mod handover;
+mod kind;
 mod lite;
 mod mirror;
 mod publish;
@@ -20,6 +21,7 @@ mod short_publish;
 mod spread;
 mod tier;
 mod waiting;
+mod work_queue;
 
 pub use abandon::{Abandoned, encode_abandon};
 pub use acknowledge_runs::encode_acknowledge_runs;
@@ -35,6 +37,7 @@ pub use encode::{
 };
 pub use frame::FrameBuilder;
 pub use handover::{Due, TakeOver, encode_mirror_no_cursor, encode_mirror_start, encode_take_over};
+pub(crate) use kind::Kind;
 pub use lite::encode_expire_lite;
 pub use mirror::{
     MirrorAppend, MirroredMessage, encode_mirror_append, encode_mirror_cursor, encode_seal_mirrored,
@@ -49,6 +52,10 @@ pub use tier::{
     encode_tier_topic,
 };
 pub use waiting::{encode_end_transaction, encode_note_checks, encode_recall, encode_release_due};
+pub use work_queue::{
+    LetterAction, encode_acknowledge_and_publish, encode_allow_deliveries, encode_handle_dead_letters,
+    encode_purge, encode_trim_acknowledged,
+};
 
 use bytes::Bytes;
 use store::position::LogPosition;
@@ -67,112 +74,6 @@ pub(crate) const COMMAND_HEADER_BYTES: usize = 5;
 pub(crate) const PUBLISH_HEADER_BYTES: usize = 40;
 /// Length of a relocate command's payload before the record.
 pub(crate) const RELOCATE_HEADER_BYTES: usize = 8;
-
-/// The byte that identifies a command. Part of the format: never change or reuse one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub(crate) enum Kind {
-    Publish = 1,
-    Receive = 2,
-    Acknowledge = 3,
-    ChangeLease = 4,
-    DeadLetter = 5,
-    ReleaseClient = 6,
-    RenewLeases = 7,
-    SetOffset = 8,
-    DeleteTopic = 9,
-    DeleteConsumer = 10,
-    ShortenLeases = 11,
-    PublishWithOptions = 12,
-    ReleaseDue = 13,
-    Recall = 14,
-    EndTransaction = 15,
-    NoteChecks = 16,
-    ReceiveWithVerdicts = 17,
-    Trim = 18,
-    Relocate = 19,
-    RaiseFloor = 20,
-    Resend = 21,
-    NoteResent = 22,
-    ShortPublish = 23,
-    AcknowledgeRuns = 24,
-    ExpireLite = 25,
-    DeleteSubscription = 30,
-    DropTimers = 31,
-    FenceQueues = 35,
-    ClearSpread = 36,
-    Postpone = 37,
-    LateDeadLetter = 38,
-    Compact = 45,
-    MirrorStart = 46,
-    MirrorNoCursor = 47,
-    MirrorAppend = 48,
-    SealMirrored = 49,
-    MirrorCursor = 50,
-    TakeOver = 51,
-    Abandon = 52,
-    TierTopic = 56,
-    BeginPack = 57,
-    FinishPack = 58,
-    EndPack = 59,
-    PinInPack = 60,
-    SetBack = 62,
-    Meta = 64,
-}
-
-impl Kind {
-    fn of(byte: u8) -> Option<Kind> {
-        let all = [
-            Kind::Publish,
-            Kind::Receive,
-            Kind::Acknowledge,
-            Kind::ChangeLease,
-            Kind::DeadLetter,
-            Kind::ReleaseClient,
-            Kind::RenewLeases,
-            Kind::SetOffset,
-            Kind::DeleteTopic,
-            Kind::DeleteConsumer,
-            Kind::ShortenLeases,
-            Kind::PublishWithOptions,
-            Kind::ReleaseDue,
-            Kind::Recall,
-            Kind::EndTransaction,
-            Kind::NoteChecks,
-            Kind::ReceiveWithVerdicts,
-            Kind::Trim,
-            Kind::Relocate,
-            Kind::RaiseFloor,
-            Kind::Resend,
-            Kind::NoteResent,
-            Kind::ShortPublish,
-            Kind::AcknowledgeRuns,
-            Kind::ExpireLite,
-            Kind::DeleteSubscription,
-            Kind::DropTimers,
-            Kind::FenceQueues,
-            Kind::ClearSpread,
-            Kind::Postpone,
-            Kind::LateDeadLetter,
-            Kind::Compact,
-            Kind::MirrorAppend,
-            Kind::SealMirrored,
-            Kind::MirrorCursor,
-            Kind::MirrorStart,
-            Kind::MirrorNoCursor,
-            Kind::TakeOver,
-            Kind::Abandon,
-            Kind::TierTopic,
-            Kind::BeginPack,
-            Kind::FinishPack,
-            Kind::EndPack,
-            Kind::PinInPack,
-            Kind::SetBack,
-            Kind::Meta,
-        ];
-        all.into_iter().find(|kind| *kind as u8 == byte)
-    }
-}
 
 /// The fields that identify a lease in a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -240,6 +141,46 @@ pub struct ReceiveCommand {
 pub enum Command {
     /// Stores a message: in its queue, or as a delayed message or half message.
     Publish(PublishCommand),
+    /// Acknowledges leases and stores messages: all of it, or nothing. This command and the next four need
+    /// [`crate::features::FeatureLevel::WORK_QUEUES`].
+    AcknowledgeAndPublish {
+        /// The leases.
+        leases: Vec<LeaseRef>,
+        /// The messages. Each is a whole command inside of this one, and has its distance from the start of this one.
+        messages: Vec<(u32, PublishCommand)>,
+    },
+    /// As [`Command::Trim`], but it stops at the first message that a consumer group with a cursor has not acknowledged.
+    TrimAcknowledged {
+        /// The queue.
+        queue: QueueKey,
+        /// The highest new first offset.
+        first: u64,
+    },
+    /// As [`Command::Trim`], but it also deletes the unacked messages, and ends their leases.
+    Purge {
+        /// The queue.
+        queue: QueueKey,
+        /// Its new first offset.
+        first: u64,
+    },
+    /// Retries or discards dead letters, each one once.
+    HandleDeadLetters {
+        /// The queue of dead letters.
+        queue: QueueKey,
+        /// The dead letters.
+        offsets: Vec<u64>,
+        /// What to do.
+        action: LetterAction,
+    },
+    /// Uses a consumer group's delivery rate for messages that it reads without leases.
+    AllowDeliveries {
+        /// The consumer group.
+        consumer: ConsumerGroupId,
+        /// See [`Receive::interval_ns`].
+        interval_ns: u64,
+        /// The number of messages that it wants.
+        count: u64,
+    },
     /// Releases delayed messages that are due.
     ReleaseDue {
         /// Only those that are due at this log time or earlier.
@@ -506,6 +447,11 @@ impl Command {
         match self {
             Command::Publish(message) => {
                 vec![(Some(message.queue), at + u64::from(message.record_at), message.record)]
+            }
+            Command::AcknowledgeAndPublish { messages, .. } => {
+                let each = messages.into_iter();
+                each.flat_map(|(inner, it)| Command::Publish(it).into_placed_records(at + u64::from(inner)))
+                    .collect()
             }
             Command::Relocate { record, .. } if !record.is_empty() => {
                 vec![(None, at + (COMMAND_HEADER_BYTES + RELOCATE_HEADER_BYTES) as u64, record)]

@@ -14,16 +14,22 @@ const HAS_WINDOW: u8 = 8;
 const HAS_LITE: u8 = 16;
 const HAS_GENERATION: u8 = 32;
 const IS_COMPACTED: u8 = 64;
+const HAS_MORE: u8 = 128;
+// The second byte of flags.
+const HAS_BACKLOG_MAX: u8 = 1;
+const HAS_TIMER_KEY: u8 = 2;
 
 const COMMIT: u8 = 1;
 const ROLLBACK: u8 = 2;
 const GIVE_UP: u8 = 3;
 
 /// The options of a publish: `u8 flags | varint due_ms | varint check_after_ms | varint count, u64 key hashes | varint
-/// dedup_window_ms | u64 lite hash | varint generation | u128 hash of the key, u8 deletes | business key`.
+/// dedup_window_ms | u64 lite hash | varint generation | u128 hash of the key, u8 deletes | u8 more flags |
+/// varint backlog_max | u128 timer key, varint replaces | business key`.
 pub(super) fn encode_extras(options: &PublishOptions) -> Vec<u8> {
     let mut out = Vec::with_capacity(32);
     let flag = |present: bool, flag: u8| if present { flag } else { 0 };
+    let more = flag(options.backlog_max != 0, HAS_BACKLOG_MAX) | flag(options.timer_key != 0, HAS_TIMER_KEY);
     out.push(
         flag(options.due_ms.is_some(), HAS_DUE)
             | flag(options.check_after_ms.is_some(), HAS_CHECK)
@@ -31,7 +37,8 @@ pub(super) fn encode_extras(options: &PublishOptions) -> Vec<u8> {
             | flag(options.dedup_window_ms.is_some(), HAS_WINDOW)
             | flag(options.lite_hash.is_some(), HAS_LITE)
             | flag(options.generation != 0, HAS_GENERATION)
-            | flag(options.compacted.is_some(), IS_COMPACTED),
+            | flag(options.compacted.is_some(), IS_COMPACTED)
+            | flag(more != 0, HAS_MORE),
     );
     for value in [options.due_ms, options.check_after_ms].into_iter().flatten() {
         put_varint(&mut out, value);
@@ -54,6 +61,14 @@ pub(super) fn encode_extras(options: &PublishOptions) -> Vec<u8> {
     if let Some(CompactedKey { hash, deletes }) = options.compacted {
         out.extend_from_slice(&hash.to_le_bytes());
         out.push(u8::from(deletes));
+    }
+    out.extend((more != 0).then_some(more));
+    if options.backlog_max != 0 {
+        put_varint(&mut out, options.backlog_max);
+    }
+    if options.timer_key != 0 {
+        out.extend_from_slice(&options.timer_key.to_le_bytes());
+        put_varint(&mut out, options.replaces);
     }
     BusinessKey::put(options.business_key, &mut out);
     out
@@ -84,6 +99,13 @@ pub(super) fn decode_extras(bytes: &[u8]) -> Option<PublishOptions> {
     }
     if flags & IS_COMPACTED != 0 {
         options.compacted = Some(CompactedKey { hash: reader.u128()?, deletes: reader.u8()? != 0 });
+    }
+    let more = if flags & HAS_MORE == 0 { 0 } else { reader.u8()? };
+    if more & HAS_BACKLOG_MAX != 0 {
+        options.backlog_max = reader.varint()?;
+    }
+    if more & HAS_TIMER_KEY != 0 {
+        (options.timer_key, options.replaces) = (reader.u128()?, reader.varint()?);
     }
     options.business_key = BusinessKey::read(&mut reader)?;
     reader.is_empty().then_some(options)

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 
 use store::position::LogPosition;
 use store::tables::TableStore;
-use store::tables::consumers::dead_letter::{DeadLetterRow, Resent};
+use store::tables::consumers::dead_letter::{DeadLetterRow, Handling, Resent};
 use store::tables::consumers::journal::JournalEventKind;
 use store::tables::queues::consume_queue::Entry;
 
@@ -123,13 +123,8 @@ impl<T: TableStore> Machine<T> {
     /// Sends dead letters again, to the end of their original queues. Each one is sent only once, even if the command
     /// is repeated.
     pub(crate) fn resend(&mut self, queue: QueueKey, offsets: &[u64]) -> Result<Outcome, MachineFailure> {
-        if let Some(rejected) = self.topic_is_gone(queue.topic) {
+        if let Some(rejected) = self.topic_is_gone(queue.topic).or_else(|| too_many(offsets)) {
             return Ok(rejected);
-        }
-        if offsets.len() > RESEND_MAX {
-            let why =
-                format!("at most {RESEND_MAX} dead letters are sent again at once, not {}", offsets.len());
-            return Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
         }
         if self.came_from_copy(queue, offsets)? {
             return Ok(Outcome::Rejected(Rejection::Invalid(WRITTEN_BY_MIRROR.into())));
@@ -154,7 +149,11 @@ impl<T: TableStore> Machine<T> {
         Ok(false)
     }
 
-    fn dead_letter_at(&self, queue: QueueKey, offset: u64) -> Result<Option<DeadLetterRow>, MachineFailure> {
+    pub(super) fn dead_letter_at(
+        &self,
+        queue: QueueKey,
+        offset: u64,
+    ) -> Result<Option<DeadLetterRow>, MachineFailure> {
         match self.dead_letters.get(&(queue, offset)) {
             Some(row) => Ok(Some(*row)),
             None => Ok(DeadLetterRow::get(self.progress.tables(), queue.numbers(), offset)?),
@@ -166,8 +165,8 @@ impl<T: TableStore> Machine<T> {
         let entry = self.queues.entry(self.progress.tables(), queue, offset)?;
         let (Some(row), Some((entry, _))) = (row, entry) else { return Ok(ResendResult::Unknown) };
         let to = QueueKey { topic: TopicId(row.from.0), number: row.from.1 };
-        if let Some(resent) = row.resent {
-            return Ok(ResendResult::Already { queue: to, offset: QueueOffset(resent.offset) });
+        if let Some(result) = handled(&row) {
+            return Ok(result);
         }
         if self.topic_is_gone(to.topic).is_some() || self.lite_is_gone(to) {
             return Ok(ResendResult::TopicGone);
@@ -176,7 +175,8 @@ impl<T: TableStore> Machine<T> {
             return Ok(ResendResult::Compacted);
         }
         let at = self.append_pinned(to, entry);
-        let resent = Resent { offset: at, resent_ms: self.progress.log_time_ms() };
+        let resent =
+            Resent { handling: Handling::Resent, offset: at, resent_ms: self.progress.log_time_ms() };
         self.dead_letters.insert((queue, offset), DeadLetterRow { resent: Some(resent), ..row });
         Ok(ResendResult::Resent { queue: to, offset: QueueOffset(at) })
     }
@@ -201,7 +201,11 @@ impl<T: TableStore> Machine<T> {
             && self.dead_letter_at(queue, offset)?.is_none()
             && let Some((_, stored_ms)) = self.queues.entry(self.progress.tables(), queue, offset)?
         {
-            let resent = Some(Resent { offset: at, resent_ms: self.progress.log_time_ms() });
+            let resent = Some(Resent {
+                handling: Handling::Resent,
+                offset: at,
+                resent_ms: self.progress.log_time_ms(),
+            });
             let row = DeadLetterRow {
                 from: to.numbers(),
                 from_offset: at,
@@ -238,8 +242,27 @@ impl<T: TableStore> QueueView<T> {
     }
 }
 
+/// The refusal of a command for too many dead letters.
+pub(super) fn too_many(offsets: &[u64]) -> Option<Outcome> {
+    (offsets.len() > RESEND_MAX).then(|| {
+        let why = format!("at most {RESEND_MAX} dead letters are sent again at once, not {}", offsets.len());
+        Outcome::Rejected(Rejection::Invalid(why.into()))
+    })
+}
+
+/// The result for a dead letter that was sent again or discarded before.
+pub(super) fn handled(row: &DeadLetterRow) -> Option<ResendResult> {
+    let queue = QueueKey { topic: TopicId(row.from.0), number: row.from.1 };
+    row.resent.map(|resent| match resent.handling {
+        Handling::Discarded => ResendResult::Discarded,
+        Handling::Resent | Handling::Retried => {
+            ResendResult::Already { queue, offset: QueueOffset(resent.offset) }
+        }
+    })
+}
+
 /// A copy is its own origin: see [`crate::request::DeadLetter::is_copy`].
-fn row_of_copy(queue: QueueKey, offset: u64, dead_lettered_ms: u64) -> DeadLetterRow {
+pub(super) fn row_of_copy(queue: QueueKey, offset: u64, dead_lettered_ms: u64) -> DeadLetterRow {
     let queue = queue.numbers();
     DeadLetterRow {
         queue,

@@ -28,7 +28,7 @@ pub(crate) struct Batch<'a> {
     /// Number of expired messages that it has found.
     expired: u64,
     messages: Vec<LeasedMessage>,
-    /// How many more messages the consumer group may have in flight.
+    /// How many more messages the consumer group may have in flight, and within its delivery rate.
     room: usize,
 }
 
@@ -89,7 +89,8 @@ impl<T: TableStore> Machine<T> {
             self.lease_same_attempt(key, &mut batch)?;
         }
         if batch.messages.is_empty() {
-            batch.room = self.room_in_flight(command.consumer, command.in_flight_max);
+            let in_rate = self.room_in_rate(command.consumer, command.interval_ns, batch.log_time_ms);
+            batch.room = self.room_in_flight(command.consumer, command.in_flight_max).min(in_rate as usize);
             if command.rules.by_priority {
                 self.lease_by_priority(turns, &mut batch)?;
             } else {
@@ -101,6 +102,7 @@ impl<T: TableStore> Machine<T> {
                 }
             }
             self.note_leases(&batch);
+            self.use_rate(command.consumer, command.interval_ns, batch.messages.len() as u64);
         }
         self.effects.expired += batch.expired;
         Ok(Outcome::Received { log_time_ms: batch.log_time_ms, messages: batch.messages })

@@ -9,7 +9,7 @@ use store::tables::TableStore;
 
 use crate::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
 use crate::meta::machine::MetaMachine;
-use crate::meta::{compacted, tiered};
+use crate::meta::{compacted, tiered, work_queue};
 use crate::mirror::Mirror;
 use crate::names::{ConsumerGroupId, TopicId};
 use crate::settings::{GroupSettings, TopicSettings, follow};
@@ -90,10 +90,12 @@ impl<T: TableStore> MetaMachine<T> {
                 continue;
             };
             let Some(before) = mirror.followed.groups.insert(name.clone(), new.clone()) else { continue };
-            let GroupSettings { retry, paused, in_flight_max, pop_topics: _ } = &mut group.settings;
+            let GroupSettings { retry, paused, in_flight_max, max_per_s, pop_topics: _ } =
+                &mut group.settings;
             follow(retry, &before.settings.retry, &new.settings.retry);
             follow(paused, &before.settings.paused, &new.settings.paused);
             follow(in_flight_max, &before.settings.in_flight_max, &new.settings.in_flight_max);
+            follow(max_per_s, &before.settings.max_per_s, &new.settings.max_per_s);
             follow(&mut group.max_attempts, &before.max_attempts, &new.max_attempts);
             follow(&mut group.start, &before.start, &new.start);
             if self.catalog.consumers[&name] != group {
@@ -114,6 +116,7 @@ impl<T: TableStore> MetaMachine<T> {
     fn change_copy(&mut self, mut topic: Topic) {
         let before = &self.catalog.topics[&topic.name];
         let is_valid = compacted::check(&topic, Some(&before.settings)).is_ok()
+            && work_queue::check(&topic).is_ok()
             && tiered::check(&topic, Some(&before.settings), &self.catalog.topics).is_ok();
         if is_valid && topic != *before {
             topic.revision += 1;

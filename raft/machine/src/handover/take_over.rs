@@ -59,7 +59,7 @@ impl<T: TableStore> Machine<T> {
                 let mut due = *due;
                 if is_own && self.timers.count_in(lane.queue) > 0 {
                     // A message that is due must not pass earlier ones, which wait for their release here.
-                    let due = due.get_or_insert(Due { due_ms: 0, id: message.dedup });
+                    let due = due.get_or_insert(Due { due_ms: 0, id: message.dedup, timer_key: 0 });
                     due.due_ms = due.due_ms.max(self.progress.log_time_ms() + 1);
                 }
                 position = self.store_mirrored(lane.queue, message, due, position);

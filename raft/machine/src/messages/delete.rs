@@ -48,6 +48,7 @@ impl<T: TableStore> Machine<T> {
         self.delete_cursors(|key| key.consumer == consumer);
         self.deleted_subscriptions.forget(|of, _| of == consumer, self.progress.batch());
         self.handovers.forget_starts(|of, _| of == consumer, self.progress.batch());
+        self.rates.forget(consumer, self.progress.batch());
         self.spreads.forget_consumer(consumer, self.progress.batch());
         self.remember_deleted(Deleted::Consumer(consumer.0));
         Outcome::Done

@@ -10,7 +10,7 @@ use store::position::LogPosition;
 use store::tables::queues::consume_queue::Entry;
 use store::tables::queues::mirrored::MirroredRow;
 use store::tables::waiting::pending::Pending;
-use store::tables::waiting::timer::TimerKey;
+use store::tables::waiting::timer::{TimerKey, TimerRow};
 use store::tables::{Batch, RowKind, TableStore};
 
 use super::window::Window;
@@ -114,11 +114,12 @@ impl<T: TableStore> Machine<T> {
         let (tag_hash, order_hash) = (message.tag_hash, message.order_hash);
         let entry = Entry { position, length, tag_hash, order_hash, is_pinned: false };
         let place = match due {
-            Some(Due { due_ms, id }) if due_ms > log_time_ms => {
+            Some(Due { due_ms, id, timer_key }) if due_ms > log_time_ms => {
                 let key = TimerKey { due_ms, number: position.0 };
-                let business_key = (message.dedup != id)
+                let business_key = (message.dedup != id && timer_key == 0)
                     .then_some(BusinessKey { hash: message.dedup, window_ms: DEDUP_WINDOW_MS });
-                self.wait_until(key, Pending { queue: queue.numbers(), entry, id }, business_key);
+                let message = Pending { queue: queue.numbers(), entry, id };
+                self.wait_until(TimerRow { key, message, business_key, timer_key });
                 MessageLocation::Waiting(key.number)
             }
             _ => {

@@ -1,5 +1,7 @@
 //! Messages in their queues: storage, deduplication, indexes, retention.
 
+mod acknowledging;
+mod backlog;
 mod business_keys;
 pub(crate) mod compaction;
 pub(crate) mod delete;
@@ -13,6 +15,7 @@ pub(crate) mod pack_needs;
 pub(crate) mod packs;
 pub(crate) mod pinned;
 pub(crate) mod publish;
+mod purge;
 pub(crate) mod queue_starts;
 pub(crate) mod queues;
 pub(crate) mod retention;

@@ -5,38 +5,87 @@ use store::position::LogPosition;
 use store::tables::TableStore;
 use store::tables::queues::consume_queue::Entry;
 use store::tables::waiting::pending::Pending;
-use store::tables::waiting::timer::TimerKey;
+use store::tables::waiting::timer::{TimerKey, TimerRow};
 
 use super::window::Window;
-use crate::Machine;
-use crate::command::NewMessage;
-use crate::names::QueueOffset;
+use crate::command::{NewMessage, PublishCommand};
+use crate::names::{QueueOffset, TopicId};
 use crate::outcome::Outcome;
-use crate::request::{MessageLocation, Published, Rejection};
+use crate::request::{BusinessKey, MessageLocation, PublishOptions, Published, Rejection};
+use crate::{Machine, MachineFailure};
 
 /// The refusal of a message for a copy of another cluster's topic.
 pub(crate) const WRITTEN_BY_MIRROR: &str = "the topic is a copy of another cluster's, and takes no other messages until it is promoted (`ledgermq mirror promote`)";
 
 impl<T: TableStore> Machine<T> {
+    /// Stores the message of the command at `position`, unless its topic's backlog or its timer key forbids that.
+    pub(crate) fn publish_command(
+        &mut self,
+        command: &PublishCommand,
+        position: LogPosition,
+    ) -> Result<Outcome, MachineFailure> {
+        let (message, options) = (command.message(), &command.options);
+        let has_condition = options.backlog_max != 0 || options.replaces != 0;
+        if has_condition && !self.accepts_all && self.earlier(&message).is_none() {
+            let replaced = self.timer_with_key(message.queue.topic, options.timer_key)?;
+            if options.replaces != 0 && replaced.is_none_or(|row| row.key.number != options.replaces) {
+                return Ok(Outcome::Rejected(Rejection::NotWaiting));
+            }
+            if let Err(full) = self.check_backlog(&message, u64::from(replaced.is_none())) {
+                return Ok(Outcome::Rejected(full));
+            }
+        }
+        self.publish_and_replace(command, position)
+    }
+
+    /// Stores the message of the command at `position`, and deletes the delayed message that had its timer key.
+    pub(super) fn publish_and_replace(
+        &mut self,
+        command: &PublishCommand,
+        position: LogPosition,
+    ) -> Result<Outcome, MachineFailure> {
+        let replaced = self.timer_with_key(command.queue.topic, command.options.timer_key)?;
+        let outcome = self.publish(&command.message(), position + u64::from(command.record_at));
+        if let Outcome::Published(Published { duplicate: false, .. }) = outcome {
+            match replaced {
+                Some(_) if planted(PlantedBug::ReplacedTimerStays) => {}
+                Some(row) => self.cancel_timer(&row)?,
+                None => self.add_to_backlog(command.queue.topic),
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// The refusal of all messages for a topic, if it takes none.
+    pub(super) fn topic_is_closed(&self, topic: TopicId) -> Option<Outcome> {
+        let is_copy = || self.mirrored.is_written(topic);
+        self.topic_is_gone(topic)
+            .or_else(|| is_copy().then(|| Outcome::Rejected(Rejection::Invalid(WRITTEN_BY_MIRROR.into()))))
+    }
+
+    /// The earlier message that this one repeats, by its id or its business key.
+    pub(super) fn earlier(&self, message: &NewMessage<'_>) -> Option<Published> {
+        let topic = message.queue.topic;
+        match self.dedup.get(topic, message.dedup, self.window_of(message)) {
+            Some((queue, place)) => Some(Published { queue, place, duplicate: true }),
+            None => key_to_take(message).and_then(|key| self.holder_of(topic, key)),
+        }
+    }
+
+    fn window_of(&self, message: &NewMessage<'_>) -> Window {
+        Window { now_ms: self.progress.log_time_ms(), length_ms: message.options.dedup_window_ms }
+    }
+
     /// Stores a message whose record is at `position`.
     pub(crate) fn publish(&mut self, message: &NewMessage<'_>, position: LogPosition) -> Outcome {
         let mut queue = message.queue;
-        if let Some(rejected) = self.topic_is_gone(queue.topic) {
+        if let Some(rejected) = self.topic_is_closed(queue.topic) {
             return rejected;
         }
-        if self.mirrored.is_written(queue.topic) {
-            return Outcome::Rejected(Rejection::Invalid(WRITTEN_BY_MIRROR.into()));
-        }
-        let window =
-            Window { now_ms: self.progress.log_time_ms(), length_ms: message.options.dedup_window_ms };
-        if let Some((queue, place)) = self.dedup.get(queue.topic, message.dedup, window) {
-            return Outcome::Published(Published { queue, place, duplicate: true });
-        }
-        let business_key = message.options.business_key;
-        let key_to_take = business_key.filter(|_| message.options.check_after_ms.is_none());
-        if let Some(first) = key_to_take.and_then(|key| self.holder_of(queue.topic, key)) {
+        if let Some(first) = self.earlier(message) {
             return Outcome::Published(first);
         }
+        let PublishOptions { business_key, timer_key, .. } = *message.options;
         if !self.spreads.accepts(message) {
             return Outcome::Rejected(Rejection::Respread);
         }
@@ -82,7 +131,8 @@ impl<T: TableStore> Machine<T> {
                 MessageLocation::Waiting(number)
             }
             (None, Some(due_ms)) if due_ms > log_time_ms => {
-                self.wait_until(TimerKey { due_ms, number }, pending(), business_key);
+                let key = TimerKey { due_ms, number };
+                self.wait_until(TimerRow { key, message: pending(), business_key, timer_key });
                 MessageLocation::Waiting(number)
             }
             (None, _) => {
@@ -93,8 +143,8 @@ impl<T: TableStore> Machine<T> {
                 MessageLocation::Queued(QueueOffset(offset))
             }
         };
-        self.dedup.put(queue, place, message.dedup, window);
-        if let Some(key) = key_to_take {
+        self.dedup.put(queue, place, message.dedup, self.window_of(message));
+        if let Some(key) = key_to_take(message) {
             self.take_key(key, queue, place);
         }
         if !message.options.key_hashes.is_empty() {
@@ -102,4 +152,9 @@ impl<T: TableStore> Machine<T> {
         }
         Outcome::Published(Published { queue, place, duplicate: false })
     }
+}
+
+/// A half message takes its business key at the commit.
+fn key_to_take(message: &NewMessage<'_>) -> Option<BusinessKey> {
+    message.options.business_key.filter(|_| message.options.check_after_ms.is_none())
 }

@@ -13,6 +13,7 @@ use store::tables::TableStore;
 use store::tables::consumers::dead_letter::DeadLetterRow;
 use store::tables::consumers::lease::OFFSETS_PER_ROW;
 use store::tables::pinned::{Floor, PinKey, PinOwner, PinnedIn};
+use store::tables::queues::consume_queue::Entry;
 use store::tables::queues::retained::RetainedRow;
 use store::tables::waiting::timer::TimerKey;
 
@@ -83,15 +84,20 @@ impl<T: TableStore> Machine<T> {
         let Some((entry, stored_ms)) = self.queues.entry(self.progress.tables(), queue, offset)? else {
             return Ok(());
         };
+        self.retain(queue, offset, entry, stored_ms);
+        Ok(())
+    }
+
+    /// Keeps a message outside of its queue, until no consumer group has it unacked.
+    pub(crate) fn retain(&mut self, queue: QueueKey, offset: u64, entry: Entry, stored_ms: u64) {
         let numbers = queue.numbers();
-        let entry = store::tables::queues::consume_queue::Entry { is_pinned: true, ..entry };
+        let entry = Entry { is_pinned: true, ..entry };
         if self.queues.retained.entry(queue).or_default().insert(offset, (entry, stored_ms)).is_none() {
             RetainedRow { queue: numbers, offset, entry, stored_ms }.put(self.progress.batch());
             // The retained message pins the record from now on, not the entry of the queue.
             self.pinned.remove(entry.position, PinOwner::Entry { queue: numbers, offset });
             self.pinned.put(entry.position, entry.length, PinOwner::Retained { queue: numbers, offset });
         }
-        Ok(())
     }
 
     /// Deletes the retained messages whose last acknowledgement is in the current frame.

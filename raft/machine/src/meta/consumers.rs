@@ -116,5 +116,11 @@ fn check_consumer(max_attempts: u16, settings: &GroupSettings) -> Result<(), Rej
             "the consumer group pops too many topics: set some of them to PULL".into(),
         ));
     }
+    if let Some(rate) = settings.max_per_s.filter(|rate| *rate > crate::limits::DELIVERIES_PER_S_MAX) {
+        return Err(Rejection::Invalid(errors::delivery_rate_high(
+            crate::limits::DELIVERIES_PER_S_MAX,
+            rate,
+        )));
+    }
     settings.retry.check().map_err(Rejection::Invalid)
 }

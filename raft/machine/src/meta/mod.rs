@@ -10,3 +10,4 @@ pub(crate) mod nodes;
 pub(crate) mod spread_steps;
 pub(crate) mod tiered;
 mod topics;
+pub(crate) mod work_queue;

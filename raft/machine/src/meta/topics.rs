@@ -5,7 +5,7 @@ use std::ops::Range;
 use store::tables::TableStore;
 use store::tables::catalog::CatalogKey;
 
-use super::{compacted, tiered};
+use super::{compacted, tiered, work_queue};
 use crate::catalog::{Growth, Mapping, Topic, TopicType};
 use crate::features::FeatureLevel;
 use crate::limits::{GROWTHS_MAX, QUEUES_MAX};
@@ -26,6 +26,10 @@ impl<T: TableStore> MetaMachine<T> {
                 wanted.settings.compact = Some(true);
                 compacted::check(&wanted, Some(&topic.settings))?;
             }
+            if new.settings.keeps_unacknowledged() && !topic.settings.keeps_unacknowledged() {
+                // As above: its messages would be deleted.
+                return Err(Rejection::Invalid(errors::keep_missing(&new.name)));
+            }
             return Ok(topic.clone());
         }
         self.check_queues(new.queues)?;
@@ -44,6 +48,8 @@ impl<T: TableStore> MetaMachine<T> {
         };
         compacted::check(&topic, None)?;
         tiered::check(&topic, None, &self.catalog.topics)?;
+        work_queue::check(&topic)?;
+        work_queue::check_broker_group(&topic, &self.catalog)?;
         topic.id = self.new_topic_id();
         topic.queues = self.distribute_queues(topic.id, topic.kind, 0..new.queues);
         Ok(self.put_topic(topic))
@@ -90,6 +96,8 @@ impl<T: TableStore> MetaMachine<T> {
         topic.settings.change(settings);
         compacted::check(&topic, Some(&before))?;
         tiered::check(&topic, Some(&before), &self.catalog.topics)?;
+        work_queue::check(&topic)?;
+        work_queue::check_broker_group(&topic, &self.catalog)?;
         if self.catalog.topics.get(name) == Some(&topic) {
             return Ok(topic);
         }
@@ -148,6 +156,7 @@ impl<T: TableStore> MetaMachine<T> {
     }
 
     pub(crate) fn put_topic(&mut self, mut topic: Topic) -> Topic {
+        work_queue::confine(&mut topic, &self.catalog);
         if let Some(before) = self.catalog.topics.get(&topic.name)
             && before.queues.len() < topic.queues.len()
             && self.catalog.feature_level >= FeatureLevel::GROWTHS

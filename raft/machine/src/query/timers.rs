@@ -15,6 +15,9 @@ pub struct TimersWanted {
     pub from_ms: u64,
     /// Maximum number.
     pub max: usize,
+    /// Only the message of `topic` with this hash of a timer key. Needs [`crate::features::FeatureLevel::WORK_QUEUES`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<u128>,
 }
 
 /// A delayed message.

@@ -44,7 +44,7 @@ impl<T: TableStore> Machine<T> {
             if let Some(row) = self.waiting_timer(*key)?
                 && self.is_deleted(queue_of(&row.message).topic)
             {
-                self.cancel_timer(&row);
+                self.cancel_timer(&row)?;
             }
         }
         Ok(Outcome::Done)

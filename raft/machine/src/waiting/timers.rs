@@ -12,6 +12,7 @@ use store::planted::{PlantedBug, planted};
 use store::position::LogPosition;
 use store::tables::pinned::PinOwner;
 use store::tables::queues::consume_queue::Entry;
+use store::tables::waiting::keyed_timer::KeyedTimer;
 use store::tables::waiting::pending::Pending;
 use store::tables::waiting::resolved::{End, ResolvedRow};
 use store::tables::waiting::timer::{TimerKey, TimerRow};
@@ -22,7 +23,7 @@ use crate::limits::{RELEASE_MAX, TIMERS_LISTED_MAX, TIMERS_LOOKED_AT_MAX};
 use crate::names::{QueueKey, TopicId};
 use crate::outcome::Outcome;
 use crate::query::{TimerPlace, TimersFound, TimersWanted};
-use crate::request::{BusinessKey, Rejection};
+use crate::request::Rejection;
 use crate::{Machine, MachineFailure};
 
 /// This node's clock. A state machine must never read it (rule R4); a planted bug does.
@@ -44,6 +45,8 @@ pub(crate) struct Timers {
     removed: BTreeSet<TimerKey>,
     /// Rows whose records the current frame has relocated, with the new positions.
     moved: BTreeMap<TimerKey, LogPosition>,
+    /// The timer keys that the current frame has given or taken away. The tables do not have these rows yet.
+    pub(super) keyed: BTreeMap<KeyedTimer, Option<TimerRow>>,
     /// The earliest due time that the current frame has added. Its row is not in the tables yet.
     added_due_ms: Option<u64>,
 }
@@ -66,6 +69,7 @@ impl Timers {
     pub(crate) fn begin_frame(&mut self) {
         self.removed.clear();
         self.moved.clear();
+        self.keyed.clear();
         self.added_due_ms = None;
     }
 
@@ -94,8 +98,10 @@ impl Timers {
 
 impl<T: TableStore> Machine<T> {
     /// Stores a message until it is due.
-    pub(crate) fn wait_until(&mut self, key: TimerKey, message: Pending, business_key: Option<BusinessKey>) {
-        TimerRow { key, message, business_key }.put(self.progress.batch());
+    pub(crate) fn wait_until(&mut self, row: TimerRow) {
+        let TimerRow { key, message, .. } = row;
+        row.put(self.progress.batch());
+        self.give_timer_key(&row);
         self.pinned.put(message.entry.position, message.entry.length, owner_of(key));
         self.timers.added(queue_of(&message), key.due_ms);
         self.effects.waiting_changed = true;
@@ -116,7 +122,7 @@ impl<T: TableStore> Machine<T> {
         };
         let mut released = 0;
         for row in rows {
-            self.delete_timer(&row);
+            self.delete_timer(&row)?;
             self.timers.gone_to = row.key;
             let queue = queue_of(&row.message);
             if self.topic_is_gone(queue.topic).is_none() {
@@ -173,7 +179,7 @@ impl<T: TableStore> Machine<T> {
         if let Some(business_key) = row.business_key {
             self.free_key(business_key, queue_of(&row.message).topic, number);
         }
-        self.cancel_timer(&row);
+        self.cancel_timer(&row)?;
         let ended = ResolvedRow { ended_ms: self.progress.log_time_ms(), number, id, end: End::Recalled };
         self.resolved.put(ended, self.progress.batch());
         Ok(Outcome::Done)
@@ -190,12 +196,12 @@ impl<T: TableStore> Machine<T> {
     }
 
     /// Deletes a delayed message without releasing it.
-    pub(super) fn cancel_timer(&mut self, row: &TimerRow) {
-        self.delete_timer(row);
+    pub(crate) fn cancel_timer(&mut self, row: &TimerRow) -> Result<(), MachineFailure> {
         self.timers.removed.insert(row.key);
+        self.delete_timer(row)
     }
 
-    fn delete_timer(&mut self, row: &TimerRow) {
+    fn delete_timer(&mut self, row: &TimerRow) -> Result<(), MachineFailure> {
         row.key.delete(self.progress.batch());
         self.pinned.remove(row.message.entry.position, owner_of(row.key));
         let queue = queue_of(&row.message);
@@ -204,6 +210,7 @@ impl<T: TableStore> Machine<T> {
         if *count == 0 {
             self.timers.counts.remove(&queue);
         }
+        self.free_timer_key(row)
     }
 
     /// Updates a delayed message: its record was relocated to `to`.
@@ -226,11 +233,15 @@ impl<T: TableStore> Machine<T> {
 
     /// Delayed messages, ordered by due time. Scans only a limited number.
     pub fn timers(&self, wanted: TimersWanted) -> Result<TimersFound, MachineFailure> {
+        if let Some((topic, key)) = wanted.topic.zip(wanted.key) {
+            let places = self.timer_with_key(topic, key)?.iter().map(place_of).collect();
+            return Ok(TimersFound { places, total: self.timer_count(), cut_at_ms: None });
+        }
         let from = TimerKey { due_ms: wanted.from_ms, number: 0 }.max(self.timers.gone_to);
         let (mut places, mut looked_at, mut malformed) = (Vec::new(), 0, None);
         let (mut last_ms, mut cut_at_ms) = (from.due_ms, None);
         self.progress.tables().scan(&from.bytes(), Some(&RowKind::Timer.end_key()), &mut |key, value| {
-            let Some(TimerRow { key, message, .. }) = self.timers.row(key, value) else {
+            let Some(row @ TimerRow { key, message, .. }) = self.timers.row(key, value) else {
                 malformed = Some(RowKind::Timer.malformed(key));
                 return ControlFlow::Break(());
             };
@@ -242,15 +253,7 @@ impl<T: TableStore> Machine<T> {
             let topic = message.queue.0;
             let is_live = !self.timers.removed.contains(&key) && !self.is_deleted(TopicId(topic));
             if is_live && wanted.topic.is_none_or(|wanted| wanted.0 == topic) {
-                let Entry { position, length, .. } = message.entry;
-                places.push(TimerPlace {
-                    due_ms: key.due_ms,
-                    number: key.number,
-                    topic,
-                    id: message.id,
-                    position,
-                    length,
-                });
+                places.push(place_of(&row));
             }
             ControlFlow::Continue(())
         })?;
@@ -267,6 +270,18 @@ impl<T: TableStore> Machine<T> {
             .filter(|(queue, _)| !self.is_deleted(queue.topic))
             .map(|(_, count)| count)
             .sum()
+    }
+}
+
+fn place_of(TimerRow { key, message, .. }: &TimerRow) -> TimerPlace {
+    let Entry { position, length, .. } = message.entry;
+    TimerPlace {
+        due_ms: key.due_ms,
+        number: key.number,
+        topic: message.queue.0,
+        id: message.id,
+        position,
+        length,
     }
 }
 

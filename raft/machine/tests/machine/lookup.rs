@@ -135,6 +135,7 @@ fn receive(attempt: u64) -> Bytes {
         filter: Filter::All,
         max_attempts: u16::MAX,
         in_flight_max: None,
+        interval_ns: 0,
         rules: Default::default(),
         lite: None,
         start: machine::catalog::StartFrom::First,

@@ -106,6 +106,7 @@ impl Target {
             start,
             dead_letters: QueueKey { topic: TopicId(99), number: 0 },
             in_flight_max: None,
+            interval_ns: 0,
             rules: TopicRules::default(),
             lite: None,
         };

@@ -68,6 +68,7 @@ fn wanted() -> Receive {
         start: StartFrom::First,
         dead_letters: DEAD_LETTERS,
         in_flight_max: None,
+        interval_ns: 0,
         rules: TopicRules::default(),
         lite: None,
     }

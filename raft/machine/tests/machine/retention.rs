@@ -87,6 +87,7 @@ fn receive(consumer: u32, max: u16, invisible_ms: u64, max_attempts: u16) -> Rec
         // A dead letter that fails again is appended to the same queue.
         dead_letters: DEAD_LETTERS,
         in_flight_max: None,
+        interval_ns: 0,
         rules: TopicRules::default(),
         lite: None,
     }

@@ -50,6 +50,7 @@ fn receive(consumer: u32) -> Receive {
         start: StartFrom::First,
         dead_letters: QueueKey { topic: TopicId(9), number: 0 },
         in_flight_max: None,
+        interval_ns: 0,
         rules: TopicRules::default(),
         lite: None,
     }

@@ -51,6 +51,7 @@ pub fn command(line: &str) -> Bytes {
                     hash: hash128(value.as_bytes()),
                     window_ms: words.time_ms("within", 600_000),
                 }),
+                ..PublishOptions::default()
             },
             record: Bytes::from(words.text("body").unwrap_or("x").to_string()),
         }),
@@ -191,6 +192,7 @@ pub fn receive(words: &Words) -> Receive {
         start: start(words.text("start").unwrap_or("first")),
         dead_letters: dead_letters(words),
         in_flight_max: words.text("in-flight").map(|max| max.parse().unwrap()),
+        interval_ns: 0,
         rules: TopicRules {
             by_priority: words.has("by-priority"),
             ttl_ms: words.time_ms("ttl", 0),

@@ -348,6 +348,10 @@ impl Script {
                         ResendResult::Unknown => "unknown".into(),
                         ResendResult::TopicGone => "topic gone".into(),
                         ResendResult::Compacted => "compacted".into(),
+                        ResendResult::Discarded => "discarded".into(),
+                        ResendResult::NotLeasing => "not leasing".into(),
+                        ResendResult::Full => "full".into(),
+                        ResendResult::Expired => "expired".into(),
                     };
                     results.iter().map(word).collect::<Vec<_>>().join("\n")
                 }

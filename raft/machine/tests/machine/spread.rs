@@ -55,6 +55,7 @@ pub fn receive(consumer: ConsumerGroupId, fifo: bool, queues: &[u32], max: u16) 
         start: StartFrom::First,
         dead_letters: QueueKey { topic: TopicId(9), number: 0 },
         in_flight_max: None,
+        interval_ns: 0,
         rules: TopicRules::default(),
         lite: None,
     }

@@ -251,6 +251,7 @@ pub fn receive(step: &Step) -> Receive {
         start: StartFrom::First,
         dead_letters: DEAD_LETTERS,
         in_flight_max: None,
+        interval_ns: 0,
         rules: *rules,
         lite: None,
     }

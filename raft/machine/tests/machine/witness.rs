@@ -150,7 +150,13 @@ impl Witness {
             ResendResult::Already { queue, offset: to } => {
                 assert_eq!(self.resent.get(&offset), Some(&(queue, to.0)), "dead letter {offset}");
             }
-            ResendResult::Unknown | ResendResult::TopicGone | ResendResult::Compacted => {
+            ResendResult::Unknown
+            | ResendResult::TopicGone
+            | ResendResult::Compacted
+            | ResendResult::Discarded
+            | ResendResult::NotLeasing
+            | ResendResult::Full
+            | ResendResult::Expired => {
                 assert_eq!(self.resent.get(&offset), None, "dead letter {offset} is forgotten");
             }
         }

@@ -96,7 +96,8 @@ pub(super) async fn describe(
 ) -> Result<(LinkReport, Vec<Trimmed>), String> {
     let link = &mirror.link;
     let facts = timeout(DESCRIBE_EVERY, client.describe(link)).await;
-    let facts = facts.unwrap_or_else(|_| Err("the source does not answer".to_owned()))?;
+    let mut facts = facts.unwrap_or_else(|_| Err("the source does not answer".to_owned()))?;
+    super::settings::within_level(&mut facts, catalog.feature_level);
     link.check_source(facts.cluster)?;
     let described = facts.clone();
     let mut refused = facts.refused;

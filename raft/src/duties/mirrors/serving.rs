@@ -72,7 +72,10 @@ impl<'a> Mirrors<'a> {
             for topic in topics {
                 let settings = &topic.settings;
                 let default_ms = if settings.is_compacted() { u64::MAX } else { self.default_retention_ms() };
-                let kept_ms = settings.retention_ms.unwrap_or(default_ms);
+                let kept_ms = match settings.keeps_unacknowledged() {
+                    true => u64::MAX,
+                    false => settings.retention_ms.unwrap_or(default_ms),
+                };
                 let life_ms = kept_ms.min(settings.ttl_ms.filter(|ms| *ms > 0).unwrap_or(u64::MAX));
                 by_life.entry(life_ms).or_default().extend(topic.queues_of(group));
             }

@@ -18,6 +18,14 @@ use crate::limits::MIRROR_SETTINGS_AT_ONCE;
 /// Timeout of a command.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
+/// Removes the settings that the nodes of this cluster may not know. [`differences`] reports those of topics.
+pub(super) fn within_level(facts: &mut SourceFacts, level: FeatureLevel) {
+    if level < FeatureLevel::WORK_QUEUES {
+        facts.topics.iter_mut().for_each(|topic| topic.settings = topic.settings.before_work_queues());
+        facts.groups.iter_mut().for_each(|group| group.settings.max_per_s = None);
+    }
+}
+
 /// Applies the changes of the source's settings.
 pub(super) async fn follow(duties: &Duties, name: &str, facts: &SourceFacts) -> Result<(), RequestError> {
     let Some(retentions) = &facts.retentions else { return Ok(()) };
@@ -78,6 +86,12 @@ pub(super) fn differences(
             format!(
                 "topic {name} has another type or more queues at the source, and its copy cannot follow: delete the copy, and copy it again"
             )
+        } else if catalog.feature_level < FeatureLevel::WORK_QUEUES
+            && original.settings != original.settings.before_work_queues()
+        {
+            format!(
+                "topic {name} has settings at the source that need feature level 11: raise the feature level of this cluster"
+            )
         } else if catalog.feature_level < FeatureLevel::HANDOVER
             && !facts.retentions.as_ref().is_none_or(is_equal)
         {
@@ -115,7 +129,8 @@ fn topic_at_source(
 ) -> FollowedTopic {
     let (default_ms, expires) = (duties.mirrors().default_retention_ms(), !original.settings.is_compacted());
     let (own_ms, retention_bytes) = retentions.topics.get(&original.name).copied().unwrap_or_default();
-    let retention_ms = own_ms.or(retentions.default_ms.filter(|ms| expires && *ms != default_ms));
+    let inherits = expires && !original.settings.keeps_unacknowledged();
+    let retention_ms = own_ms.or(retentions.default_ms.filter(|ms| inherits && *ms != default_ms));
     let long_ms = retention_ms.filter(|ms| expires && *ms >= default_ms);
     FollowedTopic {
         id: copy.id,

@@ -152,7 +152,13 @@ impl Promotion<'_> {
         if let Some(refusal) = self.duties.requests.space.refusal(self.duties.router.id) {
             return Err(sentence(refusal));
         }
-        let (messages, dues) = messages.into_iter().unzip();
+        let (messages, mut dues): (_, Vec<Option<Due>>) = messages.into_iter().unzip();
+        // A retry has the properties of its original, but not its timer key.
+        if lane.copy != lane.queue.topic
+            || !self.duties.router.knows(machine::features::FeatureLevel::WORK_QUEUES)
+        {
+            dues.iter_mut().flatten().for_each(|due| due.timer_key = 0);
+        }
         let append = MirrorAppend { expected, end: to.next, messages };
         let command = encode_take_over(&TakeOver { lane, append, dues, timer: to.timer });
         match self.duties.router.submit(group, command, self.deadline()).await.map_err(sentence)? {

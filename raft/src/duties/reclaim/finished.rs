@@ -5,6 +5,7 @@
 //! group is unread. A consumer group without any cursor may be meant for any topic, so nothing after its start is finished.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use machine::catalog::{Catalog, ConsumerGroup, StartFrom, Topic};
 use machine::names::{ConsumerGroupId, QueueKey, TopicId};
@@ -16,6 +17,7 @@ use tokio::time::Instant;
 use super::plan::Step;
 use super::survey::unpinned;
 use crate::clock;
+use crate::duties::kept::Kept;
 use crate::duties::pinned::pinned_page;
 use crate::duties::retention::{DECISION_WAIT_MAX, RetentionError, RetentionPass};
 use crate::group::Group;
@@ -26,6 +28,8 @@ pub(super) struct Readers {
     topics: BTreeMap<TopicId, TopicReaders>,
     /// The earliest start of a consumer group without any cursor, in milliseconds since 1970, and its name.
     pub unstarted: Option<(u64, String)>,
+    /// The topics that keep unacknowledged messages are not among them: retention deletes their acknowledged ones.
+    pub kept: Arc<Kept>,
 }
 
 struct TopicReaders {
@@ -85,11 +89,13 @@ impl RetentionPass {
     pub(super) async fn readers(&self) -> Result<Readers, RetentionError> {
         let confirmed =
             self.duties.requests.catalog_for_deletion().await.map_err(RetentionError::Unconfirmed)?;
+        let kept = Arc::new(Kept::find(&self.duties.requests, &confirmed.catalog).await);
         let stored = self.group.replica().broker().topics();
         let (mut readers, deadline) = (BTreeMap::new(), Instant::now() + DECISION_WAIT_MAX);
         for topic in confirmed.catalog.topics.values() {
             let is_tiered = topic.settings.is_tiered() || self.group.replica().broker().is_tiered(topic.id);
-            if is_tiered || topic.settings.is_compacted() || stored.binary_search(&topic.id).is_err() {
+            let stays = is_tiered || topic.settings.is_compacted() || kept.contains(topic.id);
+            if stays || stored.binary_search(&topic.id).is_err() {
                 continue;
             }
             let before_ms =
@@ -98,7 +104,7 @@ impl RetentionPass {
             let consumers = self.consumers_of(topic, &confirmed.catalog, deadline).await;
             readers.insert(topic.id, TopicReaders { consumers, expired_ms });
         }
-        Ok(Readers { topics: readers, unstarted: self.unstarted(&confirmed.catalog, deadline).await })
+        Ok(Readers { topics: readers, unstarted: self.unstarted(&confirmed.catalog, deadline).await, kept })
     }
 
     /// See [`Readers::unstarted`]. A broker group that does not answer counts as having no cursors.

@@ -149,12 +149,13 @@ impl RetentionPass {
             return Ok(());
         }
         let (group, up_to) = (self.group.id, step.end);
+        let kept = readers.kept.clone();
         let trims = self.blocking(move |group| readers.trims(group, step)).await?;
         if !trims.is_empty() {
             tracing::warn!(%group, %up_to, "disk almost full: deleting acknowledged messages early");
         }
         for some in trims.chunks(QUEUES_AT_ONCE) {
-            self.trim_queues(some).await?;
+            self.trim_queues(some.to_vec(), kept.clone()).await?;
         }
         if step.deletes == Class::Unread {
             tracing::warn!(%group, %up_to, "disk almost full: deleting the oldest messages, read or not");

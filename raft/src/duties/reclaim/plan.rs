@@ -12,7 +12,8 @@ pub(super) enum Class {
     Finished,
     /// Other messages in queues.
     Unread,
-    /// Messages that no full disk deletes: delayed, half and retained ones, and those of compacted and tiered topics.
+    /// Messages that no full disk deletes: delayed, half and retained ones, those of compacted and tiered topics, and those that stay
+    /// until they are acknowledged.
     Kept,
 }
 

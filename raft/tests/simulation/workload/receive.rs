@@ -32,6 +32,7 @@ pub(super) fn request(topic: &Topic, consumer: &ConsumerGroup, attempt: u64, cli
         start: consumer.start,
         dead_letters: QueueKey { topic: consumer.dead_letters, number: 0 },
         in_flight_max: None,
+        interval_ns: 0,
         rules: TopicRules::default(),
         lite: None,
     }

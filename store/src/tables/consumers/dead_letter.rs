@@ -3,7 +3,7 @@
 //! ```text
 //! key: 68 | u32 topic | u32 queue | u64 offset           (big endian): in the dead-letter queue
 //! value: varint consumer | varint topic | varint queue | varint offset | varint attempts | varint dead-lettered ms
-//!        | varint times sent again | if that is not 0: varint offset | varint sent again ms
+//!        | varint [`Handling`], or 0 | if that is not 0: varint offset | varint handled ms
 //! ```
 
 use std::ops::ControlFlow;
@@ -30,14 +30,34 @@ pub struct DeadLetterRow {
     pub attempts: u16,
     /// When it became a dead letter, in log time, in milliseconds since 1970.
     pub dead_lettered_ms: u64,
-    /// Set after it was sent again.
+    /// Set after it was sent again or discarded.
     pub resent: Option<Resent>,
 }
 
-/// The copy of a dead letter that was sent again to its original queue.
+/// What an operator has done with a dead letter. Part of the format: never change or reuse a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handling {
+    /// Appended it to its original queue, for all consumer groups.
+    Resent = 1,
+    /// Gave it to its own consumer group again.
+    Retried = 2,
+    /// Discarded it.
+    Discarded = 3,
+}
+
+impl Handling {
+    /// The handling with this number.
+    pub fn of(number: u64) -> Option<Handling> {
+        [Handling::Resent, Handling::Retried, Handling::Discarded].into_iter().find(|it| *it as u64 == number)
+    }
+}
+
+/// The end of a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resent {
-    /// The offset of the copy.
+    /// How it ended.
+    pub handling: Handling,
+    /// The offset of the copy, or else of the original.
     pub offset: u64,
     /// When it was sent, in log time, in milliseconds since 1970.
     pub resent_ms: u64,
@@ -55,7 +75,7 @@ impl DeadLetterRow {
         match self.resent {
             None => put_varint(&mut value, 0),
             Some(resent) => {
-                for number in [1, resent.offset, resent.resent_ms] {
+                for number in [resent.handling as u64, resent.offset, resent.resent_ms] {
                     put_varint(&mut value, number);
                 }
             }
@@ -76,7 +96,11 @@ impl DeadLetterRow {
             dead_lettered_ms: reader.varint()?,
             resent: match reader.varint()? {
                 0 => None,
-                _ => Some(Resent { offset: reader.varint()?, resent_ms: reader.varint()? }),
+                number => Some(Resent {
+                    handling: Handling::of(number)?,
+                    offset: reader.varint()?,
+                    resent_ms: reader.varint()?,
+                }),
             },
         })
     }
@@ -174,7 +198,9 @@ mod tests {
 
     #[test]
     fn a_row_survives_its_encoding() {
-        for resent in [None, Some(Resent { offset: 1 << 41, resent_ms: 1 << 42 })] {
+        for resent in
+            [None, Some(Resent { handling: Handling::Discarded, offset: 1 << 41, resent_ms: 1 << 42 })]
+        {
             let mut batch = Batch::default();
             row(3, resent).put(&mut batch);
             let Some(Operation::Put(key, value)) = batch.operations().next() else { panic!("no put") };

@@ -7,3 +7,4 @@ pub mod deleted_subscription;
 pub mod journal;
 pub mod lease;
 pub mod lite;
+pub mod rate;

@@ -2,6 +2,7 @@
 
 pub mod business_key;
 pub mod half;
+pub mod keyed_timer;
 pub mod pending;
 pub mod resolved;
 pub mod timer;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! key: 60 | u64 due_ms | u64 number                      (big endian)
-//! value: [`super::pending`] | [`super::business_key`]
+//! value: [`super::pending`] | [`super::business_key`], or u128 hash of the timer key | u8 0
 //! ```
 //! The number is the log position where the message was first stored. It identifies the timer as long as the timer
 //! exists, even if its record is relocated.
@@ -46,6 +46,8 @@ pub struct TimerRow {
     pub message: Pending,
     /// A recall frees it for other messages.
     pub business_key: Option<BusinessKey>,
+    /// The hash of its timer key, 0 for none: see [`super::keyed_timer`]. A message with a timer key has no business key.
+    pub timer_key: u128,
 }
 
 impl TimerRow {
@@ -53,7 +55,9 @@ impl TimerRow {
     pub fn put(&self, batch: &mut Batch) {
         let mut value = Vec::with_capacity(64);
         self.message.put(&mut value);
-        BusinessKey::put(self.business_key, &mut value);
+        // No business key has a window of 0.
+        let timer_key = (self.timer_key != 0).then_some(BusinessKey { hash: self.timer_key, window_ms: 0 });
+        BusinessKey::put(timer_key.or(self.business_key), &mut value);
         batch.put(&self.key.bytes(), &value);
     }
 
@@ -62,8 +66,11 @@ impl TimerRow {
         let key = TimerKey { due_ms: key_u64(key, 1)?, number: key_u64(key, 9)? };
         let mut reader = Reader::new(value);
         let message = Pending::read(&mut reader)?;
-        let business_key = BusinessKey::read(&mut reader)?;
-        reader.is_empty().then_some(TimerRow { key, message, business_key })
+        let (business_key, timer_key) = match BusinessKey::read(&mut reader)? {
+            Some(BusinessKey { hash, window_ms: 0 }) => (None, hash),
+            business_key => (business_key, 0),
+        };
+        reader.is_empty().then_some(TimerRow { key, message, business_key, timer_key })
     }
 }
 
@@ -85,8 +92,12 @@ mod tests {
             is_pinned: false,
         };
         let key = TimerKey { due_ms: 7, number: 9 };
-        let row =
-            TimerRow { key, message: Pending { queue: (1, 200), entry, id: 1 << 127 }, business_key: None };
+        let row = TimerRow {
+            key,
+            message: Pending { queue: (1, 200), entry, id: 1 << 127 },
+            business_key: None,
+            timer_key: 0,
+        };
         let mut batch = Batch::default();
         row.put(&mut batch);
         let Some(Operation::Put(bytes, value)) = batch.operations().next() else { panic!("no put") };

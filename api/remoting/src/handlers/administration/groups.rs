@@ -189,8 +189,14 @@ async fn apply(call: &Call<'_>, asked: GroupConfig) -> Result<(), Refusal> {
     }
     if is_fifo.is_some() || !asked.consume_enable {
         let paused = Some(!asked.consume_enable);
-        let change =
-            UpdateGroupRequest { name, max_attempts: Some(attempts), retry, paused, in_flight_max: None };
+        let change = UpdateGroupRequest {
+            name,
+            max_attempts: Some(attempts),
+            retry,
+            paused,
+            in_flight_max: None,
+            max_per_s: None,
+        };
         service.update_group(call.request(change)).await?;
     }
     Ok(())

@@ -24,7 +24,7 @@ fn take(offset: u64, due_ms: u64) -> Bytes {
     encode_take_over(&TakeOver {
         lane: Lane::own(QUEUE),
         append,
-        dues: vec![Some(Due { due_ms, id })],
+        dues: vec![Some(Due { due_ms, id, timer_key: 0 })],
         timer: (due_ms, 9),
     })
 }

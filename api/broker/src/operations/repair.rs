@@ -1,0 +1,108 @@
+//! Gives dead letters to their own consumer group again, and to no other.
+//!
+//! A consumer group with leases gets them back in its cursor. Consumers of RocketMQ 4 read by offset, so they get a copy in the topic
+//! of their group's retries.
+
+use machine::catalog::{ConsumerGroup, Topic};
+use machine::command::LetterAction;
+use machine::features::FeatureLevel;
+use machine::hash::hash128;
+use machine::names::{QueueKey, RaftGroupId};
+use machine::request::{DeadLettersWanted, Handling, ResendResult};
+use store::record::MessageRecord;
+use tokio::time::Instant;
+
+use super::letter_copies::{PLACE, RECONSUME_TIMES, RETRY_TOPIC};
+use crate::message::new::NewMessage;
+use crate::message::publish::{Accepting, publish};
+use crate::{Broker, Fault};
+
+/// A queue of dead letters, and its broker group.
+type Letters = (RaftGroupId, QueueKey);
+
+impl Broker {
+    /// Retries dead letters of one queue, each once, and returns a result for each. The caller has checked the permission to change
+    /// the consumer group.
+    ///
+    /// # Errors
+    /// Below the feature level, and if the cluster cannot store the change now.
+    pub async fn retry_dead_letters(
+        &self,
+        consumer: &ConsumerGroup,
+        letters: Letters,
+        offsets: &[u64],
+        deadline: Instant,
+    ) -> Result<Vec<ResendResult>, Fault> {
+        let catalog = self.node.catalog();
+        if catalog.feature_level < FeatureLevel::WORK_QUEUES {
+            return Err(Fault::BadRequest(errors::needs_level(
+                FeatureLevel::WORK_QUEUES,
+                catalog.feature_level,
+            )));
+        }
+        let is_older = self.clients.protocols.all().iter().any(|protocol| protocol.reads(&consumer.name));
+        let mut results = if is_older && consumer.settings.pop_topics.is_empty() {
+            vec![ResendResult::NotLeasing; offsets.len()]
+        } else {
+            let read = self.node.offsets().topics_read(consumer.id, deadline).await?;
+            let topics = catalog.topics.values().filter(|topic| read.contains(&topic.id));
+            let times_to_live = topics.filter_map(|topic| Some((topic.id, topic.settings.ttl_ms?))).collect();
+            let action = LetterAction::Retry { fifo: consumer.fifo, times_to_live };
+            self.node.search().handle_dead_letters(letters, offsets, &action, deadline).await?
+        };
+        if let Some(retries) = consumer.retries_in(&catalog) {
+            for (result, offset) in results.iter_mut().zip(offsets) {
+                if *result == ResendResult::NotLeasing {
+                    *result = self.retry_as_copy(retries, letters, *offset, deadline).await?;
+                }
+            }
+        }
+        Ok(results)
+    }
+
+    /// Publishes the copy, then marks the dead letter. If the mark fails, a repeated call within the deduplication window
+    /// publishes nothing.
+    async fn retry_as_copy(
+        &self,
+        retries: &Topic,
+        (group, queue): Letters,
+        offset: u64,
+        deadline: Instant,
+    ) -> Result<ResendResult, Fault> {
+        let wanted = DeadLettersWanted { group, queue, from: offset, max: 1, with_records: true };
+        let letter = self.node.search().dead_letters(&wanted, deadline).await?.pop();
+        let Some(letter) = letter.filter(|letter| letter.offset.0 == offset) else {
+            return Ok(ResendResult::Unknown);
+        };
+        match (letter.handling, letter.resent) {
+            (Some(Handling::Discarded), _) => return Ok(ResendResult::Discarded),
+            (_, Some((offset, _))) => return Ok(ResendResult::Already { queue: letter.from, offset }),
+            _ => {}
+        }
+        let Ok(record) = MessageRecord::decode(&letter.record) else { return Ok(ResendResult::Unknown) };
+        let place = [group.0.into(), queue.topic.0.into(), queue.number.into(), offset].map(u64::to_be_bytes);
+        let send_id = Some(hash128(&place.concat()));
+        let message =
+            NewMessage { queue: Some(0), send_id, was_accepted: true, ..fresh_retry(record).into() };
+        let level = self.node.catalog().feature_level;
+        let node = Accepting { store_host: self.store_host(), level, ..Accepting::default() };
+        let mut copy = [publish(message, retries, node)];
+        self.node.messages().publish(retries, &mut copy, deadline).await.remove(0)?;
+        let (offsets, action) = ([offset], LetterAction::NoteRetried);
+        Ok(self
+            .node
+            .search()
+            .handle_dead_letters((group, queue), &offsets, &action, deadline)
+            .await?
+            .remove(0))
+    }
+}
+
+/// A retry without attempts. It does not name its original either: that one has become a dead letter, and would not do so twice.
+fn fresh_retry(mut record: MessageRecord) -> MessageRecord {
+    record.properties.retain(|(name, _)| name != RECONSUME_TIMES && name != PLACE);
+    if !record.properties.iter().any(|(name, _)| name == RETRY_TOPIC) {
+        record.properties.push((RETRY_TOPIC.to_owned(), record.topic.clone()));
+    }
+    MessageRecord { due_ms: None, half: false, lite_topic: None, ..record }
+}

@@ -1,0 +1,139 @@
+//! The commands of [`crate::features::FeatureLevel::WORK_QUEUES`].
+
+use bytes::Bytes;
+use store::coding::{Reader, put_varint};
+
+use super::decode::{lease, queue};
+use super::encode::{begin, finish, put_lease, put_queue};
+use super::{COMMAND_HEADER_BYTES, Command, Kind, LeaseRef, short_publish};
+use crate::names::{ConsumerGroupId, QueueKey, TopicId};
+use crate::request::Receipt;
+
+const RETRY: u8 = 1;
+const NOTE_RETRIED: u8 = 2;
+const DISCARD: u8 = 3;
+
+/// What [`Command::HandleDeadLetters`] does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LetterAction {
+    /// Makes each dead letter an unacked message of its consumer group again, at its original offset and without attempts.
+    Retry {
+        /// Whether the consumer group gets message groups in order.
+        fifo: bool,
+        /// Its topics with a time to live, each with that time in milliseconds.
+        times_to_live: Vec<(TopicId, u64)>,
+    },
+    /// Marks them as retried: the edge has stored them in the topic of their consumer group's retries.
+    NoteRetried,
+    /// Marks them as discarded.
+    Discard,
+}
+
+/// See [`Command::AcknowledgeAndPublish`]. `messages` are commands of [`super::encode_short_publish_in`].
+pub fn encode_acknowledge_and_publish(receipts: &[Receipt], messages: &[Bytes]) -> Bytes {
+    let bytes = receipts.len() * 16 + messages.iter().map(Bytes::len).sum::<usize>();
+    let mut out = begin(Kind::AcknowledgeAndPublish, 2 + bytes);
+    put_varint(&mut out, receipts.len() as u64);
+    receipts.iter().for_each(|receipt| put_lease(&mut out, &LeaseRef::from(receipt)));
+    messages.iter().for_each(|message| out.extend_from_slice(message));
+    finish(out)
+}
+
+/// See [`Command::TrimAcknowledged`].
+pub fn encode_trim_acknowledged(queue: QueueKey, first: u64) -> Bytes {
+    encode_first(Kind::TrimAcknowledged, queue, first)
+}
+
+/// See [`Command::Purge`].
+pub fn encode_purge(queue: QueueKey, first: u64) -> Bytes {
+    encode_first(Kind::Purge, queue, first)
+}
+
+/// A command that gives a queue a new first offset.
+pub(super) fn encode_first(kind: Kind, queue: QueueKey, first: u64) -> Bytes {
+    let mut out = begin(kind, 20);
+    put_queue(&mut out, queue);
+    put_varint(&mut out, first);
+    finish(out)
+}
+
+/// See [`Command::HandleDeadLetters`].
+pub fn encode_handle_dead_letters(queue: QueueKey, offsets: &[u64], action: &LetterAction) -> Bytes {
+    let mut out = begin(Kind::HandleDeadLetters, 16 + offsets.len() * 3);
+    put_queue(&mut out, queue);
+    put_varint(&mut out, offsets.len() as u64);
+    offsets.iter().for_each(|offset| put_varint(&mut out, *offset));
+    match action {
+        LetterAction::Retry { fifo, times_to_live } => {
+            out.extend_from_slice(&[RETRY, u8::from(*fifo)]);
+            put_varint(&mut out, times_to_live.len() as u64);
+            for (topic, ttl_ms) in times_to_live {
+                put_varint(&mut out, u64::from(topic.0));
+                put_varint(&mut out, *ttl_ms);
+            }
+        }
+        LetterAction::NoteRetried => out.push(NOTE_RETRIED),
+        LetterAction::Discard => out.push(DISCARD),
+    }
+    finish(out)
+}
+
+/// See [`Command::AllowDeliveries`].
+pub fn encode_allow_deliveries(consumer: ConsumerGroupId, interval_ns: u64, count: u64) -> Bytes {
+    let mut out = begin(Kind::AllowDeliveries, 20);
+    for number in [u64::from(consumer.0), interval_ns, count] {
+        put_varint(&mut out, number);
+    }
+    finish(out)
+}
+
+/// Decodes the payload of a command of this module, from `start` to `end` of a frame's body.
+pub(super) fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command> {
+    let reader = &mut Reader::new(&body[start..end]);
+    let command = match kind {
+        Kind::AcknowledgeAndPublish => acknowledge_and_publish(reader, body, start)?,
+        Kind::TrimAcknowledged => {
+            Command::TrimAcknowledged { queue: queue(reader)?, first: reader.varint()? }
+        }
+        Kind::Purge => Command::Purge { queue: queue(reader)?, first: reader.varint()? },
+        Kind::HandleDeadLetters => Command::HandleDeadLetters {
+            queue: queue(reader)?,
+            offsets: (0..reader.varint()?).map(|_| reader.varint()).collect::<Option<_>>()?,
+            action: action(reader)?,
+        },
+        Kind::AllowDeliveries => Command::AllowDeliveries {
+            consumer: ConsumerGroupId(reader.varint32()?),
+            interval_ns: reader.varint()?,
+            count: reader.varint()?,
+        },
+        _ => return None,
+    };
+    reader.is_empty().then_some(command)
+}
+
+fn acknowledge_and_publish(reader: &mut Reader<'_>, body: &Bytes, start: usize) -> Option<Command> {
+    let leases: Vec<_> = (0..reader.varint()?).map(|_| lease(reader)).collect::<Option<_>>()?;
+    let mut messages = Vec::new();
+    while !reader.is_empty() {
+        let (at, length) = (reader.at(), reader.u32()? as usize);
+        reader.take(length).filter(|inner| inner.first() == Some(&(Kind::ShortPublish as u8)))?;
+        let inner = short_publish::payload(body, start + at + COMMAND_HEADER_BYTES, start + reader.at())?;
+        let Command::Publish(message) = inner else { return None };
+        messages.push(((COMMAND_HEADER_BYTES + at) as u32, message));
+    }
+    (!leases.is_empty() && !messages.is_empty())
+        .then_some(Command::AcknowledgeAndPublish { leases, messages })
+}
+
+fn action(reader: &mut Reader<'_>) -> Option<LetterAction> {
+    match reader.u8()? {
+        RETRY => {
+            let fifo = reader.u8()? != 0;
+            let each = (0..reader.varint()?).map(|_| Some((TopicId(reader.varint32()?), reader.varint()?)));
+            Some(LetterAction::Retry { fifo, times_to_live: each.collect::<Option<_>>()? })
+        }
+        NOTE_RETRIED => Some(LetterAction::NoteRetried),
+        DISCARD => Some(LetterAction::Discard),
+        _ => None,
+    }
+}

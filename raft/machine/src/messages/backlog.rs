@@ -1,0 +1,53 @@
+//! The maximum backlog of a topic: the unacknowledged messages of its slowest consumer group in this broker group, and the messages
+//! that are delayed or in open transactions. Without a consumer group all messages count.
+//!
+//! The backlog is counted once in a frame. So acknowledgements make room from the next frame on, and no message of a batch is accepted
+//! after an earlier one was refused.
+
+use std::collections::BTreeMap;
+
+use store::tables::TableStore;
+
+use crate::Machine;
+use crate::command::NewMessage;
+use crate::names::{ConsumerGroupId, QueueKey, TopicId};
+use crate::request::Rejection;
+
+impl<T: TableStore> Machine<T> {
+    /// Whether the topic of a message has room for `more` messages.
+    pub(super) fn check_backlog(&mut self, message: &NewMessage<'_>, more: u64) -> Result<(), Rejection> {
+        let (topic, max) = (message.queue.topic, message.options.backlog_max);
+        if max == 0 || more == 0 || self.accepts_all {
+            return Ok(());
+        }
+        let backlog = self.backlogs.get(&topic).copied().unwrap_or_else(|| self.backlog(topic));
+        self.backlogs.insert(topic, backlog);
+        if backlog + more <= max { Ok(()) } else { Err(Rejection::Full(errors::backlog_full(max))) }
+    }
+
+    /// Counts a new message, if its topic's backlog was counted in the current frame.
+    pub(super) fn add_to_backlog(&mut self, topic: TopicId) {
+        if let Some(backlog) = self.backlogs.get_mut(&topic) {
+            *backlog += 1;
+        }
+    }
+
+    fn backlog(&self, topic: TopicId) -> u64 {
+        let mut stored = 0;
+        // For each consumer group: the messages in queues where it has a cursor, and its lag there.
+        let mut readers = BTreeMap::<ConsumerGroupId, (u64, u64)>::new();
+        for (queue, _) in self.queues.of_topic(topic) {
+            let (first, end) = self.queues.bounds(*queue);
+            stored += end - first;
+            for key in self.cursors_in(*queue) {
+                let (cursor, (seen, lag)) = (&self.cursors[&key], readers.entry(key.consumer).or_default());
+                *seen += end - first;
+                *lag += end.saturating_sub(cursor.next.max(first)) + cursor.unacked.len() as u64;
+            }
+        }
+        let queued = readers.values().map(|(seen, lag)| stored - seen + lag).max().unwrap_or(stored);
+        let queue = |number| QueueKey { topic, number };
+        let delayed: u64 = self.timers.counts.range(queue(0)..=queue(u32::MAX)).map(|(_, count)| count).sum();
+        queued + delayed + self.half_counts().get(&topic).copied().unwrap_or(0)
+    }
+}

@@ -1,0 +1,50 @@
+//! The settings of topics that keep unacknowledged messages, and of topics in one broker group.
+
+use crate::catalog::{Catalog, Topic, TopicType};
+use crate::names::RaftGroupId;
+use crate::request::Rejection;
+
+/// Whether a topic can have its settings. Nothing but a consumer or an operator may end a message that the topic keeps.
+pub(crate) fn check(topic: &Topic) -> Result<(), Rejection> {
+    let settings = &topic.settings;
+    let deletes = settings.is_compacted()
+        || settings.ttl_ms.is_some()
+        || settings.retention_bytes.is_some()
+        || topic.kind == TopicType::Lite;
+    match settings.keeps_unacknowledged() {
+        true if deletes => Err(Rejection::Invalid(errors::keep_conflict(&topic.name))),
+        false if settings.max_backlog.is_some() => {
+            Err(Rejection::Invalid(errors::backlog_needs_keep(&topic.name)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether a topic can be in the broker group that its settings name: that group exists, and no queue would have to move.
+pub(crate) fn check_broker_group(topic: &Topic, catalog: &Catalog) -> Result<(), Rejection> {
+    let Some(group) = topic.settings.broker_group.map(RaftGroupId) else { return Ok(()) };
+    if !catalog.groups.contains(&group) {
+        return Err(Rejection::Invalid(errors::broker_group_missing(group)));
+    }
+    match catalog.topics.get(&topic.name).is_none_or(|before| before.groups() == [group]) {
+        true => Ok(()),
+        false => Err(Rejection::Invalid(errors::broker_group_stays(&topic.name))),
+    }
+}
+
+/// Puts the new queues of a topic with a broker group into that group, and keeps the setting true: the group may have got a
+/// successor, and the setting of a copy names a broker group of its source.
+pub(crate) fn confine(topic: &mut Topic, catalog: &Catalog) {
+    let Some(number) = topic.settings.broker_group else { return };
+    let placed = catalog.topics.get(&topic.name).map_or(0, |before| before.queues.len());
+    let group = match topic.queues[..placed] {
+        [] if catalog.groups.contains(&RaftGroupId(number)) => Some(RaftGroupId(number)),
+        // Topics that are together at the source are together here.
+        [] => catalog.groups.get(number as usize % catalog.groups.len().max(1)).copied(),
+        [first, ..] => Some(first).filter(|_| topic.queues[..placed].iter().all(|other| *other == first)),
+    };
+    if let Some(group) = group {
+        topic.queues[placed..].fill(group);
+    }
+    topic.settings.broker_group = group.map(|group| group.0);
+}
