@@ -23,7 +23,7 @@ export function groups() {
   return ["billing", "warehouse", "mailer", "audit-sink", "slow-consumer"].map((name, i) => ({
     name, id: i + 1, fifo: i % 2 === 1, max_attempts: 16, start_from: "START_FROM_FIRST", start_unix_ms: 0, created_unix_ms: start + i * 7_200_000,
     retry: i === 2 ? { levels_ms: [], exponential: { initial_ms: 1_000, max_ms: 600_000, multiplier_percent: 200 } } : { levels_ms: [1_000, 5_000, 10_000, 30_000], exponential: null },
-    paused: name === "mailer", in_flight_max: i === 4 ? 100 : 0,
+    paused: name === "mailer", in_flight_max: i === 4 ? 100 : 0, max_per_s: name === "mailer" ? 50 : 0,
   }));
 }
 
@@ -114,8 +114,8 @@ export function deadLetters(query) {
 export function timers(query) {
   const limit = Number(query.get("limit") || 100);
   const from = Number(query.get("from_unix_ms") || 0);
-  const all = Array.from({ length: 340 }, (_, n) => ({ topic: "mail", message_id: `071E${String(n).padStart(28, "0")}`, born_unix_ms: loaded - 3_600_000, due_unix_ms: loaded + (n + 1) * 17_000, recall_handle: `handle-${n}` }));
-  const later = all.filter((t) => t.due_unix_ms >= from);
+  const all = Array.from({ length: 340 }, (_, n) => ({ topic: "mail", message_id: `071E${String(n).padStart(28, "0")}`, born_unix_ms: loaded - 3_600_000, due_unix_ms: loaded + (n + 1) * 17_000, recall_handle: `handle-${n}`, key: n % 3 ? "" : `order-${n}` }));
+  const later = all.filter((t) => (query.get("key") ? t.key === query.get("key") : t.due_unix_ms >= from));
   return { timers: later.slice(0, limit), total: 340, more: later.length > limit };
 }
 

@@ -15,7 +15,7 @@ import Mirrors from "./pages/mirrors/page";
 import OldMessages from "./pages/old-messages/page";
 import Overview from "./pages/overview/page";
 import StuckPage from "./pages/stuck";
-import Timers from "./pages/timers";
+import Timers from "./pages/timers/page";
 import Topic from "./pages/topic/page";
 import Topics from "./pages/topics/page";
 import Transactions from "./pages/transactions";

@@ -24,6 +24,7 @@ export const topics = {
   describe: (name: string, s?: Stop) => get<t.DescribeTopicResponse>(path`/topics/${name}`, {}, s),
   update: (name: string, body: t.UpdateTopicRequest) => patch<t.TopicResponse>(path`/topics/${name}`, body),
   remove: (name: string) => del<Nothing>(path`/topics/${name}`),
+  purge: (name: string) => post<t.PurgeTopicResponse>(path`/topics/${name}/purge`),
   spread: (name: string, body: t.SpreadTopicRequest) => post<t.TopicResponse>(path`/topics/${name}/spread`, body),
   newest: (topic: string, q: t.ListMessagesRequest, s?: Stop) => get<t.ListMessagesResponse>(path`/topics/${topic}/messages`, { ...q }, s),
   value: (topic: string, key: string) => get<t.GetByKeyResponse>(path`/topics/${topic}/value`, { key }),
@@ -81,12 +82,18 @@ export const deadLetters = {
     get<t.ListDeadLettersResponse>(path`/groups/${group}/dead-letters`, { ...q }, s),
   resend: (group: string, body: t.ResendDeadLettersRequest) =>
     post<t.ResendDeadLettersResponse>(path`/groups/${group}/dead-letters/resend`, body),
+  retry: (group: string, body: t.ResendDeadLettersRequest) =>
+    post<t.ResendDeadLettersResponse>(path`/groups/${group}/dead-letters/retry`, body),
+  discard: (group: string, body: t.ResendDeadLettersRequest) =>
+    post<t.ResendDeadLettersResponse>(path`/groups/${group}/dead-letters/discard`, body),
 };
 
 export const timers = {
-  list: (query: { topic?: string; limit?: number; from_unix_ms?: number } = {}, s?: Stop) =>
+  list: (query: { topic?: string; key?: string; limit?: number; from_unix_ms?: number } = {}, s?: Stop) =>
     get<t.ListTimersResponse>("/timers", query, s),
   recall: (body: t.RecallTimerRequest) => post<t.RecallTimerResponse>("/timers/recall", body),
+  cancel: (body: t.CancelTimerRequest) => post<t.RecallTimerResponse>("/timers/cancel", body),
+  move: (body: t.MoveTimerRequest) => post<t.MoveTimerResponse>("/timers/move", body),
   transactions: (query: { limit?: number } = {}, s?: Stop) => get<t.ListTransactionsResponse>("/transactions", query, s),
   endTransaction: (body: t.EndTransactionRequest) => post<Nothing>("/transactions/end", body),
 };

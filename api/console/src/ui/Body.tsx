@@ -5,6 +5,7 @@ import { useText } from "../i18n";
 import { decodeBase64, hexLines, jsonOf, layOutJson, textOf, unpack, visibleLines, type Unpacked } from "./bytes";
 import { Button } from "./Button";
 import { Copy } from "./Copy";
+import { download } from "./download";
 
 type View = "text" | "json" | "hex";
 
@@ -30,6 +31,7 @@ export function Body(props: { base64: string; gzip?: boolean; name?: string }): 
   const whole = { text, json: () => layOutJson(json ?? "").text, hex: () => hexLines(body.bytes, body.bytes.length) };
   const name = props.name ?? "body";
   const packed = body.gzip === "done" || body.gzip === "cut";
+  const ending = packed ? (body.raw[0] === 0x1f ? "gz" : "zlib") : "bin";
   return (
     <div class="body-view">
       <div class="body-tools">
@@ -41,8 +43,8 @@ export function Body(props: { base64: string; gzip?: boolean; name?: string }): 
         <span class="muted">{showBytes(body.bytes.length)}</span>
         <span class="muted">{notes(body, t.ui)}</span>
         <Copy value={whole[view]} name={t.ui.body} labelled />
-        <Button size="small" kind="plain" onClick={() => save(body.raw, name, packed ? (body.raw[0] === 0x1f ? "gz" : "zlib") : "bin")}>{t.ui.download}</Button>
-        {body.gzip === "done" && <Button size="small" kind="plain" onClick={() => save(body.bytes, name, "bin")}>{t.ui.downloadUnpacked}</Button>}
+        <Button size="small" kind="plain" onClick={() => download([body.raw], `${name}.${ending}`)}>{t.ui.download}</Button>
+        {body.gzip === "done" && <Button size="small" kind="plain" onClick={() => download([body.bytes], `${name}.bin`)}>{t.ui.downloadUnpacked}</Button>}
       </div>
       {view === "text" && plain === null && text.includes("\ufffd") && <p class="muted">{t.ui.bodyNoText}</p>}
       <pre class="body" tabIndex={0} aria-label={t.ui.body} dir="auto">{part.shown}</pre>
@@ -103,14 +105,4 @@ function useBody(base64: string, gzip: boolean): Opened | null {
     };
   }, [base64, gzip]);
   return body;
-}
-
-function save(data: Uint8Array<ArrayBuffer>, name: string, ending: "bin" | "gz" | "zlib"): void {
-  // Never use a type that a browser would open as a page.
-  const url = URL.createObjectURL(new Blob([data], { type: "application/octet-stream" }));
-  const link = document.createElement("a");
-  link.href = url;
-  link.download = `${name.replace(/[^\w.-]/g, "_")}.${ending}`;
-  link.click();
-  window.setTimeout(() => URL.revokeObjectURL(url), 10_000);
 }

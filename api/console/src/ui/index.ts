@@ -9,6 +9,7 @@ export { Chart, type Series } from "./Chart";
 export { Confirm } from "./Confirm";
 export { Copy, Copyable } from "./Copy";
 export { Dialog } from "./Dialog";
+export { download } from "./download";
 export { AreaField, CheckField, Field, NumberField, SelectField, TextField } from "./form/Field";
 export { Foreign } from "./Foreign";
 export { Form } from "./form/Form";

@@ -107,7 +107,7 @@ test("who may only look sees what cannot be done and why, and the node refuses i
     ["groups", "Create consumer group"],
     [`groups/${group}`, "Pause"],
     [`messages/${id}?topic=${topic}`, "Send again"],
-    [`dead-letters/${group}`, "Send all again"],
+    [`dead-letters/${group}`, "Retry all"],
     ["timers", `Recall ${late}`],
   ] as const;
   for (const [place, name] of disabled) {

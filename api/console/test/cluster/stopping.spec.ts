@@ -3,7 +3,7 @@ import { deadLetters, makeDeadLetters, makeTopic, send } from "../support/broker
 import { expect, test } from "../support/fixtures";
 import { expectToast, holdBack } from "../support/forms";
 
-test("sending all dead letters again is stopped after the call that is under way", async ({ page, cluster }) => {
+test("retrying all dead letters is stopped after the call that is under way", async ({ page, cluster }) => {
   const topic = await makeTopic(cluster);
   for (let number = 0; number < 6; number++) await send(cluster, topic, { body: `letter ${number}` });
   const group = await makeDeadLetters(cluster, topic, 6);
@@ -19,30 +19,30 @@ test("sending all dead letters again is stopped after the call that is under way
   let go = () => {};
   const held = new Promise<void>((resolve) => (go = resolve));
   let calls = 0;
-  await page.route("**/dead-letters/resend", async (route) => {
+  await page.route("**/dead-letters/retry", async (route) => {
     if (++calls > 1) await held;
     await route.continue();
   });
-  await page.getByRole("button", { name: "Send all again" }).click();
+  await page.getByRole("button", { name: "Retry all" }).click();
   await page.getByLabel(`Type ${group} to confirm`).fill(group);
-  await page.getByRole("dialog").getByRole("button", { name: "Send all again" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Retry all" }).click();
   const outcome = page.locator("p.outcome");
-  await expect(outcome).toHaveText("2 sent again");
+  await expect(outcome).toHaveText("2 retried");
   await page.getByRole("button", { name: "Stop" }).click();
   go();
   await expect(page.getByText("Stopped. Completed steps are kept. 4")).toBeVisible();
-  await expect(outcome).toHaveText("4 sent again");
+  await expect(outcome).toHaveText("4 retried");
   await expect(rows).toHaveCount(2);
   expect(calls).toBe(2);
-  const resent = (await deadLetters(cluster, group)).filter((letter) => letter.resent_unix_ms > 0);
-  expect(resent).toHaveLength(4);
-  expect((await cluster.api("GET", `/topics/${topic}`)).queues[0].next_offset, "six, and four of them again").toBe(10);
+  const retried = (await deadLetters(cluster, group)).filter((letter) => letter.retried);
+  expect(retried).toHaveLength(4);
+  expect((await cluster.api("GET", `/topics/${topic}`)).queues[0].next_offset, "a retry adds nothing to the topic").toBe(6);
 
   // Later it goes on with the rest.
-  await page.getByRole("button", { name: "Send all again" }).click();
+  await page.getByRole("button", { name: "Retry all" }).click();
   await page.getByLabel(`Type ${group} to confirm`).fill(group);
-  await page.getByRole("dialog").getByRole("button", { name: "Send all again" }).click();
-  await expect(outcome).toHaveText("2 sent again");
+  await page.getByRole("dialog").getByRole("button", { name: "Retry all" }).click();
+  await expect(outcome).toHaveText("2 retried");
   await expect(page.getByText("There are no dead letters.")).toBeVisible();
 });
 

@@ -1,4 +1,4 @@
-// Dead letters, made by a consumer that fails: found, looked at, and sent again, one, some and all.
+// Dead letters, made by a consumer that fails: found, looked at, and retried, one, some and all.
 import type { Page } from "@playwright/test";
 import { deadLetters, makeDeadLetters, makeGroup, makeTopic, send } from "../support/broker";
 import type { Cluster } from "../support/cluster";
@@ -29,13 +29,13 @@ async function make(cluster: Cluster, count: number): Promise<Letters> {
   return { topic, group: await makeDeadLetters(cluster, topic, count), ids };
 }
 
-/** The ids that were sent again, as the node has it. */
-async function resent(cluster: Cluster, group: string): Promise<string[]> {
+/** The ids that were retried, as the node has it. */
+async function retried(cluster: Cluster, group: string): Promise<string[]> {
   const letters = await deadLetters(cluster, group);
-  return letters.filter((letter) => letter.resent_unix_ms > 0).map((letter) => letter.message_id).sort();
+  return letters.filter((letter) => letter.retried).map((letter) => letter.message_id).sort();
 }
 
-test("dead letters are listed by group, looked at, and sent again: one, some, and the rest", async ({ page, cluster }) => {
+test("dead letters are listed by group, looked at, and retried: one, some, and the rest", async ({ page, cluster }) => {
   const { topic, group, ids } = await make(cluster, 5);
   const [one, two, three] = ids as [string, string, string];
 
@@ -55,61 +55,60 @@ test("dead letters are listed by group, looked at, and sent again: one, some, an
     await isAccessible(page);
     await page.keyboard.press("Escape");
     await expect(page.getByRole("dialog")).toHaveCount(0);
-    await row(page, one).getByRole("button", { name: `Send again: ${one}` }).click();
-    const dialog = page.getByRole("dialog", { name: "Send 1 dead letter again" });
+    await row(page, one).getByRole("button", { name: `Retry: ${one}` }).click();
+    const dialog = page.getByRole("dialog", { name: "Retry 1 dead letter" });
     await isAccessible(page);
     await dialog.getByRole("button", { name: "Cancel" }).click();
-    expect(await resent(cluster, group)).toEqual([]);
-    await row(page, one).getByRole("button", { name: `Send again: ${one}` }).click();
-    await dialog.getByRole("button", { name: "Send again" }).click();
-    await expect(outcome(page)).toHaveText("1 sent again");
+    expect(await retried(cluster, group)).toEqual([]);
+    await row(page, one).getByRole("button", { name: `Retry: ${one}` }).click();
+    await dialog.getByRole("button", { name: "Retry" }).click();
+    await expect(outcome(page)).toHaveText("1 retried");
     await expect(rows(page)).toHaveCount(4);
-    expect(await resent(cluster, group)).toEqual([one]);
+    expect(await retried(cluster, group)).toEqual([one]);
   });
 
   await test.step("a selection", async () => {
-    const selected = page.getByRole("button", { name: "Send selected again" });
+    const selected = page.getByRole("button", { name: "Retry selected" });
     await expect(selected).toHaveAttribute("aria-disabled", "true");
     await expect(selected).toHaveAttribute("title", "Select messages in the table first.");
     await row(page, two).getByRole("checkbox").check();
     await row(page, three).getByRole("checkbox").check();
-    await page.getByRole("button", { name: "Send 2 again" }).click();
-    await page.getByRole("dialog", { name: "Send 2 dead letters again" }).getByRole("button", { name: "Send again" }).click();
-    await expect(outcome(page)).toHaveText("2 sent again");
+    await page.getByRole("button", { name: "Retry 2" }).click();
+    await page.getByRole("dialog", { name: "Retry 2 dead letters" }).getByRole("button", { name: "Retry" }).click();
+    await expect(outcome(page)).toHaveText("2 retried");
     await expect(rows(page)).toHaveCount(2);
-    expect(await resent(cluster, group)).toEqual([one, two, three].sort());
+    expect(await retried(cluster, group)).toEqual([one, two, three].sort());
   });
 
   await test.step("all: only once the group's name is typed", async () => {
-    await page.getByRole("button", { name: "Send all again" }).click();
-    const dialog = page.getByRole("dialog", { name: `Send all dead letters of ${group} again` });
+    await page.getByRole("button", { name: "Retry all" }).click();
+    const dialog = page.getByRole("dialog", { name: `Retry all dead letters of ${group}` });
     const typed = dialog.getByLabel(`Type ${group} to confirm`);
     await typed.fill(group.slice(0, -1));
-    await dialog.getByRole("button", { name: "Send all again" }).click();
+    await dialog.getByRole("button", { name: "Retry all" }).click();
     await expect(dialog).toContainText("That is not the name.");
     await expect(typed).toBeFocused();
     await isAccessible(page);
-    expect(await resent(cluster, group)).toHaveLength(3);
+    expect(await retried(cluster, group)).toHaveLength(3);
     await typed.fill(group);
-    await dialog.getByRole("button", { name: "Send all again" }).click();
-    await expect(outcome(page)).toHaveText("2 sent again");
+    await dialog.getByRole("button", { name: "Retry all" }).click();
+    await expect(outcome(page)).toHaveText("2 retried");
     await expect(page.getByText("Done.")).toBeVisible();
     await expect(page.getByText("There are no dead letters.")).toBeVisible();
-    expect(await resent(cluster, group)).toEqual([...ids].sort());
+    expect(await retried(cluster, group)).toEqual([...ids].sort());
   });
 
-  // They are back in their topic, behind what was there.
+  // The topic has no new message, so no other consumer group gets one.
   const { queues } = await cluster.api("GET", `/topics/${topic}`);
-  expect(queues[0].next_offset).toBe(10);
+  expect(queues[0].next_offset).toBe(5);
 
-  await test.step("those that were sent again stay to be seen, and are not sent twice by mistake", async () => {
-    await page.getByLabel("Include those that were sent again").check();
+  await test.step("those that were retried stay to be seen, and are not retried twice by mistake", async () => {
+    await page.getByLabel("Include those that were retried").check();
     await expect(rows(page)).toHaveCount(5);
-    await expect(table(page).getByText("sent again", { exact: true })).toHaveCount(5);
-    await row(page, one).getByRole("button", { name: `Send again: ${one}` }).click();
-    await page.getByRole("dialog").getByRole("button", { name: "Send again" }).click();
-    await expect(outcome(page)).toHaveText("1 were sent again before");
-    expect((await cluster.api("GET", `/topics/${topic}`)).queues[0].next_offset).toBe(10);
+    await expect(table(page).getByText("retried", { exact: true })).toHaveCount(5);
+    await row(page, one).getByRole("button", { name: `Retry: ${one}` }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Retry" }).click();
+    await expect(outcome(page)).toHaveText("1 were retried or sent again before");
   });
 
   await test.step("a dead letter's own page", async () => {
@@ -142,25 +141,25 @@ test("they are filtered by when they were given up, and the address keeps it", a
 
   // All of the times chosen: none of them.
   await open(page, cluster, group, `?to=${buried - 60_000}`);
-  await page.getByRole("button", { name: "Send all again" }).click();
-  await expect(page.getByRole("dialog")).toContainText("All dead letters in the chosen time range");
+  await page.getByRole("button", { name: "Retry all" }).click();
+  await expect(page.getByRole("dialog")).toContainText("all dead letters in the chosen time range");
   await page.getByLabel(`Type ${group} to confirm`).fill(group);
-  await page.getByRole("dialog").getByRole("button", { name: "Send all again" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Retry all" }).click();
   await expect(page.getByText("Done.")).toBeVisible();
-  expect(await resent(cluster, group)).toEqual([]);
+  expect(await retried(cluster, group)).toEqual([]);
 });
 
-test("all are sent again from a browser whose clock is behind", async ({ page, cluster }) => {
+test("all are retried from a browser whose clock is behind", async ({ page, cluster }) => {
   const { group, ids } = await make(cluster, 2);
   await setClockWrong(page, -1);
   await open(page, cluster, group);
   await expect(rows(page)).toHaveCount(ids.length);
   await expect(rows(page).first()).not.toContainText(/in \d+ (min|hr)/);
-  await page.getByRole("button", { name: "Send all again" }).click();
+  await page.getByRole("button", { name: "Retry all" }).click();
   await page.getByLabel(`Type ${group} to confirm`).fill(group);
-  await page.getByRole("dialog").getByRole("button", { name: "Send all again" }).click();
-  await expect(outcome(page)).toHaveText("2 sent again");
-  expect(await resent(cluster, group)).toEqual([...ids].sort());
+  await page.getByRole("dialog").getByRole("button", { name: "Retry all" }).click();
+  await expect(outcome(page)).toHaveText("2 retried");
+  expect(await retried(cluster, group)).toEqual([...ids].sort());
 });
 
 test("more than a page of them: the next page, a whole page at once, and all with progress", async ({ page, cluster }) => {
@@ -170,28 +169,28 @@ test("more than a page of them: the next page, a whole page at once, and all wit
   await page.getByRole("button", { name: "Next page" }).click();
   await expect(rows(page)).toHaveCount(10);
   await page.getByLabel("Select all rows that match").check();
-  await page.getByRole("button", { name: "Send 10 again" }).click();
-  await page.getByRole("dialog").getByRole("button", { name: "Send again" }).click();
-  await expect(outcome(page)).toHaveText("10 sent again");
+  await page.getByRole("button", { name: "Retry 10" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Retry" }).click();
+  await expect(outcome(page)).toHaveText("10 retried");
   // What follows first is held back, so that the progress can be seen and stopped.
   let go = () => {};
   const held = new Promise<void>((resolve) => (go = resolve));
-  await page.route("**/dead-letters/resend", async (route) => {
+  await page.route("**/dead-letters/retry", async (route) => {
     await held;
     await route.continue();
   });
-  await page.getByRole("button", { name: "Send all again" }).click();
+  await page.getByRole("button", { name: "Retry all" }).click();
   await page.getByLabel(`Type ${group} to confirm`).fill(group);
-  await page.getByRole("dialog").getByRole("button", { name: "Send all again" }).click();
-  await expect(page.getByRole("progressbar", { name: "Sending again" })).toBeVisible();
+  await page.getByRole("dialog").getByRole("button", { name: "Retry all" }).click();
+  await expect(page.getByRole("progressbar", { name: "Retrying" })).toBeVisible();
   await expect(page.getByRole("button", { name: "Stop" })).toBeVisible();
-  const all = page.getByRole("button", { name: "Send all again" });
+  const all = page.getByRole("button", { name: "Retry all" });
   await expect(all).toHaveAttribute("aria-disabled", "true");
   await isAccessible(page);
   go();
-  await expect(outcome(page)).toHaveText("50 sent again");
-  await expect(page.getByRole("progressbar", { name: "Sending again" })).toHaveCount(0);
-  expect(await resent(cluster, group)).toEqual([...ids].sort());
+  await expect(outcome(page)).toHaveText("50 retried");
+  await expect(page.getByRole("progressbar", { name: "Retrying" })).toHaveCount(0);
+  expect(await retried(cluster, group)).toEqual([...ids].sort());
 });
 
 test("what came from a topic that is gone cannot go back, and a group without any says so", async ({ page, cluster }) => {
@@ -200,8 +199,8 @@ test("what came from a topic that is gone cannot go back, and a group without an
   await expect(rows(page)).toHaveCount(1);
   await cluster.api("DELETE", `/topics/${topic}`);
   await row(page, ids[0] ?? "").getByRole("checkbox").check();
-  await page.getByRole("button", { name: "Send 1 again" }).click();
-  await page.getByRole("dialog").getByRole("button", { name: "Send again" }).click();
+  await page.getByRole("button", { name: "Retry 1" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Retry" }).click();
   await expect(outcome(page)).toHaveText("1 came from a topic that was deleted");
   // It is still there.
   await expect(rows(page)).toHaveCount(1);

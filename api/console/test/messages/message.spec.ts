@@ -109,7 +109,7 @@ test("why it is not delivered: each reason leads to where one can act", async ({
     { group: offline, reason: "consumer_offline", title: "No consumer is connected", link: "Clients of the consumer group", there: tab("Clients") },
     { group: paused, reason: "group_paused", title: "The consumer group is paused", link: "Resume the consumer group", there: (at) => expect(at.getByRole("button", { name: "Resume" })).toBeVisible() },
     { group: acknowledged, reason: "acknowledged", title: "It was delivered and acknowledged", link: "Reset the consumer group", there: tab("Reset") },
-    { group: dead, reason: "dead_lettered", title: "It is a dead letter", link: "Dead letters of the consumer group", there: (at) => expect(at.getByRole("button", { name: `Send again: ${id}` })).toBeVisible() },
+    { group: dead, reason: "dead_lettered", title: "It is a dead letter", link: "Dead letters of the consumer group", there: (at) => expect(at.getByRole("button", { name: `Retry: ${id}` })).toBeVisible() },
   ];
   await open(page, cluster, id, `topic=${topic}`);
   await expect(whyCard(page)).toContainText("No consumer group is chosen.");

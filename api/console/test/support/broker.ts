@@ -80,7 +80,7 @@ export async function makeDeadLetters(cluster: Cluster, topic: string, messages:
   return group;
 }
 
-/** The dead letters of a group, also those that were sent again. */
+/** The dead letters of a group, also those that were retried, sent again or discarded. */
 export async function deadLetters(cluster: Cluster, group: string): Promise<any[]> {
   return (await cluster.api("GET", `/groups/${group}/dead-letters?resent=true`)).dead_letters;
 }

@@ -16,10 +16,12 @@ export function Letters(props: {
   group: string;
   letters: DeadLetter[];
   selection: Selection;
-  /** Whether to include those that were sent again. */
+  /** Whether to include those that were retried, sent again or discarded. */
   withState: boolean;
   further: boolean;
-  onResend: (letter: DeadLetter) => void;
+  /** The running action; empty: none. */
+  busy: string;
+  onRetry: (letter: DeadLetter) => void;
 }): VNode {
   const t = useText().deadLettersGroup;
   const { group } = props;
@@ -37,7 +39,7 @@ export function Letters(props: {
       cell: (l) => (
         <span class="row-tools">
           <Button size="small" label={t.showBodyOf(l.message_id)} onClick={() => open(l)}>{t.showBody}</Button>
-          <Button size="small" need="operate" label={t.resendOne(l.message_id)} onClick={() => props.onResend(l)}>{t.resend}</Button>
+          <Button size="small" need="operate" unusable={props.busy} label={t.retryOne(l.message_id)} onClick={() => props.onRetry(l)}>{t.retry.action}</Button>
         </span>
       ),
       text: () => "",
@@ -93,7 +95,8 @@ function Origin(props: { letter: DeadLetter }): VNode {
 
 function State(props: { letter: DeadLetter }): VNode {
   const t = useText().deadLettersGroup;
-  const { resent_unix_ms: at, resent_offset } = props.letter;
+  const { resent_unix_ms: at, resent_offset, retried, discarded } = props.letter;
+  if (discarded) return <Badge tone="neutral" title={absolute(at)}>{t.discarded}</Badge>;
   if (!at && (resent_offset === null || resent_offset === undefined)) return <Badge tone="warn">{t.dead}</Badge>;
-  return <Badge tone="ok" title={absolute(at)}>{t.resent}</Badge>;
+  return <Badge tone="ok" title={absolute(at)}>{retried ? t.retried : t.resent}</Badge>;
 }

@@ -11,8 +11,8 @@ const AT_ONCE = 4;
 const TOLD_EVERY_MS = 200;
 
 /**
- * Counts the dead letters of consumer groups, a few groups at a time. Those that were sent again count until retention deletes
- * them.
+ * Counts the dead letters of consumer groups, a few groups at a time. Those that were retried, sent again or discarded count until
+ * retention deletes them.
  */
 export function useCounts(groups: readonly string[]): Counts {
   const [counts, setCounts] = useState<Counts>(new Map());

@@ -2,12 +2,13 @@ import type { VNode } from "preact";
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { deadLetters } from "../../api/calls";
 import { useLoad } from "../../api/load";
-import type { DeadLetter } from "../../api/types";
 import { useText } from "../../i18n";
 import { type PageProps, setQuery, usePlace } from "../../router";
-import { Await, Button, Card, CheckField, Confirm, isRunning, Link, Page, StepsView, useSteps } from "../../ui";
+import { Await, Button, Card, CheckField, isRunning, Link, Page, StepsView, useSteps, type StepsControl } from "../../ui";
+import { ConfirmHandling, type Asked } from "./ConfirmHandling";
+import { exportAll, exportSome } from "./export";
+import { handleAll, handlePlaces, type Filter, type Handling, type Outcome } from "./handle";
 import { Letters, placeKey } from "./Letters";
-import { resendAll, resendPlaces, type Filter, type Outcome } from "./resend";
 import { OutcomeView } from "./OutcomeView";
 import { PageSteps } from "../parts/Steps";
 import { TimeRange } from "../parts/TimeRange";
@@ -40,7 +41,8 @@ function GroupLetters(props: { group: string }): VNode {
   const { resent, at, ...filter } = readFilter(usePlace().query);
   const [keys, setKeys] = useState<ReadonlySet<string>>(new Set());
   const [outcome, setOutcome] = useState<Outcome>({});
-  const [asked, ask] = useState<"all" | DeadLetter[] | null>(null);
+  const [doing, setDoing] = useState<Handling | "export">("retry");
+  const [asked, ask] = useState<Asked | null>(null);
   const steps = useSteps();
   const deps = [group, resent, at, filter.from_unix_ms, filter.to_unix_ms];
   const page = useLoad((signal) => deadLetters.list(group, { ...filter, resent, cursor: at, limit: PAGE }, signal), deps);
@@ -49,16 +51,29 @@ function GroupLetters(props: { group: string }): VNode {
   const letters = useMemo(() => page.data?.dead_letters ?? [], [page.data]);
   const chosen = letters.filter((letter) => keys.has(placeKey(letter)));
 
-  const run = async (action: Parameters<typeof steps.start>[0]) => {
+  const run = (what: typeof doing, action: (control: StepsControl) => Promise<void>) => {
+    setDoing(what);
     setOutcome({});
-    await steps.start(action);
+    return steps.start(action);
+  };
+  const handle = async (handling: Handling, which: Asked["letters"]) => {
+    const job = { group, handling, report: setOutcome };
+    await run(handling, (control) => (which === "all" ? handleAll(control, job, filter) : handlePlaces(control, job, which)));
     setKeys(new Set());
     page.reload();
   };
-  const resend = (places: DeadLetter[]) =>
-    run((control) => resendPlaces(control, group, places.map(({ queue, offset }) => ({ queue, offset })), {}, setOutcome));
-  const close = () => ask(null);
-  const busy = isRunning(steps) ? t.running : "";
+  const save = () => (chosen.length > 0 ? exportSome(group, chosen) : void run("export", (control) => exportAll(control, group, { ...filter, resent })));
+  const busy = isRunning(steps) ? t[doing].running : "";
+  const buttons = (handling: Asked["handling"], kind: "primary" | "normal") => (
+    <>
+      <Button need="operate" kind={kind} unusable={busy || (chosen.length === 0 ? t.selectFirst : "")} onClick={() => ask({ handling, letters: chosen })}>
+        {t[handling].selected(chosen.length)}
+      </Button>
+      <Button need="operate" kind={handling === "discard" ? "danger" : kind} unusable={busy} onClick={() => ask({ handling, letters: "all" })}>
+        {t[handling].all}
+      </Button>
+    </>
+  );
   return (
     <>
       <Filters filter={filter} resent={resent} />
@@ -67,41 +82,39 @@ function GroupLetters(props: { group: string }): VNode {
         actions={
           <>
             <Button onClick={page.reload} busy={page.loading}>{t.reload}</Button>
-            <Button need="operate" unusable={busy || (chosen.length === 0 ? t.selectFirst : "")} onClick={() => ask(chosen)}>
-              {t.resendSelected(chosen.length)}
-            </Button>
-            <Button need="operate" kind="danger" unusable={busy} onClick={() => ask("all")}>{t.resendAll}</Button>
+            <Button unusable={busy} onClick={save}>{t.export.action(chosen.length)}</Button>
+            {buttons("discard", "normal")}
+            {buttons("retry", "primary")}
           </>
         }
       >
-        <StepsView steps={steps} label={t.running} done={t.finished} />
-        <OutcomeView outcome={outcome} />
+        <StepsView steps={steps} label={t[doing].running} done={t.finished} />
+        {doing !== "export" && <OutcomeView handling={doing} outcome={outcome} />}
         <Await of={page}>
           {(data) => (
             <>
-              <Letters group={group} letters={data.dead_letters} selection={{ keys, set: setKeys }} withState={resent} further={at !== "" || data.cursor !== ""} onResend={(letter) => ask([letter])} />
+              <Letters
+                group={group}
+                letters={data.dead_letters}
+                selection={{ keys, set: setKeys }}
+                withState={resent}
+                further={at !== "" || data.cursor !== ""}
+                busy={busy}
+                onRetry={(letter) => ask({ handling: "retry", letters: [letter] })}
+              />
               <PageSteps param="at" at={at} next={data.cursor} />
             </>
           )}
         </Await>
       </Card>
-      {asked === "all" && (
-        <Confirm
-          title={t.resendAllOf(group)}
-          name={group}
-          action={t.resendAll}
-          onClose={close}
-          onConfirm={async () => void run((control) => resendAll(control, group, filter, setOutcome))}
-        >
-          <p>{filter.from_unix_ms || filter.to_unix_ms ? t.resendAllFiltered : t.resendAllText}</p>
-          <p>{t.resendAllHow}</p>
-        </Confirm>
-      )}
-      {asked !== null && asked !== "all" && (
-        <Confirm title={t.resendTitle(asked.length)} action={t.resend} onClose={close} onConfirm={async () => void resend(asked)}>
-          <p>{t.resendText}</p>
-          <p>{t.resendAllHow}</p>
-        </Confirm>
+      {asked && (
+        <ConfirmHandling
+          group={group}
+          asked={asked}
+          isFiltered={Boolean(filter.from_unix_ms || filter.to_unix_ms)}
+          onConfirm={(handling) => void handle(handling, asked.letters)}
+          onClose={() => ask(null)}
+        />
       )}
     </>
   );

@@ -96,6 +96,7 @@ function Settings(props: { group: Group }): VNode {
         [g.order, group.fifo ? t.groups.fifo : t.groups.unordered],
         [g.attempts, number(group.max_attempts)],
         [g.inFlightMax, group.in_flight_max > 0 ? number(group.in_flight_max) : g.noBound],
+        [t.groups.rateLabel, group.max_per_s > 0 ? t.topics.settings.perSecond(number(group.max_per_s)) : g.noBound],
         [g.start, group.start_from === "START_FROM_TIME" ? <Time ms={group.start_unix_ms} /> : start],
         [g.created, <Time ms={group.created_unix_ms} />],
         [g.id, String(group.id)],

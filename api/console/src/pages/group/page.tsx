@@ -8,6 +8,7 @@ import { type PageProps, useQueryState } from "../../router";
 import { Await, Button, Confirm, Notice, Page, Tabs, toast } from "../../ui";
 import { Disagreement, GroupClients } from "./clients";
 import { DeleteGroup } from "./delete";
+import { OverHttp } from "./OverHttp";
 import { GroupOverview } from "./overview";
 import { GroupQueues } from "./queues";
 import { ResetTab } from "./reset";
@@ -70,7 +71,12 @@ function Parts(props: {
           </>
         ) },
         { id: "queues", title: t.queues, count: number(data.queues.length), content: () => <GroupQueues queues={data.queues} poll={props.poll} /> },
-        { id: "clients", title: t.clients, count: number(clients.data?.clients.length ?? data.clients.length), content: () => <GroupClients group={data.group} clients={clients} /> },
+        { id: "clients", title: t.clients, count: number(clients.data?.clients.length ?? data.clients.length), content: () => (
+          <>
+            <GroupClients group={data.group} clients={clients} />
+            <OverHttp group={data.group.name} topics={data.queues.map((queue) => queue.topic)} />
+          </>
+        ) },
         { id: "reset", title: t.reset, content: () => <ResetTab key="reset" data={data} reload={reload} /> },
         { id: "skip", title: t.skip, content: () => <ResetTab key="skip" data={data} reload={reload} skip /> },
       ]}

@@ -7,7 +7,7 @@ import { href, navigate } from "../../router";
 import { defaults, limits } from "../../session";
 import { CheckField, Dialog, Form, NumberField, SelectField, TextField, TimeField, toast } from "../../ui";
 import { isName } from "../parts/names";
-import { attemptsWrong, inFlightWrong } from "./numbers";
+import { attemptsWrong, limitWrong } from "./numbers";
 import { retryDraft, retryErrors, retryOf } from "./retry";
 import { RetryFields } from "./RetryFields";
 
@@ -21,6 +21,7 @@ export function CreateGroup(props: { onClose: () => void }): VNode {
   const [fifo, setFifo] = useState(false);
   const [attempts, setAttempts] = useState<number | null>(null);
   const [inFlight, setInFlight] = useState<number | null>(null);
+  const [rate, setRate] = useState<number | null>(null);
   const [start, setStart] = useState<StartFrom>(() => STARTS.find((start) => start === defaults().start_from) ?? "START_FROM_FIRST");
   const [time, setTime] = useState<number | null>(null);
   const [retry, setRetry] = useState(retryDraft(null));
@@ -30,7 +31,8 @@ export function CreateGroup(props: { onClose: () => void }): VNode {
   const wrong = {
     name: !name ? t.ui.fillIn : isName(name, most.group_name_bytes) ? "" : tt.nameWrong(most.group_name_bytes),
     attempts: attempts !== null && attemptsWrong(attempts) ? tt.attemptsWrong(most.attempts) : "",
-    inFlight: inFlightWrong(inFlight) ? tt.inFlightWrong : "",
+    inFlight: limitWrong(inFlight) ? tt.limitWrong : "",
+    rate: limitWrong(rate) ? tt.limitWrong : "",
     time: start === "START_FROM_TIME" && time === null ? t.ui.fillIn : "",
   };
   const wrongRetry = retryErrors(retry, tt.retry);
@@ -47,6 +49,7 @@ export function CreateGroup(props: { onClose: () => void }): VNode {
       if_not_exists: ifNotExists,
       retry: retryOf(retry),
       in_flight_max: inFlight ?? 0,
+      max_per_s: rate ?? 0,
     });
     toast.done(tt.created(name));
     return true;
@@ -79,6 +82,7 @@ export function CreateGroup(props: { onClose: () => void }): VNode {
             error={tried ? wrong.attempts : ""}
           />
           <NumberField label={tt.inFlightLabel} min={1} value={inFlight} onChange={setInFlight} hint={tt.inFlightHint} error={tried ? wrong.inFlight : ""} />
+          <NumberField label={tt.rateLabel} min={1} value={rate} onChange={setRate} hint={tt.rateHint} error={tried ? wrong.rate : ""} />
         </div>
         <RetryFields draft={retry} onChange={setRetry} errors={tried ? wrongRetry : null} modes={["default", "levels", "exponential"]} />
         <CheckField label={tt.ifNotExists} hint={tt.ifNotExistsHint} value={ifNotExists} onChange={setIfNotExists} />

@@ -10,7 +10,7 @@ import { Time } from "../../time";
 import { Button, Card, Facts, Link, Stat, Stats } from "../../ui";
 import { lacksGroups } from "../parts/KnownLags";
 import { HistoryCard } from "../parts/History";
-import { kindOf, OF_COMPACTION, plainSettings, textsOf, type Setting } from "../topics/settings";
+import { acknowledgedKeptMs, draftOf, kindOf, OF_COMPACTION, plainSettings, textsOf, type Setting } from "../topics/settings";
 import { TypeBadges } from "../topics/TypeBadges";
 import { ChangeTopic } from "./change";
 import { hasMessageGroups, isCounted, messagesIn } from "./parts";
@@ -83,26 +83,33 @@ function Settings(props: { topic: Topic }): VNode {
   const settings = props.topic.settings ?? {};
   const { retention_ms, log_bytes, dedup_window_ms } = defaults();
   const unset = (value: string, note = ""): ComponentChildren => <>{value} <span class="muted">{note}</span></>;
+  const keeps = settings.keep_unacknowledged === true;
   const ifUnset: Partial<Record<Setting, ComponentChildren>> = {
     retention_ms: settings.compact ? t.newestStays : unset(span(retention_ms), t.nodeDefault),
-    retention_bytes: log_bytes ? unset(bytes(log_bytes), t.ofLogs) : t.noLimit,
+    retention_bytes: log_bytes && !keeps ? unset(bytes(log_bytes), t.ofLogs) : t.noLimit,
     ttl_ms: t.noLimit,
     max_messages_per_s: t.noLimit,
     max_bytes_per_s: t.noLimit,
     dedup_window_ms: unset(span(dedup_window_ms), t.byDefault),
     dedup_property: t.messageId,
     lite_idle_ms: t.onceEmpty,
+    max_backlog: t.noLimit,
+    broker_group: t.distributed,
     compact_after_ms: t.atOnce,
     deletes_kept_ms: unset(span(DELETES_KEPT_MS), t.byDefault),
   };
   const shown = (key: Setting): ComponentChildren => {
     const value = settings[key];
     if (key === "read_only") return value ? t.readOnly : t.writable;
+    if (key === "keep_unacknowledged") return value ? t.keeps : t.expires;
+    if (key === "retention_ms" && keeps) return unset(span(settings.retention_ms ?? acknowledgedKeptMs(draftOf(settings))), t.ofAcknowledged);
     if (typeof value !== "number") return value?.toString() ?? ifUnset[key] ?? t.byDefault;
+    if (key === "broker_group") return <Link to="cluster/groups/:group" params={{ group: `g${value}` }}>g{value}</Link>;
     if (key.endsWith("_per_s")) return kindOf(key) === "size" ? byteRate(value) : t.perSecond(number(value));
     return kindOf(key) === "time" ? span(value) : kindOf(key) === "size" ? bytes(value) : number(value);
   };
-  const keys = [...plainSettings(props.topic.type), ...(settings.compact ? OF_COMPACTION : [])];
+  const ofKeeping: Setting[] = keeps ? ["keep_unacknowledged", "max_backlog"] : ["keep_unacknowledged"];
+  const keys = [...plainSettings(props.topic.type), ...ofKeeping, ...(settings.compact ? OF_COMPACTION : [])];
   const facts = keys.map((key): [string, ComponentChildren] => [textsOf(key, t).label, shown(key)]);
   if (settings.tier) facts.push([t.oldMessages, <Link to="old-messages">{t.inObjectStore}</Link>]);
   return <Facts facts={facts} />;

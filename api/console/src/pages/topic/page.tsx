@@ -13,6 +13,7 @@ import { EMPTY } from "./draft";
 import { NewestMessages } from "./newest/NewestMessages";
 import { TopicOverview } from "./overview";
 import { isSystemTopic } from "./parts";
+import { PurgeTopic } from "./purge";
 import { TopicQueues } from "./queues";
 import { useQueueRates, type QueueRates } from "./rates";
 import { SendMessage } from "./send";
@@ -25,15 +26,22 @@ export default function TopicPage(props: PageProps): VNode {
   const [doing, act] = useQueryState("do");
   const loaded = useLoad((signal) => calls.describe(name, signal), [name], POLL_MS);
   const rates = useQueueRates(loaded.data);
+  const actions = loaded.data && (
+    <>
+      {loaded.data.topic.type !== "TOPIC_TYPE_LITE" && <Button need="operate" onClick={() => act("purge")}>{t.topic.purging.action}</Button>}
+      <Button kind="danger" need="operate" onClick={() => act("delete")}>{t.topic.remove}</Button>
+    </>
+  );
   return (
     <Page
       title={name}
       crumbs={[{ title: t.topics.title, to: "topics" }]}
       lead={isSystemTopic(name) ? t.topic.system : undefined}
-      actions={loaded.data && <Button kind="danger" need="operate" onClick={() => act("delete")}>{t.topic.remove}</Button>}
+      actions={actions}
     >
       <Await of={loaded}>{(data) => <Parts data={data} rates={rates} reload={loaded.reload} poll={loaded.poll} />}</Await>
       {loaded.data && doing === "delete" && <DeleteTopic data={loaded.data} onClose={() => act("")} />}
+      {loaded.data && doing === "purge" && <PurgeTopic data={loaded.data} onClose={() => act("")} onDone={loaded.reload} />}
     </Page>
   );
 }

@@ -1,5 +1,5 @@
 import type { VNode } from "preact";
-import { useState } from "preact/hooks";
+import { useState, type Dispatch, type StateUpdater } from "preact/hooks";
 import { topics as calls } from "../../api/calls";
 import { nodeTime } from "../../api/clock";
 import type { Topic } from "../../api/types";
@@ -20,7 +20,7 @@ interface Sent {
 }
 
 /** Sends a test message. The form keeps its content, to send it again. */
-export function SendMessage(props: { topic: Topic; draft: MessageDraft; setDraft: (draft: MessageDraft) => void }): VNode {
+export function SendMessage(props: { topic: Topic; draft: MessageDraft; setDraft: Dispatch<StateUpdater<MessageDraft>> }): VNode {
   const t = useText();
   const s = t.topic.sending;
   const { topic, draft, setDraft } = props;
@@ -36,6 +36,8 @@ export function SendMessage(props: { topic: Topic; draft: MessageDraft; setDraft
     const { message_id } = await calls.send(topic.name, requestOf(draft, topic.type));
     setSent([{ id: message_id, ms: nodeTime() }, ...sent].slice(0, KEPT));
     setTried(false);
+    // A receipt can be used only once.
+    setDraft((now) => (now.receipts === draft.receipts ? { ...now, receipts: "" } : now));
     toast.done(s.sentNow);
     return true;
   };
@@ -86,11 +88,13 @@ function Fields(props: {
       <div class="field-row">
         {has.group && <TextField label={s.messageGroup} required={needed} value={draft.message_group} onChange={(message_group) => change({ message_group })} hint={s.messageGroupHint(most.message_group_bytes)} error={errors?.message_group ?? ""} />}
         {has.delay && <DurationField label={s.delay} required={needed} value={draft.delay_ms} onChange={(delay_ms) => change({ delay_ms })} hint={s.delayHint(span(most.delay_ms, true))} error={errors?.delay_ms ?? ""} />}
+        {has.delay && <TextField label={s.timerKey} value={draft.timer_key} onChange={(timer_key) => change({ timer_key })} hint={s.timerKeyHint} error={errors?.timer_key ?? ""} />}
         {has.priority && <NumberField label={s.priority} required min={0} value={draft.priority} onChange={(priority) => change({ priority })} hint={s.priorityHint(topic.queues - 1)} error={errors?.priority ?? ""} />}
         {has.lite && <TextField label={s.lite} required value={draft.lite_topic} onChange={(lite_topic) => change({ lite_topic })} hint={s.liteHint(most.lite_topic_bytes)} error={errors?.lite_topic ?? ""} />}
         <TextField label={s.tag} value={draft.tag} onChange={(tag) => change({ tag })} hint={s.tagHint} error={errors?.tag ?? ""} />
         <TextField label={s.keys} required={isCompacted} value={draft.keys} onChange={(keys) => change({ keys })} hint={isCompacted ? s.keyHint : s.keysHint} error={errors?.keys ?? ""} />
       </div>
+      {!has.lite && <TextField label={s.receipts} mono value={draft.receipts} onChange={(receipts) => change({ receipts })} hint={s.receiptsHint} />}
       <PropertyFields properties={draft.properties} onChange={(properties) => change({ properties })} errors={errors?.properties ?? []} />
     </>
   );

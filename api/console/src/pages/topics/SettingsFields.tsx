@@ -4,10 +4,10 @@ import { bytes, span } from "../../format";
 import { useText } from "../../i18n";
 import { defaults, limits } from "../../session";
 import { BytesField, CheckField, DurationField, NumberField, TextField } from "../../ui";
-import { canCompact, kindOf, OF_COMPACTION, plainSettings, textsOf, type Setting, type SettingsDraft, type SettingsErrors } from "./settings";
+import { acknowledgedKeptMs, canCompact, kindOf, OF_COMPACTION, plainSettings, textsOf, type Setting, type SettingsDraft, type SettingsErrors } from "./settings";
 import { TierField } from "./TierField";
 
-/** The fields of a topic's settings. Those for lite topics and for compaction are shown only if the topic can have them. */
+/** The fields of a topic's settings. Those for lite topics, compaction and the backlog are shown only if the topic can have them. */
 export function SettingsFields(props: {
   draft: SettingsDraft;
   onChange: (draft: SettingsDraft) => void;
@@ -22,7 +22,7 @@ export function SettingsFields(props: {
   const { dedup_window_min_ms, dedup_window_max_ms, lite_idle_min_ms } = limits();
   const { retention_ms, log_bytes, dedup_window_ms } = defaults();
   const hints: Partial<Record<Setting, string>> = {
-    retention_ms: t.retention_msHint(span(retention_ms, true)),
+    retention_ms: draft.keep_unacknowledged ? t.retentionKeptHint(span(acknowledgedKeptMs(draft), true)) : t.retention_msHint(span(retention_ms, true)),
     retention_bytes: t.retention_bytesHint(log_bytes ? `${bytes(log_bytes)} ${t.ofLogs}` : t.noLimit),
     dedup_window_ms: t.dedup_window_msHint(span(dedup_window_min_ms, true), span(dedup_window_max_ms, true), span(dedup_window_ms, true)),
     lite_idle_ms: t.lite_idle_msHint(span(lite_idle_min_ms, true)),
@@ -43,6 +43,13 @@ export function SettingsFields(props: {
       <legend>{t.title}</legend>
       <p class="hint">{props.lead}</p>
       <div class="field-row">{plainSettings(props.type).map(field)}</div>
+      <CheckField
+        label={t.keep_unacknowledged}
+        hint={props.topic?.settings?.keep_unacknowledged && !draft.keep_unacknowledged ? t.keepEnds : t.keep_unacknowledgedHint}
+        value={draft.keep_unacknowledged}
+        onChange={(keep) => props.onChange({ ...draft, keep_unacknowledged: keep, max_backlog: keep ? (props.topic?.settings?.max_backlog ?? null) : null })}
+      />
+      {draft.keep_unacknowledged && <div class="field-row">{field("max_backlog")}</div>}
       {!props.topic && canCompact(props.type) && field("compact")}
       {draft.compact && canCompact(props.type) && <div class="field-row">{OF_COMPACTION.map(field)}</div>}
       <TierField draft={draft} type={props.type} topic={props.topic} onChange={(tier) => props.onChange({ ...draft, tier })} />

@@ -3,7 +3,7 @@ import { TOPIC_SETTINGS } from "../../api/admin";
 import type { TopicSettings, TopicType } from "../../api/types";
 import { span } from "../../format";
 import type { Texts } from "../../i18n/en";
-import { limits } from "../../session";
+import { defaults, limits } from "../../session";
 
 export type Setting = keyof typeof TOPIC_SETTINGS;
 const SETTINGS = Object.keys(TOPIC_SETTINGS) as Setting[];
@@ -22,9 +22,17 @@ export function draftOf(settings: TopicSettings | null | undefined): SettingsDra
 /** The settings that only a compacted topic has. */
 export const OF_COMPACTION: Setting[] = ["compact_after_ms", "deletes_kept_ms"];
 
-/** The settings of a topic of this type, except compaction and tiering, which have places of their own. */
+const WITH_OWN_PLACE: Setting[] = ["compact", ...OF_COMPACTION, "keep_unacknowledged", "max_backlog", "tier"];
+
+/** The settings of a topic of this type, except those that depend on each other, which have places of their own. */
 export const plainSettings = (type: TopicType): Setting[] =>
-  SETTINGS.filter((key) => (key === "lite_idle_ms" ? type === "TOPIC_TYPE_LITE" : !["compact", "tier", ...OF_COMPACTION].includes(key)));
+  SETTINGS.filter((key) => (key === "lite_idle_ms" ? type === "TOPIC_TYPE_LITE" : !WITH_OWN_PLACE.includes(key)));
+
+const ACKNOWLEDGED_KEPT_MS = 60_000;
+
+/** The default retention of a topic that keeps unacknowledged messages. A deduplication property needs its messages for the window. */
+export const acknowledgedKeptMs = (draft: SettingsDraft): number =>
+  Math.max(ACKNOWLEDGED_KEPT_MS, draft.dedup_property ? draft.dedup_window_ms || defaults().dedup_window_ms : 0);
 
 /** The kind of a setting's value. A number has its unit in its name. */
 export const kindOf = (key: Setting) => (key.endsWith("_ms") ? "time" : key.includes("bytes") ? "size" : TOPIC_SETTINGS[key].type);

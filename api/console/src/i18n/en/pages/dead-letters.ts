@@ -7,7 +7,7 @@ const deadLetters = {
   count: "Stored",
   consumer: "Lag and clients",
   toGroup: "Open the consumer group",
-  countHint: "Includes dead letters that were sent again, until retention deletes them.",
+  countHint: "Includes dead letters that were retried, sent again or discarded, until retention deletes them.",
   countFailed: "unknown",
   counting: "Counting",
   show: "Which consumer groups",

@@ -62,6 +62,12 @@ const group = {
   queuesCaption: "Progress of the consumer group",
   clientsEmpty: "No client is connected now",
   clientsHint: "Clients appear here while they are connected, and for a while after.",
+  overHttp: {
+    title: "Consume over HTTP",
+    lead: "The first command waits for a real message, and leases it for a minute. Put the `receipt` of its answer into the second command.",
+    receive: "Receive",
+    acknowledge: "Acknowledge",
+  },
   assigned: "Queues are not assigned to single clients: each client gets messages of all queues.",
   consistency: {
     bad: "Clients of this consumer group have different subscriptions",

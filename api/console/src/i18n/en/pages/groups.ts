@@ -31,7 +31,9 @@ const groups = {
   attemptsWrong: (most: number) => `A whole number from 1 to ${number(most)}.`,
   inFlightLabel: "In-flight limit",
   inFlightHint: "Maximum number of messages in flight in each broker group. Empty: no limit.",
-  inFlightWrong: "A whole number above 0, or empty.",
+  rateLabel: "Delivery rate",
+  rateHint: "Maximum number of deliveries per second, in the whole cluster. Empty: no limit.",
+  limitWrong: "A whole number above 0, or empty.",
   start: "Start with",
   startHint: "Where it starts in a queue that it has not read yet. This cannot be changed later.",
   starts: {

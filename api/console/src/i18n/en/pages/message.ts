@@ -154,7 +154,7 @@ const message = {
     },
     dead_lettered: {
       title: "It is a dead letter",
-      advice: "The consumer failed too often. Find out why, then send it again.",
+      advice: "The consumer failed too often. Find out why, then retry the dead letter.",
       link: "Dead letters of the consumer group",
     },
     filtered: {

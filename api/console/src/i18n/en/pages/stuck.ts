@@ -39,6 +39,7 @@ const stuck = {
     no_consumer: "no consumer",
     group_paused: "paused",
     slow_consumers: "slow consumers",
+    rate_limit: "delivery rate",
     object_store: "object store fails",
     message_group_blocked: "message group blocked",
     message_unfinished: "message not finished",

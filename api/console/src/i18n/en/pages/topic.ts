@@ -138,6 +138,11 @@ const topic = {
     delayHint: (most: string) => `Time until delivery: at most ${most}.`,
     delayWrong: (most: string) => `A time above 0, at most ${most}.`,
     notBoth: "A delay cannot be used with a message group.",
+    timerKey: "Timer key",
+    timerKeyHint: "The message replaces the waiting one with this key, and can be moved or cancelled by it.",
+    timerKeyAlone: "A timer key needs a delay.",
+    receipts: "Receipts to acknowledge",
+    receiptsHint: "Receipt handles of received messages, separated by spaces or commas. They are acknowledged and this message is stored in one step. If a lease has ended, nothing happens.",
     priority: "Priority",
     priorityHint: (highest: number) => `0 to ${number(highest)}; higher priorities are delivered earlier.`,
     priorityWrong: "A whole number, 0 or more.",
@@ -146,6 +151,14 @@ const topic = {
     send: "Send",
     sent: "Sent",
     sentNow: "Message sent",
+  },
+  purging: {
+    action: "Purge",
+    title: (name: string) => `Purge topic ${name}`,
+    messages: (n: number) => `This deletes all messages in its queues, now ${number(n)}, including unacknowledged ones and those in flight. It cannot be undone.`,
+    stays: "The topic, its settings, delayed messages and open transactions stay.",
+    done: (messages: number, delayed: number) =>
+      `Deleted: ${plural(messages, "message", "messages")}.${delayed > 0 ? ` ${plural(delayed, "delayed message stays", "delayed messages stay")}.` : ""}`,
   },
   deleting: {
     title: (name: string) => `Delete topic ${name}`,

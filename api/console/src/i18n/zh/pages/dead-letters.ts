@@ -10,7 +10,7 @@ const deadLetters: Like<typeof en> = {
   count: "保留数",
   consumer: "积压和客户端",
   toGroup: "打开消费者组",
-  countHint: "保留数包括已重新发送的死信，直到保留策略将其删除。",
+  countHint: "保留数包括已重试、已重新发送或已丢弃的死信，直到保留策略将其删除。",
   countFailed: "未知",
   counting: "正在统计",
   show: "显示哪些消费者组",

@@ -36,6 +36,7 @@ const doctor: Like<typeof en> = {
     certificate: "证书",
     mirrors: "镜像",
     stuck: "阻塞",
+    kept: "保留至确认",
     "old messages": "旧消息",
   },
   places: {

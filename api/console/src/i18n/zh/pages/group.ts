@@ -63,6 +63,12 @@ const group: Like<typeof en> = {
   queuesCaption: "消费者组的消费位点",
   clientsEmpty: "当前没有已连接的客户端",
   clientsHint: "客户端在连接期间及断开后的一小段时间内会显示在这里。",
+  overHttp: {
+    title: "通过 HTTP 消费",
+    lead: "第一条命令等待一条真实的消息，并取得一分钟的租约。请把其响应中的 `receipt` 填入第二条命令。",
+    receive: "接收",
+    acknowledge: "确认",
+  },
   assigned: "队列不会分配给单个客户端：每个客户端都会收到所有队列的消息。",
   consistency: {
     bad: "此消费者组的客户端订阅关系不一致",

@@ -33,7 +33,9 @@ const groups: Like<typeof en> = {
   attemptsWrong: (most: number) => `请输入 1 到 ${number(most)} 的整数。`,
   inFlightLabel: "投递中上限",
   inFlightHint: "在一个 Broker 组中有这么多消息正在投递时，不再投递新消息。留空：不限。",
-  inFlightWrong: "请输入大于 0 的整数，或留空。",
+  rateLabel: "投递速率上限",
+  rateHint: "整个集群每秒最多投递的消息数。留空：不限。",
+  limitWrong: "请输入大于 0 的整数，或留空。",
   start: "起点",
   startHint: "在从未读过的队列中从哪里开始。以后不能修改。",
   starts: {

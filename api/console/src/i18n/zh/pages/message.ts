@@ -155,7 +155,7 @@ const message: Like<typeof en> = {
     },
     dead_lettered: {
       title: "已成为死信",
-      advice: "消费者失败次数过多。请查明原因后重新发送。",
+      advice: "消费者失败次数过多。请查明原因后重试该死信。",
       link: "该消费者组的死信",
     },
     filtered: {

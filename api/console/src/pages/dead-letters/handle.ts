@@ -1,0 +1,54 @@
+import { deadLetters } from "../../api/calls";
+import { nodeTime } from "../../api/clock";
+import type { DeadLetterPlace, ResendResultKind } from "../../api/types";
+import type { StepsControl } from "../../ui";
+
+/** The number of results, by kind. */
+export type Outcome = Partial<Record<ResendResultKind, number>>;
+
+/** retry: for their own consumer group alone. resend: for every consumer group of their topics. */
+export type Handling = "retry" | "resend" | "discard";
+
+/** One handling of a consumer group's dead letters. */
+export interface Job {
+  group: string;
+  handling: Handling;
+  /** Gets the results so far, after each call. */
+  report: (outcome: Outcome) => void;
+}
+
+/** Selects dead letters of a group. */
+export interface Filter {
+  from_unix_ms?: number;
+  to_unix_ms?: number;
+}
+
+// The largest number in one call.
+const PLACES_MAX = 1_024;
+const PAGE = 1_000;
+
+export const total = (outcome: Outcome): number => Object.values(outcome).reduce((all, n) => all + n, 0);
+
+/** Handles dead letters by their queue and offset. */
+export async function handlePlaces(control: StepsControl, job: Job, letters: readonly DeadLetterPlace[], outcome: Outcome = {}): Promise<void> {
+  for (let at = 0; at < letters.length && !control.stopped; at += PLACES_MAX) {
+    const places = letters.slice(at, at + PLACES_MAX).map(({ queue, offset }) => ({ queue, offset }));
+    const { results } = await deadLetters[job.handling](job.group, { places });
+    for (const { kind } of results) outcome[kind] = (outcome[kind] ?? 0) + 1;
+    job.report({ ...outcome });
+  }
+}
+
+/** Handles all matching dead letters that were not handled yet, page by page. */
+export async function handleAll(control: StepsControl, job: Job, filter: Filter): Promise<void> {
+  const outcome: Outcome = {};
+  // Leave out dead letters from after the start: this would not end if messages failed again as fast as they are retried.
+  const bounds = { ...filter, to_unix_ms: Math.min(filter.to_unix_ms ?? Infinity, nodeTime()) };
+  let cursor = "";
+  do {
+    const page = await deadLetters.list(job.group, { ...bounds, limit: PAGE, cursor, places_only: true, resent: false });
+    cursor = page.cursor;
+    await handlePlaces(control, job, page.dead_letters, outcome);
+    control.tell({ done: total(outcome) });
+  } while (cursor && !control.stopped);
+}
