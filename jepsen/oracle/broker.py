@@ -1,17 +1,15 @@
-"""A cluster of real nodes, with everything by which users reach it: both protocols, the HTTP API and the command line."""
+"""A cluster of real nodes, with everything by which users reach it: both protocols of RocketMQ, the HTTP API and the command line."""
 
-import json
 import subprocess
-from contextlib import closing
-from http import HTTPStatus
-from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, urlencode
 
 from client4 import Client4
 from client5 import Client5
-from outcomes import Busy, Refused, Unknown, eventually, expect
+from client_http import ClientHttp
+from http_wire import HttpPort
+from messages import HTTP, Protocol
+from outcomes import eventually, expect
 from testbench.cluster import Cluster
 
 REQUEST_SECONDS = 120
@@ -35,6 +33,8 @@ class Broker:
         self.cluster, self.nodes, self.port = Cluster(binary, data, port, slow=4), nodes, port
         self.cluster.environment.update(CONFIGURATION, LEDGERMQ_TIER__PLACE=objects.as_uri())
         self.client5, self.client4 = Client5(port, REQUEST_SECONDS), Client4(port + REMOTING_PORT, REQUEST_SECONDS)
+        self._http = HttpPort(port + HTTP_PORT, REQUEST_SECONDS)
+        self.client_http = ClientHttp(self._http)
 
     def start(self, *flags: object) -> None:
         self.cluster.start_attached(self.nodes, *flags)
@@ -51,8 +51,22 @@ class Broker:
 
         eventually(check, REQUEST_SECONDS)
 
-    def producer(self, protocol: int) -> Client4 | Client5:
-        return self.client4 if protocol == 4 else self.client5
+    def producer(self, protocol: Protocol) -> Client4 | Client5 | ClientHttp:
+        return self.client4 if protocol == 4 else self.consumer(protocol)
+
+    def consumer(self, protocol: Protocol) -> Client5 | ClientHttp:
+        """A client with leases."""
+        return self.client_http if protocol == HTTP else self.client5
+
+    def has_topic(self, topic: str) -> bool:
+        return any(listed["name"] == topic for listed in self.get("/topics", all="true")["topics"])
+
+    def queues(self, topic: str) -> list[Any]:
+        return list(self.get(f"/topics/{topic}")["queues"])
+
+    def broker_groups_of(self, topic: str) -> list[str]:
+        """One for each queue."""
+        return [queue["broker_group"] for queue in self.queues(topic)]
 
     def attempt(self, *words: object) -> subprocess.CompletedProcess[str]:
         return self.cluster.attempt(*words, "--endpoint", self.cluster.endpoint)
@@ -64,26 +78,12 @@ class Broker:
         self.cluster.run("local", verb, node, "--data", self.cluster.data)
 
     def get(self, path: str, **query: object) -> Any:
-        target = f"/api/v1{quote(path)}?{urlencode(query)}"
-        return json.loads(eventually(lambda: _request(self.port + HTTP_PORT, "GET", target), REQUEST_SECONDS, despite=Unknown))
+        return self._http.get(path, **query)
 
     def change(self, verb: str, path: str, **fields: object) -> Any:
-        target, body = f"/api/v1{quote(path)}", None if verb == "DELETE" else json.dumps(fields)
-        return json.loads(eventually(lambda: _request(self.port + HTTP_PORT, verb, target, body), REQUEST_SECONDS, despite=Busy))
+        return self._http.change(verb, path, **fields)
 
     def metrics(self) -> list[str]:
         """The lines of all nodes."""
         ports = [int(node["http"].rpartition(":")[2]) for node in self.get("/cluster")["nodes"]]
-        return [line for port in ports for line in _request(port, "GET", "/metrics").splitlines()]
-
-
-def _request(port: int, verb: str, target: str, body: str | None = None) -> str:
-    with closing(HTTPConnection("127.0.0.1", port, timeout=REQUEST_SECONDS)) as connection:
-        connection.request(verb, target, body, {"content-type": "application/json"})
-        answer = connection.getresponse()
-        text = answer.read().decode()
-    if answer.status == HTTPStatus.OK:
-        return text
-    is_busy = answer.status in (HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.TOO_MANY_REQUESTS)
-    error = Busy if is_busy else Unknown if answer.status >= HTTPStatus.INTERNAL_SERVER_ERROR else Refused
-    raise error(f"{verb} {target}: {text[:300]}")
+        return [line for port in ports for line in HttpPort(port, REQUEST_SECONDS).request("GET", "/metrics").splitlines()]

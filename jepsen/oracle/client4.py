@@ -9,13 +9,14 @@ from io import BytesIO
 from typing import NamedTuple
 
 from messages import Delivery, Message
-from outcomes import Busy, Refused, Unknown, eventually
+from outcomes import Busy, Full, Refused, Unknown, eventually, temporary
 
 SEND, PULL, QUERY_OFFSET, COMMIT_OFFSET, SEND_BACK, END_TRANSACTION, RECALL = 10, 11, 14, 15, 36, 37, 370
 SUCCESS, SYSTEM_ERROR, SYSTEM_BUSY, UNAVAILABLE, AT_END, NO_MATCH, OFFSET_MOVED, NO_OFFSET = 0, 1, 2, 14, 19, 20, 21, 22
 PREPARED, COMMIT, ROLLBACK = 4, 8, 12
 IS_ANSWER, WITH_SUBSCRIPTION = 1, 4
 ONE_SECOND_LEVEL, DEAD_LETTER_LEVEL = 1, -1
+RATE_PAUSE_SECONDS = 0.02
 # Queue, offset, number, retries and length of the body, in a stored message with IPv4 addresses.
 STORED_HEAD = struct.Struct(">12xI4xQQ36xI8xI")
 
@@ -35,7 +36,7 @@ class Client4:
         is_half = message.kind == "transaction"
         properties = {"UNIQ_KEY": message.id, "KEYS": message.key, "TAGS": message.tag, "__SHARDINGKEY": message.message_group,
                       "TIMER_DELIVER_MS": message.due and int(message.due * 1000), "TRAN_MSG": is_half and "true",
-                      "PGROUP": is_half and "oracle"}
+                      "PGROUP": is_half and "oracle", **message.properties}
         fields = self._call(SEND, message.body.encode() + bytes(padding), producerGroup="oracle", topic=message.topic,
                             defaultTopic="TBW102", defaultTopicQueueNums=1, queueId=message.queue, sysFlag=PREPARED if is_half else 0,
                             bornTimestamp=int(time.time() * 1000), flag=0,
@@ -50,8 +51,10 @@ class Client4:
     def recall(self, message: Message, handle: str) -> None:
         self._call(RECALL, producerGroup="oracle", topic=message.topic, recallHandle=handle)
 
-    def pull(self, group: str, topic: str, queue: int, tag: str | None) -> tuple[list[Delivery], int]:
-        """Reads from the committed offset, or else from the first one, to the end. Also returns the offset to commit."""
+    def pull(self, group: str, topic: str, queue: int, tag: str | None, end: int = 0) -> tuple[list[Delivery], int]:
+        """Reads from the committed offset, or else from the first one, to the end. Also returns the offset to commit. A delivery rate
+        makes the queue seem to end early, so below the offset `end` it waits for more."""
+        deadline = time.monotonic() + self._timeout
         offset = int(self._call(QUERY_OFFSET, consumerGroup=group, topic=topic, queueId=queue).fields.get("offset", 0))
         deliveries: list[Delivery] = []
         while True:
@@ -62,7 +65,9 @@ class Client4:
                 deliveries += _deliveries(answer.body)
             before, offset = offset, int(answer.fields["nextBeginOffset"])
             if offset == before:
-                return deliveries, offset
+                if offset >= end or time.monotonic() > deadline:
+                    return deliveries, offset
+                time.sleep(RATE_PAUSE_SECONDS)
 
     def commit(self, group: str, topic: str, queue: int, offset: int) -> None:
         self._call(COMMIT_OFFSET, consumerGroup=group, topic=topic, queueId=queue, commitOffset=offset)
@@ -91,6 +96,8 @@ class Client4:
         code = head["code"]
         if code in (SUCCESS, AT_END, NO_MATCH, OFFSET_MOVED, NO_OFFSET):
             return Answer(code, head.get("extFields") or {}, answer.read())
+        if code == UNAVAILABLE and temporary(head.get("remark") or "") is Full:
+            raise Full(f"RocketMQ 4: {head['remark']}")
         error = Busy if code == SYSTEM_BUSY else Unknown if code in (SYSTEM_ERROR, UNAVAILABLE) else Refused
         raise error(f"RocketMQ 4: {code} {head.get('remark')}")
 

@@ -5,7 +5,7 @@ from contextlib import closing
 
 from grpc_wire import Channel, Fields, decode
 from messages import Delivery, Message
-from outcomes import Busy, Refused, Unknown, eventually
+from outcomes import Busy, Refused, Unknown, eventually, temporary
 
 OK, NO_MESSAGE, REQUEST_TIMEOUT, TOO_MANY_REQUESTS, INTERNAL_ERROR = 20000, 40401, 40800, 42900, 50000
 MESSAGE_TYPES = {"normal": 1, "fifo": 2, "delay": 3, "transaction": 4, "lite": 5, "priority": 6}
@@ -25,7 +25,8 @@ class Client5:
         properties = {1: message.tag, 2: message.key, 3: message.id, 5: IDENTITY_ENCODING, 6: MESSAGE_TYPES[message.kind],
                       7: _time(time.time()), 8: "oracle", 11: _time(message.due) if message.due else None,
                       17: message.message_group, 21: message.lite_topic, 22: message.priority}
-        result = decode(self._call("SendMessage", {1: {1: _resource(message.topic), 3: properties, 4: message.body}})[0][2])
+        own = [{1: name, 2: value} for name, value in message.properties.items()]
+        result = decode(self._call("SendMessage", {1: {1: _resource(message.topic), 2: own, 3: properties, 4: message.body}})[0][2])
         return _text(result, 3 if message.kind == "transaction" else 5)
 
     def end_transaction(self, message: Message, handle: str, commit: bool) -> None:
@@ -34,10 +35,14 @@ class Client5:
     def recall(self, message: Message, handle: str) -> None:
         self._call("RecallMessage", {1: _resource(message.topic), 2: handle})
 
+    def cancel_timer(self, topic: str, key: str) -> str:
+        """Returns the id of the cancelled message."""
+        return _text(self._call("RecallMessage", {1: _resource(topic), 2: f"key:{key}"})[0], 2)
+
     def subscribe(self, group: str, topic: str, lite_topics: list[str]) -> None:
         self._call("SyncLiteSubscription", {1: REPLACE_SUBSCRIPTION, 2: _resource(topic), 3: _resource(group), 4: lite_topics})
 
-    def receive(self, group: str, topic: str, tag: str | None, most: int, glance: bool) -> list[Delivery]:
+    def receive(self, group: str, topic: str, tag: str | None, most: int, glance: bool = False) -> list[Delivery]:
         """A `glance` can miss messages that the node has leased to it. Use it only if none may come."""
         request = {1: _resource(group), 2: {1: _resource(topic)}, 3: {1: TAG_FILTER, 2: tag or "*"}, 4: most,
                    5: _time(LEASE_SECONDS), 7: _time(POLL_SECONDS)}
@@ -47,13 +52,21 @@ class Client5:
     def acknowledge(self, group: str, topic: str, lease: Delivery) -> None:
         self._call("AckMessage", {1: _resource(group), 2: _resource(topic), 3: {1: lease.id, 2: lease.receipt, 3: lease.lite_topic}})
 
+    def extend(self, group: str, topic: str, lease: Delivery) -> str:
+        """Returns the new receipt."""
+        return self._change_lease(group, topic, lease, LEASE_SECONDS, suspend=False)
+
     def give_back(self, group: str, topic: str, lease: Delivery, suspend: bool) -> None:
-        self._call("ChangeInvisibleDuration",
-                   {1: _resource(group), 2: _resource(topic), 3: lease.receipt, 4: _time(0), 5: lease.id, 6: lease.lite_topic, 7: suspend})
+        self._change_lease(group, topic, lease, 0, suspend)
 
     def give_up(self, group: str, topic: str, lease: Delivery) -> None:
         self._call("ForwardMessageToDeadLetterQueue", {1: _resource(group), 2: _resource(topic), 3: lease.receipt, 4: lease.id,
                                                        5: lease.attempt, 6: lease.attempt, 7: lease.lite_topic})
+
+    def _change_lease(self, group: str, topic: str, lease: Delivery, seconds: int, suspend: bool) -> str:
+        request = {1: _resource(group), 2: _resource(topic), 3: lease.receipt, 4: _time(seconds), 5: lease.id, 6: lease.lite_topic,
+                   7: suspend}
+        return _text(self._call("ChangeInvisibleDuration", request)[0], 2)
 
     def _call(self, method: str, request: Fields, cancel_after: float | None = None) -> list[Fields]:
         return eventually(lambda: self._call_once(method, request, cancel_after), self._timeout, despite=Busy)
@@ -68,8 +81,10 @@ class Client5:
         code = status[1]
         if code in (OK, NO_MESSAGE):
             return answers
-        error = Busy if code == TOO_MANY_REQUESTS else Unknown if code == REQUEST_TIMEOUT or code >= INTERNAL_ERROR else Refused
-        raise error(f"{method}: {code} {_text(status, 2)}")
+        reason = _text(status, 2)
+        is_unknown = code == REQUEST_TIMEOUT or code >= INTERNAL_ERROR
+        error = temporary(reason) if code == TOO_MANY_REQUESTS else Unknown if is_unknown else Refused
+        raise error(f"{method}: {code} {reason}")
 
 
 def _resource(name: str) -> Fields:

@@ -10,8 +10,12 @@ import reports
 import steps_catalog
 import steps_cluster
 import steps_consumer
+import steps_dead_letters
+import steps_pipeline
 import steps_producer
 import steps_storage
+import steps_timers
+from levels import at_level
 from model import Model, State
 from outcomes import Inapplicable, Refused, Unknown, Violation, expect
 from program import Program, Step, step
@@ -20,7 +24,8 @@ from testbench.cluster import ClusterError
 from world import Run, World
 
 FUNCTIONS: list[Callable[..., None]] = [*steps_catalog.STEPS, *steps_producer.STEPS, *steps_consumer.STEPS, *steps_cluster.STEPS,
-                                        *steps_storage.STEPS, reports.inspect]
+                                        *steps_dead_letters.STEPS, *steps_pipeline.STEPS, *steps_timers.STEPS, *steps_storage.STEPS,
+                                        reports.inspect]
 STEPS = {function.__name__.replace("_", "-"): function for function in FUNCTIONS}
 TRIES = 3
 NO_RESULT = "no result"
@@ -49,7 +54,7 @@ def _execute_once(run: Run, program: Program) -> Failure | None:
             _perform(world, program[0])
             unknown = unknown_settings(world.broker.get("/openapi.json")["components"]["schemas"])
             expect(not unknown, "unknown setting", f"add {unknown} to jepsen/oracle/settings.py, and the effect to model.py")
-            for next_step in program[1:]:
+            for next_step in at_level(program[1:], world.broker.get("/cluster")["feature_level"]):
                 # A comparison waits for short delays. Without one, they reach into the next step.
                 if _perform(world, next_step) and not next_step["soon"]:
                     reports.compare_state(world)

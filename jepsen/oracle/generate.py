@@ -5,8 +5,9 @@ Each program has few names and only some of the features. Then these meet often,
 import random
 from typing import Any
 
+from messages import HTTP, Protocol
 from program import Program, step
-from settings import GROUP_SETTINGS, STARTS, TOPIC_SETTINGS, TOPIC_TYPES
+from settings import GROUP_SETTINGS, SHORT_MS, STARTS, TOPIC_SETTINGS, TOPIC_TYPES, WORK_GROUP_SETTINGS, WORK_TOPIC_SETTINGS
 
 LENGTH = 60
 # The weights of steps: in every program, in some programs, and in some heavy programs.
@@ -22,6 +23,16 @@ MAIN_SETTINGS = ["retention_ms", "dedup_property", "ttl_ms", "compact", "tier"]
 HEAVY_DIGITS = {0}
 # These have little for which a promotion may be refused. Otherwise few programs would go on at a copy.
 PORTABLE_DIGITS = {5, 7}
+# The features of work queues, each with the weights of its steps. A program with work queues has about half of them.
+WORK_FEATURES = {"keep": {"expire": 3, "update-topic": 2}, "backlog": {}, "repair": {"retry": 8, "discard": 2}, "purge": {"purge": 2},
+                 "pipeline": {"forward": 14}, "timer keys": {"move-timer": 4, "cancel-timer": 3}, "rate": {}, "http": {}}
+ALL_TOPIC_SETTINGS = TOPIC_SETTINGS | WORK_TOPIC_SETTINGS
+TIMER_KEYS = ["t1", "t1", "t2"]
+
+
+def has_work_queues(seed: int) -> bool:
+    """By the last digit but one, so that they meet the heavy steps and the promotions, too."""
+    return seed // 10 % 2 == 1
 
 
 def generate(seed: int) -> Program:
@@ -40,7 +51,7 @@ class _Writer:
         self.weights = BASIC | {name: weight for name, weight in optional.items() if self.random.random() < 0.5}
         self.weights |= REPLICATED if self.nodes > 1 else {}
         self.settings = [*self.random.sample(MAIN_SETTINGS, 2), self.pick([*TOPIC_SETTINGS])] + (["tier"] if heavy else [])
-        self.protocols = self.pick([[5], [4, 5]])
+        self.protocols: list[Protocol] = [*self.pick([[5], [4, 5]])]
         self.verdicts = ["ack", *self.random.sample(["ack", "hold", "fail", "fail", "suspend", "dead"], 3)]
         self.topics, self.groups = self.pick(["a", "ab"]), self.pick(["g", "gh", "ghi"])
         if heavy:
@@ -49,9 +60,26 @@ class _Writer:
             self.weights |= {"mirror": 4, "promote": 3}
             self.settings = [self.pick(["compact", "compact", *self.settings[:1]])]
             self.verdicts = [verdict for verdict in self.verdicts if verdict != "dead"]
+        self.group_settings, self.features = GROUP_SETTINGS, set[str]()
+        if has_work_queues(seed):
+            self.choose_work_features()
         self.types: dict[str, str] = {}
         self.created_groups: set[str] = set()
         self.program: Program = []
+
+    def choose_work_features(self) -> None:
+        for feature, weights in WORK_FEATURES.items():
+            if self.sometimes(True, 0.55):
+                self.features.add(feature)
+                self.weights |= weights
+        if self.features & {"keep", "backlog"}:
+            self.settings += ["keep_unacknowledged"]
+        self.settings += ["max_backlog"] if "backlog" in self.features else []
+        self.settings += ["broker_group"] if "pipeline" in self.features else []
+        self.verdicts += ["extend", *(["dead", "dead"] if "repair" in self.features else [])]
+        self.protocols += [HTTP, HTTP] if "http" in self.features else []
+        if "rate" in self.features:
+            self.group_settings = GROUP_SETTINGS | WORK_GROUP_SETTINGS
 
     def write(self) -> Program:
         self.add("cluster", nodes=self.nodes, broker_groups=self.pick([1, 2]))
@@ -63,6 +91,8 @@ class _Writer:
                 self.add(name, **arguments)
                 if self.is_portable and arguments.get("kind") == "transaction":
                     self.add("commit", topic=arguments["topic"], number=arguments["number"])
+                if name == "forward" and self.sometimes(True):
+                    self.add("repeat", topic=arguments["topic"], number=arguments["number"])
         self.add("inspect")
         return self.program
 
@@ -72,12 +102,25 @@ class _Writer:
     def sometimes(self, value: Any, chance: float = 0.3) -> Any:
         return value if self.random.random() < chance else None
 
+    def if_using(self, feature: str, values: list[Any], chance: float) -> Any:
+        """Draws no random number without the feature, so that work queues do not change the other programs."""
+        return self.sometimes(self.pick(values), chance) if feature in self.features else None
+
+    def topic_settings(self) -> dict[str, Any]:
+        """Most random combinations with `keep_unacknowledged` are refused. So many topics get one that works."""
+        settings = {name: self.sometimes(self.pick(ALL_TOPIC_SETTINGS[name]) or None, 0.4) for name in self.settings}
+        if "keep_unacknowledged" in self.settings and self.sometimes(True, 0.8):
+            settings |= {"keep_unacknowledged": True, "retention_ms": self.if_using("keep", [SHORT_MS], 0.9), "compact": None,
+                         "ttl_ms": None, "retention_bytes": None, "max_backlog": self.if_using("backlog", [3, 6], 0.8)}
+        return settings
+
     def topic(self) -> str:
         """Creates it on its first use."""
         topic = self.pick(self.topics)
         if topic not in self.types:
-            settings = {name: self.sometimes(self.pick(TOPIC_SETTINGS[name]) or None, 0.4) for name in self.settings}
-            self.types[topic] = self.pick(["normal", "fifo"] if settings.get("compact") else [*TOPIC_TYPES, *["mixed"] * 5])
+            settings = self.topic_settings()
+            types = [*TOPIC_TYPES, *["mixed"] * 5, *["mixed", "mixed", "delay"] * (3 if "timer keys" in self.features else 0)]
+            self.types[topic] = self.pick(["normal", "fifo"] if settings.get("compact") else types)
             plain = {"topic": topic, "type": self.types[topic], "queues": self.pick([1, 2, 3])}
             self.add("create-topic", **plain, **settings)
             # Skipped unless the settings were refused.
@@ -90,6 +133,7 @@ class _Writer:
         if group not in self.created_groups:
             self.created_groups.add(group)
             settings = {name: self.sometimes(self.pick(values)) for name, values in GROUP_SETTINGS.items() if name != "paused"}
+            settings["max_per_s"] = self.if_using("rate", [5, 20], 0.7)
             self.add("create-group", group=group, fifo=self.sometimes(True, 0.4), start=self.sometimes(self.pick(STARTS), 0.4),
                      tag=self.sometimes("red", 0.15), **settings)
         return group
@@ -100,13 +144,19 @@ class _Writer:
     def message(self) -> dict[str, Any]:
         topic = self.topic()
         kind = self.pick(TOPIC_TYPES[self.types[topic]])
+        protocol = self.pick(self.protocols) if kind in TOPIC_TYPES["mixed"] else self.if_using("http", [HTTP], 0.5)
         return {"topic": topic, "number": len(self.program), "kind": kind,
-                "protocol": self.pick(self.protocols) if kind in TOPIC_TYPES["mixed"] else None,
+                "protocol": None if (protocol, kind) == (HTTP, "transaction") else protocol,
                 "key": self.sometimes(f"k{self.random.randrange(5)}", 0.8), "tag": self.pick(["red", "red", "blue", None]),
-                "lane": self.random.randrange(3), "soon": self.sometimes(True, 0.3) if kind == "delay" else None}
+                "lane": self.random.randrange(3), "soon": self.sometimes(True, 0.3) if kind == "delay" else None,
+                "timer_key": self.if_using("timer keys", TIMER_KEYS, 0.8) if kind == "delay" else None}
+
+    def recent_timer(self) -> dict[str, Any] | None:
+        timers = [{"topic": sent["topic"], "timer_key": sent["timer_key"]} for sent in self.program if sent["timer_key"] and sent["number"]]
+        return self.pick(timers[-2:]) if timers else None
 
     def recent_message(self, kind: str | None) -> dict[str, Any] | None:
-        sends = [sent for sent in self.program if sent.name == "send" and kind in (None, sent["kind"])]
+        sends = [sent for sent in self.program if sent.name in ("send", "forward") and kind in (None, sent["kind"])]
         if not sends:
             return None
         sent = self.pick(sends[-3:])
@@ -119,27 +169,39 @@ class _Writer:
                 return self.message()
             case "repeat" | "recall" | "commit" | "roll-back":
                 return self.recent_message({"repeat": None, "recall": "delay"}.get(name, "transaction"))
+            case "forward":
+                return {"group": self.group(), "source": self.topic(), **self.message(), "most": self.sometimes(2),
+                        "ended": self.sometimes(self.pick(["ack", "fail", "extend", "earlier", "earlier"]))}
+            case "move-timer":
+                return (timer := self.recent_timer()) and {**timer, "soon": self.sometimes(True, 0.4)}
+            case "cancel-timer":
+                return (timer := self.recent_timer()) and {**timer, "protocol": self.sometimes(HTTP, 0.5)}
             case "receive":
-                return {"group": self.group(), "topic": self.topic(), "then": self.then(), "most": self.sometimes(self.pick([1, 2]))}
-            case "finish" | "pull":
+                return {"group": self.group(), "topic": self.topic(), "then": self.then(), "most": self.sometimes(self.pick([1, 2])),
+                        "protocol": self.if_using("http", [HTTP], 0.6)}
+            case "finish":
+                return {"group": self.group(), "topic": self.topic(), "then": self.then(), "protocol": self.if_using("http", [HTTP], 0.6)}
+            case "pull":
                 return {"group": self.group(), "topic": self.topic(), "then": self.then()}
             case "pull-retries":
                 return {"group": self.group(), "then": self.then()}
             case "resend":
                 return {"group": self.group()}
+            case "retry" | "discard":
+                return {"group": self.group(), "most": self.sometimes(1)}
             case "reset":
                 return {"group": self.group(), "topic": self.topic(), "to": self.pick(["first", "last"])}
             case "unsubscribe" | "restore-busy":
                 return {"group": self.group(), "topic": self.topic()}
             case "update-group":
-                setting = self.pick([*GROUP_SETTINGS, "paused"])
-                return {"group": self.group(), setting: self.pick(GROUP_SETTINGS[setting])}
+                setting = self.pick([*self.group_settings, "paused"])
+                return {"group": self.group(), setting: self.pick(self.group_settings[setting])}
             case "delete-group":
                 self.created_groups.remove(group := self.group())
                 return {"group": group}
             case "update-topic":
                 setting = self.pick(self.settings)
-                return {"topic": self.topic(), setting: self.pick(TOPIC_SETTINGS[setting])}
+                return {"topic": self.topic(), setting: self.pick(ALL_TOPIC_SETTINGS[setting])}
             case "change-type":
                 topic = self.topic()
                 self.types[topic] = self.pick([*TOPIC_TYPES, "mixed"])
@@ -147,7 +209,7 @@ class _Writer:
             case "delete-topic":
                 self.types.pop(topic := self.topic())
                 return {"topic": topic}
-            case "add-queue" | "expire":
+            case "add-queue" | "expire" | "purge":
                 return {"topic": self.topic()}
             case "restart":
                 return {"kill": self.sometimes(True, 0.6)}

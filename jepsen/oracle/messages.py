@@ -1,7 +1,11 @@
-"""What a producer sends and what a consumer gets, in both protocols."""
+"""What a producer sends and what a consumer gets, in all protocols."""
 
 import hashlib
 from dataclasses import dataclass
+
+# The version of RocketMQ, or HTTP.
+Protocol = int | str
+HTTP = "http"
 
 
 @dataclass(frozen=True)
@@ -11,7 +15,7 @@ class Message:
     number: int
     # The type of topic that takes it.
     kind: str = "normal"
-    protocol: int = 5
+    protocol: Protocol = 5
     key: str | None = None
     tag: str | None = None
     message_group: str | None = None
@@ -20,6 +24,15 @@ class Message:
     due: float | None = None
     # Only producers of RocketMQ 4 choose it.
     queue: int = 0
+    timer_key: str | None = None
+    # The leases that its send acknowledges.
+    receipts: tuple[str, ...] = ()
+
+    @property
+    def properties(self) -> dict[str, str]:
+        """Clients of RocketMQ have no fields for these."""
+        properties = {"LEDGERMQ_TIMER_KEY": self.timer_key, "LEDGERMQ_ACK": ",".join(self.receipts)}
+        return {name: value for name, value in properties.items() if value}
 
     @property
     def body(self) -> str:

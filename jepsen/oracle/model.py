@@ -5,17 +5,21 @@ came. It has no logs, replicas or offsets of its own, so a restart or a failover
 
 import math
 from collections import defaultdict
-from dataclasses import dataclass, field
+from collections.abc import Collection
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any
 
 from messages import Delivery, Message
 from outcomes import Outstanding, expect
+from rate import Deliveries
 
 # How far the broker's time may be from that of the oracle.
 CLOCK_SECONDS = 0.25
 # Well within the shortest `dedup_window_ms` of a program.
 REPEAT_SECONDS = 150
+# The default retention of a topic that keeps unacknowledged messages.
+ACKNOWLEDGED_SECONDS = 60
 
 
 class Stage(Enum):
@@ -24,6 +28,7 @@ class Stage(Enum):
     DELAYED = "delayed"
     HALF = "in an open transaction"
     CANCELLED = "recalled or rolled back"
+    REPLACED = "replaced by a message with its timer key"
 
 
 class State(Enum):
@@ -33,6 +38,7 @@ class State(Enum):
     DEAD = "a dead letter"
     BEFORE_START = "before the group's start"
     PASSED = "before the group's offset"
+    PURGED = "purged"
 
 
 @dataclass(eq=False)
@@ -53,6 +59,10 @@ class Entry:
     is_resent: bool = False
     may_be_deleted: bool = False
     may_be_expired: bool = False
+    # It stays QUEUED, because its dead letters can still be retried.
+    is_purged: bool = False
+    # A mirror ran during its purge.
+    may_be_in_copy: bool = False
 
     @property
     def order(self) -> str | None:
@@ -79,6 +89,30 @@ class Topic:
     def seconds(self, setting: str) -> float:
         return float(self.settings.get(setting) or math.inf) / 1000
 
+    @property
+    def keeps(self) -> bool:
+        return bool(self.settings.get("keep_unacknowledged"))
+
+    def has_conflict(self) -> bool:
+        """Whether its settings would let something else than a consumer end a kept message, or limit a backlog that is not kept."""
+        if self.keeps:
+            return self.type == "lite" or any(map(self.settings.get, ("compact", "ttl_ms", "retention_bytes")))
+        return bool(self.settings.get("max_backlog"))
+
+    def stored(self) -> range:
+        """The possible numbers of messages in its queues."""
+        queued = self.at(Stage.QUEUED)
+        return range(sum(not entry.may_be_deleted for entry in queued), sum(not entry.is_purged for entry in queued) + 1)
+
+    def timer(self, key: str | None) -> Entry | None:
+        """The delayed message with this timer key."""
+        return next((entry for entry in self.at(Stage.DELAYED) if key and entry.message.timer_key == key), None)
+
+    def add(self, entry: Entry) -> None:
+        if replaced := self.timer(entry.message.timer_key):
+            replaced.stage = Stage.REPLACED
+        self.entries.append(entry)
+
     def twins(self, key: str | None) -> list[Entry]:
         """The entries of which a new message with this key may count as a repeat."""
         live = self.at(Stage.QUEUED, Stage.DELAYED) if key and self.settings.get("dedup_property") else []
@@ -93,12 +127,13 @@ class Topic:
     def newest(self) -> dict[str | None, Entry]:
         return {entry.message.key: entry for entry in self.entries}
 
-    def age(self, now: float) -> None:
-        """The marks stay: a longer retention brings nothing back."""
+    def age(self, now: float, kept: Collection[Entry] = ()) -> None:
+        """The marks stay: a longer retention brings nothing back. No age deletes an entry of `kept`."""
+        retention = ACKNOWLEDGED_SECONDS if self.keeps and not self.settings.get("retention_ms") else self.seconds("retention_ms")
         compacts, newest = self.settings.get("compact") and not self.settings.get("compact_after_ms"), self.newest()
         for entry in self.at(Stage.QUEUED):
             age = now + CLOCK_SECONDS - entry.sent
-            entry.may_be_deleted |= age >= self.seconds("retention_ms") or bool(compacts and newest[entry.message.key] is not entry)
+            entry.may_be_deleted |= (age >= retention and entry not in kept) or bool(compacts and newest[entry.message.key] is not entry)
             entry.may_be_expired |= age >= self.seconds("ttl_ms")
 
     def identify(self, delivery: Delivery) -> Entry:
@@ -130,6 +165,10 @@ class Copy:
     entry: Entry
     # Its topic was deleted, or it repeats another dead letter. So it may be gone.
     is_optional: bool = False
+    # A retried dead letter: it becomes a new dead letter if it fails.
+    is_fresh: bool = False
+    # The group has deleted its subscription since, so a retry may be refused.
+    is_unsubscribed: bool = False
 
 
 @dataclass(eq=False)
@@ -148,12 +187,29 @@ class Group:
     retries: list[Copy] = field(default_factory=list)
     # The entries that its consumers of RocketMQ 4 have made dead letters.
     abandoned: set[Entry] = field(default_factory=set)
+    # The topics in which it may have a cursor: an empty receive can create one.
+    visited: set[Topic] = field(default_factory=set)
+    has_pulled: bool = False
+    # Of all its leases, also the ended ones.
+    receipts: defaultdict[Topic, list[str]] = field(default_factory=lambda: defaultdict(list))
+    deliveries: Deliveries = field(default_factory=Deliveries)
 
     def having(self, topic: Topic, *states: State) -> list[Entry]:
         return [entry for entry in topic.at(Stage.QUEUED) if self.progress[entry].state in states]
 
     def matches(self, entry: Entry) -> bool:
         return self.tag in (None, entry.message.tag)
+
+    def needs(self, entry: Entry) -> bool:
+        return self.matches(entry) and self.progress[entry].state in (State.READY, State.LEASED)
+
+    def belongs_to(self, topic: Topic) -> bool:
+        """Whether the topic must keep messages for it: it reads the topic, or has read no other one. Its retries are another one."""
+        return topic in self.subscriptions or (self.visited <= {topic} and not self.has_pulled)
+
+    def ended_receipts(self, topic: Topic) -> list[str]:
+        live = {progress.lease.receipt for progress in self.progress.values() if progress.lease and progress.state is State.LEASED}
+        return [receipt for receipt in self.receipts[topic] if receipt not in live]
 
     def is_certain(self, entry: Entry) -> bool:
         """Whether the entry must still be there for this group."""
@@ -209,12 +265,32 @@ class Group:
         """Forgets all progress in a topic."""
         self.subscriptions.discard(topic)
         for entry in topic.entries:
-            self.progress[entry] = Progress(State.BEFORE_START if entry in self.before_start else State.READY)
+            self.progress[entry] = Progress(State.BEFORE_START) if entry in self.before_start else _unread(entry)
 
     def move(self, topic: Topic, state: State) -> None:
         """Sets the offsets to the start (READY) or to the end (PASSED), which also ends the leases."""
         self.subscriptions.add(topic)
-        self.progress.update({entry: Progress(state) for entry in topic.at(Stage.QUEUED)})
+        self.visited.add(topic)
+        self.progress.update({entry: _unread(entry) if state is State.READY else Progress(state) for entry in topic.at(Stage.QUEUED)})
+
+    def extend(self, topic: Topic, entry: Entry, receipt: str) -> None:
+        progress = self.progress[entry]
+        assert progress.lease
+        progress.lease = replace(progress.lease, receipt=receipt)
+        self.receipts[topic].append(receipt)
+
+    def retry(self, topic: Topic, entry: Entry) -> None:
+        """A dead letter comes back with new attempts, even if it has left its queue. After a reset the group may have it already."""
+        # The one offset of a consumer of RocketMQ 4 goes back to it.
+        self.progress.update({other: Progress(State.ACKNOWLEDGED) for other in self.having(topic, State.PASSED)})
+        if not self.needs(entry):
+            self.progress[entry] = Progress(is_held=True)
+
+    def note_rate(self, count: int, asked: float, answered: float, broker_groups: int) -> None:
+        if count and (rate := self.settings.get("max_per_s")):
+            self.deliveries.add(count, asked - CLOCK_SECONDS, answered)
+            excess = self.deliveries.excess(rate, broker_groups)
+            expect(not excess, "rate", f"{self.name} may get {rate} messages a second, but gets {excess}")
 
     def lease(self, topic: Topic, batch: list[Delivery], asked: float, answered: float) -> None:
         """Judges the answer to a receive."""
@@ -232,6 +308,7 @@ class Group:
             self.progress.update({other: Progress() for other in self.predecessors(topic, entry, State.READY)})
             self.progress[entry] = Progress(State.LEASED, delivery.attempt, delivery, is_held=True)
             self.subscriptions.add(topic)
+            self.receipts[topic].append(delivery.receipt)
             together.append(entry)
 
     def pulled(self, topic: Topic, deliveries: list[Delivery], answered: float) -> list[Entry]:
@@ -242,6 +319,7 @@ class Group:
         for entry in entries:
             gets, position = f"{self.name} pulls {entry.message.body}", topic.entries.index(entry)
             expect(self.progress[entry].state is not State.PASSED and entries.count(entry) == 1, "repeated", f"{gets} again")
+            expect(not entry.is_purged, "phantom", f"{gets}, which is purged")
             if entry.order and entry.place:
                 sequence = f"{entry.order} in {entry.place[0]}"
                 expect(last.get(sequence, -1) < position, "order", f"{gets} after a later message")
@@ -257,6 +335,10 @@ class Group:
         expect(self.matches(entry), "filter", f"{gets}, which has the tag {delivery.tag}")
         expect((entry.message.due or 0) <= answered + CLOCK_SECONDS, "early", f"{gets} before it is due")
         return entry
+
+
+def _unread(entry: Entry) -> Progress:
+    return Progress(State.PURGED if entry.is_purged else State.READY)
 
 
 @dataclass
@@ -275,7 +357,27 @@ class Model:
 
     def age(self, now: float) -> None:
         for topic in self.topics.values():
-            topic.age(now)
+            topic.age(now, self.kept(topic))
+
+    def kept(self, topic: Topic) -> set[Entry]:
+        """The entries that stay, however old: a consumer group of the topic needs them, or no group has finished them."""
+        readers = [group for group in self.groups.values() if group.belongs_to(topic)]
+        visitors = [group for group in self.groups.values() if topic in group.visited]
+        return {entry for entry in (topic.at(Stage.QUEUED) if topic.keeps else [])
+                if any(group.needs(entry) for group in readers) or all(group.needs(entry) for group in visitors)}
+
+    def is_finished(self, topic: Topic) -> bool:
+        """Whether the topic has a consumer group, and no group that may be one of its own has anything left in it."""
+        own = [group for group in self.groups.values() if topic in group.visited or not group.subscriptions]
+        is_read = any(topic in group.subscriptions for group in own)
+        return is_read and not any(group.having(topic, State.READY, State.LEASED) for group in own)
+
+    def purge(self, topic: Topic, is_mirrored: bool) -> None:
+        for entry in topic.at(Stage.QUEUED):
+            entry.may_be_in_copy |= is_mirrored and not entry.is_purged
+            entry.is_purged = entry.may_be_deleted = True
+        for group in self.groups.values():
+            group.progress.update({entry: Progress(State.PURGED) for entry in group.having(topic, State.READY, State.LEASED)})
 
     def add_group(self, group: Group) -> None:
         self.groups[group.name] = group
@@ -316,17 +418,23 @@ class Model:
                 group.subscriptions.discard(topic)
             for entry in group.having(topic, State.READY, State.LEASED):
                 group.progress[entry] = Progress(is_held=group.progress[entry].is_held)
+            # As with a deleted topic, a copy keeps the messages that its source has purged.
+            group.progress.update({entry: Progress() for entry in group.having(topic, State.PURGED) if entry.may_be_in_copy})
+            group.receipts.clear()
+            group.deliveries.clear()
         for entry in self.at(Stage.QUEUED):
             entry.queued = math.inf
+            entry.is_purged &= not entry.may_be_in_copy
 
     def free_space(self) -> None:
         """A full disk may cost the messages that every consumer group of their topic has finished, and expired ones. A message that a
-        group holds can leave its queue, as with retention: that group still gets it."""
+        group holds can leave its queue, as with retention: that group still gets it. It costs no message that a topic keeps."""
         for topic in self.topics.values():
+            kept = self.kept(topic)
             readers = [group for group in self.groups.values() if topic in group.subscriptions]
             needed = {entry for group in readers for entry in group.having(topic, State.READY, State.LEASED)
                       if group.matches(entry) and not group.may_hold(topic, entry)}
             for entry in topic.at(Stage.QUEUED):
                 is_finished = any(not group.matches(entry) or group.progress[entry].state not in (State.READY, State.LEASED)
                                   or group.may_hold(topic, entry) for group in self.groups.values())
-                entry.may_be_deleted |= entry.may_be_expired or (is_finished and entry not in needed)
+                entry.may_be_deleted |= entry.may_be_expired or (is_finished and entry not in needed | kept)

@@ -23,6 +23,10 @@ class Refused(Exception):
     """The broker refused a request with a reason. That is a violation unless the step expects it."""
 
 
+class Full(Refused):
+    """The topic has reached its maximum backlog."""
+
+
 class Unknown(Exception):
     """A request may or may not have been applied. The model cannot follow, so the program starts again."""
 
@@ -33,6 +37,11 @@ class Busy(Unknown):
 
 class Inapplicable(Exception):
     """The step makes no sense in this state and is skipped. So every part of a program is a program, which shrinking needs."""
+
+
+def temporary(reason: str) -> type[Exception]:
+    """A full backlog has the code of a busy broker, but no repetition helps while the program waits."""
+    return Full if "reached its maximum backlog" in reason else Busy
 
 
 def expect(holds: object, rule: str, found: str) -> None:

@@ -23,6 +23,10 @@ def compare_state(world: World) -> None:
         _compare(world, check)
     for topic in world.model.topics.values():
         _compare(world, _values, topic=topic)
+        if topic.keeps or topic.settings.get("broker_group") or any(entry.is_purged for entry in topic.entries):
+            _compare(world, _queues, topic=topic)
+        if any(entry.message.timer_key for entry in topic.entries):
+            _compare(world, _timer_keys, topic=topic)
     for group in world.model.groups.values():
         _compare(world, _dead_letters, group=group)
         if group.retries:
@@ -69,6 +73,7 @@ def _catalog(world: World) -> None:
         said = topics[name]
         _same("topic describe", name, (said["type"], said["queues"]), (f"TOPIC_TYPE_{topic.type.upper()}", topic.queues))
         _same("topic settings", name, _given(said.get("settings") or {}), _given(topic.settings))
+        expect(not topic.has_conflict(), "topic settings", f"{name} has the type {topic.type} and {topic.settings}")
     groups = {group["name"]: group for group in world.broker.get("/groups")["groups"]}
     _same("group list", "groups", sorted(groups), sorted(world.model.groups))
     owned = [topic["name"] for topic in world.broker.get("/topics", all="true")["topics"] if topic["name"].startswith("%")]
@@ -85,15 +90,31 @@ def _waiting(world: World) -> None:
         _same(rule, name, sorted(bodies.get(id, id) for id in ids), sorted(entry.message.body for entry in world.model.at(stage)))
 
 
+def _queues(world: World, topic: Topic) -> None:
+    queues = world.broker.queues(topic.name)
+    world.now()
+    said, stored = sum(queue["messages"] for queue in queues), topic.stored()
+    expect(said in stored or topic.type == "lite", "topic describe", f"{topic.name} has {said} messages, not {stored[0]} to {stored[-1]}")
+    if number := topic.settings.get("broker_group"):
+        _same("topic describe", f"the broker groups of {topic.name}", {queue["broker_group"] for queue in queues}, {f"g{number}"})
+
+
+def _timer_keys(world: World, topic: Topic) -> None:
+    for key in {entry.message.timer_key for entry in topic.entries} - {None}:
+        timers, entry = world.broker.get("/timers", topic=topic.name, key=key)["timers"], topic.timer(key)
+        _same("timer list", f"{key} in {topic.name}", [(timer["message_id"], timer["key"]) for timer in timers],
+              [(entry.message.id, key)] if entry else [])
+
+
 def _body(found: dict[str, Any]) -> str:
     return base64.b64decode(found.get("body", "")).decode()
 
 
 def _values(world: World, topic: Topic) -> None:
     for key, entry in topic.newest().items():
-        if topic.settings.get("compact") and not entry.may_be_deleted:
+        if topic.settings.get("compact") and (entry.is_purged or not entry.may_be_deleted):
             found = world.broker.get(f"/topics/{topic.name}/value", key=key).get("message") or {}
-            _same("topic get", f"{key} in {topic.name}", _body(found), entry.message.body)
+            _same("topic get", f"{key} in {topic.name}", _body(found), "" if entry.is_purged else entry.message.body)
 
 
 def _dead_letters(world: World, group: Group) -> None:

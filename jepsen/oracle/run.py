@@ -10,13 +10,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from driver import STEPS, Failure, execute
-from generate import generate
+from generate import generate, has_work_queues
 from program import Program, parse
 from shrink import shrink
 from world import Run
 
 # Short programs that together have most steps. Choose them anew when the generator changes.
-QUICK_SEEDS = [106, 108, 119, 121, 129]
+QUICK_SEEDS = [106, 108, 121, 129, 994, 3439]
 SHRINKING_PATIENCE_SECONDS = 2
 
 
@@ -25,6 +25,7 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--binary", type=Path, required=True, help="the ledgermq to test")
     parser.add_argument("--seeds", type=int, nargs="+", metavar="N", help="run these programs (default: those of the quick run)")
     parser.add_argument("--minutes", type=float, help="run programs for this long, from the first of --seeds or from a new seed")
+    parser.add_argument("--work-queues", action="store_true", help="skip the programs without the features of work queues")
     parser.add_argument("--replay", type=Path, metavar="FILE", help="run the program in this file")
     parser.add_argument("--patience", type=float, default=60, metavar="SECONDS", help="wait this long for a message or a right report")
     parser.add_argument("--shrink", type=float, default=180, metavar="SECONDS", help="shorten a failed program for this long")
@@ -45,7 +46,8 @@ def programs(options: argparse.Namespace) -> Iterator[tuple[str, Program]]:
         end = time.monotonic() + 60 * options.minutes
         seeds = itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(seeds[0] if options.seeds else int(time.time())))
     for seed in seeds:
-        yield f"seed {seed}", generate(seed)
+        if has_work_queues(seed) or not options.work_queues:
+            yield f"seed {seed}", generate(seed)
 
 
 def shorten(run: Run, failure: Failure, seconds: float) -> Failure:

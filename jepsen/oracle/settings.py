@@ -32,15 +32,22 @@ GROUP_SETTINGS: dict[str, list[Any]] = {
     # One pause for all attempts, in milliseconds.
     "retry": [SHORT_MS, HOUR_MS],
 }
+# These need the feature level of work queues.
+WORK_TOPIC_SETTINGS: dict[str, list[Any]] = {
+    "keep_unacknowledged": [True, True, False],
+    "max_backlog": [3, 6, 0],
+    "broker_group": [1, 1, 2],
+}
+WORK_GROUP_SETTINGS: dict[str, list[Any]] = {"max_per_s": [5, 20, 0]}
 STARTS = ["first", "last", "time"]
 LITE_TOPICS = ["l1", "l2"]
 
 KNOWN_FIELDS = {
-    "TopicSettings": {*TOPIC_SETTINGS},
+    "TopicSettings": {*TOPIC_SETTINGS, *WORK_TOPIC_SETTINGS},
     "CreateTopicRequest": {"name", "type", "queues", "settings", "if_not_exists"},
     "UpdateTopicRequest": {"name", "type", "queues", "settings"},
-    "CreateGroupRequest": {"name", "fifo", "start_from", "start_unix_ms", "if_not_exists", *GROUP_SETTINGS},
-    "UpdateGroupRequest": {"name", *GROUP_SETTINGS},
+    "CreateGroupRequest": {"name", "fifo", "start_from", "start_unix_ms", "if_not_exists", *GROUP_SETTINGS, *WORK_GROUP_SETTINGS},
+    "UpdateGroupRequest": {"name", *GROUP_SETTINGS, *WORK_GROUP_SETTINGS},
     "RetryPolicy": {"levels_ms", "exponential"},
 }
 KNOWN_VALUES = {("CreateTopicRequest", "type"): {*TOPIC_TYPES}, ("CreateGroupRequest", "start_from"): {*STARTS}}

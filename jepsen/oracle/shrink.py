@@ -5,7 +5,7 @@ from collections.abc import Callable
 from program import Program, Step
 
 # A step cannot do without these.
-REQUIRED = {"topic", "group", "number", "type"}
+REQUIRED = {"topic", "group", "number", "type", "source"}
 
 
 def shrink(program: Program, fails: Callable[[Program], bool]) -> Program:

@@ -1,14 +1,17 @@
-"""Steps that create, change and delete topics and consumer groups."""
+"""Steps that create, change, purge and delete topics and consumer groups."""
 
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from model import CLOCK_SECONDS, Group, State, Topic
+from model import CLOCK_SECONDS, Group, Stage, State, Topic
 from outcomes import Refused, expect, require
 from settings import SHORT_MS
 from world import World
+
+# These always go together.
+KEPT_SETTINGS = {"keep_unacknowledged", "retention_ms", "max_backlog"}
 
 
 @contextmanager
@@ -26,7 +29,8 @@ def _refusable(world: World, may_refuse: bool = True) -> Iterator[None]:
 
 def create_topic(world: World, topic: str, type: str = "mixed", queues: int = 1, **settings: Any) -> None:
     require(topic not in world.model.topics)
-    with _refusable(world, may_refuse=bool(settings)):
+    is_plain = not settings or (settings.get("keep_unacknowledged") and settings.keys() <= KEPT_SETTINGS and type != "lite")
+    with _refusable(world, may_refuse=not is_plain):
         answer = world.broker.change("POST", "/topics", name=topic, type=f"TOPIC_TYPE_{type.upper()}", queues=queues, settings=settings)
         world.model.topics[topic] = Topic(topic, type, answer["topic"]["queues"], settings)
 
@@ -37,7 +41,7 @@ def update_topic(world: World, topic: str, **settings: Any) -> None:
     with _refusable(world):
         world.broker.change("PATCH", f"/topics/{topic}", settings=settings)
         # A deletion that was decided by the old settings may still be under way.
-        changed.age(time.time() + SHORT_MS / 1000)
+        changed.age(time.time() + SHORT_MS / 1000, world.model.kept(changed))
         changed.settings.update(settings)
         changed.generation += "dedup_property" in settings
 
@@ -63,6 +67,20 @@ def delete_topic(world: World, topic: str) -> None:
     world.broker.change("DELETE", f"/topics/{topic}")
 
 
+def purge(world: World, topic: str) -> None:
+    purged = world.topic(topic)
+    world.await_due()
+    with _refusable(world, may_refuse=purged.type == "lite"):
+        answer = world.broker.change("POST", f"/topics/{topic}/purge")
+        world.now()
+        # A retried dead letter can be there again after an earlier purge.
+        again = {entry for group in world.model.groups.values() for entry in purged.entries if entry.is_purged and group.needs(entry)}
+        stored, delayed = purged.stored(), len(purged.at(Stage.DELAYED))
+        expect(purged.type != "lite" and stored[0] <= answer["messages"] <= stored[-1] + len(again) and answer["delayed"] == delayed,
+               "topic purge", f"{answer}, but {topic} had {stored[0]} to {stored[-1]} messages, and {delayed} delayed ones")
+        world.model.purge(purged, is_mirrored=bool(world.copy))
+
+
 def expire(world: World, topic: str) -> None:
     """Lets a short retention or time to live pass."""
     aged = world.topic(topic)
@@ -71,11 +89,11 @@ def expire(world: World, topic: str) -> None:
     time.sleep(SHORT_MS / 1000 + 2 * CLOCK_SECONDS)
 
     def check() -> None:
-        queues = world.broker.get(f"/topics/{topic}")["queues"]
+        queues = world.broker.queues(topic)
         expect(all(queue["first_offset"] == queue["next_offset"] for queue in queues), "retention", f"{topic} keeps messages: {queues}")
 
     is_held = any(group.progress[entry].is_held for group in world.model.groups.values() for entry in aged.entries)
-    if aged.settings.get("retention_ms") == SHORT_MS and not is_held:
+    if aged.settings.get("retention_ms") == SHORT_MS and not is_held and (not aged.keeps or world.model.is_finished(aged)):
         world.eventually(check)
 
 
@@ -93,6 +111,7 @@ def create_group(world: World, group: str, fifo: bool = False, start: str = "fir
     world.broker.change("POST", "/groups", name=group, fifo=fifo, start_from=f"START_FROM_{start.upper()}",
                         start_unix_ms=int(time.time() * 1000) if start == "time" else 0, **fields)
     time.sleep(margin)
+    world.now()
     world.model.add_group(Group(group, fifo, start, tag, fields))
 
 
@@ -102,12 +121,16 @@ def update_group(world: World, group: str, **settings: Any) -> None:
     world.group(group).settings.update(fields)
     world.broker.change("PATCH", f"/groups/{group}", **fields)
     world.model.bury_exhausted(world.group(group))
+    if "max_per_s" in settings:
+        world.group(group).deliveries.clear()
 
 
 def delete_group(world: World, group: str) -> None:
     require(not world.copy)
-    world.model.delete_group(world.group(group))
+    deleted = world.group(group)
     world.broker.change("DELETE", f"/groups/{group}")
+    world.now()
+    world.model.delete_group(deleted)
 
 
 def reset(world: World, group: str, topic: str, to: str = "first") -> None:
@@ -115,6 +138,7 @@ def reset(world: World, group: str, topic: str, to: str = "first") -> None:
     world.await_due()
     with _refusable(world, may_refuse=source.type == "lite"):
         world.broker.change("POST", f"/groups/{group}/reset", topic=topic, to=f"START_FROM_{to.upper()}")
+        world.now()
         reader.move(source, State.READY if to == "first" else State.PASSED)
 
 
@@ -122,8 +146,11 @@ def unsubscribe(world: World, group: str, topic: str) -> None:
     reader, source = world.group(group), world.topic(topic)
     require(source in reader.subscriptions)
     world.broker.command("group", "delete-subscription", group, topic, "--yes")
+    world.now()
     reader.begin(source)
+    for letter in world.model.dead_letters[group]:
+        letter.is_unsubscribed |= letter.entry in source.entries
 
 
-STEPS = (create_topic, update_topic, change_type, add_queue, delete_topic, expire, create_group, update_group, delete_group, reset,
-         unsubscribe)
+STEPS = (create_topic, update_topic, change_type, add_queue, delete_topic, purge, expire, create_group, update_group, delete_group,
+         reset, unsubscribe)

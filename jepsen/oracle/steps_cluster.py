@@ -1,6 +1,5 @@
 """Steps that must change nothing for users: restarts, failovers, moves, backups and mirrors."""
 
-import base64
 import signal
 import subprocess
 import time
@@ -11,7 +10,9 @@ from broker import REQUEST_SECONDS
 from model import Stage, State
 from outcomes import Unknown, eventually, expect, require
 from program import Program
-from steps_consumer import pull, pull_retries
+from settings import SHORT_MS
+from steps_consumer import pull, pull_queue, pull_retries
+from steps_timers import renew_handles
 from world import World
 
 MIRROR = "oracle"
@@ -96,7 +97,7 @@ def restore_busy(world: World, group: str, topic: str) -> None:
     world.await_due()
     repeated = []
     for queue in range(source.queues):
-        deliveries, offset = world.broker.client4.pull(group, topic, queue, reader.tag)
+        deliveries, offset = pull_queue(world, reader, topic, queue, reader.tag)
         repeated += [source.identify(delivery) for delivery in deliveries]
         world.broker.client4.commit(group, topic, queue, offset)
     world.now()
@@ -148,6 +149,7 @@ def promote(world: World) -> None:
         world.discard(world.broker)
         world.broker = copy
         _switch(world, changes)
+        world.run.counts["promotions"] += 1
     else:
         world.now()
         has_gap = "before they were copied" in done.stderr and any(entry.may_be_deleted for entry in model.at(Stage.QUEUED))
@@ -161,13 +163,17 @@ def _may_refuse(world: World, changes: Program) -> bool:
     """`changes` are the steps since the start of the mirror."""
     model = world.model
     world.now()
-    is_held_only = any(group.progress[entry].is_held and (entry.may_be_deleted or topic.settings.get("compact"))
+    has_retried = any(past.name == "retry" for past in world.history)
+    is_held_only = any((group.progress[entry].is_held or has_retried) and (entry.may_be_deleted or topic.settings.get("compact"))
                        # A FIFO group also holds the messages that wait for a predecessor.
                        or entry.may_be_deleted and group.fifo and topic in group.subscriptions
                        for group, topic in model.pairs() for entry in group.having(topic, State.READY, State.LEASED))
     # The queues of the copy can be in several broker groups.
     is_apart = model.broker_groups > 1 and any(past.name == "change-type" and past["type"] == "priority" for past in changes)
-    return is_held_only or is_apart or any(model.dead_letters.values())
+    # A copy deletes acknowledged messages by the settings and cursors that it has, which are some seconds old.
+    is_needed_again = (any(topic.keeps and topic.settings.get("retention_ms") == SHORT_MS for topic in model.topics.values())
+                       and any(past.name in ("update-topic", "create-group", "reset", "unsubscribe", "retry") for past in changes))
+    return is_held_only or is_apart or is_needed_again or any(model.dead_letters.values())
 
 
 def _switch(world: World, changes: Program) -> None:
@@ -180,19 +186,15 @@ def _switch(world: World, changes: Program) -> None:
             # For some seconds after a change, the copy has treated messages by the old settings.
             updates = [past for past in changes if past.name == "update-topic" and past["topic"] == topic.name]
             topic.generation += any(past["dedup_property"] is not None for past in updates)
+            # The queues of the copy do not move for a later setting.
+            if any(past["broker_group"] for past in updates):
+                topic.settings["broker_group"] = (listed.get("settings") or {}).get("broker_group")
             # The copy does not know how many queues the topic had before the mirror saw it.
             topic.generation += any(past.name == "add-queue" and past["topic"] == topic.name for past in world.history)
             if topic.settings.get("compact") and any(past["compact_after_ms"] for past in updates):
                 for entry in topic.entries:
                     entry.may_be_deleted |= topic.newest()[entry.message.key] is not entry
-    # Delayed messages keep their time, and get new recall handles.
-    timers = {timer["message_id"]: timer for timer in world.broker.get("/timers")["timers"]}
-    for entry in model.at(Stage.DELAYED):
-        message, timer = entry.message, timers.get(entry.message.id, {})
-        expect(abs(timer.get("due_unix_ms", 0) / 1000 - (message.due or 0)) < 1, "lost", f"the timer of {message.body} is {timer}")
-        entry.handle = timer["recall_handle"]
-        if message.protocol == 4:
-            entry.handle = base64.urlsafe_b64encode(f"v1 {message.topic} copy 0 {entry.handle}".encode()).decode()
+    renew_handles(world, model.at(Stage.DELAYED))
 
 
 def lose_source(world: World) -> None:

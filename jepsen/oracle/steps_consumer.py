@@ -1,6 +1,6 @@
-"""Steps of consumers. `then` lists what they do with messages: `ack`, `hold`, `fail`, `suspend` or `dead`."""
+"""Steps of consumers. `then` lists what they do with messages: `ack`, `hold`, `extend`, `fail`, `suspend` or `dead`."""
 
-from messages import Delivery
+from messages import Delivery, Protocol
 from model import Copy, Entry, Group, Progress, State, Topic
 from outcomes import Outstanding, Refused, Violation, eventually, expect, require
 from settings import LITE_TOPICS
@@ -22,21 +22,21 @@ def _await(entries: list[Entry], group: Group, topic: str) -> None:
         raise Outstanding("lost", f"{group.name} does not get {[entry.message.body for entry in entries]} from {topic}")
 
 
-def receive(world: World, group: str, topic: str, then: str = "ack", most: int | None = None) -> None:
+def receive(world: World, group: str, topic: str, then: str = "ack", most: int | None = None, protocol: Protocol = 5) -> None:
     """Leases all that the group can get, or one batch of `most`. Then finishes its leases, also those of earlier steps."""
     reader, source = world.group(group), world.topic(topic)
 
     def take() -> None:
-        while _poll(world, reader, source, most or BATCH_MAX):
+        while _poll(world, reader, source, most or BATCH_MAX, protocol):
             if most:
                 return
         _await(reader.owed(source), reader, topic)
 
     eventually(take, world.run.patience, despite=Outstanding)
-    finish(world, group, topic, then)
+    finish(world, group, topic, then, protocol)
 
 
-def _poll(world: World, group: Group, topic: Topic, most: int) -> bool:
+def _poll(world: World, group: Group, topic: Topic, most: int, protocol: Protocol) -> bool:
     """An empty poll takes seconds. So it waits only if something is owed, and glances if nothing may come. Returns whether any came."""
     client, asked = world.broker.client5, world.now()
     owed, allowed = group.owed(topic), group.allowed(topic, asked)
@@ -44,8 +44,13 @@ def _poll(world: World, group: Group, topic: Topic, most: int) -> bool:
         return False
     if topic.type == "lite":
         client.subscribe(group.name, topic.name, LITE_TOPICS)
+    group.visited.add(topic)
     try:
-        batch = client.receive(group.name, topic.name, group.tag, most, glance=not allowed)
+        # Only gRPC confirms that a poll is cancelled, and has lite topics.
+        if allowed and topic.type != "lite":
+            batch = world.broker.consumer(protocol).receive(group.name, topic.name, group.tag, most)
+        else:
+            batch = client.receive(group.name, topic.name, group.tag, most, glance=not allowed)
     except Refused:
         if group.settings.get("paused"):
             return False
@@ -54,6 +59,7 @@ def _poll(world: World, group: Group, topic: Topic, most: int) -> bool:
     _note_dead_letters(world, group, topic)
     unread = [entry for entry in group.owed(topic) if not group.progress[entry].is_held]
     group.lease(topic, batch, asked, answered)
+    group.note_rate(len(batch), asked, answered, world.model.broker_groups)
     world.run.counts["deliveries"] += len(batch)
     if world.model.broker_groups == 1:
         _check_choice(group, topic, unread, answered)
@@ -79,22 +85,38 @@ def _check_choice(group: Group, topic: Topic, unread: list[Entry], now: float) -
         expect(not passed, "priority", f"{group.name} gets priority {lowest} before {passed}")
 
 
-def finish(world: World, group: str, topic: str, then: str = "ack") -> None:
-    reader, client = world.group(group), world.broker.client5
-    for entry in reader.having(world.topic(topic), State.LEASED):
-        progress, verdict = reader.progress[entry], _verdict(then, entry)
-        assert progress.lease
-        if verdict == "ack":
-            client.acknowledge(group, topic, progress.lease)
-            reader.progress[entry] = Progress(State.ACKNOWLEDGED)
-        elif verdict == "dead":
-            client.give_up(group, topic, progress.lease)
-            world.model.bury(reader, entry)
-        elif verdict != "hold":
-            client.give_back(group, topic, progress.lease, suspend=verdict == "suspend")
-            progress.state = State.READY
-            progress.attempts -= verdict == "suspend"
+def finish(world: World, group: str, topic: str, then: str = "ack", protocol: Protocol = 5) -> None:
+    """A receipt is valid in both protocols with leases."""
+    reader, source = world.group(group), world.topic(topic)
+    for entry in reader.having(source, State.LEASED):
+        finish_lease(world, reader, source, entry, _verdict(then, entry), protocol)
     world.model.bury_exhausted(reader)
+
+
+def finish_lease(world: World, group: Group, topic: Topic, entry: Entry, verdict: str, protocol: Protocol = 5) -> None:
+    client, progress = world.broker.consumer(5 if topic.type == "lite" else protocol), group.progress[entry]
+    assert progress.lease
+    if verdict == "ack":
+        client.acknowledge(group.name, topic.name, progress.lease)
+        group.progress[entry] = Progress(State.ACKNOWLEDGED)
+    elif verdict == "dead":
+        world.broker.client5.give_up(group.name, topic.name, progress.lease)
+        world.model.bury(group, entry)
+    elif verdict == "extend":
+        group.extend(topic, entry, client.extend(group.name, topic.name, progress.lease))
+    elif verdict != "hold":
+        client.give_back(group.name, topic.name, progress.lease, suspend=verdict == "suspend")
+        progress.state = State.READY
+        progress.attempts -= verdict == "suspend"
+
+
+def pull_queue(world: World, group: Group, topic: str, queue: int, tag: str | None) -> tuple[list[Delivery], int]:
+    """Also returns the offset to commit."""
+    end = world.broker.queues(topic)[queue]["next_offset"] if group.settings.get("max_per_s") else 0
+    asked = world.now()
+    deliveries, offset = world.broker.client4.pull(group.name, topic, queue, tag, end)
+    group.note_rate(len(deliveries), asked, world.now(), world.model.broker_groups)
+    return deliveries, offset
 
 
 def pull(world: World, group: str, topic: str, then: str = "ack") -> None:
@@ -102,9 +124,11 @@ def pull(world: World, group: str, topic: str, then: str = "ack") -> None:
     reader, source, client = world.group(group), world.topic(topic), world.broker.client4
     require(source.type != "lite" and not reader.settings.get("paused"))
     world.await_due()
+    reader.visited.add(source)
+    reader.has_pulled = True
 
     def read() -> tuple[list[Delivery], list[Entry], list[int]]:
-        queues = [client.pull(group, topic, queue, reader.tag) for queue in range(source.queues)]
+        queues = [pull_queue(world, reader, topic, queue, reader.tag) for queue in range(source.queues)]
         deliveries = [delivery for found, _ in queues for delivery in found]
         return deliveries, reader.pulled(source, deliveries, world.now()), [end for _, end in queues]
 
@@ -122,15 +146,21 @@ def pull(world: World, group: str, topic: str, then: str = "ack") -> None:
     reader.move(source, State.PASSED)
 
 
+def await_retries(world: World, group: str) -> None:
+    """Waits until the retries of RocketMQ 4 are in their topic."""
+    topic = f"%RETRY%{group}"
+    world.eventually(lambda: expect(all(timer["topic"] != topic for timer in world.broker.get("/timers")["timers"]), "late", topic))
+
+
 def pull_retries(world: World, group: str, then: str = "ack") -> None:
     reader, client, topic = world.group(group), world.broker.client4, f"%RETRY%{group}"
     require(not reader.settings.get("paused"))
-    world.eventually(lambda: expect(all(timer["topic"] != topic for timer in world.broker.get("/timers")["timers"]), "late", topic))
+    await_retries(world, group)
     awaited, reader.retries = reader.retries, []
 
     def take() -> None:
-        if any(listed["name"] == topic for listed in world.broker.get("/topics", all="true")["topics"]):
-            deliveries, end = client.pull(group, topic, 0, None)
+        if world.broker.has_topic(topic):
+            deliveries, end = pull_queue(world, reader, topic, 0, None)
             for delivery in deliveries:
                 copy = next((copy for copy in awaited + reader.retries if copy.entry.message.body == delivery.body), None)
                 if not copy:
@@ -150,7 +180,8 @@ def _process(world: World, group: Group, delivery: Delivery, copy: Copy, then: s
     if verdict == "dead":
         world.broker.client4.send_back(group.name, delivery, give_up=True)
         # The broker cannot distinguish this from a repeated request, if the message was given up before.
-        world.model.dead_letters[group.name].append(Copy(copy.entry, copy.is_optional or copy.entry in group.abandoned))
+        is_repeat = copy.entry in group.abandoned and not copy.is_fresh
+        world.model.dead_letters[group.name].append(Copy(copy.entry, copy.is_optional or is_repeat))
         group.abandoned.add(copy.entry)
     elif verdict == "fail":
         world.broker.client4.send_back(group.name, delivery, give_up=False)

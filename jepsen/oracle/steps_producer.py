@@ -3,41 +3,71 @@
 import math
 import time
 from contextlib import suppress
+from itertools import takewhile
+from typing import Any
 
-from messages import Message
+import backlog
+from messages import HTTP, Message, Protocol
 from model import Entry, Stage, Topic
-from outcomes import Refused, Violation, expect, require
+from outcomes import Full, Refused, Violation, expect, require
 from settings import LITE_TOPICS, TOPIC_TYPES
 from world import World
 
 SOON_SECONDS, LATE_SECONDS = 0.7, 86_400
+# After these steps, a send with old receipts may be refused before it is recognized as a repeat.
+OUTDATE_RECEIPTS = {"promote", "delete-topic", "delete-group", "add-queue", "change-type"}
 
 
-def send(world: World, topic: str, number: int, kind: str = "normal", protocol: int = 5, key: str | None = None, tag: str | None = None,
-         lane: int = 0, soon: bool = False) -> None:
+def send(world: World, topic: str, number: int, **shape: Any) -> None:
+    message = compose(world, topic, number, **shape)
+    if world.topic(topic).settings.get("read_only"):
+        with suppress(Refused):
+            world.broker.producer(message.protocol).send(message)
+            raise Violation("read-only", f"{topic} has accepted {message.body}")
+        return
+    store(world, message)
+
+
+def compose(world: World, topic: str, number: int, kind: str = "normal", protocol: Protocol = 5, key: str | None = None,
+            tag: str | None = None, lane: int = 0, soon: bool = False, timer_key: str | None = None) -> Message:
     """`lane` chooses the message group, lite topic, priority or queue. A delayed message is due `soon`, or after the program."""
-    target, now = world.topic(topic), world.now()
+    target = world.topic(topic)
     is_compacted = target.settings.get("compact")
-    require(kind in TOPIC_TYPES[target.type] and (key or not is_compacted))
-    require(protocol == 5 or kind in TOPIC_TYPES["mixed"])
-    twins = [] if kind == "transaction" else target.twins(key)
-    message = Message(
-        topic, number, kind, protocol, key, tag, queue=lane % target.queues,
+    require(kind in TOPIC_TYPES[target.type] and (key or not is_compacted) and (kind == "delay" or not timer_key))
+    require((protocol != 4 or kind in TOPIC_TYPES["mixed"]) and (protocol != HTTP or kind != "transaction"))
+    if timer_key:
+        # Otherwise the message with the key could be due or not.
+        world.await_due()
+    return Message(
+        topic, number, kind, protocol, key, tag, queue=lane % target.queues, timer_key=timer_key,
         message_group=(key if is_compacted else f"o{lane}") if kind == "fifo" else None,
         lite_topic=LITE_TOPICS[lane % len(LITE_TOPICS)] if kind == "lite" else None,
         priority=lane % target.queues if kind == "priority" else None,
-        due=now + (SOON_SECONDS if soon else LATE_SECONDS) if kind == "delay" else None)
-    if target.settings.get("read_only"):
-        with suppress(Refused):
-            world.broker.producer(protocol).send(message)
-            raise Violation("read-only", f"{topic} has accepted {message.body}")
-        return
-    handle = world.broker.producer(protocol).send(message)
-    stage = Stage.HALF if kind == "transaction" else Stage.DELAYED if kind == "delay" and not soon else Stage.QUEUED
+        due=time.time() + (SOON_SECONDS if soon else LATE_SECONDS) if kind == "delay" else None)
+
+
+def store(world: World, message: Message, makes_room: bool = False) -> bool:
+    """Returns False if the backlog is full. A send that `makes_room` also ends a message of its topic."""
+    target, now = world.topic(message.topic), world.now()
+    # A message with a timer key must replace its predecessor, so it is never the repeat of another message.
+    twins = [] if message.kind == "transaction" or message.timer_key else target.twins(message.key)
+    needs_room = not makes_room and not target.timer(message.timer_key)
+    try:
+        handle = world.broker.producer(message.protocol).send(message)
+    except Full:
+        backlog.judge_refusal(world.model, target, world.broker.broker_groups_of(target.name), needs_room)
+        world.run.counts["full backlogs"] += 1
+        return False
+    is_late = message.due and message.due > now + SOON_SECONDS
+    stage = Stage.HALF if message.kind == "transaction" else Stage.DELAYED if is_late else Stage.QUEUED
     entry = Entry(message, stage, now, math.inf if message.due else time.time(), handle, target.generation)
-    entry.has_business_key = bool(key and target.settings.get("dedup_property"))
+    entry.has_business_key = bool(message.key and target.settings.get("dedup_property"))
     if not twins or _may_be_stored(world, target, entry, twins):
-        target.entries.append(entry)
+        if needs_room and target.settings.get("max_backlog"):
+            world.now()
+            backlog.judge_acceptance(world.model, target, world.broker.broker_groups_of(target.name))
+        target.add(entry)
+    return True
 
 
 def _may_be_stored(world: World, topic: Topic, entry: Entry, twins: list[Entry]) -> bool:
@@ -48,7 +78,7 @@ def _may_be_stored(world: World, topic: Topic, entry: Entry, twins: list[Entry])
     if world.model.broker_groups == 1 and entry.generation == topic.generation:
         # A commit gives way to no delayed message, which could still be recalled.
         rivals = [] if message.kind == "transaction" and any(twin.message.due for twin in twins) else twins
-        known = [twin.message.body for twin in rivals if topic.remembers(twin, now)]
+        known = [twin.message.body for twin in rivals if topic.remembers(twin, now) and not twin.message.timer_key]
         expect(not (is_stored and known), "stored twice", f"{message.body} has the key of {known}")
     return is_stored
 
@@ -60,12 +90,17 @@ def _entry(world: World, topic: str, number: int, *stages: Stage) -> Entry:
 
 
 def repeat(world: World, topic: str, number: int) -> None:
-    """The producer has missed the answer, and sends the same message again. Nothing changes."""
-    entry, target = _entry(world, topic, number, Stage.QUEUED, Stage.DELAYED), world.topic(topic)
+    """The producer has missed the answer, and sends the same message again. Nothing changes: it does not replace a later timer,
+    needs no room in the backlog, and is accepted although it has ended its own leases."""
+    entry, target = _entry(world, topic, number, Stage.QUEUED, Stage.DELAYED, Stage.REPLACED), world.topic(topic)
     message = entry.message
     require(target.remembers(entry, world.now()) and message.kind in TOPIC_TYPES[target.type] and message.kind != "transaction")
     # As in RocketMQ 4 itself, its message ids do not make a send a repeat.
-    require((message.protocol == 5 or target.twins(message.key)) and not target.settings.get("read_only"))
+    require(message.protocol != 4 or (target.twins(message.key) and not message.timer_key and not message.receipts))
+    require(not target.settings.get("read_only"))
+    since = {past.name for past in takewhile(lambda past: past.name not in ("send", "forward") or past["number"] != number,
+                                             reversed(world.history))}
+    require(not (message.receipts and since & OUTDATE_RECEIPTS) and not (entry.stage is Stage.REPLACED and "promote" in since))
     world.broker.producer(message.protocol).send(message)
 
 
@@ -75,9 +110,14 @@ def recall(world: World, topic: str, number: int) -> None:
     entry.stage = Stage.CANCELLED
 
 
+def _end_transaction(world: World, entry: Entry, commit: bool) -> None:
+    client = world.broker.client4 if entry.message.protocol == 4 else world.broker.client5
+    client.end_transaction(entry.message, entry.handle, commit)
+
+
 def commit(world: World, topic: str, number: int) -> None:
     entry = _entry(world, topic, number, Stage.HALF)
-    world.broker.producer(entry.message.protocol).end_transaction(entry.message, entry.handle, commit=True)
+    _end_transaction(world, entry, commit=True)
     target = world.topic(topic)
     twins = [other for other in target.at(Stage.QUEUED) if entry.has_business_key and other.message.key == entry.message.key]
     entry.stage, entry.queued = Stage.QUEUED, time.time()
@@ -87,26 +127,8 @@ def commit(world: World, topic: str, number: int) -> None:
 
 def roll_back(world: World, topic: str, number: int) -> None:
     entry = _entry(world, topic, number, Stage.HALF)
-    world.broker.producer(entry.message.protocol).end_transaction(entry.message, entry.handle, commit=False)
+    _end_transaction(world, entry, commit=False)
     entry.stage = Stage.CANCELLED
 
 
-def resend(world: World, group: str) -> None:
-    """Sends the dead letters of a consumer group again."""
-    letters, path = world.model.dead_letters[world.group(group).name], f"/groups/{group}/dead-letters"
-    require(letters)
-    for listed in world.broker.get(path)["dead_letters"]:
-        letter = next((letter for letter in letters if letter.entry.message.id == listed["message_id"] and not letter.is_optional), None)
-        if not letter:
-            continue
-        message, now = letter.entry.message, time.time()
-        topic = world.model.topics[message.topic]
-        [result] = world.broker.change("POST", f"{path}/resend", places=[{"queue": listed["queue"], "offset": listed["offset"]}])["results"]
-        expected = "KIND_COMPACTED" if topic.settings.get("compact") else "KIND_RESENT"
-        expect(result["kind"] == expected, "dlq resend", f"{message.body} ends as {result['kind']}")
-        if expected == "KIND_RESENT":
-            letters.remove(letter)
-            topic.entries.append(Entry(message, Stage.QUEUED, now, time.time(), place=(result["queue"], result["offset"]), is_resent=True))
-
-
-STEPS = (send, repeat, recall, commit, roll_back, resend)
+STEPS = (send, repeat, recall, commit, roll_back)

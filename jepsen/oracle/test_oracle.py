@@ -2,34 +2,42 @@
 
 import unittest
 
+import backlog
 from driver import STEPS
-from generate import generate
-from messages import Delivery, Message
-from model import Entry, Group, Stage, State, Topic
+from generate import generate, has_work_queues
+from levels import WORK_QUEUES, WORK_STEPS, at_level
+from messages import HTTP, Delivery, Message
+from model import Entry, Group, Model, Progress, Stage, State, Topic
 from outcomes import Violation
 from program import parse
+from run import QUICK_SEEDS
 from settings import KNOWN_FIELDS, unknown_settings
 from shrink import shrink
 
 
-class ModelTest(unittest.TestCase):
+class WithTopicAndGroup(unittest.TestCase):
     def setUp(self):
         self.topic = Topic("a", "mixed", 1, {})
         self.group = Group("g", True, "first", None, {"max_attempts": 16})
+        self.model = Model(topics={"a": self.topic}, groups={"g": self.group})
 
     def send(self, stage=Stage.QUEUED, **fields):
         message = Message("a", len(self.topic.entries), **fields)
-        self.topic.entries.append(Entry(message, stage, sent=0, queued=0))
+        self.topic.add(Entry(message, stage, sent=0, queued=0))
         return message
 
     def deliver(self, message, attempt=1, queue=0):
-        delivery = Delivery(message.id, message.body, message.key, message.tag, (queue, message.number), attempt, "")
+        delivery = Delivery(message.id, message.body, message.key, message.tag, (queue, message.number), attempt, f"r{attempt}")
+        self.group.visited.add(self.topic)
         self.group.lease(self.topic, [delivery], 10, 10)
+        return delivery
 
     def assert_breaks(self, rule, message, **how):
         with self.assertRaisesRegex(Violation, f"^{rule}:"):
             self.deliver(message, **how)
 
+
+class ModelTest(WithTopicAndGroup):
     def test_a_message_comes_once(self):
         self.deliver(message := self.send())
         self.assert_breaks("repeated", message, attempt=2)
@@ -62,6 +70,113 @@ class ModelTest(unittest.TestCase):
             self.group.pulled(self.topic, [], 10)
 
 
+class WorkQueueTest(WithTopicAndGroup):
+    def keep(self, **settings):
+        self.topic.settings.update(keep_unacknowledged=True, **settings)
+
+    def add_group(self):
+        self.model.add_group(group := Group("h", False, "first", None, {}))
+        return group
+
+    def acknowledged(self):
+        self.deliver(self.send())
+        self.group.progress[self.topic.entries[-1]] = Progress(State.ACKNOWLEDGED)
+
+    def deletable(self):
+        self.model.age(1e9)
+        return [entry.message.number for entry in self.topic.entries if entry.may_be_deleted]
+
+    def test_only_acknowledged_messages_leave_a_topic_that_keeps(self):
+        self.keep()
+        self.acknowledged()
+        self.send()
+        self.assertEqual(self.deletable(), [0])
+        self.assertEqual(self.group.owed(self.topic), self.topic.entries[1:])
+        self.assertFalse(self.model.is_finished(self.topic))
+
+    def test_a_topic_without_consumer_groups_keeps_everything(self):
+        self.keep(retention_ms=1000)
+        self.acknowledged()
+        self.model.delete_group(self.group)
+        self.assertEqual(self.deletable(), [])
+
+    def test_a_new_group_keeps_messages_until_it_reads_another_topic(self):
+        self.keep()
+        self.acknowledged()
+        other = self.add_group()
+        self.model.free_space()
+        self.assertEqual(self.deletable(), [])
+        other.move(Topic("b", "mixed", 1, {}), State.READY)
+        self.assertEqual(self.deletable(), [0])
+        self.assertTrue(self.model.is_finished(self.topic))
+
+    def test_keeping_conflicts_with_other_deletions(self):
+        for settings, has_conflict in (({"max_backlog": 3}, True), ({"keep_unacknowledged": True}, False), ({"ttl_ms": 1}, True)):
+            self.topic.settings.update(settings)
+            self.assertEqual(self.topic.has_conflict(), has_conflict)
+
+    def test_the_backlog_is_that_of_the_slowest_group_with_the_waiting_messages(self):
+        self.keep(max_backlog=3)
+        self.acknowledged()
+        self.send()
+        self.send(Stage.DELAYED)
+        backlog.judge_acceptance(self.model, self.topic, ["g1"])
+        with self.assertRaisesRegex(Violation, "^backlog: a refuses"):
+            backlog.judge_refusal(self.model, self.topic, ["g1"], needs_room=True)
+        backlog.judge_refusal(self.model, self.topic, ["g1", "g2"], needs_room=True)
+        self.add_group().move(self.topic, State.READY)
+        backlog.judge_refusal(self.model, self.topic, ["g1"], needs_room=True)
+        with self.assertRaisesRegex(Violation, "^backlog: a stores"):
+            backlog.judge_acceptance(self.model, self.topic, ["g1"])
+        with self.assertRaisesRegex(Violation, "replaces another one"):
+            backlog.judge_refusal(self.model, self.topic, ["g1"], needs_room=False)
+
+    def test_a_purge_ends_leases_and_outlasts_a_reset(self):
+        delivery = self.deliver(message := self.send())
+        self.send(Stage.DELAYED)
+        self.model.purge(self.topic, is_mirrored=False)
+        self.assertEqual((self.group.ended_receipts(self.topic), self.topic.stored()), (["r1"], range(1)))
+        self.assertEqual(len(self.topic.at(Stage.DELAYED)), 1)
+        self.group.move(self.topic, State.READY)
+        self.assert_breaks("repeated", message)
+        with self.assertRaisesRegex(Violation, "^phantom:"):
+            self.group.pulled(self.topic, [delivery], 10)
+
+    def test_a_retry_is_for_its_own_group_with_new_attempts_even_after_a_purge(self):
+        other = self.add_group()
+        self.deliver(message := self.send())
+        self.model.bury(self.group, entry := self.topic.entries[0])
+        self.model.purge(self.topic, is_mirrored=False)
+        self.group.retry(self.topic, entry)
+        self.assertEqual((self.group.owed(self.topic), other.allowed(self.topic, 10)), ([entry], []))
+        self.assert_breaks("attempts", message, attempt=2)
+        self.deliver(message)
+
+    def test_an_extension_ends_the_old_receipt(self):
+        self.deliver(self.send())
+        self.assertEqual(self.group.ended_receipts(self.topic), [])
+        self.group.extend(self.topic, self.topic.entries[0], "new")
+        self.assertEqual(self.group.ended_receipts(self.topic), ["r1"])
+
+    def test_a_timer_key_replaces_only_a_waiting_message_with_that_key(self):
+        due, old, other = self.send(timer_key="x"), self.send(Stage.DELAYED, timer_key="x"), self.send(Stage.DELAYED, timer_key="y")
+        new = self.send(Stage.DELAYED, timer_key="x")
+        self.assertEqual([entry.message for entry in self.topic.at(Stage.DELAYED)], [other, new])
+        self.assert_breaks("phantom", old)
+        self.deliver(due)
+
+    def test_a_rate_bounds_bursts_and_long_runs(self):
+        self.group.settings["max_per_s"] = 5
+        for tick in range(100):
+            self.group.note_rate(1, tick / 5, tick / 5, broker_groups=1)
+        with self.assertRaisesRegex(Violation, "^rate:"):
+            self.group.note_rate(4, 1000, 1000, broker_groups=1)
+        self.group.deliveries.clear()
+        with self.assertRaisesRegex(Violation, "^rate:"):
+            for tick in range(100):
+                self.group.note_rate(1, tick / 6, tick / 6, broker_groups=1)
+
+
 class ToolsTest(unittest.TestCase):
     def test_new_settings_and_types_are_noticed(self):
         schemas = {name: {"properties": {field: {"enum": []} for field in fields}} for name, fields in KNOWN_FIELDS.items()}
@@ -73,6 +188,19 @@ class ToolsTest(unittest.TestCase):
         steps = [step for seed in range(200) for step in generate(seed)]
         self.assertEqual({step.name for step in steps}, set(STEPS))
         self.assertEqual(parse("\n".join(map(str, steps))), steps)
+
+    def test_work_queues_are_left_out_below_their_level(self):
+        def uses_them(program):
+            return any(step.name in WORK_STEPS or step["protocol"] == HTTP or step["timer_key"] or step["max_per_s"]
+                       or step["keep_unacknowledged"] or step["max_backlog"] or step["broker_group"] for step in program)
+
+        for seed in range(40):
+            program = generate(seed)
+            self.assertEqual(uses_them(at_level(program, WORK_QUEUES)), has_work_queues(seed))
+            self.assertFalse(uses_them(at_level(program, WORK_QUEUES - 1)))
+
+    def test_the_quick_run_has_every_step_of_work_queues(self):
+        self.assertLessEqual(WORK_STEPS, {step.name for seed in QUICK_SEEDS for step in generate(seed)})
 
     def test_shrinking_leaves_only_the_cause(self):
         short = shrink(generate(1), lambda program: any(step["key"] for step in program))

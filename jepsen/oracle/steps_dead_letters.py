@@ -1,0 +1,92 @@
+"""Steps of an operator who handles the dead letters of a consumer group: all of them, or the first `most`."""
+
+import time
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any
+
+from model import Copy, Entry, Group, Stage, Topic
+from outcomes import expect, require
+from steps_consumer import await_retries
+from world import World
+
+
+def _letters(world: World, group: str, most: int | None = None) -> Iterator[tuple[Copy, Any]]:
+    """The dead letters that must be there, each with its item in the list. The caller removes those that it has handled."""
+    letters = [letter for letter in world.model.dead_letters[world.group(group).name] if not letter.is_optional]
+    require(world.model.dead_letters[group])
+
+    def pairs() -> Iterator[tuple[Copy, Any]]:
+        for listed in world.broker.get(f"/groups/{group}/dead-letters")["dead_letters"]:
+            # A message that was sent again has several places.
+            same = [letter for letter in letters if letter.entry.message.id == listed["message_id"]]
+            same.sort(key=lambda letter: letter.entry.place != (listed["topic_queue"], listed["topic_offset"]))
+            if same:
+                letters.remove(same[0])
+                yield same[0], listed
+
+    return islice(pairs(), most)
+
+
+def _handle(world: World, group: str, verb: str, listed: Any, *expected: str) -> Any:
+    place = {"queue": listed["queue"], "offset": listed["offset"]}
+    [result] = world.broker.change("POST", f"/groups/{group}/dead-letters/{verb}", places=[place])["results"]
+    expect(not expected or result["kind"] in expected, f"dlq {verb}", f"{listed['message_id']} ends as {result['kind']}, not {expected}")
+    return result
+
+
+def resend(world: World, group: str) -> None:
+    """Every consumer group of the topic gets them."""
+    for letter, listed in _letters(world, group):
+        message, now = letter.entry.message, time.time()
+        topic = world.model.topics[message.topic]
+        result = _handle(world, group, "resend", listed, "KIND_COMPACTED" if topic.settings.get("compact") else "KIND_RESENT")
+        if result["kind"] == "KIND_RESENT":
+            world.model.dead_letters[group].remove(letter)
+            topic.entries.append(Entry(message, Stage.QUEUED, now, time.time(), place=(result["queue"], result["offset"]), is_resent=True))
+
+
+def retry(world: World, group: str, most: int | None = None) -> None:
+    """Only their own group gets them: with a lease, or as a retry of RocketMQ 4. A repeated request does nothing."""
+    letters, reader = _letters(world, group, most), world.group(group)
+    await_retries(world, group)
+    for letter, listed in letters:
+        topic, before = world.model.topics[letter.entry.message.topic], _copies(world, reader)
+        kind = _handle(world, group, "retry", listed)["kind"]
+        world.now()
+        if kind != "KIND_RESENT":
+            # A heartbeat of RocketMQ 4 creates the topic for retries, and the oracle sends none.
+            has_no_way = reader.has_pulled and before is None
+            expect(kind in _refusals(topic, letter, has_no_way), "dlq retry", f"{letter.entry.message.body} ends as {kind}")
+            continue
+        world.model.dead_letters[group].remove(letter)
+        if _copies(world, reader) != before:
+            reader.retries.append(Copy(letter.entry, is_fresh=True))
+        else:
+            expect(reader.receipts[topic], "dlq retry", f"{group} has never had a lease, but gets no copy of {letter.entry.message.body}")
+            reader.retry(topic, letter.entry)
+        _handle(world, group, "retry", listed, "KIND_ALREADY")
+        world.run.counts["retried letters"] += 1
+
+
+def _copies(world: World, group: Group) -> int | None:
+    """The number of retries of RocketMQ 4 that a group has ever got. None if it has no topic for them."""
+    topic = f"%RETRY%{group.name}"
+    return sum(queue["next_offset"] for queue in world.broker.queues(topic)) if world.broker.has_topic(topic) else None
+
+
+def _refusals(topic: Topic, letter: Copy, has_no_way: bool) -> set[str]:
+    reasons = {"KIND_COMPACTED": topic.settings.get("compact"), "KIND_EXPIRED": letter.entry.may_be_expired,
+               "KIND_NOT_SUBSCRIBED": letter.is_unsubscribed or has_no_way}
+    return {kind for kind, applies in reasons.items() if applies}
+
+
+def discard(world: World, group: str, most: int | None = None) -> None:
+    """No later request brings them back."""
+    for letter, listed in _letters(world, group, most):
+        for verb in ("discard", "retry", "resend"):
+            _handle(world, group, verb, listed, "KIND_DISCARDED")
+        world.model.dead_letters[group].remove(letter)
+
+
+STEPS = (resend, retry, discard)
