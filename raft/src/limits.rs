@@ -104,6 +104,7 @@ pub const FORWARDS_IN_FLIGHT_MAX: usize = 64;
 pub const FORWARD_COMMANDS_MAX: usize = 1024;
 /// Bytes of a command that acknowledges and publishes. It fits the longest message, and is well below the largest frame.
 pub const ACKNOWLEDGING_BYTES_MAX: usize = 5 << 20;
+const _: () = assert!(ACKNOWLEDGING_BYTES_MAX <= replication::limits::COMMAND_BYTES_MAX);
 
 /// Maximum bytes of frames in one read of a log that is copied for a backup. A single longer frame is read alone.
 pub const COPY_PART_BYTES_MAX: usize = 1024 * 1024;

@@ -65,16 +65,8 @@ impl<'a> Messages<'a> {
         deadline: Instant,
     ) -> BoxFuture<'a, Vec<Result<Published, RequestError>>> {
         Box::pin(async move {
-            if let Some(mirror) = self.router.catalog.latest().mirror_of(topic) {
-                let (name, mirror) = (&topic.name, &mirror.link.name);
-                let why = format!(
-                    "topic {name} is a copy of another cluster's, and mirror {mirror} writes it: send to the source, or run \
-                 `ledgermq mirror promote {mirror} --topic {name}` first"
-                );
-                return messages
-                    .iter()
-                    .map(|_| Err(Rejection::Invalid(why.as_str().into()).into()))
-                    .collect();
+            if let Err(refusal) = self.check_no_copy(topic) {
+                return vec![Err(refusal); messages.len()];
             }
             match messages.iter().any(is_ordered) {
                 true => self.publish_ordered(topic, messages, deadline).await,
@@ -93,11 +85,13 @@ impl<'a> Messages<'a> {
     pub fn acknowledge_and_publish(
         self,
         receipts: &'a [Receipt],
+        topic: &'a Topic,
         messages: &'a [Publish],
         deadline: Instant,
     ) -> Reply<'a, Vec<Published>> {
         Box::pin(async move {
             self.router.needs(FeatureLevel::WORK_QUEUES)?;
+            self.check_no_copy(topic)?;
             if let Some(refusal) = self.requests.space.refusal(self.router.id) {
                 return Err(refusal);
             }
@@ -127,6 +121,18 @@ impl<'a> Messages<'a> {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Vec<Option<KnownMessage>>, RequestError>> {
         Box::pin(async move { self.find_known(group, (topic, 0), ids, deadline).await })
+    }
+
+    /// Only its mirror writes a copy. A broker group learns that with the first copied message, so every send checks the catalog.
+    fn check_no_copy(&self, topic: &Topic) -> Result<(), RequestError> {
+        let catalog = self.router.catalog.latest();
+        let Some(mirror) = catalog.mirror_of(topic) else { return Ok(()) };
+        let (name, mirror) = (&topic.name, &mirror.link.name);
+        let why = format!(
+            "topic {name} is a copy of another cluster's, and mirror {mirror} writes it: send to the source, or run \
+             `ledgermq mirror promote {mirror} --topic {name}` first"
+        );
+        Err(Rejection::Invalid(why.into()).into())
     }
 
     /// The command for each message.

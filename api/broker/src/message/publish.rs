@@ -171,7 +171,8 @@ fn identity(message: &NewMessage, topic: &Topic) -> u128 {
 /// got it. These times begin when it is due.
 fn key_window_ms(record: &MessageRecord, settings: &TopicSettings) -> u64 {
     let delay_ms = record.due_ms.map_or(0, |due_ms| due_ms.saturating_sub(clock::now_ms()));
-    let lives = [settings.ttl_ms, settings.retention_ms].into_iter().flatten().filter(|ms| *ms > 0);
+    let retention_ms = settings.retention_ms.filter(|_| !settings.keeps_unacknowledged());
+    let lives = [settings.ttl_ms, retention_ms].into_iter().flatten().filter(|ms| *ms > 0);
     lives
         .map(|ms| ms.saturating_add(delay_ms))
         .fold(settings.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS), u64::min)

@@ -83,7 +83,7 @@ impl Producer<'_> {
             }
         }
         move_to(group, topic, messages);
-        Ok(node.messages().acknowledge_and_publish(receipts, messages, deadline).await?)
+        Ok(node.messages().acknowledge_and_publish(receipts, topic, messages, deadline).await?)
     }
 }
 

@@ -14,6 +14,10 @@ use crate::outcome::Outcome;
 use crate::request::{Published, Rejection};
 use crate::{Machine, MachineFailure};
 
+/// Such a message would not be stored, and the step would end the only one that there is.
+const REPEATS_ITS_INPUT: &str = "the message is a repeat of one that the send acknowledges, so both would be lost: give it another \
+    message id, and another value of the topic's dedup property";
+
 /// The messages of a step, each with its distance from the start of the command.
 type Messages = [(u32, PublishCommand)];
 
@@ -73,11 +77,18 @@ impl<T: TableStore> Machine<T> {
             if !self.spreads.accepts(&command.message()) {
                 return Err(Rejection::Respread);
             }
+            if self.earlier(&command.message()).is_some_and(|earlier| is_among(&earlier, leases)) {
+                return Err(Rejection::Invalid(REPEATS_ITS_INPUT.into()));
+            }
         }
         // A worker that replaces a job by another one in the same topic must be able to continue when that topic is full.
         let ended = leases.iter().filter(|lease| lease.queue.topic == first.queue.topic).count();
         self.check_backlog(&first, messages.len().saturating_sub(ended) as u64)
     }
+}
+
+fn is_among(message: &Published, leases: &[LeaseRef]) -> bool {
+    leases.iter().any(|lease| (lease.queue, Some(lease.offset)) == (message.queue, message.offset()))
 }
 
 /// The id of a step in the deduplication window.
