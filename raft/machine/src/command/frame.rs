@@ -206,12 +206,14 @@ mod tests {
     #[test]
     fn a_receive_survives_its_encoding() {
         let filters = [Filter::All, Filter::AnyOf(vec![3, 5])];
-        for bits in 0..32u8 {
+        for bits in 0..64u8 {
             let filter = filters[usize::from(bits & 1)].clone();
             let in_flight_max = (bits & 2 != 0).then_some(300);
             let (by_priority, ttl_ms) = (bits & 4 != 0, if bits & 8 != 0 { 60_000 } else { 0 });
             let rules = TopicRules { by_priority, ttl_ms, lone_retries: bits & 16 != 0 };
-            let sent = Receive { in_flight_max, rules, group: RaftGroupId(0), ..receive(filter) };
+            let interval_ns = if bits & 32 != 0 { 20_000_000 } else { 0 };
+            let sent =
+                Receive { in_flight_max, interval_ns, rules, group: RaftGroupId(0), ..receive(filter) };
             let read = decode(&encode_receive(&sent)).unwrap();
             assert_eq!(read, Command::Receive(ReceiveCommand { receive: sent, verdicts: Vec::new() }));
         }

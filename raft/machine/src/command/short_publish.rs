@@ -128,16 +128,19 @@ mod tests {
             tag_hash in prop_oneof![Just(0), any::<u64>()],
             order_hash in prop_oneof![Just(0), Just(QUEUE_ORDER), any::<u64>()],
             due_ms in any::<Option<u64>>(),
+            backlog_max in prop_oneof![Just(0), any::<u64>()],
+            (timer_key, replaces) in prop_oneof![Just((0, 0)), (1..u128::MAX, any::<u64>())],
             record_bytes in prop_oneof![Just(RECORD.len()), 0..RECORD.len()],
         ) {
-            let options = PublishOptions { due_ms, ..PublishOptions::default() };
+            let options = PublishOptions { due_ms, backlog_max, timer_key, replaces, ..PublishOptions::default() };
             let publish = Publish { options, record: RECORD[..record_bytes].into(), ..publish(dedup, tag_hash, order_hash) };
             let bytes = encode_short_publish_in(&mut BytesMut::new(), &publish);
             let (Ok(Command::Publish(short)), Ok(Command::Publish(long))) = (decode(&bytes), decode(&encode_publish(&publish))) else {
                 panic!("no publish commands")
             };
             prop_assert_eq!(&bytes[short.record_at as usize..], &publish.record[..]);
-            let plain = due_ms.is_none().then(|| (u64::from(short.record_at), short.message()));
+            prop_assert_eq!(short.message().options, &publish.options);
+            let plain = (publish.options == PublishOptions::default()).then(|| (u64::from(short.record_at), short.message()));
             prop_assert_eq!(Commands::new(&bytes).next_plain_publish(), plain);
             prop_assert_eq!(PublishCommand { record_at: long.record_at, ..short }, long);
         }

@@ -137,3 +137,87 @@ fn action(reader: &mut Reader<'_>) -> Option<LetterAction> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use store::position::LogPosition;
+
+    use super::*;
+    use crate::command::{decode, encode_short_publish_in};
+    use crate::names::{QueueOffset, RaftGroupId};
+    use crate::request::{Publish, PublishOptions};
+
+    const QUEUE: QueueKey = QueueKey { topic: TopicId(1), number: 2 };
+
+    fn hex(bytes: &[u8]) -> String {
+        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    #[test]
+    fn the_bytes_are_part_of_the_format() {
+        let (queue, consumer) = (QUEUE, ConsumerGroupId(3));
+        let retry = LetterAction::Retry { fifo: true, times_to_live: vec![(TopicId(4), 5)] };
+        let handle = |action: LetterAction| {
+            let bytes = encode_handle_dead_letters(queue, &[7, 9], &action);
+            (bytes, Command::HandleDeadLetters { queue, offsets: vec![7, 9], action })
+        };
+        let allow = Command::AllowDeliveries { consumer, interval_ns: 300, count: 6 };
+        for ((bytes, command), expected) in [
+            (
+                (encode_trim_acknowledged(queue, 7), Command::TrimAcknowledged { queue, first: 7 }),
+                "040000001b010207",
+            ),
+            ((encode_purge(queue, 7), Command::Purge { queue, first: 7 }), "040000001c010207"),
+            (handle(retry), "0b0000001d01020207090101010405"),
+            (handle(LetterAction::NoteRetried), "070000001d010202070902"),
+            (handle(LetterAction::Discard), "070000001d010202070903"),
+            ((encode_allow_deliveries(consumer, 300, 6), allow), "050000002003ac0206"),
+        ] {
+            assert_eq!((hex(&bytes).as_str(), decode(&bytes)), (expected, Ok(command)));
+        }
+    }
+
+    #[test]
+    fn a_step_has_leases_and_whole_messages() {
+        let group = RaftGroupId(1);
+        let receipt = Receipt {
+            consumer: ConsumerGroupId(3),
+            queue: QUEUE,
+            group,
+            offset: QueueOffset(4),
+            lease: 5,
+            revision: 6,
+        };
+        let message = |record: &'static str, backlog_max| {
+            let options = PublishOptions { backlog_max, ..PublishOptions::default() };
+            let publish = Publish {
+                queue: QUEUE,
+                group,
+                dedup: 7,
+                tag_hash: 0,
+                order_hash: 0,
+                options,
+                record: record.into(),
+            };
+            encode_short_publish_in(&mut BytesMut::new(), &publish)
+        };
+        let messages = [message("one", 0), message("another", 9)];
+        let bytes = encode_acknowledge_and_publish(&[receipt], &messages);
+        assert_eq!(hex(&bytes[4..]), format!("1a01030102040506{}", hex(&messages.concat())));
+        let records = decode(&bytes).unwrap().into_placed_records(LogPosition(0));
+        let found: Vec<_> =
+            records.iter().map(|(_, at, record)| &bytes[at.0 as usize..][..record.len()]).collect();
+        assert_eq!(found, [&b"one"[..], b"another"]);
+
+        let cut = [messages[0].slice(..messages[0].len() - 1)];
+        for (receipts, messages) in [
+            (&[][..], &messages[..]),
+            (&[receipt], &[]),
+            (&[receipt], &cut),
+            (&[receipt], &[encode_purge(QUEUE, 0)]),
+        ] {
+            assert!(decode(&encode_acknowledge_and_publish(receipts, messages)).is_err(), "{messages:?}");
+        }
+    }
+}

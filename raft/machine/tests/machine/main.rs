@@ -22,3 +22,4 @@ mod spread_order;
 mod steps;
 mod waiting;
 mod witness;
+mod work_queue;

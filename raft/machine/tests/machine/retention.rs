@@ -3,14 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use machine::catalog::StartFrom;
 use machine::command::{
-    encode_acknowledge, encode_dead_letter, encode_publish, encode_raise_floor, encode_receive, encode_trim,
+    LetterAction, encode_acknowledge, encode_acknowledge_and_publish, encode_dead_letter,
+    encode_handle_dead_letters, encode_publish, encode_raise_floor, encode_receive, encode_short_publish_in,
+    encode_trim, encode_trim_acknowledged,
 };
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use machine::outcome::{LeasedMessage, Outcome};
-use machine::request::{Filter, Publish, PublishOptions, Receipt, Receive, TopicRules};
+use machine::request::{Filter, Publish, PublishOptions, Receipt, Receive, ResendResult, TopicRules};
 use machine::{AppliedFrame, StateMachine};
 use proptest::prelude::*;
 use store::tables::{MemoryTables, TableStore};
@@ -35,6 +37,12 @@ enum Step {
     },
     Acknowledge(usize),
     Bury(usize),
+    /// Acknowledges a message, and publishes another one in the same step.
+    Finish(usize),
+    /// Retries a dead letter, which is counted back from the newest one.
+    Retry(usize),
+    /// Trims all acknowledged messages.
+    TrimAcknowledged,
     /// Trims this many messages.
     Trim {
         dead_letters: bool,
@@ -58,6 +66,9 @@ fn step() -> impl Strategy<Value = Step> {
         }),
         3 => (0usize..8).prop_map(Step::Acknowledge),
         2 => (0usize..8).prop_map(Step::Bury),
+        2 => (0usize..8).prop_map(Step::Finish),
+        2 => (0usize..4).prop_map(Step::Retry),
+        1 => Just(Step::TrimAcknowledged),
         3 => (any::<bool>(), 0u64..6).prop_map(|(dead_letters, messages)| Step::Trim { dead_letters, messages }),
         2 => (1usize..6).prop_map(|max| Step::Relocate { max }),
         3 => (0usize..6).prop_map(|back| Step::Floor { back }),
@@ -105,6 +116,8 @@ struct Model {
     /// Offsets that a consumer group has missed: a trim reported them, or they were trimmed before its first receive.
     missed: BTreeMap<u32, BTreeSet<u64>>,
     receipts: Vec<Receipt>,
+    /// The consumer group of each dead letter.
+    letters: Vec<u32>,
 }
 
 impl Model {
@@ -112,19 +125,35 @@ impl Model {
         self.receipts.iter().rev().nth(back).copied()
     }
 
+    /// The offset of a dead letter, and its consumer group.
+    fn letter(&self, back: usize) -> Option<(usize, u32)> {
+        self.letters.iter().copied().enumerate().rev().nth(back)
+    }
+
     /// The commands of a step; empty if the step is not possible now.
     fn commands<T: TableStore>(&self, step: &Step, rig: &mut Rig<T>) -> Vec<Bytes> {
         let one = |command| vec![command];
+        let record = Bytes::from(format!("message {}", rig.frames.len()));
+        let message = |order| Publish {
+            queue: QUEUE,
+            group: RaftGroupId(1),
+            dedup: 0,
+            tag_hash: 0,
+            order_hash: order,
+            options: PublishOptions { key_hashes: vec![order], ..PublishOptions::default() },
+            record: record.clone(),
+        };
         match step {
-            Step::Publish { order } => one(encode_publish(&Publish {
-                queue: QUEUE,
-                group: RaftGroupId(1),
-                dedup: 0,
-                tag_hash: 0,
-                order_hash: *order,
-                options: PublishOptions { key_hashes: vec![*order], ..PublishOptions::default() },
-                record: Bytes::from(format!("message {}", rig.frames.len())),
+            Step::Publish { order } => one(encode_publish(&message(*order))),
+            Step::Finish(back) => {
+                let result = [encode_short_publish_in(&mut BytesMut::new(), &message(0))];
+                Vec::from_iter(self.receipt(*back).map(|it| encode_acknowledge_and_publish(&[it], &result)))
+            }
+            Step::Retry(back) => Vec::from_iter(self.letter(*back).map(|(offset, consumer)| {
+                let action = LetterAction::Retry { fifo: consumer == 1, times_to_live: Vec::new() };
+                encode_handle_dead_letters(DEAD_LETTERS, &[offset as u64], &action)
             })),
+            Step::TrimAcknowledged => one(encode_trim_acknowledged(QUEUE, u64::MAX)),
             Step::Receive { consumer, max, invisible_ms, max_attempts } => {
                 one(encode_receive(&receive(*consumer, *max, *invisible_ms, *max_attempts)))
             }
@@ -162,6 +191,7 @@ impl Model {
             assert_eq!(before, Some(false), "{dead:?}");
             let body = self.bodies[&dead.from].clone();
             self.append(dead.to.0, dead.to.1, body);
+            self.letters.push(dead.consumer.0);
         }
         for outcome in &applied.outcomes {
             match (step, outcome) {
@@ -178,6 +208,28 @@ impl Model {
                 (Step::Acknowledge(back), Outcome::Acknowledged(entries)) if entries[0].is_ok() => {
                     let receipt = self.receipt(*back).unwrap();
                     self.got.insert((receipt.consumer.0, receipt.queue, receipt.offset.0), true);
+                }
+                (Step::Finish(back), Outcome::AllPublished(all)) if !all[0].duplicate => {
+                    let receipt = self.receipt(*back).unwrap();
+                    let before = self.got.insert((receipt.consumer.0, receipt.queue, receipt.offset.0), true);
+                    assert_eq!(before, Some(false), "a second result for {receipt:?}");
+                    let body = Bytes::from(format!("message {}", rig.frames.len() - 1));
+                    self.append(QUEUE, all[0].offset().expect("it is in a queue").0, body);
+                }
+                (Step::Retry(back), Outcome::Resent(results)) => {
+                    let ResendResult::Resent { queue, offset } = results[0] else { continue };
+                    let (_, consumer) = self.letter(*back).unwrap();
+                    assert_eq!(self.got.insert((consumer, queue, offset.0), false), Some(true));
+                    // Its old receipt is answered as a repeated acknowledgement, and acknowledges nothing.
+                    self.receipts
+                        .retain(|it| (it.consumer.0, it.queue, it.offset) != (consumer, queue, offset));
+                }
+                (Step::TrimAcknowledged, Outcome::Trimmed { first, skipped }) => {
+                    let before = self.firsts.insert(QUEUE, *first).unwrap_or(0);
+                    let is_unacked = |(&(_, queue, offset), acked): (&(u32, QueueKey, u64), &bool)| {
+                        queue == QUEUE && (before..*first).contains(&offset) && !acked
+                    };
+                    assert!(skipped.is_empty() && !self.got.iter().any(is_unacked), "trimmed to {first}");
                 }
                 (Step::Trim { dead_letters, .. }, Outcome::Trimmed { first, skipped }) => {
                     let queue = if *dead_letters { DEAD_LETTERS } else { QUEUE };

@@ -1,15 +1,16 @@
 //! Reads the commands of the golden scripts: see [`crate::scripts`].
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use machine::catalog::StartFrom;
 use machine::command::{
-    Abandoned, CompactCommand, OffsetTarget, Outdated, Verdict, encode_abandon, encode_acknowledge,
-    encode_change_lease, encode_compact, encode_dead_letter, encode_delete_consumer,
-    encode_delete_subscription, encode_delete_topic, encode_end_transaction, encode_expire_lite,
-    encode_late_dead_letter, encode_note_checks, encode_postpone, encode_publish, encode_recall,
-    encode_receive, encode_receive_with_verdicts, encode_release_client, encode_release_due,
-    encode_renew_leases, encode_resend, encode_set_back, encode_set_offset, encode_shorten_leases,
-    encode_trim,
+    Abandoned, CompactCommand, LetterAction, OffsetTarget, Outdated, Verdict, encode_abandon,
+    encode_acknowledge, encode_acknowledge_and_publish, encode_allow_deliveries, encode_change_lease,
+    encode_compact, encode_dead_letter, encode_delete_consumer, encode_delete_subscription,
+    encode_delete_topic, encode_end_transaction, encode_expire_lite, encode_handle_dead_letters,
+    encode_late_dead_letter, encode_note_checks, encode_postpone, encode_publish, encode_purge,
+    encode_recall, encode_receive, encode_receive_with_verdicts, encode_release_client, encode_release_due,
+    encode_renew_leases, encode_resend, encode_set_back, encode_set_offset, encode_short_publish_in,
+    encode_shorten_leases, encode_trim, encode_trim_acknowledged,
 };
 use machine::hash::{hash64, hash128};
 use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
@@ -29,32 +30,19 @@ pub fn queue(words: &Words) -> QueueKey {
 pub fn command(line: &str) -> Bytes {
     let words = Words::of(line.split_whitespace());
     let consumer = ConsumerGroupId(words.number("c", 1) as u32);
-    let keys = words.text("keys").into_iter().flat_map(|keys| keys.split(','));
     match words.plain[0].as_str() {
-        "publish" => encode_publish(&Publish {
-            queue: queue(&words),
-            group: GROUP,
-            dedup: words.text("id").map_or(0, |id| u128::from(hash64(id.as_bytes()))),
-            tag_hash: words.text("tag").map_or(0, |tag| hash64(tag.as_bytes())),
-            order_hash: words.text("group").map_or(0, |group| hash64(group.as_bytes())),
-            options: PublishOptions {
-                due_ms: words.text("due").map(|due| EPOCH_MS + time_ms(due)),
-                check_after_ms: words.text("check").map(time_ms),
-                dedup_window_ms: words.text("window").map(time_ms),
-                key_hashes: keys.map(|key| hash64(key.as_bytes())).collect(),
-                lite_hash: words.text("lite").map(|name| hash64(name.as_bytes())),
-                generation: words.number("generation", 0) as u32,
-                compacted: words
-                    .text("key")
-                    .map(|key| CompactedKey { hash: hash128(key.as_bytes()), deletes: words.has("delete") }),
-                business_key: words.text("value").map(|value| BusinessKey {
-                    hash: hash128(value.as_bytes()),
-                    window_ms: words.time_ms("within", 600_000),
-                }),
-                ..PublishOptions::default()
-            },
-            record: Bytes::from(words.text("body").unwrap_or("x").to_string()),
-        }),
+        "publish" => encode_publish(&publish(&words)),
+        "finish" => finish(&words),
+        "trim-acked" => encode_trim_acknowledged(queue(&words), words.number("first", 0)),
+        "purge" => encode_purge(queue(&words), words.number("first", 0)),
+        "retry" => {
+            let times_to_live =
+                Vec::from_iter(words.text("ttl").map(|ttl| (queue(&words).topic, time_ms(ttl))));
+            handle(&words, &LetterAction::Retry { fifo: words.has("fifo"), times_to_live })
+        }
+        "note-retried" => handle(&words, &LetterAction::NoteRetried),
+        "discard" => handle(&words, &LetterAction::Discard),
+        "allow" => encode_allow_deliveries(consumer, interval_ns(&words), words.number("count", 1)),
         "release-due" => {
             encode_release_due(EPOCH_MS + words.time_ms("to", 0), words.number("max", 100) as u32)
         }
@@ -129,6 +117,56 @@ pub fn command(line: &str) -> Bytes {
     }
 }
 
+fn publish(words: &Words) -> Publish {
+    let keys = words.text("keys").into_iter().flat_map(|keys| keys.split(','));
+    Publish {
+        queue: queue(words),
+        group: GROUP,
+        dedup: words.text("id").map_or(0, |id| u128::from(hash64(id.as_bytes()))),
+        tag_hash: words.text("tag").map_or(0, |tag| hash64(tag.as_bytes())),
+        order_hash: words.text("group").map_or(0, |group| hash64(group.as_bytes())),
+        options: PublishOptions {
+            due_ms: words.text("due").map(|due| EPOCH_MS + time_ms(due)),
+            check_after_ms: words.text("check").map(time_ms),
+            dedup_window_ms: words.text("window").map(time_ms),
+            key_hashes: keys.map(|key| hash64(key.as_bytes())).collect(),
+            lite_hash: words.text("lite").map(|name| hash64(name.as_bytes())),
+            generation: words.number("generation", 0) as u32,
+            compacted: words
+                .text("key")
+                .map(|key| CompactedKey { hash: hash128(key.as_bytes()), deletes: words.has("delete") }),
+            business_key: words.text("value").map(|value| BusinessKey {
+                hash: hash128(value.as_bytes()),
+                window_ms: words.time_ms("within", 600_000),
+            }),
+            backlog_max: words.number("backlog", 0),
+            timer_key: words.text("timer").map_or(0, |key| hash128(key.as_bytes())),
+            replaces: words.number("replaces", 0),
+        },
+        record: Bytes::from(words.text("body").unwrap_or("x").to_string()),
+    }
+}
+
+/// Acknowledges the receipts, and publishes a message to the topic `to` for each name in `send`. The name is its id and its body.
+fn finish(words: &Words) -> Bytes {
+    let queue = QueueKey { topic: TopicId(words.number("to", 2) as u32), number: 0 };
+    let message = |name: &str| {
+        let (dedup, record) = (u128::from(hash64(name.as_bytes())), Bytes::from(name.to_owned()));
+        encode_short_publish_in(&mut BytesMut::new(), &Publish { queue, dedup, record, ..publish(words) })
+    };
+    let messages: Vec<_> = words.text("send").expect("finish needs send=").split(',').map(message).collect();
+    encode_acknowledge_and_publish(&receipts(words), &messages)
+}
+
+fn handle(words: &Words, action: &LetterAction) -> Bytes {
+    let offsets: Vec<u64> = words.plain[1..].iter().filter_map(|offset| offset.parse().ok()).collect();
+    encode_handle_dead_letters(dead_letters(words), &offsets, action)
+}
+
+fn interval_ns(words: &Words) -> u64 {
+    words.time_ms("interval", 0) * 1_000_000
+}
+
 /// An offset, its key, and the offset of a newer message, such as `5:eur:7`. Without the last one it is a delete marker.
 fn outdated(word: &str) -> Outdated {
     let mut parts = word.split(':');
@@ -192,7 +230,7 @@ pub fn receive(words: &Words) -> Receive {
         start: start(words.text("start").unwrap_or("first")),
         dead_letters: dead_letters(words),
         in_flight_max: words.text("in-flight").map(|max| max.parse().unwrap()),
-        interval_ns: 0,
+        interval_ns: interval_ns(words),
         rules: TopicRules {
             by_priority: words.has("by-priority"),
             ttl_ms: words.time_ms("ttl", 0),

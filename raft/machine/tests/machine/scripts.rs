@@ -8,17 +8,18 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
-use machine::command::encode_raise_floor;
+use machine::command::{encode_drop_timers, encode_raise_floor};
 use machine::hash::{hash64, hash128};
 use machine::names::{ConsumerGroupId, QueueKey, TopicId};
 use machine::outcome::Outcome;
-use machine::request::{MessageLocation, Receive, ResendResult};
+use machine::request::{Handling, MessageLocation, Published, Receive, ResendResult};
 use machine::{AppliedFrame, StateMachine};
-use store::tables::MemoryTables;
+use store::tables::{MemoryTables, RowKind};
 
 use crate::compaction::{clean, read};
 use crate::rig::{EPOCH_MS, Rig, Words, time_ms};
 use crate::script_commands::{command, dead_letters, queue, receive};
+use crate::work_queue::{rows, timer_with_key};
 
 struct Script {
     rig: Rig<MemoryTables>,
@@ -121,6 +122,7 @@ impl Script {
                     Some(_) => machine.next_end_ms(consumer, self.rig.now_ms),
                     None => machine.next_wake_ms(consumer, receive.topic, &receive.queues),
                 };
+                let wake = machine.next_in_rate_ms(consumer, receive.interval_ns, self.rig.now_ms).or(wake);
                 let wake = wake.map_or("never".into(), seconds);
                 let _ = writeln!(answers, "would deliver: {yes}, wake: {wake}");
             }
@@ -141,6 +143,26 @@ impl Script {
                     answers,
                     "timers={timers} due={due} halves={halves} check={check} given_up={given_up}"
                 );
+            }
+            "timer" => {
+                let found =
+                    timer_with_key(&self.rig, queue(&words).topic, hash128(words.plain[1].as_bytes()));
+                let line = found.map_or("no timer".into(), |timer| {
+                    let body = self.rig.bytes_at(timer.position, timer.length);
+                    format!("due={} body={}", seconds(timer.due_ms), String::from_utf8_lossy(&body))
+                });
+                let _ = writeln!(answers, "{line}");
+            }
+            "rows" => {
+                let [keys, rates, retained] = [RowKind::KeyedTimer, RowKind::Rate, RowKind::Retained]
+                    .map(|kind| rows(&self.tables, kind));
+                let _ = writeln!(answers, "timer_keys={keys} rates={rates} retained={retained}");
+            }
+            // Deletes the delayed messages of deleted topics, as the leader does.
+            "drop-timers" => {
+                let (keys, _) = self.rig.machine.leftover_timers(Default::default()).unwrap();
+                let applied = self.rig.apply(&[encode_drop_timers(&keys)]).unwrap();
+                self.answer(&applied, answers);
             }
             "lite" => {
                 let names = words.text("names").unwrap_or_default().split(',');
@@ -168,8 +190,12 @@ impl Script {
                         String::from_utf8(self.rig.bytes_at(position, length).to_vec()).unwrap()
                     });
                     let from = QueueKey { topic: TopicId(row.from.0), number: row.from.1 };
-                    let again = row.resent.map_or(String::new(), |resent| {
-                        format!(" resent at {} to offset={}", seconds(resent.resent_ms), resent.offset)
+                    let again = row.resent.map_or(String::new(), |resent| match resent.handling {
+                        Handling::Resent => {
+                            format!(" resent at {} to offset={}", seconds(resent.resent_ms), resent.offset)
+                        }
+                        Handling::Retried => format!(" retried at {}", seconds(resent.resent_ms)),
+                        Handling::Discarded => format!(" discarded at {}", seconds(resent.resent_ms)),
                     });
                     let _ = writeln!(
                         answers,
@@ -290,17 +316,10 @@ impl Script {
     fn answer(&self, applied: &AppliedFrame, answers: &mut String) {
         for outcome in &applied.outcomes {
             let line = match outcome {
-                Outcome::Published(it) => {
-                    let duplicate = if it.duplicate { " duplicate" } else { "" };
-                    match it.place {
-                        MessageLocation::Queued(offset) => {
-                            format!("published {} offset={}{duplicate}", name(it.queue), offset.0)
-                        }
-                        MessageLocation::Waiting(number) => {
-                            format!("waiting {} number={number}{duplicate}", name(it.queue))
-                        }
-                    }
-                }
+                Outcome::Published(it) => published(it),
+                Outcome::AllPublished(all) => all.iter().map(published).collect::<Vec<_>>().join(", "),
+                Outcome::Purged { messages, delayed } => format!("purged {messages}, delayed={delayed}"),
+                Outcome::Allowed { count, wait_ms } => format!("allowed {count}, next in {wait_ms}ms"),
                 Outcome::Received { messages, .. } if messages.is_empty() => "nothing".into(),
                 Outcome::Received { messages, .. } => {
                     let lines = messages.iter().map(|it| {
@@ -367,6 +386,14 @@ impl Script {
             let _ =
                 writeln!(answers, "dead letter: {} offset={} -> {} offset={}", from.0, from.1, to.0, to.1);
         }
+    }
+}
+
+fn published(message: &Published) -> String {
+    let (queue, duplicate) = (name(message.queue), if message.duplicate { " duplicate" } else { "" });
+    match message.place {
+        MessageLocation::Queued(offset) => format!("published {queue} offset={}{duplicate}", offset.0),
+        MessageLocation::Waiting(number) => format!("waiting {queue} number={number}{duplicate}"),
     }
 }
 

@@ -16,8 +16,9 @@ use proptest::prelude::*;
 
 use crate::rig::EPOCH_MS;
 use crate::waiting::{WaitAuthor, WaitStep, wait_step};
+use crate::work_queue::{WorkStep, work_step};
 
-const DEAD_LETTERS: QueueKey = QueueKey { topic: TopicId(9), number: 0 };
+pub const DEAD_LETTERS: QueueKey = QueueKey { topic: TopicId(9), number: 0 };
 pub const MAX_ATTEMPTS: u16 = 4;
 
 /// A command that names receipts by their age, because they are unknown until the earlier commands have run.
@@ -62,6 +63,7 @@ pub enum Step {
     DeleteTopic(u32),
     DeleteConsumer(u32),
     Leave(u32),
+    Work(WorkStep),
 }
 
 pub fn step() -> impl Strategy<Value = Step> {
@@ -110,6 +112,7 @@ pub fn step() -> impl Strategy<Value = Step> {
 pub fn rare_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         200 => step(),
+        50 => work_step().prop_map(Step::Work),
         8 => (0u32..2, 0u64..40).prop_map(|(queue, first)| Step::Trim(queue, first)),
         1 => (1u32..3).prop_map(Step::DeleteTopic),
         1 => (2u32..3).prop_map(Step::DeleteConsumer),
@@ -167,6 +170,7 @@ impl Author {
             Step::Change(back, invisible_ms) => encode_change_lease(&self.receipt(*back), *invisible_ms),
             Step::Bury(back) => encode_dead_letter(&self.receipt(*back), DEAD_LETTERS),
             Step::Wait(step) => self.waiting.command(step, now_ms),
+            Step::Work(step) => step.command(self, now_ms),
             Step::Resend(offsets) => encode_resend(DEAD_LETTERS, offsets),
             Step::Release(client) => encode_release_client(*client),
             Step::Doubt(back_ms, within_ms) => {

@@ -76,7 +76,7 @@ impl TimerRow {
 
 #[cfg(test)]
 mod tests {
-    use super::{TimerKey, TimerRow};
+    use super::{BusinessKey, TimerKey, TimerRow};
     use crate::position::LogPosition;
     use crate::tables::queues::consume_queue::Entry;
     use crate::tables::waiting::pending::Pending;
@@ -98,10 +98,13 @@ mod tests {
             business_key: None,
             timer_key: 0,
         };
-        let mut batch = Batch::default();
-        row.put(&mut batch);
-        let Some(Operation::Put(bytes, value)) = batch.operations().next() else { panic!("no put") };
-        assert_eq!(TimerRow::read(bytes, value), Some(row));
+        let business_key = Some(BusinessKey { hash: 3, window_ms: 1 });
+        for row in [row, TimerRow { business_key, ..row }, TimerRow { timer_key: 3, ..row }] {
+            let mut batch = Batch::default();
+            row.put(&mut batch);
+            let Some(Operation::Put(bytes, value)) = batch.operations().next() else { panic!("no put") };
+            assert_eq!(TimerRow::read(bytes, value), Some(row));
+        }
         assert!(key.bytes() < TimerKey { due_ms: 256, number: 0 }.bytes());
     }
 }
