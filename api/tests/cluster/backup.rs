@@ -11,7 +11,7 @@ use crate::cli_process::{Ended, command, ended, ledgermq};
 use crate::recover::{arg, data_of, stored, until, with_lagging_catalog};
 
 /// Restores a backup as a cluster of one node, and starts it. Also returns the output of the restore.
-fn restored(backup: &Path) -> (Local, Ended) {
+pub(crate) fn restored(backup: &Path) -> (Local, Ended) {
     let port = free_base_port(1).to_string();
     let local =
         Local { data: tempfile::tempdir().expect("a directory"), endpoint: format!("127.0.0.1:{port}") };

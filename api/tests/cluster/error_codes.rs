@@ -24,6 +24,8 @@ fn error_of(address: &str, call: &str, body: &Value) -> Value {
 fn leaders_and_followers_answer_with_the_same_codes_and_values() {
     let (local, status) = Local::start(3, 1);
     local.client(&["topic", "create", "a", "--queues", "4"]).code(0);
+    local.client(&["topic", "create", "full", "--keep", "unacknowledged", "--max-backlog", "1"]).code(0);
+    local.client(&["send", "full", "--body", "x"]).code(0);
     local.client(&["cluster", "remove-voter", "3", "--group", "g1", "--yes"]).code(0);
     let cases = [
         // The node that gets the call finds these.
@@ -37,6 +39,14 @@ fn leaders_and_followers_answer_with_the_same_codes_and_values() {
             "queues_fewer",
             json!({"name": "a", "before": "4", "wanted": "2"}),
         ),
+        (
+            "PATCH /topics/a",
+            json!({"settings": {"max_backlog": 5}}),
+            "backlog_needs_keep",
+            json!({"name": "a"}),
+        ),
+        // The state machine of the broker group finds this.
+        ("POST /topics/full/messages", json!({"body": "eA=="}), "backlog_full", json!({"most": "1"})),
         // The leader of the broker group finds this.
         (
             "POST /cluster/groups/g1/transfer",

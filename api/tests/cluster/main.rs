@@ -22,6 +22,8 @@ mod marks;
 mod mirrors;
 mod moves;
 mod nodes;
+#[path = "../edge/operator.rs"]
+mod operator;
 mod placement;
 mod rebalance;
 mod recover;
@@ -34,4 +36,5 @@ mod tier;
 mod traces;
 mod unknown;
 mod upgrade;
+mod work_queue;
 mod zones;

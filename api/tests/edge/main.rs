@@ -12,6 +12,7 @@ mod limits;
 mod lookup;
 mod metrics;
 mod newest;
+mod operator;
 mod port;
 #[path = "../cli_process/ports.rs"]
 mod ports;
@@ -23,3 +24,4 @@ mod send_receive;
 mod sessions;
 mod sql;
 mod support;
+mod work_queue;

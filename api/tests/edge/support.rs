@@ -54,7 +54,12 @@ impl Server {
 
     pub async fn start_with(broker_groups: u32, change: impl FnOnce(&mut EdgeOptions)) -> Server {
         let members = vec![member(1)];
-        Server::start_member(&members, 1, broker_groups, change).await
+        Server::start_member(&members, 1, (broker_groups, FeatureLevel::NEWEST), change).await
+    }
+
+    /// Starts a node as if its version knew no later feature level.
+    pub async fn start_at(level: FeatureLevel) -> Server {
+        Server::start_member(&[member(1)], 1, (1, level), |_| {}).await
     }
 
     /// Starts a cluster, and waits until every node sees all others.
@@ -64,7 +69,8 @@ impl Server {
 
     pub async fn cluster_with(size: u64, change: impl Fn(&mut EdgeOptions)) -> Vec<Server> {
         let members: Vec<NodeInfo> = (1..=size).map(member).collect();
-        let starting = (1..=size).map(|id| Server::start_member(&members, id, 1, &change));
+        let starting =
+            (1..=size).map(|id| Server::start_member(&members, id, (1, FeatureLevel::NEWEST), &change));
         let servers = futures::future::join_all(starting).await;
         for server in &servers {
             let mut live = server.node.live_nodes();
@@ -77,7 +83,7 @@ impl Server {
     async fn start_member(
         members: &[NodeInfo],
         id: u64,
-        broker_groups: u32,
+        (broker_groups, reads_up_to): (u32, FeatureLevel),
         change: impl FnOnce(&mut EdgeOptions),
     ) -> Server {
         let data = DataDir::create();
@@ -101,7 +107,7 @@ impl Server {
                 limit: 2,
                 ..TransactionChecks::default()
             },
-            reads_up_to: FeatureLevel::NEWEST,
+            reads_up_to,
             tls: Default::default(),
         };
         let node = Node::start(node_options).await.expect("the node starts");

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use machine::catalog::Topic;
 use machine::features::FeatureLevel;
 use machine::request::RequestError;
+use machine::settings::TopicSettings;
 use raft::node::{DiskLevel, DiskMarks, Tuning};
 use tokio::time::Instant;
 
@@ -114,4 +115,25 @@ async fn only_an_upgraded_cluster_deletes_unread_messages_by_default() {
     until_deleted(&old, 1..=1).await;
     assert!(first(&old, &lost).await > 0);
     assert_eq!(first(&new, &kept).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_disk_that_deletes_unread_messages_spares_a_topic_that_keeps_them() {
+    let deleting = |tuning: &mut Tuning| {
+        with_quota(tuning);
+        tuning.disk.when_full = Some(raft::node::WhenFull::Delete);
+    };
+    let cluster = Cluster::start_with(1, deleting).await;
+    let (jobs, orders) = (cluster.topic(1, "jobs").await, cluster.topic(1, "orders").await);
+    let (node, workers) = (cluster.node(1), cluster.consumer(1, "workers").await);
+    let keep = TopicSettings { keep_unacknowledged: Some(true), ..TopicSettings::default() };
+    node.topics().update("jobs", None, None, keep, test_deadline()).await.expect("changed");
+    cluster.send(1, &jobs, 0..3).await;
+    read_all(node, &jobs, &workers, 0..3).await;
+    cluster.send(1, &jobs, 3..8).await;
+    cluster.send(1, &orders, 0..400).await;
+    fill(&cluster, 1).await;
+    until_deleted(&cluster, 1..=1).await;
+    assert!(first(&cluster, &orders).await > 0);
+    read_all(node, &jobs, &workers, 3..8).await;
 }
