@@ -20,6 +20,8 @@ from testbench.cluster import Cluster
 # Existing resources. Calls with these names are not simply answered with "not found".
 NAMES = {"name": "orders", "topic": "orders", "group": "billing", "node": "node9", "user": "eve"}
 CALLS_NOT_TRIED = "/events"  # the stream never ends
+# Most receives find no message.
+SHORT_POLLS = {"LEDGERMQ_LIMITS__LONG_POLL_MIN_MS": "10", "LEDGERMQ_LIMITS__LONG_POLL_MAX_MS": "10"}
 
 
 def is_well(cluster):
@@ -60,7 +62,7 @@ def main():
     with tempfile.TemporaryDirectory(prefix="ledgermq-http-api-") as data:
         cluster = Cluster(options.binary, f"{data}/cluster", options.port, float(os.environ.get("LEDGERMQ_SLOW", "1")))
         try:
-            cluster.start_detached(3)
+            cluster.start_detached(3, environment=SHORT_POLLS)
             for command in (["topic", "create", "orders"], ["group", "create", "billing"], ["send", "orders", "--body", "x"]):
                 cluster.ask(*command)
             url = f"http://127.0.0.1:{cluster.base_port + 1}"

@@ -181,7 +181,7 @@ pub struct Connection<T = Transport> {
     io: JoinedWrites<T>,
     peer: Peer,
     watch: Option<Watch>,
-    _taken: Reservation,
+    taken: Option<Reservation>,
     ended: DropGuard,
 }
 
@@ -230,7 +230,7 @@ impl<T> Connection<T> {
             io: JoinedWrites::new(io),
             peer,
             watch,
-            _taken: taken,
+            taken: Some(taken),
             ended: CancellationToken::new().drop_guard(),
         }
     }
@@ -238,6 +238,11 @@ impl<T> Connection<T> {
     /// The other end of the connection.
     pub fn peer(&self) -> Peer {
         self.peer.clone()
+    }
+
+    /// Takes the reservation that counts this connection as open. The caller keeps it, or another one, until the connection ends.
+    pub fn take_reservation(&mut self) -> Option<Reservation> {
+        self.taken.take()
     }
 
     fn wrote(&mut self, written: &io::Result<usize>) {

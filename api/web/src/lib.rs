@@ -1,6 +1,7 @@
 //! The HTTP port: health checks, metrics, the HTTP API and the console.
 
 pub mod api;
+mod connection;
 mod console;
 mod guard;
 pub mod limits;
@@ -12,16 +13,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use axum::Router;
 use axum::extract::{ConnectInfo, State};
-use axum::http::StatusCode;
+use axum::http::{Request, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::routing::get;
-use axum::{Extension, Router};
 use broker::access::authorizer::AccessControl;
 use broker::connections::usage::ResourceUsage;
 use broker::options::TlsOptions;
 use futures::future::BoxFuture;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use port::accept::{Accepting, Connection};
@@ -36,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use wire::edge_limits::EdgeLimits;
 
 use crate::api::Api;
+use crate::connection::HttpConnection;
 use crate::limits::{HTTP_CONNECTIONS_MAX, HTTP_HEADER_WAIT_MAX};
 use crate::metrics::Exporter;
 use guard::Guard;
@@ -48,6 +52,7 @@ async fn serve_all(mut connections: mpsc::Receiver<io::Result<Connection>>, rout
     let mut server = http1::Builder::new();
     // Slow clients must not use up the connections.
     server.timer(TokioTimer::new()).header_read_timeout(HTTP_HEADER_WAIT_MAX);
+    let routes = TowerToHyperService::new(routes);
     let mut serving = JoinSet::new();
     loop {
         let connection = tokio::select! {
@@ -55,12 +60,19 @@ async fn serve_all(mut connections: mpsc::Receiver<io::Result<Connection>>, rout
             Some(_) = serving.join_next(), if !serving.is_empty() => continue,
         };
         let Some(connection) = connection else { break };
-        let Ok(connection) = connection else { continue };
-        let peer = ConnectInfo(connection.peer());
-        let service = TowerToHyperService::new(routes.clone().layer(Extension(peer)));
+        let Ok(mut connection) = connection else { continue };
+        let (peer, routes) = (connection.peer(), routes.clone());
+        let state = Arc::new(HttpConnection::new(peer.clone(), connection.take_reservation()));
+        let close = state.close.clone();
+        // Not as a layer, which would copy every route for each connection. With curl each call has a connection of its own.
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            request.extensions_mut().insert(ConnectInfo(peer.clone()));
+            request.extensions_mut().insert(state.clone());
+            routes.call(request)
+        });
         let served = server.serve_connection(TokioIo::new(connection), service);
         serving.spawn(async move {
-            if let Err(error) = served.await {
+            if let Some(Err(error)) = close.run_until_cancelled(served).await {
                 tracing::debug!(%error, "HTTP connection failed");
             }
         });

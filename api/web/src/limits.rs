@@ -4,12 +4,22 @@ use std::time::Duration;
 
 /// Time to send the headers of a request. Idle connections are closed after it too.
 pub const HTTP_HEADER_WAIT_MAX: Duration = Duration::from_secs(30);
-/// Maximum number of connections.
+/// Maximum number of connections. Those that send or receive messages count against the broker's limit instead.
 pub const HTTP_CONNECTIONS_MAX: usize = 512;
 /// Largest request body, in bytes: a message of 4 MiB as base64, and its other fields.
 pub const BODY_BYTES_MAX: usize = 8 << 20;
 /// Memory for all bodies that are read at the same time, in MiB.
 pub const BODIES_MIB_MAX: usize = 64;
+/// Memory for a body of a producer or consumer before its bytes have arrived.
+pub const BODY_FIRST_BYTES_MAX: usize = 64 << 10;
+/// Time limit of a send, and of a call that ends or changes a lease. It outlasts an election: `curl` does not try again by itself.
+pub const QUEUE_CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest id that a client can give itself.
+pub const CLIENT_ID_BYTES_MAX: usize = 256;
+/// The answer to a receive is made in pieces of this size, and the rest of their last message.
+pub const ANSWER_PIECE_BYTES: usize = 128 << 10;
+/// Time for a client to read a piece. Its connection is closed after it, as that of a gRPC client that answers no ping.
+pub const ANSWER_PIECE_WAIT_MAX: Duration = Duration::from_secs(45);
 /// Largest login request, in bytes. The limit is low because anyone can send a login.
 pub const LOGIN_BYTES_MAX: usize = 4 << 10;
 /// Events that are queued for a slow reader. When the queue is full, the stream waits.

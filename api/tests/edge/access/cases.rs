@@ -266,6 +266,11 @@ fn topics_and_groups() -> Vec<Case> {
             &[&[("delete", "topic:none")]],
         ),
         case(
+            path!(own "PurgeTopic"),
+            admin::PurgeTopicRequest { name: "none".into() },
+            &[&[("delete", "topic:none")]],
+        ),
+        case(
             path!(own "DescribeTopic"),
             admin::DescribeTopicRequest { name: topic.clone() },
             &[&[GET_TOPIC]],
@@ -312,6 +317,7 @@ fn topics_and_groups() -> Vec<Case> {
 
 fn messages() -> Vec<Case> {
     let (topic, group, id) = ("orders".to_owned(), "workers".to_owned(), "00".to_owned());
+    let letters = admin::ResendDeadLettersRequest { group: group.clone(), places: Vec::new() };
     vec![
         case(
             path!(own "QueryMessages"),
@@ -348,11 +354,9 @@ fn messages() -> Vec<Case> {
             admin::ListDeadLettersRequest { group: group.clone(), ..Default::default() },
             &[&[AS_GROUP]],
         ),
-        case(
-            path!(own "ResendDeadLetters"),
-            admin::ResendDeadLettersRequest { group, places: Vec::new() },
-            &[&[UPDATE_GROUP]],
-        ),
+        case(path!(own "ResendDeadLetters"), letters.clone(), &[&[UPDATE_GROUP]]),
+        case(path!(own "RetryDeadLetters"), letters.clone(), &[&[UPDATE_GROUP]]),
+        case(path!(own "DiscardDeadLetters"), letters, &[&[UPDATE_GROUP]]),
         case(path!(own "ListTransactions"), admin::ListTransactionsRequest { limit: 1 }, &[&[GET_CLUSTER]]),
         case(
             path!(own "EndTransaction"),
@@ -396,6 +400,21 @@ fn trying() -> Vec<Case> {
         case(path!(own "ListStuck"), admin::ListStuckRequest::default(), &[]),
         case(path!(own "ListClients"), admin::ListClientsRequest::default(), &[]),
         case(path!(own "ListTimers"), admin::ListTimersRequest::default(), &[]),
+        case(
+            path!(own "CancelTimer"),
+            admin::CancelTimerRequest { topic: topic.clone(), key: "none".into() },
+            &[&[PUBLISH]],
+        ),
+        case(
+            path!(own "MoveTimer"),
+            admin::MoveTimerRequest {
+                topic: topic.clone(),
+                key: "none".into(),
+                delay_ms: Some(1),
+                due_unix_ms: None,
+            },
+            &[&[PUBLISH]],
+        ),
         case(
             path!(own "RecallTimer"),
             admin::RecallTimerRequest { topic, recall_handle: "none".into() },

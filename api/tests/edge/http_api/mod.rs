@@ -5,5 +5,6 @@ mod calls;
 mod console;
 mod events;
 mod page;
+mod queue;
 mod refusals;
 pub mod support;

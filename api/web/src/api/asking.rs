@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HOST, ORIGIN, REFERER};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use broker::connections::Peer;
 use credentials::secrets_key::SecretsKey;
@@ -73,20 +73,42 @@ fn asking(headers: HeaderMap, peer: &Peer) -> Asking {
 /// # Errors
 /// [`ApiError`] if the request is rejected.
 pub fn is_own_page(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
-    if headers.get(FETCH_SITE).is_some_and(|site| site == "cross-site") {
-        return Err(ApiError::forbidden("rejected: a page of another site sent this request"));
-    }
-    let is_json = headers
-        .get(CONTENT_TYPE)
-        .and_then(|value| value.to_str().ok())
-        .is_some_and(|value| value.trim().to_ascii_lowercase().starts_with("application/json"));
-    match *method == Method::POST && !is_json {
+    is_not_cross_site(headers)?;
+    match *method == Method::POST && !has_content_type(headers, "application/json") {
         true => Err(ApiError::with(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "send JSON with the header `content-type: application/json`",
         )),
         false => Ok(()),
     }
+}
+
+/// As [`is_own_page`], but programs may send any content type: `curl --data-binary` calls its bytes a form. A browser sends
+/// `origin` with every POST, and a page cannot prevent that. The other headers are for browsers from before that rule. Bytes
+/// need a preflight request, as JSON does.
+///
+/// # Errors
+/// [`ApiError`] if the request is rejected.
+pub fn is_own_page_or_program(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
+    let is_browser = [ORIGIN.as_str(), REFERER.as_str(), COOKIE.as_str(), FETCH_SITE]
+        .iter()
+        .any(|name| headers.contains_key(*name));
+    match is_browser && !has_content_type(headers, "application/octet-stream") {
+        true => is_own_page(method, headers),
+        false => is_not_cross_site(headers),
+    }
+}
+
+fn is_not_cross_site(headers: &HeaderMap) -> Result<(), ApiError> {
+    match headers.get(FETCH_SITE).is_some_and(|site| site == "cross-site") {
+        true => Err(ApiError::forbidden("rejected: a page of another site sent this request")),
+        false => Ok(()),
+    }
+}
+
+fn has_content_type(headers: &HeaderMap, kind: &str) -> bool {
+    let given = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    given.is_some_and(|given| given.trim().to_ascii_lowercase().starts_with(kind))
 }
 
 /// Rejects requests to a host name that is not this machine's own (DNS rebinding). It matters on a loopback port without access

@@ -7,7 +7,10 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::http::header::RETRY_AFTER;
 use axum::response::{IntoResponse, Response};
+use broker::Fault;
 use errors::ErrorText;
+use grpc::convert::status::ToStatus;
+use serde::{Serialize, Serializer};
 use serde_json::json;
 use tonic::{Code, Status};
 
@@ -16,18 +19,24 @@ use tonic::{Code, Status};
 pub struct ApiError {
     status: StatusCode,
     code: &'static str,
+    /// The name of the code that a gRPC client gets for this error of the broker.
+    reason: Option<&'static str>,
     message: ErrorText,
 }
 
 impl ApiError {
+    fn new(status: StatusCode, code: &'static str, message: ErrorText) -> ApiError {
+        ApiError { status, code, reason: None, message }
+    }
+
     /// The request is invalid.
     pub fn bad_request(message: impl Into<ErrorText>) -> ApiError {
-        ApiError { status: StatusCode::BAD_REQUEST, code: "INVALID_ARGUMENT", message: message.into() }
+        ApiError::new(StatusCode::BAD_REQUEST, "INVALID_ARGUMENT", message.into())
     }
 
     /// The request has no valid credentials, or its session has expired.
     pub fn nobody(message: impl Into<ErrorText>) -> ApiError {
-        ApiError { status: StatusCode::UNAUTHORIZED, code: "UNAUTHENTICATED", message: message.into() }
+        ApiError::new(StatusCode::UNAUTHORIZED, "UNAUTHENTICATED", message.into())
     }
 
     /// The user is disabled.
@@ -37,18 +46,18 @@ impl ApiError {
 
     /// The request is not allowed.
     pub fn forbidden(message: impl Into<ErrorText>) -> ApiError {
-        ApiError { status: StatusCode::FORBIDDEN, code: "PERMISSION_DENIED", message: message.into() }
+        ApiError::new(StatusCode::FORBIDDEN, "PERMISSION_DENIED", message.into())
     }
 
     /// This node cannot answer at the moment.
     pub fn unavailable(message: impl Into<ErrorText>) -> ApiError {
-        ApiError { status: StatusCode::SERVICE_UNAVAILABLE, code: "UNAVAILABLE", message: message.into() }
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", message.into())
     }
 
     /// An error with another HTTP status.
     pub fn with(status: StatusCode, message: impl Into<ErrorText>) -> ApiError {
         let code = if status == StatusCode::NOT_FOUND { "NOT_FOUND" } else { "INVALID_ARGUMENT" };
-        ApiError { status, code, message: message.into() }
+        ApiError::new(status, code, message.into())
     }
 
     /// The error for a failed login. It hides whether the user exists. A disabled user gets the reason if the secret was right.
@@ -81,13 +90,25 @@ impl From<Status> for ApiError {
             _ => (StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL"),
         };
         let text = status.source().and_then(|source| source.downcast_ref::<ErrorText>());
-        ApiError { status: http, code, message: text.cloned().unwrap_or_else(|| status.message().into()) }
+        ApiError::new(http, code, text.cloned().unwrap_or_else(|| status.message().into()))
     }
 }
 
-impl IntoResponse for ApiError {
-    fn into_response(self) -> Response {
+impl From<Fault> for ApiError {
+    fn from(fault: Fault) -> ApiError {
+        let error = ApiError::from(fault.grpc());
+        let is_large = matches!(fault, Fault::BodyTooLarge { .. });
+        let status = if is_large { StatusCode::PAYLOAD_TOO_LARGE } else { error.status };
+        ApiError { status, reason: Some(fault.code().1), ..error }
+    }
+}
+
+impl Serialize for ApiError {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut error = json!({ "code": self.code, "message": *self.message });
+        if let Some(reason) = self.reason {
+            error["reason"] = reason.into();
+        }
         if let Some(errors::Code { declaration, values }) = self.message.code() {
             let values: BTreeMap<_, _> = declaration.names.iter().zip(values).collect();
             error["localized"] =
@@ -95,10 +116,31 @@ impl IntoResponse for ApiError {
             // Its old name.
             error["said"] = error["localized"].clone();
         }
-        let body = Json(json!({ "error": error }));
-        match self.status {
-            StatusCode::SERVICE_UNAVAILABLE => (self.status, [(RETRY_AFTER, "1")], body).into_response(),
-            status => (status, body).into_response(),
-        }
+        error.serialize(serializer)
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        answer(self.status, json!({ "error": self }))
+    }
+}
+
+/// The answer to a call with a result for each entry. It has the status and the error of the first failure, so that a client
+/// which looks only at the status does not miss it.
+pub fn answer_each<T: Serialize>(results: &[T], error: Option<&ApiError>) -> Response {
+    #[derive(Serialize)]
+    struct Each<'a, T> {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        error: Option<&'a ApiError>,
+        results: &'a [T],
+    }
+    answer(error.map_or(StatusCode::OK, |error| error.status), Each { error, results })
+}
+
+fn answer(status: StatusCode, body: impl Serialize) -> Response {
+    match status {
+        StatusCode::SERVICE_UNAVAILABLE => (status, [(RETRY_AFTER, "1")], Json(body)).into_response(),
+        status => (status, Json(body)).into_response(),
     }
 }

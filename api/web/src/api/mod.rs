@@ -1,7 +1,8 @@
 //! The HTTP API: the admin service as JSON under `/api/v1`, for the console and for scripts.
 //!
 //! Each call is a line of [`calls`]. Its request and answer are messages of `admin.proto` as JSON ([`transcode`]), and
-//! [`openapi`] describes them. The calls need the same permissions as over gRPC.
+//! [`openapi`] describes them. The calls need the same permissions as over gRPC. The routes of producers and consumers are in
+//! [`queue`].
 
 mod asking;
 pub mod calls;
@@ -9,6 +10,7 @@ mod error;
 mod events;
 mod node_limits;
 pub mod openapi;
+mod queue;
 pub mod session;
 mod transcode;
 
@@ -96,7 +98,7 @@ impl Api {
         for call in CALLS {
             calls = calls.route(call.path, on(filter(call.verb), answer).layer(Extension(call)));
         }
-        calls
+        queue::add_routes(calls)
             .route("/messages/{id}/body", get(body_of))
             .route("/session", get(session_now).post(log_in).delete(log_out))
             .route(EVENTS, get(events_of))
@@ -126,7 +128,11 @@ fn filter(verb: Verb) -> MethodFilter {
 async fn guarded(State(api): State<Api>, peer: ConnectInfo<Peer>, request: Request, next: Next) -> Response {
     let headers = request.headers();
     let own_name = if api.trusts_all { asking::is_own_name(headers) } else { Ok(()) };
-    if let Err(error) = own_name.and_then(|()| asking::is_own_page(request.method(), headers)) {
+    let own_page = match queue::has_path(request.uri().path()) {
+        true => asking::is_own_page_or_program(request.method(), headers),
+        false => asking::is_own_page(request.method(), headers),
+    };
+    if let Err(error) = own_name.and(own_page) {
         return error.into_response();
     }
     // Automatic requests of a page do not show that its user is active.

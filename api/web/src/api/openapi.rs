@@ -9,9 +9,9 @@ use prost_reflect::{
 use prost_types::FieldOptions;
 use serde_json::{Map, Value, json};
 
-use super::ROOT;
 use super::calls::{CALLS, Call};
 use super::transcode::method;
+use super::{ROOT, queue};
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(made);
 
@@ -30,6 +30,9 @@ fn made() -> Value {
     for (path, verb, operation) in by_hand() {
         paths.entry(path.to_owned()).or_default().insert(verb.to_owned(), operation);
     }
+    for (path, operation) in queue::openapi::operations() {
+        paths.entry(path.to_owned()).or_default().insert("post".to_owned(), operation);
+    }
     let mut described = schemas.0;
     described.extend(schemas_by_hand());
     json!({
@@ -37,7 +40,7 @@ fn made() -> Value {
         "info": {
             "title": "LedgerMQ",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "The admin service as JSON. Every node answers for the whole cluster.",
+            "description": "The admin service as JSON, and routes that send and receive messages. Every node answers for the whole cluster.",
             "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
         },
         "servers": [{ "url": ROOT }],
@@ -85,7 +88,8 @@ fn operation(call: &Call, schemas: &mut Schemas) -> Value {
     operation
 }
 
-fn answers(schema: &Value) -> Value {
+/// The responses of an operation whose answer has this schema.
+pub(super) fn answers(schema: &Value) -> Value {
     let error = json!({ "$ref": "#/components/responses/error" });
     json!({
         "200": { "description": "Done.", "content": { "application/json": { "schema": schema } } },
@@ -278,16 +282,21 @@ fn schemas_by_hand() -> Map<String, Value> {
     let sentence = json!({ "$ref": "#/components/schemas/Sentence" });
     let mut old_sentence = sentence.clone();
     old_sentence["deprecated"] = Value::Bool(true);
+    let reason = json!({
+        "type": "string",
+        "description": "For the routes that send and receive: the code that a gRPC client gets, such as INVALID_RECEIPT_HANDLE.",
+    });
     let described = json!({
         "Error": {
             "type": "object",
             "required": ["error"],
-            "properties": { "error": {
-                "type": "object",
-                "required": ["code", "message"],
-                // `localized` has the message for translation, if it is a known one.
-                "properties": { "code": text, "message": text, "localized": sentence, "said": old_sentence },
-            } },
+            "properties": { "error": { "$ref": "#/components/schemas/ErrorDetails" } },
+        },
+        "ErrorDetails": {
+            "type": "object",
+            "required": ["code", "message"],
+            // `localized` has the message for translation, if it is a known one.
+            "properties": { "code": text, "reason": reason, "message": text, "localized": sentence, "said": old_sentence },
         },
         "Login": {
             "type": "object",
@@ -353,6 +362,17 @@ mod tests {
         for (name, operation) in operations() {
             assert!(operation["summary"].as_str().is_some_and(|summary| summary.len() > 5), "{name}");
         }
+    }
+
+    #[test]
+    fn operations_have_different_ids_and_fields_have_their_comments() {
+        let all = operations();
+        let ids: std::collections::BTreeSet<_> =
+            all.iter().map(|(_, it)| it["operationId"].to_string()).collect();
+        assert_eq!(ids.len(), all.len());
+        let keep = &document()["components"]["schemas"]["TopicSettings"]["properties"]["keep_unacknowledged"];
+        assert_eq!(keep["type"], "boolean");
+        assert!(keep["description"].as_str().unwrap().contains("acknowledged"), "{keep}");
     }
 
     #[test]

@@ -1,0 +1,172 @@
+//! Writes the messages of a receive as JSON, straight from their stored records.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use broker::operations::receive::{Delivery, Received};
+use bytes::Bytes;
+use flate2::read::{GzDecoder, ZlibDecoder};
+use serde::Serialize;
+use store::record::{BodyEncoding, RecordView};
+use wire::limits::BODY_BYTES_MAX;
+use wire::properties::is_reserved;
+
+use crate::api::ZLIB;
+use crate::limits::ANSWER_PIECE_BYTES;
+
+/// About the bytes that an answer has beside each record.
+const DELIVERY_BYTES: usize = 320;
+
+/// The rest of an answer. Each piece takes its messages from the broker only when it is made.
+pub struct Pieces {
+    /// `None` after the last piece.
+    received: Option<Received>,
+    has_begun: bool,
+    has_message: bool,
+}
+
+impl Pieces {
+    /// The whole answer.
+    pub fn of(received: Received) -> Pieces {
+        Pieces { received: Some(received), has_begun: false, has_message: false }
+    }
+
+    /// Whether the last piece was made.
+    pub fn is_complete(&self) -> bool {
+        self.received.is_none()
+    }
+}
+
+impl Iterator for Pieces {
+    type Item = Bytes;
+
+    fn next(&mut self) -> Option<Bytes> {
+        let Pieces { received, has_begun, has_message } = self;
+        let rest = received.as_mut()?;
+        let mut out = Vec::with_capacity(rest.bytes_within(ANSWER_PIECE_BYTES, DELIVERY_BYTES));
+        if !std::mem::replace(has_begun, true) {
+            out.extend_from_slice(br#"{"messages":["#);
+        }
+        while out.len() < ANSWER_PIECE_BYTES {
+            let taken = rest.next_with(|delivery, _| {
+                if std::mem::replace(has_message, true) {
+                    out.push(b',');
+                }
+                put(&delivery, &mut out);
+            });
+            if taken.is_none() {
+                break;
+            }
+        }
+        if rest.bytes_within(1, DELIVERY_BYTES) == 0 {
+            out.extend_from_slice(b"]}");
+            *received = None;
+        }
+        Some(out.into())
+    }
+}
+
+#[derive(Serialize)]
+struct Message<'a> {
+    message_id: &'a str,
+    receipt: String,
+    attempt: u16,
+    topic: &'a str,
+    queue: u32,
+    offset: u64,
+    born_unix_ms: u64,
+    stored_unix_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_unix_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tag: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message_group: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    priority: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trace_context: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    earlier_attempts: Option<u16>,
+    keys: Vec<&'a str>,
+    properties: BTreeMap<&'a str, &'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body_base64: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    compressed: bool,
+}
+
+fn put(delivery: &Delivery<RecordView<'_>>, out: &mut Vec<u8>) {
+    let Delivery { record, handle, .. } = delivery;
+    let was_compressed = record.body_encoding == BodyEncoding::Gzip;
+    let content = if was_compressed { unpacked(record.body) } else { None };
+    let compressed = was_compressed && content.is_none();
+    let bytes = content.as_deref().unwrap_or(record.body);
+    let text = str::from_utf8(bytes).ok().filter(|_| !compressed);
+    let message = Message {
+        message_id: record.message_id.as_str(),
+        receipt: handle.encode(),
+        attempt: handle.attempt.max(1),
+        topic: record.topic,
+        queue: handle.receipt.queue.number,
+        offset: handle.receipt.offset.0,
+        born_unix_ms: record.born_ms,
+        stored_unix_ms: delivery.stored_ms,
+        due_unix_ms: record.due_ms,
+        tag: record.tag,
+        message_group: record.message_group,
+        priority: record.priority,
+        trace_context: record.trace_context,
+        earlier_attempts: delivery.earlier_attempts,
+        keys: record.keys.collect(),
+        properties: record.properties.pairs().filter(|(name, _)| !is_reserved(name)).collect(),
+        body: text,
+        body_base64: text.is_none().then(|| BASE64_STANDARD.encode(bytes)),
+        compressed,
+    };
+    serde_json::to_writer(out, &message).expect("texts and numbers are written to memory");
+}
+
+/// The content of a compressed body. Client libraries compress without their users' knowledge, and unpack likewise. `None` if the
+/// body is damaged, or its content is larger than a body may be.
+fn unpacked(body: &[u8]) -> Option<Vec<u8>> {
+    let decoder: Box<dyn Read + '_> = match body.first() {
+        Some(&ZLIB) => Box::new(ZlibDecoder::new(body)),
+        _ => Box::new(GzDecoder::new(body)),
+    };
+    let mut content = Vec::new();
+    // One more than the limit, to see whether there are more.
+    decoder.take(BODY_BYTES_MAX as u64 + 1).read_to_end(&mut content).ok()?;
+    (content.len() <= BODY_BYTES_MAX).then_some(content)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use flate2::Compression;
+    use flate2::write::{GzEncoder, ZlibEncoder};
+
+    use super::*;
+
+    fn zlib(content: &[u8]) -> Vec<u8> {
+        let mut encoder = ZlibEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(content).unwrap();
+        encoder.finish().unwrap()
+    }
+
+    #[test]
+    fn a_body_is_unpacked_unless_it_is_damaged_or_too_large() {
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
+        gzip.write_all(b"hello").unwrap();
+        for body in [gzip.finish().unwrap(), zlib(b"hello")] {
+            assert_eq!(unpacked(&body), Some(b"hello".to_vec()));
+            assert_eq!(unpacked(&body[..body.len() - 1]), None);
+        }
+        assert_eq!(unpacked(&zlib(&vec![0; BODY_BYTES_MAX + 1])), None);
+    }
+}

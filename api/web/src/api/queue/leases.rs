@@ -1,0 +1,85 @@
+//! Ends or changes leases: acknowledge, extend and give back.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use broker::operations::leases::{LeaseChange, Leased};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::call::Call;
+use super::duration::WithUnit;
+use crate::api::error::{ApiError, answer_each};
+
+/// The body of the request.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Acknowledge {
+    topic: String,
+    receipts: Vec<String>,
+}
+
+/// The body of the request.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Extend {
+    topic: String,
+    receipt: String,
+    lease: WithUnit,
+}
+
+/// The body of the request.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GiveBack {
+    topic: String,
+    receipt: String,
+    delay: Option<WithUnit>,
+    #[serde(default)]
+    postpone: bool,
+}
+
+/// The result for one receipt.
+#[derive(Serialize)]
+struct Entry {
+    acknowledged: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<ApiError>,
+}
+
+/// `POST /groups/{group}/acknowledge`
+pub async fn acknowledge(call: &Call, group: &str, request: Acknowledge) -> Result<Response, ApiError> {
+    let consumer = call.broker.consumer(&call.caller, request.topic.into(), group.into())?;
+    let messages: Vec<_> = request.receipts.iter().map(|receipt| leased(receipt)).collect();
+    let results = consumer.acknowledge(&messages).await?.into_iter();
+    let entries: Vec<_> = results
+        .map(|result| Entry { acknowledged: result.is_ok(), error: result.err().map(ApiError::from) })
+        .collect();
+    Ok(answer_each(&entries, entries.iter().find_map(|entry| entry.error.as_ref())))
+}
+
+/// `POST /groups/{group}/extend`
+pub async fn extend(call: &Call, group: &str, request: Extend) -> Result<Response, ApiError> {
+    let consumer = call.broker.consumer(&call.caller, request.topic.into(), group.into())?;
+    let change = LeaseChange { duration: request.lease.0, follows_policy: false, postpones: false };
+    let handle = consumer.change_lease(leased(&request.receipt), change).await?;
+    Ok(Json(json!({ "receipt": handle.encode() })).into_response())
+}
+
+/// `POST /groups/{group}/give-back`. No client library applies the retry policy for these consumers, so the broker does.
+pub async fn give_back(call: &Call, group: &str, request: GiveBack) -> Result<Response, ApiError> {
+    let consumer = call.broker.consumer(&call.caller, request.topic.into(), group.into())?;
+    let change = LeaseChange {
+        duration: request.delay.map_or(Duration::ZERO, |delay| delay.0),
+        follows_policy: request.delay.is_none(),
+        postpones: request.postpone,
+    };
+    consumer.change_lease(leased(&request.receipt), change).await?;
+    Ok(Json(json!({})).into_response())
+}
+
+/// Only traces use the message id, and they find the delivery by the receipt.
+fn leased(receipt: &str) -> Leased<'_> {
+    Leased { handle: receipt, message_id: "" }
+}

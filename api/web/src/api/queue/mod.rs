@@ -1,0 +1,117 @@
+//! The routes of producers and consumers: send, receive, acknowledge, extend and give back.
+//!
+//! They are a protocol of the broker, as gRPC is: each one fills a caller, gets a permit and calls one operation. They do not go
+//! through the admin service, whose JSON is slow to convert and has every body as base64.
+
+mod call;
+mod delivered;
+mod duration;
+mod leases;
+mod message;
+pub(super) mod openapi;
+mod receive;
+mod send;
+
+use std::sync::Arc;
+
+use axum::extract::rejection::PathRejection;
+use axum::extract::{ConnectInfo, Path, Request, State};
+use axum::http::header::CONNECTION;
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use axum::{Extension, Router};
+use broker::connections::Peer;
+
+use super::Api;
+use super::error::ApiError;
+use crate::connection::HttpConnection;
+use call::Call;
+
+/// A route. All have the method POST.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Route {
+    Send,
+    SendBatch,
+    Receive,
+    Acknowledge,
+    Extend,
+    GiveBack,
+}
+
+const ROUTES: [(&str, Route); 6] = [
+    ("/topics/{name}/send", Route::Send),
+    ("/topics/{name}/send-batch", Route::SendBatch),
+    ("/groups/{group}/receive", Route::Receive),
+    ("/groups/{group}/acknowledge", Route::Acknowledge),
+    ("/groups/{group}/extend", Route::Extend),
+    ("/groups/{group}/give-back", Route::GiveBack),
+];
+
+/// Adds the routes.
+pub(super) fn add_routes(router: Router<Api>) -> Router<Api> {
+    ROUTES
+        .into_iter()
+        .fold(router, |router, (path, route)| router.route(path, post(answer).layer(Extension(route))))
+}
+
+/// Whether a path below the API's root is one of these routes.
+pub(super) fn has_path(path: &str) -> bool {
+    ROUTES.iter().any(|(pattern, _)| {
+        let mut steps = path.split('/');
+        let fits = |wanted: &str| steps.next().is_some_and(|step| step == wanted || wanted.starts_with('{'));
+        pattern.split('/').all(fits) && steps.next().is_none()
+    })
+}
+
+async fn answer(
+    State(api): State<Api>,
+    Extension(route): Extension<Route>,
+    Extension(connection): Extension<Arc<HttpConnection>>,
+    ConnectInfo(peer): ConnectInfo<Peer>,
+    name: Result<Path<String>, PathRejection>,
+    request: Request,
+) -> Response {
+    match Call::admit(&api, &connection, &peer, request.headers(), route) {
+        Ok(call) => perform(&call, route, name, request).await.into_response(),
+        // A refused worker tries again and again. Its connection must not keep a place of the port meanwhile.
+        Err(error) => ([(CONNECTION, "close")], error).into_response(),
+    }
+}
+
+async fn perform(
+    call: &Call,
+    route: Route,
+    name: Result<Path<String>, PathRejection>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let Path(name) = name.map_err(|error| call::invalid(error.body_text()))?;
+    match route {
+        Route::Send => send::one(call, &name, request).await,
+        Route::SendBatch => send::batch(call, &name, request).await,
+        Route::Receive => receive::receive(call, &name, call.json(request).await?).await,
+        Route::Acknowledge => leases::acknowledge(call, &name, call.json(request).await?).await,
+        Route::Extend => leases::extend(call, &name, call.json(request).await?).await,
+        Route::GiveBack => leases::give_back(call, &name, call.json(request).await?).await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::calls::CALLS;
+    use super::*;
+
+    #[test]
+    fn no_call_of_the_admin_service_counts_as_one_of_these_routes() {
+        assert!(has_path("/topics/jobs/send") && has_path("/groups/send/give-back"));
+        for other in ["/topics/send", "/topics/jobs/send/more", "/groups/jobs/send", "/session", ""] {
+            assert!(!has_path(other), "{other}");
+        }
+        for call in CALLS {
+            for (path, _) in ROUTES {
+                let last = path.rsplit('/').next().unwrap();
+                let steps = call.path.split('/').map(|step| if step.starts_with('{') { last } else { step });
+                assert!(!has_path(&steps.collect::<Vec<_>>().join("/")), "{call:?}");
+            }
+        }
+    }
+}

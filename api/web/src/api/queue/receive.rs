@@ -1,0 +1,99 @@
+//! Receives messages with a long poll. The server drops the poll when its client disconnects.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Response};
+use broker::Fault;
+use broker::delivery::filter::Expression;
+use broker::operations::receive::{ReceiveRequest, Received};
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use machine::catalog::TopicType;
+use serde::Deserialize;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+
+use super::call::{Call, invalid};
+use super::delivered::Pieces;
+use super::duration::WithUnit;
+use crate::api::error::ApiError;
+use crate::limits::ANSWER_PIECE_WAIT_MAX;
+
+/// The lease of a receive that asks for none.
+const DEFAULT_LEASE: Duration = Duration::from_secs(30);
+
+/// The body of the request.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Receive {
+    topic: String,
+    max: Option<u32>,
+    lease: Option<WithUnit>,
+    wait: Option<WithUnit>,
+    tags: Option<String>,
+    sql: Option<String>,
+    attempt_id: Option<String>,
+}
+
+/// `POST /groups/{group}/receive`
+pub async fn receive(call: &Call, group: &str, request: Receive) -> Result<Response, ApiError> {
+    let Receive { topic, max, lease, wait, tags, sql, attempt_id } = request;
+    let consumer = call.broker.consumer(&call.caller, topic.as_str().into(), group.into())?;
+    // Such a poll would never get a message: it has no session with subscriptions.
+    if call.broker.node.catalog().topics.get(&topic).is_some_and(|known| known.kind == TopicType::Lite) {
+        return Err(invalid(format!("topic {topic} has lite topics: receive them with a gRPC client")));
+    }
+    if max == Some(0) {
+        return Err(invalid("max must be at least 1"));
+    }
+    if attempt_id.as_ref().is_some_and(String::is_empty) {
+        return Err(invalid("attempt_id is empty: leave it out, or make a new one for each receive"));
+    }
+    let filter = match (tags, sql) {
+        (tags, None) => Expression { is_sql: false, text: tags.unwrap_or_default() },
+        (None, Some(text)) => Expression { is_sql: true, text },
+        (Some(_), Some(_)) => return Err(invalid("give either tags or sql, not both")),
+    };
+    let wanted = ReceiveRequest {
+        max: i32::try_from(max.unwrap_or(1)).unwrap_or(i32::MAX),
+        lease: Some(lease.map_or(DEFAULT_LEASE, |lease| lease.0)),
+        wait: wait.map(|wait| wait.0),
+        attempt_id,
+        filter,
+        ..ReceiveRequest::default()
+    };
+    let body = match consumer.receive(wanted).await {
+        Ok(received) => body_of(received, &call.close),
+        Err(Fault::NoMessage) => Body::from(r#"{"messages":[]}"#),
+        Err(fault) => return Err(fault.into()),
+    };
+    Ok(([(CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+/// Most answers are one piece. A larger one is written as fast as the client reads it.
+fn body_of(received: Received, close: &CancellationToken) -> Body {
+    let mut pieces = Pieces::of(received);
+    let first = pieces.next().unwrap_or_default();
+    if pieces.is_complete() {
+        return first.into();
+    }
+    let (sender, rest) = mpsc::channel(1);
+    tokio::spawn(feed(pieces, sender, close.clone()));
+    Body::from_stream(stream::iter([first]).chain(ReceiverStream::new(rest)).map(Ok::<Bytes, Infallible>))
+}
+
+/// Ends when the client has everything, disconnects, or stops reading. The broker releases the messages that are left then.
+async fn feed(mut pieces: Pieces, sender: mpsc::Sender<Bytes>, close: CancellationToken) {
+    while !pieces.is_complete() {
+        match timeout(ANSWER_PIECE_WAIT_MAX, sender.reserve()).await {
+            Ok(Ok(room)) => room.send(pieces.next().unwrap_or_default()),
+            Ok(Err(_)) => return,
+            Err(_) => return close.cancel(),
+        }
+    }
+}
