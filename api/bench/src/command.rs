@@ -15,10 +15,11 @@ use tokio::net::TcpListener;
 use wire::values::parse_duration;
 
 use crate::ceiling::{Ceiling, EchoProcess};
+use crate::http::NodeUrl;
 use crate::meter::Meter;
 use crate::report::Report;
 use crate::window::Window;
-use crate::{Kind, Load, ceiling, e2e, echo, receive, remoting, send};
+use crate::{Kind, Load, ceiling, e2e, echo, http, receive, remoting, send};
 
 /// Default number of concurrent calls: sends, and receives.
 const SENDS_IN_FLIGHT: usize = 256;
@@ -47,7 +48,8 @@ pub enum BenchCommand {
   ledgermq bench send --size 1024 --batch 32 --in-flight 64 --seconds 30 -o json
   ledgermq bench send --rate 1000 --message-groups 100
   ledgermq bench send --lite-topics 1000000 --batch 32 --messages 1000000
-  ledgermq bench send --remoting --endpoint 127.0.0.1:9876")]
+  ledgermq bench send --remoting --endpoint 127.0.0.1:9876
+  ledgermq bench send --batch 32 --in-flight 64 --http http://127.0.0.1:8082")]
     Send {
         #[command(flatten)]
         load: LoadArgs,
@@ -64,6 +66,10 @@ pub enum BenchCommand {
         /// Speak the protocol of RocketMQ 4. The endpoint is then a name server, or with --direct a broker
         #[arg(long, conflicts_with_all = ["transaction", "lite_topics", "delay", "message_groups"])]
         remoting: bool,
+        /// Send over the HTTP ports of these nodes, with a connection for each concurrent call. The topic is created at the endpoint
+        #[arg(long, value_name = "URL", value_delimiter = ',',
+            conflicts_with_all = ["transaction", "lite_topics", "delay", "message_groups", "remoting", "connections"])]
+        http: Vec<NodeUrl>,
     },
     /// Measure receiving and acknowledging
     #[command(after_help = "Example:
@@ -78,6 +84,10 @@ plus their acknowledgement.")]
         /// Lease the messages for this long, instead of acknowledging them
         #[arg(long, alias = "hold", value_name = "DURATION", value_parser = parse_duration)]
         lease: Option<Duration>,
+        /// Receive over the HTTP ports of these nodes, with a connection for each concurrent call. The consumer group is created at
+        /// the endpoint
+        #[arg(long, value_name = "URL", value_delimiter = ',', conflicts_with = "connections")]
+        http: Vec<NodeUrl>,
     },
     /// Measure sending and receiving together
     #[command(after_help = "Examples:
@@ -261,7 +271,7 @@ impl BenchCommand {
 
     async fn execute(self) -> Result<(), Failure> {
         match self {
-            BenchCommand::Send { load: args, transaction, commit, lite_topics, remoting } => {
+            BenchCommand::Send { load: args, transaction, commit, lite_topics, remoting, http: nodes } => {
                 let load = match (transaction, lite_topics) {
                     (true, _) => args.shape.load_of(Kind::Half { commit }, args.endpoint, SENDS_IN_FLIGHT)?,
                     (false, Some(topics)) => {
@@ -277,18 +287,24 @@ impl BenchCommand {
                 let bar = spinner("sending");
                 let result = match remoting {
                     true => remoting::run(&load, |meter| show(&bar, meter, &load)).await,
+                    false if !nodes.is_empty() => {
+                        http::send(&load, &nodes, |meter| show(&bar, meter, &load)).await
+                    }
                     false => send::run(&load, |meter| show(&bar, meter, &load)).await,
                 };
                 finish(&bar, result, &load, args.output)
             }
-            BenchCommand::Receive { load: args, lease } => {
+            BenchCommand::Receive { load: args, lease, http: nodes } => {
                 let mut load = args.shape.load(args.endpoint, POLLS_IN_FLIGHT)?;
                 load.lease = lease;
                 if args.shape.batch == 1 {
                     load.batch = receive::BATCH_MAX;
                 }
                 let bar = spinner("receiving");
-                let result = receive::run(&load, |meter| show(&bar, meter, &load)).await;
+                let result = match nodes.is_empty() {
+                    true => receive::run(&load, |meter| show(&bar, meter, &load)).await,
+                    false => http::receive(&load, &nodes, |meter| show(&bar, meter, &load)).await,
+                };
                 finish(&bar, result, &load, args.output)
             }
             BenchCommand::E2e { load: args, window } => {

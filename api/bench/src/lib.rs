@@ -13,6 +13,7 @@ pub mod connection;
 pub mod disk;
 pub mod e2e;
 pub mod echo;
+pub mod http;
 pub mod limits;
 pub mod meter;
 pub mod pace;

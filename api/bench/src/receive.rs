@@ -28,7 +28,7 @@ pub const BATCH_MAX: usize = 32;
 const DRAINED_AFTER: Duration = Duration::from_secs(3);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The lease of messages that will be acknowledged.
-const INVISIBLE: Duration = Duration::from_secs(60);
+pub(crate) const INVISIBLE: Duration = Duration::from_secs(60);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
 
 /// Receives messages, and acknowledges them unless they are to stay leased, until the time is up or the topic is empty.
@@ -39,7 +39,13 @@ pub async fn run(load: &Load, show: impl Fn(&Meter)) -> Result<Report, ClientErr
     let sessions = target.begin_sessions(&consumer(load)).await;
     let queues = queues(load, &target).await?;
     let meter = Arc::new(Meter::begin(load));
-    let mut workers = spawn(load, &queues, &meter, None, &Window::default());
+    let report = until_drained(spawn(load, &queues, &meter, None, &Window::default()), &meter, show).await;
+    end_sessions(sessions).await;
+    Ok(report)
+}
+
+/// Lets consumers work until the time is up or the topic is empty.
+pub(crate) async fn until_drained(mut workers: JoinSet<()>, meter: &Meter, show: impl Fn(&Meter)) -> Report {
     let drained = |meter: &Meter| meter.silence().is_some_and(|silence| silence > DRAINED_AFTER);
     let ended_early = std::sync::atomic::AtomicBool::new(false);
     let enough = |meter: &Meter| {
@@ -49,13 +55,11 @@ pub async fn run(load: &Load, show: impl Fn(&Meter)) -> Result<Report, ClientErr
     };
     // Do not wait for polls without messages.
     tokio::select! {
-        () = finish(&mut workers, &meter, show, enough) => {}
-        () = cut_off(&meter, &ended_early) => {}
+        () = finish(&mut workers, meter, show, enough) => {}
+        () = cut_off(meter, &ended_early) => {}
     }
     workers.abort_all();
-    let report = meter.report(ended_early.into_inner());
-    end_sessions(sessions).await;
-    Ok(report)
+    meter.report(ended_early.into_inner())
 }
 
 /// Creates the topic and the consumer group, and moves the group behind the messages of earlier runs.
