@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::nemesis::Nemesis;
-use crate::workload::Workload;
+use crate::workload::{AnyWorkload, Work, Workload};
 
 /// The environment variable that selects the planted bug of a process.
 pub const VARIABLE: &str = "LEDGERMQ_PLANTED_BUG";
@@ -24,13 +24,13 @@ pub enum CaughtBy {
 
 /// The runs that look for a bug.
 #[derive(Clone, Debug)]
-pub struct Hunt {
+pub struct Hunt<W = Workload> {
     /// The bug's name.
     pub bug: &'static str,
     /// A description of the bug, for people.
     pub means: &'static str,
     /// The workload.
-    pub workload: Workload,
+    pub workload: W,
     /// The faults.
     pub nemeses: &'static [Nemesis],
     /// The properties of which at least one must be violated. `behaviour` means that a node ends or does not converge.
@@ -42,6 +42,33 @@ pub struct Hunt {
 }
 
 /// All hunts, in the order of the table.
+pub fn all_hunts() -> Vec<Hunt<Work>> {
+    let basic = hunts().into_iter().map(|Hunt { bug, means, workload, nemeses, violates, by, seconds }| {
+        Hunt { bug, means, workload: Work::from(workload), nemeses, violates, by, seconds }
+    });
+    // These bugs show within seconds, with or without a fault.
+    let brief = |bug, means, workload: AnyWorkload, violates| {
+        let (workload, by) = (Work::from(workload), CaughtBy::Push);
+        Hunt { bug, means, workload, nemeses: &[Nemesis::Kill], violates, by, seconds: 8 }
+    };
+    let others = [
+        brief(
+            "result-without-lease",
+            "a send that acknowledges a lease is stored although the lease has ended",
+            AnyWorkload::Pipeline,
+            &["conservation"],
+        ),
+        brief(
+            "replaced-timer-stays",
+            "a delayed message stays although another one has taken its timer key",
+            AnyWorkload::TimerKeys,
+            &["delay"],
+        ),
+    ];
+    basic.chain(others).collect()
+}
+
+/// The hunts with a basic workload.
 pub fn hunts() -> Vec<Hunt> {
     use CaughtBy::{Long, Push, Simulation};
     let hunt = |bug, means, workload, nemeses, violates, by| {
@@ -267,13 +294,13 @@ mod tests {
     fn every_hunt_knows_what_it_looks_for() {
         let known: HashSet<&str> = checkers::Property::ALL.iter().map(|property| property.name()).collect();
         let mut bugs = HashSet::new();
-        for hunt in hunts() {
+        for hunt in all_hunts() {
             assert!(bugs.insert(hunt.bug), "{} has two hunts", hunt.bug);
             assert!(!hunt.nemeses.is_empty() && !hunt.violates.is_empty(), "{hunt:?}");
             for property in hunt.violates {
                 assert!(*property == "behaviour" || known.contains(property), "unknown property {property}");
             }
         }
-        assert_eq!(bugs.len(), 22);
+        assert_eq!(bugs.len(), 24);
     }
 }

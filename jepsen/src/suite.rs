@@ -14,13 +14,13 @@ use serde::{Deserialize, Serialize};
 use crate::nemesis::Nemesis;
 use crate::recorder::digest;
 use crate::run::{Report, unfit};
-use crate::workload::{Work, Workload};
+use crate::workload::{AnyWorkload, Work, Workload};
 
 /// The tiers of the suite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Tier {
-    /// Eleven runs of 20 s, each with one fault, and a shorter one with the operator: for every push
+    /// Twelve runs of 20 s, most with one fault, and a shorter one with the operator: for every push
     Push,
     /// Every workload under every fault, alone and in pairs: an hour or more
     Long,
@@ -78,7 +78,7 @@ const PUSH_OPERATOR_SECONDS: u64 = 10;
 const LONG_SECONDS: u64 = 30;
 /// The number of pairs of faults in the long tier.
 const PAIRS: usize = 12;
-/// The number of runs over which the workloads are distributed, for each fault of the long tier.
+/// The number of runs over which the basic workloads are distributed, for each fault of the long tier.
 const DEALT: usize = 3;
 
 /// The runs of a tier in order, for a cluster with this number of nodes.
@@ -114,7 +114,20 @@ fn push(seed: u64) -> Vec<Entry> {
         seconds: if nemesis == Operator { PUSH_OPERATOR_SECONDS } else { PUSH_SECONDS },
         seed: seed.wrapping_add(number as u64),
     };
-    pairs.into_iter().enumerate().map(entry).collect()
+    let last = Entry {
+        work: work_queues(),
+        nemeses: vec![Kill, Pause, Partition],
+        overlap: false,
+        broker_groups: 2,
+        seconds: PUSH_SECONDS,
+        seed: seed.wrapping_add(pairs.len() as u64),
+    };
+    pairs.into_iter().enumerate().map(entry).chain([last]).collect()
+}
+
+/// The workloads of work queues. They share a run, which can have any fault.
+fn work_queues() -> Work {
+    Work::of_any(vec![AnyWorkload::Pipeline, AnyWorkload::TimerKeys]).expect("they have their own topics")
 }
 
 /// Every workload under every fault, and under pairs of faults, in random order, so that a short suite covers all kinds too.
@@ -127,7 +140,7 @@ fn long(nodes: usize, seed: u64) -> Vec<Entry> {
     let entries = troubles.into_iter().flat_map(|nemeses| {
         let name: Vec<String> = nemeses.iter().map(|nemesis| nemesis.name()).collect();
         let works = dealt(&nemeses, nodes, &mut choices(seed, &name.join("+")));
-        works.into_iter().map(move |work| entry(work, nemeses.clone(), seed))
+        works.into_iter().chain([work_queues()]).map(move |work| entry(work, nemeses.clone(), seed))
     });
     let mut entries: Vec<Entry> = entries.collect();
     entries.sort_by_key(|entry| choices(seed, &entry.name()).random::<u64>());
@@ -164,7 +177,7 @@ fn pairs(nodes: usize, seed: u64) -> Vec<Vec<Nemesis>> {
     pairs
 }
 
-/// Distributes all workloads that can run under these faults over a few runs.
+/// Distributes all basic workloads that can run under these faults over a few runs.
 fn dealt(nemeses: &[Nemesis], nodes: usize, choices: &mut StdRng) -> Vec<Work> {
     let is_fit = |kind: &Workload| nemeses.iter().all(|nemesis| unfit(*kind, *nemesis, nodes).is_none());
     let mut kinds: Vec<Workload> = Workload::ALL.into_iter().filter(is_fit).collect();
@@ -284,12 +297,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_push_tier_is_twelve_single_faults_with_every_workload() {
+    fn the_push_tier_is_thirteen_short_runs_with_every_workload() {
         let entries = entries(Tier::Push, 3, 1);
-        assert_eq!(entries.len(), 12);
-        let works: HashSet<Work> = entries.iter().map(|entry| entry.work.clone()).collect();
-        assert_eq!(works.len(), Workload::ALL.len(), "{works:?}");
-        assert!(entries.iter().all(|entry| entry.nemeses.len() == 1 && entry.seconds <= PUSH_SECONDS));
+        assert_eq!(entries.len(), 13);
+        let kinds: HashSet<&AnyWorkload> = entries.iter().flat_map(|entry| entry.work.all()).collect();
+        assert_eq!(kinds.len(), AnyWorkload::value_variants().len(), "{kinds:?}");
+        assert!(entries.iter().all(|entry| !entry.overlap && entry.seconds <= PUSH_SECONDS));
         assert!(entries.iter().any(|entry| entry.nemeses == [Nemesis::Operator]));
         assert!(entries.iter().any(|entry| entry.broker_groups == 2));
     }
@@ -330,6 +343,17 @@ mod tests {
             let two = entries.iter().filter(|entry| entry.broker_groups == 2).count();
             assert!(two > entries.len() / 4, "{two} of {} have two broker groups", entries.len());
         }
+    }
+
+    #[test]
+    fn the_long_tier_has_work_queues_under_every_fault_with_one_and_two_broker_groups() {
+        let mut entries = entries(Tier::Long, 3, 1);
+        entries.retain(|entry| entry.work == work_queues());
+        for nemesis in Nemesis::all().iter().filter(|nemesis| nemesis.unfit_for(3).is_none()) {
+            assert!(entries.iter().any(|entry| entry.nemeses == [*nemesis]), "{nemesis:?}");
+        }
+        let groups: HashSet<usize> = entries.iter().map(|entry| entry.broker_groups).collect();
+        assert_eq!(groups, HashSet::from([1, 2]));
     }
 
     #[test]

@@ -31,5 +31,7 @@ mod verdict;
 mod story;
 
 pub use evidence::{Evidence, Resolution, Resolved};
+pub use properties::pipeline::check as check_pipelines;
+pub use properties::timer_keys::check as check_timer_keys;
 pub use property::{Property, check_all};
 pub use verdict::{Example, Losses, Verdict};

@@ -40,6 +40,12 @@ pub fn body_of(id: &str) -> u64 {
     id.bytes().fold(7, |sum, byte| sum * 31 + u64::from(byte))
 }
 
+/// The examples of a verdict, one a line. Panics if it is no violation.
+pub fn violations(verdict: Verdict) -> String {
+    let Verdict::Violated { examples, .. } = verdict else { panic!("no violation: {verdict:?}") };
+    examples.into_iter().map(|example| example.what + "\n").collect()
+}
+
 impl Story {
     pub fn new() -> Story {
         Story { lines: Vec::new(), header: header() }

@@ -12,8 +12,9 @@ use serde_json::json;
 use super::run::{CommonArgs, commit};
 use super::{Format, on_this_thread, print};
 use crate::cluster::Binary;
-use crate::planted::{Catch, CaughtBy, Hunt, VARIABLE, hunts};
+use crate::planted::{Catch, CaughtBy, Hunt, VARIABLE, all_hunts};
 use crate::run::{Report, RunOptions, run_with};
+use crate::workload::Work;
 
 /// `jepsen planted ...`
 #[derive(Debug, Args)]
@@ -48,7 +49,7 @@ pub struct PlantedArgs {
 impl PlantedArgs {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let binary = Binary::find(self.common.binary.as_deref())?;
-        let chosen: Vec<Hunt> = hunts()
+        let chosen: Vec<Hunt<Work>> = all_hunts()
             .into_iter()
             .filter(|hunt| self.bug.is_empty() || self.bug.iter().any(|bug| bug == hunt.bug))
             .filter(|hunt| !self.push || hunt.by == CaughtBy::Push)
@@ -67,7 +68,12 @@ impl PlantedArgs {
 
     /// Returns the results in the order of `hunts`. Each job has a thread: the checkers of one run must not stall the clients of
     /// another, which would count as a violation there.
-    fn hunt_all(&self, hunts: &[Hunt], directory: &Path, binary: &Binary) -> anyhow::Result<Vec<Catch>> {
+    fn hunt_all(
+        &self,
+        hunts: &[Hunt<Work>],
+        directory: &Path,
+        binary: &Binary,
+    ) -> anyhow::Result<Vec<Catch>> {
         let (next, bars) = (AtomicUsize::new(0), MultiProgress::new());
         let job = || {
             on_this_thread(async {
@@ -92,7 +98,13 @@ impl PlantedArgs {
         Ok(catches.into_iter().map(|(_, catch)| catch).collect())
     }
 
-    async fn hunt(&self, hunt: &Hunt, directory: &Path, binary: &Binary, bars: &MultiProgress) -> Catch {
+    async fn hunt(
+        &self,
+        hunt: &Hunt<Work>,
+        directory: &Path,
+        binary: &Binary,
+        bars: &MultiProgress,
+    ) -> Catch {
         let begun = Instant::now();
         let mut catch = Catch {
             bug: hunt.bug.to_owned(),
@@ -121,9 +133,9 @@ impl PlantedArgs {
         catch
     }
 
-    fn options(&self, hunt: &Hunt, directory: &Path, seed: u64) -> RunOptions {
+    fn options(&self, hunt: &Hunt<Work>, directory: &Path, seed: u64) -> RunOptions {
         RunOptions {
-            work: hunt.workload.into(),
+            work: hunt.workload.clone(),
             nemeses: hunt.nemeses.to_vec(),
             overlap: false,
             lasting: Duration::from_secs(hunt.seconds),
@@ -140,7 +152,7 @@ impl PlantedArgs {
     }
 }
 
-fn note(catch: &mut Catch, hunt: &Hunt, report: &Report) {
+fn note(catch: &mut Catch, hunt: &Hunt<Work>, report: &Report) {
     catch.violated = report.violated();
     catch.caught = catch.violated.iter().any(|violated| hunt.violates.contains(&violated.as_str()));
     if !catch.caught {
@@ -149,7 +161,7 @@ fn note(catch: &mut Catch, hunt: &Hunt, report: &Report) {
 }
 
 fn names() -> String {
-    hunts().iter().map(|hunt| hunt.bug).collect::<Vec<_>>().join(", ")
+    all_hunts().iter().map(|hunt| hunt.bug).collect::<Vec<_>>().join(", ")
 }
 
 fn row(catch: &Catch) -> String {
@@ -167,7 +179,7 @@ fn row(catch: &Catch) -> String {
     )
 }
 
-fn table(hunts: &[Hunt], catches: &[Catch]) {
+fn table(hunts: &[Hunt<Work>], catches: &[Catch]) {
     println!("| Bug | Is | Looked for with | Found by | Violated | Seconds |");
     println!("|---|---|---|---|---|---|");
     for (hunt, catch) in hunts.iter().zip(catches) {
@@ -183,7 +195,7 @@ fn table(hunts: &[Hunt], catches: &[Catch]) {
             "| {} | {} | {} under {} | {found} | {} | {} |",
             hunt.bug,
             hunt.means,
-            hunt.workload.name(),
+            hunt.workload,
             nemeses.join(", "),
             catch.violated.join(", "),
             catch.seconds

@@ -12,7 +12,7 @@ use super::print;
 use crate::cluster::{Binary, Protection};
 use crate::nemesis::Nemesis;
 use crate::run::{RunOptions, run_with, unfit};
-use crate::workload::{Load, Work, Workload};
+use crate::workload::{AnyWorkload, Load, Work};
 
 /// `jepsen run ...`
 #[derive(Debug, Args)]
@@ -24,7 +24,7 @@ proves nothing.")]
 pub struct RunArgs {
     /// What the clients do; several workloads, separated by commas, run at the same time
     #[arg(long, value_enum, value_delimiter = ',', default_value = "queue")]
-    workload: Vec<Workload>,
+    workload: Vec<AnyWorkload>,
     /// Faults, separated by commas [default: none]
     #[arg(long, value_enum, value_delimiter = ',')]
     nemesis: Vec<Nemesis>,
@@ -123,7 +123,7 @@ pub fn commit() -> String {
 impl RunArgs {
     pub async fn run(self) -> anyhow::Result<ExitCode> {
         ensure!((1..=86_400).contains(&self.seconds), "--seconds must be 1 to 86400, not {}", self.seconds);
-        let work = Work::of(self.workload.clone()).map_err(anyhow::Error::msg)?;
+        let work = Work::of_any(self.workload.clone()).map_err(anyhow::Error::msg)?;
         let alone = self.nemesis.iter().find(|nemesis| nemesis.stands_alone());
         if let Some(nemesis) = alone.filter(|_| self.overlap && self.nemesis.len() > 1) {
             anyhow::bail!("{} cannot run together with other faults: remove --overlap", nemesis.name());
@@ -133,6 +133,9 @@ impl RunArgs {
                 if let Some(why) = unfit(kind, nemesis, self.nodes) {
                     anyhow::bail!("workload {} cannot run under {}: {why}", kind.name(), nemesis.name());
                 }
+            }
+            if let Some(why) = nemesis.unfit_for(self.nodes) {
+                anyhow::bail!("workload {work} cannot run under {}: {why}", nemesis.name());
             }
             let clash = self.nemesis.iter().find(|other| self.overlap && nemesis.clashes_with(**other));
             if let Some(other) = clash {

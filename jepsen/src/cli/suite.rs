@@ -89,7 +89,7 @@ impl SuiteArgs {
             seed: entry.seed,
             nodes: self.nodes,
             broker_groups: entry.broker_groups,
-            load: self.common.load().shared_by(entry.work.kinds().len()),
+            load: self.common.load().shared_by(entry.work.all().len()),
             directory: directory.join(entry.name()),
             keep: false,
             environment: Vec::new(),

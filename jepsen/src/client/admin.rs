@@ -159,12 +159,26 @@ impl Client {
     /// # Errors
     /// If it was rejected, or no node did it in time.
     pub async fn create_topic(&mut self, topic: &TopicSpec) -> Result<(), AdminError> {
+        self.create_topic_with(topic, admin::TopicSettings::default()).await
+    }
+
+    /// As [`Client::create_topic`], for a topic that keeps unacknowledged messages.
+    pub(crate) async fn create_keeping_topic(&mut self, topic: &TopicSpec) -> Result<(), AdminError> {
+        let settings = admin::TopicSettings { keep_unacknowledged: Some(true), ..Default::default() };
+        self.create_topic_with(topic, settings).await
+    }
+
+    async fn create_topic_with(
+        &mut self,
+        topic: &TopicSpec,
+        others: admin::TopicSettings,
+    ) -> Result<(), AdminError> {
         let ms = |duration: Duration| duration.as_millis() as u64;
         let settings = admin::TopicSettings {
             retention_ms: topic.retention.map(ms),
             compact: topic.compaction.map(|_| true),
             deletes_kept_ms: topic.compaction.map(|compaction| ms(compaction.deletes_kept)),
-            ..Default::default()
+            ..others
         };
         let wire = admin::CreateTopicRequest {
             name: topic.name.clone(),

@@ -13,6 +13,7 @@ mod send;
 mod settle;
 mod value;
 mod votes;
+mod work_queue;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -45,8 +45,11 @@ pub struct Sent {
     pub recall_handle: String,
 }
 
+/// The names and values of a message's properties.
+type Properties<'a> = [(&'a str, &'a str)];
+
 impl Outgoing {
-    fn wire(&self) -> v2::Message {
+    fn wire(&self, properties: &Properties<'_>) -> v2::Message {
         let kind = match self {
             Outgoing { half: true, .. } => v2::MessageType::Transaction,
             Outgoing { due: Some(_), .. } => v2::MessageType::Delay,
@@ -71,8 +74,11 @@ impl Outgoing {
         v2::Message {
             topic: Some(resource(&self.topic)),
             system_properties: Some(system),
+            user_properties: properties
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect(),
             body: self.body.clone().into(),
-            ..Default::default()
         }
     }
 }
@@ -80,9 +86,19 @@ impl Outgoing {
 impl Client {
     /// Sends one message until its outcome is known or `total` is over.
     pub async fn send(&mut self, message: &Outgoing, total: Duration) -> Ended<Sent> {
+        self.send_with(message, &[], total).await
+    }
+
+    /// As [`Client::send`], with properties.
+    pub(super) async fn send_with(
+        &mut self,
+        message: &Outgoing,
+        properties: &Properties<'_>,
+        total: Duration,
+    ) -> Ended<Sent> {
         let messages = std::slice::from_ref(message);
         self.persist(total, async |client: &Client, timeout| {
-            match client.send_attempt(messages, timeout).await {
+            match client.send_attempt(messages, properties, timeout).await {
                 Attempt::Answer(mut entries) if entries.len() == 1 => entries.remove(0),
                 Attempt::Answer(entries) => {
                     let why = format!("{} entries for one message", entries.len());
@@ -100,7 +116,7 @@ impl Client {
     pub async fn send_batch(&mut self, messages: &[Outgoing], total: Duration) -> Vec<(Ended<Sent>, u32)> {
         let begun = tokio::time::Instant::now();
         let timeout = self.attempt_timeout.min(total);
-        let entries = match tokio::time::timeout(timeout, self.send_attempt(messages, timeout)).await {
+        let entries = match tokio::time::timeout(timeout, self.send_attempt(messages, &[], timeout)).await {
             Ok(Attempt::Answer(entries)) if entries.len() == messages.len() => entries,
             Ok(Attempt::Answer(_)) => {
                 let why = "the answer has a different number of entries than messages".to_owned();
@@ -133,8 +149,13 @@ impl Client {
     }
 
     /// Makes one attempt at the next node. Returns an entry for each message.
-    async fn send_attempt(&self, messages: &[Outgoing], timeout: Duration) -> Attempt<Vec<Attempt<Sent>>> {
-        let messages = messages.iter().map(Outgoing::wire).collect();
+    async fn send_attempt(
+        &self,
+        messages: &[Outgoing],
+        properties: &Properties<'_>,
+        timeout: Duration,
+    ) -> Attempt<Vec<Attempt<Sent>>> {
+        let messages = messages.iter().map(|message| message.wire(properties)).collect();
         let request = self.request(v2::SendMessageRequest { messages }, timeout);
         let answer = match self.messaging().send_message(request).await {
             Ok(answer) => answer.into_inner(),

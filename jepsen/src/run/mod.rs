@@ -7,6 +7,7 @@ mod options;
 mod outcome;
 mod restart;
 mod source;
+mod work_queue_coverage;
 
 use std::fs::File;
 use std::path::Path;
@@ -25,7 +26,9 @@ use crate::limits::{
     AFTER_HEALING, CONVERGENCE_MAX, PROCESSES_PATIENCE, READINESS_OF_TOPICS, RELEASE_LATE_MAX, slowness,
 };
 use crate::nemesis::{Conductor, Nemesis, Troubles};
-use crate::workload::{Arena, Needs, Workload, drain, read_registers};
+use crate::workload::{
+    AnyWorkload, Arena, Needs, Work, Workload, create_pipeline_topics, drain, read_registers,
+};
 use final_reads::FinalReads;
 
 pub use options::{RunOptions, unfit};
@@ -111,7 +114,7 @@ async fn on_cluster(
         true => Some(source::start(binary, brokers, &options.directory.join("cluster")).await?),
         false => None,
     };
-    prepare(brokers, &needs).await?;
+    prepare(brokers, &options.work, &needs).await?;
     let arena =
         Arena::with(brokers.keys(), brokers.addresses(), options.seed, options.run_id(), options.load);
     let header = header(protection, options, &arena, &needs);
@@ -169,6 +172,7 @@ async fn on_cluster(
     let path = options.directory.join(HISTORY_NAME);
     outcome.header.nemesis = options.nemeses.iter().map(|nemesis| nemesis.name()).collect();
     let mut coverage = coverage::of(options, &outcome.operations, &outcome.troubles);
+    coverage.extend(work_queue_coverage::of(&options.work, &outcome.operations));
     coverage.extend(coverage::of_states(options, &outcome.reads));
     coverage.extend(coverage::of_topics(options, &outcome.needs, &outcome.operations));
     coverage.extend(coverage::of_deliveries(&outcome.needs, &outcome.operations, loaded_ns));
@@ -207,8 +211,11 @@ fn header(protection: Protection, options: &RunOptions, arena: &Arena, needs: &N
 }
 
 /// Creates the topics and consumer groups, and waits until every node knows them.
-async fn prepare(brokers: &Brokers, needs: &Needs) -> Result<(), AdminError> {
+async fn prepare(brokers: &Brokers, work: &Work, needs: &Needs) -> Result<(), AdminError> {
     let mut client = brokers.client("jepsen-setup");
+    if work.all().contains(&AnyWorkload::Pipeline) {
+        create_pipeline_topics(&mut client).await?;
+    }
     for topic in &needs.topics {
         client.create_topic(topic).await?;
     }
@@ -232,7 +239,7 @@ async fn load(
     let mut processes = options.work.start(arena);
     let conductor = Conductor::new(brokers.clone(), arena.clone(), &options.nemeses);
     // Not the copy of a mirror, and no topic whose workload depends on its retention.
-    let own = options.work.kinds().iter().filter(|kind| **kind != Workload::Mirror);
+    let own = options.work.all().iter().filter(|kind| **kind != AnyWorkload::Basic(Workload::Mirror));
     let lasting = own.flat_map(|kind| kind.needs().topics).filter(|topic| !topic.loses_messages());
     conductor.entrust(lasting.map(|topic| topic.name).collect()).await;
     let playing = {

@@ -199,6 +199,7 @@ pub fn judge(
     let text = page.text();
     let verdicts: Vec<_> = page.properties.into_iter().map(|line| (line.property, line.verdict)).collect();
     obstacles.extend(unchecked(&options.work, &verdicts));
+    obstacles.extend(unchecked_parts(&options.work, &history));
     Ok(Report {
         workload: options.work.to_string(),
         nemesis: options.nemesis_names(),
@@ -234,6 +235,15 @@ fn unchecked(work: &Work, verdicts: &[(Property, Verdict)]) -> Vec<String> {
     };
     let kinds = work.kinds().iter().map(|kind| (kind.property(), kind.name()));
     kinds.filter_map(|(property, name)| why_not(property).map(|why| sentence(why, property, name))).collect()
+}
+
+/// The same for workloads that are made for a part of a property: the other parts can hold without them.
+fn unchecked_parts(work: &Work, history: &History) -> Vec<String> {
+    let sentences = work.all().iter().filter_map(|kind| match kind.check_part(history)? {
+        Verdict::NotChecked { why } => Some(format!("workload {} tested nothing: {why}", kind.name())),
+        _ => None,
+    });
+    sentences.collect()
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use proto::admin;
 use rand::Rng;
 use tokio::time::Instant;
 
-use super::{Arena, Process};
+use super::{Arena, Process, pipeline};
 use crate::client::{AdminError, Client, Ended, Poll, Received};
 use crate::limits::{
     DRAIN_PATIENCE, LEASE_MIN, POLL_INTERVAL, POLL_WAIT_MIN, RECEIVE_PATIENCE, REQUEST_PATIENCE,
@@ -112,7 +112,7 @@ impl<'a> Consumer<'a> {
         self.arena.recorder.end(begun, &ended, Call::Farewell(Farewell { group: self.group.clone() }));
     }
 
-    fn lease(&self, message: &Received) -> Lease {
+    pub(super) fn lease(&self, message: &Received) -> Lease {
         Lease {
             group: self.group.clone(),
             message: message.message_id.clone(),
@@ -143,7 +143,8 @@ fn delivery(message: &Received) -> Delivery {
     }
 }
 
-/// Reads a topic for a consumer group to its end, with several processes that acknowledge everything.
+/// Reads a topic for a consumer group to its end, with several processes that acknowledge everything. A stage of the
+/// pipeline sends its results, too.
 ///
 /// # Errors
 /// If no node reports the cursors of the consumer group.
@@ -159,7 +160,7 @@ pub async fn drain(arena: &Rc<Arena>, subscription: &Subscription) -> Result<Dra
         for round in rounds.collect::<Vec<_>>() {
             round.await.expect("a drainer does not panic");
         }
-        if is_drained(&mut looker, subscription).await? {
+        if is_finished(&mut looker, subscription).await? {
             break true;
         }
         if Instant::now() >= deadline {
@@ -178,6 +179,9 @@ pub async fn drain(arena: &Rc<Arena>, subscription: &Subscription) -> Result<Dra
 
 /// Receives and acknowledges messages until a poll stays empty.
 async fn drain_round(arena: &Arena, subscription: &Subscription) {
+    if let Some(stage) = pipeline::stage_of(subscription) {
+        return pipeline::drain_round(arena, stage).await;
+    }
     let mut consumer = Consumer::new(arena, &subscription.group, &subscription.topic);
     loop {
         let messages = consumer.receive(32, LEASE_MIN).await;
@@ -188,6 +192,16 @@ async fn drain_round(arena: &Arena, subscription: &Subscription) {
             let _ = consumer.acknowledge(message).await;
         }
     }
+}
+
+/// Whether a subscription is drained, and no earlier stage of the pipeline can give it more messages.
+async fn is_finished(client: &mut Client, subscription: &Subscription) -> Result<bool, AdminError> {
+    for earlier in pipeline::stages_before(subscription) {
+        if !is_drained(client, &earlier).await? {
+            return Ok(false);
+        }
+    }
+    is_drained(client, subscription).await
 }
 
 /// Whether a consumer group has acknowledged all messages in a topic.

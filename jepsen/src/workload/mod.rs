@@ -1,5 +1,6 @@
 //! The workloads of the clients, one kind per file. All random choices come from the seed.
 
+mod any;
 mod consumer;
 mod deduplication;
 mod delay;
@@ -7,12 +8,14 @@ mod fifo;
 mod leases;
 mod membership;
 mod mirror;
+mod pipeline;
 mod priority;
 mod producer;
 mod pull;
 mod queue;
 mod registers;
 mod short_lived;
+mod timer_keys;
 mod transactions;
 mod work;
 
@@ -34,14 +37,17 @@ use crate::client::{Client, GroupSpec, TopicSpec};
 use crate::cluster::Keys;
 use crate::recorder::Recorder;
 
+pub use any::AnyWorkload;
 pub use consumer::{drain, is_drained};
 pub use delay::{TOPIC as DELAY_TOPIC, wait_through};
 pub(crate) use mirror::begin_by as begin_mirror_by;
 pub use mirror::{PROMOTION, begin as begin_mirror, source as mirror_source};
+pub(crate) use pipeline::{TOPICS as PIPELINE_TOPICS, create_topics as create_pipeline_topics};
 pub use registers::read_all as read_registers;
+pub(crate) use timer_keys::TOPIC as TIMER_KEYS_TOPIC;
 pub use work::Work;
 
-/// A kind of workload.
+/// A basic kind of workload. [`AnyWorkload`] has all kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Workload {
@@ -167,6 +173,13 @@ pub struct Needs {
 }
 
 impl Needs {
+    fn add(&mut self, more: Needs) {
+        self.topics.extend(more.topics);
+        self.groups.extend(more.groups);
+        self.subscriptions.extend(more.subscriptions);
+        self.settle = self.settle.max(more.settle);
+    }
+
     /// Creates the needs for one topic with one consumer group.
     fn simple(topic: TopicSpec, group: GroupSpec) -> Needs {
         let subscription = Subscription {
@@ -320,7 +333,7 @@ mod tests {
 
     #[test]
     fn what_a_workload_reads_it_makes() {
-        for workload in Workload::ALL {
+        for workload in AnyWorkload::value_variants() {
             let needs = workload.needs();
             assert!(!needs.topics.is_empty(), "{workload:?} needs no topic");
             for subscription in &needs.subscriptions {

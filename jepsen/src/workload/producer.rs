@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use checkers::history::{Call, Kind, Send};
+use checkers::history::{Call, Kind, Lease, Send};
 use rand::Rng;
 
 use super::{Arena, Process};
@@ -61,6 +61,14 @@ impl<'a> Producer<'a> {
         for (message, (ended, attempts)) in messages.iter().zip(&ended) {
             self.record(begun, message, ended, *attempts);
         }
+    }
+
+    /// Sends a message and acknowledges a lease in one step, and records both.
+    pub(super) async fn send_acknowledging(&mut self, message: &Outgoing, lease: Lease) {
+        let begun = self.arena.recorder.begin(self.process.number);
+        let ended = self.process.client.send_acknowledging(message, &lease.receipt).await;
+        self.record(begun, message, &ended, self.process.client.attempts());
+        self.arena.recorder.end(begun, &ended, Call::Acknowledge(lease));
     }
 
     /// Records a send that has ended.

@@ -6,16 +6,40 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-use super::{Arena, Needs, Workload};
+use super::{AnyWorkload, Arena, Needs, Workload};
 
 /// The workloads of a run, one or several.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Work(Vec<Workload>);
+#[serde(try_from = "Vec<AnyWorkload>", into = "Vec<AnyWorkload>")]
+pub struct Work {
+    /// The basic ones of `all`.
+    basic: Vec<Workload>,
+    all: Vec<AnyWorkload>,
+}
 
 impl From<Workload> for Work {
     fn from(one: Workload) -> Work {
-        Work(vec![one])
+        AnyWorkload::Basic(one).into()
+    }
+}
+
+impl From<AnyWorkload> for Work {
+    fn from(one: AnyWorkload) -> Work {
+        Work::new(vec![one])
+    }
+}
+
+impl TryFrom<Vec<AnyWorkload>> for Work {
+    type Error = String;
+
+    fn try_from(kinds: Vec<AnyWorkload>) -> Result<Work, String> {
+        Work::of_any(kinds)
+    }
+}
+
+impl From<Work> for Vec<AnyWorkload> {
+    fn from(work: Work) -> Vec<AnyWorkload> {
+        work.all
     }
 }
 
@@ -25,7 +49,15 @@ impl Work {
     /// # Errors
     /// If there are none, or two of them use the same topic.
     pub fn of(kinds: Vec<Workload>) -> Result<Work, String> {
-        let mut owners: Vec<(String, Workload)> = Vec::new();
+        Work::of_any(kinds.into_iter().map(AnyWorkload::Basic).collect())
+    }
+
+    /// Combines workloads of any kind.
+    ///
+    /// # Errors
+    /// As for [`Work::of`].
+    pub fn of_any(kinds: Vec<AnyWorkload>) -> Result<Work, String> {
+        let mut owners: Vec<(String, AnyWorkload)> = Vec::new();
         for &kind in &kinds {
             for topic in kind.needs().topics {
                 if let Some((_, owner)) = owners.iter().find(|(name, _)| *name == topic.name) {
@@ -41,18 +73,31 @@ impl Work {
         }
         match kinds.is_empty() {
             true => Err("no workload given".to_owned()),
-            false => Ok(Work(kinds)),
+            false => Ok(Work::new(kinds)),
         }
     }
 
+    fn new(all: Vec<AnyWorkload>) -> Work {
+        let basic = all.iter().filter_map(|kind| match kind {
+            AnyWorkload::Basic(basic) => Some(*basic),
+            _ => None,
+        });
+        Work { basic: basic.collect(), all }
+    }
+
     /// The workloads.
+    pub fn all(&self) -> &[AnyWorkload] {
+        &self.all
+    }
+
+    /// The basic workloads among them.
     pub fn kinds(&self) -> &[Workload] {
-        &self.0
+        &self.basic
     }
 
     /// Whether this workload is included.
     pub fn has(&self, kind: Workload) -> bool {
-        self.0.contains(&kind)
+        self.basic.contains(&kind)
     }
 
     /// The form for the command line.
@@ -61,17 +106,14 @@ impl Work {
     }
 
     fn names(&self, between: &str) -> String {
-        self.0.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(between)
+        self.all.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(between)
     }
 
     /// The topics and consumer groups of all workloads.
     pub fn needs(&self) -> Needs {
         let mut all = Needs::default();
-        for needs in self.0.iter().map(|kind| kind.needs()) {
-            all.topics.extend(needs.topics);
-            all.groups.extend(needs.groups);
-            all.subscriptions.extend(needs.subscriptions);
-            all.settle = all.settle.max(needs.settle);
+        for kind in &self.all {
+            all.add(kind.needs());
         }
         all
     }
@@ -79,7 +121,7 @@ impl Work {
     /// Starts the processes of all workloads. They end when the arena does.
     pub fn start(&self, arena: &Rc<Arena>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
-        for kind in &self.0 {
+        for kind in &self.all {
             kind.start(arena, &mut tasks);
         }
         tasks
@@ -108,5 +150,14 @@ mod tests {
         assert!(error.contains("queue and membership both use topic"), "{error}");
         assert!(Work::of(vec![Workload::Fifo, Workload::Fifo]).is_err());
         assert!(Work::of(Vec::new()).is_err());
+    }
+
+    #[test]
+    fn work_is_a_list_of_names_in_json() {
+        let work = Work::of_any(vec![Workload::Fifo.into(), AnyWorkload::TimerKeys]).unwrap();
+        assert_eq!(work.kinds(), [Workload::Fifo]);
+        let json = serde_json::to_string(&work).unwrap();
+        assert_eq!(json, r#"["fifo","timer-keys"]"#);
+        assert_eq!(serde_json::from_str::<Work>(&json).unwrap(), work);
     }
 }

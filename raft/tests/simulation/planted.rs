@@ -10,9 +10,9 @@ use crate::run::{DISK_SEEDS_FROM, LEADER_SEEDS_FROM, MIRROR_SEEDS_FROM, TIER_SEE
 
 /// The bugs that the simulation must find, each with the maximum number of seeds.
 ///
-/// Three bugs are missing. `corrupt-frame-skipped` and `metadata-loss-deletes-data` need faults that damage or delete
+/// Some bugs are missing. `corrupt-frame-skipped` and `metadata-loss-deletes-data` need faults that damage or delete
 /// data on disk, which no plan has. `replica-diverges` needs several processes, but all nodes of a simulation are in
-/// one.
+/// one. No client here makes the calls that `result-without-lease` and `replaced-timer-stays` break.
 const REACHED: &[(PlantedBug, u64)] = &[
     (PlantedBug::AckBeforeFsync, 40),
     (PlantedBug::AckBeforeQuorum, 40),

@@ -1,6 +1,6 @@
 //! The messages: their sends, the ends of their transactions, and their final location.
 
-use super::{Evidence, MessageNumber};
+use super::{Evidence, MessageNumber, Replaced};
 use crate::history::{Call, Kind, Outcome, Place, Send, Symbol};
 
 /// A message.
@@ -16,6 +16,8 @@ pub(crate) struct Message {
     pub(super) seen: (u32, u32),
     /// When a recall of it was called, and the outcome.
     pub recalled: Option<(u64, Outcome)>,
+    /// Whether another message took its timer key.
+    pub replaced: Replaced,
     /// When the broker first reported that its transaction had expired.
     pub expired_ns: Option<u64>,
 }
@@ -53,7 +55,8 @@ pub(crate) enum Fate {
 
 impl Message {
     pub(super) fn new(id: Symbol) -> Message {
-        Message { id, sends: (0, 0), endings: (0, 0), seen: (0, 0), recalled: None, expired_ns: None }
+        let (recalled, replaced) = (None, Replaced::No);
+        Message { id, sends: (0, 0), endings: (0, 0), seen: (0, 0), recalled, replaced, expired_ns: None }
     }
 }
 

@@ -7,6 +7,7 @@ mod message;
 mod place;
 mod resolution;
 mod settlement;
+mod timer;
 
 use std::collections::HashMap;
 
@@ -17,6 +18,7 @@ pub(crate) use message::{Ending, Fate, Message, SendRef, SentAs};
 pub(crate) use place::{Seen, Source};
 pub use resolution::{Resolution, Resolved};
 pub(crate) use settlement::{Course, DeliveryRef, SettleKind, SettleRef};
+pub(crate) use timer::Replaced;
 
 /// The index of a message in [`Evidence::messages`].
 pub(crate) type MessageNumber = u32;
@@ -70,6 +72,7 @@ impl<'h> Evidence<'h> {
             read_topics,
         };
         evidence.collect_sends();
+        evidence.find_replaced();
         evidence.collect_places();
         evidence.collect_deliveries();
         evidence.collect_farewells();

@@ -46,7 +46,8 @@ pub enum Call<S = String> {
     Send(Send<S>),
     /// Receives and leases messages. With [`Outcome::Info`], the messages that arrived before the call failed.
     Receive(Receive<S>),
-    /// Acknowledges a leased message.
+    /// Acknowledges a leased message. A call that also sends a result is recorded as this operation and a [`Call::Send`], with
+    /// the same process and the same `invoke_ns`.
     Acknowledge(Lease<S>),
     /// Changes when a lease ends; zero nacks the message.
     ChangeInvisible(ChangeInvisible<S>),
@@ -71,7 +72,7 @@ pub enum Call<S = String> {
         /// The half messages of the answer.
         messages: Vec<S>,
     },
-    /// Recalls a delayed message before it is due.
+    /// Recalls a delayed message before it is due, by its handle or its timer key.
     Recall(Recall<S>),
     /// Makes a node a voter of a Raft group, or a learner.
     ChangeVotes(ChangeVotes<S>),
@@ -89,11 +90,13 @@ pub enum Call<S = String> {
 pub struct Send<S = String> {
     /// The topic.
     pub topic: S,
-    /// The message's id, chosen by the client. A second send with the same id is a repetition.
+    /// The message's id, chosen by the client. A second send with the same id is a repetition; with a timer key it
+    /// moves the message to another due time.
     pub message: S,
     /// A digest of the body. Any function will do, if the whole history uses the same one.
     pub body: u64,
-    /// The message group, if the message is ordered.
+    /// The message group, if the message is ordered. For a delayed message it is the timer key: the message replaces the
+    /// waiting one of its topic that has this key.
     #[serde(default = "none", skip_serializing_if = "Option::is_none")]
     pub message_group: Option<S>,
     /// When the message becomes visible.

@@ -1,10 +1,12 @@
 //! Conservation: after a consumer group has received everything, each committed message ended in exactly one state for it:
-//! acknowledged or dead-lettered. None is lost, and none has both states.
+//! acknowledged or dead-lettered. None is lost, and none has both states. [`crate::properties::pipeline`] follows the
+//! messages whose acknowledgement also sent a result.
 
 use std::collections::HashMap;
 
 use crate::evidence::{Course, Evidence, Fate, MessageNumber, SettleKind, Source};
 use crate::history::{Drained, Outcome, Subscription, Symbol};
+use crate::properties::pipeline;
 use crate::properties::redelivery::attempts_max;
 use crate::verdict::{Tally, Verdict};
 
@@ -19,6 +21,7 @@ pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
             Reader::new(evidence, subscription, drained).check(&mut tally);
         }
     }
+    pipeline::look(evidence, &mut tally);
     tally.verdict("no consumer group received all messages of its topic")
 }
 

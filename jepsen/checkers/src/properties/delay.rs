@@ -2,19 +2,17 @@
 //!
 //! The time that the broker recorded is compared without tolerance: a message stored in its queue a millisecond early is a
 //! violation. The consumer's clock is compared too, with the run's tolerance, because a broker does not notice that its own
-//! clock jumped. [`crate::properties::lateness`] checks for late messages.
+//! clock jumped. [`crate::properties::lateness`] checks for late messages, and [`crate::properties::timer_keys`] for
+//! replaced ones.
 
 use crate::evidence::{Evidence, MessageNumber, Source, ns, seconds};
-use crate::history::{Kind, Outcome};
-use crate::properties::lateness;
+use crate::history::Outcome;
+use crate::properties::{lateness, timer_keys};
 use crate::verdict::{Tally, Verdict};
 
 pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
     let mut tally = Tally::default();
-    let due_of = |number: MessageNumber| match evidence.first_send(number)?.call.kind {
-        Kind::Delay { due_unix_ms } => Some(due_unix_ms),
-        Kind::Normal | Kind::Transaction => None,
-    };
+    let due_of = |number: MessageNumber| evidence.due(number).map(|due| due.earliest_unix_ms);
     for reference in &evidence.deliveries {
         let number = reference.course.message;
         let Some(due_unix_ms) = due_of(number) else { continue };
@@ -33,6 +31,7 @@ pub(crate) fn check(evidence: &Evidence<'_>) -> Verdict {
             look_at(evidence, number, due_unix_ms, &mut tally);
         }
     }
+    timer_keys::look(evidence, &mut tally);
     lateness::look(evidence, &mut tally);
     tally.verdict("no delayed message was delivered")
 }
@@ -45,7 +44,8 @@ fn look_at(evidence: &Evidence<'_>, number: MessageNumber, due_unix_ms: u64, tal
     let mut visible = evidence.seen_of(number).filter(|seen| sources.contains(&seen.source)).peekable();
     if let Some(seen) = visible.peek() {
         tally.checked += 1;
-        let recalled = evidence.messages[number as usize].recalled;
+        let recalled =
+            evidence.messages[number as usize].recalled.filter(|_| evidence.timer_key(number).is_none());
         if let Some((began_ns, Outcome::Ok)) = recalled {
             tally.violated(seen.at_ns, || {
                 let (id, by) = (evidence.id(number), seen.source.word());

@@ -185,6 +185,7 @@ fn is_due_in_queue(evidence: &Evidence<'_>, number: MessageNumber, send: &SentAs
         Kind::Normal => true,
         Kind::Transaction => false,
         Kind::Delay { due_unix_ms } => {
+            let due_unix_ms = evidence.due(number).map_or(due_unix_ms, |due| due.latest_unix_ms);
             let read_ns = read_ns.or_else(|| drained_ns.min()).unwrap_or(0);
             let read_unix_ms = history.header.started_unix_ms + read_ns / 1_000_000;
             due_unix_ms + rules.clock_tolerance_ms <= read_unix_ms
@@ -196,7 +197,7 @@ fn is_due_in_queue(evidence: &Evidence<'_>, number: MessageNumber, send: &SentAs
         history.queues.iter().find(of).is_some_and(|queue| place.offset < queue.first)
     });
     let may_be_gone = (was_trimmed && rules.retention) || evidence.is_trimmed(topic);
-    is_due && !may_be_gone && evidence.messages[number as usize].recalled.is_none()
+    is_due && !may_be_gone && !evidence.may_be_cancelled(number)
 }
 
 /// The logs that were read.

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use crate::evidence::{Evidence, MessageNumber, Source, ns, seconds};
-use crate::history::{Call, FaultStatus, Kind, Outcome, Symbol};
+use crate::history::{Call, FaultStatus, Outcome, Symbol};
 use crate::verdict::Tally;
 
 /// A delayed message that must be in its queue.
@@ -81,16 +81,10 @@ impl Owed {
     }
 }
 
-/// When a delayed message is due. `None` if it is not delayed, or a recall was tried.
+/// When a delayed message is due. `None` if it is not delayed, or may have been recalled or replaced.
 fn due_ns(evidence: &Evidence<'_>, number: MessageNumber) -> Option<u64> {
-    let Kind::Delay { due_unix_ms } = evidence.first_send(number)?.call.kind else { return None };
-    let is_recalled = evidence.messages[number as usize].recalled.is_some();
-    (!is_recalled).then(|| run_ns(evidence, due_unix_ms))
-}
-
-/// Converts a time of the wall clock to a time of the run.
-fn run_ns(evidence: &Evidence<'_>, unix_ms: u64) -> u64 {
-    ns(unix_ms.saturating_sub(evidence.history.header.started_unix_ms))
+    let due = evidence.due(number).filter(|_| !evidence.may_be_cancelled(number))?;
+    Some(evidence.run_ns(due.latest_unix_ms))
 }
 
 /// When messages were stored in their queues, by the broker's clock, as reported with their deliveries.
@@ -98,7 +92,7 @@ fn placed(evidence: &Evidence<'_>) -> HashMap<MessageNumber, u64> {
     let mut placed = HashMap::new();
     for reference in &evidence.deliveries {
         if let Some(stored_unix_ms) = evidence.delivered(*reference).delivery.stored_unix_ms {
-            placed.entry(reference.course.message).or_insert_with(|| run_ns(evidence, stored_unix_ms));
+            placed.entry(reference.course.message).or_insert_with(|| evidence.run_ns(stored_unix_ms));
         }
     }
     placed
