@@ -11,7 +11,7 @@ use proto::admin::{
 };
 use tokio::time::Instant;
 
-use super::{clients, cluster, lags, log_time, mirrors, stuck, tier};
+use super::{clients, cluster, group, lags, log_time, mirrors, stuck, tier, topic};
 
 /// Runs all checks that need no access to a data directory, like `ledgermq cluster doctor` without `--data`.
 pub(super) async fn examine(broker: &Broker, caller: &Caller, deadline: Instant) -> DoctorResponse {
@@ -27,6 +27,8 @@ pub(super) async fn examine(broker: &Broker, caller: &Caller, deadline: Instant)
     let mut findings = doctor::cluster::findings(&status);
     findings.extend(doctor::consumers::findings(&lags));
     findings.extend(doctor::stuck::findings(&stuck));
+    let topics = topic::list(broker, caller, &Default::default()).topics;
+    findings.extend(doctor::kept::findings(&topics, &group::list(broker, caller).groups, &lags, &stuck));
     findings.extend(doctor::tier::findings(&tier));
     findings.extend(mirrors.into_iter().filter_map(doctor::mirrors::finding));
     findings.extend(doctor::log_time::findings(&times));

@@ -5,6 +5,7 @@ pub mod cluster;
 pub mod cluster_view;
 pub mod consumers;
 pub mod failover;
+pub mod kept;
 pub mod log_time;
 pub mod mirrors;
 mod raft_groups;

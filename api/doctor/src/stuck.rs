@@ -2,6 +2,7 @@
 
 use proto::admin::{ListStuckResponse, Stuck};
 use wire::localized::LocalizedText;
+use wire::shell::word;
 
 use super::{Finding, Level, next};
 
@@ -47,7 +48,16 @@ fn finding(stuck: &Stuck) -> Finding {
         Some(said) => LocalizedText::of_wire(said),
         None => stuck.cause.clone().into(),
     };
-    Finding::new(Level::Warn, "stuck", place, cause, next(&stuck.next))
+    let advice = match stuck.reason.as_str() {
+        "dead_letters" => LocalizedText::new(
+            "retry_dead_letters",
+            "see them with `{command}`, fix the consumer, then run `ledgermq dlq retry {group} --all`",
+        )
+        .with("command", &stuck.next)
+        .with("group", word(&stuck.group)),
+        _ => next(&stuck.next),
+    };
+    Finding::new(Level::Warn, "stuck", place, cause, advice)
 }
 
 #[cfg(test)]

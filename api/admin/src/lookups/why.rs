@@ -270,6 +270,13 @@ impl Case<'_> {
             return reason("behind_spread", sentence.with("group", name).with("topic", &self.topic.name));
         }
         let before = self.message.place.number.saturating_sub(state.place.state.next);
+        if let Some(rate) = settings.max_per_s {
+            let sentence = LocalizedText::new(
+                "ready_at_rate",
+                "It is ready, but {group} gets at most {rate} messages a second. Messages before it in its queue: {before}.",
+            );
+            return reason("ready", sentence.with("group", name).with("rate", rate).with("before", before));
+        }
         let sentence = match state.delivery {
             Delivery::Returned { attempt, since_ms, .. } => LocalizedText::new(
                 "ready_again",

@@ -46,6 +46,7 @@ impl Patience {
 pub(super) struct Subscriber<'a> {
     pub lag: &'a LagTotals,
     pub is_paused: bool,
+    pub rate: Option<Rate>,
     /// Number of queues of the topic.
     pub queues: usize,
     /// Time since the last receive, in milliseconds.
@@ -54,9 +55,28 @@ pub(super) struct Subscriber<'a> {
     pub store_fault: Option<&'a str>,
 }
 
-/// Whether messages wait because no consumer reads them, because the object store fails, or because the consumers are too slow.
+/// The delivery rate of a consumer group.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rate {
+    pub per_s: u32,
+    /// Maximum number of broker groups that share it. All waiting messages may be in one of them.
+    pub shares: u64,
+    /// The waiting messages of the consumer group, in all topics.
+    pub ready: u64,
+}
+
+impl Rate {
+    /// Whether the waiting messages came faster than it allows. If not, faster consumers would have kept up.
+    fn is_exceeded(self, since_ms: u64, now_ms: u64) -> bool {
+        self.ready.saturating_mul(self.shares)
+            >= u64::from(self.per_s) * (now_ms.saturating_sub(since_ms) / 1000)
+    }
+}
+
+/// Whether messages wait because no consumer reads them, because the object store fails, because of the delivery rate, or because
+/// the consumers are too slow.
 pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u64) -> Option<Stuck> {
-    let Subscriber { lag, is_paused, queues, idle_ms, store_fault } = subscriber;
+    let Subscriber { lag, is_paused, rate, queues, idle_ms, store_fault } = subscriber;
     let LagTotals { group, topic, ready, .. } = lag;
     let is_old = lag.oldest_ms.is_none_or(|oldest_ms| oldest_ms.saturating_add(patience.lag_ms) <= now_ms);
     if *ready == 0 || !is_old {
@@ -100,6 +120,17 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
              {messages}, the oldest from {since_unix_ms}.",
         ));
         stuck("object_store", &text.with("reason", fault), "ledgermq tier status".to_owned())
+    } else if let Some(rate) = rate.filter(|rate| rate.is_exceeded(lag.oldest_ms.unwrap_or(now_ms), now_ms)) {
+        if !is_slow(lag, queues) {
+            return None;
+        }
+        let text = about(LocalizedText::new(
+            "stuck_rate",
+            "{group} gets at most {rate} messages a second, and they arrive faster. Waiting messages of {topic}: {messages}, \
+             the oldest from {since_unix_ms}.",
+        ));
+        let next = format!("ledgermq group update {} --max-per-second N", word(group));
+        Stuck { urgent: false, ..stuck("rate_limit", &text.with("rate", rate.per_s), next) }
     } else {
         let grown = lag.grown.filter(|_| is_slow(lag, queues))?;
         let text = LocalizedText::new(
@@ -316,7 +347,7 @@ mod tests {
     }
 
     fn reason(lag: &LagTotals, is_paused: bool, idle_ms: u64) -> Option<(String, bool)> {
-        let subscriber = Subscriber { lag, is_paused, queues: 2, idle_ms, store_fault: None };
+        let subscriber = Subscriber { lag, is_paused, rate: None, queues: 2, idle_ms, store_fault: None };
         waiting(subscriber, Patience::of(0), NOW_MS).map(|found| (found.reason, found.urgent))
     }
 
@@ -341,10 +372,25 @@ mod tests {
     }
 
     #[test]
+    fn consumers_are_not_blamed_for_their_rate() {
+        // 18,000 messages in 30 minutes are 10 a second.
+        let reason = |per_s, grown| {
+            let (lag, rate) = (&lag(18_000, grown), Some(Rate { per_s, shares: 1, ready: 18_000 }));
+            let subscriber =
+                Subscriber { lag, is_paused: false, rate, queues: 2, idle_ms: 0, store_fault: None };
+            waiting(subscriber, Patience::of(0), NOW_MS).map(|found| (found.reason, found.urgent))
+        };
+        assert_eq!(reason(5, 3_000), Some(("rate_limit".to_owned(), false)));
+        assert_eq!(reason(5, -1_500), None, "it catches up");
+        assert_eq!(reason(100, 3_000), Some(("slow_consumers".to_owned(), true)));
+    }
+
+    #[test]
     fn a_lag_without_a_consumer_is_named_with_its_growth() {
         let cause = |lag: &LagTotals| {
             let idle_ms = 3 * 60_000;
-            let subscriber = Subscriber { lag, is_paused: false, queues: 2, idle_ms, store_fault: None };
+            let subscriber =
+                Subscriber { lag, is_paused: false, rate: None, queues: 2, idle_ms, store_fault: None };
             waiting(subscriber, Patience::of(0), NOW_MS).map(|found| found.cause)
         };
         let begins = "No consumer of billing reads orders. Waiting messages: 5";
@@ -361,7 +407,8 @@ mod tests {
     fn who_reads_old_messages_waits_for_the_object_store() {
         let cause = |lag: &LagTotals, idle_ms| {
             let store_fault = Some("bucket old: access denied");
-            let subscriber = Subscriber { lag, is_paused: false, queues: 2, idle_ms, store_fault };
+            let subscriber =
+                Subscriber { lag, is_paused: false, rate: None, queues: 2, idle_ms, store_fault };
             waiting(subscriber, Patience::of(0), NOW_MS)
         };
         let found = cause(&lag(20_000, 0), 0).expect("a cause");

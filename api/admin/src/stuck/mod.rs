@@ -8,7 +8,7 @@ mod causes;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use self::causes::{Patience, Subscriber};
+use self::causes::{Patience, Rate, Subscriber};
 use broker::remote::{self, LagTotals};
 use broker::reports::stuck::{DeadLetters, HeldMessage, Overdue, StuckReport, Transactions};
 use broker::{Broker, Caller, Fault};
@@ -111,10 +111,15 @@ async fn find(
     let behind = lags.iter().filter(|lag| lag.messages.max(lag.ready) > 0 && wanted(&lag.group, &lag.topic));
     let mut behind: Vec<&LagTotals> = behind.collect();
     behind.sort_by(|one, other| other.messages.cmp(&one.messages).then_with(|| one.group.cmp(&other.group)));
+    let mut ready = HashMap::<&str, u64>::new();
+    lags.iter().for_each(|lag| *ready.entry(&lag.group).or_default() += lag.ready);
     let waiting = behind.iter().filter_map(|&lag| {
+        let settings = &catalog.consumers.get(&lag.group)?.settings;
+        let (ready, shares) = (ready[lag.group.as_str()], catalog.groups.len() as u64);
         let subscriber = Subscriber {
             lag,
-            is_paused: catalog.consumers.get(&lag.group)?.settings.paused,
+            is_paused: settings.paused,
+            rate: settings.max_per_s.map(|per_s| Rate { per_s, shares, ready }),
             queues: catalog.topics.get(&lag.topic)?.queues.len(),
             idle_ms: idle.as_ref().map_or(0, |idle| idle.ms(&lag.group, &lag.topic)),
             store_fault: faults.uploads.get(&lag.topic).map(String::as_str),

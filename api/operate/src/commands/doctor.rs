@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use client::access::Broker;
 use config::Options;
-use doctor::{Finding, Level, certificate, cluster, consumers, failover, log_time, mirrors, stuck, tier};
+use doctor::{
+    Finding, Level, certificate, cluster, consumers, failover, kept, log_time, mirrors, stuck, tier,
+};
 use proto::admin::{self, ClusterStatusResponse};
 use serde_json::json;
 use terminal::CommonArgs;
@@ -89,7 +91,11 @@ pub async fn examine(broker: &Broker) -> Result<Vec<Finding>, Failure> {
     match broker.admin().list_stuck(stuck).await {
         // A node of an older version does not have this call, nor the next ones.
         Err(status) if status.code() == tonic::Code::Unimplemented => {}
-        answer => findings.extend(stuck::findings(&broker.answer(answer)?)),
+        answer => {
+            let found = broker.answer(answer)?;
+            findings.extend(stuck::findings(&found));
+            findings.extend(kept_findings(broker, &lags, &found).await?);
+        }
     }
     let old_messages = broker.headers.request(admin::GetTierRequest {}, ADMIN_TIMEOUT);
     match broker.admin().get_tier(old_messages).await {
@@ -116,6 +122,18 @@ pub async fn examine(broker: &Broker) -> Result<Vec<Finding>, Failure> {
     });
     findings.extend(futures::future::join_all(served).await);
     Ok(findings)
+}
+
+async fn kept_findings(
+    broker: &Broker,
+    lags: &[admin::Lag],
+    stuck: &admin::ListStuckResponse,
+) -> Result<Vec<Finding>, Failure> {
+    let topics = broker.headers.request(admin::ListTopicsRequest { all: false }, ADMIN_TIMEOUT);
+    let topics = broker.answer(broker.admin().list_topics(topics).await)?.topics;
+    let groups = broker.headers.request(admin::ListGroupsRequest {}, ADMIN_TIMEOUT);
+    let groups = broker.answer(broker.admin().list_groups(groups).await)?.groups;
+    Ok(kept::findings(&topics, &groups, lags, stuck))
 }
 
 /// The status of the cluster.
