@@ -7,6 +7,8 @@ use flate2::read::{GzDecoder, ZlibDecoder};
 use serde_json::{Map, Value};
 use wire::hex::hex;
 
+use super::limits::BODY_BYTES_MAX;
+
 /// Maximum size of a decompressed body. A larger one is printed compressed.
 const UNPACKED_BYTES_MAX: usize = 64 << 20;
 /// The first bytes of a gzip file.
@@ -90,6 +92,21 @@ pub fn put(body: &[u8], fields: &mut Map<String, Value>) {
     }
 }
 
+/// Adds `body` or `body_hex` with the bytes that the application sent. Unlike [`put`] it does not guess: the application may have
+/// sent a gzip file. A body that its client compressed stays so, with `gzip`, if it could not be sent again otherwise.
+pub fn put_exact(body: &[u8], is_compressed: bool, fields: &mut Map<String, Value>) {
+    let plain = is_compressed.then(|| decompressed(body, BODY_BYTES_MAX as usize)).flatten();
+    let plain = plain.and_then(|(plain, is_whole)| is_whole.then_some(plain));
+    if is_compressed && plain.is_none() {
+        fields.insert("gzip".to_owned(), true.into());
+    }
+    let bytes = plain.as_deref().unwrap_or(body);
+    match std::str::from_utf8(bytes) {
+        Ok(text) => fields.insert("body".to_owned(), text.into()),
+        Err(_) => fields.insert("body_hex".to_owned(), hex(bytes).into()),
+    };
+}
+
 /// The body as text, or a description of its bytes.
 pub fn text(body: &[u8]) -> Cow<'_, str> {
     let (plain, _) = unpacked(body);
@@ -141,6 +158,24 @@ mod tests {
         assert!(text(&[0xff; 99]).starts_with("(99 bytes of binary data: ffff"));
         assert!(contains(&packed, "ell") && contains(b"hello", "ell") && !contains(&packed, "x"));
         assert_eq!(line(&packed[..packed.len() - 9], 3), "hel", "the end of the body is missing");
+    }
+
+    #[test]
+    fn an_export_undoes_only_the_compression_of_a_client() {
+        let packed = |plain: &[u8]| {
+            let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
+            packed.write_all(plain).unwrap();
+            packed.finish().unwrap()
+        };
+        let exact = |body: &[u8], is_compressed| {
+            let mut fields = Map::new();
+            put_exact(body, is_compressed, &mut fields);
+            Value::from(fields)
+        };
+        let (small, large) = (packed(b"hello"), packed(&vec![0; BODY_BYTES_MAX as usize + 1]));
+        assert_eq!(exact(&small, true), serde_json::json!({ "body": "hello" }));
+        assert_eq!(exact(&small, false), serde_json::json!({ "body_hex": hex(&small) }));
+        assert_eq!(exact(&large, true), serde_json::json!({ "body_hex": hex(&large), "gzip": true }));
     }
 
     #[test]

@@ -1,21 +1,24 @@
 //! `ledgermq dlq`
 
+use std::collections::BTreeMap;
+
 use clap::{Args, Subcommand};
 use client::access::Broker;
 use proto::admin;
-use proto::admin::resend_result::Kind;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use terminal::exit::Failure;
-use terminal::output::{ConfirmArgs, progress};
+use terminal::output::ConfirmArgs;
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
 use wire::moment::{Span, parse_span, print_unix_ms};
+use wire::properties::BROKER_PROPERTIES;
+use wire::shell::word;
 use wire::table::table;
 
 use super::body;
+use super::dlq_export::ExportArgs;
+use super::dlq_handle::{Action, handle};
 
-/// Maximum number of dead letters to resend in one call.
-const RESEND_BATCH: usize = 500;
 /// Characters of a body that a table shows.
 const BODY_CHARS_SHOWN: usize = 40;
 
@@ -27,14 +30,15 @@ pub enum DlqCommand {
   ledgermq dlq list billing
   ledgermq dlq list billing --time 2h..1h --limit 1000 -o json
 
-Dead letters can also be received: ledgermq receive %DLQ%billing --group inspectors")]
+`ledgermq dlq retry` gives them to the consumer group again. They can also be received:
+  ledgermq receive %DLQ%billing --group inspectors")]
     List {
         /// The consumer group
         group: String,
         /// Maximum number to list
         #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..))]
         limit: u64,
-        /// Include dead letters that were resent already
+        /// Include dead letters that were retried, resent or discarded
         #[arg(long, alias = "resent")]
         include_resent: bool,
         #[command(flatten)]
@@ -42,21 +46,55 @@ Dead letters can also be received: ledgermq receive %DLQ%billing --group inspect
         #[command(flatten)]
         common: CommonArgs,
     },
-    /// Resend dead letters to their original queues, for every consumer group of the topic
+    /// Give dead letters to the consumer group that failed, and to no other
+    #[command(after_help = "Examples:
+  ledgermq dlq retry billing --id 01AABBCCDDEEFF00110000002A00000001
+  ledgermq dlq retry billing --time 2h..
+  ledgermq dlq retry billing --all
+
+Each message starts with its first attempt again. If it fails again, it becomes a new dead letter. In a FIFO consumer group, later
+messages of its message group may have been delivered already.
+
+Each dead letter is retried only once. After a failure, repeat the command: it continues where it stopped. Exits with 1 if some
+could not be retried.")]
+    Retry {
+        #[command(flatten)]
+        letters: LettersArgs,
+        /// Has no effect. With it, a script for `dlq resend` needs only another verb
+        #[arg(short = 'y', long, hide = true)]
+        yes: bool,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
+    /// Discard dead letters: they are no longer listed, and cannot be retried or resent
+    #[command(after_help = "Examples:
+  ledgermq dlq discard billing --id 01AABBCCDDEEFF00110000002A00000001
+  ledgermq dlq discard billing --time ..7d --yes
+
+Until retention deletes them, `ledgermq dlq list --include-resent` shows them. To save them, run `ledgermq dlq export` first.")]
+    Discard {
+        #[command(flatten)]
+        letters: LettersArgs,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+        #[command(flatten)]
+        common: CommonArgs,
+    },
+    /// Write dead letters as lines of JSON, with their whole bodies
+    Export(ExportArgs),
+    /// Append dead letters to their topics again: every consumer group gets them
     #[command(after_help = "Examples:
   ledgermq dlq resend billing --id 01AABBCCDDEEFF00110000002A00000001
   ledgermq dlq resend billing --time 2026-01-31T08:00:00Z.. --yes
   ledgermq dlq resend billing --all --yes
 
+Every consumer group of the topic gets the message again, also one that has processed it. To give it only to the group that failed,
+use `ledgermq dlq retry`.
+
 Each dead letter is resent only once. After a failure, repeat the command: it continues where it stopped.")]
     Resend {
-        /// The consumer group
-        group: String,
-        /// All dead letters
-        #[arg(long, conflicts_with_all = ["ids", "time"], required_unless_present_any = ["ids", "time"])]
-        all: bool,
         #[command(flatten)]
-        selection: SelectionArgs,
+        letters: LettersArgs,
         #[command(flatten)]
         confirm: ConfirmArgs,
         #[command(flatten)]
@@ -64,19 +102,31 @@ Each dead letter is resent only once. After a failure, repeat the command: it co
     },
 }
 
+/// The dead letters that a command changes. It needs `--all` to change all of them.
+#[derive(Debug, Args)]
+pub struct LettersArgs {
+    /// The consumer group
+    pub(super) group: String,
+    /// All dead letters
+    #[arg(long, conflicts_with_all = ["ids", "time"], required_unless_present_any = ["ids", "time"])]
+    all: bool,
+    #[command(flatten)]
+    pub(super) selection: SelectionArgs,
+}
+
 /// Selects dead letters.
 #[derive(Clone, Debug, Args)]
 pub struct SelectionArgs {
     /// The message with this id; may be repeated
     #[arg(long = "id", value_name = "ID")]
-    ids: Vec<String>,
+    pub(super) ids: Vec<String>,
     /// Messages that became dead letters in a time range: A..B, A.. (since A) or ..B (until B)
     #[arg(long, value_name = "A..B", value_parser = parse_span)]
     time: Option<Span>,
 }
 
 impl SelectionArgs {
-    fn request(&self, group: &str) -> admin::ListDeadLettersRequest {
+    pub(super) fn request(&self, group: &str) -> admin::ListDeadLettersRequest {
         admin::ListDeadLettersRequest {
             group: group.to_owned(),
             message_ids: self.ids.clone(),
@@ -104,18 +154,42 @@ impl DlqCommand {
                 print_letters(&group, &letters, &common);
                 Ok(())
             }
-            DlqCommand::Resend { group, all: _, selection, confirm, common } => {
+            DlqCommand::Retry { letters, yes: _, common } => handle(Action::Retry, &letters, &common).await,
+            DlqCommand::Discard { letters, confirm, common } => {
+                let which = if letters.all { "all" } else { "the selected" };
                 confirm.confirm(&format!(
-                    "This resends dead letters of consumer group {group} to all consumer groups of their topics."
+                    "This discards {which} dead letters of consumer group {}: they cannot be retried afterwards.",
+                    letters.group
                 ))?;
-                resend(&group, &selection, &common).await
+                handle(Action::Discard, &letters, &common).await
+            }
+            DlqCommand::Export(args) => args.run().await,
+            DlqCommand::Resend { letters, confirm, common } => {
+                let group = &letters.group;
+                confirm.confirm(&format!(
+                    "This resends dead letters of consumer group {group} to all consumer groups of their topics. \
+                     `ledgermq dlq retry` would give them to {group} alone."
+                ))?;
+                handle(Action::Resend, &letters, &common).await
             }
         }
     }
 }
 
+/// Reads the next page, and moves the request's cursor. After the last page the cursor is empty.
+pub(super) async fn next_page(
+    broker: &Broker,
+    request: &mut admin::ListDeadLettersRequest,
+) -> Result<Vec<admin::DeadLetter>, Failure> {
+    let page = broker.headers.request(request.clone(), ADMIN_TIMEOUT);
+    let page = broker.answer(broker.admin().list_dead_letters(page).await);
+    let page = page.map_err(|error| Failure::group_error(error, &request.group))?;
+    request.cursor = page.cursor;
+    Ok(page.dead_letters)
+}
+
 /// Reads pages until there are `limit` dead letters, or all pages are read.
-async fn collect(
+pub(super) async fn collect(
     broker: &Broker,
     mut request: admin::ListDeadLettersRequest,
     limit: u64,
@@ -123,134 +197,83 @@ async fn collect(
     let mut letters = Vec::new();
     loop {
         request.limit = u32::try_from(limit - letters.len() as u64).unwrap_or(u32::MAX);
-        let page = broker.headers.request(request.clone(), ADMIN_TIMEOUT);
-        let page = broker.answer(broker.admin().list_dead_letters(page).await);
-        let page = page.map_err(|error| Failure::group_error(error, &request.group))?;
-        letters.extend(page.dead_letters);
-        if page.cursor.is_empty() || letters.len() as u64 >= limit {
+        letters.extend(next_page(broker, &mut request).await?);
+        if request.cursor.is_empty() || letters.len() as u64 >= limit {
             return Ok(letters);
         }
-        request.cursor = page.cursor;
+    }
+}
+
+/// The failure if a selection finds nothing to work on.
+pub(super) fn nothing(group: &str, text: String) -> Failure {
+    Failure::Nothing(text).advise(format!("see `ledgermq dlq list {} --include-resent`", word(group)))
+}
+
+/// How an operator has handled a dead letter. `None`: it is open.
+pub(super) fn handling(letter: &admin::DeadLetter) -> Option<Action> {
+    match letter.resent_offset {
+        _ if letter.discarded => Some(Action::Discard),
+        _ if letter.retried => Some(Action::Retry),
+        Some(_) => Some(Action::Resend),
+        None => None,
     }
 }
 
 fn print_letters(group: &str, letters: &[admin::DeadLetter], common: &CommonArgs) {
-    let values: Vec<Value> = letters.iter().map(letter_value).collect();
+    let value = |letter: &admin::DeadLetter| {
+        let mut fields = facts(letter);
+        body::put(&letter.body, &mut fields);
+        fields
+    };
+    let values: Vec<_> = letters.iter().map(value).collect();
     common.output.print(&json!({ "group": group, "dead_letters": values }), || {
         if letters.is_empty() {
             return format!("consumer group {group} has no dead letters");
         }
-        let row = |letter: &admin::DeadLetter| {
-            let again = letter.resent_offset.map_or("-".to_owned(), |_| print_unix_ms(letter.resent_unix_ms));
-            [
-                letter.message_id.clone(),
-                match letter.is_copy {
-                    true => letter.topic.clone(),
-                    false => format!("{}/{}/{}", letter.topic, letter.topic_queue, letter.topic_offset),
-                },
-                letter.attempts.to_string(),
-                print_unix_ms(letter.dead_lettered_unix_ms),
-                again,
-                body::text(&letter.body).chars().take(BODY_CHARS_SHOWN).collect(),
-            ]
-        };
         let rows: Vec<_> = letters.iter().map(row).collect();
-        table(["MESSAGE", "FROM", "ATTEMPTS", "FAILED", "RESENT", "BODY"], &rows)
+        let mut text = table(["MESSAGE", "FROM", "ATTEMPTS", "FAILED", "HANDLED", "BODY"], &rows);
+        if let Some(open) = letters.iter().find(|letter| handling(letter).is_none()) {
+            let (id, flags) = (word(&open.message_id), common.target.flags());
+            text += &format!(
+                "\nTo give one to {group} again, and to no other consumer group (--all instead of --id: all of them):\n  \
+                 ledgermq dlq retry {} --id {id}{flags}",
+                word(group)
+            );
+        }
+        text
     });
 }
 
-fn letter_value(letter: &admin::DeadLetter) -> Value {
-    let mut value = json!({
+fn row(letter: &admin::DeadLetter) -> [String; 6] {
+    let handled = |action: Action| format!("{} {}", action.done(), print_unix_ms(letter.resent_unix_ms));
+    [
+        letter.message_id.clone(),
+        match letter.is_copy {
+            true => letter.topic.clone(),
+            false => format!("{}/{}/{}", letter.topic, letter.topic_queue, letter.topic_offset),
+        },
+        letter.attempts.to_string(),
+        print_unix_ms(letter.dead_lettered_unix_ms),
+        handling(letter).map_or("-".to_owned(), handled),
+        body::line(&letter.body, BODY_CHARS_SHOWN),
+    ]
+}
+
+/// All fields but the body.
+pub(super) fn facts(letter: &admin::DeadLetter) -> Map<String, Value> {
+    let handled = handling(letter);
+    let properties = letter.properties.iter().filter(|(name, _)| !BROKER_PROPERTIES.contains(&name.as_str()));
+    let value = json!({
         "message_id": letter.message_id, "topic": letter.topic, "queue": letter.topic_queue,
         "offset": letter.topic_offset, "attempts": letter.attempts, "is_copy": letter.is_copy,
         "dead_lettered_unix_ms": letter.dead_lettered_unix_ms, "tag": letter.tag, "keys": letter.keys,
+        "message_group": (!letter.message_group.is_empty()).then_some(&letter.message_group),
+        "properties": properties.collect::<BTreeMap<_, _>>(),
         "dead_letter_queue": letter.queue,
         "dead_letter_offset": letter.offset, "resent_offset": letter.resent_offset,
         "resent_unix_ms": letter.resent_offset.map(|_| letter.resent_unix_ms),
+        "state": handled.map_or("open", Action::done), "handled_unix_ms": handled.map(|_| letter.resent_unix_ms),
     });
-    body::put(&letter.body, value.as_object_mut().expect("made as an object"));
-    value
-}
-
-/// How many dead letters were resent, and how many not, by reason.
-#[derive(Default)]
-struct Tally {
-    resent: u64,
-    already: u64,
-    unknown: u64,
-    topic_gone: u64,
-    compacted: u64,
-}
-
-async fn resend(group: &str, selection: &SelectionArgs, common: &CommonArgs) -> Result<(), Failure> {
-    let broker = common.target.connect().await?;
-    let ids = &selection.ids;
-    // An interrupted command may have resent some of these ids. They must not stop the others.
-    let request = admin::ListDeadLettersRequest {
-        places_only: true,
-        resent: !ids.is_empty(),
-        ..selection.request(group)
-    };
-    let mut letters = collect(&broker, request, u64::MAX).await?;
-    let has = |letters: &[admin::DeadLetter], id: &str| letters.iter().any(|it| it.message_id == id);
-    let nothing = |text| {
-        Err(Failure::Nothing(text).advise(format!("see `ledgermq dlq list {group} --include-resent`")))
-    };
-    if let Some(id) = ids.iter().find(|id| !has(&letters, id)) {
-        return nothing(format!("consumer group {group} has no dead letter {id}"));
-    }
-    letters.retain(|letter| letter.resent_offset.is_none());
-    let already = ids.iter().filter(|id| !has(&letters, id)).count() as u64;
-    if letters.is_empty() && already > 0 {
-        return nothing(format!("these dead letters of consumer group {group} were resent already"));
-    }
-    let bar = progress(letters.len() as u64, "resending");
-    let mut tally = Tally { already, ..Tally::default() };
-    for batch in letters.chunks(RESEND_BATCH) {
-        let place = |letter: &admin::DeadLetter| admin::DeadLetterPlace {
-            queue: letter.queue,
-            offset: letter.offset,
-        };
-        let request = admin::ResendDeadLettersRequest {
-            group: group.to_owned(),
-            places: batch.iter().map(place).collect(),
-        };
-        let request = broker.headers.request(request, ADMIN_TIMEOUT);
-        let answer = broker.answer(broker.admin().resend_dead_letters(request).await).map_err(|error| {
-            let sent = tally.resent;
-            Failure::Failed(format!("{error}; {sent} of {} were resent.", letters.len()))
-                .advise("Repeat the command to continue: none is resent twice")
-        })?;
-        for result in &answer.results {
-            match result.kind() {
-                Kind::Resent => tally.resent += 1,
-                Kind::Already => tally.already += 1,
-                Kind::TopicGone => tally.topic_gone += 1,
-                Kind::Compacted => tally.compacted += 1,
-                Kind::Discarded | Kind::NotSubscribed | Kind::Full | Kind::Expired | Kind::Unknown | Kind::Unspecified => tally.unknown += 1,
-            }
-        }
-        bar.inc(batch.len() as u64);
-    }
-    bar.finish_and_clear();
-    let value = json!({
-        "group": group, "resent": tally.resent, "already_resent": tally.already,
-        "unknown": tally.unknown, "topic_gone": tally.topic_gone, "compacted": tally.compacted,
-    });
-    common.output.print(&value, || sentence(&tally));
-    Ok(())
-}
-
-fn sentence(tally: &Tally) -> String {
-    let mut text = format!("{} resent", tally.resent);
-    let rest = [
-        (tally.already, "were resent before"),
-        (tally.topic_gone, "belong to a deleted topic"),
-        (tally.compacted, "would replace newer values of a compacted topic"),
-        (tally.unknown, "no longer exist"),
-    ];
-    for (count, what) in rest.into_iter().filter(|(count, _)| *count > 0) {
-        text.push_str(&format!(", {count} {what}"));
-    }
-    text
+    let Value::Object(fields) = value else { unreachable!("made as an object") };
+    fields
 }

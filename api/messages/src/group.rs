@@ -15,7 +15,8 @@ use wire::moment::{parse_unix_ms, print_unix_ms};
 use wire::table::table;
 
 use super::offsets::{DeleteSubscriptionArgs, OffsetsArgs, ResetOffsetArgs, queue_table, queue_values};
-use super::settings::{Retry, group_settings};
+use super::settings::{Retry, group_settings, number};
+use super::work_queues;
 
 /// `ledgermq group ...`
 #[derive(Debug, Subcommand)]
@@ -24,7 +25,8 @@ pub enum GroupCommand {
     #[command(after_help = "Examples:
   ledgermq group create billing
   ledgermq group create ledger --fifo --from first --max-attempts 5
-  ledgermq group create mail --retry exponential:1s,10m,x2 --in-flight-max 1000")]
+  ledgermq group create mail --retry exponential:1s,10m,x2 --in-flight-max 1000
+  ledgermq group create sms --max-per-second 50")]
     Create {
         /// Name of the consumer group: at most 120 letters, digits, `-`, `_`, `%` and `|`
         name: String,
@@ -44,6 +46,9 @@ pub enum GroupCommand {
         /// Maximum messages that are delivered but not acknowledged; 0: unlimited
         #[arg(long, default_value_t = 0, value_name = "N")]
         in_flight_max: u64,
+        /// Maximum deliveries per second, over all consumers and nodes, or `none`
+        #[arg(long, value_name = "N", value_parser = number::<u32>)]
+        max_per_second: Option<u32>,
         /// Succeed if the consumer group exists already
         #[arg(long)]
         if_not_exists: bool,
@@ -73,7 +78,8 @@ pub enum GroupCommand {
     /// Change a consumer group
     #[command(after_help = "Examples:
   ledgermq group update billing --max-attempts 5 --retry 1s,5s,10s
-  ledgermq group update billing --in-flight-max 0")]
+  ledgermq group update billing --in-flight-max 0
+  ledgermq group update mail --max-per-second 50")]
     Update {
         /// The consumer group
         #[arg(value_name = "GROUP")]
@@ -88,6 +94,9 @@ pub enum GroupCommand {
         /// Maximum messages that are delivered but not acknowledged; 0: unlimited
         #[arg(long, value_name = "N")]
         in_flight_max: Option<u64>,
+        /// Maximum deliveries per second, over all consumers and nodes, or `none`
+        #[arg(long, value_name = "N", value_parser = number::<u32>)]
+        max_per_second: Option<u32>,
         /// Pause delivery
         #[arg(long, conflicts_with = "resume")]
         pause: bool,
@@ -234,14 +243,19 @@ impl GroupView {
         }
     }
 
+    fn rate(&self) -> Option<u64> {
+        self.settings.get("max_per_second").and_then(Value::as_u64)
+    }
+
     fn sentence(&self) -> String {
         let fifo = if self.fifo { ", in order" } else { "" };
         let set = |name: &str| self.settings.get(name).filter(|value| !value.is_null());
         let retry = set("retry").and_then(Value::as_str).unwrap_or_default();
         let bound = set("in_flight_max").map_or(String::new(), |max| format!(", at most {max} in flight"));
+        let rate = self.rate().map_or(String::new(), |rate| format!(", at most {rate} a second"));
         let paused = if set("paused") == Some(&json!(true)) { ", PAUSED" } else { "" };
         format!(
-            "consumer group {}{paused}: from {}, at most {} deliveries, retry {retry}{bound}{fifo}, created {}",
+            "consumer group {}{paused}: from {}, at most {} deliveries, retry {retry}{bound}{rate}{fifo}, created {}",
             self.name,
             self.from,
             self.max_attempts,
@@ -266,6 +280,7 @@ impl GroupCommand {
                 from,
                 retry,
                 in_flight_max,
+                max_per_second,
                 if_not_exists,
                 common,
             } => {
@@ -279,19 +294,38 @@ impl GroupCommand {
                     if_not_exists,
                     retry: Some(retry.wire()),
                     in_flight_max,
-                    max_per_s: Default::default(),
+                    max_per_s: max_per_second.unwrap_or(0),
                 };
                 let broker = common.target.connect().await?;
+                if request.max_per_s > 0 {
+                    work_queues::require(&broker, "--max-per-second").await?;
+                }
                 let request = broker.headers.request(request, ADMIN_TIMEOUT);
                 let view = GroupView::of(broker.answer(broker.admin().create_group(request).await)?.group);
                 common.output.print(&view, || view.sentence());
                 Ok(())
             }
-            GroupCommand::Update { name, max_attempts, retry, in_flight_max, pause, resume, common } => {
+            GroupCommand::Update {
+                name,
+                max_attempts,
+                retry,
+                in_flight_max,
+                max_per_second,
+                pause,
+                resume,
+                common,
+            } => {
                 let paused = (pause || resume).then_some(pause);
                 let retry = retry.map(Retry::wire);
                 update(
-                    admin::UpdateGroupRequest { name, max_attempts, retry, paused, in_flight_max, max_per_s: None },
+                    admin::UpdateGroupRequest {
+                        name,
+                        max_attempts,
+                        retry,
+                        paused,
+                        in_flight_max,
+                        max_per_s: max_per_second,
+                    },
                     &common,
                 )
                 .await
@@ -327,11 +361,14 @@ fn paused(name: String, paused: bool) -> admin::UpdateGroupRequest {
 async fn update(request: admin::UpdateGroupRequest, common: &CommonArgs) -> Result<(), Failure> {
     let name = request.name.clone();
     if request == (admin::UpdateGroupRequest { name: name.clone(), ..Default::default() }) {
-        let advice = "give --max-attempts, --retry, --in-flight-max, --pause or --resume";
+        let advice = "give --max-attempts, --retry, --in-flight-max, --max-per-second, --pause or --resume";
         return Err(Failure::Usage("nothing to change".to_owned()).advise(advice));
     }
     let is_paused = request.paused == Some(true);
     let broker = common.target.connect().await?;
+    if request.max_per_s.is_some() {
+        work_queues::require(&broker, "--max-per-second").await?;
+    }
     let request = broker.headers.request(request, ADMIN_TIMEOUT);
     let answer = broker.answer(broker.admin().update_group(request).await);
     let view = GroupView::of(answer.map_err(|error| Failure::group_error(error, &name))?.group);
@@ -372,12 +409,13 @@ async fn list(common: &CommonArgs) -> Result<(), Failure> {
                 view.lag_text(&silent_groups),
                 view.order(),
                 view.max_attempts.to_string(),
+                view.rate().map_or("-".to_owned(), |rate| format!("{rate}/s")),
                 view.from.clone(),
                 print_unix_ms(view.created_unix_ms),
             ]
         };
         let rows: Vec<_> = views.iter().map(row).collect();
-        table(["NAME", "LAG", "FIFO", "ATTEMPTS", "FROM", "CREATED"], &rows)
+        table(["NAME", "LAG", "FIFO", "ATTEMPTS", "RATE", "FROM", "CREATED"], &rows)
     });
     known
 }

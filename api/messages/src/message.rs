@@ -8,6 +8,7 @@ use terminal::exit::Failure;
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
 use wire::moment::{Span, now_unix_ms, parse_span, print_unix_ms};
+use wire::shell::word;
 use wire::table::table;
 
 use super::list::ListArgs;
@@ -315,7 +316,15 @@ impl WhyArgs {
                 .message
                 .as_ref()
                 .map_or(String::new(), |message| format!("\n  topic {}, {}", message.topic, place(message)));
-            format!("{}: {}{place}", answer.reason, answer.sentence)
+            let mut text = format!("{}: {}{place}", answer.reason, answer.sentence);
+            if answer.reason == "dead_lettered" {
+                let (group, id, flags) = (word(&self.group), word(&self.id), self.common.target.flags());
+                text += &format!(
+                    "\nIf `ledgermq dlq list {group}` shows it, give it to that consumer group again:\n  \
+                     ledgermq dlq retry {group} --id {id}{flags}"
+                );
+            }
+            text
         });
         Ok(())
     }

@@ -41,6 +41,7 @@ pub const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
   ledgermq receive demo --group g
   ledgermq receive demo --group g --max 100 -o json
   ledgermq receive orders --group audit --tag 'paid||refunded' --no-ack
+  ledgermq receive orders --group billing --receipts --invisible 5m
   ledgermq receive orders --follow
   ledgermq receive prices --broadcast --from last --max 1000
   ledgermq receive orders --pull --queue 3 --offset 1200 --max 10
@@ -96,6 +97,10 @@ pub struct ReceiveArgs {
     /// Reject the messages: they are redelivered, and become dead letters after the consumer group's last attempt
     #[arg(long, conflicts_with_all = ["no_ack", "pulling"])]
     nack: bool,
+    /// Print the receipt of each message for `send --acknowledge`, and do not acknowledge it. It stays leased for
+    /// --invisible, also after the command ends
+    #[arg(long, conflicts_with_all = ["no_ack", "nack", "pulling"])]
+    receipts: bool,
     /// Write the raw message bodies to this file, one after the other
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -156,8 +161,10 @@ impl ReceiveArgs {
     async fn execute(self) -> Result<(), Failure> {
         let filter = self.filter()?;
         let without_group = self.pulls.is_asked() || self.follow && self.group.is_empty();
-        if without_group && (self.nack || !self.lite.is_empty()) {
-            return Err(Failure::Usage("--nack and --lite need a consumer group: add --group G".to_owned()));
+        if without_group && (self.nack || self.receipts || !self.lite.is_empty()) {
+            return Err(Failure::Usage(
+                "--nack, --receipts and --lite need a consumer group: add --group G".to_owned(),
+            ));
         }
         // Without a broker, the file of an earlier command stays as it is.
         let broker = self.target.connect().await?;
@@ -191,7 +198,10 @@ impl ReceiveArgs {
                 "warning: interrupted by {name}: some messages stay leased, and are redelivered later"
             )),
         }
-        session.end().await;
+        // The broker releases the leases of a client that ends its session.
+        if !self.receipts {
+            session.end().await;
+        }
         match result {
             Ok(()) if !progress.has_printed && !self.follow => Err(self.nothing()),
             Ok(()) => Ok(()),
@@ -358,7 +368,7 @@ impl ReceiveArgs {
             };
             progress.leased.extend(messages.iter().map(lease));
             printed?;
-        } else if !messages.is_empty() {
+        } else if !messages.is_empty() && !self.receipts {
             for result in self.acknowledge(&consumer, brokers, &messages).await? {
                 if let Err(error) = result {
                     note(&format!(
@@ -403,7 +413,14 @@ impl ReceiveArgs {
                 |error: io::Error| Failure::io(format!("write a body to {}", path.display()), &error);
             file.write_all(&message.body).map_err(|error| Stop::Body(failed(error)))?;
         }
-        self.output.try_print(&value(message), || text(message)).map_err(Stop::Output)
+        let system = message.system_properties.as_ref().filter(|_| self.receipts);
+        let receipt = system.and_then(|system| system.receipt_handle.as_deref());
+        let mut value = value(message);
+        if let Some(receipt) = receipt {
+            value["receipt"] = receipt.into();
+        }
+        let last_line = receipt.map_or(String::new(), |receipt| format!("\n  receipt {receipt}"));
+        self.output.try_print(&value, || text(message) + &last_line).map_err(Stop::Output)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use proto::admin;
 use serde_json::{Map, Value, json};
 use wire::values::{ByteCount, Millis, parse_bytes, parse_duration};
@@ -13,7 +13,19 @@ const NONE: &str = "none";
 /// Settings of a topic.
 #[derive(Clone, Debug, Default, Args)]
 pub struct TopicSettingsArgs {
-    /// Keep messages at least this long (72h), or `none` for the node's default
+    /// When a message may be deleted [default: time]
+    #[arg(long, value_enum, value_name = "UNTIL")]
+    keep: Option<Keep>,
+    /// With --keep unacknowledged: refuse sends while the slowest consumer group has this many unacknowledged
+    /// messages, or `none`
+    #[arg(long, value_name = "N", value_parser = number::<u64>)]
+    max_backlog: Option<u64>,
+    /// Put all queues into this broker group (g1), or `none`. `send --acknowledge` always works between topics of the
+    /// same one. Existing queues do not move
+    #[arg(long, value_name = "BROKER_GROUP", value_parser = broker_group)]
+    broker_group: Option<u32>,
+    /// Keep messages at least this long (72h), or `none` for the node's default. With --keep unacknowledged: keep
+    /// acknowledged messages until this age, by default 1m
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     retention: Option<u64>,
     /// Delete the oldest messages when the topic exceeds this size (10GiB), or `none`
@@ -58,7 +70,22 @@ pub struct TopicSettingsArgs {
     read_only: Option<bool>,
 }
 
+/// When a topic may delete a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Keep {
+    /// only when every consumer group of the topic has acknowledged it
+    Unacknowledged,
+    /// after --retention, even if it is unread; removes --max-backlog
+    Time,
+}
+
 impl TopicSettingsArgs {
+    /// One of the given options that a node from before work queues would ignore.
+    pub(super) fn work_queue_option(&self) -> Option<&'static str> {
+        let keep = self.keep.map(|_| "--keep");
+        keep.or(self.max_backlog.map(|_| "--max-backlog")).or(self.broker_group.map(|_| "--broker-group"))
+    }
+
     /// The settings as in the admin API.
     pub fn wire(self) -> admin::TopicSettings {
         admin::TopicSettings {
@@ -75,9 +102,10 @@ impl TopicSettingsArgs {
             deletes_kept_ms: self.deletes_kept,
             tier: self.tier.then_some(true),
             read_only: self.read_only,
-            keep_unacknowledged: None,
-            max_backlog: None,
-            broker_group: None,
+            keep_unacknowledged: self.keep.map(|keep| keep == Keep::Unacknowledged),
+            // Only a topic that keeps unacknowledged messages can have a maximum backlog.
+            max_backlog: self.max_backlog.or((self.keep == Some(Keep::Time)).then_some(0)),
+            broker_group: self.broker_group,
         }
     }
 }
@@ -111,12 +139,25 @@ fn bytes(text: &str) -> Result<u64, String> {
     }
 }
 
-fn number<T: FromStr + Default + PartialEq>(text: &str) -> Result<T, String> {
+/// Parses a number from 1 on, or `none` as 0.
+pub(super) fn number<T: FromStr + Default + PartialEq>(text: &str) -> Result<T, String> {
     if text == NONE {
         return Ok(T::default());
     }
     let number = text.parse::<T>().ok().filter(|number| *number != T::default());
     number.ok_or_else(|| format!("`{text}` is neither a number from 1 on nor `none`"))
+}
+
+fn broker_group(text: &str) -> Result<u32, String> {
+    if text == NONE {
+        return Ok(0);
+    }
+    let number = text.strip_prefix('g').and_then(|digits| digits.parse().ok()).filter(|number| *number > 0);
+    number.ok_or_else(|| {
+        format!(
+            "`{text}` is not a broker group: write g1, g2, ... (see `ledgermq cluster status`), or `none`"
+        )
+    })
 }
 
 fn text(text: &str) -> Result<String, String> {
@@ -145,6 +186,9 @@ pub fn topic_settings(settings: &admin::TopicSettings) -> Map<String, Value> {
         ("deletes_kept", settings.deletes_kept_ms.map(millis)),
         ("tier", settings.tier.map(Value::from)),
         ("read_only", settings.read_only.map(Value::from)),
+        ("keep", settings.keep_unacknowledged.filter(|keeps| *keeps).map(|_| Value::from("unacknowledged"))),
+        ("max_backlog", settings.max_backlog.map(Value::from)),
+        ("broker_group", settings.broker_group.map(|number| Value::from(format!("g{number}")))),
     ];
     all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
 }
@@ -251,6 +295,7 @@ pub fn group_settings(group: &admin::Group) -> Map<String, Value> {
     settings.insert("paused".to_owned(), json!(group.paused));
     let bound = (group.in_flight_max > 0).then_some(group.in_flight_max);
     settings.insert("in_flight_max".to_owned(), json!(bound));
+    settings.insert("max_per_second".to_owned(), json!((group.max_per_s > 0).then_some(group.max_per_s)));
     settings
 }
 
@@ -277,6 +322,8 @@ mod tests {
         assert_eq!((bytes("1KiB"), bytes("none")), (Ok(1024), Ok(0)));
         assert_eq!((number::<u32>("7"), number::<u32>("none")), (Ok(7), Ok(0)));
         assert_eq!((text("order"), text("none")), (Ok("order".to_owned()), Ok(String::new())));
+        assert_eq!((broker_group("g12"), broker_group("none")), (Ok(12), Ok(0)));
+        assert!(["g0", "1", "meta", "g"].iter().all(|wrong| broker_group(wrong).is_err()));
         let refused = [duration_ms("0").is_err(), bytes("0").is_err(), number::<u32>("0").is_err()];
         assert_eq!(refused, [true; 3]);
     }

@@ -9,6 +9,7 @@ use terminal::exit::Failure;
 use terminal::report::ask_until_known;
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
+use wire::shell::word;
 use wire::table::table;
 use wire::values::{Millis, parse_duration};
 
@@ -23,7 +24,8 @@ const RECEIVES_WITHIN_MS: u64 = 10_000;
   ledgermq stuck --limit 100 -o json
 
 It reports messages without a consumer, slow consumers, messages that consumers do not finish and the message groups behind
-them, new dead letters, open transactions and overdue delayed messages. Busy consumers are not reported.
+them, new dead letters, open transactions and overdue delayed messages. Busy consumers are not reported. If messages
+arrive faster than `group update --max-per-second` allows, it names that rate instead of slow consumers.
 
 Then it lists the largest lags, how much they have grown in the last minutes, and whether a consumer receives.
 
@@ -123,6 +125,10 @@ fn text(found: &admin::ListStuckResponse) -> String {
     let mut text = String::new();
     for stuck in &found.stuck {
         text += &format!("{}\n    {}\n", stuck.cause, stuck.next);
+        if stuck.reason == "dead_letters" {
+            text +=
+                &format!("    when the consumer is fixed: ledgermq dlq retry {} --all\n", word(&stuck.group));
+        }
     }
     if found.stuck.is_empty() && unknown(found).is_none() {
         text += "nothing is stuck\n";

@@ -1,4 +1,4 @@
-//! `ledgermq timer`: lists delayed messages before their due time.
+//! `ledgermq timer`: lists, cancels and moves delayed messages before their due time.
 
 use clap::{Args, Subcommand};
 use proto::admin;
@@ -10,25 +10,40 @@ use wire::moment::{parse_future_unix_ms, print_unix_ms};
 use wire::shell::word;
 use wire::table::table;
 
+use super::timer_key::{CancelArgs, MoveArgs};
+use super::work_queues;
+
 /// Subcommands of `timer`.
 #[derive(Debug, Subcommand)]
 pub enum TimerCommand {
     /// List delayed messages, the next one first
     List(ListArgs),
+    /// Cancel the delayed message that has a timer key
+    Cancel(CancelArgs),
+    /// Give the delayed message that has a timer key another delivery time
+    Move(MoveArgs),
 }
 
 /// Arguments of `timer list`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ledgermq timer list
-  ledgermq timer list --topic reminders --from 2h --limit 20
+  ledgermq timer list reminders --from 2h --limit 20
+  ledgermq timer list orders --key order-4711
   ledgermq timer list -o json
 
-A message can be cancelled until it is due: `ledgermq message recall`. With -o json each message has its recall handle.")]
+A message can be cancelled until it is due: with `ledgermq timer cancel` if it has a timer key, and with `ledgermq message
+recall`. With -o json each message has its recall handle.")]
 pub struct ListArgs {
     /// Only messages of this topic
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "TOPIC")]
-    topic: String,
+    #[arg(value_name = "TOPIC", group = "of_topic")]
+    name: Option<String>,
+    /// The same as the argument
+    #[arg(long, value_name = "TOPIC", group = "of_topic")]
+    topic: Option<String>,
+    /// Only the message with this timer key; needs the topic
+    #[arg(long, requires = "of_topic", conflicts_with = "from")]
+    key: Option<String>,
     /// Only messages that are due at this time or later (2h: in two hours or later)
     #[arg(long, value_name = "TIME", value_parser = parse_future_unix_ms)]
     from: Option<i64>,
@@ -49,6 +64,8 @@ impl TimerCommand {
     async fn execute(self) -> Result<(), Failure> {
         match self {
             TimerCommand::List(args) => args.run().await,
+            TimerCommand::Cancel(args) => args.run().await,
+            TimerCommand::Move(args) => args.run().await,
         }
     }
 }
@@ -56,16 +73,20 @@ impl TimerCommand {
 impl ListArgs {
     async fn run(self) -> Result<(), Failure> {
         let broker = self.common.target.connect().await?;
+        if self.key.is_some() {
+            work_queues::require(&broker, "--key").await?;
+        }
+        let topic = self.name.or(self.topic).unwrap_or_default();
         let request = admin::ListTimersRequest {
-            topic: self.topic.clone(),
+            topic: topic.clone(),
             limit: self.limit,
             from_unix_ms: self.from.unwrap_or(0),
-            key: String::new(),
+            key: self.key.unwrap_or_default(),
         };
         let request = broker.headers.request(request, ADMIN_TIMEOUT);
         let found = broker
             .answer(broker.admin().list_timers(request).await)
-            .map_err(|error| Failure::topic_error(error, &self.topic))?;
+            .map_err(|error| Failure::topic_error(error, &topic))?;
         let value = json!({
             "timers": found.timers.iter().map(entry).collect::<Vec<_>>(),
             "total": found.total,
@@ -83,6 +104,7 @@ fn entry(timer: &admin::Timer) -> Value {
         "born_unix_ms": timer.born_unix_ms,
         "due_unix_ms": timer.due_unix_ms,
         "recall_handle": timer.recall_handle,
+        "key": (!timer.key.is_empty()).then_some(&timer.key),
     })
 }
 
@@ -90,12 +112,14 @@ fn entry(timer: &admin::Timer) -> Value {
 fn text(found: &admin::ListTimersResponse, flags: &str) -> String {
     let Some(first) = found.timers.first() else { return "no delayed messages".to_owned() };
     let row = |timer: &admin::Timer| {
-        // Clients choose the ids, and a terminal must not obey them.
+        // Clients choose the ids and keys, and a terminal must not obey them.
         let id = timer.message_id.replace(char::is_control, "?");
-        [print_unix_ms(timer.due_unix_ms), timer.topic.clone(), print_unix_ms(timer.born_unix_ms), id]
+        let key =
+            if timer.key.is_empty() { "-".to_owned() } else { timer.key.replace(char::is_control, "?") };
+        [print_unix_ms(timer.due_unix_ms), timer.topic.clone(), print_unix_ms(timer.born_unix_ms), id, key]
     };
     let rows: Vec<_> = found.timers.iter().map(row).collect();
-    let mut text = table(["DUE", "TOPIC", "SENT", "MESSAGE"], &rows);
+    let mut text = table(["DUE", "TOPIC", "SENT", "MESSAGE", "KEY"], &rows);
     if found.more {
         text += "There are later ones: see them with a higher --limit, or with --from\n";
     }

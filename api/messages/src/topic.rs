@@ -13,7 +13,9 @@ use wire::table::table;
 
 use super::settings::{TopicSettingsArgs, listed, topic_settings};
 use super::topic_get::GetArgs;
+use super::topic_purge::PurgeArgs;
 use super::topic_spread::SpreadArgs;
+use super::work_queues;
 
 /// `ledgermq topic ...`
 #[derive(Debug, Subcommand)]
@@ -23,6 +25,8 @@ pub enum TopicCommand {
   ledgermq topic create demo
   ledgermq topic create orders --queues 16 --type fifo
   ledgermq topic create events --retention 72h --ttl 1h
+  ledgermq topic create jobs --keep unacknowledged --max-backlog 100000
+  ledgermq topic create invoices --broker-group g1
   ledgermq topic create prices --compact
   ledgermq topic create audit --tier --retention 365d")]
     Create {
@@ -67,6 +71,7 @@ pub enum TopicCommand {
     #[command(after_help = "Examples:
   ledgermq topic update orders --queues 32
   ledgermq topic update orders --retention 24h --max-messages-per-second none
+  ledgermq topic update jobs --keep unacknowledged --max-backlog none
   ledgermq topic update orders --tier --retention 365d")]
     Update {
         /// The topic
@@ -91,6 +96,8 @@ pub enum TopicCommand {
     Spread(Box<SpreadArgs>),
     /// Print the newest value of a key in a compacted topic
     Get(Box<GetArgs>),
+    /// Delete the messages of a topic, and keep the topic
+    Purge(Box<PurgeArgs>),
     /// Delete a topic and its messages
     #[command(after_help = "Example:
   ledgermq topic delete orders --yes")]
@@ -176,7 +183,8 @@ impl TopicView {
         let is_set = |name: &str| self.settings.get(name) == Some(&Value::Bool(true));
         let others = [("compact", ", compacted"), ("tier", ", tiered")];
         let others = others.into_iter().filter(|(name, _)| is_set(name)).map(|(_, text)| text);
-        self.r#type.clone() + &others.collect::<String>()
+        let kept = self.settings.contains_key("keep").then_some(", kept");
+        self.r#type.clone() + &others.chain(kept).collect::<String>()
     }
 
     /// The number of queues with message groups, as table text.
@@ -232,6 +240,10 @@ impl TopicCommand {
     async fn execute(self) -> Result<(), Failure> {
         match self {
             TopicCommand::Create { name, queues, kind, if_not_exists, settings, common } => {
+                let broker = common.target.connect().await?;
+                if let Some(option) = settings.work_queue_option() {
+                    work_queues::require(&broker, option).await?;
+                }
                 let request = admin::CreateTopicRequest {
                     name,
                     r#type: kind.wire(),
@@ -239,7 +251,6 @@ impl TopicCommand {
                     if_not_exists,
                     settings: Some(settings.wire()),
                 };
-                let broker = common.target.connect().await?;
                 let request = broker.headers.request(request, ADMIN_TIMEOUT);
                 let answer = broker.answer(broker.admin().create_topic(request).await)?;
                 let view = TopicView::of(answer.topic);
@@ -249,12 +260,15 @@ impl TopicCommand {
             TopicCommand::List { all, common } => list(all, &common).await,
             TopicCommand::Describe { name, common } => describe(name, &common).await,
             TopicCommand::Update { name, queues, kind, settings, common } => {
-                let settings = settings.wire();
+                let (new_option, settings) = (settings.work_queue_option(), settings.wire());
                 if queues.is_none() && kind.is_none() && settings == admin::TopicSettings::default() {
                     let advice = "give --queues, --type, --retention or another setting (see --help)";
                     return Err(Failure::Usage("nothing to change".to_owned()).advise(advice));
                 }
                 let broker = common.target.connect().await?;
+                if let Some(option) = new_option {
+                    work_queues::require(&broker, option).await?;
+                }
                 let change = admin::UpdateTopicRequest {
                     name: name.clone(),
                     r#type: kind.map(TopicKind::wire),
@@ -271,6 +285,7 @@ impl TopicCommand {
             }
             TopicCommand::Spread(args) => args.run().await,
             TopicCommand::Get(args) => args.run().await,
+            TopicCommand::Purge(args) => args.run().await,
             TopicCommand::Delete { name, confirm, common } => {
                 confirm.confirm(&format!("This deletes topic {name} and its messages."))?;
                 let broker = common.target.connect().await?;

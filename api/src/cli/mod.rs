@@ -64,7 +64,7 @@ acknowledges it. Messages in flight are with a consumer, or wait to be delivered
 are not acknowledged."
     )]
     Group(messages::group::GroupCommand),
-    /// List and resend dead letters
+    /// List, retry, discard and export dead letters
     #[command(
         subcommand,
         after_help = "A dead letter is a message that a consumer group did not acknowledge in its last delivery attempt."
@@ -88,10 +88,11 @@ message query` finds messages by key or time."
 transaction: use these commands if it cannot."
     )]
     Transaction(messages::transaction::TransactionCommand),
-    /// List delayed messages before their delivery time
+    /// List, cancel and move delayed messages
     #[command(
         subcommand,
-        after_help = "`ledgermq send --delay` sends a delayed message. `ledgermq message recall` cancels it."
+        after_help = "`ledgermq send --delay` sends a delayed message. With --timer-key it can be cancelled and moved by that key. \
+`ledgermq message recall` cancels one without a key."
     )]
     Timer(messages::timer::TimerCommand),
     /// Show what holds up messages, why, and what to do next

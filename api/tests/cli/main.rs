@@ -10,3 +10,4 @@ mod tls;
 mod usage;
 mod verify;
 mod waiting;
+mod work_queue;

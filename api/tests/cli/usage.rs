@@ -218,10 +218,41 @@ fn usage_errors_end_with_2() {
         &["group", "delete", "g"],
         &["group", "delete-subscription", "g", "demo"],
         &["dlq", "resend", "g", "--all"],
+        &["dlq", "discard", "g", "--all"],
+        &["topic", "purge", "demo"],
         &["transaction", "rollback", "demo", "transaction", "--id", "message"],
     ] {
         let refused = ledgermq(args).code(2);
         assert!(refused.err.contains("Repeat the command with --yes"), "{args:?}: {refused:?}");
+    }
+}
+
+#[test]
+fn wrong_options_of_a_work_queue_end_with_2() {
+    let endpoint = format!("127.0.0.1:{}", free_base_port(1));
+    for line in [
+        "topic create jobs --keep forever",
+        "topic create jobs --max-backlog 0",
+        "topic create jobs --broker-group meta",
+        "group update mail --max-per-second 0",
+        "dlq retry g",
+        "dlq retry g --all --id x",
+        "dlq export g --out /",
+        "send demo --timer-key k",
+        "send demo --timer-key k --delay 1h --count 2",
+        "send demo --delay 1h --at 2h",
+        "send demo --acknowledge=",
+        "send demo --acknowledge r --transaction commit",
+        "send demo --from-file /no/such/file",
+        "send demo --from-file - --body x",
+        "receive demo -g g --receipts --no-ack",
+        "receive demo --follow --receipts",
+        "timer list --key k",
+        "timer list demo --topic other",
+        "timer cancel demo",
+        "timer move demo --key k",
+    ] {
+        ledgermq(&line.split(' ').chain(["--endpoint", &endpoint]).collect::<Vec<_>>()).code(2);
     }
 }
 

@@ -135,13 +135,21 @@ fn topics_and_groups(walk: &mut Walk) {
     walk.case("receive orders --group billing --max 1 --wait 60s --nack", "first");
     walk.shows("dlq list billing", &id);
     walk.case("dlq list billing", &id);
+    walk.case("dlq export billing", "first");
+    walk.case("dlq retry billing --all", "1 retried");
+    walk.case("receive orders --group billing --max 1 --wait 60s --nack", "first");
+    walk.shows("dlq list billing", &id);
     walk.case("dlq resend billing --all --yes", "1 resent");
+    walk.case("receive orders --group billing --max 1 --wait 60s --nack", "first");
+    walk.shows("dlq list billing", &id);
+    walk.case("dlq discard billing --all --yes", "1 discarded");
     walk.case("receive orders --pull --from first --max 1 --wait 60s", "first");
     walk.case("stuck --longer-than 1h", "nothing is stuck");
     walk.case("group offsets billing orders", "LAG");
     walk.case("group reset-offset billing orders --from first --yes", "LAG");
     walk.case("group delete-subscription billing orders --yes", "billing");
     walk.case("group delete billing --yes", "billing");
+    walk.case("topic purge orders --yes", "2 messages");
 
     walk.site.run(1, "topic create prices --compact");
     walk.site.run(1, "send prices --key EURUSD --body 1.17");
@@ -160,6 +168,12 @@ fn waiting_messages(walk: &mut Walk) {
     let id = printed(&sent, "message_id");
     walk.case("timer list", &id);
     walk.case(&format!("message recall late {}", printed(&sent, "recall_handle")), &id);
+    let id = printed(
+        &walk.case("send late --body later --delay 1h --timer-key 4711 -o json", "4711"),
+        "message_id",
+    );
+    walk.case("timer move late --key 4711 --delay 2h", &id);
+    walk.case("timer cancel late --key 4711", &id);
 
     walk.site.run(1, "topic create payments --type transaction");
     for end in ["commit", "rollback"] {

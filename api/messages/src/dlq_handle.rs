@@ -1,0 +1,228 @@
+//! `ledgermq dlq retry`, `dlq resend` and `dlq discard`
+
+use client::access::{Broker, ClientError};
+use proto::admin;
+use proto::admin::resend_result::Kind;
+use serde_json::{Value, json};
+use terminal::CommonArgs;
+use terminal::exit::Failure;
+use terminal::output::progress;
+use terminal::target::ADMIN_TIMEOUT;
+
+use super::dlq::{LettersArgs, collect, handling, nothing};
+use super::limits::DEAD_LETTERS_AT_ONCE;
+use super::work_queues;
+
+/// What an operator does with a dead letter. Each one is handled only once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Retry,
+    Resend,
+    Discard,
+}
+
+impl Action {
+    /// The state of a dead letter afterwards.
+    pub fn done(self) -> &'static str {
+        match self {
+            Action::Retry => "retried",
+            Action::Resend => "resent",
+            Action::Discard => "discarded",
+        }
+    }
+
+    async fn call(
+        self,
+        broker: &Broker,
+        group: &str,
+        letters: &[admin::DeadLetter],
+    ) -> Result<Vec<admin::ResendResult>, ClientError> {
+        let place = |letter: &admin::DeadLetter| admin::DeadLetterPlace {
+            queue: letter.queue,
+            offset: letter.offset,
+        };
+        let places = letters.iter().map(place).collect();
+        let request = admin::ResendDeadLettersRequest { group: group.to_owned(), places };
+        let (mut service, request) = (broker.admin(), broker.headers.request(request, ADMIN_TIMEOUT));
+        let answer = match self {
+            Action::Retry => service.retry_dead_letters(request).await,
+            Action::Resend => service.resend_dead_letters(request).await,
+            Action::Discard => service.discard_dead_letters(request).await,
+        };
+        Ok(broker.answer(answer)?.results)
+    }
+}
+
+/// Retries, resends or discards the selected dead letters, and prints their numbers.
+pub async fn handle(action: Action, selected: &LettersArgs, common: &CommonArgs) -> Result<(), Failure> {
+    let (broker, group, done) = (common.target.connect().await?, &selected.group, action.done());
+    match action {
+        Action::Retry => work_queues::require(&broker, "`dlq retry`").await?,
+        Action::Discard => work_queues::require(&broker, "`dlq discard`").await?,
+        Action::Resend => {}
+    }
+    let (letters, mut tally) = open_letters(&broker, selected).await?;
+    let bar = progress(letters.len() as u64, done);
+    for batch in letters.chunks(DEAD_LETTERS_AT_ONCE) {
+        let results = action.call(&broker, group, batch).await.map_err(|error| {
+            Failure::Failed(format!("{error}; {} of {} were {done}.", tally.done, letters.len()))
+                .advise(format!("Repeat the command to continue: none is {done} twice"))
+        })?;
+        results.iter().for_each(|result| tally.count(action, result.kind()));
+        bar.inc(batch.len() as u64);
+    }
+    bar.finish_and_clear();
+    common.output.print(&tally.value(action, group), || tally.sentence(action));
+    // Released versions of `dlq resend` exit with 0 here.
+    tally.failure().filter(|_| action == Action::Retry).map_or(Ok(()), Err)
+}
+
+/// The selected dead letters that are open, and a tally of the named ones that were handled before.
+async fn open_letters(
+    broker: &Broker,
+    LettersArgs { group, selection, .. }: &LettersArgs,
+) -> Result<(Vec<admin::DeadLetter>, Tally), Failure> {
+    let ids = &selection.ids;
+    // An interrupted command may have handled some of these ids. They must not stop the others.
+    let request = admin::ListDeadLettersRequest {
+        places_only: true,
+        resent: !ids.is_empty(),
+        ..selection.request(group)
+    };
+    let mut letters = collect(broker, request, u64::MAX).await?;
+    let mut tally = Tally::default();
+    for id in ids {
+        // A message that fails again has several dead letters.
+        let own = letters.iter().filter(|letter| letter.message_id == *id);
+        match own.max_by_key(|letter| (handling(letter).is_none(), letter.resent_unix_ms)).map(handling) {
+            None => return Err(nothing(group, format!("consumer group {group} has no dead letter {id}"))),
+            Some(None) => {}
+            Some(Some(Action::Discard)) => tally.discarded += 1,
+            Some(Some(Action::Retry | Action::Resend)) => tally.already += 1,
+        }
+    }
+    letters.retain(|letter| handling(letter).is_none());
+    if letters.is_empty() && !ids.is_empty() {
+        let text =
+            format!("these dead letters of consumer group {group} were retried, resent or discarded already");
+        return Err(nothing(group, text));
+    }
+    Ok((letters, tally))
+}
+
+/// How many dead letters the command has handled, and how many not, by reason.
+#[derive(Default)]
+struct Tally {
+    done: u64,
+    already: u64,
+    discarded: u64,
+    topic_gone: u64,
+    compacted: u64,
+    not_subscribed: u64,
+    full: u64,
+    expired: u64,
+    unknown: u64,
+}
+
+impl Tally {
+    fn count(&mut self, action: Action, kind: Kind) {
+        *match kind {
+            Kind::Resent => &mut self.done,
+            Kind::Discarded if action == Action::Discard => &mut self.done,
+            Kind::Discarded => &mut self.discarded,
+            Kind::Already => &mut self.already,
+            Kind::TopicGone => &mut self.topic_gone,
+            Kind::Compacted => &mut self.compacted,
+            Kind::NotSubscribed => &mut self.not_subscribed,
+            Kind::Full => &mut self.full,
+            Kind::Expired => &mut self.expired,
+            Kind::Unknown | Kind::Unspecified => &mut self.unknown,
+        } += 1;
+    }
+
+    fn value(&self, action: Action, group: &str) -> Value {
+        let mut value = json!({ "group": group, "already_resent": self.already, "unknown": self.unknown });
+        value[action.done()] = json!(self.done);
+        let not_sent =
+            [("discarded", self.discarded), ("topic_gone", self.topic_gone), ("compacted", self.compacted)];
+        let not_retried =
+            [("not_subscribed", self.not_subscribed), ("full", self.full), ("expired", self.expired)];
+        let others = match action {
+            Action::Retry => [not_sent, not_retried].concat(),
+            Action::Resend => not_sent.to_vec(),
+            Action::Discard => vec![("already_discarded", self.discarded)],
+        };
+        others.into_iter().for_each(|(name, count)| value[name] = json!(count));
+        value
+    }
+
+    fn sentence(&self, action: Action) -> String {
+        let mut text = format!("{} {}", self.done, action.done());
+        let rest = [
+            (self.already, "were retried or resent before"),
+            (self.discarded, "were discarded before"),
+            (self.topic_gone, "belong to a deleted topic"),
+            (self.compacted, "would replace newer values of a compacted topic"),
+            (self.not_subscribed, "belong to a topic that the consumer group does not read"),
+            (self.full, "belong to a queue with too many unacknowledged messages"),
+            (self.expired, "are older than their topic's time to live"),
+            (self.unknown, "no longer exist"),
+        ];
+        for (count, what) in rest.into_iter().filter(|(count, _)| *count > 0) {
+            text.push_str(&format!(", {count} {what}"));
+        }
+        text
+    }
+
+    /// The failure of a retry that has not given every open dead letter to its consumer group.
+    fn failure(&self) -> Option<Failure> {
+        let next = if self.full > 0 {
+            "repeat the command when the consumers have caught up"
+        } else if self.not_subscribed > 0 {
+            "`ledgermq dlq resend` gives them to every consumer group of the topic, and `ledgermq dlq export` saves them"
+        } else if self.topic_gone + self.compacted + self.expired > 0 {
+            "save them with `ledgermq dlq export`, then remove them with `ledgermq dlq discard`"
+        } else {
+            "see `ledgermq dlq list`"
+        };
+        let left =
+            self.full + self.not_subscribed + self.topic_gone + self.compacted + self.expired + self.unknown;
+        (left > 0).then(|| Failure::Failed(format!("{left} dead letters were not retried")).advise(next))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tally(action: Action, kinds: &[Kind]) -> Tally {
+        let mut tally = Tally::default();
+        kinds.iter().for_each(|kind| tally.count(action, *kind));
+        tally
+    }
+
+    #[test]
+    fn a_retry_fails_if_a_dead_letter_stays_open() {
+        assert!(tally(Action::Retry, &[Kind::Resent, Kind::Already, Kind::Discarded]).failure().is_none());
+        for (kind, field) in [
+            (Kind::Full, "full"),
+            (Kind::Expired, "expired"),
+            (Kind::NotSubscribed, "not_subscribed"),
+            (Kind::TopicGone, "topic_gone"),
+            (Kind::Compacted, "compacted"),
+            (Kind::Unspecified, "unknown"),
+        ] {
+            let tally = tally(Action::Retry, &[Kind::Resent, kind]);
+            let value = tally.value(Action::Retry, "g");
+            assert_eq!((&value["retried"], &value[field]), (&json!(1), &json!(1)), "{value}");
+            assert!(tally.failure().is_some() && tally.sentence(Action::Retry).starts_with("1 retried, 1 "));
+        }
+    }
+
+    #[test]
+    fn a_discarded_letter_is_a_success_only_for_a_discard() {
+        let sentence = |action| tally(action, &[Kind::Discarded]).sentence(action);
+        assert_eq!(sentence(Action::Discard), "1 discarded");
+        assert_eq!(sentence(Action::Resend), "0 resent, 1 were discarded before");
+    }
+}

@@ -1,0 +1,54 @@
+//! `ledgermq topic purge`
+
+use clap::Args;
+use proto::admin;
+use serde_json::json;
+use terminal::CommonArgs;
+use terminal::exit::Failure;
+use terminal::output::ConfirmArgs;
+use terminal::target::ADMIN_TIMEOUT;
+use wire::shell::word;
+
+use super::work_queues;
+
+/// Arguments of `topic purge`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  ledgermq topic purge jobs --yes
+
+It deletes the messages for every consumer group, also those that a consumer has now. The topic's settings, its delayed messages,
+its open transactions and the dead letters of its consumer groups stay.")]
+pub struct PurgeArgs {
+    /// The topic
+    #[arg(value_name = "TOPIC")]
+    name: String,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+impl PurgeArgs {
+    pub async fn run(self) -> Result<(), Failure> {
+        let name = &self.name;
+        self.confirm
+            .confirm(&format!("This deletes the messages of topic {name}, also unacknowledged ones."))?;
+        let broker = self.common.target.connect().await?;
+        work_queues::require(&broker, "`topic purge`").await?;
+        let request = broker.headers.request(admin::PurgeTopicRequest { name: name.clone() }, ADMIN_TIMEOUT);
+        let answer = broker.answer(broker.admin().purge_topic(request).await);
+        let admin::PurgeTopicResponse { messages, delayed } =
+            answer.map_err(|error| Failure::topic_error(error, name))?;
+        self.common.output.print(&json!({ "topic": name, "purged": messages, "delayed": delayed }), || {
+            let purged = format!("purged topic {name}: {messages} messages deleted");
+            let (topic, flags) = (word(name), self.common.target.flags());
+            match delayed {
+                0 => purged,
+                _ => format!(
+                    "{purged}; {delayed} delayed messages stay: see `ledgermq timer list {topic}{flags}`"
+                ),
+            }
+        });
+        Ok(())
+    }
+}
