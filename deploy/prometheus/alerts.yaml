@@ -246,7 +246,7 @@ groups:
           summary: "{{ $value | humanize }} messages of {{ $labels.cluster }} became dead letters"
           description: >-
             `rocketmq_send_to_dlq_messages_total` names the consumer group. See the messages with `ledgermq dlq list`, fix the
-            consumer, and send them again with `ledgermq dlq resend`.
+            consumer, and deliver them again with `ledgermq dlq retry`.
           runbook_url: docs/operations.md#alert-DeadLetters
       - alert: TimerLate
         expr: >-

@@ -68,7 +68,7 @@ STEPS = [
     Step("clients", f"python3 -B interop/run.py --binary {BINARY}", 900),
     Step("clients4", f"python3 -B interop/rocketmq4.py --quick --binary {BINARY}", 120),
     # It exits with 3 if a developer's broker uses the ports of the documents. That is reported, and no fault of the commit.
-    Step("readme", f"python3 -B scripts/check/readme.py --binary {BINARY} || [ $? -eq 3 ]", 130),
+    Step("readme", f"python3 -B scripts/check/readme.py --binary {BINARY} || [ $? -eq 3 ]", 160),
     Step("planted", f"{JEPSEN} planted --push --jobs 3 --binary {BINARY}-planted --out {TARGET}/jepsen", 400),
     Step("backup", f"python3 -B scripts/check/backup.py --short --binary {BINARY} --tools {TARGET}/backup-tools", 300),
     Step("console", f"scripts/check/console.sh {BINARY}", 500),

@@ -1,16 +1,16 @@
 #!/usr/bin/env python3
-"""Types the commands of README.md and docs/start.md as a new user would, and runs the programs of docs/clients.md.
+"""Follows README.md, docs/start.md and docs/work-queues.md as a new user would, and runs the programs of docs/clients.md.
 
-    scripts/check/readme.py --binary FILE
+    scripts/check/readme.py --binary FILE [--only DOCUMENT]
 
-Each document gets an empty directory, in which its `sh` blocks run in order. A word after `sh` says how:
+Each document gets an empty directory, in which its `sh` and `python` blocks run in order. A word after `sh` says how:
 
     sh skip       not at all: the block installs or compiles something, or needs Docker
     sh forever    in a terminal of its own, until Ctrl-C
     sh ctrl-c     after Ctrl-C in those terminals
 
 A comment `# -> TEXT` promises that the block prints TEXT, and so does `// -> TEXT`. Of the programs, those run whose language and
-client are installed (`make interop-tools`); the client for Python is installed if it is missing.
+client are installed (`make interop-tools`); the client for Python, curl and jq are installed if they are missing.
 
 Exit codes: 0: all commands work. 1: one does not. 3: another process uses a port of the documents.
 """
@@ -33,8 +33,10 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "interop"))
 import clients  # noqa: E402 pylint: disable=wrong-import-position
 
-DOCUMENTS = ("README.md", "docs/start.md")
+DOCUMENTS = ("README.md", "docs/start.md", "docs/work-queues.md")
 PROGRAMS = "docs/clients.md"
+# Each is also the name of its Debian package.
+TOOLS = ("curl", "jq")
 # Clients, HTTP and peers of three nodes, and clients of RocketMQ 4.
 PORTS = [base + offset for base in (8081, 8091, 8101) for offset in range(7)] + [9876, 10911]
 PORT_IN_USE = 3
@@ -222,6 +224,16 @@ def program(block: Block, directory: Path) -> tuple[list[str], dict[str, str]] |
     return None
 
 
+def check_document(reader: Reader, document: str) -> None:
+    """Runs the commands and the Python programs of a document, in order."""
+    for block in blocks(document):
+        if block.language == "sh":
+            reader.read_block(block)
+        elif block.language == "python":
+            clients.prepare_python()
+            reader.run(block, [str(clients.PYTHON), "-c", block.text])
+
+
 def check_programs(reader: Reader) -> None:
     """Sends a message with each producer, and receives it with the consumer after it. Then the command line receives them all."""
     reader.read_block(Block(PROGRAMS, "sh", "forever", "ledgermq dev"))
@@ -250,22 +262,24 @@ def main() -> int:
     """Checks all documents."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binary", type=Path, required=True, help="the ledgermq binary")
-    binary = parser.parse_args().binary.resolve(strict=True)
+    parser.add_argument("--only", choices=(*DOCUMENTS, PROGRAMS), help="check only this document")
+    options = parser.parse_args()
+    binary = options.binary.resolve(strict=True)
     used = {port: inode for port, inode in listening().items() if port in PORTS}
     for port, inode in sorted(used.items()):
         print(f"port {port} is in use: stop {owner(inode)}, and repeat this check", file=sys.stderr)
     if used:
         return PORT_IN_USE
-    for document in (*DOCUMENTS, PROGRAMS):
+    if missing := [tool for tool in TOOLS if not shutil.which(tool)]:
+        subprocess.run([ROOT / "scripts/install/apt.sh", "for the commands of the documents", *missing], check=True)
+    for document in [options.only] if options.only else [*DOCUMENTS, PROGRAMS]:
         with tempfile.TemporaryDirectory(prefix="ledgermq-readme-") as directory:
             reader = Reader(Path(directory), binary)
             try:
                 if document == PROGRAMS:
                     check_programs(reader)
                 else:
-                    for block in blocks(document):
-                        if block.language == "sh":
-                            reader.read_block(block)
+                    check_document(reader, document)
                 reader.press_ctrl_c()
             except Wrong as wrong:
                 print(f"WRONG {wrong}", file=sys.stderr)
