@@ -141,7 +141,7 @@ interop-tools: ## Only download and build the official clients
 
 check: $(call chosen,check) ## Check one part of the product as its users run it
 
-check-readme: build ## Type the commands of README.md and docs/start.md, and run the programs of docs/clients.md
+check-readme: build ## Type the commands of README.md, docs/start.md and docs/work-queues.md, and run the programs of docs/clients.md
 	@python3 -B scripts/check/readme.py --binary $(LEDGERMQ) $(ARGS)
 
 check-console: build ## Test the console in Chromium with real clusters, and the HTTP API with invalid requests
