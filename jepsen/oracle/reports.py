@@ -163,8 +163,10 @@ def _waiting_metrics(world: World) -> None:
 
 
 def _query(world: World, topic: Topic) -> None:
+    # An id leads only to the first place of its message, and not to that of a dead letter that was sent again.
+    deleted = {entry.message.id for entry in topic.entries if entry.may_be_deleted}
     for entry in topic.at(Stage.QUEUED, Stage.DELAYED, Stage.HALF):
-        if not entry.may_be_deleted:
+        if entry.message.id not in deleted:
             found = world.broker.get("/messages", topic=topic.name, id=entry.message.id)["messages"]
             expect(entry.message.body in map(_body, found), "message query", f"{entry.message.body} is not found in {topic.name}")
 
