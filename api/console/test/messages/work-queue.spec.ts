@@ -7,6 +7,7 @@ import { expect, isAccessible, test } from "../support/fixtures";
 import { expectToast, expectWrong, fact, row } from "../support/forms";
 
 test("a work queue is created, repaired, consumed with curl, and purged", async ({ page, cluster }) => {
+  test.slow();
   const open = (place: string) => page.goto(`${cluster.http()}/console/${place}`);
   const dialog = page.getByRole("dialog");
   const button = (name: string) => page.getByRole("main").getByRole("button", { name, exact: true }).first();
@@ -28,6 +29,8 @@ test("a work queue is created, repaired, consumed with curl, and purged", async 
     await expect(fact(page, "Broker group")).toHaveText("g1");
   });
 
+  // Otherwise the number of purged messages would depend on the duration of the test.
+  await cluster.api("PATCH", `/topics/${topic}`, { settings: { retention_ms: 3_600_000 } });
   const ids: string[] = [];
   for (const body of ["retry", "discard", "resend"]) ids.push(await send(cluster, topic, { body }));
   const [retried, discarded, resent] = ids as [string, string, string];

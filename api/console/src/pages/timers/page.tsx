@@ -141,14 +141,16 @@ function TimerTable(props: {
   const columns: Column<Timer>[] = [
     { key: "due", title: t.due, cell: (r) => <Time ms={r.due_unix_ms} />, value: (r) => r.due_unix_ms, text: () => "" },
     { key: "topic", title: t.topic, cell: (r) => <Link to="topics/:name" params={{ name: r.topic }}>{r.topic}</Link>, value: (r) => r.topic },
-    { key: "key", title: t.key, cell: (r) => (r.key ? <Foreign text={r.key} max={64} /> : "–"), value: (r) => r.key },
     {
       key: "id",
       title: t.id,
       cell: (r) => (
-        <Link to="messages/:id" params={{ id: r.message_id }} query={{ topic: r.topic }} class="mono"><Foreign text={r.message_id} max={64} /></Link>
+        <>
+          <Link to="messages/:id" params={{ id: r.message_id }} query={{ topic: r.topic }} class="mono"><Foreign text={r.message_id} max={64} /></Link>
+          {r.key && <div><span class="muted">{t.key}</span> <Foreign text={r.key} max={64} /></div>}
+        </>
       ),
-      text: (r) => r.message_id,
+      text: (r) => `${r.message_id} ${r.key}`,
     },
     { key: "born", title: t.born, cell: (r) => <Time ms={r.born_unix_ms} show="absolute" />, value: (r) => r.born_unix_ms, text: () => "" },
     {
