@@ -109,6 +109,7 @@ fn every_route_works_for_an_administrator_and_for_nobody_else() {
     sessions(&mut walk);
     messages(&mut walk);
     waiting_messages(&mut walk);
+    work_queue(&mut walk);
     users(&mut walk);
     mirrors(&mut walk);
     reports(&mut walk);
@@ -185,6 +186,17 @@ fn waiting_messages(walk: &mut Walk) {
     let timer = &walk.case("GET /timers", &NOTHING, "late").json()["timers"][0];
     let recall = json!({ "topic": "late", "recall_handle": timer["recall_handle"] });
     walk.case("POST /timers/recall", &recall, text(&timer["message_id"]));
+    walk.case(
+        "POST /topics/{name=late}/send?delay=1h&timer_key=4711&message_id=keyed",
+        &json!("later"),
+        "keyed",
+    );
+    walk.case(
+        "POST /timers/move",
+        &json!({ "topic": "late", "key": "4711", "delay_ms": 7_200_000 }),
+        "keyed",
+    );
+    walk.case("POST /timers/cancel", &json!({ "topic": "late", "key": "4711" }), "keyed");
 
     walk.site.run(1, "topic create payments --type transaction");
     walk.site.run(1, "send payments --body half --transaction leave-open");
@@ -197,6 +209,39 @@ fn waiting_messages(walk: &mut Walk) {
     });
     walk.case("POST /transactions/end", &end, "{}");
     walk.repeated("GET /topics/{topic=payments}/messages", &NOTHING, text(&open["message_id"]));
+}
+
+/// A job fails, is repaired, fails again and is discarded. The next one is done.
+fn work_queue(walk: &mut Walk) {
+    const RECEIVE: &str = "POST /groups/{group=workers}/receive";
+    const LETTERS: &str = "GET /groups/{group=workers}/dead-letters";
+    walk.case("POST /topics", &json!({ "name": "jobs", "queues": 1 }), "jobs");
+    let group = json!({ "name": "workers", "start_from": "START_FROM_FIRST", "max_attempts": 1 });
+    walk.case("POST /groups", &group, "workers");
+    let send = |walk: &mut Walk, job: &str| {
+        let batch = json!({ "messages": [{ "body": job, "message_id": job }] });
+        walk.case("POST /topics/{name=jobs}/send-batch", &batch, job);
+    };
+    let receive = |walk: &mut Walk, job: &str| {
+        walk.case(RECEIVE, &json!({ "topic": "jobs", "lease": "1h" }), job).json()["messages"][0]["receipt"]
+            .clone()
+    };
+    send(walk, "failing");
+    for (repair, kind) in [("retry", "KIND_RESENT"), ("discard", "KIND_DISCARDED")] {
+        let back = json!({ "topic": "jobs", "receipt": receive(walk, "failing"), "delay": "0" });
+        walk.case("POST /groups/{group=workers}/give-back", &back, "{}");
+        // The receive that finds the failed job makes it a dead letter.
+        let next = format!("after-{repair}");
+        send(walk, &next);
+        let extend = json!({ "topic": "jobs", "receipt": receive(walk, &next), "lease": "1m" });
+        let extended = walk.case("POST /groups/{group=workers}/extend", &extend, "receipt").json();
+        let done = json!({ "topic": "jobs", "receipts": [extended["receipt"]] });
+        walk.case("POST /groups/{group=workers}/acknowledge", &done, "\"acknowledged\":true");
+        let letter = &walk.repeated(LETTERS, &NOTHING, "failing").json()["dead_letters"][0];
+        let places = json!({ "places": [{ "queue": letter["queue"], "offset": letter["offset"] }] });
+        walk.case(&format!("POST /groups/{{group=workers}}/dead-letters/{repair}"), &places, kind);
+    }
+    walk.case("POST /topics/{name=jobs}/purge", &json!({}), "\"messages\":3");
 }
 
 fn users(walk: &mut Walk) {
