@@ -4,9 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 use machine::catalog::Catalog;
+use machine::command::encode_receive;
 use machine::names::{ConsumerGroupId, TopicId};
+use machine::request::{Filter, Receive};
 use tokio::time::{Instant, timeout_at};
 
+use crate::group::Group;
+use crate::group::propose::ProposeError;
 use crate::latest::Latest;
 use crate::requests::Requests;
 
@@ -54,6 +58,20 @@ impl Requests {
     fn is_paused(&self, consumer: ConsumerGroupId) -> bool {
         let catalog = self.router.catalog.latest();
         self.paused.contains(&catalog, consumer)
+    }
+
+    /// Gives a paused consumer group its cursors in a topic that keeps unacknowledged messages, which keeps them only for its readers.
+    /// Nothing waits for the command: if it is lost, the next poll proposes it again.
+    pub(super) fn subscribe_if_paused(&self, group: &Group, receive: &Receive) -> Result<(), ProposeError> {
+        if self.is_paused(receive.consumer)
+            && self.keeping.contains(&self.router.catalog.latest(), receive.topic)
+            && group.serves(self.router.id)
+            && !group.replica().broker().has_cursor_in(receive.consumer, receive.topic)
+        {
+            let nothing = Receive { max: 0, filter: Filter::All, ..receive.clone() };
+            drop(group.proposer.propose(vec![encode_receive(&nothing)], None)?);
+        }
+        Ok(())
     }
 
     /// Waits until a consumer group is resumed. Returns false if it is still paused at `wait_until`, or this node stops.

@@ -174,6 +174,7 @@ impl Requests {
         wait_until: Instant,
     ) -> Result<Option<Due<'_>>, ProposeError> {
         let lite = receive.lite.as_ref().map(|hashes| group.wakers.of_lite(receive.topic, hashes));
+        self.subscribe_if_paused(group, receive)?;
         loop {
             if !self.until_resumed(receive.consumer, wait_until).await {
                 return Ok(None);
