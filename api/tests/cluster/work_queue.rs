@@ -124,6 +124,8 @@ async fn work_continues_after_a_promotion() {
     here.send("own", &["job"]).await;
     let early = here.status_of(result_of(&here.lease("own", "others", 1).await, "reminders", "early")).await;
     assert!(early.message.contains("ledgermq mirror promote"), "{early:?}");
+    let early = here.move_timer("reminders", "any", 60_000).await.expect_err("its timers wait at the source");
+    assert!(early.message().contains("ledgermq mirror promote"), "{early:?}");
 
     let refused = target.client(&["mirror", "promote", "dr", "--dry-run"]).code(1);
     assert!(format!("{}{}", refused.out, refused.err).contains("dead letter"), "{refused:?}");

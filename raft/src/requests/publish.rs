@@ -124,7 +124,10 @@ impl<'a> Messages<'a> {
     }
 
     /// Only its mirror writes a copy. A broker group learns that with the first copied message, so every send checks the catalog.
-    fn check_no_copy(&self, topic: &Topic) -> Result<(), RequestError> {
+    ///
+    /// # Errors
+    /// If the topic is a copy.
+    pub fn check_no_copy(&self, topic: &Topic) -> Result<(), RequestError> {
         let catalog = self.router.catalog.latest();
         let Some(mirror) = catalog.mirror_of(topic) else { return Ok(()) };
         let (name, mirror) = (&topic.name, &mirror.link.name);

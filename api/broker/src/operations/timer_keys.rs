@@ -84,8 +84,10 @@ impl Producer<'_> {
         key: &str,
         deadline: Instant,
     ) -> Result<(Timer, MessageRecord), Fault> {
-        let found =
-            self.client.broker.node.messages().timer_with_key(topic, timer_hash(key), deadline).await?;
+        let messages = self.client.broker.node.messages();
+        // The timers of a copy still wait at the source, so "not found" would be wrong.
+        messages.check_no_copy(topic)?;
+        let found = messages.timer_with_key(topic, timer_hash(key), deadline).await?;
         let found = found
             .ok_or_else(|| Fault::NotFound(errors::timer_missing(&topic.name, format_args!("{key:?}"))))?;
         let record = MessageRecord::decode(&found.record)
