@@ -55,7 +55,9 @@ def store(world: World, message: Message, makes_room: bool = False) -> bool:
     try:
         handle = world.broker.producer(message.protocol).send(message)
     except Full:
-        backlog.judge_refusal(world.model, target, world.broker.broker_groups_of(target.name), needs_room)
+        # Ending a message makes no room for other consumer groups.
+        for_others = makes_room and len(world.model.groups) > 1
+        backlog.judge_refusal(world.model, target, world.broker.broker_groups_of(target.name), needs_room or for_others)
         world.run.counts["full backlogs"] += 1
         return False
     is_late = message.due and message.due > now + SOON_SECONDS

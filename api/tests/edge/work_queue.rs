@@ -77,6 +77,42 @@ async fn a_full_backlog_refuses_both_protocols_until_there_is_room() {
 }
 
 #[tokio::test]
+async fn a_paused_consumer_group_that_asks_for_a_topic_keeps_its_messages() {
+    let (_server, operator) = start(1).await;
+    operator.topic("other", 1, TopicSettings::default()).await;
+    operator.topic("jobs", 1, keeping()).await;
+    operator.assert_empty("other", "slow").await;
+    let pause = |paused| admin::UpdateGroupRequest {
+        name: "slow".into(),
+        paused: Some(paused),
+        ..Default::default()
+    };
+    operator.admin().update_group(pause(true)).await.expect("paused");
+    operator.send("jobs", &["job"]).await;
+    operator.assert_empty("jobs", "slow").await;
+    operator.consume("jobs", "fast", 1).await;
+    operator.until_retention_has_run("first").await;
+    assert_eq!(operator.stored("jobs").await, 1);
+
+    operator.admin().update_group(pause(false)).await.expect("resumed");
+    let leased = operator.lease("jobs", "slow", 1).await;
+    assert_eq!(leased[0].system_properties.as_ref().and_then(|it| it.delivery_attempt), Some(1));
+}
+
+#[tokio::test]
+async fn a_step_into_its_own_topic_makes_no_room_for_another_consumer_group() {
+    let (_server, operator) = start(1).await;
+    operator.topic("jobs", 1, TopicSettings { max_backlog: Some(2), ..keeping() }).await;
+    operator.assert_empty("jobs", "stopped").await;
+    operator.send("jobs", &["a", "b"]).await;
+    let leased = operator.lease("jobs", "workers", 2).await;
+    let next = result_of(&leased[..1], "jobs", "c");
+    assert_eq!(operator.status_of(next.clone()).await.code(), Code::TooManyRequests);
+    operator.consume("jobs", "stopped", 2).await;
+    assert_eq!(operator.status_of(next).await.code(), Code::Ok);
+}
+
+#[tokio::test]
 async fn messages_that_a_filter_does_not_want_do_not_fill_the_backlog() {
     let (_server, operator) = start(1).await;
     for (topic, kind, expression) in

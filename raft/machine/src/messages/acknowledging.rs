@@ -81,9 +81,7 @@ impl<T: TableStore> Machine<T> {
                 return Err(Rejection::Invalid(REPEATS_ITS_INPUT.into()));
             }
         }
-        // A worker that replaces a job by another one in the same topic must be able to continue when that topic is full.
-        let ended = leases.iter().filter(|lease| lease.queue.topic == first.queue.topic).count();
-        self.check_backlog(&first, messages.len().saturating_sub(ended) as u64)
+        self.check_backlog_of_step(&first, messages.len() as u64, leases)
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use store::tables::TableStore;
 
 use crate::Machine;
-use crate::command::NewMessage;
+use crate::command::{LeaseRef, NewMessage};
 use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 use crate::request::Rejection;
 
@@ -25,6 +25,28 @@ impl<T: TableStore> Machine<T> {
         if backlog + more <= max { Ok(()) } else { Err(Rejection::Full(errors::backlog_full(max))) }
     }
 
+    /// Whether the topic of a step's first message has room for its `count` messages. A worker that replaces a job by another one in
+    /// the same topic must be able to continue when that topic is full. But that makes no room for other consumer groups.
+    pub(super) fn check_backlog_of_step(
+        &mut self,
+        first: &NewMessage<'_>,
+        count: u64,
+        leases: &[LeaseRef],
+    ) -> Result<(), Rejection> {
+        let Err(full) = self.check_backlog(first, count) else { return Ok(()) };
+        let (topic, max) = (first.queue.topic, first.options.backlog_max);
+        let mut ended = BTreeMap::<ConsumerGroupId, u64>::new();
+        for lease in leases.iter().filter(|lease| lease.queue.topic == topic) {
+            *ended.entry(lease.consumer).or_default() += 1;
+        }
+        let (lags, waiting) = (self.lags(topic).1, self.waiting_in(topic));
+        let has_room = |(consumer, lag): (&ConsumerGroupId, &u64)| {
+            let more = count.saturating_sub(ended.get(consumer).copied().unwrap_or(0));
+            more == 0 || lag + waiting + more <= max
+        };
+        if !ended.is_empty() && lags.iter().all(has_room) { Ok(()) } else { Err(full) }
+    }
+
     /// Counts a new message, if its topic's backlog was counted in the current frame.
     pub(super) fn add_to_backlog(&mut self, topic: TopicId) {
         if let Some(backlog) = self.backlogs.get_mut(&topic) {
@@ -33,6 +55,12 @@ impl<T: TableStore> Machine<T> {
     }
 
     fn backlog(&self, topic: TopicId) -> u64 {
+        let (stored, lags) = self.lags(topic);
+        lags.into_values().max().unwrap_or(stored) + self.waiting_in(topic)
+    }
+
+    /// The number of messages in the queues of a topic, and the lag of each of its readers.
+    fn lags(&self, topic: TopicId) -> (u64, BTreeMap<ConsumerGroupId, u64>) {
         let mut stored = 0;
         // For each consumer group: the messages in queues where it has a cursor, and its lag there.
         let mut readers = BTreeMap::<ConsumerGroupId, (u64, u64)>::new();
@@ -45,9 +73,13 @@ impl<T: TableStore> Machine<T> {
                 *lag += end.saturating_sub(cursor.next.max(first)) + cursor.unacked.len() as u64;
             }
         }
-        let queued = readers.values().map(|(seen, lag)| stored - seen + lag).max().unwrap_or(stored);
+        (stored, readers.into_iter().map(|(consumer, (seen, lag))| (consumer, stored - seen + lag)).collect())
+    }
+
+    /// The number of delayed and half messages of a topic.
+    fn waiting_in(&self, topic: TopicId) -> u64 {
         let queue = |number| QueueKey { topic, number };
         let delayed: u64 = self.timers.counts.range(queue(0)..=queue(u32::MAX)).map(|(_, count)| count).sum();
-        queued + delayed + self.half_counts().get(&topic).copied().unwrap_or(0)
+        delayed + self.half_counts().get(&topic).copied().unwrap_or(0)
     }
 }
