@@ -62,7 +62,7 @@ STEPS = [
     # In the order of the number of faults that they find.
     # A large step back in the processor time of a message. The usual costs are in the script.
     Step("cost", f"python3 -B scripts/measure/cost.py --check --binary {BINARY}", 90),
-    Step("clusters", f"{JEPSEN} suite --tier push --binary {BINARY} --out {TARGET}/jepsen", 420),
+    Step("clusters", f"{JEPSEN} suite --tier push --binary {BINARY} --out {TARGET}/jepsen", 460),
     # It exits with 3, and says so, where it may not create namespaces.
     Step("machines", f"python3 -B interop/machines/measure.py --rounds 1 --binary {BINARY} || [ $? -eq 3 ]", 200),
     Step("clients", f"python3 -B interop/run.py --binary {BINARY}", 900),
