@@ -58,7 +58,7 @@ def main() -> None:
     print(f"{NODES} nodes, batches of {BATCH} x {options.size} B, medians of {options.rounds} rounds")
     is_reached = True
     for at, load in enumerate(LOADS):
-        ratios = [over_http[at] / over_grpc[at] for over_grpc, over_http in zip(grpc, http)]
+        ratios = [over_http[at] / over_grpc[at] for over_grpc, over_http in zip(grpc, http, strict=True)]
         of_grpc, of_http = (statistics.median(rates[at] for rates in protocol) for protocol in (grpc, http))
         ratio = statistics.median(ratios)
         print(f"{load}: gRPC {of_grpc:,.0f}/s, HTTP {of_http:,.0f}/s, ratio {ratio:.2f} ({min(ratios):.2f} to {max(ratios):.2f})")
