@@ -195,7 +195,8 @@ impl<'a> Messages<'a> {
         command: Bytes,
         deadline: Instant,
     ) -> Result<Receipt, RequestError> {
-        match self.router.submit(old.group, command, deadline).await? {
+        // Only the changed lease shows that a change is a repeat, and a short one soon gives way to the next lease.
+        match self.router.submit_forgettable(old.group, command, deadline).await? {
             Outcome::Changed { revision } => Ok(Receipt { revision, ..old }),
             other => Err(unexpected(other)),
         }

@@ -280,7 +280,7 @@ impl<'a> Messages<'a> {
 /// The limits for sending these messages.
 fn limits(messages: &[Publish], deadline: Instant) -> SubmitLimits {
     let windows = messages.iter().filter_map(|message| message.options.dedup_window_ms);
-    SubmitLimits { deadline, repeat_for: windows.min().map(repeat_for) }
+    SubmitLimits { repeat_for: windows.min().map(repeat_for), ..SubmitLimits::until(deadline) }
 }
 
 /// How long a message with an unknown outcome may be sent again. After its deduplication window it would be stored twice. A

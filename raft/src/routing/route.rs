@@ -56,12 +56,15 @@ pub(crate) struct SubmitLimits {
     pub deadline: Instant,
     /// How long commands with an unknown outcome are submitted again; `None`: until the deadline.
     pub repeat_for: Option<Duration>,
+    /// Whether the state machine may forget the commands before they are repeated. It then refuses the repeat of a command that
+    /// took effect.
+    pub may_be_forgotten: bool,
 }
 
 impl SubmitLimits {
     /// The limits without one for repeats.
     pub(crate) fn until(deadline: Instant) -> SubmitLimits {
-        SubmitLimits { deadline, repeat_for: None }
+        SubmitLimits { deadline, repeat_for: None, may_be_forgotten: false }
     }
 
     /// When commands that are in doubt since an attempt at `first` are not submitted again.
@@ -80,6 +83,17 @@ struct Pending {
 impl Pending {
     fn is_in_doubt(&self) -> bool {
         self.result.is_none() && self.doubt.is_some()
+    }
+
+    /// The caller's result. A refusal promises that the command had no effect (rule R7). The refused repeat of a command that may
+    /// be forgotten cannot promise that for the earlier attempt.
+    fn into_result(self, may_be_forgotten: bool) -> Result<Outcome, RequestError> {
+        match (self.result.expect("every command has a result"), self.doubt) {
+            (Ok(Outcome::Rejected(_)), Some(reason)) if may_be_forgotten => {
+                Err(RequestError::Unknown { reason })
+            }
+            (result, _) => result,
+        }
     }
 
     /// The outcome stays unknown if it is.
@@ -163,6 +177,18 @@ impl Router {
         results.pop().expect("a result for each command")
     }
 
+    /// As [`Router::submit`], for a command whose repeat the state machine may not recognize, but refuses.
+    pub(crate) async fn submit_forgettable(
+        &self,
+        group: RaftGroupId,
+        command: Bytes,
+        deadline: Instant,
+    ) -> Result<Outcome, RequestError> {
+        let limits = SubmitLimits { may_be_forgotten: true, ..SubmitLimits::until(deadline) };
+        let mut results = self.submit_within(group, vec![command], limits).await;
+        results.pop().expect("a result for each command")
+    }
+
     /// Submits commands to the log of `group`, which gets them in this order. Returns one result for each. A command
     /// may be repeated, because a message id, attempt, lease revision or request id identifies it. So if an election
     /// leaves its outcome unknown, it is submitted again until the deadline.
@@ -221,7 +247,7 @@ impl Router {
                 }
             }
         }
-        pending.into_iter().map(|pending| pending.result.expect("every command has a result")).collect()
+        pending.into_iter().map(|pending| pending.into_result(limits.may_be_forgotten)).collect()
     }
 
     /// Notes the leader that a peer named. While this node's disk is stalled, it does not learn the leader from its
@@ -328,6 +354,29 @@ mod tests {
         waiting.end_doubt();
         assert!(matches!(sent.result, Some(Err(RequestError::Unknown { .. }))), "it would be sent again");
         assert!(waiting.result.is_none(), "it was never proposed, so it can still be sent");
+    }
+
+    #[test]
+    fn r7_the_refused_repeat_of_a_forgotten_command_is_unknown() {
+        let refused = Outcome::Rejected(Rejection::InvalidReceipt);
+        let reason = "the connection was lost".to_owned();
+        let result = |outcome: &Outcome, doubt: Option<&String>, may_be_forgotten| {
+            let pending =
+                Pending { command: Bytes::new(), result: Some(Ok(outcome.clone())), doubt: doubt.cloned() };
+            pending.into_result(may_be_forgotten)
+        };
+        assert_eq!(
+            result(&refused, Some(&reason), true),
+            Err(RequestError::Unknown { reason: reason.clone() })
+        );
+        assert_eq!(result(&refused, None, true), Ok(refused.clone()), "there was no earlier attempt");
+        assert_eq!(
+            result(&refused, Some(&reason), false),
+            Ok(refused.clone()),
+            "a repeat would be recognized"
+        );
+        let changed = Outcome::Changed { revision: 2 };
+        assert_eq!(result(&changed, Some(&reason), true), Ok(changed.clone()));
     }
 
     #[test]
