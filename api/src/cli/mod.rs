@@ -6,6 +6,7 @@ mod empty;
 mod gateway;
 mod help;
 mod insecure;
+mod manual;
 mod names;
 mod serve;
 mod usage;
@@ -27,7 +28,7 @@ use crate::boot::panic::stop_on_panic;
 #[command(
     name = "ledgermq",
     version = terminal::VERSION,
-    about = "A message broker for RocketMQ 5 clients. Acknowledged messages are on disk on a majority of nodes",
+    about = "A message broker for clients of RocketMQ 5 and 4. Acknowledged messages are on disk on a majority of nodes",
     after_help = EXIT_CODES,
     propagate_version = true,
     arg_required_else_help = true
@@ -112,11 +113,11 @@ learner is a replica that does not count for the majority."
 copies when the clients change to this cluster."
     )]
     Mirror(operate::commands::mirror::MirrorCommand),
-    /// Show and check the old messages in the object store
+    /// Show and check the tiered storage in the object store
     #[command(
         subcommand,
-        after_help = "Old messages of tiered topics (`ledgermq topic create --tier`) are in an object store instead of on the disks \
-of the nodes. Consumers read them as before."
+        after_help = "A tiered topic (`ledgermq topic create --tier`) moves its older messages from the disks of the nodes to an \
+object store. Consumers read these messages as before."
     )]
     Tier(operate::commands::tier::TierCommand),
     /// Create, list, change and delete users
@@ -147,6 +148,8 @@ of the nodes. Consumers read them as before."
     Log(operate::commands::log::LogCommand),
     /// Print a script for your shell that completes commands and names
     Completion(completion::CompletionArgs),
+    /// Write a manual page for each command
+    Manual(manual::ManualArgs),
     /// Collect information for troubleshooting
     #[command(subcommand)]
     Debug(operate::commands::debug::DebugCommand),
@@ -258,6 +261,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Verify(args) => args.run().await,
         Command::Log(command) => command.run().await,
         Command::Completion(args) => args.run(),
+        Command::Manual(args) => args.run(),
         Command::Debug(command) => command.run().await,
     }
 }

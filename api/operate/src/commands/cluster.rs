@@ -100,9 +100,10 @@ Examples:
     Backup(BackupArgs),
     /// Create the data directories of a new cluster from a backup
     #[command(
-        after_help = "Run the command for every node of the new cluster, on the node's machine, before you start any of \
-them. The whole backup is checked before anything is written. The original cluster must not run with the same name and \
-addresses. With cluster.seeds, run it for all seeds at the same time: each waits at its peer port until all have the data.
+        after_help = "Run the command for every node of the new cluster, on the node's machine, before you start any \
+node. The whole backup is checked before anything is written. The original cluster must not run with the same name and \
+addresses. With cluster.seeds, run the command for all seeds at the same time: each command waits at its node's peer port until \
+all seeds have the data.
 
 Examples:
   ledgermq cluster restore /backups/2026-11-29 --config /etc/ledgermq/node.toml
@@ -124,7 +125,7 @@ Examples:
         #[command(flatten)]
         args: WaitArgs,
     },
-    /// Replace a node by another one that has joined, and remove the old one
+    /// Replace a node by a new node that has joined, and remove the old node
     #[command(after_help = "Example:
   ledgermq cluster replace-node node2 node6")]
     ReplaceNode {

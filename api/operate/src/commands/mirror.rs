@@ -29,9 +29,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(300);
 pub enum MirrorCommand {
     /// Start to copy topics and consumer groups from another cluster
     #[command(
-        after_help = "Run it on the cluster that gets the copies. It reads the other one, the source, through the port for \
-clients. New topics that match are found within ten seconds. A copy has the queues and offsets of the original, each message \
-once. Consumers may read it; it takes no messages until it is promoted.
+        after_help = "Run this command on the cluster that gets the copies. That cluster reads the other cluster, the source, \
+through the source's client port. New topics that match are found within ten seconds. A copy has the same queues and offsets as \
+the original topic, and each message once. Consumers can read a copy, but producers cannot send to it until it is promoted.
 
 To move from Apache RocketMQ, name its name servers with rocketmq:// before the address.
 
@@ -43,8 +43,8 @@ Examples:
     Create(CreateArgs),
     /// Change the source, credentials or topics of a mirror
     #[command(
-        after_help = "The copies stay as they are, and continue. Options that are left out change nothing. The source must be \
-the same cluster.
+        after_help = "The existing copies are kept, and copying continues. Options that are left out change nothing. The source \
+must be the same cluster as before.
 
 Examples:
   ledgermq mirror update dr --from eu3:8081,eu4:8081
@@ -62,15 +62,15 @@ Examples:
     #[command(after_help = "Example:
   ledgermq mirror status dr
 
-Exits with 1 if the health is unknown: a copy has an error, or no recent answer of the source.")]
+Exits with 1 if the health is unknown: a copy has an error, or the source has not answered recently.")]
     Status {
         #[command(flatten)]
         of: MirrorArgs,
     },
-    /// Make copies ordinary topics, which take messages
+    /// Turn copies into ordinary topics, which accept messages from producers
     #[command(
         after_help = "First stop the producers and consumers at the source. The command waits until nothing is missing, and \
-takes over delayed messages and retries. It refuses if something would stay at the source, such as dead letters or open \
+copies delayed messages and retries. It refuses if something would stay at the source, such as dead letters or open \
 transactions. With --now it promotes anyway, and the status lists what stayed. Without --topic, the mirror ends: it copies no \
 further topics. A promotion cannot be undone.
 
@@ -123,7 +123,7 @@ pub struct MirrorArgs {
 pub struct CreateArgs {
     /// The name of the mirror
     name: String,
-    /// Nodes of the source, for clients. One is enough, but if only that one is lost, a restarted node cannot find the others
+    /// Client addresses of the source's nodes. Name several, so that a restarted node finds the source while one of them is down
     #[arg(long, value_name = "HOST:PORT", required = true, value_delimiter = ',')]
     from: Vec<SourceAddress>,
     /// The topics to copy; a name may end in *
@@ -143,10 +143,10 @@ pub struct CreateArgs {
 pub struct UpdateArgs {
     #[command(flatten)]
     of: MirrorArgs,
-    /// Nodes of the source, for clients
+    /// Client addresses of the source's nodes
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     from: Vec<SourceAddress>,
-    /// The topics to copy; a name may end in *. Present copies continue in any case
+    /// The topics to copy; a name may end in *. Topics that already have a copy are still copied
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     topics: Vec<String>,
     /// The consumer groups to copy, with their progress; a name may end in *
@@ -326,7 +326,7 @@ impl PromoteArgs {
             None => "All topics".to_owned(),
         };
         self.confirm.confirm(&format!(
-            "{what} of mirror {name} will take messages here, and none from the source any longer. This cannot be undone."
+            "{what} of mirror {name} will accept messages from producers, and no longer from the source. This cannot be undone."
         ))?;
         let broker = self.of.common.target.connect().await?;
         let request = admin::PromoteMirrorRequest {

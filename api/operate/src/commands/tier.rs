@@ -28,8 +28,8 @@ pub enum TierCommand {
     #[command(after_help = "Example:
   ledgermq tier status
 
-A part of the log always waits for its upload: small objects would cost more than the messages in them. `late` and errors are \
-the signs of trouble. It fails if old messages cannot be read, or if that is unknown.")]
+The newest part of the log always waits for its upload, because small objects are expensive. Only `late` and errors are signs of \
+trouble. The command exits with 1 if tiered messages cannot be read, or if a leader has not checked its objects yet.")]
     Status {
         #[command(flatten)]
         common: CommonArgs,
@@ -39,7 +39,8 @@ the signs of trouble. It fails if old messages cannot be read, or if that is unk
   ledgermq tier check
   ledgermq tier check --group g1 --timeout 10m
 
-It lists objects, and neither reads nor deletes any. It fails if objects are missing, or if it cannot compare all of them.")]
+The command only lists objects: it neither reads nor deletes any. It exits with 1 if objects are missing, or if it cannot \
+compare all objects.")]
     Check(CheckArgs),
 }
 
@@ -78,7 +79,7 @@ async fn status(common: &CommonArgs) -> Result<(), Failure> {
     let (tier, known) = ask_until_known(async || get(&broker).await, unknown).await?;
     common.output.print(&value(&tier), || text(&tier));
     if tier.groups.iter().any(|group| group.unreadable.is_some()) {
-        return Err(Failure::Failed("some old messages cannot be read".to_owned())
+        return Err(Failure::Failed("some tiered messages cannot be read".to_owned())
             .advise("`ledgermq tier check` lists missing objects"));
     }
     known
@@ -127,11 +128,11 @@ fn text(tier: &admin::GetTierResponse) -> String {
     let without: Vec<&str> =
         tier.nodes.iter().filter(|it| it.place.is_empty()).map(|it| it.name.as_str()).collect();
     if tier.groups.is_empty() && without.len() == tier.nodes.len() {
-        return "no node has an object store for old messages: set `tier.place` on every node".to_owned();
+        return "no node has an object store for tiered topics: set `tier.place` on every node".to_owned();
     }
     let mut text = match tier.place.as_str() {
-        "" => "this node has no object store for old messages\n".to_owned(),
-        place => format!("old messages are in {place}\n"),
+        "" => "this node has no object store for tiered topics\n".to_owned(),
+        place => format!("tiered messages are in {place}\n"),
     };
     if !without.is_empty() {
         text += &format!(
@@ -169,7 +170,7 @@ fn text(tier: &admin::GetTierResponse) -> String {
     }
     for (group, fault) in tier.groups.iter().filter_map(|it| Some((&it.group, it.unreadable.as_ref()?))) {
         let since = print_unix_ms(fault.since_unix_ms);
-        text += &format!("\nold messages of {group} have been unreadable since {since}: {}\n", fault.text);
+        text += &format!("\ntiered messages of {group} have been unreadable since {since}: {}\n", fault.text);
     }
     if let Some(notice) = tier.groups.iter().find_map(|group| group.shared_notice.as_ref()) {
         text += &format!(
@@ -240,12 +241,12 @@ impl CheckArgs {
     }
 }
 
-/// The comparison is about the place of one node. It says nothing about another one, as during a move.
+/// The comparison covers the object store of one node. Other nodes can have another object store, as during a move.
 fn same_place(tier: &admin::GetTierResponse) -> Result<(), Failure> {
     match tier.nodes.iter().find(|it| it.place.trim_end_matches('/') != tier.place.trim_end_matches('/')) {
         None => Ok(()),
         Some(node) => Err(Failure::Failed(format!(
-            "the place of {} was not checked, because it is another one",
+            "the object store of {} was not checked, because that node has another `tier.place`",
             node.name
         ))
         .advise("set the same `tier.place` on every node")),
@@ -292,7 +293,7 @@ fn compared_text(compared: &[Compared]) -> String {
     }
     if compared.iter().any(|(_, found)| unknown_of(found) > 0) {
         text += "\nAn interrupted upload can leave an object for a day. You may delete such objects once they are older than two \
-                 days: this cluster does not refer to them. But if a copy of its data uses the same place, they may be the messages \
+                 days: this cluster does not refer to them. But if a copy of its data uses the same bucket, they may be the messages \
                  of that copy.";
     }
     text
@@ -350,7 +351,7 @@ mod tests {
         assert!(same_place(&tier).is_err());
         let text = text(&tier);
         for part in [
-            "old messages are in s3://old",
+            "tiered messages are in s3://old",
             "nodes without an object store: node2.",
             "unknown: no report on the objects of g3",
             "1.5 GiB",
