@@ -14,7 +14,7 @@ from pathlib import Path
 from credentials import Credentials
 from install import CACHE, HERE, version
 from processes import BrokerError, Command, Processes, lines, run
-from works import JAVA, LATENCY, SUSTAINED, TOPIC, Report, ReportError, Task, Work
+from works import JAVA, LATENCY, REMOTING, SINGLE, SUSTAINED, TOPIC, Report, ReportError, Task, Work
 
 NODES = (1, 2, 3)
 START_SECONDS = 180
@@ -92,7 +92,7 @@ class Cluster(abc.ABC):
 
     def equivalent(self, work: Work) -> Work:
         """The work whose result stands for `work`. A peer with a protocol of its own always gets its official client."""
-        return SUSTAINED if work == JAVA else work
+        return {JAVA: SUSTAINED, REMOTING: SINGLE}.get(work, work)
 
     def has_jvm_client(self, work: Work) -> bool:
         """Whether the load program runs on the JVM. It then prints one report after the other, and so stays warm."""

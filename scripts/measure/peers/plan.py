@@ -14,8 +14,8 @@ from rocketmq_cluster import RocketMQ
 from works import JAVA, PRODUCER, REMOTING, WORKS, Work
 
 PEERS = ("kafka", "nats", "rabbitmq", "rocketmq")
-# LedgerMQ's older protocol is compared with RocketMQ, and with the fastest single sends.
-LEFT_OUT = {"kafka": (REMOTING, PRODUCER), "nats": (PRODUCER,), "rabbitmq": (REMOTING, PRODUCER), "rocketmq": ()}
+# LedgerMQ's older protocol is compared with RocketMQ, and with the peers that have the fastest single sends.
+LEFT_OUT = {"kafka": (PRODUCER,), "nats": (PRODUCER,), "rabbitmq": (REMOTING, PRODUCER), "rocketmq": ()}
 # The unmeasured start of each load program.
 WARM_UP_SECONDS = 5
 # Guesses for the expected time: to start and stop a cluster, and until the rate on a JVM is steady.
