@@ -40,10 +40,10 @@ export function stuck() {
   const id = messages()[0].message_id;
   return {
     stuck: [
-      one("no_consumer", "No consumer of billing reads orders. Waiting messages: 18204 (310 more than 5 min ago), the oldest from 2026-05-04T11:20:00.000Z.", "ledgermq group describe billing", { messages: 18_204, grown: 310 }),
+      one("no_consumer", "No consumer of billing reads orders. Waiting messages: 18204, the oldest from 2026-05-04T11:20:00.000Z. Their number grew by 310 in 5 min.", "ledgermq group describe billing", { messages: 18_204, grown: 310 }),
       one("message_group_blocked", `Message group customer-7 of orders waits for message ${id}. billing got it 5 times, and has not acknowledged it. The last client was worker-3. Later messages that wait: 12.`, `ledgermq message trace ${id} --topic orders`, { messages: 13, message_id: id, attempt: 5, client: "worker-3" }),
-      one("transaction_open", "Open transactions of orders: 3, the oldest since 2026-05-04T11:20:00.000Z. Its producer on shop-1 has to commit it or to roll it back. The broker has asked 4 times.", "ledgermq transaction list", { group: "", messages: 3 }),
-      one("dead_letters", "billing failed to process messages. New dead letters since 2026-05-04T11:20:00.000Z: 2.", "ledgermq dlq list billing", { messages: 2 }),
+      one("transaction_open", "Open transactions of orders: 3, the oldest since 2026-05-04T11:20:00.000Z. Its producer on shop-1 has to commit it or to roll it back. Checks by the broker so far: 4.", "ledgermq transaction list", { group: "", messages: 3 }),
+      one("dead_letters", "The consumers of billing failed to process messages. New dead letters: 2, the first from 2026-05-04T11:20:00.000Z.", "ledgermq dlq list billing", { messages: 2 }),
       one("group_paused", "Consumer group billing is paused. Waiting messages of orders: 7, the oldest from 2026-05-04T11:20:00.000Z.", "ledgermq group resume billing", { messages: 7, urgent: false }),
     ],
     left_out: 4,

@@ -102,8 +102,8 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
         let text = match lag.grown {
             Some(grown @ 1..) => about(LocalizedText::new(
                 "stuck_no_consumer_growing",
-                "No consumer of {group} reads {topic}. Waiting messages: {messages} ({grown} more than {minutes} min ago), \
-                 the oldest from {since_unix_ms}.",
+                "No consumer of {group} reads {topic}. Waiting messages: {messages}, the oldest from {since_unix_ms}. \
+                 Their number grew by {grown} in {minutes} min.",
             ))
             .with("grown", grown)
             .with("minutes", lag.grown_over_ms / 60_000),
@@ -126,8 +126,8 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
         }
         let text = about(LocalizedText::new(
             "stuck_rate",
-            "{group} gets at most {rate} messages a second, and they arrive faster. Waiting messages of {topic}: {messages}, \
-             the oldest from {since_unix_ms}.",
+            "Messages arrive faster than the delivery rate of {group} allows, {rate} a second. Waiting messages of {topic}: \
+             {messages}, the oldest from {since_unix_ms}.",
         ));
         let next = format!("ledgermq group update {} --max-per-second N", word(group));
         Stuck { urgent: false, ..stuck("rate_limit", &text.with("rate", rate.per_s), next) }
@@ -135,8 +135,8 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
         let grown = lag.grown.filter(|_| is_slow(lag, queues))?;
         let text = LocalizedText::new(
             "stuck_slow",
-            "The consumers of {group} are slower than the producers of {topic}. Waiting messages: {messages} ({grown} more \
-             than {minutes} min ago), the oldest from {since_unix_ms}.",
+            "The consumers of {group} are slower than the producers of {topic}. Waiting messages: {messages}, the oldest \
+             from {since_unix_ms}. Their number grew by {grown} in {minutes} min.",
         );
         let text = about(text).with("grown", grown).with("minutes", lag.grown_over_ms / 60_000);
         stuck("slow_consumers", &text, describe)
@@ -179,8 +179,8 @@ pub(super) fn held(message: &HeldMessage, client: &str) -> Stuck {
         .at("since_unix_ms", since_ms as i64),
         (false, None) => LocalizedText::new(
             "stuck_message_failing",
-            "{group} got message {id} of {topic} {attempts} times, and has not acknowledged it. The last client was \
-             {client}.",
+            "The consumers of {group} got message {id} of {topic} {attempts} times, and have not acknowledged it. The last \
+             client was {client}.",
         )
         .with("group", group)
         .with("attempts", message.attempt),
@@ -194,8 +194,8 @@ pub(super) fn held(message: &HeldMessage, client: &str) -> Stuck {
         .with("messages", message.behind),
         (true, None) => LocalizedText::new(
             "stuck_group_failing",
-            "Message group {message_group} of {topic} waits for message {id}. {group} got it {attempts} times, and has not \
-             acknowledged it. The last client was {client}. Later messages that wait: {messages}.",
+            "Message group {message_group} of {topic} waits for message {id}. The consumers of {group} got it {attempts} \
+             times, and have not acknowledged it. The last client was {client}. Later messages that wait: {messages}.",
         )
         .with("group", group)
         .with("attempts", message.attempt)
@@ -244,7 +244,7 @@ pub(super) fn subscriptions(one: &Subscribed, other: &Subscribed, lags: &[LagTot
 pub(super) fn dead_letters(letters: &DeadLetters) -> Stuck {
     let text = LocalizedText::new(
         "stuck_dead_letters",
-        "{group} failed to process messages. New dead letters since {since_unix_ms}: {messages}.",
+        "The consumers of {group} failed to process messages. New dead letters: {messages}, the first from {since_unix_ms}.",
     );
     let text = text.with("group", &letters.group).with("messages", letters.messages);
     let text = text.at("since_unix_ms", letters.since_ms as i64);
@@ -271,7 +271,7 @@ pub(super) fn transactions(
         true => LocalizedText::new(
             "stuck_transactions",
             "Open transactions of {topic}: {messages}, the oldest since {since_unix_ms}. Its producer on {host} has to \
-             commit it or to roll it back. The broker has asked {checks} times.",
+             commit it or to roll it back. Checks by the broker so far: {checks}.",
         )
         .with("checks", open.checks),
         false => LocalizedText::new(
@@ -395,12 +395,11 @@ mod tests {
         };
         let begins = "No consumer of billing reads orders. Waiting messages: 5";
         let grown = cause(&lag(5, 3)).unwrap_or_default();
-        assert!(
-            grown.starts_with(&format!("{begins} (3 more than 5 min ago), the oldest from 1970-")),
-            "{grown}"
-        );
+        assert!(grown.starts_with(&format!("{begins}, the oldest from 1970-")), "{grown}");
+        assert!(grown.ends_with(". Their number grew by 3 in 5 min."), "{grown}");
         let steady = cause(&lag(5, 0)).unwrap_or_default();
         assert!(steady.starts_with(&format!("{begins}, the oldest from 1970-")), "{steady}");
+        assert!(!steady.contains("grew"), "{steady}");
     }
 
     #[test]
@@ -442,8 +441,8 @@ mod tests {
         assert_eq!(found.next, "ledgermq message trace 01AB --topic orders");
         assert_eq!(
             found.cause,
-            "Message group customer-7 of orders waits for message 01AB. billing got it 5 times, and has not acknowledged \
-             it. The last client was host@1. Later messages that wait: 2."
+            "Message group customer-7 of orders waits for message 01AB. The consumers of billing got it 5 times, and have \
+             not acknowledged it. The last client was host@1. Later messages that wait: 2."
         );
         let alone = HeldMessage { behind: 0, attempt: 1, held_since_ms: Some(0), ..message };
         let found = held(&HeldMessage { message_id: String::new(), ..alone }, "host@1");
