@@ -1,6 +1,7 @@
 // A small shop with some traffic.
 import { join } from "node:path";
 import type { Page } from "@playwright/test";
+import { send } from "../test/support/broker";
 import type { Cluster } from "../test/support/cluster";
 import { expect, test } from "../test/support/fixtures";
 
@@ -23,6 +24,14 @@ async function sendOrder(cluster: Cluster): Promise<string> {
   return id;
 }
 
+async function sendPayments(cluster: Cluster): Promise<void> {
+  for (let order = 4712; order < 4740; order++) {
+    const state = order % 7 === 0 ? "refunded" : "paid";
+    const body = JSON.stringify({ order, state, amount: ((order * 3719) % 20_000) / 100, currency: "EUR" });
+    await send(cluster, "payments", { body, tag: state, keys: [`order-${order}`] });
+  }
+}
+
 test("docs/images", async ({ page, cluster }) => {
   for (const [name, type] of [["orders", "TOPIC_TYPE_NORMAL"], ["shipments", "TOPIC_TYPE_FIFO"], ["payments", "TOPIC_TYPE_NORMAL"]]) {
     await cluster.api("POST", "/topics", { name, type });
@@ -42,6 +51,8 @@ test("docs/images", async ({ page, cluster }) => {
     await expect(page.getByRole("region", { name: "All is well" })).toBeVisible({ timeout: 60_000 });
     await shoot(page, cluster, "console-overview", "");
     await shoot(page, cluster, "console-topic", "topics/orders");
+    await sendPayments(cluster);
+    await shoot(page, cluster, "console-messages", "topics/payments?tab=messages");
     await shoot(page, cluster, "console-group", "cluster/groups/g1");
     await shoot(page, cluster, "console-message", `messages/${id}?topic=payments&group=billing`);
   } finally {

@@ -9,6 +9,7 @@ import clusterGroup from "./zh/pages/cluster-group";
 import deadLetters from "./zh/pages/dead-letters";
 import deadLettersGroup from "./zh/pages/dead-letters-group";
 import doctor from "./zh/pages/doctor";
+import exporting from "./zh/pages/exporting";
 import group from "./zh/pages/group";
 import groups from "./zh/pages/groups";
 import login from "./zh/pages/login";
@@ -37,6 +38,7 @@ const zh: Texts = {
   deadLetters,
   deadLettersGroup,
   doctor,
+  exporting,
   group,
   groups,
   login,

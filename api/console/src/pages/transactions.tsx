@@ -9,8 +9,8 @@ import { setQuery, useQueryState } from "../router";
 import { limits } from "../session";
 import { Time } from "../time";
 import {
-  Await, Button, Card, Confirm, Copy, Empty, Foreign, isRunning, Link, Page, runSteps, SelectField, StepsView, Table, Tabs, toast, useSteps,
-  type Column, type Selection,
+  Await, Button, Card, Confirm, Copy, Empty, Foreign, isRunning, Link, Page, runSteps, SelectField, StepsView, Table, Tabs, toast, TopicLink,
+  useSteps, type Column, type Selection,
 } from "../ui";
 
 const SHOWN = 100;
@@ -110,7 +110,7 @@ function Rows(props: { rows: Transaction[]; open: boolean; selection?: Selection
   const { open, onEnd } = props;
   const columns: Column<Transaction>[] = [
     { key: "begun", title: t.begun, cell: (r) => <Time ms={r.stored_unix_ms} show={open ? "relative" : "both"} />, value: (r) => r.stored_unix_ms, text: () => "" },
-    { key: "topic", title: t.topic, cell: (r) => <Link to="topics/:name" params={{ name: r.topic }}>{r.topic}</Link>, value: (r) => r.topic },
+    { key: "topic", title: t.topic, cell: (r) => <TopicLink name={r.topic} />, value: (r) => r.topic },
     {
       key: "id",
       title: t.id,

@@ -15,3 +15,9 @@ export function Link(props: {
     </a>
   );
 }
+
+/** The name of a topic, as a link to its page. In a table a long name wraps, and leaves room for the other columns. */
+export const TopicLink = (props: { name: string }): VNode => <Link to="topics/:name" params={{ name: props.name }} class="name">{props.name}</Link>;
+
+/** As `TopicLink`, for a consumer group. */
+export const GroupLink = (props: { name: string }): VNode => <Link to="groups/:name" params={{ name: props.name }} class="name">{props.name}</Link>;

@@ -2,7 +2,7 @@
 export { Badge, LevelBadge, type Tone } from "./Badge";
 export { Body } from "./Body";
 export { startOf, type BodyStart } from "./body-start";
-export { base64Size, decodeBase64, encodeBase64, visible } from "./bytes";
+export { base64Size, decodeBase64, encodeBase64, textOf, unpack, visible } from "./bytes";
 export { Button } from "./Button";
 export { Calm, Card, Facts, Stat, Stats } from "./Card";
 export { Chart, type Series } from "./Chart";
@@ -14,7 +14,7 @@ export { AreaField, CheckField, Field, NumberField, SelectField, TextField } fro
 export { Foreign } from "./Foreign";
 export { Form } from "./form/Form";
 export { Icon } from "./Icon";
-export { Link } from "./Link";
+export { GroupLink, Link, TopicLink } from "./Link";
 export { Notice } from "./Notice";
 export { Page, type Crumb } from "./Page";
 export { Progress } from "./steps/Progress";

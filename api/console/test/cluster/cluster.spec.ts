@@ -79,7 +79,7 @@ test("a vote is taken and given back", async ({ page, own }) => {
   await expect(fact(page, "Running voters")).toContainText("3/3");
   await page.getByRole("button", { name: "Remove the vote …: node3" }).click();
   const taking = page.getByRole("dialog", { name: "Remove the vote of node3 in g1" });
-  await expect(taking).toContainText("Of the 2 voters that remain, 2 must run.");
+  await expect(taking).toContainText("2 voters remain, and 2 must run.");
   await taking.getByRole("button", { name: "Remove the vote" }).click();
   await expect(taking.getByText("node3 has no vote now.")).toBeVisible();
   expect((await group(own, "g1")).voters).toEqual([1, 2]);

@@ -121,7 +121,7 @@ test("a rebalance that is stopped halfway leaves the rest as it is, and says how
   await stop.click();
   await expect(stop).toHaveAttribute("title", "It stops after the current call.");
   go();
-  await expect(dialog.getByRole("status")).toHaveText(`Stopped. Completed steps are kept. 1 of ${moves.length}`);
+  await expect(dialog.getByRole("status")).toHaveText(`Stopped after 1 of ${moves.length}. Completed steps are kept.`);
   expect(asked).toHaveLength(1);
   for (const [at, move] of moves.entries()) {
     const leader = (await group(own, move.group)).leader;

@@ -30,7 +30,7 @@ test("retrying all dead letters is stopped after the call that is under way", as
   await expect(outcome).toHaveText("2 retried");
   await page.getByRole("button", { name: "Stop" }).click();
   go();
-  await expect(page.getByText("Stopped. Completed steps are kept. 4")).toBeVisible();
+  await expect(page.getByText("Stopped after 4. Completed steps are kept.")).toBeVisible();
   await expect(outcome).toHaveText("4 retried");
   await expect(rows).toHaveCount(2);
   expect(calls).toBe(2);
@@ -62,7 +62,7 @@ test("recalling some is stopped after the one that is under way", async ({ page,
   await expect(page.getByText("0 of 3")).toBeVisible();
   await page.getByRole("button", { name: "Stop" }).click();
   go();
-  await expect(page.getByText("Stopped. Completed steps are kept. 1 of 3")).toBeVisible();
+  await expect(page.getByText("Stopped after 1 of 3. Completed steps are kept.")).toBeVisible();
   await expect(page.getByRole("table", { name: "Timers" }).locator("tbody").getByRole("row")).toHaveCount(2);
   expect((await cluster.api("GET", `/timers?topic=${topic}`)).timers).toHaveLength(2);
 });
@@ -79,7 +79,7 @@ test("a user who leaves the page during a recall sees how many messages were rec
   await page.getByRole("navigation").getByRole("link", { name: "Topics" }).click();
   await expect(page.getByRole("heading", { level: 1 })).toHaveText("Topics");
   release();
-  await expectToast(page, "Stopped. Completed steps are kept. 1 of 3");
+  await expectToast(page, "Stopped after 1 of 3. Completed steps are kept.");
   expect((await cluster.api("GET", `/timers?topic=${topic}`)).timers).toHaveLength(2);
 });
 
@@ -95,7 +95,7 @@ test("the spreading of a topic is given up, and nothing has changed", async ({ p
   await unit.selectOption("minutes");
   await card.getByRole("button", { name: "Spread over all 6 queues" }).click();
   await expect(card.getByRole("progressbar", { name: "Spreading from 2 queues to 6" })).toBeVisible();
-  await expect(card).toContainText(/It is cancelled if it is not done by: .*in [45] min/);
+  await expect(card).toContainText(/It is cancelled if it is not done by .*in [45] min/);
 
   // Wherever one looks at the cluster it is seen.
   await page.goto(`${cluster.http()}/console/cluster`);

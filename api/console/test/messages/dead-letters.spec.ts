@@ -108,7 +108,7 @@ test("dead letters are listed by group, looked at, and retried: one, some, and t
     await expect(table(page).getByText("retried", { exact: true })).toHaveCount(5);
     await row(page, one).getByRole("button", { name: `Retry: ${one}` }).click();
     await page.getByRole("dialog").getByRole("button", { name: "Retry" }).click();
-    await expect(outcome(page)).toHaveText("1 were retried or sent again before");
+    await expect(outcome(page)).toHaveText("1 was retried or sent again before");
   });
 
   await test.step("a dead letter's own page", async () => {

@@ -75,7 +75,7 @@ test("the newest messages of a topic need no search", async ({ page, cluster }) 
   await send(cluster, topic, { body: "the newest" });
   await open(page, cluster);
   await page.getByRole("link", { name: topic, exact: true }).click();
-  await expect(page.getByRole("list", { name: "Newest messages" })).toContainText("the newest");
+  await expect(page.getByRole("table", { name: "Newest messages" })).toContainText("the newest");
 });
 
 test("a search has an address, and the way back leads to it", async ({ page, cluster }) => {

@@ -6,7 +6,8 @@ import type { Cluster } from "../support/cluster";
 import { expect, isAccessible, test } from "../support/fixtures";
 import { sendAsGzip } from "../support/grpc-send";
 
-const items = (page: Page): Locator => page.getByRole("list", { name: "Newest messages" }).getByRole("listitem");
+const items = (page: Page): Locator => page.getByRole("table", { name: "Newest messages" }).locator("tbody tr");
+const bodies = (page: Page): Locator => page.getByRole("list", { name: "Newest messages" }).getByRole("listitem");
 
 async function open(page: Page, cluster: Cluster, topic: string, query = ""): Promise<void> {
   await page.goto(`${cluster.http()}/console/topics/${topic}?tab=messages${query}`);
@@ -23,7 +24,16 @@ test("the last 50 are there at once, the newest first, with readable bodies", as
   await page.goto(`${cluster.http()}/console/topics/${topic}`);
   await page.getByRole("tab", { name: "Messages", exact: true }).click();
   await expect(items(page)).toHaveCount(50);
-  const [newest, packed, binary, text] = [0, 1, 2, 3].map((at) => items(page).nth(at));
+  await expect(items(page).first().getByRole("cell")).toHaveText([/^\d \/ \d+$/, "paid", "order-7", "40 B", '{"order":9007199254740993,"lines":[1,2]}']);
+  await expect(items(page).first().getByRole("link")).toHaveAttribute("href", new RegExp(`/messages/${id}\\?topic=${topic}$`));
+  await expect(items(page).nth(1)).toContainText('{"order":7,"state":"packed"}');
+  await expect(items(page).nth(2)).toContainText("binary: ff 00 01 80");
+  await expect(items(page).nth(14), "15 messages fit on the first screen").toBeInViewport();
+  await isAccessible(page);
+
+  await page.getByRole("button", { name: "Bodies" }).click();
+  await expect(page).toHaveURL(/view=bodies/);
+  const [newest, packed, binary, text] = [0, 1, 2, 3].map((at) => bodies(page).nth(at));
   expect(await newest!.locator("pre").textContent()).toBe('{\n  "order": 9007199254740993,\n  "lines": [\n    1,\n    2\n  ]\n}');
   for (const fact of ["paid", "order-7", /queue \d, offset \d+/]) await expect(newest!).toContainText(fact);
   await expect(packed!.locator("pre")).toContainText('"state": "packed"');
@@ -33,8 +43,8 @@ test("the last 50 are there at once, the newest first, with readable bodies", as
   await isAccessible(page);
 
   await page.getByRole("button", { name: "Show older messages" }).click();
-  await expect(items(page)).toHaveCount(55);
-  await expect(items(page).last()).toContainText("number 0");
+  await expect(bodies(page)).toHaveCount(55);
+  await expect(bodies(page).last()).toContainText("number 0");
   await expect(page.getByText("There are no older messages.")).toBeVisible();
   await newest!.getByRole("link", { name: id }).click();
   await expect(page).toHaveURL(new RegExp(`/console/messages/${id}\\?topic=${topic}$`));
@@ -48,7 +58,7 @@ test("new ones come by themselves, and move nothing that is being read", async (
   await expect(items(page)).toHaveCount(20);
   await expect(items(page).first()).toContainText("number 19");
 
-  await page.evaluate(() => window.scrollTo(0, 400));
+  await page.evaluate(() => window.scrollTo(0, 100));
   const read = items(page).filter({ hasText: "number 12" });
   const before = await read.boundingBox();
   for (const body of ["later 1", "later 2"]) await send(cluster, topic, { body });
@@ -106,8 +116,12 @@ test("a long body is truncated and says so, and a hostile one is text", async ({
   await send(cluster, topic, { body: JSON.stringify({ long: "x".repeat(30_000) }) });
   await send(cluster, topic, { body: `<img src=x onerror="document.title='pwned'">` });
   await open(page, cluster, topic);
-  await expect(items(page).first().locator("pre")).toHaveText(`<img src=x onerror="document.title='pwned'">`);
-  const long = items(page).last();
+  await expect(items(page).first().getByRole("cell").last()).toHaveText(`<img src=x onerror="document.title='pwned'">`);
+  const [short, wide] = [await items(page).first().boundingBox(), await items(page).last().boundingBox()];
+  expect(wide?.height, "a long body gets no more room").toBeCloseTo(short?.height ?? 0, -1);
+  await page.getByRole("button", { name: "Bodies" }).click();
+  await expect(bodies(page).first().locator("pre")).toHaveText(`<img src=x onerror="document.title='pwned'">`);
+  const long = bodies(page).last();
   await expect(long).toContainText("29.3 KiB");
   await long.getByRole("button", { name: "Show more" }).click();
   await expect(long).toContainText("The page of the message has its whole body.");

@@ -60,6 +60,8 @@ test("a message with a delay waits for its time, and then arrives", async ({ pag
   await form.getByRole("button", { name: "Send", exact: true }).click();
   await expectWrong(amount(form, "Delay"), "Fill this in.");
   await amount(form, "Delay").fill("0");
+  await expectWrong(amount(form, "Delay"), "Choose a unit.");
+  await form.getByRole("combobox", { name: "Delay: unit" }).selectOption("seconds");
   await expectWrong(amount(form, "Delay"), "A time above 0, at most 365 days.");
 
   await amount(form, "Delay").fill("90");
@@ -79,6 +81,7 @@ test("a message with a delay waits for its time, and then arrives", async ({ pag
   await field(again, "Body").fill("good morning");
   await field(again, "Tag").fill("early");
   await amount(again, "Delay").fill("1.5");
+  await again.getByRole("combobox", { name: "Delay: unit" }).selectOption("seconds");
   const soon = await submit(page, again);
   const received = await cluster.command("receive", topic, "--group", group, "--wait", "60s");
   expect(received).toMatchObject({ message_id: soon, body: "good morning", tag: "early" });
@@ -141,6 +144,7 @@ test("a message group and a delay do not go together, and each goes alone", asyn
   await field(form, "Body").fill("paid");
   await field(form, "Message group").fill("customer-3");
   await amount(form, "Delay").fill("1");
+  await form.getByRole("combobox", { name: "Delay: unit" }).selectOption("seconds");
   await form.getByRole("button", { name: "Send", exact: true }).click();
   await expectWrong(amount(form, "Delay"), "A delay cannot be used with a message group.");
   await amount(form, "Delay").fill("");

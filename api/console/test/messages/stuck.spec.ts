@@ -54,7 +54,7 @@ test("new dead letters are listed until they are sent again", async ({ page, clu
 
   await open(page, cluster, group);
   const cause = row(page, "Causes", group).filter({ hasText: "New dead letters" });
-  await expect(cause).toContainText(/New dead letters since .*: 2\./);
+  await expect(cause).toContainText(`The consumers of ${group} failed to process messages. New dead letters: 2, the first from `);
   await cause.getByRole("link", { name: "Open the dead letters" }).click();
   await expect(page.getByRole("heading", { level: 1 })).toHaveText(`Dead letters of ${group}`);
   const places = (await deadLetters(cluster, group)).map(({ queue, offset }) => ({ queue, offset }));
@@ -64,4 +64,35 @@ test("new dead letters are listed until they are sent again", async ({ page, clu
     await checkNow(page);
     await expect(cause).toHaveCount(0, { timeout: 1_000 });
   }).toPass();
+});
+
+test("the page of a consumer group has its causes, and no others", async ({ page, cluster }) => {
+  const [topic, group] = [await makeTopic(cluster), await makeGroup(cluster)];
+  for (let sent = 0; sent < 3; sent++) await send(cluster, topic);
+  await makeDeadLetters(cluster, topic, 3);
+  await cluster.command("receive", topic, "--group", group, "--max", "1");
+  await page.goto(`${cluster.http()}/console/groups/${group}`);
+  const stuck = page.getByRole("region", { name: "Stuck" });
+  await expect(stuck).toContainText("No message of this consumer group is stuck.");
+  await expect(row(page, "By topic", topic).locator("[data-label=Receives]")).toHaveText(/^(yes|not for .*)$/);
+
+  await page.route(/\/api\/v1\/stuck\?/, (route) => route.continue({ url: `${route.request().url()}&longer_than_ms=1` }));
+  await page.reload();
+  await expect(stuck.locator("tbody tr")).toHaveText([new RegExp(`No consumer of ${group} reads ${topic}\\. Waiting messages: 2`)]);
+  await isAccessible(page);
+  await stuck.getByRole("link", { name: "Show the clients" }).click();
+  await expect(page.getByText("No client is connected now")).toBeVisible();
+
+  await page.route(/\/api\/v1\/stuck\?/, (route) => route.abort());
+  await page.goBack();
+  await expect(page.getByText("It is unknown whether messages are stuck.")).toBeVisible();
+});
+
+test("an alert reads as a sentence", async ({ page, cluster }) => {
+  const finding = (check: string, place: string, found: string) => ({ level: "warn", check, place, found, advice: "" });
+  const findings = [finding("stuck", "consumer group mailer", "The consumers of mailer failed to process messages."), finding("nodes", "node2", "it does not answer")];
+  await page.route("**/api/v1/events*", (route) => route.abort());
+  await page.route("**/api/v1/doctor", (route) => route.fulfill({ json: { worst: "warn", findings } }));
+  await page.goto(`${cluster.http()}/console/`);
+  await expect(page.locator(".alerts li > div")).toHaveText([/^The consumers of mailer failed to process messages\./, /^node2: it does not answer/]);
 });

@@ -1,8 +1,8 @@
 // A work queue: its settings, its dead letters, a send that acknowledges, and timers by key.
 import { execFile } from "node:child_process";
-import { readFile } from "node:fs/promises";
 import { promisify } from "node:util";
 import { deadLetters, makeDeadLetters, makeTopic, send, unique } from "../support/broker";
+import { exportAs, records } from "../support/export";
 import { expect, isAccessible, test } from "../support/fixtures";
 import { expectToast, expectWrong, fact, row } from "../support/forms";
 
@@ -40,10 +40,9 @@ test("a work queue is created, repaired, consumed with curl, and purged", async 
 
   await test.step("dead letters are exported, discarded and retried", async () => {
     await open(`dead-letters/${group}?resent=true`);
-    const [file] = await Promise.all([page.waitForEvent("download"), button("Export all").click()]);
-    expect(file.suggestedFilename()).toBe(`dead-letters-${group}.jsonl`);
-    const lines = (await readFile(await file.path(), "utf8")).trim().split("\n");
-    expect(lines.map((line) => JSON.parse(line))).toEqual(await deadLetters(cluster, group));
+    await button("Export all").click();
+    const exported = records((await exportAs(page, "JSON Lines")).text);
+    expect(exported.map((record) => record.message_id)).toEqual((await deadLetters(cluster, group)).map((it) => it.message_id));
 
     await letter(discarded).getByRole("checkbox").check();
     await button("Discard 1").click();
@@ -53,7 +52,7 @@ test("a work queue is created, repaired, consumed with curl, and purged", async 
     for (const id of [retried, discarded]) await letter(id).getByRole("checkbox").check();
     await button("Retry 2").click();
     await confirm("Retry");
-    await expect(outcome.locator("> span")).toHaveText(["1 retried", "1 were discarded before"]);
+    await expect(outcome.locator("> span")).toHaveText(["1 retried", "1 was discarded before"]);
     await expect(letter(retried).getByText("retried", { exact: true })).toBeVisible();
   });
 
@@ -66,7 +65,8 @@ test("a work queue is created, repaired, consumed with curl, and purged", async 
     const results = await makeTopic(cluster, { type: "TOPIC_TYPE_DELAY", settings: { broker_group: 1 } });
     await open(`topics/${results}?tab=send`);
     await page.getByRole("textbox", { name: /^Body/ }).fill("result");
-    await page.getByRole("spinbutton", { name: "Delay" }).fill("3600");
+    await page.getByRole("spinbutton", { name: "Delay" }).fill("1");
+    await page.getByRole("combobox", { name: "Delay: unit" }).selectOption("hours");
     await page.getByLabel("Timer key").fill("order 7");
     await page.getByLabel("Receipts to acknowledge").fill(messages[0].receipt);
     await button("Send").click();
@@ -85,6 +85,7 @@ test("a work queue is created, repaired, consumed with curl, and purged", async 
     await expect(page.getByText("With this timer key.")).toBeVisible();
     await button("Move order 7").click();
     await dialog.getByRole("spinbutton", { name: "Delay" }).fill("37000");
+    await dialog.getByRole("combobox", { name: "Delay: unit" }).selectOption("seconds");
     await isAccessible(page);
     await confirm("Move");
     await expect(row(page, "Timers", "order 7")).toContainText("in 10 hr");

@@ -37,6 +37,7 @@ test("a topic is created with its settings", async ({ page, cluster }) => {
   await unit(form, "Retention size").selectOption("GiB");
   await amount(form, "Rate limit, messages").fill("1000");
   await amount(form, "Deduplication window").fill("30");
+  await unit(form, "Deduplication window").selectOption("seconds");
   await form.getByRole("textbox", { name: "Deduplication property" }).fill("order");
   await form.getByRole("button", { name: "Create topic" }).click();
   await expectToast(page, `Topic ${name} was created.`);
@@ -56,6 +57,24 @@ test("a topic is created with its settings", async ({ page, cluster }) => {
   });
 });
 
+test("a number without a unit is not taken for seconds, nor for an empty field", async ({ page, cluster }) => {
+  const name = unique("week");
+  const form = await openCreate(page, cluster);
+  await nameField(form).fill(name);
+  await amount(form, "Retention time").pressSequentially("7");
+  await amount(form, "Retention size").fill("2");
+  await page.keyboard.press("Enter");
+  for (const field of ["Retention time", "Retention size"]) await expectWrong(unit(form, field), "Choose a unit.");
+  await expect(unit(form, "Retention time")).toBeFocused();
+  expect(await topicNames(cluster)).not.toContain(name);
+
+  await unit(form, "Retention time").selectOption("days");
+  await amount(form, "Retention size").fill("");
+  await form.getByRole("button", { name: "Create topic" }).click();
+  await expect(fact(page, "Retention time")).toHaveText("7 days");
+  expect((await cluster.api("GET", `/topics/${name}`)).topic.settings).toEqual({ retention_ms: 7 * 86_400_000 });
+});
+
 test("what is wrong in a new topic is said beside each field, and nothing is sent", async ({ page, cluster }) => {
   const form = await openCreate(page, cluster);
   const submit = form.getByRole("button", { name: "Create topic" });
@@ -71,6 +90,7 @@ test("what is wrong in a new topic is said beside each field, and nothing is sen
   await amount(form, "Rate limit, messages").fill("4294967296");
   await amount(form, "Deduplication window").fill("9");
   await amount(form, "Lite idle time").fill("0.5");
+  for (const name of [...whole, "Deduplication window", "Lite idle time"]) await unit(form, name).selectOption(name.endsWith("size") ? "MiB" : "seconds");
   await submit.click();
   await expectWrong(nameField(form), "Only letters, digits, “-”, “_”, “%” and “|” are allowed");
   await expectWrong(amount(form, "Queues"), "A whole number from 1 to 4,096.");

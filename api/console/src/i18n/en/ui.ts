@@ -64,10 +64,12 @@ const ui = {
   stopping: "It stops after the current call.",
   stepsOf: (done: number, of: number) => `${number(done)} of ${number(of)}`,
   stepsDone: "Done.",
-  stepsStopped: "Stopped. Completed steps are kept.",
+  stepsStopped: (count: string) => (count ? `Stopped after ${count}. Completed steps are kept.` : "Stopped. Completed steps are kept."),
   stepsSoFar: (count: string) => `Completed: ${count}.`,
   unit: { ms: "milliseconds", s: "seconds", min: "minutes", h: "hours", d: "days", B: "bytes", KiB: "KiB", MiB: "MiB", GiB: "GiB", TiB: "TiB" },
   unitOf: (label: string) => `${label}: unit`,
+  unitPick: "Unit …",
+  unitMissing: "Choose a unit.",
 };
 
 export default ui;

@@ -5,7 +5,7 @@ import { useLatest } from "../../api/load";
 import type { ClusterStatusResponse } from "../../api/types";
 import { duration, number } from "../../format";
 import { useText } from "../../i18n";
-import { Await, Button, Card, Copyable, Link, Page, Stat, Stats } from "../../ui";
+import { Await, Button, Card, Copyable, Page, Stat, Stats, TopicLink } from "../../ui";
 import { openAction } from "./actions";
 import { ActionDialog } from "./dialogs";
 import { Groups } from "./groups";
@@ -75,7 +75,7 @@ function Spreading(props: { status: ClusterStatusResponse }): VNode {
     <Card title={t.spreading} lead={t.spreadingLead}>
       <ul class="plain-list">
         {props.status.spreading.map((topic) => (
-          <li key={topic.name}><Link to="topics/:name" params={{ name: topic.name }}>{topic.name}</Link> {t.spreadingFor(duration(topic.for_ms))}</li>
+          <li key={topic.name}><TopicLink name={topic.name} /> {t.spreadingFor(duration(topic.for_ms))}</li>
         ))}
       </ul>
     </Card>

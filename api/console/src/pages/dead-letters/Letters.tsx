@@ -4,7 +4,7 @@ import type { DeadLetter } from "../../api/types";
 import { number } from "../../format";
 import { useText } from "../../i18n";
 import { absolute, Time } from "../../time";
-import { Badge, Body, Button, Dialog, Empty, Foreign, Link, Table, type Column, type Selection } from "../../ui";
+import { Badge, Body, Button, Dialog, Empty, Foreign, Link, Table, TopicLink, type Column, type Selection } from "../../ui";
 import { Keys } from "../messages/Results";
 import { previewOf } from "../parts/preview";
 import { PreviewText } from "../parts/PreviewText";
@@ -85,7 +85,7 @@ function Origin(props: { letter: DeadLetter }): VNode {
   const { topic, topic_queue, topic_offset } = props.letter;
   return (
     <span>
-      <Link to="topics/:name" params={{ name: topic }}>{topic}</Link>{" "}
+      <TopicLink name={topic} />{" "}
       {!props.letter.is_copy && (
         <Link to="messages" query={{ topic, by: "offset", queue: topic_queue, offset: topic_offset }}>{t.place(topic_queue, topic_offset)}</Link>
       )}

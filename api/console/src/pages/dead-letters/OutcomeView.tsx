@@ -29,7 +29,7 @@ export function OutcomeView(props: { handling: Handling; outcome: Outcome }): VN
       {kinds.map((kind) => (
         <span key={kind}>
           <Badge tone={kind === success ? "ok" : TONES[kind]}>{number(props.outcome[kind] ?? 0)}</Badge>{" "}
-          {kind === success ? t[props.handling].done : t.outcome[kind]}
+          {kind === success ? t[props.handling].done : t.outcome[kind](props.outcome[kind] ?? 0)}
         </span>
       ))}
     </p>

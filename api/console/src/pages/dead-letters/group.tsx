@@ -4,9 +4,10 @@ import { deadLetters } from "../../api/calls";
 import { useLoad } from "../../api/load";
 import { useText } from "../../i18n";
 import { type PageProps, setQuery, usePlace } from "../../router";
-import { Await, Button, Card, CheckField, isRunning, Link, Page, StepsView, useSteps, type StepsControl } from "../../ui";
+import { Await, Button, Card, CheckField, isRunning, Link, Page, StepsView, useSteps } from "../../ui";
+import { ExportDialog } from "../export/ExportDialog";
+import { deadLettersOf } from "../export/sources";
 import { ConfirmHandling, type Asked } from "./ConfirmHandling";
-import { exportAll, exportSome } from "./export";
 import { handleAll, handlePlaces, type Filter, type Handling, type Outcome } from "./handle";
 import { Letters, placeKey } from "./Letters";
 import { OutcomeView } from "./OutcomeView";
@@ -36,12 +37,13 @@ function readFilter(query: URLSearchParams): Filter & { resent: boolean; at: str
 }
 
 function GroupLetters(props: { group: string }): VNode {
-  const t = useText().deadLettersGroup;
+  const { deadLettersGroup: t, exporting } = useText();
   const { group } = props;
   const { resent, at, ...filter } = readFilter(usePlace().query);
   const [keys, setKeys] = useState<ReadonlySet<string>>(new Set());
   const [outcome, setOutcome] = useState<Outcome>({});
-  const [doing, setDoing] = useState<Handling | "export">("retry");
+  const [doing, setDoing] = useState<Handling>("retry");
+  const [isExporting, setExporting] = useState(false);
   const [asked, ask] = useState<Asked | null>(null);
   const steps = useSteps();
   const deps = [group, resent, at, filter.from_unix_ms, filter.to_unix_ms];
@@ -51,18 +53,14 @@ function GroupLetters(props: { group: string }): VNode {
   const letters = useMemo(() => page.data?.dead_letters ?? [], [page.data]);
   const chosen = letters.filter((letter) => keys.has(placeKey(letter)));
 
-  const run = (what: typeof doing, action: (control: StepsControl) => Promise<void>) => {
-    setDoing(what);
-    setOutcome({});
-    return steps.start(action);
-  };
   const handle = async (handling: Handling, which: Asked["letters"]) => {
     const job = { group, handling, report: setOutcome };
-    await run(handling, (control) => (which === "all" ? handleAll(control, job, filter) : handlePlaces(control, job, which)));
+    setDoing(handling);
+    setOutcome({});
+    await steps.start((control) => (which === "all" ? handleAll(control, job, filter) : handlePlaces(control, job, which)));
     setKeys(new Set());
     page.reload();
   };
-  const save = () => (chosen.length > 0 ? exportSome(group, chosen) : void run("export", (control) => exportAll(control, group, { ...filter, resent })));
   const busy = isRunning(steps) ? t[doing].running : "";
   const buttons = (handling: Asked["handling"], kind: "primary" | "normal") => (
     <>
@@ -82,14 +80,14 @@ function GroupLetters(props: { group: string }): VNode {
         actions={
           <>
             <Button onClick={page.reload} busy={page.loading}>{t.reload}</Button>
-            <Button unusable={busy} onClick={save}>{t.export.action(chosen.length)}</Button>
+            <Button unusable={busy} onClick={() => setExporting(true)}>{t.export(chosen.length)}</Button>
             {buttons("discard", "normal")}
             {buttons("retry", "primary")}
           </>
         }
       >
         <StepsView steps={steps} label={t[doing].running} done={t.finished} />
-        {doing !== "export" && <OutcomeView handling={doing} outcome={outcome} />}
+        <OutcomeView handling={doing} outcome={outcome} />
         <Await of={page}>
           {(data) => (
             <>
@@ -107,6 +105,13 @@ function GroupLetters(props: { group: string }): VNode {
           )}
         </Await>
       </Card>
+      {isExporting && (
+        <ExportDialog
+          source={deadLettersOf(group, chosen, { ...filter, resent })}
+          what={chosen.length > 0 ? exporting.ofChosen(chosen.length) : exporting.ofDeadLetters}
+          onClose={() => setExporting(false)}
+        />
+      )}
       {asked && (
         <ConfirmHandling
           group={group}

@@ -39,7 +39,7 @@ function Groups(props: { groups: string[] }): VNode {
     return show === "all" ? all : all.filter(({ count }) => count === null || (count ?? 0) > 0);
   }, [groups, counts, show]);
   const columns: Column<Row>[] = [
-    { key: "group", title: t.group, cell: (r) => <Link to="dead-letters/:group" params={{ group: r.group }}>{r.group}</Link>, value: (r) => r.group },
+    { key: "group", title: t.group, cell: (r) => <Link to="dead-letters/:group" params={{ group: r.group }} class="name">{r.group}</Link>, value: (r) => r.group },
     { key: "count", title: t.count, cell: (r) => <Count of={r.count} />, value: (r) => r.count, text: () => "", end: true },
     { key: "consumer", title: t.consumer, cell: (r) => <Link to="groups/:name" params={{ name: r.group }}>{t.toGroup}</Link>, text: () => "" },
   ];

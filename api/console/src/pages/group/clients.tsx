@@ -4,7 +4,7 @@ import type { Loaded } from "../../api/load";
 import type { Client, Group, ListClientsResponse } from "../../api/types";
 import { number } from "../../format";
 import { useText } from "../../i18n";
-import { Await, Card, Empty, Foreign, Icon, Link, Notice, Table, type Column } from "../../ui";
+import { Await, Card, Empty, Foreign, Icon, Link, Notice, Table, TopicLink, type Column } from "../../ui";
 import { ClientTable, FilterText } from "../parts/clients-table";
 import { consistencyOf, type Faction } from "./subscriptions";
 
@@ -58,7 +58,7 @@ function Agreement(props: { clients: Client[] }): VNode | null {
 function Factions(props: { factions: Faction[] }): VNode {
   const t = useText().group.consistency;
   const columns: Column<Faction>[] = [
-    { key: "topic", title: t.topic, cell: (f) => <Link to="topics/:name" params={{ name: f.topic }}>{f.topic}</Link>, value: (f) => f.topic },
+    { key: "topic", title: t.topic, cell: (f) => <TopicLink name={f.topic} />, value: (f) => f.topic },
     { key: "filter", title: t.filter, cell: (f) => (f.subscription ? <FilterText subscription={f.subscription} /> : <em>{t.notRead}</em>) },
     { key: "count", title: t.count, cell: (f) => number(f.clients.length), value: (f) => f.clients.length, end: true },
     { key: "who", title: t.who, cell: (f) => <Who ids={f.clients} /> },

@@ -1,30 +1,38 @@
 import type { VNode } from "preact";
-import type { Loaded } from "../../api/load";
+import { observe } from "../../api/calls";
+import { useLoad, type Loaded } from "../../api/load";
 import type { Group, Lag, ListLagsResponse } from "../../api/types";
 import { compact, number } from "../../format";
 import { useText } from "../../i18n";
 import { useQueryState } from "../../router";
 import { Time } from "../../time";
-import { Button, Card, Empty, Facts, Link, Stat, Stats, Table, type Column } from "../../ui";
+import { Button, Card, Empty, Facts, Link, Stat, Stats, Table, TopicLink, type Column } from "../../ui";
+import { STUCK_EVERY_MS, STUCK_LIMIT } from "../parts/Causes";
 import { KnownLags } from "../parts/KnownLags";
 import { retryText } from "../groups/retry";
 import { HistoryCard } from "../parts/History";
+import { useTrendColumns } from "../parts/trend";
 import { ChangeGroup } from "./change";
+import { GroupStuck } from "./stuck";
 
-/** The lag and the settings of a consumer group. */
+/** The lag of a consumer group, the causes that hold up its messages, and its settings. */
 export function GroupOverview(props: { group: Group; lags: Loaded<ListLagsResponse>; reload: () => void }): VNode {
   const t = useText().group;
   const { group } = props;
   const [doing, act] = useQueryState("do");
+  // A pause and a delivery rate are causes.
+  const deps = [group.name, group.paused, group.max_per_s];
+  const stuck = useLoad((signal) => observe.stuck({ group: group.name, limit: STUCK_LIMIT }, signal), deps, STUCK_EVERY_MS);
   const change = <Button need="operate" onClick={() => act("change")}>{t.change}</Button>;
   return (
     <>
+      <GroupStuck group={group.name} stuck={stuck} reload={props.reload} />
       <KnownLags of={props.lags}>
         {(lags) => (
           <>
             <Figures total={lags.total} />
             <HistoryCard of={{ group: group.name }} />
-            <Card title={t.byTopic}><ByTopic group={group.name} lags={lags.lags} /></Card>
+            <Card title={t.byTopic}><ByTopic group={group.name} lags={lags.lags} trends={stuck.data?.lags ?? []} /></Card>
           </>
         )}
       </KnownLags>
@@ -53,14 +61,17 @@ function Figures(props: { total: Lag }): VNode {
   );
 }
 
-function ByTopic(props: { group: string; lags: Lag[] }): VNode {
+function ByTopic(props: { group: string; lags: Lag[]; trends: Lag[] }): VNode {
   const t = useText().group;
+  const trend = useTrendColumns<Lag>(({ topic }) => props.trends.find((lag) => lag.topic === topic));
   const columns: Column<Lag>[] = [
-    { key: "topic", title: t.topic, cell: (l) => <Link to="topics/:name" params={{ name: l.topic }}>{l.topic}</Link>, value: (l) => l.topic },
+    { key: "topic", title: t.topic, cell: (l) => <TopicLink name={l.topic} />, value: (l) => l.topic },
     { key: "lag", title: t.lag, cell: (l) => number(l.messages), value: (l) => l.messages, end: true },
+    trend.growth,
     { key: "flight", title: t.inFlight, cell: (l) => number(l.in_flight), value: (l) => l.in_flight, end: true },
     { key: "ready", title: t.ready, cell: (l) => number(l.ready), value: (l) => l.ready, end: true },
     { key: "oldest", title: t.oldest, cell: (l) => <Time ms={l.oldest_unix_ms} show="relative" />, value: (l) => l.oldest_unix_ms },
+    trend.receives,
     {
       key: "reset",
       title: t.reset,

@@ -3,7 +3,7 @@ import { useEffect } from "preact/hooks";
 import type { GroupQueueStatus } from "../../api/types";
 import { number } from "../../format";
 import { useText } from "../../i18n";
-import { Badge, Empty, Link, Table, type Column } from "../../ui";
+import { Badge, Empty, Table, TopicLink, type Column } from "../../ui";
 
 const EVERY_MS = 4_000;
 
@@ -19,7 +19,7 @@ export function GroupQueues(props: { queues: GroupQueueStatus[]; poll: () => voi
     key, title, cell: (q) => number(of(q)), value: of, text: () => "", end: true,
   });
   const columns: Column<GroupQueueStatus>[] = [
-    { key: "topic", title: g.topic, cell: (q) => <Link to="topics/:name" params={{ name: q.topic }}>{q.topic}</Link>, value: (q) => q.topic },
+    { key: "topic", title: g.topic, cell: (q) => <TopicLink name={q.topic} />, value: (q) => q.topic },
     figure("queue", g.queue, (q) => q.queue),
     figure("first", g.first, (q) => q.first_offset),
     figure("settled", g.settled, (q) => q.acked_offset),

@@ -7,7 +7,7 @@ import { number } from "../../format";
 import { useText } from "../../i18n";
 import { useQueryState } from "../../router";
 import { Time } from "../../time";
-import { Await, Badge, Button, Empty, Link, Page, Table, type Column } from "../../ui";
+import { Await, Badge, Button, Empty, GroupLink, Page, Table, type Column } from "../../ui";
 import { lacksGroups } from "../parts/KnownLags";
 import { CreateGroup } from "./create";
 import { lagsBy, type LagSum } from "../topics/lags";
@@ -60,7 +60,7 @@ function GroupTable(props: { groups: Group[]; create: VNode }): VNode {
     end: true,
   });
   const columns: Column<Row>[] = [
-    { key: "name", title: t.name, cell: ({ group }) => <Link to="groups/:name" params={{ name: group.name }}>{group.name}</Link>, value: ({ group }) => group.name },
+    { key: "name", title: t.name, cell: ({ group }) => <GroupLink name={group.name} />, value: ({ group }) => group.name },
     { key: "order", title: t.order, cell: ({ group }) => (group.fifo ? <Badge tone="neutral">{t.fifo}</Badge> : <span class="muted">{t.unordered}</span>), value: ({ group }) => (group.fifo ? t.fifo : "") },
     { key: "state", title: t.state, cell: ({ group }) => (group.paused ? <Badge tone="warn">{t.paused}</Badge> : t.running), value: ({ group }) => (group.paused ? t.paused : t.running) },
     figure("lag", t.lag, ({ lag }) => lag?.messages),

@@ -3,7 +3,7 @@ import { bytes, number } from "../../format";
 import { useText } from "../../i18n";
 import { useNodeName } from "../../session";
 import { Time } from "../../time";
-import { Badge, base64Size, Card, Copyable, Facts, Foreign, Link, Table } from "../../ui";
+import { Badge, base64Size, Card, Copyable, Facts, Foreign, Link, Table, TopicLink } from "../../ui";
 import { Keys } from "../messages/Results";
 import type { Shown } from "./page";
 
@@ -15,9 +15,9 @@ export function MessageFacts(props: { shown: Shown }): VNode {
   const facts: [string, ComponentChildren][] = [
     [t.id, <Copyable value={m.message_id} name={t.id} />],
     [t.state, <State shown={props.shown} />],
-    [t.topic, <Link to="topics/:name" params={{ name: m.topic }}>{m.topic}</Link>],
+    [t.topic, <TopicLink name={m.topic} />],
     ...(m.original_topic !== m.topic
-      ? [[t.sentTo, <Link to="topics/:name" params={{ name: m.original_topic }}>{m.original_topic}</Link>] satisfies [string, ComponentChildren]]
+      ? [[t.sentTo, <TopicLink name={m.original_topic} />] satisfies [string, ComponentChildren]]
       : []),
     [t.place, m.offset === null || m.offset === undefined ? t.noPlace(m.queue) : <PlaceLink shown={props.shown} />],
     [t.tag, m.tag ? <Foreign text={m.tag} /> : none],

@@ -4,7 +4,7 @@ import type { DeliveryEvent, FoundMessage, TracedMessage } from "../../api/types
 import { useText } from "../../i18n";
 import { useNodeName } from "../../session";
 import { Time, useClock } from "../../time";
-import { Button, Foreign, Icon, Link, type Tone } from "../../ui";
+import { Button, Foreign, GroupLink, Icon, type Tone } from "../../ui";
 
 /** The history of one copy of a message: how it was stored, and then its deliveries to each consumer group. */
 export function Story(props: { traced: TracedMessage; alone: boolean }): VNode | null {
@@ -79,7 +79,7 @@ function GroupStory(props: { group: string; level: "h3" | "h4"; events: Delivery
   return (
     <div class="story-group">
       <Heading>
-        {t.inGroup} <Link to="groups/:name" params={{ name: group }}>{group}</Link>
+        {t.inGroup} <GroupLink name={group} />
         {attempts > 0 && <span class="muted"> · {t.attempts(attempts)}</span>}
       </Heading>
       {hidden > 0 && <p><Button size="small" onClick={() => showAll(true)}>{t.showEarlier(hidden)}</Button></p>}

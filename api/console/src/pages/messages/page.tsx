@@ -1,9 +1,12 @@
 import type { VNode } from "preact";
+import { useState } from "preact/hooks";
 import { messages, observe } from "../../api/calls";
 import { useLoad, type Loaded } from "../../api/load";
 import { useText } from "../../i18n";
 import { usePlace, useQueryState, setQuery } from "../../router";
-import { Await, Badge, Card, Empty, Link, Page, SelectField } from "../../ui";
+import { Await, Badge, Button, Card, Empty, Link, Page, SelectField } from "../../ui";
+import { ExportDialog } from "../export/ExportDialog";
+import { resultsOf } from "../export/sources";
 import { isSystemTopic } from "../topic/parts";
 import { NothingFound, Results, rowOf, type Row } from "./Results";
 import { readSearch, requestOf, type Search } from "./search";
@@ -21,19 +24,22 @@ interface Found {
 }
 
 export default function MessagesPage(): VNode {
-  const t = useText().messages;
+  const { messages: t, exporting } = useText();
+  const [isExporting, setExporting] = useState(false);
   const { query } = usePlace();
   const search = readSearch(query);
   const [limit] = useQueryState("limit");
   const found = useFound(search, query.get("at") ?? "", Number(limit) || 50);
+  const request = requestOf(search);
   return (
     <Page title={t.title} lead={t.lead}>
       <Card title={t.searchTitle}>
         <SearchForm search={search} limit={limit} onAgain={found.reload} />
       </Card>
-      <Card title={t.results} actions={<LimitField />}>
-        {requestOf(search) === null ? <Empty title={t.notYet} hint={t.notYetHint} action={<NewestOf />} /> : <FoundMessages found={found} />}
+      <Card title={t.results} actions={<><LimitField />{request && <Button onClick={() => setExporting(true)}>{exporting.open}</Button>}</>}>
+        {request === null ? <Empty title={t.notYet} hint={t.notYetHint} action={<NewestOf />} /> : <FoundMessages found={found} />}
       </Card>
+      {request && isExporting && <ExportDialog source={resultsOf(request)} what={exporting.ofSearch} onClose={() => setExporting(false)} />}
     </Page>
   );
 }

@@ -6,7 +6,7 @@ import type { Mirror, MirroredTopic } from "../../api/types";
 import { duration } from "../../format";
 import { useText } from "../../i18n";
 import { Time } from "../../time";
-import { Await, Badge, Button, Card, CheckField, Confirm, Empty, Foreign, Link, Notice, Page, Table, toast, type Column, type Tone } from "../../ui";
+import { Await, Badge, Button, Card, CheckField, Confirm, Empty, Foreign, Notice, Page, Table, toast, TopicLink, type Column, type Tone } from "../../ui";
 import { CreateMirror } from "./create";
 
 const TONES: Record<Mirror["state"] | MirroredTopic["state"], Tone> = {
@@ -122,7 +122,7 @@ function Copies(props: { mirror: Mirror }): VNode {
     return copy.behind === 0 ? t.upToDate : t.behindBy(copy.behind, duration(copy.behind_ms));
   };
   const columns: Column<MirroredTopic>[] = [
-    { key: "topic", title: t.topics, cell: (c) => <Link to="topics/:name" params={{ name: c.topic }}><Foreign text={c.topic} /></Link>, value: (c) => c.topic },
+    { key: "topic", title: t.topics, cell: (c) => <TopicLink name={c.topic} />, value: (c) => c.topic },
     { key: "state", title: t.state, cell: (c) => <State of={c} />, value: (c) => c.state, text: (c) => t.states[c.state] },
     { key: "behind", title: t.behind, cell: behind, value: (c) => c.behind ?? 0, text: () => "" },
     { key: "nodes", title: t.nodes, cell: (c) => c.nodes.join(", ") || "–", text: () => "" },

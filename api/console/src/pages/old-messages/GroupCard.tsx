@@ -4,7 +4,7 @@ import { bytes, duration, number } from "../../format";
 import { useText } from "../../i18n";
 import { useNodeName } from "../../session";
 import { Time } from "../../time";
-import { Badge, Button, Card, Facts, Foreign, Link, Notice, Table, type Column } from "../../ui";
+import { Badge, Button, Card, Facts, Foreign, Notice, Table, TopicLink, type Column } from "../../ui";
 
 /** The uploads of a broker group, and its tiered topics. */
 export function GroupCard(props: { group: TierGroup; onCompare: () => void }): VNode {
@@ -54,7 +54,7 @@ function Topics(props: { group: TierGroup }): VNode {
   const t = useText().oldMessages;
   const { group, topics } = props.group;
   const columns: Column<TierTopic>[] = [
-    { key: "topic", title: t.topic, cell: (it) => <Link to="topics/:name" params={{ name: it.topic }}>{it.topic}</Link>, value: (it) => it.topic },
+    { key: "topic", title: t.topic, cell: (it) => <TopicLink name={it.topic} />, value: (it) => it.topic },
     { key: "objects", title: t.objects, cell: (it) => number(it.objects), value: (it) => it.objects, text: () => "", end: true },
     { key: "size", title: t.size, cell: (it) => bytes(it.bytes), value: (it) => it.bytes, text: () => "", end: true },
     { key: "waiting", title: t.waiting, cell: (it) => bytes(it.behind_bytes), value: (it) => it.behind_bytes, text: () => "", end: true },

@@ -6,7 +6,7 @@ import type { Lag, Node } from "../../api/types";
 import { compact } from "../../format";
 import { useText } from "../../i18n";
 import { Time } from "../../time";
-import { Await, Card, Empty, Link, Table, type Column } from "../../ui";
+import { Await, Card, Empty, GroupLink, Link, Table, TopicLink, type Column } from "../../ui";
 import { KnownLags } from "../parts/KnownLags";
 import { DiskMeter, NodeState } from "../cluster/nodes";
 
@@ -17,8 +17,8 @@ export function LagCard(): VNode {
   const t = useText().overview;
   const lags = useLatest(useLags(), (signal) => observe.lags({ limit: SHOWN }, signal));
   const columns: Column<Lag>[] = [
-    { key: "group", title: t.group, cell: (l) => <Link to="groups/:name" params={{ name: l.group }}>{l.group}</Link> },
-    { key: "topic", title: t.topic, cell: (l) => <Link to="topics/:name" params={{ name: l.topic }}>{l.topic}</Link> },
+    { key: "group", title: t.group, cell: (l) => <GroupLink name={l.group} /> },
+    { key: "topic", title: t.topic, cell: (l) => <TopicLink name={l.topic} /> },
     { key: "messages", title: t.messages, cell: (l) => compact(l.messages), end: true },
     { key: "flight", title: t.inFlight, cell: (l) => compact(l.in_flight), end: true },
     { key: "oldest", title: t.oldest, cell: (l) => <Time ms={l.oldest_unix_ms} show="relative" /> },

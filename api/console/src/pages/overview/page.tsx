@@ -10,7 +10,7 @@ import { useSay } from "../../said";
 import { zone } from "../../time";
 import { useHistory, type Rates, type TrafficPoint } from "../../traffic";
 import { Await, Calm, Card, Chart, ErrorState, LevelBadge, Link, Loading, Page } from "../../ui";
-import { alertsOf, FindingLink, findingKeys, Prose, usePlaceOf } from "../parts/findings";
+import { alertsOf, FindingLink, findingKeys, namesItsPlace, Prose, usePlaceOf } from "../parts/findings";
 import { DisksCard, LagCard } from "./cards";
 import { Leaders } from "./leaders";
 import { Figures } from "./figures";
@@ -58,7 +58,8 @@ function AlertList(props: { alerts: Finding[] }): VNode {
         <li key={keys.get(finding)}>
           <LevelBadge level={finding.level} />
           <div>
-            <strong>{placeOf(finding)}</strong> <Prose text={say(finding.found_localized, finding.found)} />
+            {!namesItsPlace(finding) && <strong>{t.alertAt(placeOf(finding))}</strong>}
+            <Prose text={say(finding.found_localized, finding.found)} />
             {finding.advice && <p class="muted"><Prose text={say(finding.advice_localized, finding.advice)} /></p>}
             <FindingLink finding={finding} />
           </div>

@@ -2,7 +2,7 @@ import type { VNode } from "preact";
 import type { Client, Subscription } from "../../api/types";
 import { useText } from "../../i18n";
 import { useNodeName } from "../../session";
-import { Badge, Foreign, Link, Table, type Column } from "../../ui";
+import { Badge, Foreign, GroupLink, Table, TopicLink, type Column } from "../../ui";
 
 /** A table of clients. The client itself sends its description, so it is untrusted text. */
 export function ClientTable(props: {
@@ -29,7 +29,7 @@ export function ClientTable(props: {
     columns.splice(2, 0, {
       key: "group",
       title: t.group,
-      cell: (c) => <Link to="groups/:name" params={{ name: c.group }}>{c.group}</Link>,
+      cell: (c) => <GroupLink name={c.group} />,
       value: (c) => c.group,
     });
   }
@@ -76,7 +76,7 @@ function Subscriptions(props: { client: Client; topic: string }): VNode {
     <ul>
       {found.map((subscription) => (
         <li key={subscription.topic}>
-          {!topic && <><Link to="topics/:name" params={{ name: subscription.topic }}>{subscription.topic}</Link>: </>}
+          {!topic && <><TopicLink name={subscription.topic} />: </>}
           <FilterText subscription={subscription} />
         </li>
       ))}

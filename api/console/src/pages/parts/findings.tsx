@@ -50,6 +50,9 @@ export function usePlaceOf(): (finding: Finding) => string {
   };
 }
 
+/** Whether the text of a finding is a whole sentence that names its consumer group or topic. */
+export const namesItsPlace = ({ check, place }: Finding): boolean => check === "stuck" && place !== "cluster";
+
 type Where = "group" | "nodes" | "topic" | "rebalance" | "level" | "stuck" | "oldMessages" | "mirrors";
 
 interface Target {

@@ -7,7 +7,7 @@ import { number } from "../../format";
 import { useText } from "../../i18n";
 import { setQuery, usePlace, useQueryState } from "../../router";
 import { Time } from "../../time";
-import { Await, Button, Card, Confirm, Empty, Foreign, Form, isRunning, Link, Page, runSteps, StepsView, Table, TextField, TimeField, toast, useSteps, visible, type Column } from "../../ui";
+import { Await, Button, Card, Confirm, Empty, Foreign, Form, isRunning, Link, Page, runSteps, StepsView, Table, TextField, TimeField, toast, TopicLink, useSteps, visible, type Column } from "../../ui";
 import { TopicField } from "../parts/names";
 import { PageSteps } from "../parts/Steps";
 import { CancelTimer, MoveTimer } from "./keyed";
@@ -140,7 +140,7 @@ function TimerTable(props: {
   const t = useText().timers;
   const columns: Column<Timer>[] = [
     { key: "due", title: t.due, cell: (r) => <Time ms={r.due_unix_ms} />, value: (r) => r.due_unix_ms, text: () => "" },
-    { key: "topic", title: t.topic, cell: (r) => <Link to="topics/:name" params={{ name: r.topic }}>{r.topic}</Link>, value: (r) => r.topic },
+    { key: "topic", title: t.topic, cell: (r) => <TopicLink name={r.topic} />, value: (r) => r.topic },
     {
       key: "id",
       title: t.id,

@@ -5,7 +5,7 @@ import type { Lag } from "../../api/types";
 import { number } from "../../format";
 import { useText } from "../../i18n";
 import { Time } from "../../time";
-import { Await, Card, Empty, Link, Table, type Column } from "../../ui";
+import { Await, Card, Empty, GroupLink, Table, type Column } from "../../ui";
 import { KnownLags } from "../parts/KnownLags";
 import { ClientTable } from "../parts/clients-table";
 
@@ -55,7 +55,7 @@ export function TopicClients(props: { topic: string }): VNode {
 function GroupTable(props: { lags: Lag[] }): VNode {
   const t = useText().topic;
   const columns: Column<Lag>[] = [
-    { key: "group", title: t.group, cell: (l) => <Link to="groups/:name" params={{ name: l.group }}>{l.group}</Link>, value: (l) => l.group },
+    { key: "group", title: t.group, cell: (l) => <GroupLink name={l.group} />, value: (l) => l.group },
     { key: "lag", title: t.lag, cell: (l) => number(l.messages), value: (l) => l.messages, end: true },
     { key: "flight", title: t.inFlight, cell: (l) => number(l.in_flight), value: (l) => l.in_flight, end: true },
     { key: "ready", title: t.ready, cell: (l) => number(l.ready), value: (l) => l.ready, end: true },

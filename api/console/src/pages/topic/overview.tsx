@@ -23,7 +23,7 @@ const USAGE_MS = 10_000;
 const DELETES_KEPT_MS = 24 * 3_600_000;
 
 /** The state and settings of a topic, with buttons to change it. */
-export function TopicOverview(props: { data: DescribeTopicResponse; rates: QueueRates; reload: () => void; poll: () => void }): VNode {
+export function TopicOverview(props: { data: DescribeTopicResponse; isCopy: boolean; rates: QueueRates; reload: () => void; poll: () => void }): VNode {
   const t = useText();
   const { topic } = props.data;
   const [doing, act] = useQueryState("do");
@@ -38,7 +38,7 @@ export function TopicOverview(props: { data: DescribeTopicResponse; rates: Queue
       <Card title={t.topic.facts}>
         <Facts
           facts={[
-            [t.topic.type, <TypeBadges topic={topic} />],
+            [t.topic.type, <TypeBadges topic={topic} isCopy={props.isCopy} />],
             [t.topics.queues, number(topic.queues)],
             ...ordered,
             [t.topic.created, <Time ms={topic.created_unix_ms} />],

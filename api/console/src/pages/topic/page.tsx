@@ -6,7 +6,8 @@ import type { DescribeTopicResponse } from "../../api/types";
 import { number } from "../../format";
 import { useText } from "../../i18n";
 import { type PageProps, useQueryState } from "../../router";
-import { Await, Button, Page, Tabs } from "../../ui";
+import { Await, Button, Link, Page, Tabs, visible } from "../../ui";
+import { useCopies } from "../topics/copies";
 import { TopicClients } from "./clients";
 import { DeleteTopic } from "./delete";
 import { EMPTY } from "./draft";
@@ -26,6 +27,10 @@ export default function TopicPage(props: PageProps): VNode {
   const [doing, act] = useQueryState("do");
   const loaded = useLoad((signal) => calls.describe(name, signal), [name], POLL_MS);
   const rates = useQueueRates(loaded.data);
+  const mirror = useCopies().get(name);
+  const copy = mirror && (
+    <>{t.topic.copyOf(mirror.name, visible(mirror.source || mirror.from.join(", ")))} <Link to="mirrors">{t.topic.toMirrors}</Link></>
+  );
   const actions = loaded.data && (
     <>
       {loaded.data.topic.type !== "TOPIC_TYPE_LITE" && <Button need="operate" onClick={() => act("purge")}>{t.topic.purging.action}</Button>}
@@ -36,17 +41,17 @@ export default function TopicPage(props: PageProps): VNode {
     <Page
       title={name}
       crumbs={[{ title: t.topics.title, to: "topics" }]}
-      lead={isSystemTopic(name) ? t.topic.system : undefined}
+      lead={isSystemTopic(name) ? t.topic.system : copy}
       actions={actions}
     >
-      <Await of={loaded}>{(data) => <Parts data={data} rates={rates} reload={loaded.reload} poll={loaded.poll} />}</Await>
+      <Await of={loaded}>{(data) => <Parts data={data} isCopy={mirror !== undefined} rates={rates} reload={loaded.reload} poll={loaded.poll} />}</Await>
       {loaded.data && doing === "delete" && <DeleteTopic data={loaded.data} onClose={() => act("")} />}
       {loaded.data && doing === "purge" && <PurgeTopic data={loaded.data} onClose={() => act("")} onDone={loaded.reload} />}
     </Page>
   );
 }
 
-function Parts(props: { data: DescribeTopicResponse; rates: QueueRates; reload: () => void; poll: () => void }): VNode {
+function Parts(props: { data: DescribeTopicResponse; isCopy: boolean; rates: QueueRates; reload: () => void; poll: () => void }): VNode {
   const { topic: t, newest } = useText();
   // Keep a half-written message while the user opens other tabs.
   const [draft, setDraft] = useState(EMPTY);

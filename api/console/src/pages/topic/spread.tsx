@@ -4,7 +4,7 @@ import { topics as calls } from "../../api/calls";
 import type { DescribeTopicResponse, Topic } from "../../api/types";
 import { useText } from "../../i18n";
 import { Time } from "../../time";
-import { Button, Card, DurationField, Form, Link, Notice, Progress, toast } from "../../ui";
+import { Button, Card, DurationField, Form, GroupLink, Notice, Progress, toast } from "../../ui";
 import { hasMessageGroups } from "./parts";
 
 const FAST_MS = 700;
@@ -35,7 +35,7 @@ export function SpreadCard(props: { data: DescribeTopicResponse; reload: () => v
           <ul>
             {behind_spread.map(({ group, messages }) => (
               <li key={group}>
-                <Link to="groups/:name" params={{ name: group }}>{group}</Link>: {t.behindGroup(messages)}
+                <GroupLink name={group} />: {t.behindGroup(messages)}
               </li>
             ))}
           </ul>
@@ -57,7 +57,7 @@ function Going(props: { topic: Topic; reload: () => void }): VNode | null {
   return (
     <>
       <Progress label={t.going(spreading.from, spreading.to)} done={0} />
-      <p>{t.until}: <Time ms={spreading.until_unix_ms} /></p>
+      <p>{t.until} <Time ms={spreading.until_unix_ms} /></p>
       <div class="actions"><Button need="operate" onClick={giveUp}>{t.giveUp}</Button></div>
     </>
   );

@@ -7,11 +7,12 @@ import { bytes, number, rate } from "../../format";
 import { useText } from "../../i18n";
 import { useQueryState } from "../../router";
 import { Time } from "../../time";
-import { Await, Button, CheckField, Empty, Link, Page, Table, type Column } from "../../ui";
+import { Await, Button, CheckField, Empty, GroupLink, Page, Table, TopicLink, type Column } from "../../ui";
 import { lacksGroups } from "../parts/KnownLags";
+import { useCopies } from "./copies";
 import { CreateTopic } from "./create";
 import { lagsBy, type LagSum } from "./lags";
-import { TypeBadges } from "./TypeBadges";
+import { marksOf, TypeBadges } from "./TypeBadges";
 
 const TOPICS_MS = 10_000;
 const LAGS_MS = 10_000;
@@ -36,6 +37,7 @@ export default function TopicsPage(): VNode {
 
 interface Row {
   topic: Topic;
+  isCopy: boolean;
   lag: LagSum | undefined;
   /** null: unknown. */
   usage: TopicUsage | null;
@@ -48,11 +50,15 @@ function TopicTable(props: { topics: Topic[]; all: boolean; setAll: (all: boolea
   const t = useText().topics;
   const lags = useLoad((signal) => observe.lags({}, signal), [], LAGS_MS);
   const usage = useLoad((signal) => observe.usage({}, signal), [], USAGE_MS);
+  const copies = useCopies();
   const rows = useMemo<Row[]>(() => {
     const sums = lagsBy("topic", lags.data && !lacksGroups(lags.data) ? lags.data.lags : []);
     const used = usage.data && new Map(usage.data.topics.map((one) => [one.topic, one]));
-    return props.topics.map((topic) => ({ topic, lag: sums.get(topic.name), usage: used && (used.get(topic.name) ?? NOTHING) }));
-  }, [props.topics, lags.data, usage.data]);
+    return props.topics.map((topic) => {
+      const { name } = topic;
+      return { topic, isCopy: copies.has(name), lag: sums.get(name), usage: used && (used.get(name) ?? NOTHING) };
+    });
+  }, [props.topics, copies, lags.data, usage.data]);
   const figure = (key: string, title: string, of: (used: TopicUsage) => number, show: (n: number) => string): Column<Row> => ({
     key,
     title,
@@ -61,10 +67,10 @@ function TopicTable(props: { topics: Topic[]; all: boolean; setAll: (all: boolea
     text: () => "",
     end: true,
   });
-  const typeText = ({ type, settings }: Topic) => (settings?.tier ? `${t.types[type]} ${t.tiered}` : t.types[type]);
+  const typeText = ({ topic, isCopy }: Row) => [t.types[topic.type], ...marksOf(topic, isCopy, t).map(({ name }) => name)].join(" ");
   const columns: Column<Row>[] = [
-    { key: "name", title: t.name, cell: ({ topic }) => <Link to="topics/:name" params={{ name: topic.name }}>{topic.name}</Link>, value: ({ topic }) => topic.name },
-    { key: "type", title: t.type, cell: ({ topic }) => <TypeBadges topic={topic} />, value: ({ topic }) => typeText(topic) },
+    { key: "name", title: t.name, cell: ({ topic }) => <TopicLink name={topic.name} />, value: ({ topic }) => topic.name },
+    { key: "type", title: t.type, cell: ({ topic, isCopy }) => <TypeBadges topic={topic} isCopy={isCopy} />, value: typeText },
     { key: "queues", title: t.queues, cell: ({ topic }) => number(topic.queues), value: ({ topic }) => topic.queues, text: () => "", end: true },
     figure("messages", t.messages, (used) => used.messages, number),
     figure("size", t.size, (used) => used.bytes, bytes),
@@ -97,11 +103,11 @@ function Readers(props: { names: readonly string[] }): VNode {
   const { names } = props;
   if (names.length === 0) return <span class="muted">{t.nobody}</span>;
   return (
-    <span>
+    <span class="readers">
       {names.slice(0, READERS_SHOWN).map((name, i) => (
         <span key={name}>
           {i > 0 && ", "}
-          <Link to="groups/:name" params={{ name }}>{name}</Link>
+          <GroupLink name={name} />
         </span>
       ))}
       {names.length > READERS_SHOWN && <span class="muted"> {t.more(names.length - READERS_SHOWN)}</span>}

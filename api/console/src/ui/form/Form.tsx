@@ -37,6 +37,9 @@ export function Form(props: FormProps): VNode {
   const send = async (event: Event) => {
     event.preventDefault();
     if (busy) return;
+    // A number without its unit has no value yet, and would be submitted as an empty field.
+    const unchosen = [...(form.current?.querySelectorAll("select") ?? [])].filter((select) => !select.checkValidity());
+    if (unchosen[0]) return unchosen[0].focus();
     setBusy(true);
     setError(null);
     try {

@@ -9,47 +9,54 @@ const SIZES = { B: 1, KiB: 1024, MiB: 1024 ** 2, GiB: 1024 ** 3, TiB: 1024 ** 4 
 
 type Props = FieldProps & { value: number | null; onChange: (value: number | null) => void };
 
-/** A duration in milliseconds, typed in any unit; null while the field is empty. */
-export const DurationField = (props: Props): VNode => <UnitField {...props} units={TIMES} first="s" />;
+/** A duration in milliseconds, typed in any unit; null while the number or the unit is missing. */
+export const DurationField = (props: Props): VNode => <UnitField {...props} units={TIMES} />;
 
-/** A size in bytes, typed in any unit; null while the field is empty. */
-export const BytesField = (props: Props): VNode => <UnitField {...props} units={SIZES} first="MiB" />;
+/** A size in bytes, typed in any unit; null while the number or the unit is missing. */
+export const BytesField = (props: Props): VNode => <UnitField {...props} units={SIZES} />;
 
-/** The largest unit in which a value is a whole number. */
-function fitting<U extends string>(value: number | null, units: Record<U, number>, first: U): U {
-  if (!value) return first;
+/** The largest unit in which a value is a whole number. An empty field has no unit. */
+function fitting<U extends string>(value: number | null, units: Record<U, number>): U | "" {
   const names = Object.keys(units) as U[];
-  return names.reverse().find((name) => value % units[name] === 0) ?? first;
+  return value === null ? "" : (names.reverse().find((name) => value % units[name] === 0) ?? "");
 }
 
-function UnitField<U extends "ms" | "s" | "min" | "h" | "d" | "B" | "KiB" | "MiB" | "GiB" | "TiB">(
-  props: Props & { units: Record<U, number>; first: U },
-): VNode {
+/**
+ * A number and its unit. The user must choose the unit: a guess could make seven seconds of a retention of seven days. Until then
+ * the choice is invalid, and its `Form` is not submitted.
+ */
+function UnitField<U extends keyof typeof TIMES | keyof typeof SIZES>(props: Props & { units: Record<U, number> }): VNode {
   const t = useText();
   const { units, value } = props;
-  const [unit, setUnit] = useState<U>(() => fitting(value, units, props.first));
-  const [amount, type] = useTypedNumber(value, (whole) => String(Number((whole / units[unit]).toPrecision(12))));
-  const change = (text: string, of: U) => {
+  const [chosen, choose] = useState(() => fitting(value, units));
+  const [wasRefused, setRefused] = useState(false);
+  const unit = chosen || fitting(value, units);
+  const [amount, type] = useTypedNumber(value, (whole) => (unit ? String(Number((whole / units[unit]).toPrecision(12))) : ""));
+  // With another unit the typed number stays, and its value changes.
+  const change = (text: string, of: U | "") => {
     const typed = Number(text);
-    const next = text === "" || Number.isNaN(typed) ? null : Math.round(typed * units[of]);
+    const next = text === "" || of === "" || Number.isNaN(typed) ? null : Math.round(typed * units[of]);
+    choose(of);
     type(text, next);
     props.onChange(next);
   };
-  const changeUnit = (next: U) => {
-    // Keep the typed number: its value changes with the unit.
-    if (value !== null) change(amount, next);
-    setUnit(next);
-  };
+  const lacksUnit = amount !== "" && unit === "";
+  const asks = lacksUnit && (wasRefused || Boolean(props.error));
   return (
-    <Field {...props}>
+    <Field {...props} error={asks ? t.ui.unitMissing : props.error}>
       {(control) => (
         <div class="joined">
           <input {...control} type="number" min={0} step="any" value={amount} onInput={(event) => change(event.currentTarget.value, unit)} />
           <select
             aria-label={t.ui.unitOf(props.label)}
+            aria-invalid={asks || undefined}
+            aria-describedby={asks ? control["aria-describedby"] : undefined}
+            required={lacksUnit}
             value={unit}
-            onChange={(event) => changeUnit(event.currentTarget.value as U)}
+            onInvalid={() => setRefused(true)}
+            onChange={(event) => change(amount, event.currentTarget.value as U)}
           >
+            {unit === "" && <option value="">{t.ui.unitPick}</option>}
             {(Object.keys(units) as U[]).map((name) => (
               <option key={name} value={name} selected={name === unit}>{t.ui.unit[name]}</option>
             ))}

@@ -20,7 +20,7 @@ export function StepsView(props: { steps: Steps; label: string; /** The text aft
       {running && <Button onClick={stop} unusable={now.state === "stopping" ? t.stopping : ""}>{t.stop}</Button>}
       <div role="status">
         {now.state === "done" && <p class="steps-end ok"><Icon name="ok" />{props.done ?? t.stepsDone}</p>}
-        {now.state === "stopped" && <p class="steps-end"><Icon name="info" />{t.stepsStopped} {count}</p>}
+        {now.state === "stopped" && <p class="steps-end"><Icon name="info" />{t.stepsStopped(count)}</p>}
         {now.state === "failed" && <p class="form-error"><Icon name="bad" />{errorText(now.error)} {count && t.stepsSoFar(count)}</p>}
       </div>
     </div>

@@ -57,7 +57,7 @@ export function useSteps(): Steps {
       await action(run);
       const state = run.stopped ? "stopped" : "done";
       setNow({ ...run.progress, state });
-      if (!isShown.current && isPart(run.progress)) toast.failed(`${text().ui.stepsStopped} ${countOf(run.progress)}`);
+      if (!isShown.current && isPart(run.progress)) toast.failed(text().ui.stepsStopped(countOf(run.progress)));
       return state;
     } catch (error) {
       setNow({ ...run.progress, state: "failed", error });

@@ -134,7 +134,7 @@ const cluster = {
     giveWhat: (voters: number) =>
       `It first gets the whole log, then its vote. After that there are ${plural(voters + 1, "voter", "voters")}, of which ${number(Math.floor((voters + 1) / 2) + 1)} must run.`,
     takeWhat: (node: string, voters: number) =>
-      `${node} keeps its replica and still serves clients, but does not count for the quorum. If it is the leader, it first transfers the leadership. Of the ${plural(voters - 1, "voter", "voters")} that remain, ${number(Math.floor((voters - 1) / 2) + 1)} must run.`,
+      `${node} keeps its replica and still serves clients, but does not count for the quorum. If it is the leader, it first transfers the leadership. ${plural(voters - 1, "voter remains", "voters remain")}, and ${number(Math.floor((voters - 1) / 2) + 1)} must run.`,
     giving: "Copying the missing log entries, then giving the vote",
     taking: "Removing the vote",
     given: (node: string) => `${node} has a vote.`,

@@ -1,5 +1,5 @@
 import { number } from "../../../format";
-import { plural } from "../../plural";
+import { form, plural } from "../../plural";
 
 const deadLettersGroup = {
   title: (group: string) => `Dead letters of ${group}`,
@@ -66,22 +66,20 @@ const deadLettersGroup = {
     running: "Discarding",
     done: "discarded",
   },
-  export: {
-    action: (n: number) => (n > 0 ? `Export ${number(n)}` : "Export all"),
-    running: "Exporting",
-  },
+  export: (n: number) => (n > 0 ? `Export ${number(n)}` : "Export all"),
   finished: "Done.",
+  // Each follows the number of dead letters.
   outcome: {
-    KIND_RESENT: "sent again",
-    KIND_ALREADY: "were retried or sent again before",
-    KIND_DISCARDED: "were discarded before",
-    KIND_FULL: "must be retried later: the consumer group has too many unacknowledged messages in their queue",
-    KIND_NOT_SUBSCRIBED: "came from a topic that the consumer group no longer reads",
-    KIND_EXPIRED: "are older than their topic's time to live",
-    KIND_UNKNOWN: "were deleted",
-    KIND_TOPIC_GONE: "came from a topic that was deleted",
-    KIND_COMPACTED: "would replace newer values of a compacted topic",
-    KIND_UNSPECIFIED: "with an unknown outcome",
+    KIND_RESENT: (_n: number) => "sent again",
+    KIND_ALREADY: (n: number) => `${form(n, "was", "were")} retried or sent again before`,
+    KIND_DISCARDED: (n: number) => `${form(n, "was", "were")} discarded before`,
+    KIND_FULL: (n: number) => `must be retried later: the consumer group has too many unacknowledged messages in ${form(n, "its", "their")} queue`,
+    KIND_NOT_SUBSCRIBED: (_n: number) => "came from a topic that the consumer group no longer reads",
+    KIND_EXPIRED: (n: number) => `${form(n, "is older than its", "are older than their")} topic's time to live`,
+    KIND_UNKNOWN: (n: number) => `${form(n, "was", "were")} deleted`,
+    KIND_TOPIC_GONE: (_n: number) => "came from a topic that was deleted",
+    KIND_COMPACTED: (n: number) => `would replace ${form(n, "a newer value", "newer values")} of a compacted topic`,
+    KIND_UNSPECIFIED: (n: number) => `${form(n, "has", "have")} an unknown outcome`,
   },
   none: "There are no dead letters.",
   noneHint: "Choose other times, or include those that were retried, sent again or discarded.",

@@ -1,5 +1,5 @@
 import { number } from "../../../format";
-import { plural } from "../../plural";
+import { form, plural } from "../../plural";
 
 const group = {
   title: "Consumer group",
@@ -73,7 +73,7 @@ const group = {
     bad: "Clients of this consumer group have different subscriptions",
     badText: "All clients of a consumer group share its messages. A message that one client's filter excludes counts as acknowledged for the whole consumer group. Messages of a topic to which only some clients subscribe may not be delivered. So messages get lost. Give all clients the same topics and filters.",
     good: "All clients have the same subscriptions.",
-    unknown: (n: number) => `${plural(n, "client has", "clients have")} not reported their subscriptions yet.`,
+    unknown: (n: number) => `${plural(n, "client has", "clients have")} not reported ${form(n, "its", "their")} subscriptions yet.`,
     table: "Subscriptions by client",
     look: "Show subscriptions by client",
     topic: "Topic",
@@ -113,10 +113,10 @@ const group = {
     notBegun: "not started",
     begins: "starts there",
     sumAgain: (n: number) => `${plural(n, "message is", "messages are")} delivered again.`,
-    sumSkipped: (n: number) => `${plural(n, "message is", "messages are")} skipped: this consumer group does not get them.`,
+    sumSkipped: (n: number) => `${plural(n, "message is", "messages are")} skipped: this consumer group does not get ${form(n, "it", "them")}.`,
     sumNone: "No queue would move.",
     sumBegins: (n: number) => `It has not read ${plural(n, "queue", "queues")} yet: it starts there.`,
-    inFlight: (n: number) => `${plural(n, "message is", "messages are")} in flight now; clients continue to process them.`,
+    inFlight: (n: number) => `${plural(n, "message is", "messages are")} in flight now; clients continue to process ${form(n, "it", "them")}.`,
     do: "Reset",
     doSkip: "Skip",
     confirmTitle: (name: string, topic: string) => `Move ${name} in ${topic}`,

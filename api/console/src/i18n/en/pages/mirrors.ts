@@ -1,5 +1,4 @@
-import { number } from "../../../format";
-import { plural } from "../../plural";
+import { form, plural } from "../../plural";
 
 const mirrors = {
   title: "Mirrors",
@@ -32,19 +31,19 @@ const mirrors = {
   note: "Note",
   noCopies: "Nothing is copied yet.",
   noCopiesHint: "Topics are looked for every ten seconds.",
-  missed: (messages: number) => `The source deleted ${plural(messages, "message", "messages")} before they were copied.`,
+  missed: (messages: number) => `The source deleted ${plural(messages, "message", "messages")} before ${form(messages, "it was", "they were")} copied.`,
   nothingMissing: "Nothing was missing.",
   wereMissing: (messages: number) => `${plural(messages, "message was", "messages were")} missing.`,
   maybeMissing: "The source did not answer: more messages may be missing.",
   lossNow: (messages: number) =>
-    `If the source were lost now, ${plural(messages, "known message", "known messages")} would be missing, and all that came there after this time:`,
+    `If the source were lost now, ${plural(messages, "known message", "known messages")} would be missing. So would all messages that the source got after`,
   notKnown: "It is unknown how much is missing",
   lastAnswer: "Last answer of the source:",
   incomplete: "incomplete",
   leftBehind: "Left at the source",
   notCopied: "These topics are not copied",
   waiting: (messages: number) =>
-    `${number(messages)} delayed messages and open transactions wait at the source. They are copied when they become visible there, and missing if the source is lost before.`,
+    `${plural(messages, "delayed message or open transaction waits", "delayed messages and open transactions wait")} at the source. Such a message is copied when it becomes visible there. It is missing if the source is lost earlier.`,
   pause: "Pause",
   resume: "Resume",
   paused: (name: string) => `Mirror ${name} is paused.`,

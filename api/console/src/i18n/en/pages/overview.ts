@@ -1,5 +1,5 @@
 import { compact, number } from "../../../format";
-import { plural } from "../../plural";
+import { form, plural } from "../../plural";
 
 const overview = {
   title: "Overview",
@@ -11,7 +11,7 @@ const overview = {
   lag: "Total lag",
   lagHint: (inFlight: string) => `${inFlight} in flight`,
   stuck: "Stuck",
-  stuckHint: (n: number) => (n === 0 ? "nothing is stuck" : "causes that hold up messages"),
+  stuckHint: (n: number) => (n === 0 ? "nothing is stuck" : `${form(n, "cause that holds", "causes that hold")} up messages`),
   clients: "Clients",
   clientsHint: (consumers: number, producers: number) => `${plural(consumers, "consumer", "consumers")}, ${plural(producers, "producer", "producers")}`,
   disk: "Fullest disk",
@@ -23,6 +23,7 @@ const overview = {
     refuse: "sends are refused",
   },
   alerts: "Alerts",
+  alertAt: (place: string) => `${place}: `,
   allWell: "All is well",
   noAlerts: "The doctor finds nothing that needs attention.",
   allFindings: "All findings",
@@ -50,7 +51,7 @@ const overview = {
   committed: "Committed",
   replicas: "Replicas",
   behind: "Largest replica lag",
-  entries: (n: number) => `${compact(n)} ${n === 1 ? "entry" : "entries"}`,
+  entries: (n: number) => `${compact(n)} ${form(n, "entry", "entries")}`,
   noGroups: "There are no Raft groups.",
   waiting: "Waiting for the node",
   disks: "Disks",

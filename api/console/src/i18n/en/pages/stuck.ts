@@ -14,7 +14,9 @@ const stuck = {
   next: "Next",
   nothing: "Nothing is stuck.",
   nothingHint: "No action is needed.",
-  leftOut: (n: number) => `${plural(n, "further cause is", "further causes are")} not shown. All of them:`,
+  nothingOfGroup: "No message of this consumer group is stuck.",
+  ofAllGroups: "All stuck messages",
+  leftOut: (n: number) => `${plural(n, "further cause is", "further causes are")} not shown. This command lists all:`,
   unknown: "It is unknown whether messages are stuck.",
   readersUnknown: "A node has not reported its consumers",
   silent: (groups: string) => `No answer from ${groups}`,
@@ -54,6 +56,9 @@ const stuck = {
     transactions: "Open the transactions",
     cluster: "Open the cluster",
     group: "Open the consumer group",
+    clients: "Show the clients",
+    limits: "Change the delivery rate",
+    oldMessages: "Open the uploads of old messages",
   },
 };
 

@@ -24,6 +24,7 @@ const overview: Like<typeof en> = {
     refuse: "拒绝写入",
   },
   alerts: "告警",
+  alertAt: (place: string) => `${place}：`,
   allWell: "一切正常",
   noAlerts: "诊断没有发现需要注意的问题。",
   allFindings: "全部检查结果",

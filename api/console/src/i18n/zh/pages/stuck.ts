@@ -15,6 +15,8 @@ const stuck: Like<typeof en> = {
   next: "下一步",
   nothing: "没有被阻塞的消息。",
   nothingHint: "无需处理。",
+  nothingOfGroup: "此消费者组没有被阻塞的消息。",
+  ofAllGroups: "所有阻塞的消息",
   leftOut: (n: number) => `另有 ${number(n)} 个原因未显示。查看全部：`,
   unknown: "无法确定是否有消息被阻塞。",
   readersUnknown: "有节点未报告其消费者",
@@ -54,6 +56,9 @@ const stuck: Like<typeof en> = {
     transactions: "查看事务",
     cluster: "查看集群",
     group: "查看消费者组",
+    clients: "查看客户端",
+    limits: "修改投递速率",
+    oldMessages: "查看旧消息的上传情况",
   },
 };
 

@@ -1,12 +1,15 @@
 import type { VNode } from "preact";
-import { useRef } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import type { Topic } from "../../../api/types";
 import { useText } from "../../../i18n";
-import { usePlace } from "../../../router";
+import { usePlace, useQueryState } from "../../../router";
 import { absolute } from "../../../time";
 import { Await, Button, Card, Empty, Link } from "../../../ui";
+import { ExportDialog } from "../../export/ExportDialog";
+import { newestOf } from "../../export/sources";
 import { FilterForm } from "./FilterForm";
 import { MessageItem } from "./MessageItem";
+import { MessageTable } from "./MessageTable";
 import type { Filter, Found } from "./search";
 import { useNewest } from "./useNewest";
 
@@ -16,7 +19,9 @@ const POLL_LITE_MS = 15_000;
 
 /** The newest messages of a topic. New ones appear by themselves, but never move the messages that the user reads. */
 export function NewestMessages(props: { topic: Topic }): VNode {
-  const t = useText().newest;
+  const { newest: t, exporting } = useText();
+  const [view, setView] = useQueryState("view", "table");
+  const [isExporting, setExporting] = useState(false);
   const { name, type } = props.topic;
   const { query } = usePlace();
   const filter = { key: query.get("key") ?? "", tag: query.get("tag") ?? "", contains: query.get("text") ?? "" };
@@ -27,8 +32,17 @@ export function NewestMessages(props: { topic: Topic }): VNode {
     newest.showFresh();
     window.scrollTo(0, 0);
   };
+  const actions = (
+    <>
+      <div class="segments" role="group" aria-label={t.view}>
+        <button type="button" aria-pressed={view !== "bodies"} onClick={() => setView("table")}>{t.asTable}</button>
+        <button type="button" aria-pressed={view === "bodies"} onClick={() => setView("bodies")}>{t.withBodies}</button>
+      </div>
+      <Button onClick={() => setExporting(true)}>{exporting.open}</Button>
+    </>
+  );
   return (
-    <Card title={t.title} lead={t.lead}>
+    <Card title={t.title} lead={t.lead} actions={actions}>
       <FilterForm filter={filter} />
       <Await of={newest.shown}>
         {(found) => (
@@ -36,13 +50,15 @@ export function NewestMessages(props: { topic: Topic }): VNode {
             <div class="newest-fresh" role="status">
               {newest.fresh > 0 && <Button kind="primary" onClick={showFresh}>{t.fresh(newest.fresh)}</Button>}
             </div>
-            {found.rows.length > 0 && (
+            {found.rows.length > 0 && view !== "bodies" && <MessageTable rows={found.rows} />}
+            {found.rows.length > 0 && view === "bodies" && (
               <ol aria-label={t.title}>{found.rows.map((row) => <MessageItem key={row.key} row={row} />)}</ol>
             )}
             <End topic={name} filter={filter} found={found} onOlder={newest.showOlder} />
           </div>
         )}
       </Await>
+      {isExporting && <ExportDialog source={newestOf(name, filter)} what={exporting.ofTopic} onClose={() => setExporting(false)} />}
     </Card>
   );
 }
