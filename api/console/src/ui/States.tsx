@@ -51,7 +51,7 @@ export function errorText(error: unknown): string {
   const own = error.message || t.unknownError(error.status);
   const kind = t.errorKinds[error.code];
   const said = translated(error.said) ?? (kind ? t.saidOf(kind, own) : own);
-  return error.code === "DEADLINE_EXCEEDED" ? `${said} ${t.outcomeUnknown}` : said;
+  return error.code === "DEADLINE_EXCEEDED" ? t.timedOut(said.replace(/[.。]$/, "")) : said;
 }
 
 /** The loaded data, or a loading state, or an error. Old data stays visible below a later error. */

@@ -35,6 +35,11 @@ test("without an answer the page says that the message may be stored", async ({ 
   await field(form, "Body").fill("once");
   await form.getByRole("button", { name: "Send", exact: true }).click();
   await expect(form.getByRole("alert")).toHaveText("The node did not answer. The outcome is unknown. Check before you try again.");
+
+  const error = { code: "DEADLINE_EXCEEDED", message: "the outcome is unknown: the log did not answer before the deadline" };
+  await page.route("**/api/v1/topics/*/messages", (route) => route.fulfill({ status: 504, json: { error } }));
+  await form.getByRole("button", { name: "Send", exact: true }).click();
+  await expect(form.getByRole("alert")).toHaveText(`${error.message}. Check whether it was done before you try again.`);
   expect((await cluster.api("GET", `/topics/${topic}`)).queues[0].next_offset).toBe(1);
 });
 

@@ -13,6 +13,7 @@ const ui = {
   errorKinds: {} as Readonly<Partial<Record<ErrorCode, string>>>,
   saidOf: (kind: string, said: string) => `${kind}: ${said}`,
   outcomeUnknown: "The outcome is unknown. Check before you try again.",
+  timedOut: (said: string) => `${said}. Check whether it was done before you try again.`,
   close: "Close",
   cancel: "Cancel",
   save: "Save",

@@ -26,6 +26,7 @@ const ui: Like<typeof en> = {
   },
   saidOf: (kind: string, said: string) => `${kind}：${said}`,
   outcomeUnknown: "无法确定是否已执行，请先查看结果再重试。",
+  timedOut: (said: string) => `${said}。无法确定是否已执行，请先查看结果再重试。`,
   close: "关闭",
   cancel: "取消",
   save: "保存",

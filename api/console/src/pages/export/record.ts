@@ -5,7 +5,7 @@ import { decodeBase64, unpack } from "../../ui";
 
 /** A message to export. */
 export interface Exported {
-  /** Its id, place and times. A send ignores them. */
+  /** Its id, place and times. A send uses only the due time of a delayed message. */
   facts: Record<string, string | number | boolean | null>;
   tag: string;
   keys: readonly string[];
