@@ -4,6 +4,11 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 CARGO ?= cargo
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
+# Tests and checks must not reach the clusters of the developer.
+ifneq ($(MAKECMDGOALS),run)
+export LEDGERMQ_PROFILES_FILE := /dev/null
+unexport LEDGERMQ_PROFILE
+endif
 LEDGERMQ := $(CARGO_TARGET_DIR)/release/ledgermq
 JEPSEN := $(CARGO_TARGET_DIR)/release/jepsen
 ORACLE := python3 -B jepsen/oracle/run.py --binary $(LEDGERMQ)
@@ -162,8 +167,8 @@ check-image: ## Build the image from the binary without Docker, and run it (root
 check-kubernetes: build ## Test the chart on a real Kubernetes, with protection and an official client (root; ARGS="--short")
 	@python3 -B interop/kubernetes/bench.py --binary $(LEDGERMQ) $(ARGS)
 
-check-release: build ## Test a release with a temporary key: it must verify, and changed files must be refused
-	@scripts/check/release.sh $(LEDGERMQ)
+check-release: build ## Test a release with a temporary key: it must verify and pass lintian (ARGS=FILE adds an arm64 binary)
+	@scripts/check/release.sh $(LEDGERMQ) $(ARGS)
 
 measure: $(call chosen,measure) ## Measure speed or availability
 
@@ -179,9 +184,15 @@ console: ## Build the console's files from api/console/src (needs Node.js; build
 	@scripts/install/console-tools.sh
 	@cd api/console && npm ci --no-progress --silent && npm run --silent check && npm run --silent build
 
-release: install ## Create a tarball, a Debian package, a bill of materials, checksums and a signature in dist/ (RELEASE_KEY=FILE signs)
+# On x86_64 a release also has a cross-compiled binary for arm64. `make release ARM64=` leaves it out.
+ARM64 = $(filter x86_64,$(shell uname -m))
+
+release: install ## Create tarballs, Debian packages, bills of materials, checksums and a signature in dist/ (RELEASE_KEY=FILE signs)
 	@echo "A release compiles RocksDB, and LedgerMQ twice. That takes about an hour and a half on two cores."
-	@binary=$$(scripts/release/build.sh) && scripts/release/release.sh --binary "$$binary" $(ARGS)
+	@$(if $(ARM64),echo "Then it compiles both once more for arm64. ARM64= leaves that out.")
+	@binary=$$(scripts/release/build.sh); \
+	  $(if $(ARM64),arm64=$$(scripts/release/build-arm64.sh); scripts/check/arm64.sh "$$binary" "$$arm64";) \
+	  scripts/release/release.sh --binary "$$binary" $(if $(ARM64),--binary "$$arm64") $(ARGS)
 
 # Steps of the commands above. `make help` does not list them.
 

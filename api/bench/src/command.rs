@@ -7,10 +7,10 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use client::access::{ClientError, Headers, HostPort};
 use indicatif::ProgressBar;
+use terminal::Running;
 use terminal::exit::Failure;
 use terminal::output::{OutputArgs, line, progress, spinner};
-use terminal::target::{CredentialArgs, DEFAULT_ENDPOINT};
-use terminal::{CONNECTION, Running};
+use terminal::target::{OptionalTargetArgs, TargetArgs};
 use tokio::net::TcpListener;
 use wire::values::parse_duration;
 
@@ -108,16 +108,16 @@ the broker can sustain.")]
   ledgermq bench ceiling --data /var/lib/ledgermq
   ledgermq bench ceiling --endpoint 127.0.0.1:8081 --size 1KiB --batch 32 -o json
 
-With --endpoint it measures three loads: sends of 256 B with 256 in flight, receiving these messages in batches of 32, and sends
+Without --endpoint or --profile it measures only the limits.
+With a broker it measures three loads: sends of 256 B with 256 in flight, receiving these messages in batches of 32, and sends
 of 32 x 1 KiB with 64 in flight. An option that changes the load, such as --size, makes it measure only that load. The consumer
 group is `bench-ceiling` by default.")]
     Ceiling {
         /// The directory on the disk to measure
         #[arg(long, default_value = "ledgermq-data", value_name = "DIR")]
         data: PathBuf,
-        /// The broker to compare [default: none, measure only the limits]
-        #[arg(long, env = "LEDGERMQ_ENDPOINT", value_name = "HOST:PORT", help_heading = CONNECTION)]
-        endpoint: Option<HostPort>,
+        #[command(flatten)]
+        target: OptionalTargetArgs,
         #[command(flatten)]
         shape: ShapeArgs,
         #[command(flatten)]
@@ -131,15 +131,8 @@ group is `bench-ceiling` by default.")]
 /// The load and the broker.
 #[derive(Debug, Args)]
 pub struct LoadArgs {
-    /// The broker: any RocketMQ 5 gRPC endpoint
-    #[arg(
-        long,
-        env = "LEDGERMQ_ENDPOINT",
-        default_value = DEFAULT_ENDPOINT,
-        value_name = "HOST:PORT",
-        help_heading = CONNECTION
-    )]
-    endpoint: HostPort,
+    #[command(flatten)]
+    target: TargetArgs,
     #[command(flatten)]
     shape: ShapeArgs,
     #[command(flatten)]
@@ -149,8 +142,6 @@ pub struct LoadArgs {
 /// The parameters of a load.
 #[derive(Clone, Debug, Args)]
 pub struct ShapeArgs {
-    #[command(flatten)]
-    credentials: CredentialArgs,
     /// The topic; created if it does not exist [default: bench, or bench- and the message type]
     #[arg(long)]
     topic: Option<String>,
@@ -223,16 +214,16 @@ impl ShapeArgs {
             && self.delay.is_none()
     }
 
-    fn load(&self, endpoint: HostPort, in_flight: usize) -> Result<Load, Failure> {
+    fn load(&self, entry: (HostPort, Headers), in_flight: usize) -> Load {
         let kind = match (self.delay, self.message_groups) {
             (Some(delay), _) => Kind::Delayed(delay),
             (None, 0) => Kind::Normal,
             (None, message_groups) => Kind::Fifo { message_groups },
         };
-        self.load_of(kind, endpoint, in_flight)
+        self.load_of(kind, entry, in_flight)
     }
 
-    fn load_of(&self, kind: Kind, endpoint: HostPort, in_flight: usize) -> Result<Load, Failure> {
+    fn load_of(&self, kind: Kind, (endpoint, headers): (HostPort, Headers), in_flight: usize) -> Load {
         let default = match kind {
             Kind::Normal => "bench",
             Kind::Fifo { .. } => "bench-fifo",
@@ -241,9 +232,9 @@ impl ShapeArgs {
             Kind::Lite { .. } => "bench-lite",
         };
         let topic = self.topic.clone().unwrap_or_else(|| default.to_owned());
-        Ok(Load {
+        Load {
             endpoint,
-            headers: self.credentials.headers()?,
+            headers,
             direct: self.direct,
             queues: self.queues,
             group: self.group.clone().unwrap_or_else(|| topic.clone()),
@@ -258,7 +249,7 @@ impl ShapeArgs {
             messages: self.messages,
             kind,
             lease: None,
-        })
+        }
     }
 }
 
@@ -272,12 +263,16 @@ impl BenchCommand {
     async fn execute(self) -> Result<(), Failure> {
         match self {
             BenchCommand::Send { load: args, transaction, commit, lite_topics, remoting, http: nodes } => {
+                if remoting {
+                    args.target.single("--remoting")?;
+                }
+                let entry = entry(&args.target, &nodes).await?;
                 let load = match (transaction, lite_topics) {
-                    (true, _) => args.shape.load_of(Kind::Half { commit }, args.endpoint, SENDS_IN_FLIGHT)?,
+                    (true, _) => args.shape.load_of(Kind::Half { commit }, entry, SENDS_IN_FLIGHT),
                     (false, Some(topics)) => {
-                        args.shape.load_of(Kind::Lite { topics }, args.endpoint, SENDS_IN_FLIGHT)?
+                        args.shape.load_of(Kind::Lite { topics }, entry, SENDS_IN_FLIGHT)
                     }
-                    (false, None) => args.shape.load(args.endpoint, SENDS_IN_FLIGHT)?,
+                    (false, None) => args.shape.load(entry, SENDS_IN_FLIGHT),
                 };
                 if remoting && load.headers.signature().next().is_some() {
                     return Err(Failure::Usage(
@@ -295,7 +290,7 @@ impl BenchCommand {
                 finish(&bar, result, &load, args.output)
             }
             BenchCommand::Receive { load: args, lease, http: nodes } => {
-                let mut load = args.shape.load(args.endpoint, POLLS_IN_FLIGHT)?;
+                let mut load = args.shape.load(entry(&args.target, &nodes).await?, POLLS_IN_FLIGHT);
                 load.lease = lease;
                 if args.shape.batch == 1 {
                     load.batch = receive::BATCH_MAX;
@@ -308,7 +303,7 @@ impl BenchCommand {
                 finish(&bar, result, &load, args.output)
             }
             BenchCommand::E2e { load: args, window } => {
-                let load = args.shape.load(args.endpoint, SENDS_IN_FLIGHT)?;
+                let load = args.shape.load(entry(&args.target, &[]).await?, SENDS_IN_FLIGHT);
                 if load.size < STAMPED_BYTES_MIN {
                     return Err(Failure::Usage(format!(
                         "--size {}: `bench e2e` needs bodies of at least {STAMPED_BYTES_MIN} bytes",
@@ -320,8 +315,8 @@ impl BenchCommand {
                 let result = e2e::run(&load, &window, |meter| show(&bar, meter, &load)).await;
                 finish(&bar, result, &load, args.output)
             }
-            BenchCommand::Ceiling { data, endpoint, shape, output } => {
-                run_ceiling(data, endpoint, &shape, output).await
+            BenchCommand::Ceiling { data, target, shape, output } => {
+                run_ceiling(data, target.0, &shape, output).await
             }
             BenchCommand::EchoServer => {
                 let failed = |error: std::io::Error| Failure::io("listen on loopback", &error);
@@ -333,9 +328,23 @@ impl BenchCommand {
     }
 }
 
+/// The address at which a load begins, and its headers. The load finds the other brokers there. `nodes` get the
+/// same headers, so they must belong to the same profile.
+async fn entry(target: &TargetArgs, nodes: &[NodeUrl]) -> Result<(HostPort, Headers), Failure> {
+    let choice = target.choice()?;
+    let is_listed = |host: &str| choice.endpoints.addresses().iter().any(|address| address.host() == host);
+    let foreign = nodes.iter().map(|node| node.address.host()).find(|host| !is_listed(host));
+    if let (Some(host), Some((name, _))) = (foreign, &choice.profile) {
+        return Err(Failure::Usage(format!("--http: {host} is not a host of profile {name}"))
+            .advise("name that cluster with --endpoint instead of a profile"));
+    }
+    let headers = choice.credentials.headers()?;
+    Ok((choice.endpoints.choose(&headers).await?, headers))
+}
+
 async fn run_ceiling(
     data: PathBuf,
-    endpoint: Option<HostPort>,
+    target: Option<TargetArgs>,
     shape: &ShapeArgs,
     output: OutputArgs,
 ) -> Result<(), Failure> {
@@ -351,9 +360,12 @@ async fn run_ceiling(
     let anonymous = Headers::new(None)?;
     let to_echo =
         |load: &Load| Load { endpoint: at.clone(), direct: true, headers: anonymous.clone(), ..load.clone() };
-    let load = shape.load(endpoint.clone().unwrap_or_else(|| at.clone()), SENDS_IN_FLIGHT)?;
+    let load = match &target {
+        Some(target) => shape.load(entry(target, &[]).await?, SENDS_IN_FLIGHT),
+        None => shape.load((at.clone(), anonymous.clone()), SENDS_IN_FLIGHT),
+    };
     let echo = measure_sends("echo", &to_echo(&load)).await?;
-    let ceiling = match endpoint {
+    let ceiling = match target {
         None => Ceiling::new(echo, disk, None),
         Some(_) if !shape.is_default() => {
             Ceiling::new(echo, disk, Some(measure_sends("broker", &load).await?))

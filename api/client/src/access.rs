@@ -19,10 +19,9 @@ use wire::{REMARKS_HEADER, old_names};
 
 use super::ANSWER_BYTES_MAX;
 use super::credentials::Credentials;
+use super::limits::CONNECT_TIMEOUT;
 use super::tls::{self, ByteStream, ClientTls};
 
-/// Timeout for opening a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// HTTP/2 flow control windows: bytes in flight on one call, and on one connection. The answers to a mirror have 8 MiB. With
 /// a smaller window, each one would wait for the network once more.
 const STREAM_WINDOW_BYTES: u32 = 16 << 20;
@@ -41,6 +40,11 @@ impl HostPort {
             true => format!("[{}]:{}", address.host, address.port),
             false => format!("{}:{}", address.host, address.port),
         }))
+    }
+
+    /// The host, without the port.
+    pub fn host(&self) -> &str {
+        self.0.rsplit_once(':').expect("checked when it was made").0
     }
 
     /// The same address as a message of the protocol.
@@ -129,7 +133,7 @@ pub enum ClientError {
 /// The text of an error for which [`ClientError::is_unknown_call`] holds.
 pub const UNKNOWN_CALL: &str = "the broker does not support this call: is it LedgerMQ, of the same version?";
 /// Advice if there is no broker.
-const START: &str = "start a broker with `ledgermq dev`, or name another with --endpoint";
+pub const START: &str = "start a broker with `ledgermq dev`, or name another with --endpoint";
 /// Advice for a missing or wrong signature.
 const SIGN: &str = "name a user with --access-key and the file of its secret with --secret-key-file";
 

@@ -4,6 +4,8 @@
 pub mod access;
 pub mod consumer;
 pub mod credentials;
+pub mod endpoints;
+mod limits;
 pub mod probe;
 pub mod producer;
 pub mod puller;

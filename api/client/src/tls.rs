@@ -8,8 +8,10 @@ use std::sync::Arc;
 use credentials::pem::{Trust, certified_key};
 use hyper_util::rt::TokioIo;
 use proto::joined_writes::JoinedWrites;
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -53,10 +55,30 @@ impl ClientTls {
     /// A message for people.
     pub fn trusting(file: &Path, own: Option<(&Path, &Path)>) -> Result<ClientTls, String> {
         let trust = Trust::read(file).map_err(|error| format!("cannot use the certificates in {error}"))?;
-        let own = own.map(|(certificate, key)| {
-            certified_key(certificate, key).map_err(|error| format!("cannot use {error}"))
-        });
-        ClientTls::of(trust, own.transpose()?)
+        ClientTls::of(trust, own)
+    }
+
+    /// Trusts the authorities of this machine, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. `own` is the client's
+    /// certificate and its key.
+    ///
+    /// # Errors
+    /// A message for people.
+    pub fn trusting_machine(own: Option<(&Path, &Path)>) -> Result<ClientTls, String> {
+        let found = rustls_native_certs::load_native_certs();
+        let mut roots = RootCertStore::empty();
+        // One unreadable certificate among a machine's many must not prevent every connection.
+        roots.add_parsable_certificates(found.certs);
+        if roots.is_empty() {
+            let reason = found.errors.first().map_or_else(String::new, |error| format!(" ({error})"));
+            return Err(format!(
+                "found no trusted authorities on this machine{reason}: install the package ca-certificates, correct \
+                 SSL_CERT_FILE, or name a file with --tls-ca"
+            ));
+        }
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
+        let verifier: Arc<WebPkiServerVerifier> = verifier.map_err(|error| error.to_string())?;
+        ClientTls::of(verifier, own)
     }
 
     /// Trusts the certificates in a PEM text.
@@ -69,7 +91,9 @@ impl ClientTls {
         ClientTls::of(trust, None)
     }
 
-    fn of(trust: Arc<Trust>, own: Option<CertifiedKey>) -> Result<ClientTls, String> {
+    fn of(trust: Arc<dyn ServerCertVerifier>, own: Option<(&Path, &Path)>) -> Result<ClientTls, String> {
+        let own = own.map(|(certificate, key)| certified_key(certificate, key));
+        let own = own.transpose().map_err(|error| format!("cannot use {error}"))?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -1,5 +1,6 @@
 //! Names of the cluster, for the completion of commands in a shell.
 
+use client::access::Broker;
 use proto::admin;
 use terminal::exit::Failure;
 use terminal::target::{ADMIN_TIMEOUT, TargetArgs};
@@ -13,6 +14,7 @@ pub enum NameKind {
     Node,
     RaftGroup,
     BrokerGroup,
+    Profile,
 }
 
 impl NameKind {
@@ -25,6 +27,7 @@ impl NameKind {
             "NODE" | "NODE,..." => Some(NameKind::Node),
             "RAFT_GROUP" => Some(NameKind::RaftGroup),
             "BROKER_GROUP" => Some(NameKind::BrokerGroup),
+            "PROFILE" => Some(NameKind::Profile),
             _ => None,
         }
     }
@@ -35,9 +38,21 @@ impl NameKind {
 /// # Errors
 /// The broker cannot be reached, or denies access.
 pub async fn names(kind: NameKind, target: &TargetArgs, prefix: &str) -> Result<Vec<String>, Failure> {
-    let broker = target.connect().await?;
+    let mut names = match kind {
+        NameKind::Profile => terminal::profile::names()?,
+        _ => in_cluster(kind, &target.connect().await?, prefix).await?,
+    };
+    // The Raft group `meta` stores no messages.
+    names.retain(|name| name.starts_with(prefix) && (kind != NameKind::BrokerGroup || name != "meta"));
+    names.sort_unstable();
+    names.dedup();
+    Ok(names)
+}
+
+async fn in_cluster(kind: NameKind, broker: &Broker, prefix: &str) -> Result<Vec<String>, Failure> {
     let mut service = broker.admin();
-    let mut names: Vec<String> = match kind {
+    Ok(match kind {
+        NameKind::Profile => Vec::new(),
         NameKind::Topic => {
             // Topics of dead letters are many. Only they start with this character.
             let request = admin::ListTopicsRequest { all: prefix.starts_with('%') };
@@ -50,7 +65,7 @@ pub async fn names(kind: NameKind, target: &TargetArgs, prefix: &str) -> Result<
             groups.into_iter().map(|group| group.name).collect()
         }
         NameKind::User => {
-            let users = super::user::users(&broker, "").await?;
+            let users = super::user::users(broker, "").await?;
             users.into_iter().map(|user| user.name).collect()
         }
         NameKind::Node | NameKind::RaftGroup | NameKind::BrokerGroup => {
@@ -61,10 +76,5 @@ pub async fn names(kind: NameKind, target: &TargetArgs, prefix: &str) -> Result<
                 _ => status.groups.into_iter().map(|group| group.name).collect(),
             }
         }
-    };
-    // The Raft group `meta` stores no messages.
-    names.retain(|name| name.starts_with(prefix) && (kind != NameKind::BrokerGroup || name != "meta"));
-    names.sort_unstable();
-    names.dedup();
-    Ok(names)
+    })
 }

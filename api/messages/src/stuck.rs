@@ -76,7 +76,7 @@ impl StuckArgs {
             "timers": found.timers,
             "lags": found.lags.iter().map(lag_entry).collect::<Vec<_>>(),
         });
-        self.common.output.print(&value, || text(&found));
+        self.common.output.print(&value, || self.common.target.pin(&text(&found)));
         known
     }
 }

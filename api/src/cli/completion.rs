@@ -11,8 +11,8 @@ use terminal::exit::Failure;
   ledgermq completion zsh > \"${fpath[1]}/_ledgermq\"
   ledgermq completion fish > ~/.config/fish/completions/ledgermq.fish
 
-bash, zsh and fish also complete the names of topics, consumer groups, users and nodes. They ask the cluster that --endpoint \
-or LEDGERMQ_ENDPOINT names, for at most a quarter of a second.")]
+bash, zsh and fish also complete the names of topics, consumer groups, users, nodes and profiles. They ask the cluster that \
+the command would use, for at most a quarter of a second.")]
 pub struct CompletionArgs {
     /// The shell
     #[arg(value_enum)]
@@ -22,7 +22,8 @@ pub struct CompletionArgs {
 impl CompletionArgs {
     pub fn run(self) -> Result<(), Failure> {
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut super::Cli::command(), "ledgermq", &mut script);
+        let mut command = super::leading::with_options(super::Cli::command());
+        clap_complete::generate(self.shell, &mut command, "ledgermq", &mut script);
         let script = with_names(self.shell, &String::from_utf8_lossy(&script));
         terminal::output::line(script.trim_end());
         Ok(())

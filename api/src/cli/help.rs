@@ -11,9 +11,9 @@ const GROUPS: [(&str, &[&str]); 4] = [
     ("Start a broker", &["dev", "local", "serve", "gateway"]),
     (
         "Topics and messages",
-        &["send", "receive", "stuck", "topic", "group", "message", "dlq", "timer", "transaction"],
+        &["send", "receive", "top", "stuck", "topic", "group", "message", "dlq", "timer", "transaction"],
     ),
-    ("Cluster and users", &["cluster", "mirror", "tier", "user", "acl"]),
+    ("Cluster and users", &["cluster", "mirror", "tier", "user", "acl", "definitions", "apply", "profile"]),
     ("Tests and troubleshooting", &["verify", "bench", "log", "debug"]),
 ];
 const OTHERS: &str = "Other commands";

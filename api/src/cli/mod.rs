@@ -6,9 +6,12 @@ mod empty;
 mod gateway;
 mod help;
 mod insecure;
+mod leading;
 mod manual;
 mod names;
+mod node;
 mod serve;
+mod temporary;
 mod usage;
 
 use std::ffi::OsString;
@@ -16,10 +19,11 @@ use std::io::ErrorKind;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use terminal::exit::{EXIT_CODES, Failure};
 use terminal::mistakes::explained;
 use terminal::output::{errors_as_json, fail};
+use terminal::target::{TargetArgs, note_other_default};
 
 use crate::boot::logging::LogArgs;
 use crate::boot::panic::stop_on_panic;
@@ -29,7 +33,7 @@ use crate::boot::panic::stop_on_panic;
     name = "ledgermq",
     version = terminal::VERSION,
     about = "A message broker for clients of RocketMQ 5 and 4. Acknowledged messages are on disk on a majority of nodes",
-    after_help = EXIT_CODES,
+    after_help = format!("{}\n\n{EXIT_CODES}", leading::HELP),
     propagate_version = true,
     arg_required_else_help = true
 )]
@@ -72,7 +76,7 @@ are not acknowledged."
     )]
     Dlq(messages::dlq::DlqCommand),
     /// Send messages
-    Send(messages::send::SendArgs),
+    Send(Box<messages::send::SendArgs>),
     /// Receive messages
     Receive(messages::receive::ReceiveArgs),
     /// Find messages, and show their history
@@ -96,6 +100,8 @@ transaction: use these commands if it cannot."
 `ledgermq message recall` cancels one without a key."
     )]
     Timer(messages::timer::TimerCommand),
+    /// Show live rates and lags
+    Top(messages::top::TopArgs),
     /// Show what holds up messages, why, and what to do next
     Stuck(messages::stuck::StuckArgs),
     /// Manage the cluster: status, nodes, replicas, leaders, backups
@@ -132,6 +138,22 @@ object store. Consumers read these messages as before."
         after_help = "A rule allows a user some actions on a resource, such as topic:orders, or denies them."
     )]
     Acl(messages::acl::AclCommand),
+    /// Save the addresses and credentials of clusters, and choose between them
+    #[command(
+        subcommand,
+        after_help = "A command takes its cluster from a flag (--profile, --endpoint), else from a variable (LEDGERMQ_PROFILE, \
+LEDGERMQ_ENDPOINT), else from the default profile. Profiles are in ~/.config/ledgermq/profiles.toml, or in the file that \
+LEDGERMQ_PROFILES_FILE names."
+    )]
+    Profile(terminal::profile::ProfileCommand),
+    /// Export and apply topics, consumer groups, users and rules as files
+    #[command(
+        subcommand,
+        after_help = "Keep the files in git, and apply them to each cluster. `ledgermq apply` is short for `ledgermq definitions apply`."
+    )]
+    Definitions(messages::definitions::DefinitionsCommand),
+    /// Make the cluster match files of definitions
+    Apply(messages::definitions::ApplyArgs),
     /// Measure the speed of a broker
     #[command(
         subcommand,
@@ -175,6 +197,10 @@ pub fn main() -> ExitCode {
         errors_as_json();
     }
     let mut definition = command();
+    let arguments = match leading::moved(&arguments, &definition) {
+        Ok(arguments) => arguments,
+        Err(failure) => return end(&failure),
+    };
     let parsed = definition.try_get_matches_from_mut(&arguments).and_then(|matches| {
         let cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command()))?;
         Ok((cli, matches))
@@ -186,7 +212,7 @@ pub fn main() -> ExitCode {
         }
         Err(error) => return show(&error),
     };
-    if let Err(failure) = empty::refuse(&definition, &matches) {
+    if let Err(failure) = empty::refuse(&definition, &matches).and_then(|()| announce_cluster(&matches)) {
         return end(&failure);
     }
     let serves = matches!(cli.command, Command::Dev(_) | Command::Serve(_) | Command::Gateway(_));
@@ -211,10 +237,21 @@ pub fn main() -> ExitCode {
         // Do not wait for blocking reads of standard input.
         false => runtime.shutdown_background(),
     }
+    temporary::remove();
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => end(&failure),
     }
+}
+
+/// Checks which cluster the command means, and says so where a default profile could surprise the user.
+fn announce_cluster(matches: &ArgMatches) -> Result<(), Failure> {
+    let subcommand = matches.subcommand().map(|(name, inner)| (name, inner.subcommand_name()));
+    // These two print commands to try, which have no --endpoint for the usual port.
+    if matches!(subcommand, Some(("dev", _) | ("local", Some("start")))) {
+        note_other_default();
+    }
+    TargetArgs::of_command(matches).map_or(Ok(()), |target| target.announce())
 }
 
 /// Prints an error in the arguments, or the requested help.
@@ -251,12 +288,16 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Message(command) => command.run().await,
         Command::Transaction(command) => command.run().await,
         Command::Timer(command) => command.run().await,
+        Command::Top(args) => args.run().await,
         Command::Stuck(args) => args.run().await,
         Command::Cluster(command) => command.run().await,
         Command::Mirror(command) => command.run().await,
         Command::Tier(command) => command.run().await,
         Command::User(command) => command.run().await,
         Command::Acl(command) => command.run().await,
+        Command::Profile(command) => command.run(),
+        Command::Definitions(command) => command.run().await,
+        Command::Apply(args) => args.run().await,
         Command::Bench(command) => command.run().await,
         Command::Verify(args) => args.run().await,
         Command::Log(command) => command.run().await,

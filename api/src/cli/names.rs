@@ -14,6 +14,8 @@ use operate::local::state::LocalDirectory;
 use terminal::output::try_line;
 use terminal::target::TargetArgs;
 
+use super::leading::{option, takes_next_word, with_options};
+
 /// Maximum time for an answer of the cluster. Each Tab waits for it.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -27,10 +29,7 @@ pub fn asked(arguments: &[OsString]) -> Option<&[OsString]> {
 
 /// Prints the names, one per line.
 pub fn print(words: &[OsString]) -> ExitCode {
-    let mut command = super::Cli::command();
-    // Adds the global options to every command.
-    command.build();
-    let words = joined(words);
+    let (command, words) = (definition(), joined(words));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     if let (Some(line), Ok(runtime)) = (Line::read(&command, &words), runtime) {
         let found = runtime.block_on(async { tokio::time::timeout(ANSWER_TIMEOUT, line.names()).await });
@@ -41,6 +40,13 @@ pub fn print(words: &[OsString]) -> ExitCode {
         }
     }
     ExitCode::SUCCESS
+}
+
+fn definition() -> Command {
+    let mut command = with_options(super::Cli::command());
+    // Adds the global options to every command.
+    command.build();
+    command
 }
 
 /// bash splits words at `=` and `:`, and makes words of them. This joins the parts again.
@@ -66,6 +72,8 @@ struct Line<'c> {
     prefix: String,
     /// The options before it, and their values.
     values: Vec<(&'c Arg, String)>,
+    /// The options before it that have no value.
+    switches: Vec<&'c Arg>,
     /// The directory of a cluster of `ledgermq local`.
     local: Option<String>,
 }
@@ -78,15 +86,17 @@ impl<'c> Line<'c> {
         let mut is_local = false;
         let mut positionals = 0;
         let mut values = Vec::new();
+        let mut switches = Vec::new();
         let mut waiting = None;
         for word in words {
             if let Some(option) = waiting.take() {
                 values.push((option, word.clone()));
             } else if word.starts_with('-') {
-                match option(command, word) {
+                match option(command, word).or_else(|| option(root, word)) {
                     Some((option, Some(value))) => values.push((option, value.to_owned())),
                     Some((option, None)) if takes_next_word(option) => waiting = Some(option),
-                    _ => {}
+                    Some((option, None)) => switches.push(option),
+                    None => {}
                 }
             } else if let Some(subcommand) = command.find_subcommand(word) {
                 is_local |= subcommand.get_name() == "local";
@@ -110,7 +120,7 @@ impl<'c> Line<'c> {
             let default = data.get_default_values().first().map(|value| value.to_string_lossy().into_owned());
             given.map(|(_, value)| value.clone()).or(default).unwrap_or_default()
         });
-        Some(Line { kind, prefix: prefix.to_owned(), values, local })
+        Some(Line { kind, prefix: prefix.to_owned(), values, switches, local })
     }
 
     /// The names that the last word may become; `None` after an error.
@@ -123,13 +133,15 @@ impl<'c> Line<'c> {
         names(self.kind, &self.target()?, &self.prefix).await.ok()
     }
 
-    /// The cluster that the command line names, or else the environment.
+    /// The options of the command line and the environment that name a cluster.
     fn target(&self) -> Option<TargetArgs> {
         let known = Target::command();
-        let options = self.values.iter().filter_map(|(option, value)| {
+        let values = self.values.iter().map(|(option, value)| (option, format!("={value}")));
+        let switches = self.switches.iter().map(|option| (option, String::new()));
+        let options = values.chain(switches).filter_map(|(option, value)| {
             let long = option.get_long()?;
             let is_known = known.get_arguments().any(|argument| argument.get_long() == Some(long));
-            is_known.then(|| format!("--{long}={value}"))
+            is_known.then(|| format!("--{long}{value}"))
         });
         let arguments = std::iter::once("ledgermq".to_owned()).chain(options);
         Target::try_parse_from(arguments).ok().map(|parsed| parsed.target)
@@ -143,43 +155,13 @@ struct Target {
     target: TargetArgs,
 }
 
-/// The option in a word, and its value if the word has it, too: `--group=billing` or `-gbilling`.
-fn option<'c, 'w>(command: &'c Command, word: &'w str) -> Option<(&'c Arg, Option<&'w str>)> {
-    let mut arguments = command.get_arguments();
-    if let Some(long) = word.strip_prefix("--") {
-        let (name, value) = long.split_once('=').map_or((long, None), |(name, value)| (name, Some(value)));
-        let is_it = |argument: &&Arg| {
-            let aliases = argument.get_all_aliases().unwrap_or_default();
-            argument.get_long() == Some(name) || aliases.contains(&name)
-        };
-        return Some((arguments.find(is_it)?, value));
-    }
-    let mut letters = word.strip_prefix('-')?.chars();
-    let letter = letters.next()?;
-    let argument = arguments.find(|argument| argument.get_short() == Some(letter))?;
-    Some((argument, Some(letters.as_str()).filter(|value| !value.is_empty())))
-}
-
-fn takes_next_word(option: &Arg) -> bool {
-    option.get_action().takes_values() && !option.is_require_equals_set()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The kind of the last word, its beginning, and the endpoint of the cluster.
-    fn read(line: &str) -> Option<(NameKind, String, String)> {
-        let mut command = super::super::Cli::command();
-        command.build();
-        let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        let line = Line::read(&command, &joined(&words))?;
-        let endpoint = line.target()?.endpoint.to_string();
-        Some((line.kind, line.prefix, endpoint))
-    }
-
     fn kind(line: &str) -> Option<NameKind> {
-        read(line).map(|(kind, ..)| kind)
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        Line::read(&definition(), &words).map(|line| line.kind)
     }
 
     #[test]
@@ -189,6 +171,8 @@ mod tests {
         assert_eq!(kind("group offsets billing "), Some(NameKind::Topic));
         assert_eq!(kind("group offsets "), Some(NameKind::ConsumerGroup));
         assert_eq!(kind("--log debug receive orders --max 3 -g "), Some(NameKind::ConsumerGroup));
+        assert_eq!(kind("--profile "), Some(NameKind::Profile));
+        assert_eq!(kind("--profile p --tls topic -o json describe "), Some(NameKind::Topic));
         assert_eq!(kind("acl create "), Some(NameKind::User));
         assert_eq!(kind("cluster remove-node "), Some(NameKind::Node));
         assert_eq!(kind("cluster transfer-leader "), Some(NameKind::RaftGroup));
@@ -204,16 +188,16 @@ mod tests {
     #[test]
     fn the_cluster_is_that_of_the_line() {
         // As bash splits it.
-        let (kind, prefix, endpoint) =
-            read("receive orders --endpoint broker : 8091 --group = bil").expect("a consumer group");
-        assert_eq!((kind, prefix.as_str()), (NameKind::ConsumerGroup, "bil"));
-        assert_eq!(endpoint, "broker:8091");
+        let words = "--tls receive orders --endpoint broker : 8091 --group = bil".split(' ');
+        let (command, words) = (definition(), joined(&words.map(OsString::from).collect::<Vec<_>>()));
+        let line = Line::read(&command, &words).expect("a consumer group");
+        assert_eq!((line.kind, line.prefix.as_str()), (NameKind::ConsumerGroup, "bil"));
+        assert_eq!(line.target().unwrap().choice().unwrap().endpoints.to_string(), "broker:8091");
     }
 
     #[test]
     fn nodes_of_a_local_cluster_are_in_its_directory() {
-        let mut command = super::super::Cli::command();
-        command.build();
+        let command = definition();
         let directory = |line: &str| {
             let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
             Line::read(&command, &words).expect("a node").local

@@ -1,13 +1,18 @@
-//! Shared by all commands: exit codes, output as text or JSON, progress, signals, and the broker to connect to.
+//! Shared by all commands: exit codes, output as text or JSON, progress, signals, profiles, and the cluster to connect to.
 
 #![allow(
     missing_docs,
     reason = "most public items are arguments, whose documentation is the help of the command line"
 )]
 
+mod advice;
+mod choice;
 pub mod exit;
+mod identity;
+mod limits;
 pub mod mistakes;
 pub mod output;
+pub mod profile;
 pub mod report;
 pub mod shell;
 pub mod signals;

@@ -1,30 +1,32 @@
-//! The broker that a command connects to, and the credentials it uses.
+//! The cluster that a command connects to. `choice.rs` decides between flags, variables and profiles.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
-use client::access::{Broker, Headers, HostPort};
-use client::credentials::Credentials;
-use client::tls::ClientTls;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+use client::access::{Broker, HostPort};
+use client::endpoints::Endpoints;
 
-use super::CONNECTION;
-use super::exit::Failure;
+pub use crate::advice::CLUSTER_COMMANDS;
+pub use crate::choice::{Choice, ChosenBy};
+use crate::exit::Failure;
+pub use crate::identity::CredentialArgs;
+use crate::output::note;
+use crate::profile::file::ProfileFile;
+use crate::{CONNECTION, choice};
 
 /// Timeout of an admin call. It is longer than any election.
 pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The broker of a command without `--endpoint`, and the variable with another one.
+/// The broker of a command without an address and a profile.
 pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:8081";
-const ENDPOINT_VARIABLE: &str = "LEDGERMQ_ENDPOINT";
+pub(crate) const ENDPOINT_VARIABLE: &str = "LEDGERMQ_ENDPOINT";
+pub(crate) const PROFILE_VARIABLE: &str = "LEDGERMQ_PROFILE";
 
-/// The variable with the secret itself. There is no argument for it: arguments are visible in the list of processes.
-const SECRET_VARIABLE: &str = "LEDGERMQ_SECRET_KEY";
-
-/// `--endpoint`
+/// `--endpoint`, `--profile`
 #[derive(Clone, Debug, Args)]
-pub struct TargetArgs {
-    /// The broker to connect to; any node of the cluster
+pub(crate) struct ConnectionOptions {
+    /// Any node of the cluster, or several separated by commas: the command uses a node that answers
     #[arg(
         long,
         env = ENDPOINT_VARIABLE,
@@ -32,127 +34,158 @@ pub struct TargetArgs {
         value_name = "HOST:PORT",
         help_heading = CONNECTION
     )]
-    pub endpoint: HostPort,
+    pub endpoint: Option<Endpoints>,
+    /// Use the addresses, the user and the certificates of this profile: see `ledgermq profile`
+    #[arg(long, env = PROFILE_VARIABLE, value_name = "PROFILE", help_heading = CONNECTION)]
+    pub profile: Option<String>,
     #[command(flatten)]
-    /// Credentials and TLS.
     pub credentials: CredentialArgs,
 }
 
+impl ConnectionOptions {
+    /// Only the options that are on the command line.
+    fn typed(&self, matches: &ArgMatches) -> ConnectionOptions {
+        let is_typed = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let all = self.credentials.clone();
+        ConnectionOptions {
+            endpoint: self.endpoint.clone().filter(|_| is_typed("endpoint")),
+            profile: self.profile.clone().filter(|_| is_typed("profile")),
+            credentials: CredentialArgs {
+                access_key: all.access_key.filter(|_| is_typed("access_key")),
+                secret_key_file: all.secret_key_file.filter(|_| is_typed("secret_key_file")),
+                tls: is_typed("tls"),
+                tls_ca: all.tls_ca.filter(|_| is_typed("tls_ca")),
+                tls_server_name: all.tls_server_name.filter(|_| is_typed("tls_server_name")),
+                tls_cert: all.tls_cert.filter(|_| is_typed("tls_cert")),
+                tls_key: all.tls_key.filter(|_| is_typed("tls_key")),
+                ignores_secret_variable: false,
+            },
+        }
+    }
+}
+
+/// The options that say how to reach a cluster. Parsing them reads no file.
+#[derive(Clone, Debug)]
+pub struct TargetArgs {
+    /// From flags and variables. The default address is left out, because a profile precedes it.
+    pub(crate) given: Box<ConnectionOptions>,
+    /// From flags alone.
+    pub(crate) typed: Box<ConnectionOptions>,
+}
+
 impl TargetArgs {
-    /// The flags that a printed command needs to reach the same broker, after a blank. Empty if it needs none.
-    pub fn flags(&self) -> String {
-        let usual = std::env::var(ENDPOINT_VARIABLE).unwrap_or_else(|_| DEFAULT_ENDPOINT.to_owned());
-        match self.endpoint.to_string() {
-            endpoint if endpoint == usual => String::new(),
-            endpoint => format!(" --endpoint {endpoint}"),
+    /// The cluster of the command in a whole command line. `None` if the command connects to none.
+    pub fn of_command(mut matches: &ArgMatches) -> Option<TargetArgs> {
+        while let Some((_, inner)) = matches.subcommand() {
+            matches = inner;
         }
+        let has_cluster = matches!(matches.try_get_one::<Endpoints>("endpoint"), Ok(Some(_)))
+            || matches!(matches.try_get_one::<String>("profile"), Ok(Some(_)));
+        has_cluster.then(|| TargetArgs::from_arg_matches(matches).ok())?
     }
 
-    /// Connects to the broker.
-    pub async fn connect(&self) -> Result<Broker, Failure> {
-        Ok(Broker::connect(self.endpoint.clone(), self.credentials.headers()?).await?)
-    }
-}
-
-/// `--access-key`
-#[derive(Clone, Debug, Default, Args)]
-pub struct CredentialArgs {
-    /// The user who signs the requests, if the cluster has access control
-    #[arg(long, env = "LEDGERMQ_ACCESS_KEY", value_name = "USER", help_heading = CONNECTION)]
-    access_key: Option<String>,
-    /// The file with the user's secret [default: the secret itself is read from LEDGERMQ_SECRET_KEY]
-    #[arg(long, env = "LEDGERMQ_SECRET_KEY_FILE", value_name = "FILE", help_heading = CONNECTION)]
-    secret_key_file: Option<PathBuf>,
-    /// Use TLS, and trust the certificates (PEM) in this file: of authorities, or of the brokers themselves
-    #[arg(long, env = "LEDGERMQ_TLS_CA", value_name = "FILE", help_heading = CONNECTION)]
-    tls_ca: Option<PathBuf>,
-    /// The name in the broker's certificate, if it differs from the host of the endpoint
-    #[arg(long, env = "LEDGERMQ_TLS_SERVER_NAME", value_name = "NAME", help_heading = CONNECTION)]
-    tls_server_name: Option<String>,
-    /// The user's certificate (PEM), instead of a secret, if the brokers accept certificates
-    #[arg(
-        long,
-        env = "LEDGERMQ_TLS_CERT",
-        value_name = "FILE",
-        requires_all = ["tls_key", "access_key"],
-        help_heading = CONNECTION
-    )]
-    tls_cert: Option<PathBuf>,
-    /// The private key (PEM) of the user's certificate
-    #[arg(
-        long,
-        env = "LEDGERMQ_TLS_KEY",
-        value_name = "FILE",
-        requires = "tls_cert",
-        help_heading = CONNECTION
-    )]
-    tls_key: Option<PathBuf>,
-}
-
-impl CredentialArgs {
-    /// Headers and TLS for all calls of this user. Without a user the requests are not signed.
-    pub fn headers(&self) -> Result<Headers, Failure> {
-        let has_proof =
-            self.secret_key_file.is_some() || self.tls_cert.is_some() || secret_of_variable().is_some();
-        if has_proof && self.access_key.as_deref() == Some("") {
-            return Err(Failure::Usage("LEDGERMQ_ACCESS_KEY is empty".to_owned())
-                .advise("name the user of the secret or certificate, or unset the variable"));
-        }
-        let tls = self.tls(self.tls_cert.as_deref().zip(self.tls_key.as_deref())).map_err(Failure::Usage)?;
-        let headers = match (self.access_key.as_deref(), &self.tls_cert) {
-            (Some(user), Some(_)) => Headers::of_certificate(user)?,
-            _ => Headers::new(self.read()?.as_ref())?,
-        };
-        Ok(headers.over(tls))
+    /// The cluster of a command without flags.
+    pub(crate) fn of_environment() -> Result<TargetArgs, Failure> {
+        let matches = TargetArgs::augment_args(Command::new("ledgermq")).try_get_matches_from(["ledgermq"]);
+        matches.and_then(|matches| TargetArgs::from_arg_matches(&matches)).map_err(|error| {
+            let text = error.to_string();
+            let sentence = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
+            Failure::Usage(sentence.to_owned()).advise("check the variables that start with LEDGERMQ_")
+        })
     }
 
-    /// The same TLS for connections of other users: it proves nothing about this one.
-    pub fn tls_without_certificate(&self) -> Result<Option<ClientTls>, Failure> {
-        self.tls(None).map_err(Failure::Usage)
+    /// The addresses and credentials that flags, variables and profiles result in.
+    pub fn choice(&self) -> Result<Choice, Failure> {
+        choice::choose(self, &choice::variables_of_process(), ProfileFile::of_user)
     }
 
-    /// The files that the user and the TLS come from.
-    pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
-        [&self.secret_key_file, &self.tls_ca, &self.tls_cert, &self.tls_key].into_iter().flatten()
+    /// Whether a flag or a variable has an address.
+    pub(crate) fn has_endpoint(&self) -> bool {
+        self.given.endpoint.is_some()
     }
 
-    /// Whether the user has a certificate.
-    pub(crate) fn has_certificate(&self) -> bool {
-        self.tls_cert.is_some()
-    }
-
-    /// `own`: the files with the user's certificate and its key.
-    fn tls(&self, own: Option<(&Path, &Path)>) -> Result<Option<ClientTls>, String> {
-        let Some(file) = &self.tls_ca else {
-            return match own {
-                None => Ok(None),
-                Some(_) => {
-                    Err("--tls-cert needs --tls-ca: the file with the certificates to trust".to_owned())
-                }
+    /// Refuses options that contradict each other. Names the default profile if it applies: it may have been chosen long ago,
+    /// in another terminal. Call this before a command asks for confirmation.
+    pub fn announce(&self) -> Result<(), Failure> {
+        let choice = self.choice()?;
+        if let Some((name, ChosenBy::Default)) = &choice.profile {
+            let with = match choice.variables.is_empty() {
+                true => String::new(),
+                false => format!(", with {}", choice.variables.join(", ")),
             };
-        };
-        let trusting = ClientTls::trusting(file, own)?;
-        match self.tls_server_name.as_deref().filter(|name| !name.is_empty()) {
-            Some(name) => trusting.named(name).map(Some),
-            None => Ok(Some(trusting)),
+            note(&format!("note: using the default profile {name} ({}){with}", choice.endpoints));
         }
+        Ok(())
     }
 
-    fn read(&self) -> Result<Option<Credentials>, Failure> {
-        let Some(access_key) = self.access_key.as_deref().filter(|key| !key.is_empty()) else {
-            return Ok(None);
-        };
-        if let Some(file) = &self.secret_key_file {
-            return Credentials::with_secret_of(access_key, file).map(Some).map_err(Failure::Usage);
-        }
-        match secret_of_variable() {
-            Some(secret) => Ok(Some(Credentials { access_key: access_key.to_owned(), secret })),
-            None => Err(Failure::Usage(format!("access key {access_key} has no secret"))
-                .advise(format!("name its file with --secret-key-file, or set {SECRET_VARIABLE}"))),
-        }
+    /// Connects to a node of the cluster. With several addresses, the connection moves to another node when it is lost.
+    pub async fn connect(&self) -> Result<Broker, Failure> {
+        let Choice { endpoints, credentials, .. } = self.choice()?;
+        Ok(endpoints.connect(credentials.headers()?).await?)
+    }
+
+    /// The only address, for a command that acts on one certain node. `what` names the command.
+    pub fn single(&self, what: &str) -> Result<HostPort, Failure> {
+        let endpoints = self.choice()?.endpoints;
+        endpoints.single().cloned().ok_or_else(|| {
+            Failure::Usage(format!("{what} needs one address, not {endpoints}"))
+                .advise(format!("name one with {}", self.flags_for_one_node()))
+        })
     }
 }
 
-fn secret_of_variable() -> Option<String> {
-    std::env::var(SECRET_VARIABLE).ok().filter(|secret| !secret.trim().is_empty())
+/// Says how to reach a broker that starts on this machine, if commands without options use a profile.
+pub fn note_other_default() {
+    let choice = TargetArgs::of_environment().and_then(|target| target.choice());
+    if let Ok(Choice { profile: Some((name, _)), endpoints, .. }) = choice {
+        note(&format!(
+            "note: commands without --endpoint use profile {name} ({endpoints}). Add --endpoint to reach another broker"
+        ));
+    }
+}
+
+impl FromArgMatches for TargetArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<TargetArgs, clap::Error> {
+        let mut given = ConnectionOptions::from_arg_matches(matches)?;
+        given.endpoint.take_if(|_| matches.value_source("endpoint") == Some(ValueSource::DefaultValue));
+        Ok(TargetArgs { typed: Box::new(given.typed(matches)), given: Box::new(given) })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        TargetArgs::from_arg_matches(matches).map(|parsed| *self = parsed)
+    }
+}
+
+impl Args for TargetArgs {
+    fn augment_args(command: Command) -> Command {
+        ConnectionOptions::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        TargetArgs::augment_args(command)
+    }
+}
+
+/// As [`TargetArgs`], for a command that also works without a cluster. No default applies: the user must name the cluster.
+#[derive(Clone, Debug)]
+pub struct OptionalTargetArgs(pub Option<TargetArgs>);
+
+impl FromArgMatches for OptionalTargetArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<OptionalTargetArgs, clap::Error> {
+        Ok(OptionalTargetArgs(TargetArgs::of_command(matches)))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        OptionalTargetArgs::from_arg_matches(matches).map(|parsed| *self = parsed)
+    }
+}
+
+impl Args for OptionalTargetArgs {
+    fn augment_args(command: Command) -> Command {
+        TargetArgs::augment_args(command).mut_arg("endpoint", |endpoint| endpoint.default_value(None::<&str>))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        OptionalTargetArgs::augment_args(command)
+    }
 }

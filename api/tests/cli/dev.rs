@@ -233,7 +233,7 @@ fn a_shell_completes_the_names_of_the_cluster() {
             script.display()
         );
         let ended = ended({
-            shell.args(["-c", &call]).env("LEDGERMQ_ENDPOINT", &endpoint);
+            shell.args(["-c", &call]).env("LEDGERMQ_ENDPOINT", &endpoint).env_remove("LEDGERMQ_PROFILE");
             shell
         });
         let found: Vec<&str> = ended.out.split_whitespace().collect();

@@ -3,10 +3,16 @@
 mod access;
 #[path = "../cli_process/mod.rs"]
 mod cli_process;
+mod definitions;
 mod dev;
 mod flow;
 mod local;
+mod pipes;
+mod profiles;
+mod reference;
+mod temporary;
 mod tls;
+mod top;
 mod usage;
 mod verify;
 mod waiting;

@@ -139,7 +139,7 @@ fn check_width(help: &str, width: usize) {
 fn every_help_has_its_options_in_groups_and_fits_the_terminal() {
     const GROUPS: [&str; 3] = ["Options", "Connection", "Output and logging"];
     let group_of = |option: &str| match option {
-        "endpoint" | "access-key" | "secret-key-file" => 1,
+        "endpoint" | "profile" | "access-key" | "secret-key-file" | "tls" => 1,
         "output" | "log" | "log-format" => 2,
         _ if option.starts_with("tls-") => 1,
         _ => 0,
@@ -277,7 +277,8 @@ fn a_configuration_is_printed_and_its_errors_are_named() {
     assert!(refused.err.contains("raft.election_timeout_ms is 20"), "{refused:?}");
     std::fs::write(path, "[tier]\nplace = \"s3://old-messages/eu\"\n").unwrap();
     let printed = ledgermq(&["serve", "--config", path, "--print-config"]).code(0).out;
-    assert!(printed.contains("place = \"s3://old-messages/eu\"\nlocal_ms = 86400000\n"), "{printed}");
+    assert!(printed.contains("can be tiered.\nplace = \"s3://old-messages/eu\"\n"), "{printed}");
+    assert!(printed.contains("if there is room.\nlocal_ms = 86400000\n"), "{printed}");
     std::fs::write(path, "[tier]\nplace = \"old-messages\"\n").unwrap();
     let refused = ledgermq(&["serve", "--config", path]).code(2);
     assert!(refused.err.contains("tier.place is `old-messages`: write s3://BUCKET/PREFIX"), "{refused:?}");

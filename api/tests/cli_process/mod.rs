@@ -38,7 +38,7 @@ impl Ended {
     }
 }
 
-/// A command without the settings of this environment.
+/// A command without the settings and the profiles of this environment.
 pub fn command(args: &[&str]) -> Command {
     by(env!("CARGO_BIN_EXE_ledgermq"), args)
 }
@@ -50,6 +50,7 @@ pub fn by(binary: &str, args: &[&str]) -> Command {
     {
         command.env_remove(name);
     }
+    command.env("LEDGERMQ_PROFILES_FILE", "/dev/null");
     // Tests must pass even if this machine's disk is nearly full. Full disks are tested with disks of their own.
     match binary == env!("CARGO_BIN_EXE_ledgermq") {
         true => command.env("LEDGERMQ_DISK__BOUNDS", "false"),

@@ -19,6 +19,7 @@ fn in_a_namespace(script: &str) -> Option<Output> {
     let endpoint = format!("127.0.0.1:{}", free_base_port(1));
     let mut command = Command::new("unshare");
     command.args(["-rm", "bash", "-euo", "pipefail", "-c", script, env!("CARGO_BIN_EXE_ledgermq")]);
+    command.env("LEDGERMQ_PROFILES_FILE", "/dev/null");
     let output = command.arg(dir.path()).arg(endpoint).output().expect("unshare runs");
     assert!(output.status.success(), "{}", show(&output));
     Some(output)

@@ -25,6 +25,10 @@ const WITHOUT_USER: &[&str] = &[
     "acl new-key",
     "bench echo-server",
     "completion",
+    "profile delete",
+    "profile list",
+    "profile show",
+    "profile use",
 ];
 
 /// All commands without subcommands, also hidden ones. The script for bash has a line `PARENT,NAME)` for each command, and
@@ -102,6 +106,7 @@ fn every_command_works_for_an_administrator_and_for_nobody_else() {
     users(&mut walk);
     other_cluster(&mut walk);
     tools(&mut walk);
+    profiles(&mut walk);
     replicas(&mut walk);
     nodes(&mut walk);
 
@@ -124,6 +129,8 @@ fn topics_and_groups(walk: &mut Walk) {
     walk.case("group create billing --from first", "billing");
     walk.case("group update billing --max-attempts 1", "billing");
     walk.case("group list", "billing");
+    walk.shows("top --once", "billing");
+    walk.case("top --once", "billing");
     walk.case("group describe billing", "billing");
     let id = printed(&walk.case("send orders --body first --key 4711 -o json", "id"), "message_id");
     walk.case("message list orders", "first");
@@ -216,6 +223,18 @@ fn other_cluster(walk: &mut Walk) {
     walk.site.stop(SOURCE);
     walk.case(&format!("log salvage node{SOURCE} --endpoint {}", walk.site.address(1, 0)), "2 were sent");
     walk.shows("message list rescued", "salvaged");
+}
+
+/// `profile create` connects to no cluster, so nothing refuses it. The user that it saves must work, here by certificate.
+fn profiles(walk: &mut Walk) {
+    let nodes = [1, 2, 3].map(|node| walk.site.address(node, 0)).join(",");
+    let user = "--tls-ca ca.pem --access-key admin --tls-cert admin.pem --tls-key admin.key";
+    for line in [&format!("profile create site --endpoint {nodes} {user}"), "--profile site cluster status"] {
+        let mut command = walk.site.bare(line);
+        command.env("LEDGERMQ_PROFILES_FILE", "profiles.toml");
+        ended(command).code(0);
+    }
+    walk.walked.insert("profile create".to_owned());
 }
 
 fn tools(walk: &mut Walk) {

@@ -27,7 +27,8 @@ type Failure = Box<dyn Error + Send + Sync>;
 /// The HTTP port of a node.
 #[derive(Clone, Debug)]
 pub struct NodeUrl {
-    address: HostPort,
+    /// Its host and port.
+    pub address: HostPort,
     is_tls: bool,
 }
 
@@ -122,7 +123,7 @@ impl Line {
 
 async fn connect(node: &NodeUrl, headers: &Headers) -> Result<SendRequest<String>, Failure> {
     let stream: Box<dyn ByteStream> = if node.is_tls {
-        let tls = headers.tls().ok_or("https needs --tls-ca")?;
+        let tls = headers.tls().ok_or("https needs --tls-ca or --tls")?;
         Box::new(tls.dial_http(&format!("https://{}", node.address).parse()?).await?)
     } else {
         let stream = TcpStream::connect(node.address.to_string()).await?;

@@ -149,7 +149,7 @@ impl VerifyArgs {
         let types: Vec<String> = self.types.iter().map(|kind| kind.name().to_owned()).collect();
         let command = format!(
             "ledgermq verify --endpoint {} --seconds {} --rate {} --types {} --size {} --queues {}",
-            self.target.endpoint,
+            self.target.choice()?.endpoints,
             self.seconds,
             self.rate,
             types.join(","),

@@ -50,7 +50,7 @@ impl DoctorArgs {
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
         let worst = findings.iter().map(|finding| finding.level).max().unwrap_or(Level::Ok);
         let value = json!({ "worst": worst, "findings": findings });
-        self.common.output.print(&value, || text(&findings, self.all));
+        self.common.output.print(&value, || self.common.target.pin(&text(&findings, self.all)));
         if let Some(failure) = unchecked {
             return Err(failure.reworded(|why| format!("the cluster was not checked: {why}")));
         }

@@ -351,6 +351,7 @@ pub async fn add_groups(
 
 /// Transfers all leaderships of the node at the endpoint, and waits until other nodes lead.
 pub async fn drain(args: WaitArgs) -> Result<(), Failure> {
+    args.common.target.single("`cluster drain`")?;
     let broker = args.common.target.connect().await?;
     let bar = spinner("transferring the leaderships of this node");
     let request = broker.headers.request(admin::DrainNodeRequest {}, args.wait);

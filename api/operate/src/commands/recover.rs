@@ -105,14 +105,12 @@ impl RecoverArgs {
         if self.group.is_none() {
             return Ok(());
         }
+        let endpoints = self.target.choice()?.endpoints;
         let status = self.status().await.map_err(|failure| match is_unreachable(&failure) {
-            true => {
-                let endpoint = &self.target.endpoint;
-                Failure::Unreachable(format!(
-                    "cannot ask {endpoint} whether the broker group is lost. Nothing was changed."
-                ))
-                .advise("Name a running node with --endpoint. If no other node is left, leave out --group")
-            }
+            true => Failure::Unreachable(format!(
+                "cannot ask {endpoints} whether the broker group is lost. Nothing was changed."
+            ))
+            .advise("Name a running node with --endpoint. If no other node is left, leave out --group"),
             false => failure,
         })?;
         check_is_lost(plan, &status)

@@ -7,18 +7,17 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
-use client::access::{Broker, HostPort};
+use clap::{ArgGroup, Args};
+use client::access::HostPort;
 use indicatif::ProgressBar;
 use machine::names::RaftGroupId;
 use raft::salvage::{Found, MessageState, Salvage, SalvageError, Salvaged};
 use serde_json::{Map, Value, json};
 use store::commit_log::Damage;
 use store::record::{BodyEncoding, MessageRecord};
-use terminal::CONNECTION;
 use terminal::exit::Failure;
 use terminal::output::{OutputArgs, spinner};
-use terminal::target::CredentialArgs;
+use terminal::target::OptionalTargetArgs;
 use tokio::sync::mpsc;
 use wire::hex::hex;
 use wire::table::table;
@@ -33,24 +32,27 @@ const LOST_LISTED_MAX: usize = 10_000;
 
 /// Arguments of `log salvage`.
 #[derive(Debug, Args)]
+// Variables often name the damaged cluster itself, so only a flag chooses where the messages go.
+#[command(
+    mut_arg("endpoint", |endpoint| endpoint.env(None::<&str>).help("Send the messages to this cluster")),
+    mut_arg("profile", |profile| profile.env(None::<&str>).help("Send the messages to the cluster of this profile")),
+    group(ArgGroup::new("cluster").args(["endpoint", "profile"]).multiple(true))
+)]
 pub struct SalvageArgs {
     /// The data directory of a node that does not run
     #[arg(value_name = "DIR")]
     data: PathBuf,
     /// Write the messages to this new file, one JSON object per line
-    #[arg(long, value_name = "FILE", required_unless_present = "endpoint")]
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["endpoint", "profile"])]
     to: Option<PathBuf>,
-    /// Send the messages to this broker
-    #[arg(long, value_name = "HOST:PORT", help_heading = CONNECTION)]
-    endpoint: Option<HostPort>,
     /// Leave out messages that every consumer group of their topic has acknowledged. Compacted topics are copied whole
     #[arg(long)]
     unacked: bool,
     /// Stop if the broker does not accept a message within this time
-    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = parse_duration, requires = "endpoint")]
+    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = parse_duration, requires = "cluster")]
     timeout: Duration,
     #[command(flatten)]
-    credentials: CredentialArgs,
+    target: OptionalTargetArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -58,10 +60,11 @@ pub struct SalvageArgs {
 impl SalvageArgs {
     pub async fn run(self) -> Result<(), Failure> {
         // Report an unusable destination before anything is read.
-        let broker = match &self.endpoint {
+        let broker = match &self.target.0 {
             None => None,
-            Some(endpoint) => Some(Broker::connect(endpoint.clone(), self.credentials.headers()?).await?),
+            Some(target) => Some(target.connect().await?),
         };
+        let endpoint = broker.as_ref().map(|broker| broker.endpoint.clone());
         let data = self.data.clone();
         let salvage = on_thread(move || Salvage::begin(&data)).await?.map_err(|error| self.failure(error))?;
         let mut copy = Copying {
@@ -89,7 +92,7 @@ impl SalvageArgs {
         let read = reading.await;
         copied?;
         read.map_err(unread)?.map_err(|error| self.failure(error))?;
-        self.report(&copy)
+        self.report(&copy, endpoint.as_ref())
     }
 
     fn failure(&self, error: SalvageError) -> Failure {
@@ -103,21 +106,21 @@ impl SalvageArgs {
         }
     }
 
-    fn report(&self, copy: &Copying) -> Result<(), Failure> {
+    fn report(&self, copy: &Copying, endpoint: Option<&HostPort>) -> Result<(), Failure> {
         let data = self.data.display();
         if copy.readable == 0 && copy.lost.messages == 0 && copy.lost.places.is_empty() {
             return Err(Failure::Nothing(format!("no messages in {data}")));
         }
         let sent = copy.sender.as_ref().map(|sender| (sender.sent, &sender.not_sent));
         let value = json!({
-            "data": self.data, "to": self.to, "endpoint": self.endpoint.as_ref().map(ToString::to_string),
+            "data": self.data, "to": self.to, "endpoint": endpoint.map(ToString::to_string),
             "messages": copy.readable, "left_out": copy.left_out, "written": copy.file.as_ref().map(|file| file.lines),
             "sent": sent.map(|(sent, _)| sent), "not_sent": sent.map(|(_, not_sent)| not_sent.value()),
             "lost_messages": copy.lost.messages,
             "lost": copy.lost.places.iter().map(Lost::value).collect::<Vec<_>>(),
             "lost_tables": copy.lost.tables.iter().map(ToString::to_string).collect::<Vec<_>>(),
         });
-        self.output.print(&value, || self.text(copy));
+        self.output.print(&value, || self.text(copy, endpoint));
         match (copy.readable, sent.map_or(0, |(_, not_sent)| not_sent.refused)) {
             (0, _) => Err(Failure::Failed(format!("no message in {data} can be read"))),
             (_, 0) => Ok(()),
@@ -125,7 +128,7 @@ impl SalvageArgs {
         }
     }
 
-    fn text(&self, copy: &Copying) -> String {
+    fn text(&self, copy: &Copying, endpoint: Option<&HostPort>) -> String {
         let mut text = format!("{} messages can be read\n", copy.readable);
         if self.unacked {
             text.push_str(&format!("{} of them are acknowledged, and left out\n", copy.left_out));
@@ -133,7 +136,7 @@ impl SalvageArgs {
         if let (Some(path), Some(file)) = (&self.to, &copy.file) {
             text.push_str(&format!("{} are in {}\n", file.lines, path.display()));
         }
-        if let (Some(endpoint), Some(sender)) = (&self.endpoint, &copy.sender) {
+        if let (Some(endpoint), Some(sender)) = (endpoint, &copy.sender) {
             text.push_str(&format!(
                 "{} were sent to {endpoint}{}\n",
                 sender.sent,
