@@ -7,6 +7,7 @@ use raft::spans::SpanContext;
 use tokio::time::Instant;
 
 use crate::Fault;
+use crate::access::person::Person;
 use crate::connections::Peer;
 use crate::limits::{DEADLINE_MARGIN_MIN, REQUEST_TIMEOUT, REQUEST_TIMEOUT_MAX};
 
@@ -50,6 +51,8 @@ pub enum Credentials {
     },
     /// By a signature of its content: the result of [`crate::access::authorizer::Authorizer::signer`].
     Verified(Result<String, Fault>),
+    /// By a session of the console that began at an identity provider.
+    Person(Person),
 }
 
 impl Caller {

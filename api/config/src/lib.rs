@@ -1,14 +1,17 @@
 //! The configuration of a node: a TOML file, with overrides from the environment (`LEDGERMQ_SECTION__KEY`).
 //!
-//! Every key has a default, and an empty file is valid. Each section configures one part of the node.
+//! Every key has a default, and an empty file is valid. Each section configures one part of the node. Users read the
+//! documentation of the fields, in `--print-config` and in the reference: see [`explained`].
 
 pub mod access;
 mod characters;
+pub mod explained;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 pub mod keys;
 pub mod limits;
 mod load;
+pub mod oidc;
 mod old_keys;
 pub mod ports;
 pub mod remoting;
@@ -30,6 +33,7 @@ use wire::values::{ByteCount, Millis};
 
 use access::AccessSection;
 use limits::LimitsSection;
+use oidc::OidcSection;
 use old_keys::OldKey;
 use ports::{GrpcSection, HttpSection, PeerSection};
 use remoting::RemotingSection;
@@ -66,17 +70,19 @@ pub struct Options {
     pub retention: RetentionSection,
     /// Reactions to a disk that fills up.
     pub disk: DiskSection,
-    /// The object store with the old messages of tiered topics.
+    /// The object store for tiered storage.
     pub tier: TierSection,
     /// Access control.
     pub access: AccessSection,
+    /// Sign-in to the console by OpenID Connect. Must be the same on every node.
+    pub oidc: OidcSection,
     /// Limits of the resources that clients may use.
     pub limits: LimitsSection,
     /// Defaults and limits for topics, consumer groups and messages.
     pub messaging: MessagingSection,
     /// Checks of open transactions.
     pub transactions: TransactionsSection,
-    /// Traces.
+    /// Export of traces to an OpenTelemetry collector.
     pub tracing: TracingSection,
     /// The old names of keys that the configuration uses.
     #[serde(skip)]

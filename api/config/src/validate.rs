@@ -41,6 +41,7 @@ impl Options {
         self.tracing.check(&mut wrong);
         self.check_peer_tls(&mut wrong);
         self.access.check(self.cluster.seeds.is_empty() && self.cluster.members.len() < 2, &mut wrong);
+        self.oidc.check(self.access.enabled, &mut wrong);
         let queues = self.messaging.default_queues;
         if !(1..=QUEUES_MAX).contains(&queues) {
             wrong

@@ -91,8 +91,8 @@ fn is_known(gate: &Authorizer, calling: &Calling, user: &User, authorization: &[
     let admit = |calling: &Calling| {
         let caller = calling.with(headers.clone());
         let admitted = gate.admit(&catalog, "c", &caller, &[]);
-        if let Ok(known) = admitted {
-            assert_eq!(known, Some(user).filter(|_| gate.name_of(&caller) == Some(&*user.name)));
+        if let Ok(known) = &admitted {
+            assert_eq!(known.as_deref(), Some(user).filter(|_| gate.name_of(&caller) == Some(&*user.name)));
         }
         admitted.map(drop)
     };

@@ -5,6 +5,7 @@ pub mod first_user;
 pub mod log_writer;
 pub mod logging;
 pub mod mirrors;
+pub mod oidc;
 pub mod open_files;
 pub mod panic;
 pub mod peer_tls;
@@ -12,6 +13,7 @@ pub mod peer_tls;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,16 +47,25 @@ const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The directory for a generated certificate, within the data directory.
 const TLS_DIRECTORY: &str = "tls";
 
-/// Runs a node until it is asked to stop (SIGTERM, SIGINT) or fails, for example because of its disk. `announce` is called
-/// once, when the node listens.
-pub async fn run(options: Options, announce: impl FnOnce(&Options)) -> Result<(), Failure> {
+/// Runs a node until it is asked to stop (SIGTERM, SIGINT, or the end of `input_closed`) or fails, for example because of its
+/// disk. `announce` is called once, when the node listens.
+pub async fn run(
+    options: Options,
+    announce: impl FnOnce(&Node),
+    input_closed: impl Future<Output = ()>,
+) -> Result<(), Failure> {
     open_files::raise_limit();
     let lock = DataLock::take(&options.node.data).map_err(not_locked)?;
     let mut stop = StopSignals::listen()?;
+    let mut asked = pin!(async {
+        input_closed.await;
+        "end of standard input"
+    });
     let access = access::prepare(&options)?;
+    let oidc = oidc::prepare(&options.oidc)?;
     let node = tokio::select! {
         node = start(&options, lock) => node.map_err(|error| not_started(&error))?,
-        _ = stop.next() => return Ok(()),
+        _ = stop.next_or(&mut asked) => return Ok(()),
     };
     let key = access.as_ref().map(Access::key);
     let sources = Arc::new(Sources::new(node.catalog_changes(), key));
@@ -66,7 +77,7 @@ pub async fn run(options: Options, announce: impl FnOnce(&Options)) -> Result<()
         let exporter = Exporter::new(node.clone(), &options.cluster.name, &options.node_name());
         let shutdown = stopping.clone().cancelled_owned();
         let control = access.as_ref().map_or_else(Default::default, |access| access.control.clone());
-        let http_options = http_options(&options, control.clone())?;
+        let http_options = HttpOptions { oidc, ..http_options(&options, control.clone())? };
         let edge_options = EdgeOptions { traces: traces.clone(), access: control, ..edge_options(&options)? };
         let edge =
             grpc::serve(node.clone(), edge_options, admin::services(logging::change_level), shutdown).await?;
@@ -78,7 +89,7 @@ pub async fn run(options: Options, announce: impl FnOnce(&Options)) -> Result<()
     };
     let (http, mut edge, remoting) = ports.await.map_err(|error| not_started(&error))?;
     tracing::info!(node = %node.id(), name = options.node_name(), grpc = %edge.address, "listening");
-    announce(&options);
+    announce(&node);
     if let Some(access) = access {
         access::begin(access, node.clone(), stopping.clone());
     }
@@ -108,7 +119,7 @@ pub async fn run(options: Options, announce: impl FnOnce(&Options)) -> Result<()
             })
         }
         ended = &mut edge.task => Err(Failure::Failed(format!("the gRPC server ended: {ended:?}"))),
-        name = stop.next() => {
+        name = stop.next_or(&mut asked) => {
             tracing::info!(signal = name, "stopping: finishing requests in flight, then transferring leaderships");
             stopping.cancel();
             tokio::select! {
@@ -217,6 +228,7 @@ fn http_options(options: &Options, access: AccessControl) -> anyhow::Result<Http
         tls: TlsOptions { only: options.http.tls_only, ..certificate(options) },
         access,
         cluster: options.cluster.name.clone(),
+        oidc: None,
     })
 }
 
@@ -316,6 +328,14 @@ impl StopSignals {
             interrupt: listen(SignalKind::interrupt())?,
             hangup: listen(SignalKind::hangup())?,
         })
+    }
+
+    /// Waits for a signal or for another reason to stop, and returns its name.
+    async fn next_or(&mut self, other: impl Future<Output = &'static str>) -> &'static str {
+        tokio::select! {
+            name = self.next() => name,
+            name = other => name,
+        }
     }
 
     /// Waits for a signal, and returns its name. SIGHUP is ignored if standard input is not a terminal.

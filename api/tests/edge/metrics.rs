@@ -72,6 +72,7 @@ async fn listen(server: &Server) -> HttpServer {
         tls: TlsOptions { directory: server.data.path().join("tls"), ..TlsOptions::default() },
         access: AccessControl::Off,
         cluster: "test".to_owned(),
+        oidc: None,
     };
     web::serve(server.node.clone(), exporter, options).await.expect("it listens")
 }

@@ -39,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use wire::edge_limits::EdgeLimits;
 
 use crate::api::Api;
+use crate::api::oidc::Oidc;
 use crate::connection::HttpConnection;
 use crate::limits::{HTTP_CONNECTIONS_MAX, HTTP_HEADER_WAIT_MAX};
 use crate::metrics::Exporter;
@@ -108,6 +109,8 @@ pub struct HttpOptions {
     pub access: AccessControl,
     /// The cluster's name.
     pub cluster: String,
+    /// The identity provider for the console, if there is one.
+    pub oidc: Option<Arc<Oidc>>,
 }
 
 /// Starts the HTTP port.
@@ -121,7 +124,7 @@ pub fn serve(
 }
 
 async fn start(node: Node, exporter: Arc<Exporter>, options: HttpOptions) -> anyhow::Result<HttpServer> {
-    let HttpOptions { bind, tls, access, cluster } = options;
+    let HttpOptions { bind, tls, access, cluster, oidc } = options;
     let listener = TcpListener::bind(bind)
         .await
         .with_context(|| format!("cannot listen on {bind} for HTTP: is another node running?"))?;
@@ -129,7 +132,7 @@ async fn start(node: Node, exporter: Arc<Exporter>, options: HttpOptions) -> any
     let trusts_all = !matches!(access, AccessControl::On(_)) && bind.ip().is_loopback();
     let guard = from_fn_with_state(Guard::new(node.clone(), access, cluster), Guard::admit);
     let closing = CancellationToken::new();
-    let api = Api::new(exporter.clone(), trusts_all, closing.clone()).routes();
+    let api = Api::new(exporter.clone(), trusts_all, oidc, closing.clone()).routes();
     let metrics = Router::new().route("/metrics", get(metrics::answer).with_state(exporter)).layer(guard);
     let routes = Router::new()
         .route("/healthz", get(|| async { "ok\n" }))

@@ -22,6 +22,26 @@ pub const ANSWER_PIECE_BYTES: usize = 128 << 10;
 pub const ANSWER_PIECE_WAIT_MAX: Duration = Duration::from_secs(45);
 /// Largest login request, in bytes. The limit is low because anyone can send a login.
 pub const LOGIN_BYTES_MAX: usize = 4 << 10;
+/// Largest request of a sign-in at an identity provider, in bytes. Some providers have codes of several KiB.
+pub const SIGN_IN_BYTES_MAX: usize = 16 << 10;
+/// Time for a person to sign in at the provider.
+pub const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(10 * 60);
+/// Longest address of the page that opens after a sign-in.
+pub const SIGN_IN_PAGE_BYTES_MAX: usize = 1 << 10;
+/// Room for a person's groups in the cookie of a session. Browsers keep cookies of up to 4 KiB, and base64 adds a third.
+pub const SESSION_GROUPS_BYTES_MAX: usize = 2 << 10;
+/// Longest name of a person. OpenID Connect has the same limit for the subject.
+pub const PERSON_NAME_BYTES_MAX: usize = 255;
+/// Calls to the provider at the same time. Anyone can cause such a call.
+pub const PROVIDER_CALLS_MAX: usize = 8;
+/// Time limit of a call to the provider, with the wait for its turn.
+pub const PROVIDER_CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Largest answer of the provider.
+pub const PROVIDER_ANSWER_BYTES_MAX: usize = 512 << 10;
+/// Longest text of the provider in an error.
+pub const PROVIDER_TEXT_CHARS_MAX: usize = 200;
+/// Largest difference between the clocks of the provider and a node.
+pub const PROVIDER_CLOCK_ERROR_MAX: Duration = Duration::from_secs(60);
 /// Events that are queued for a slow reader. When the queue is full, the stream waits.
 pub const EVENTS_QUEUED_MAX: usize = 4;
 /// Sessions that were ended by a logout, and are remembered.

@@ -6,6 +6,7 @@
 //!
 //! Refused requests and changes of users and rules are written to the audit log: the log target `audit`.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -82,11 +83,11 @@ impl Authorizer {
         cluster: &str,
         caller: &Caller,
         demands: &[RequiredPermission<'_>],
-    ) -> Result<Option<&'c User>, Fault> {
+    ) -> Result<Option<Cow<'c, User>>, Fault> {
         let Some(user) = self.identify(catalog, caller)? else { return Ok(None) };
         let source = source(caller);
 
-        let unmet = demands.iter().find_map(|demand| meets(user, demand, cluster, source).err());
+        let unmet = demands.iter().find_map(|demand| meets(&user, demand, cluster, source).err());
         // A disabled user may not even do what needs no permission.
         let disabled = || (!user.enabled).then(|| errors::text!("user {} is disabled", user.name));
         let Some(reason) = unmet.or_else(disabled) else { return Ok(Some(user)) };
@@ -100,7 +101,11 @@ impl Authorizer {
     ///
     /// # Errors
     /// [`Fault::Unauthorized`] if the caller is not a known user.
-    pub fn identify<'c>(&self, catalog: &'c Catalog, caller: &Caller) -> Result<Option<&'c User>, Fault> {
+    pub fn identify<'c>(
+        &self,
+        catalog: &'c Catalog,
+        caller: &Caller,
+    ) -> Result<Option<Cow<'c, User>>, Fault> {
         let Some(closed) = &self.closed else { return Ok(None) };
         closed.who(catalog, caller).map(Some).inspect_err(|fault| {
             let source = source(caller);
@@ -140,6 +145,7 @@ impl Authorizer {
         let header = match &caller.credentials {
             Credentials::Missing => return None,
             Credentials::Verified(signer) => return signer.as_deref().ok(),
+            Credentials::Person(person) => return Some(&person.name),
             Credentials::Claimed { authorization, .. } => authorization,
         };
         let signed = || Signature::parse(header).ok().map(|signature| signature.access_key);
@@ -216,11 +222,17 @@ fn meets(
 }
 
 impl Closed {
-    fn who<'c>(&self, catalog: &'c Catalog, caller: &Caller) -> Result<&'c User, Fault> {
+    fn who<'c>(&self, catalog: &'c Catalog, caller: &Caller) -> Result<Cow<'c, User>, Fault> {
         let refused = |why: &str| Fault::Unauthorized(why.into());
         let (header, date_time) = match &caller.credentials {
             Credentials::Missing => return Err(refused("the request is not signed")),
-            Credentials::Verified(Ok(name)) => return catalog.users.get(name).ok_or_else(unknown_signer),
+            Credentials::Verified(Ok(name)) => {
+                return catalog.users.get(name).map(Cow::Borrowed).ok_or_else(unknown_signer);
+            }
+            Credentials::Person(person) => {
+                let unknown = || Fault::Unauthorized(errors::sign_in_no_user(&person.name));
+                return person.as_user(catalog).map(Cow::Owned).ok_or_else(unknown);
+            }
             Credentials::Verified(Err(fault)) => return Err(fault.clone()),
             Credentials::Claimed { authorization, date_time } => (authorization, date_time.as_ref()),
         };
@@ -229,13 +241,13 @@ impl Closed {
             date_time.map(|date| Signed { authorization: header.as_bytes(), date_time: date.as_bytes() });
         let known = proof.zip(headers).and_then(|(proof, headers)| proof.user_of(&catalog.users, headers));
         if let Some(user) = known {
-            return Ok(user);
+            return Ok(Cow::Borrowed(user));
         }
 
         if let Some(name) = certificate::claimed(header) {
             let shown = caller.peer().and_then(|peer| peer.certificate.as_deref());
             let is_shown = shown.is_some_and(|certificate| certificate::is_of(certificate, name));
-            let user = catalog.users.get(name).filter(|_| is_shown);
+            let user = catalog.users.get(name).filter(|_| is_shown).map(Cow::Borrowed);
             return user.ok_or_else(|| refused("the connection has no client certificate for this user"));
         }
         let signature = Signature::parse(header).map_err(|malformed| refused(&malformed.to_string()))?;
@@ -252,7 +264,7 @@ impl Closed {
         if let (Some(proof), Some(headers)) = (proof, headers) {
             proof.keep(headers, user);
         }
-        Ok(user)
+        Ok(Cow::Borrowed(user))
     }
 
     /// Whether the secret of a user made a signature. `is_by` compares the signature with a key.

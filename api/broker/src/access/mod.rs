@@ -8,4 +8,5 @@ pub mod authorizer;
 pub mod cluster;
 pub mod known_user;
 pub mod permission;
+pub mod person;
 pub(crate) mod waiting;

@@ -7,7 +7,7 @@ const REDACTED: &str = "(redacted)";
 const LOOKED_FOR_CHARS_MIN: usize = 4;
 
 /// Keys whose text values are shown: names, node addresses, and choices from a fixed set.
-const HARMLESS: [&str; 19] = [
+const HARMLESS: [&str; 24] = [
     "cluster.name",
     "cluster.members.name",
     "cluster.members.grpc",
@@ -27,6 +27,11 @@ const HARMLESS: [&str; 19] = [
     "retention.clean_at",
     "disk.when_full",
     "tracing.service_name",
+    "oidc.client_id",
+    "oidc.groups_claim",
+    "oidc.name_claim",
+    "oidc.scopes",
+    "oidc.provider_name",
 ];
 
 /// A configuration without its secrets, and the removed values.

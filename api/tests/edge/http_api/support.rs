@@ -59,6 +59,7 @@ impl Port {
             tls: TlsOptions { directory: server.data.path().join("tls"), ..TlsOptions::default() },
             access,
             cluster: "test".to_owned(),
+            oidc: None,
         };
         Port { http: web::serve(server.node.clone(), exporter, options).await.expect("it listens") }
     }

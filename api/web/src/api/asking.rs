@@ -4,8 +4,10 @@ use std::net::IpAddr;
 
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HOST, ORIGIN, REFERER};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use broker::access::person::Person;
+use broker::caller::Credentials;
 use broker::connections::Peer;
-use credentials::secrets_key::SecretsKey;
+use broker::{Broker, Caller};
 use credentials::signature::{DATE_TIME, sign};
 use raft::clock;
 use tonic::Extensions;
@@ -14,6 +16,7 @@ use tonic::metadata::MetadataMap;
 use super::calls::Asking;
 use super::error::ApiError;
 use super::session::Session;
+use super::{Api, caller};
 use crate::guard;
 
 /// The client id, which every call of the protocol has.
@@ -30,13 +33,25 @@ pub struct Asked {
 }
 
 /// Reads the credentials from a cookie, Basic credentials or a signature. The authorizer checks them later.
-pub fn asked(headers: &HeaderMap, peer: &Peer, key: Option<&SecretsKey>) -> Asked {
-    let session = match headers.contains_key(AUTHORIZATION) {
-        true => None,
-        false => key.and_then(|key| Session::of_headers(headers, key, clock::now_ms())),
-    };
-    let passed_on = session.as_ref().map(|session| signed_by(&session.user, &session.secret));
-    Asked { asking: asking(passed_on.unwrap_or_else(|| guard::signed(headers).into_owned()), peer), session }
+pub fn asked(api: &Api, edge: &Broker, headers: &HeaderMap, peer: &Peer) -> Asked {
+    let key = edge.access.authorizer.key().filter(|_| !headers.contains_key(AUTHORIZATION));
+    let session = key.and_then(|key| Session::of_headers(headers, key, clock::now_ms()));
+    let of_session = session.as_ref().and_then(|session| match session.sign_in {
+        Some(_) => Some(of_person(api.oidc.as_ref()?.person(session)?, peer)),
+        None => Some(showing(&session.user, &session.secret, peer)),
+    });
+    match of_session {
+        Some(asking) => Asked { asking, session },
+        None => Asked { asking: asking(guard::signed(headers).into_owned(), peer), session: None },
+    }
+}
+
+/// The credentials of a person. They are an extension of the request, which no client can set.
+pub fn of_person(person: Person, peer: &Peer) -> Asking {
+    let mut asking = asking(HeaderMap::new(), peer);
+    let caller = Caller { credentials: Credentials::Person(person), ..caller(&asking) };
+    asking.extensions.insert(caller);
+    asking
 }
 
 /// The credentials of a user with this secret.

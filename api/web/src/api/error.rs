@@ -68,6 +68,11 @@ impl ApiError {
         }
     }
 
+    /// The text for people.
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
     /// Whether the request has no valid credentials.
     pub fn is_of_nobody(&self) -> bool {
         self.status == StatusCode::UNAUTHORIZED

@@ -6,14 +6,17 @@
 
 mod asking;
 pub mod calls;
+mod cookie;
 mod error;
 mod events;
 mod node_limits;
+pub mod oidc;
 pub mod openapi;
 mod queue;
 pub mod session;
 mod transcode;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +32,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on};
 use axum::{Extension, Json, Router};
+use broker::caller::Credentials;
 use broker::connections::Peer;
 use broker::{Broker, Caller};
 use bytes::Bytes;
@@ -49,6 +53,7 @@ use crate::metrics::Exporter;
 use calls::{Asking, CALLS, Call, Verb};
 use error::ApiError;
 use events::Shared;
+use oidc::Oidc;
 use session::{EndedSessions, Session};
 use transcode::{RequestFields, json_of, method};
 
@@ -78,14 +83,20 @@ pub struct Api {
     bodies: Arc<Semaphore>,
     shared: Arc<Shared>,
     ended: Arc<EndedSessions>,
+    oidc: Option<Arc<Oidc>>,
     closing: CancellationToken,
 }
 
 impl Api {
     /// An API for the edge of this exporter. `trusts_all`: without access control, on a port that only this machine can reach.
-    pub fn new(exporter: Arc<Exporter>, trusts_all: bool, closing: CancellationToken) -> Api {
+    pub fn new(
+        exporter: Arc<Exporter>,
+        trusts_all: bool,
+        oidc: Option<Arc<Oidc>>,
+        closing: CancellationToken,
+    ) -> Api {
         let bodies = Semaphore::new(BODIES_MIB_MAX).into();
-        Api { exporter, trusts_all, bodies, shared: Arc::default(), ended: Arc::default(), closing }
+        Api { exporter, trusts_all, bodies, shared: Arc::default(), ended: Arc::default(), oidc, closing }
     }
 
     fn edge(&self) -> Result<Arc<Broker>, ApiError> {
@@ -98,7 +109,7 @@ impl Api {
         for call in CALLS {
             calls = calls.route(call.path, on(filter(call.verb), answer).layer(Extension(call)));
         }
-        queue::add_routes(calls)
+        oidc::add_routes(queue::add_routes(calls))
             .route("/messages/{id}/body", get(body_of))
             .route("/session", get(session_now).post(log_in).delete(log_out))
             .route(EVENTS, get(events_of))
@@ -155,7 +166,7 @@ async fn guarded(State(api): State<Api>, peer: ConnectInfo<Peer>, request: Reque
 fn renewed(edge: &Broker, headers: &HeaderMap, peer: &Peer) -> Option<(Session, HeaderValue)> {
     let key = edge.access.authorizer.key()?;
     let session = Session::of_headers(headers, key, clock::now_ms())?.used(clock::now_ms())?;
-    let cookie = session.set_cookie(key, peer.is_tls)?.parse().ok()?;
+    let cookie = session.set_cookie(key, peer.is_tls).ok()?.parse().ok()?;
     Some((session, cookie))
 }
 
@@ -169,7 +180,7 @@ async fn answer(
     request: Request,
 ) -> Result<Response, ApiError> {
     let edge = api.edge()?;
-    let asking = asking::asked(request.headers(), &peer, edge.access.authorizer.key()).asking;
+    let asking = asking::asked(&api, &edge, request.headers(), &peer).asking;
     // Check the credentials before reading the body.
     known(&edge, &asking)?;
     let body = if call.verb.has_body() { read(&api, request.into_body()).await? } else { Bytes::new() };
@@ -203,7 +214,7 @@ async fn body_of(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let edge = api.edge()?;
-    let asking = asking::asked(&headers, &peer, edge.access.authorizer.key()).asking;
+    let asking = asking::asked(&api, &edge, &headers, &peer).asking;
     known(&edge, &asking)?;
     let wanted = encoded("TraceMessage", &[], query, &path)?;
     let answer = done(&api, "TraceMessage", asking, wanted).await?;
@@ -259,7 +270,8 @@ async fn whole(body: Body, bytes_max: usize, wait_max: Duration) -> Result<Bytes
 }
 
 fn caller(asking: &Asking) -> Caller {
-    grpc::caller::of_headers(asking.headers.as_ref(), asking.extensions.get().cloned())
+    let of_headers = || grpc::caller::of_headers(asking.headers.as_ref(), asking.extensions.get().cloned());
+    asking.extensions.get().cloned().unwrap_or_else(of_headers)
 }
 
 /// Describes the session and this node.
@@ -269,9 +281,9 @@ async fn session_now(
     headers: HeaderMap,
 ) -> Result<Json<Value>, ApiError> {
     let edge = api.edge()?;
-    let asked = asking::asked(&headers, &peer, edge.access.authorizer.key());
+    let asked = asking::asked(&api, &edge, &headers, &peer);
     let told = describe_session(&edge, &asked.asking, asked.session.as_ref());
-    let shows_nothing = !asked.asking.headers.contains_key(AUTHORIZATION);
+    let shows_nothing = asked.session.is_none() && !asked.asking.headers.contains_key(AUTHORIZATION);
     told.map(Json).map_err(|error| match error.is_of_nobody() && shows_nothing {
         true => ApiError::nobody(errors::session_over()),
         false => error,
@@ -282,20 +294,25 @@ async fn session_now(
 fn known(edge: &Broker, asking: &Asking) -> Result<Option<User>, ApiError> {
     let catalog = edge.node.catalog();
     let user = edge.access.authorizer.identify(&catalog, &caller(asking)).map_err(|fault| fault.grpc())?;
-    match user.is_some_and(|user| !user.enabled) {
+    match user.as_ref().is_some_and(|user| !user.enabled) {
         true => Err(ApiError::disabled()),
-        false => Ok(user.cloned()),
+        false => Ok(user.map(Cow::into_owned)),
     }
 }
 
 /// The session and the node, as JSON.
 fn describe_session(edge: &Broker, asking: &Asking, session: Option<&Session>) -> Result<Value, ApiError> {
     let user = known(edge, asking)?;
+    let person = match caller(asking).credentials {
+        Credentials::Person(person) => Some(oidc::describe_person(&person)),
+        _ => None,
+    };
     let id = edge.node.id();
     let name = edge.live_nodes().iter().find(|node| node.id == id).map(|node| node.name.clone());
     Ok(json!({
         "access_control": edge.access.authorizer.is_closed(),
         "user": user.as_ref().map_or("", |user| &user.name),
+        "person": person,
         "role": user.as_ref().map_or("administer", role),
         "expires_unix_ms": session.map(Session::ends_ms),
         "cluster": edge.options.cluster,
@@ -350,8 +367,7 @@ async fn log_in(
         }
         Err(error) => return Err(error),
     };
-    let cookie = session.set_cookie(key, peer.is_tls);
-    let cookie = cookie.ok_or_else(|| ApiError::unavailable("the system has no random bytes"))?;
+    let cookie = session.set_cookie(key, peer.is_tls)?;
     Ok(([(SET_COOKIE, cookie)], Json(told)).into_response())
 }
 
@@ -374,7 +390,7 @@ async fn events_of(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let edge = api.edge()?;
-    let asked = asking::asked(&headers, &peer, edge.access.authorizer.key());
+    let asked = asking::asked(&api, &edge, &headers, &peer);
     known(&edge, &asked.asking)?;
     Ok(events::stream(api, asked.asking).into_response())
 }

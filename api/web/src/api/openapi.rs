@@ -227,7 +227,7 @@ fn name_of(full_name: &str) -> String {
 }
 
 /// The calls that are not methods of the admin service.
-fn by_hand() -> [(&'static str, &'static str, Value); 6] {
+fn by_hand() -> [(&'static str, &'static str, Value); 9] {
     let session = json!({ "$ref": "#/components/schemas/Session" });
     let call = |id: &str, summary: &str, schema: Value| {
         json!({
@@ -242,6 +242,32 @@ fn by_hand() -> [(&'static str, &'static str, Value); 6] {
         "required": true,
         "content": { "application/json": { "schema": { "$ref": "#/components/schemas/Login" } } },
     });
+    let texts = |names: &[&str]| {
+        let properties: Map<_, _> =
+            names.iter().map(|&name| (name.into(), json!({ "type": "string" }))).collect();
+        json!({ "type": "object", "properties": properties })
+    };
+    let with_body = |mut call: Value, names: &[&str]| {
+        call["requestBody"] =
+            json!({ "required": true, "content": { "application/json": { "schema": texts(names) } } });
+        call
+    };
+    let mut provider = texts(&["provider"]);
+    provider["properties"]["enabled"] = json!({ "type": "boolean" });
+    let provider =
+        call("DescribeOidcSession", "Whether people can sign in at an identity provider.", provider);
+    let start = call(
+        "StartOidcSession",
+        "Starts a sign-in: sets a cookie, and returns the provider's page.",
+        texts(&["url"]),
+    );
+    let mut signed_in = texts(&["to"]);
+    signed_in["properties"]["session"] = session.clone();
+    let finish = call(
+        "FinishOidcSession",
+        "Finishes a sign-in with the provider's code: sets the session's cookie.",
+        signed_in,
+    );
     let mut events = call("Events", "Live updates.", Value::Null);
     events["responses"]["200"] = json!({
         "description": "Server-sent events: cluster, traffic, lags and doctor, each with the answer of its call; alive, after 3 s without another; over, when the session ends.",
@@ -272,6 +298,9 @@ fn by_hand() -> [(&'static str, &'static str, Value); 6] {
         ("/session", "get", call("DescribeSession", "Describes the session and the node.", session)),
         ("/session", "post", log_in),
         ("/session", "delete", call("EndSession", "Logs out.", json!({ "type": "object" }))),
+        ("/session/oidc", "get", provider),
+        ("/session/oidc/start", "post", with_body(start, &["origin", "to"])),
+        ("/session/oidc/finish", "post", with_body(finish, &["state", "code", "error"])),
         ("/events", "get", events),
         ("/openapi.json", "get", call("OpenApi", "This document.", json!({ "type": "object" }))),
     ]
@@ -310,6 +339,11 @@ fn schemas_by_hand() -> Map<String, Value> {
             "properties": {
                 "access_control": { "type": "boolean" },
                 "user": text,
+                "person": {
+                    "type": ["object", "null"],
+                    "description": "After a sign-in at an identity provider: the person, and the users whose rules apply.",
+                    "properties": { "name": text, "users": { "type": "array", "items": text } },
+                },
                 "role": { "type": "string", "enum": ["see", "operate", "administer"] },
                 "expires_unix_ms": { "type": ["integer", "null"] },
                 "cluster": text,

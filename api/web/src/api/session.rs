@@ -3,18 +3,20 @@
 //! The cookie contains the user's name and secret, encrypted with the cluster's secrets key. So nodes store no sessions, and
 //! only they can create a cookie. Each request is signed with that secret and checked like any other. A session therefore ends
 //! at once when its user gets another secret, is disabled or is deleted.
+//!
+//! The session of a person from an identity provider has their groups instead of a secret. Each request gets the current rules of
+//! the users that these groups are mapped to.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::HeaderMap;
-use axum::http::header::COOKIE;
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use credentials::secrets_key::SecretsKey;
 use serde::{Deserialize, Serialize};
 
+use super::cookie::SealedCookie;
+use super::error::ApiError;
 use crate::limits::ENDED_SESSIONS_MAX;
 
 /// A session ends after this time without a request.
@@ -24,21 +26,38 @@ pub const AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 /// Age at which the cookie is replaced. It contains the time of the last request, with this precision.
 const RENEWED_AFTER: Duration = Duration::from_secs(60);
 
-const COOKIE_NAME: &str = "ledgermq_session";
-/// The name that an encrypted session is bound to. No user can have it, so a user's encrypted secret is never a session.
-const SEALED_FOR: &str = " session of the console";
+const SESSION: SealedCookie = SealedCookie {
+    name: "ledgermq_session",
+    path: "/",
+    sealed_for: " session of the console",
+    age_max: AGE_MAX,
+};
 
-/// The session of a user.
+/// The session of a user or a person.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    /// The user's name.
+    /// The name of the user or person.
     pub user: String,
-    /// The user's secret.
+    /// The user's secret. Empty for a person.
     pub secret: String,
+    /// The sign-in of a person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sign_in: Option<SignIn>,
     /// The time of the login, in milliseconds since 1970.
     begun_ms: u64,
     /// The time of the last request, in milliseconds since 1970, up to [`RENEWED_AFTER`] too early.
     used_ms: u64,
+}
+
+/// The result of a sign-in at an identity provider.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignIn {
+    /// The provider. The groups mean nothing for another provider.
+    pub issuer: String,
+    /// The person's groups that were mapped to users.
+    pub groups: BTreeSet<String>,
+    /// The session ends this long after the sign-in.
+    pub age_max_ms: u64,
 }
 
 impl std::fmt::Debug for Session {
@@ -50,23 +69,23 @@ impl std::fmt::Debug for Session {
 impl Session {
     /// A new session.
     pub fn begin(user: String, secret: String, now_ms: u64) -> Session {
-        Session { user, secret, begun_ms: now_ms, used_ms: now_ms }
+        Session { user, secret, sign_in: None, begun_ms: now_ms, used_ms: now_ms }
+    }
+
+    /// A new session of a person.
+    pub fn of_person(name: String, sign_in: SignIn, now_ms: u64) -> Session {
+        Session { sign_in: Some(sign_in), ..Session::begin(name, String::new(), now_ms) }
     }
 
     /// Reads the session from the cookie in the headers. `None` if there is none or it has expired.
     pub fn of_headers(headers: &HeaderMap, key: &SecretsKey, now_ms: u64) -> Option<Session> {
-        let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
-        let mut named =
-            cookies.flat_map(|line| line.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
-        let (_, text) = named.find(|(name, _)| *name == COOKIE_NAME)?;
-        let opened = key.open(SEALED_FOR, &BASE64_URL_SAFE_NO_PAD.decode(text).ok()?).ok()?;
-        let session: Session = serde_json::from_slice(&opened).ok()?;
-        (now_ms < session.ends_ms()).then_some(session)
+        SESSION.read(headers, key).filter(|session: &Session| now_ms < session.ends_ms())
     }
 
     /// When it ends without further requests, in milliseconds since 1970.
     pub fn ends_ms(&self) -> u64 {
         let (idle_ms, age_ms) = (IDLE_MAX.as_millis() as u64, AGE_MAX.as_millis() as u64);
+        let age_ms = self.sign_in.as_ref().map_or(age_ms, |sign_in| sign_in.age_max_ms.min(age_ms));
         (self.used_ms + idle_ms).min(self.begun_ms + age_ms)
     }
 
@@ -76,11 +95,9 @@ impl Session {
         is_due.then(|| Session { used_ms: now_ms, ..self.clone() })
     }
 
-    /// The header that sets the cookie. `None` if the system has no random bytes.
-    pub fn set_cookie(&self, key: &SecretsKey, is_tls: bool) -> Option<String> {
-        let plain = serde_json::to_vec(self).expect("a session is plain text");
-        let sealed = key.seal(SEALED_FOR, &plain).ok()?;
-        Some(cookie(&BASE64_URL_SAFE_NO_PAD.encode(sealed), AGE_MAX.as_secs(), is_tls))
+    /// The header that sets the cookie.
+    pub fn set_cookie(&self, key: &SecretsKey, is_tls: bool) -> Result<String, ApiError> {
+        SESSION.set(self, key, is_tls)
     }
 }
 
@@ -111,17 +128,15 @@ impl EndedSessions {
 
 /// The header that deletes the cookie.
 pub fn no_cookie(is_tls: bool) -> String {
-    cookie("", 0, is_tls)
-}
-
-fn cookie(value: &str, age_s: u64, is_tls: bool) -> String {
-    let secure = if is_tls { "; Secure" } else { "" };
-    format!("{COOKIE_NAME}={value}; Path=/; Max-Age={age_s}; HttpOnly; SameSite=Strict{secure}")
+    SESSION.delete(is_tls)
 }
 
 #[cfg(test)]
 mod tests {
     use axum::http::HeaderValue;
+    use axum::http::header::COOKIE;
+    use base64::Engine;
+    use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 
     use super::*;
 
@@ -162,7 +177,7 @@ mod tests {
         assert_eq!(Session::of_headers(&sent, &key, 1), None);
         let plain = serde_json::to_vec(&session).unwrap();
         for sealed in [key.seal("eve", &plain).unwrap(), plain, Vec::new()] {
-            let sent = headers(&format!("{COOKIE_NAME}={}", BASE64_URL_SAFE_NO_PAD.encode(sealed)));
+            let sent = headers(&format!("{}={}", SESSION.name, BASE64_URL_SAFE_NO_PAD.encode(sealed)));
             assert_eq!(Session::of_headers(&sent, &key, 1), None);
         }
         assert!(no_cookie(false).starts_with("ledgermq_session=; Path=/; Max-Age=0"));

@@ -51,7 +51,7 @@ impl Call {
         if broker.closing.is_cancelled() {
             return Err(Fault::from(RequestError::Stopping).into());
         }
-        let asking = asking::asked(headers, peer, broker.access.authorizer.key()).asking;
+        let asking = asking::asked(api, &broker, headers, peer).asking;
         known(&broker, &asking)?;
         let peer = connection.join(&broker)?;
         let _request = broker.usage.reserve(Some(&peer), LimitedResource::Requests, 1)?;

@@ -1,0 +1,54 @@
+//! Cookies that are encrypted with the cluster's secrets key: every node can read them, and only a node can create one.
+
+use std::time::Duration;
+
+use axum::http::HeaderMap;
+use axum::http::header::COOKIE;
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use credentials::secrets_key::SecretsKey;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::error::ApiError;
+
+/// A kind of cookie.
+pub struct SealedCookie {
+    pub name: &'static str,
+    pub path: &'static str,
+    /// The name that its encrypted value is bound to. It has a space, so a user's encrypted secret is never such a value.
+    pub sealed_for: &'static str,
+    /// How long a browser keeps it. The value must contain its own end.
+    pub age_max: Duration,
+}
+
+impl SealedCookie {
+    /// The value of this cookie in the headers of a request.
+    pub fn read<T: DeserializeOwned>(&self, headers: &HeaderMap, key: &SecretsKey) -> Option<T> {
+        let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
+        let mut named =
+            cookies.flat_map(|line| line.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
+        let (_, text) = named.find(|(name, _)| *name == self.name)?;
+        let opened = key.open(self.sealed_for, &BASE64_URL_SAFE_NO_PAD.decode(text).ok()?).ok()?;
+        serde_json::from_slice(&opened).ok()
+    }
+
+    /// The header that sets this cookie.
+    pub fn set(&self, value: &impl Serialize, key: &SecretsKey, is_tls: bool) -> Result<String, ApiError> {
+        let plain = serde_json::to_vec(value).expect("a cookie has only texts and numbers");
+        let sealed =
+            key.seal(self.sealed_for, &plain).map_err(|error| ApiError::unavailable(error.to_string()))?;
+        Ok(self.header(&BASE64_URL_SAFE_NO_PAD.encode(sealed), self.age_max.as_secs(), is_tls))
+    }
+
+    /// The header that deletes this cookie.
+    pub fn delete(&self, is_tls: bool) -> String {
+        self.header("", 0, is_tls)
+    }
+
+    fn header(&self, value: &str, age_s: u64, is_tls: bool) -> String {
+        let SealedCookie { name, path, .. } = self;
+        let secure = if is_tls { "; Secure" } else { "" };
+        format!("{name}={value}; Path={path}; Max-Age={age_s}; HttpOnly; SameSite=Strict{secure}")
+    }
+}
