@@ -1,7 +1,7 @@
 import { lastCluster, lastSession, startEvents, stopEvents } from "./api/events";
 import { session as calls } from "./api/calls";
 import { ApiError, refusedSessions } from "./api/client";
-import type { Defaults, Limits, Role, Session } from "./api/types";
+import type { Defaults, Limits, ProviderReturn, Role, Session } from "./api/types";
 import { BASE, href, navigate, place, queryText } from "./router";
 import { createStore, useStore } from "./store";
 
@@ -31,6 +31,13 @@ export async function loadSession(): Promise<void> {
 export async function login(user: string, secret: string): Promise<void> {
   enter(await calls.login({ user, secret }));
   navigate(BASE + (place.get().query.get("to") ?? "").replace(/^\/+/, ""), { replace: true });
+}
+
+/** Finishes a sign-in at the identity provider, and returns to the page at which it began. */
+export async function finishSignIn(returned: ProviderReturn): Promise<void> {
+  const { session, to } = await calls.finishSignIn(returned);
+  enter(session);
+  navigate(BASE + to.replace(/^\/+/, ""), { replace: true });
 }
 
 /** Logs out. */

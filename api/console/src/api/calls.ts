@@ -15,6 +15,9 @@ type Nothing = Record<string, never>;
 export const session = {
   get: (signal?: Stop) => call<t.Session>("GET", "/session", { login: true, signal, begun: takeBegun() }),
   login: (body: t.LoginRequest) => call<t.Session>("POST", "/session", { body, login: true }),
+  provider: () => call<t.Provider>("GET", "/session/oidc", { login: true }),
+  startSignIn: (body: { origin: string; to: string }) => call<{ url: string }>("POST", "/session/oidc/start", { body, login: true }),
+  finishSignIn: (body: t.ProviderReturn) => call<t.SignedIn>("POST", "/session/oidc/finish", { body, login: true }),
   logout: () => call<Nothing>("DELETE", "/session", { login: true }),
 };
 

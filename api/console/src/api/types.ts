@@ -62,6 +62,8 @@ export interface Session {
   access_control: boolean;
   /** Empty without access control. */
   user: string;
+  /** After a sign-in at an identity provider: the person, and the users whose rules apply. */
+  person?: { name: string; users: string[] } | null;
   role: Role;
   expires_unix_ms: number | null;
   cluster: string;
@@ -69,6 +71,25 @@ export interface Session {
   version: string;
   limits: Limits;
   defaults: Defaults;
+}
+
+/** The identity provider of the node. Without one its name is empty. */
+export interface Provider {
+  enabled: boolean;
+  provider: string;
+}
+
+/** The parameters with which the identity provider sends the browser back. */
+export interface ProviderReturn {
+  state: string;
+  code: string;
+  error: string;
+}
+
+export interface SignedIn {
+  session: Session;
+  /** The page at which the sign-in began. */
+  to: string;
 }
 
 export interface LoginRequest {

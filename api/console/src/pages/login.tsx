@@ -5,6 +5,7 @@ import { useText } from "../i18n";
 import { BASE, navigate, usePlace } from "../router";
 import { login, useSession } from "../session";
 import { Form, Page, TextField } from "../ui";
+import { isReturn, ProviderSignIn } from "./ProviderSignIn";
 
 export default function LoginPage(): VNode {
   const t = useText();
@@ -12,11 +13,13 @@ export default function LoginPage(): VNode {
   const [secret, setSecret] = useState("");
   const [tried, setTried] = useState(false);
   const session = useSession();
-  const to = usePlace().query.get("to") ?? "";
+  const { query } = usePlace();
+  const to = query.get("to") ?? "";
+  const [finishing, setFinishing] = useState(isReturn(query));
   useEffect(() => {
     // Leave the page if the user is logged in, or if there is no access control.
-    if (session) navigate(BASE + to.replace(/^\/+/, ""), { replace: true });
-  }, [session]);
+    if (session && !finishing) navigate(BASE + to.replace(/^\/+/, ""), { replace: true });
+  }, [session, finishing]);
 
   const missing = (value: string) => (tried && !value ? t.ui.fillIn : "");
   const submit = async () => {
@@ -32,6 +35,7 @@ export default function LoginPage(): VNode {
   };
   return (
     <Page title={t.login.title} lead={t.login.lead}>
+      <ProviderSignIn to={to} finishing={finishing} onFailed={() => setFinishing(false)} />
       <Form onSubmit={submit} submit={t.login.submit}>
         <TextField label={t.login.user} hint={t.login.userHint} value={user} onChange={setUser} error={missing(user)} autocomplete="username" />
         <TextField

@@ -7,7 +7,9 @@ import { Time } from "../time";
 import { Button } from "../ui/Button";
 import { Icon } from "../ui/Icon";
 
-/** The logged-in user, and the logout. */
+const nameOf = (session: Session): string => session.person?.name ?? session.user;
+
+/** The logged-in user or person, and the logout. */
 export function UserMenu(props: { session: Session }): VNode {
   const t = useText();
   const id = useId();
@@ -39,11 +41,11 @@ export function UserMenu(props: { session: Session }): VNode {
         class="button plain"
         aria-expanded={open}
         aria-controls={open ? id : undefined}
-        aria-label={t.shell.userMenu(props.session.user)}
+        aria-label={t.shell.userMenu(nameOf(props.session))}
         onClick={() => setOpen(!open)}
       >
         <Icon name="user" />
-        <span class="user-name">{props.session.user}</span>
+        <span class="user-name">{nameOf(props.session)}</span>
       </button>
       {open && <div class="popover" id={id}><Details session={props.session} /></div>}
     </div>
@@ -56,10 +58,11 @@ function Details(props: { session: Session }): VNode {
   return (
     <>
       {session.access_control ? (
-        <p><strong>{session.user}</strong><br /><span class="muted">{t.common.role[session.role]}</span></p>
+        <p><strong>{nameOf(session)}</strong><br /><span class="muted">{t.common.role[session.role]}</span></p>
       ) : (
         <p>{t.shell.noUser}</p>
       )}
+      {session.person && <p class="muted">{t.login.rulesOf(session.person.users)}</p>}
       {session.expires_unix_ms !== null && (
         <p class="muted">{t.shell.expires}<br /><Time ms={session.expires_unix_ms} /></p>
       )}

@@ -77,6 +77,11 @@ export class Cluster {
     return spawn(BINARY, [...args, "--endpoint", this.grpc(), "-o", "json"], { env, stdio: ["ignore", "pipe", "inherit"] });
   }
 
+  /** The log of a node. */
+  log(node: number): Promise<string> {
+    return readFile(join(this.data, `node${node}`, "log"), "utf8");
+  }
+
   /** The key that secrets and sessions are sealed with. */
   async sealKey(): Promise<Buffer> {
     return Buffer.from((await readFile(join(this.data, "access", "seal-key"), "utf8")).trim(), "hex");

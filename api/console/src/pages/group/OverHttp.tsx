@@ -11,7 +11,9 @@ const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`;
 /** Commands with which `curl` is a consumer of the group. They name the first topic that the group reads. */
 export function OverHttp(props: { group: string; topics: readonly string[] }): VNode {
   const t = useText().group.overHttp;
-  const user = useSession()?.user;
+  const session = useSession();
+  // A person from an identity provider has no secret for `curl`.
+  const user = session?.person ? "USER" : session?.user;
   const topic = props.topics.find((name) => !isSystemTopic(name)) ?? "TOPIC";
   const command = (name: string, route: string, body: object) => {
     const url = `${location.origin}/api/v1/groups/${encodeURIComponent(props.group)}/${route}`;
