@@ -14,6 +14,8 @@ use terminal::{CommonArgs, Running};
 use wire::moment::{parse_unix_ms, print_unix_ms};
 use wire::table::table;
 
+use super::definitions::existing;
+use super::limits::ATTEMPTS_DEFAULT;
 use super::offsets::{DeleteSubscriptionArgs, OffsetsArgs, ResetOffsetArgs, queue_table, queue_values};
 use super::settings::{Retry, group_settings, number};
 use super::work_queues;
@@ -34,7 +36,7 @@ pub enum GroupCommand {
         #[arg(long)]
         fifo: bool,
         /// Delivery attempts before a message becomes a dead letter
-        #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1000))]
+        #[arg(long, value_name = "N", default_value_t = ATTEMPTS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=1000))]
         max_attempts: u32,
         /// Where to start in a topic: with the first message, after the last one, or at a time (2h: two hours ago)
         #[arg(long, default_value = "first", value_name = "first|last|TIME")]
@@ -49,13 +51,13 @@ pub enum GroupCommand {
         /// Maximum deliveries per second, over all consumers and nodes, or `none`
         #[arg(long, value_name = "N", value_parser = number::<u32>)]
         max_per_second: Option<u32>,
-        /// Succeed if the consumer group exists already
+        /// Succeed if the consumer group exists already, and warn if it has other settings
         #[arg(long)]
         if_not_exists: bool,
         #[command(flatten)]
         common: CommonArgs,
     },
-    /// List consumer groups, with their lags
+    /// List consumer groups, with their lags and whether they are paused
     #[command(after_help = "Examples:
   ledgermq group list
   ledgermq group describe billing      shows the lag by queue, and the consumers")]
@@ -300,8 +302,12 @@ impl GroupCommand {
                 if request.max_per_s > 0 {
                     work_queues::require(&broker, "--max-per-second").await?;
                 }
-                let request = broker.headers.request(request, ADMIN_TIMEOUT);
-                let view = GroupView::of(broker.answer(broker.admin().create_group(request).await)?.group);
+                let call = broker.headers.request(request.clone(), ADMIN_TIMEOUT);
+                let group = broker.answer(broker.admin().create_group(call).await)?.group;
+                if if_not_exists {
+                    existing::compare_group(&request, group.as_ref());
+                }
+                let view = GroupView::of(group);
                 common.output.print(&view, || view.sentence());
                 Ok(())
             }
@@ -407,6 +413,8 @@ async fn list(common: &CommonArgs) -> Result<(), Failure> {
             [
                 view.name.clone(),
                 view.lag_text(&silent_groups),
+                if view.settings.get("paused") == Some(&json!(true)) { "paused" } else { "active" }
+                    .to_owned(),
                 view.order(),
                 view.max_attempts.to_string(),
                 view.rate().map_or("-".to_owned(), |rate| format!("{rate}/s")),
@@ -415,7 +423,7 @@ async fn list(common: &CommonArgs) -> Result<(), Failure> {
             ]
         };
         let rows: Vec<_> = views.iter().map(row).collect();
-        table(["NAME", "LAG", "FIFO", "ATTEMPTS", "RATE", "FROM", "CREATED"], &rows)
+        table(["NAME", "LAG", "STATE", "FIFO", "ATTEMPTS", "RATE", "FROM", "CREATED"], &rows)
     });
     known
 }

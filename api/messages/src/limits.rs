@@ -1,5 +1,7 @@
 //! Limits of the commands.
 
+use std::time::Duration;
+
 /// The largest body that a broker accepts.
 pub const BODY_BYTES_MAX: u64 = 4 << 20;
 /// Maximum messages in one call of `send`.
@@ -8,7 +10,58 @@ pub const SEND_BATCH_MAX: usize = 32;
 pub const SEND_BATCH_BYTES_MAX: usize = 128 << 10;
 /// Maximum messages of a send that acknowledges. They go in one call, with at most [`BODY_BYTES_MAX`] of bodies.
 pub const ACKNOWLEDGING_MESSAGES_MAX: usize = 4_096;
-/// Maximum size of a file of messages. It is in memory, so that a malformed line is found before anything is sent.
-pub const FILE_BYTES_MAX: u64 = 1 << 30;
+/// Maximum messages of a file in one call. A broker names the queues of no more than these.
+pub const FILE_BATCH_MAX: usize = 256;
+/// Maximum size of a line in a file of messages. JSON needs up to six bytes for a byte of the body.
+pub const LINE_BYTES_MAX: usize = 32 << 20;
+/// Maximum bytes of messages that are read from a file, and wait for their call.
+pub const READ_AHEAD_BYTES_MAX: usize = 8 << 20;
+/// Maximum bytes of bodies that are read from the queues of a topic, and wait for their turn.
+pub const MERGE_BYTES_MAX: usize = 128 << 20;
+/// Maximum delayed messages of an export. It keeps a hash of each id in memory.
+pub const EXPORT_DELAYED_MAX: usize = 10_000_000;
+/// Maximum passes of an export over a compacted topic.
+pub const EXPORT_PASSES_MAX: usize = 100;
+/// An import knows at least this many of its latest ids, and at most twice as many.
+pub const IMPORT_IDS_MAX: usize = 3_000_000;
 /// Maximum dead letters to retry, resend or discard in one call.
 pub const DEAD_LETTERS_AT_ONCE: usize = 500;
+
+/// Maximum time for the sizes, rates and lags of `topic list` and `top`. A node waits two seconds for a silent peer.
+pub const FIGURES_TIMEOUT: Duration = Duration::from_secs(3);
+/// A node counts the messages of at most this number of topics. In a longer list a missing topic may not be empty.
+pub const TOPICS_COUNTED_MAX: usize = 16 * 1024;
+/// The shortest and the longest time between two reports of `top`.
+pub const TOP_INTERVAL_MIN: Duration = Duration::from_millis(200);
+pub const TOP_INTERVAL_MAX: Duration = Duration::from_secs(3600);
+/// `top` hides its numbers when the next report is this late.
+pub const TOP_LATE_AFTER: Duration = Duration::from_secs(2);
+/// How long `top --once` waits for unknown numbers. An election takes less.
+pub const TOP_ONCE_PATIENCE: Duration = Duration::from_secs(4);
+/// Maximum calls for the rates of consumer groups in one report of `top`.
+pub const TOP_GROUP_RATES_MAX: usize = 64;
+/// The rate of a consumer group is unknown if its newest sample is older. Nodes take one every ten seconds.
+pub const TOP_RATE_AGE_MS_MAX: i64 = 25_000;
+
+/// Maximum size of a file of definitions.
+pub const DEFINITIONS_BYTES_MAX: u64 = 64 << 20;
+/// Maximum levels of directories with definitions. It ends a loop of symbolic links.
+pub const DEFINITIONS_DEPTH_MAX: usize = 8;
+/// Maximum problems in an error of `apply`, and maximum names in its question.
+pub const DEFINITIONS_LISTED_MAX: usize = 20;
+/// Delivery attempts of a consumer group that names none.
+pub const ATTEMPTS_DEFAULT: u32 = 16;
+/// The broker's maximum of delivery attempts.
+pub const ATTEMPTS_MAX: u32 = 10_000;
+/// The broker's shortest deduplication window.
+pub const DEDUP_WINDOW_MS_MIN: u64 = 10_000;
+/// The broker's shortest idle time of lite topics.
+pub const LITE_IDLE_MS_MIN: u64 = 1_000;
+/// The broker's longest name of a topic.
+pub const TOPIC_NAME_BYTES_MAX: usize = 127;
+/// The broker's longest name of a topic with dead letters or retries.
+pub const SYSTEM_TOPIC_NAME_BYTES_MAX: usize = 255;
+/// The broker's longest name of a consumer group.
+pub const GROUP_NAME_BYTES_MAX: usize = 120;
+/// The broker's longest name of a user.
+pub const USER_NAME_BYTES_MAX: usize = 64;

@@ -72,7 +72,7 @@ pub struct TopicSettingsArgs {
 
 /// When a topic may delete a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Keep {
+pub(super) enum Keep {
     /// only when every consumer group of the topic has acknowledged it
     Unacknowledged,
     /// after --retention, even if it is unread; removes --max-backlog
@@ -110,7 +110,7 @@ impl TopicSettingsArgs {
     }
 }
 
-fn duration_ms(text: &str) -> Result<u64, String> {
+pub(super) fn duration_ms(text: &str) -> Result<u64, String> {
     if text == NONE {
         return Ok(0);
     }
@@ -122,7 +122,7 @@ fn duration_ms(text: &str) -> Result<u64, String> {
 }
 
 /// As [`duration_ms`], where 0 is the same as `none`.
-fn duration_or_zero_ms(text: &str) -> Result<u64, String> {
+pub(super) fn duration_or_zero_ms(text: &str) -> Result<u64, String> {
     match parse_duration(text) {
         Ok(duration) if duration.is_zero() => Ok(0),
         _ => duration_ms(text),
@@ -148,7 +148,7 @@ pub(super) fn number<T: FromStr + Default + PartialEq>(text: &str) -> Result<T, 
     number.ok_or_else(|| format!("`{text}` is neither a number from 1 on nor `none`"))
 }
 
-fn broker_group(text: &str) -> Result<u32, String> {
+pub(super) fn broker_group(text: &str) -> Result<u32, String> {
     if text == NONE {
         return Ok(0);
     }

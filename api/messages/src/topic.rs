@@ -5,14 +5,18 @@ use proto::admin;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use terminal::exit::Failure;
-use terminal::output::ConfirmArgs;
+use terminal::output::{ConfirmArgs, note};
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
 use wire::moment::print_unix_ms;
 use wire::table::table;
 
+use super::definitions::existing;
+use super::figures::{self, Figures, TopicFigures};
 use super::settings::{TopicSettingsArgs, listed, topic_settings};
+use super::topic_export::ExportArgs;
 use super::topic_get::GetArgs;
+use super::topic_import::ImportArgs;
 use super::topic_purge::PurgeArgs;
 use super::topic_spread::SpreadArgs;
 use super::work_queues;
@@ -39,7 +43,7 @@ pub enum TopicCommand {
         /// Messages that the topic accepts
         #[arg(long = "type", value_enum, value_name = "TYPE", default_value_t = TopicKind::Normal)]
         kind: TopicKind,
-        /// Succeed if the topic exists already
+        /// Succeed if the topic exists already, and warn if it has other settings
         #[arg(long)]
         if_not_exists: bool,
         #[command(flatten)]
@@ -47,9 +51,13 @@ pub enum TopicCommand {
         #[command(flatten)]
         common: CommonArgs,
     },
-    /// List the topics
+    /// List the topics, with their messages, sizes and rates
     #[command(after_help = "Example:
-  ledgermq topic list -o json")]
+  ledgermq topic list -o json
+
+TYPE also has the marks compacted, tiered, kept (until acknowledged), read-only and copy (of a mirror). Only a user who may read the
+cluster's state sees the mark copy. SIZE is an estimate for large topics. IN/S is the number of messages sent per second, as an
+average of ten seconds. While a broker group does not answer, the numbers are `?`, or null in JSON.")]
     List {
         /// Include dead-letter topics
         #[arg(long)]
@@ -96,6 +104,10 @@ pub enum TopicCommand {
     Spread(Box<SpreadArgs>),
     /// Print the newest value of a key in a compacted topic
     Get(Box<GetArgs>),
+    /// Write the messages of a topic as JSON Lines
+    Export(Box<ExportArgs>),
+    /// Store exported messages in a topic, with their ids
+    Import(Box<ImportArgs>),
     /// Delete the messages of a topic, and keep the topic
     Purge(Box<PurgeArgs>),
     /// Delete a topic and its messages
@@ -178,15 +190,6 @@ impl TopicView {
         }
     }
 
-    /// The type, and whether old messages are kept in another way than usual, as table text.
-    fn kind(&self) -> String {
-        let is_set = |name: &str| self.settings.get(name) == Some(&Value::Bool(true));
-        let others = [("compact", ", compacted"), ("tier", ", tiered")];
-        let others = others.into_iter().filter(|(name, _)| is_set(name)).map(|(_, text)| text);
-        let kept = self.settings.contains_key("keep").then_some(", kept");
-        self.r#type.clone() + &others.chain(kept).collect::<String>()
-    }
-
     /// The number of queues with message groups, as table text.
     fn message_groups(&self) -> String {
         match (&self.spreading, self.ordered_queues) {
@@ -251,8 +254,11 @@ impl TopicCommand {
                     if_not_exists,
                     settings: Some(settings.wire()),
                 };
-                let request = broker.headers.request(request, ADMIN_TIMEOUT);
-                let answer = broker.answer(broker.admin().create_topic(request).await)?;
+                let call = broker.headers.request(request.clone(), ADMIN_TIMEOUT);
+                let answer = broker.answer(broker.admin().create_topic(call).await)?;
+                if if_not_exists {
+                    existing::compare_topic(&request, answer.topic.as_ref());
+                }
                 let view = TopicView::of(answer.topic);
                 common.output.print(&view, || view.sentence());
                 Ok(())
@@ -285,6 +291,8 @@ impl TopicCommand {
             }
             TopicCommand::Spread(args) => args.run().await,
             TopicCommand::Get(args) => args.run().await,
+            TopicCommand::Export(args) => args.run().await,
+            TopicCommand::Import(args) => args.run().await,
             TopicCommand::Purge(args) => args.run().await,
             TopicCommand::Delete { name, confirm, common } => {
                 confirm.confirm(&format!("This deletes topic {name} and its messages."))?;
@@ -305,26 +313,59 @@ async fn list(all: bool, common: &CommonArgs) -> Result<(), Failure> {
     let broker = common.target.connect().await?;
     let request = broker.headers.request(admin::ListTopicsRequest { all }, ADMIN_TIMEOUT);
     let answer = broker.answer(broker.admin().list_topics(request).await)?;
-    let views: Vec<TopicView> = answer.topics.into_iter().map(|topic| TopicView::of(Some(topic))).collect();
-    common.output.print(&json!({ "topics": views }), || {
-        if views.is_empty() {
-            return "no topics: create one with `ledgermq topic create demo`".to_owned();
+    if answer.topics.is_empty() {
+        let advice = "no topics: create one with `ledgermq topic create demo`";
+        common.output.print(&json!({ "topics": [] }), || advice.to_owned());
+        return Ok(());
+    }
+    // The names need no other node and no further permission, so they are listed even without the rest.
+    let (figures, copies) = tokio::join!(Figures::ask(&broker), figures::copies(&broker));
+    let listed = |topic: admin::Topic| {
+        let copy = copies.as_ref().ok().map(|copies| copies.contains(&topic.name));
+        ListedTopic {
+            figures: figures.as_ref().map(|figures| figures.of(&topic.name)).unwrap_or_default(),
+            marks: figures::marks(&topic, copy == Some(true)),
+            copy,
+            view: TopicView::of(Some(topic)),
         }
-        let rows: Vec<_> = views
-            .iter()
-            .map(|view| {
-                [
-                    view.name.clone(),
-                    view.kind(),
-                    view.queues.to_string(),
-                    view.message_groups(),
-                    print_unix_ms(view.created_unix_ms),
-                ]
-            })
-            .collect();
-        table(["NAME", "TYPE", "QUEUES", "MESSAGE GROUPS", "CREATED"], &rows)
+    };
+    let topics: Vec<ListedTopic> = answer.topics.into_iter().map(listed).collect();
+    common.output.print(&json!({ "topics": topics }), || {
+        let rows: Vec<_> = topics.iter().map(ListedTopic::row).collect();
+        table(["NAME", "TYPE", "QUEUES", "MESSAGES", "SIZE", "IN/S", "MESSAGE GROUPS", "CREATED"], &rows)
     });
+    if let Err(why) = figures {
+        note(&format!("warning: the messages, sizes and rates are unknown: {why}"));
+    }
     Ok(())
+}
+
+/// A topic in `topic list`.
+#[derive(Serialize)]
+struct ListedTopic {
+    #[serde(flatten)]
+    view: TopicView,
+    #[serde(flatten)]
+    figures: TopicFigures,
+    marks: Vec<&'static str>,
+    /// Whether a mirror copies the topic. `None`: unknown.
+    copy: Option<bool>,
+}
+
+impl ListedTopic {
+    fn row(&self) -> [String; 8] {
+        let ListedTopic { view, figures, marks, .. } = self;
+        [
+            view.name.clone(),
+            [&[view.r#type.as_str()], marks.as_slice()].concat().join(", "),
+            view.queues.to_string(),
+            figures::count(figures.messages),
+            figures::size(figures.bytes),
+            figures::rate(figures.messages_in_per_s),
+            view.message_groups(),
+            print_unix_ms(view.created_unix_ms),
+        ]
+    }
 }
 
 /// Number of messages in a queue. A node of an earlier version does not count them.

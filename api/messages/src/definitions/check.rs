@@ -1,0 +1,187 @@
+//! Finds the definitions and changes that the broker would refuse, before anything is changed.
+//!
+//! The admin API cannot try a change, so its rules are repeated here. The broker still has the last word.
+//! `api/tests/cli/definitions.rs` compares the two.
+
+use client::access::Broker;
+use errors::ErrorText;
+use machine::catalog::DEAD_LETTERS_PREFIX;
+use machine::features::FeatureLevel;
+use machine::limits::{DEDUP_WINDOW_MS, DELIVERIES_PER_S_MAX, QUEUES_MAX, RULES_PER_USER_MAX};
+use machine::settings::{RetryPolicy, TopicSettings};
+use proto::admin::{self, TopicType};
+use terminal::exit::Failure;
+
+use super::cluster::{ask, if_permitted};
+use super::model::{Group, Topic, User, shown};
+use super::names;
+use super::step::{Step, Work};
+use crate::limits::{ATTEMPTS_MAX, DEDUP_WINDOW_MS_MIN, LITE_IDLE_MS_MIN};
+
+/// The texts of the rules that are broken. Each row is a condition that must not hold, and its text.
+macro_rules! broken {
+    ($($is_broken:expr => $text:expr,)*) => {
+        [$($is_broken.then(|| $text.to_string()),)*].into_iter().flatten().collect::<Vec<String>>()
+    };
+}
+
+/// The problems of a topic's definition.
+pub fn topic(name: &str, topic: &Topic) -> Vec<String> {
+    let set = topic.stored();
+    let (is_compacted, is_lite) = (set.is_compacted(), topic.kind == TopicType::Lite);
+    let has_dead_letters = name.starts_with(DEAD_LETTERS_PREFIX);
+    let deletes = is_compacted || is_lite || set.ttl_ms.or(set.retention_bytes).is_some();
+    let queues = topic.queues.unwrap_or(1);
+    let window_ms = set.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS);
+    let idle_ms = set.lite_idle_ms.unwrap_or(LITE_IDLE_MS_MIN);
+    let problems = broken! {
+        !(1..=QUEUES_MAX).contains(&queues) => errors::queues_count(QUEUES_MAX, queues),
+        queues != 1 && name.starts_with("%LMQ%") => "a light queue has 1 queue",
+        has_dead_letters && topic.queues.is_some() => "dead letters have a queue in each broker group: leave `queues` out",
+        !(DEDUP_WINDOW_MS_MIN..=DEDUP_WINDOW_MS).contains(&window_ms) =>
+            errors::dedup_window(DEDUP_WINDOW_MS_MIN / 1000, DEDUP_WINDOW_MS / 1000, window_ms / 1000),
+        idle_ms < LITE_IDLE_MS_MIN => errors::lite_idle_short(LITE_IDLE_MS_MIN / 1000, idle_ms),
+        !is_lite && set.lite_idle_ms.is_some() => errors::no_lite_topics(name),
+        !is_compacted && set.mentions_compaction() => errors::compacted_not(name),
+        is_compacted && !matches!(topic.kind, TopicType::Normal | TopicType::Fifo) => errors::compacted_type(name),
+        is_compacted && set.ttl_ms.is_some() => errors::compacted_ttl(name),
+        is_compacted && set.dedup_property.is_some() => errors::compacted_dedup(name),
+        set.is_tiered() && is_compacted => errors::tier_compacted(name),
+        set.is_tiered() && is_lite => errors::tier_lite(name),
+        set.is_tiered() && has_dead_letters => errors::tier_dead_letters(name),
+        set.keeps_unacknowledged() && deletes => errors::keep_conflict(name),
+        !set.keeps_unacknowledged() && set.max_backlog.is_some() => "`max_backlog` needs keep = \"unacknowledged\"",
+    };
+    with(names::topic_problem(name), problems)
+}
+
+/// The problems of a consumer group's definition.
+pub fn group(name: &str, group: &Group) -> Vec<String> {
+    let (attempts, rate) = (group.max_attempts, group.max_per_second);
+    let problems = broken! {
+        !(1..=ATTEMPTS_MAX).contains(&attempts) => errors::attempts_count(ATTEMPTS_MAX, attempts),
+        rate > DELIVERIES_PER_S_MAX => errors::delivery_rate_high(DELIVERIES_PER_S_MAX, rate),
+    };
+    let policy = group.retry.clone().map(|policy| match policy.exponential {
+        Some(admin::ExponentialRetry { initial_ms, max_ms, multiplier_percent }) => {
+            RetryPolicy::Exponential { initial_ms, max_ms, multiplier_percent }
+        }
+        None => RetryPolicy::Levels(policy.levels_ms),
+    });
+    with(names::group_problem(name), with(policy.unwrap_or_default().check().err(), problems))
+}
+
+/// The problems of a user's definition.
+pub fn user(name: &str, user: &User) -> Vec<String> {
+    let problems = broken! {
+        user.rules.values().any(|rule| rule.actions.is_empty()) => errors::rule_empty(),
+        user.rules.len() > RULES_PER_USER_MAX => format_args!("a user has at most {RULES_PER_USER_MAX} rules"),
+    };
+    with(names::user_problem(name), problems)
+}
+
+fn with(first: Option<ErrorText>, others: Vec<String>) -> Vec<String> {
+    first.map(|text| text.to_string()).into_iter().chain(others).collect()
+}
+
+/// Why an existing topic cannot get its definition.
+pub fn topic_change(name: &str, before: &Topic, after: &Topic) -> Vec<String> {
+    let (was, is) = (&before.settings, &after.settings);
+    let (had, wanted) = (before.queues.unwrap_or(0), after.queues.unwrap_or(0));
+    broken! {
+        wanted < had => errors::queues_fewer(name, had, wanted),
+        wanted > had && was.is_compacted() => errors::compacted_queues(name, wanted),
+        (before.kind == TopicType::Lite) != (after.kind == TopicType::Lite) => errors::lite_type_stays(name),
+        !was.is_compacted() && is.is_compacted() => errors::compacted_later(name),
+        was.is_compacted() && !is.is_compacted() => errors::compacted_before(name),
+        was.is_tiered() && !is.is_tiered() => errors::tier_stays(name),
+    }
+}
+
+/// Why an existing consumer group cannot get its definition.
+pub fn group_change(name: &str, before: &Group, after: &Group) -> Vec<String> {
+    let fixed = |key: &str, value: String| {
+        format!(
+            "`{key}` of consumer group {name} cannot change: write {key} = {value}, or create a new consumer group"
+        )
+    };
+    broken! {
+        before.fifo != after.fifo => fixed("fifo", before.fifo.to_string()),
+        before.from != after.from => fixed("from", format!("\"{}\"", shown(before.values().get("from")))),
+    }
+}
+
+/// Adds the obstacles that only the cluster knows: its feature level, its broker groups and its object store. A caller who may
+/// not ask for these gets the broker's refusal later.
+pub async fn with_cluster(broker: &Broker, steps: &mut [Step]) -> Result<(), Failure> {
+    let (mut status, mut tier) = (None, None);
+    if steps.iter().any(|step| level(&step.work) > FeatureLevel::FIRST) {
+        status = if_permitted(ask!(broker.cluster_status(admin::ClusterStatusRequest::default())))?;
+    }
+    if steps.iter().any(|step| step.work.topic_change().is_tiered()) {
+        tier = if_permitted(ask!(broker.get_tier(admin::GetTierRequest {})))?;
+    }
+    for step in steps {
+        let change = step.work.topic_change();
+        let target = change.broker_group.filter(|number| *number > 0).map(|number| format!("g{number}"));
+        if let Some(status) = &status {
+            let (needed, found) = (level(&step.work), FeatureLevel::of_wire(status.feature_level));
+            let missing =
+                target.as_ref().filter(|name| status.groups.iter().all(|group| group.name != **name));
+            step.obstacles.extend(missing.map(|name| errors::broker_group_missing(name).to_string()));
+            step.obstacles.extend((found < needed).then(|| {
+                format!(
+                    "this needs feature level {needed}, and the cluster has {found}: upgrade all nodes, then run `ledgermq \
+                     cluster feature-level --raise`"
+                )
+            }));
+        }
+        if change.is_tiered() && tier.as_ref().is_some_and(|tier| tier.place.is_empty()) {
+            step.obstacles.push(errors::tier_needs_place().to_string());
+        }
+        if let Work::UpdateTopic { before, after } = &step.work
+            && before.queues.is_some()
+        {
+            let gets_priorities = before.kind != after.kind && after.kind == TopicType::Priority;
+            if gets_priorities || target.is_some() {
+                let moves = queue_moves(broker, &step.name, gets_priorities, target).await?;
+                step.obstacles.extend(moves);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The changes of a topic for which its queues would have to move.
+async fn queue_moves(
+    broker: &Broker,
+    name: &str,
+    gets_priorities: bool,
+    target: Option<String>,
+) -> Result<Vec<String>, Failure> {
+    let described =
+        if_permitted(ask!(broker.describe_topic(admin::DescribeTopicRequest { name: name.to_owned() })))?;
+    let groups: Vec<String> =
+        described.into_iter().flat_map(|it| it.queues).map(|queue| queue.broker_group).collect();
+    Ok(broken! {
+        gets_priorities && groups.iter().any(|group| *group != groups[0]) => errors::priority_apart(name),
+        target.is_some_and(|target| groups.iter().any(|group| *group != target)) => errors::broker_group_stays(name),
+    })
+}
+
+/// The feature level that a step needs. A node that is older than a setting would ignore it.
+fn level(work: &Work) -> FeatureLevel {
+    let change: TopicSettings = work.topic_change();
+    let limits_rate = match work {
+        Work::CreateGroup(group) => group.max_per_second > 0,
+        Work::UpdateGroup { before, after } => before.max_per_second != after.max_per_second,
+        _ => false,
+    };
+    let needs = [
+        (change.mentions_compaction(), FeatureLevel::COMPACTION),
+        (change.tier.is_some(), FeatureLevel::TIER),
+        (change.read_only.is_some(), FeatureLevel::READ_ONLY),
+        (limits_rate || change != change.before_work_queues(), FeatureLevel::WORK_QUEUES),
+    ];
+    needs.into_iter().filter_map(|(is_needed, level)| is_needed.then_some(level)).max().unwrap_or_default()
+}

@@ -1,0 +1,92 @@
+//! Reads the definitions that a cluster has.
+
+use client::access::{Broker, ClientError};
+use proto::admin;
+use terminal::exit::Failure;
+use tonic::Code;
+
+use super::model::{Definitions, Group, Topic, User};
+use super::names;
+
+/// Calls a method of the admin API, and returns its answer.
+macro_rules! ask {
+    ($broker:ident.$method:ident($request:expr)) => {{
+        let request = $broker.headers.request($request, terminal::target::ADMIN_TIMEOUT);
+        $broker.answer($broker.admin().$method(request).await)
+    }};
+}
+pub(super) use ask;
+
+/// `None` if the caller may not make the call, or if the node is older than the call.
+pub fn if_permitted<T>(answer: Result<T, ClientError>) -> Result<Option<T>, Failure> {
+    match answer {
+        Err(error) if error.is_unknown_call() || has_code(&error, Code::PermissionDenied) => Ok(None),
+        answer => Ok(Some(answer?)),
+    }
+}
+
+pub fn has_code(error: &ClientError, code: Code) -> bool {
+    matches!(error, ClientError::Status(status) if status.code() == code)
+}
+
+/// The state of a cluster, as far as the caller may list it.
+#[derive(Default)]
+pub struct Cluster {
+    /// Without the topics and consumer groups that only the broker can create.
+    pub has: Definitions,
+    /// The mirrors that are not promoted. `None` if the caller may not list them.
+    pub mirrors: Option<Vec<admin::Mirror>>,
+}
+
+impl Cluster {
+    /// Reads the cluster. `without_users` is the advice for a caller who may not list users, or `None` if they are not needed.
+    pub async fn read(broker: &Broker, without_users: Option<&str>) -> Result<Cluster, Failure> {
+        let mut has = Definitions::default();
+        let topics = ask!(broker.list_topics(admin::ListTopicsRequest { all: true }))?.topics.into_iter();
+        let topics = topics.filter(|topic| !names::is_reserved_topic(&topic.name));
+        has.topics = topics.map(|topic| (topic.name.clone(), Topic::of(topic))).collect();
+        let groups = ask!(broker.list_groups(admin::ListGroupsRequest {}))?.groups.into_iter();
+        let groups = groups.filter(|group| !names::is_reserved_group(&group.name));
+        has.groups = groups.map(|group| (group.name.clone(), Group::of(group))).collect();
+        if let Some(advice) = without_users {
+            let users = ask!(broker.list_users(admin::ListUsersRequest::default())).map_err(|error| {
+                let is_denied = has_code(&error, Code::PermissionDenied);
+                if is_denied { Failure::from(error).advise(advice) } else { error.into() }
+            })?;
+            for user in users.users {
+                let name = user.name.clone();
+                let unreadable = |reason| {
+                    Failure::Failed(format!("cannot read a rule of user {name}: {reason}"))
+                        .advise("use the version of `ledgermq` that the nodes have")
+                };
+                let user = User::of(user).map_err(unreadable)?;
+                has.users.insert(name, user);
+            }
+        }
+        let mirrors = match ask!(broker.list_mirrors(admin::ListMirrorsRequest::default())) {
+            Err(error) if error.is_unknown_call() => Some(Vec::new()),
+            answer => if_permitted(answer)?.map(|answer| answer.mirrors),
+        };
+        let mirrors =
+            mirrors.map(|all| all.into_iter().filter(|mirror| mirror.state != "promoted").collect());
+        Ok(Cluster { has, mirrors })
+    }
+
+    /// The mirror that writes a topic.
+    pub fn mirror_of(&self, topic: &str) -> Option<&str> {
+        let is_it = |copy: &admin::MirroredTopic| {
+            copy.topic == topic && matches!(copy.state.as_str(), "copying" | "promoting")
+        };
+        self.mirror(|mirror| mirror.copies.iter().any(is_it))
+    }
+
+    /// The first mirror for which `test` holds.
+    pub fn mirror(&self, test: impl Fn(&admin::Mirror) -> bool) -> Option<&str> {
+        self.mirrors.iter().flatten().find(|mirror| test(mirror)).map(|mirror| mirror.name.as_str())
+    }
+}
+
+/// The retention of topics without their own. `None` if the node does not say: then every change of a retention may shorten it.
+pub async fn default_retention_ms(broker: &Broker) -> Option<u64> {
+    ask!(broker.describe_source(admin::DescribeSourceRequest::default())).ok()?.default_retention_ms
+}

@@ -1,0 +1,316 @@
+//! Parses the text of a file of definitions: TOML, or JSON with the same keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::marker::PhantomData;
+use std::num::{NonZeroU32, NonZeroU64};
+use std::path::{Path, PathBuf};
+
+use clap::ValueEnum;
+use credentials::text;
+use machine::access::{Action, Effect, Network, Resource, Rule};
+use machine::settings::TopicSettings;
+use proto::admin;
+use serde::de::{Error, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use wire::values::{ByteCount, parse_duration};
+
+use super::model::{Group, Topic, User, action};
+use super::secrets::SecretSource;
+use crate::group::From as Start;
+use crate::limits::ATTEMPTS_DEFAULT;
+use crate::settings::{self, Keep, Retry};
+use crate::topic::TopicKind;
+
+/// A file. A section that it lacks is `None`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "the sections topics, groups and users")]
+pub struct File {
+    pub topics: Option<Named<TopicEntry>>,
+    pub groups: Option<Named<GroupEntry>>,
+    pub users: Option<Named<UserEntry>>,
+}
+
+/// Parses a file. The error names the line, and never quotes it: a secret may have been written there.
+pub fn parse(content: &str) -> Result<File, String> {
+    if content.trim_start().starts_with('{') {
+        return serde_json::from_str(content).map_err(|error| {
+            let (line, column, whole) = (error.line(), error.column(), error.to_string());
+            let message = whole.trim_end_matches(&format!(" at line {line} column {column}"));
+            format!("line {line}, column {column}: {}", explained(message, content, line))
+        });
+    }
+    toml::from_str(content).map_err(|error: toml::de::Error| {
+        let at = error.span().map_or(0, |span| span.start);
+        let line = content.get(..at).unwrap_or(content).matches('\n').count() + 1;
+        format!("{}: {}", text::place(content, at), explained(error.message(), content, line))
+    })
+}
+
+/// The message of a parser about a line, with advice for the usual mistakes.
+fn explained(message: &str, content: &str, line: usize) -> String {
+    let message = message.trim_end().replace("unknown field", "unknown key");
+    if ["secret", "secret_key", "password"]
+        .iter()
+        .any(|key| message.starts_with(&format!("unknown key `{key}`")))
+    {
+        return "a secret does not belong into definitions: name its file with `secret_file`, or its variable with `secret_env`"
+            .to_owned();
+    }
+    let written = content.lines().nth(line.saturating_sub(1)).unwrap_or_default();
+    match written.chars().take_while(|letter| *letter != '#').find_map(text::lookalike) {
+        Some((name, remedy)) => format!("{message}. The line has {name}: {remedy}"),
+        None => message,
+    }
+}
+
+/// Entries with their names. A map would silently drop one of two entries with the same name, which JSON allows.
+pub struct Named<T>(pub Vec<(String, T)>);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Named<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(NamedVisitor(PhantomData))
+    }
+}
+
+struct NamedVisitor<T>(PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for NamedVisitor<T> {
+    type Value = Named<T>;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a table for each name, such as [topics.orders]")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Named<T>, A::Error> {
+        let mut entries = Vec::new();
+        while let Some(entry) = map.next_entry()? {
+            entries.push(entry);
+        }
+        Ok(Named(entries))
+    }
+}
+
+/// Declares values that a file has as text: the type, an example for errors, and the function that parses the text.
+macro_rules! texts {
+    ($($name:ident($value:ty): $example:literal, $parse:expr;)*) => {$(
+        struct $name($value);
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+                let text = String::deserialize(from)
+                    .map_err(|_| D::Error::custom(concat!("expected text in quotes, such as \"", $example, "\"")))?;
+                let parse: fn(&str) -> Result<$value, String> = $parse;
+                parse(&text).map($name).map_err(D::Error::custom)
+            }
+        }
+    )*};
+}
+
+texts! {
+    KindText(TopicKind): "fifo", choice;
+    KeepText(Keep): "unacknowledged", choice;
+    DurationText(u64): "72h", settings::duration_ms;
+    DurationOrZeroText(u64): "1h", settings::duration_or_zero_ms;
+    BrokerGroupText(u32): "g1", settings::broker_group;
+    RetryText(Retry): "1s,5s,10s", str::parse;
+    StartText(Start): "first", start;
+    ActionText(Action): "publish", action;
+}
+
+fn choice<T: ValueEnum>(text: &str) -> Result<T, String> {
+    T::from_str(text, true).map_err(|_| {
+        let known = T::value_variants().iter().filter_map(T::to_possible_value);
+        let names: Vec<String> = known.map(|value| value.get_name().to_owned()).collect();
+        format!("`{text}` is none of {}", names.join(", "))
+    })
+}
+
+fn start(text: &str) -> Result<Start, String> {
+    // A duration means that long ago, which is another time at every run.
+    let start = text.parse().ok().filter(|_| parse_duration(text).is_err());
+    start.ok_or_else(|| {
+        format!("`{text}` is no start: write first, last, or a time such as 2026-01-31T23:59:59Z")
+    })
+}
+
+/// A size of at least one byte.
+struct Size(u64);
+
+impl<'de> Deserialize<'de> for Size {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        match ByteCount::deserialize(from)? {
+            ByteCount(0) => {
+                Err(D::Error::custom("a size must be at least 1 byte: for no limit, leave the key out"))
+            }
+            ByteCount(bytes) => Ok(Size(bytes)),
+        }
+    }
+}
+
+/// `[topics.NAME]`
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table with the settings of a topic, such as [topics.orders]")]
+pub struct TopicEntry {
+    #[serde(rename = "type")]
+    kind: Option<KindText>,
+    queues: Option<u32>,
+    keep: Option<KeepText>,
+    max_backlog: Option<NonZeroU64>,
+    broker_group: Option<BrokerGroupText>,
+    retention: Option<DurationText>,
+    retention_bytes: Option<Size>,
+    ttl: Option<DurationText>,
+    max_messages_per_second: Option<NonZeroU32>,
+    max_bytes_per_second: Option<Size>,
+    dedup_window: Option<DurationText>,
+    dedup_property: Option<String>,
+    lite_idle: Option<DurationText>,
+    compact: Option<bool>,
+    compact_after: Option<DurationOrZeroText>,
+    deletes_kept: Option<DurationText>,
+    tier: Option<bool>,
+    read_only: Option<bool>,
+}
+
+impl TopicEntry {
+    pub fn topic(self) -> Topic {
+        let settings = TopicSettings {
+            retention_ms: self.retention.map(|it| it.0),
+            retention_bytes: self.retention_bytes.map(|it| it.0),
+            ttl_ms: self.ttl.map(|it| it.0),
+            max_messages_per_s: self.max_messages_per_second.map(NonZeroU32::get),
+            max_bytes_per_s: self.max_bytes_per_second.map(|it| it.0),
+            dedup_window_ms: self.dedup_window.map(|it| it.0),
+            dedup_property: self.dedup_property,
+            lite_idle_ms: self.lite_idle.map(|it| it.0),
+            compact: self.compact,
+            compact_after_ms: self.compact_after.map(|it| it.0),
+            deletes_kept_ms: self.deletes_kept.map(|it| it.0),
+            tier: self.tier,
+            read_only: self.read_only,
+            keep_unacknowledged: self.keep.map(|it| it.0 == Keep::Unacknowledged),
+            max_backlog: self.max_backlog.map(NonZeroU64::get),
+            broker_group: self.broker_group.map(|it| it.0),
+        };
+        let kind = self.kind.map_or(TopicKind::Normal, |it| it.0).wire();
+        let kind = admin::TopicType::try_from(kind).expect("made from this enum");
+        Topic { kind, queues: self.queues, settings }
+    }
+}
+
+/// `[groups.NAME]`
+#[derive(Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a table with the settings of a consumer group, such as [groups.billing]"
+)]
+pub struct GroupEntry {
+    fifo: Option<bool>,
+    from: Option<StartText>,
+    max_attempts: Option<u32>,
+    retry: Option<RetryText>,
+    in_flight_max: Option<u64>,
+    max_per_second: Option<NonZeroU32>,
+    paused: Option<bool>,
+}
+
+impl GroupEntry {
+    pub fn group(self) -> Group {
+        Group {
+            fifo: self.fifo.unwrap_or(false),
+            from: self.from.map_or(Start::First, |it| it.0),
+            max_attempts: self.max_attempts.unwrap_or(ATTEMPTS_DEFAULT),
+            retry: Some(self.retry.map_or(Retry::Levels, |it| it.0).wire()),
+            in_flight_max: self.in_flight_max.unwrap_or(0),
+            max_per_second: self.max_per_second.map_or(0, NonZeroU32::get),
+            paused: self.paused,
+        }
+    }
+}
+
+/// `[users.NAME]`
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table with the settings of a user, such as [users.shop]")]
+pub struct UserEntry {
+    admin: Option<bool>,
+    enabled: Option<bool>,
+    secret_file: Option<PathBuf>,
+    secret_env: Option<String>,
+    #[serde(default)]
+    rules: Vec<RuleEntry>,
+}
+
+#[derive(Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "a rule, such as { resource = \"topic:orders\", actions = [\"publish\"] }"
+)]
+struct RuleEntry {
+    resource: Resource,
+    actions: Vec<ActionText>,
+    #[serde(default)]
+    sources: BTreeSet<Network>,
+    #[serde(default)]
+    deny: bool,
+}
+
+impl UserEntry {
+    /// `directory` is that of the file. The path of a secret starts there.
+    pub fn user(self, name: &str, directory: &Path) -> Result<User, String> {
+        let secret = match (self.secret_file, self.secret_env) {
+            (Some(_), Some(_)) => {
+                return Err(format!("user {name} has secret_file and secret_env: keep one"));
+            }
+            (Some(file), None) => Some(SecretSource::File(directory.join(file))),
+            (None, variable) => variable.map(SecretSource::Variable),
+        };
+        let mut rules = BTreeMap::new();
+        for RuleEntry { resource, actions, sources, deny } in self.rules {
+            let effect = if deny { Effect::Deny } else { Effect::Allow };
+            let actions = actions.into_iter().map(|it| it.0).collect();
+            let rule = Rule { resource: resource.clone(), actions, sources, effect };
+            if let Some(Rule { resource, .. }) = rules.insert((resource, effect), rule) {
+                let verb = if deny { "deny" } else { "allow" };
+                return Err(format!(
+                    "user {name} has two rules that {verb} actions on {resource}: make them one"
+                ));
+            }
+        }
+        Ok(User { admin: self.admin.unwrap_or(false), enabled: self.enabled, secret, rules })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_names_its_line() {
+        for (content, expected) in [
+            ("[topics.a]\nqueues = 1\nretension = \"1h\"", "line 3, column 1: unknown key `retension`"),
+            ("[topic.a]", "line 1, column 2: unknown key `topic`"),
+            ("[topics.a]\nretention = 7", "line 2, column 13: expected text in quotes, such as \"72h\""),
+            ("[topics.a]\nretention = \"7\"", "line 2, column 13: `7` is not a duration"),
+            ("[topics.a]\ntype = \"ordered\"", "line 2, column 8: `ordered` is none of normal, fifo"),
+            ("[topics.a]\ntype = \u{201c}fifo\u{201d}", "The line has a curly quote"),
+            ("[[topics]]\nname = \"a\"", "expected a table for each name"),
+            ("[groups.a]\nfrom = \"2h\"", "line 2, column 8: `2h` is no start"),
+            ("[users.a]\nrules = [\n{ resource = \"*\", actions = [\"read\"] }]", "line 3, column 2"),
+            ("{\"topics\": {\n\"a\": {\"queus\": 1}}}", "line 2, column 13: unknown key `queus`"),
+        ] {
+            let error = parse(content).err().expect(content);
+            assert!(error.contains(expected), "{content:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_secret_in_a_file_is_refused_and_not_repeated() {
+        for content in
+            ["[users.a]\nsecret = \"hunter2\"", "{\"users\": {\"a\": {\"password\": \"hunter2\"}}}"]
+        {
+            let error = parse(content).err().expect(content);
+            assert!(error.contains("secret_file") && !error.contains("hunter2"), "{error}");
+        }
+    }
+}
