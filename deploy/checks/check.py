@@ -19,6 +19,7 @@ import tomllib
 
 import yaml
 
+import definitions
 import gateway
 import objects
 import pods
@@ -115,19 +116,21 @@ def check_set(checks, helm, name, arguments):
         objects.complaints_of(made),
     )
     checks.part(f"{name}: the gateway for applications", gateway.complaints_of(made))
+    if objects.of_kind(made, "Job"):
+        checks.part(f"{name}: the Job for definitions", definitions.complaints_of(made))
     missing = notes_complaints(notes, objects.exposures_of(objects.config_of(made)))
     wide = [f"the notes are too wide for a terminal: {line}" for line in notes.splitlines() if len(line) > 130]
     checks.part(f"{name}: notes", missing + wide)
 
 
-def paths_of(values, schema, definitions, before=""):
+def paths_of(values, schema, shared, before=""):
     """All keys of the schema as a.b.c, each with whether the values have it."""
-    schema = definitions.get(schema.get("$ref", "").removeprefix("#/definitions/"), schema)
+    schema = shared.get(schema.get("$ref", "").removeprefix("#/definitions/"), schema)
     for key, inner in schema.get("properties", {}).items():
         path = f"{before}.{key}".lstrip(".")
         yield path, key in values
         if path != "config" and isinstance(values.get(key), dict):
-            yield from paths_of(values[key], inner, definitions, path)
+            yield from paths_of(values[key], inner, shared, path)
 
 
 def check_values(checks):
@@ -450,6 +453,21 @@ def check_with_binary(checks, helm, binary):
     checks.part("ledgermq accepts all configurations, and has the commands that pods run", complaints)
 
 
+def check_definitions(checks, helm, binary):
+    """Runs the command of the Job for definitions with a real node."""
+    with tempfile.TemporaryDirectory() as directory:
+        file = pathlib.Path(directory) / "definitions.toml"
+        file.write_bytes(definitions.TEXT.encode())
+        first = render(helm, *PROTECTED, "--set-file", f"definitions.text={file}", "--set", "definitions.secretName=mq-users")
+    pruning = (*PROTECTED, "--set", "definitions.text=[topics],definitions.prune={topics}")
+    upgrades = render(helm, *pruning), render(helm, *pruning, "--set", "definitions.confirm=true")
+    complaints = definitions.run_complaints(binary, first, *upgrades)
+    # null: a release that is older than this value.
+    if objects.of_kind(render(helm, *PROTECTED, "--set", "definitions=null"), "Job"):
+        complaints.append("definitions: there is a Job without any definitions")
+    checks.part("the Job applies definitions to a node with TLS and access control, and deletes only if confirmed", complaints)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--helm", type=pathlib.Path, required=True)
@@ -481,6 +499,7 @@ def main():
         check_compose(checks, arguments.compose)
     if arguments.binary:
         check_with_binary(checks, arguments.helm, arguments.binary)
+        check_definitions(checks, arguments.helm, arguments.binary)
     return 1 if checks.wrong else 0
 
 

@@ -362,6 +362,7 @@ def security_complaints(objects):
     """Checks the restricted Pod Security Standard, and that the root file system is read-only."""
     complaints = []
     pods = [(name_of(thing), thing["spec"]["template"]["spec"]) for thing in of_kind(objects, "StatefulSet")]
+    pods += [(name_of(thing), thing["spec"]["template"]["spec"]) for thing in of_kind(objects, "Job")]
     pods += [(name_of(thing), thing["spec"]) for thing in of_kind(objects, "Pod")]
     for name, pod in pods:
         outer = pod.get("securityContext", {})

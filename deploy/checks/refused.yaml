@@ -61,3 +61,4 @@
 - {set: fullnameOverride=Ledger_MQ, says: "at '/fullnameOverride'"}
 - {set: logs.format=xml, says: "at '/logs/format'"}
 - {set: "extraEnv[0].nmae=A", says: "at '/extraEnv/0'"}
+- {set: "definitions.prune={all}", says: "at '/definitions/prune/0': value must be one of 'topics'"}

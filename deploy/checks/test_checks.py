@@ -92,6 +92,8 @@ PLANTED = [
     (f"{TEMPLATES}/_gateway.tpl", '"ledgermq.domain"', '"ledgermq.clients"', playground, "not the service with all pods"),
     (f"{TEMPLATES}/_gateway.tpl", "path: secret-key", "path: secret", everything, "gateway: LEDGERMQ_SECRET_KEY_FILE is"),
     (f"{TEMPLATES}/networkpolicy.yaml", "{{ .broker }}", "{{ .old }}", everything, "does not admit it to [10921]"),
+    (f"{TEMPLATES}/networkpolicy.yaml", "definitionsSelector", "testSelector", everything, "does not admit its pod"),
+    (f"{TEMPLATES}/definitions.yaml", "path: admin-secret", "path: seal-key", everything, "definitions: has /etc/ledgermq/access/seal-key"),
     (f"{TEMPLATES}/networkpolicy.yaml", "port: 8081}", "port: 8080}", playground, "no port 8080"),
     (f"{TEMPLATES}/poddisruptionbudget.yaml", "maxUnavailable: 1", "maxUnavailabel: 1", playground, "maxUnavailabel"),
     (f"{TEMPLATES}/poddisruptionbudget.yaml", "ledgermq.selector", "ledgermq.testSelector", playground, "selects no node"),

@@ -48,6 +48,15 @@ peerTls:
     renewBefore: 240h
 tier: {secretName: orders-bucket}
 restore: {from: "s3://backups/orders/2026-11-29", secretName: orders-backups}
+definitions:
+  text: |
+    [topics.orders]
+    [users.shop]
+    secret_env = "SHOP_SECRET"
+  secretName: orders-users
+  prune: [rules, users]
+  confirm: true
+  waitSeconds: 600
 monitoring:
   serviceMonitor: {enabled: true, labels: {release: prometheus}, interval: 30s, basicAuthSecretName: orders-prometheus}
   prometheusRule: {enabled: true, labels: {release: prometheus}}

@@ -8,3 +8,4 @@ networkPolicy: {enabled: false}
 restore: {from: /backups/2026-11-29}
 extraVolumes: [{name: backups, persistentVolumeClaim: {claimName: backups, readOnly: true}}]
 extraVolumeMounts: [{name: backups, mountPath: /backups, readOnly: true}]
+definitions: {text: "[topics.demo]"}

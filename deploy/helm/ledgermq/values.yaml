@@ -184,6 +184,19 @@ restore:
   # the pods.
   secretName: ""
 
+# Topics, consumer groups, users and rules (docs/definitions.md). A Job applies them after each installation and upgrade.
+definitions:
+  # The content of a file of definitions: --set-file definitions.text=definitions.toml. Empty: there is no Job.
+  text: ""
+  # A secret with the secrets of users. The Job gets each entry as an environment variable, which `secret_env` can name.
+  secretName: ""
+  # Delete these kinds if the text lacks them: topics, groups, users, rules. It needs `confirm`.
+  prune: []
+  # Allow deletions, and changes that can delete messages, such as a shorter retention. Otherwise the Job shows them and fails.
+  confirm: false
+  # The Job waits this long for the cluster. Helm itself waits 5 minutes for the Job, or its --timeout.
+  waitSeconds: 240
+
 monitoring:
   # Both need the Prometheus operator, which finds them by labels (`serviceMonitorSelector` and `ruleSelector`).
   serviceMonitor:

@@ -69,6 +69,17 @@ app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride | trunc 58 |
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{/* The labels of the Job that applies the definitions. Its pod is not a node either. */}}
+{{- define "ledgermq.definitionsSelector" -}}
+app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride | trunc 51 | trimSuffix "-" }}-definitions
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end }}
+
+{{/* The text of the definitions. `--reuse-values` keeps values of older releases, which lack this one. */}}
+{{- define "ledgermq.definitions" -}}
+{{- dig "text" "" (default dict .Values.definitions) -}}
+{{- end }}
+
 {{- define "ledgermq.serviceAccount" -}}
 {{- if .Values.serviceAccount.create -}}
 {{ default (include "ledgermq.fullname" .) .Values.serviceAccount.name }}

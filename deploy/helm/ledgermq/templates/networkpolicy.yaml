@@ -25,6 +25,11 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "ledgermq.testSelector" . | nindent 14 }}
+        {{- if include "ledgermq.definitions" . }}
+        - podSelector:
+            matchLabels:
+              {{- include "ledgermq.definitionsSelector" . | nindent 14 }}
+        {{- end }}
         {{- with .Values.networkPolicy.clientsFrom }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
