@@ -146,7 +146,7 @@ LEDGERMQ_ENDPOINT), else from the default profile. Profiles are in ~/.config/led
 LEDGERMQ_PROFILES_FILE names."
     )]
     Profile(terminal::profile::ProfileCommand),
-    /// Export and apply topics, consumer groups, users and rules as files
+    /// Keep topics, consumer groups, users and rules in files
     #[command(
         subcommand,
         after_help = "Keep the files in git, and apply them to each cluster. `ledgermq apply` is short for `ledgermq definitions apply`."

@@ -174,7 +174,8 @@ fn nothing_is_deleted_without_a_confirmation() {
         &left_out.out,
         &["retention: 365d -> (default)", "CAN DELETE MESSAGES: messages are deleted after"],
     );
-    let impossible = "[topics.a]\nqueues = 1\ntype = 'lite'\n[topics.new]\n[topics.t]\ntier = true\nbroker_group = 'g2'\n[groups.g]\nfifo = true";
+    let impossible = "[topics.a]\nqueues = 1\ntype = 'lite'\n[topics.new]\n\
+                      [topics.t]\ntier = true\nbroker_group = 'g2'\n[groups.g]\nfifo = true";
     let parts = ["not fewer", "to or from lite", "tier.place", "no broker group g2", "write fifo = false"];
     assert_has(&site.apply(impossible, " --yes").code(2).err, &parts);
     site.apply(impossible, " --dry-run").code(2);

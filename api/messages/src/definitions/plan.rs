@@ -336,7 +336,8 @@ mod tests {
     fn no_rule_allows_more_for_a_moment() {
         let rules = |name: &str| {
             format!(
-                "[users.u]\nrules = [{{ resource = '{name}:*', actions = ['get'] }}, {{ resource = '{name}:x', actions = ['get'], deny = true }}]"
+                "[users.u]\nrules = [{{ resource = '{name}:*', actions = ['get'] }}, \
+                 {{ resource = '{name}:x', actions = ['get'], deny = true }}]"
             )
         };
         let cluster = Cluster { has: defined(&rules("topic")), mirrors: None };
