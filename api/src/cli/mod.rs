@@ -138,7 +138,7 @@ object store. Consumers read these messages as before."
         after_help = "A rule allows a user some actions on a resource, such as topic:orders, or denies them."
     )]
     Acl(messages::acl::AclCommand),
-    /// Save the addresses and credentials of clusters, and choose between them
+    /// Save and choose the addresses and credentials of clusters
     #[command(
         subcommand,
         after_help = "A command takes its cluster from a flag (--profile, --endpoint), else from a variable (LEDGERMQ_PROFILE, \

@@ -82,8 +82,8 @@ mod tests {
             "next": "`ledgermq send --help` shows the arguments",
         });
         assert_eq!(json_of("ledgermq send"), expected);
-        let misspelled = json_of("ledgermq grup list");
-        assert_eq!(misspelled["error"], "unrecognized subcommand 'grup'");
+        let misspelled = json_of("ledgermq topc list");
+        assert_eq!(misspelled["error"], "unrecognized subcommand 'topc'");
         assert_eq!(misspelled["next"], "some similar subcommands exist: 'top', 'topic'");
     }
 }
