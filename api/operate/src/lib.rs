@@ -8,6 +8,10 @@
 pub mod backup;
 pub mod bundle;
 pub mod commands;
+pub mod free_ports;
+pub mod lifetime;
+pub mod limits;
 pub mod local;
 pub mod machine;
+pub mod node_settings;
 mod stopped;

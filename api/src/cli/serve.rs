@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use config::{Options, OptionsError, environment};
+use config::Options;
+use operate::free_ports::FreePorts;
+use operate::node_settings::NodeSettings;
 use terminal::exit::Failure;
 use terminal::output::line;
 
-use super::insecure::InsecureArgs;
-use crate::boot;
+use super::node::NodeArgs;
 
 const HELP: &str = "Examples:
   ledgermq serve --config /etc/ledgermq/node.toml
@@ -16,7 +17,8 @@ const HELP: &str = "Examples:
   LEDGERMQ_LOG__SEGMENT_BYTES=256MiB ledgermq serve --config node.toml
 
 Every key has a default. An environment variable LEDGERMQ_SECTION__KEY overrides a key of the file. On SIGTERM the node
-finishes requests in flight, transfers its leaderships, and exits with 0.
+finishes requests in flight, transfers its leaderships, and exits with 0. Port 0 in an address means a free port. With -o json
+the node prints its addresses in one line, when it is ready.
 
 On a network address, the client and HTTP ports need access control and TLS, and the peer port needs certificates.
 Without them, the node starts only with --insecure.";
@@ -29,10 +31,10 @@ pub struct ServeArgs {
     #[arg(long, short = 'c', value_name = "FILE", required_unless_present = "print_config")]
     config: Option<PathBuf>,
     /// Print the effective configuration and exit
-    #[arg(long)]
+    #[arg(long, conflicts_with = "output")]
     print_config: bool,
     #[command(flatten)]
-    insecure: InsecureArgs,
+    node: NodeArgs,
 }
 
 fn long_help() -> String {
@@ -41,22 +43,13 @@ fn long_help() -> String {
 
 impl ServeArgs {
     pub async fn run(self) -> Result<(), Failure> {
-        let loaded = match &self.config {
-            Some(path) => Options::load(path, environment()),
-            None => Options::parse("", "the defaults", environment()),
-        };
-        let options = loaded.map_err(|error| match error {
-            OptionsError::Read { .. } => Failure::Usage(error.to_string()),
-            _ => Failure::Usage(match &self.config {
-                Some(path) => format!("{}:\n{error}", path.display()),
-                None => error.to_string(),
-            }),
-        })?;
+        let mut options = NodeSettings::read(self.config.as_deref())?.over(&Options::default(), &[])?;
         if self.print_config {
             line(options.to_toml().trim_end());
             return Ok(());
         }
-        self.insecure.check(&options)?;
-        boot::run(options, |_| ()).await
+        let _reserved = FreePorts::assign(&mut options)?;
+        self.node.check(&options)?;
+        self.node.run(options, None).await
     }
 }

@@ -15,9 +15,12 @@ use terminal::shell::export_path;
 use terminal::signals::Signals;
 use tokio::time::Instant;
 
+use crate::free_ports::FreePorts;
+use crate::lifetime::LifetimeArgs;
 use crate::local::launch::{self, Children};
-use crate::local::state::{BASE_PORT, LocalCluster, LocalDirectory, NODES_MAX, base_port};
-use crate::local::status;
+use crate::local::state::{BASE_PORT, LocalCluster, LocalDirectory, NODES_MAX, free_base_port};
+use crate::local::{settings, status};
+use crate::node_settings::NodeSettings;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 const KILL_PATIENCE: Duration = Duration::from_secs(5);
@@ -33,7 +36,10 @@ pub enum LocalCommand {
 
 The nodes serve clients on the ports 8081, 8091, 8101 and so on. The next port is for HTTP and the console, the one after that
 for the other nodes. Clients of RocketMQ 4 find the first node at 9876 (its broker uses 10911), or with --base-port at PORT+3
-(PORT+6). If you start the cluster again with the same directory, it keeps its data.")]
+(PORT+6). If you start the cluster again with the same directory, it keeps its data.
+
+The file of --config and the variables LEDGERMQ_SECTION__KEY apply to all nodes, as for `ledgermq serve`, and flags override both.
+`local restart` keeps these settings, and the next `local start` replaces them.")]
     Start(StartArgs),
     /// Show the nodes, and the broker groups with their leaders and replicas
     #[command(after_help = "Example:
@@ -110,16 +116,21 @@ pub struct StartArgs {
     /// Number of zones: the nodes are distributed over them, to try the loss of a whole zone [default: none, or as before]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     zones: Option<u16>,
-    /// The first node's port for clients [default: 8081, or as before]
-    #[arg(long, value_name = "PORT", value_parser = base_port())]
+    /// The first node's port for clients; 0: free ports [default: 8081, or as before]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(..=65_000))]
     base_port: Option<u16>,
+    /// A configuration file (TOML) for all nodes, as for `ledgermq serve`
+    #[arg(long, short = 'c', value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Turn access control on: every request must be signed. The user `admin` may do everything; its secret is in
     /// DIR/access
     #[arg(long)]
     access: bool,
     /// Return when every group has a leader, and leave the nodes running
-    #[arg(long)]
+    #[arg(long, conflicts_with = "until_stdin_closes")]
     detach: bool,
+    #[command(flatten)]
+    lifetime: LifetimeArgs,
     #[command(flatten)]
     directory: DirectoryArgs,
     #[command(flatten)]
@@ -204,14 +215,17 @@ async fn kill(directory: &DirectoryArgs, node: &str, output: OutputArgs) -> Resu
 impl StartArgs {
     async fn run(self) -> Result<(), Failure> {
         let directory = LocalDirectory::new(&self.directory.data)?;
-        let mut cluster = self.cluster(&directory)?;
+        let settings = NodeSettings::read(self.config.as_deref())?;
+        let mut reserved = FreePorts::default();
+        let mut cluster = self.cluster(&directory, &settings, &mut reserved)?;
+        let options = settings::apply(&settings, &self.keys_of_flags(), &directory, &mut cluster)?;
         check_ports(&cluster)?;
         let mut signals = Signals::listen()?;
         let mut children = Children::default();
         let began = Instant::now();
         let bar = spinner("waiting for a leader in every group");
         let started = tokio::select! {
-            started = launch::start(&directory, &mut cluster, &mut children) => started,
+            started = launch::start(&directory, &mut cluster, &options, &mut children) => started,
             name = signals.next() => Err(Failure::Failed(format!("interrupted by {name}"))),
         };
         bar.finish_and_clear();
@@ -230,15 +244,37 @@ impl StartArgs {
         tokio::select! {
             () = watch(&directory, &mut children) => {}
             _ = signals.next() => {}
+            () = self.lifetime.ended() => {}
         }
         stop(&directory, self.output).await
     }
 
+    /// The keys of the configuration that the given flags set.
+    fn keys_of_flags(&self) -> Vec<&'static str> {
+        let flags = [
+            ("cluster.broker_groups", self.groups.is_some()),
+            ("node.zone", self.zones.is_some()),
+            ("access.enabled", self.access),
+        ];
+        flags.into_iter().filter_map(|(key, is_given)| is_given.then_some(key)).collect()
+    }
+
     /// The existing cluster, or a new one.
-    fn cluster(&self, directory: &LocalDirectory) -> Result<LocalCluster, Failure> {
+    fn cluster(
+        &self,
+        directory: &LocalDirectory,
+        settings: &NodeSettings,
+        reserved: &mut FreePorts,
+    ) -> Result<LocalCluster, Failure> {
         let Some(mut old) = directory.read()? else {
-            let (nodes, groups) = (self.nodes.unwrap_or(3), self.groups.unwrap_or(1));
-            let mut new = LocalCluster::new(nodes, groups, self.base_port.unwrap_or(BASE_PORT));
+            let configured =
+                settings.get("cluster.broker_groups").and_then(|it| it.as_integer()?.try_into().ok());
+            let (nodes, groups) = (self.nodes.unwrap_or(3), self.groups.or(configured).unwrap_or(1));
+            let base_port = match self.base_port.unwrap_or(BASE_PORT) {
+                0 => free_base_port(nodes, reserved)?,
+                port => port,
+            };
+            let mut new = LocalCluster::new(nodes, groups, base_port);
             if let Some(zones) = self.zones {
                 new.set_zones(zones);
             }
@@ -264,7 +300,7 @@ impl StartArgs {
             return Err(other("groups", old.groups.to_string()));
         }
         // The nodes store each other's addresses at their first start.
-        if self.base_port.is_some_and(|port| port != old.base_port) {
+        if self.base_port.is_some_and(|port| ![0, old.base_port].contains(&port)) {
             return Err(other("base-port", old.base_port.to_string()));
         }
         old.nodes.iter_mut().for_each(|node| node.process = None);
@@ -292,7 +328,7 @@ impl StartArgs {
             true => format!(
                 "\n  export LEDGERMQ_ACCESS_KEY={} LEDGERMQ_SECRET_KEY_FILE={}",
                 FIRST_ADMINISTRATOR,
-                directory.admin_secret().display()
+                directory.admin_secret(cluster).display()
             ),
         };
         let console = cluster.nodes.first().map_or("", |node| node.http.as_str());

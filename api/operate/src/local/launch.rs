@@ -4,6 +4,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::process::Child;
 use std::time::Duration;
 
+use config::Options;
 use terminal::exit::Failure;
 use tokio::time::Instant;
 
@@ -36,22 +37,25 @@ impl Children {
     }
 }
 
-/// Starts every node, and waits until every group has a leader and all nodes are ready.
+/// Starts every node, and waits until every group has a leader and all nodes are ready. `options` has the configuration of each node.
 pub async fn start(
     directory: &LocalDirectory,
     cluster: &mut LocalCluster,
+    options: &[Options],
     children: &mut Children,
 ) -> Result<(), Failure> {
     let lock = directory.lock()?;
     if cluster.access {
-        directory.make_access()?;
+        directory.make_access(cluster)?;
     }
     let credentials = directory.credentials(cluster)?;
-    for index in 0..cluster.nodes.len() {
-        let node = &cluster.nodes[index];
-        directory.write_config(cluster, node)?;
-        let process = spawn(directory, node, children)?;
-        cluster.nodes[index].process = Some(process);
+    // The files have the values of these variables. In the node, a variable would also override a flag.
+    let names = config::environment().map(|(name, _)| name);
+    let hidden: Vec<String> =
+        names.filter(|name| name.starts_with("LEDGERMQ_") && name.contains("__")).collect();
+    for (node, options) in cluster.nodes.iter_mut().zip(options) {
+        directory.write_config(node, options)?;
+        node.process = Some(spawn(directory, node, &hidden, children)?);
     }
     directory.write(cluster)?;
     drop(lock);
@@ -93,7 +97,7 @@ pub async fn restart(
         if let Some(process) = node.process.filter(|process| process.is_alive()) {
             stop_process(process).await?;
         }
-        let started = spawn(directory, node, children)?;
+        let started = spawn(directory, node, &[], children)?;
         node.process = Some(started);
         let node = node.clone();
         directory.write(&cluster)?;
@@ -151,10 +155,11 @@ async fn stop_process(process: ProcessId) -> Result<bool, Failure> {
 fn spawn(
     directory: &LocalDirectory,
     node: &LocalNode,
+    hidden: &[String],
     children: &mut Children,
 ) -> Result<ProcessId, Failure> {
     let failed = |error: std::io::Error| Failure::io(format!("start {}", node.name), &error);
-    let child = spawn_node(&directory.config_of(node), &directory.log_of(node)).map_err(failed)?;
+    let child = spawn_node(&directory.config_of(node), &directory.log_of(node), hidden).map_err(failed)?;
     let process = ProcessId::of(child.id());
     children.0.push(child);
     process.ok_or_else(|| died(directory, node))

@@ -78,10 +78,15 @@ impl ProcessId {
     }
 }
 
-/// Starts a node in a process group of its own, so that a Ctrl-C at the terminal does not reach it.
-pub fn spawn_node(config: &Path, log: &Path) -> std::io::Result<Child> {
+/// Starts a node in a process group of its own, so that a Ctrl-C at the terminal does not reach it. The node does not get
+/// the variables in `hidden`.
+pub fn spawn_node(config: &Path, log: &Path, hidden: &[String]) -> std::io::Result<Child> {
     let log = File::options().create(true).append(true).open(log)?;
-    Command::new(std::env::current_exe()?)
+    let mut command = Command::new(std::env::current_exe()?);
+    for name in hidden {
+        command.env_remove(name);
+    }
+    command
         .arg("serve")
         .arg("--config")
         .arg(config)

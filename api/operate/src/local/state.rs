@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use terminal::exit::Failure;
 
 use super::process::ProcessId;
+use crate::free_ports::FreePorts;
 
 const STATE_FILE: &str = "local.json";
 const LOCK_FILE: &str = "local.lock";
@@ -22,12 +23,20 @@ const NEXT_FILE: &str = "local.json.new";
 pub const BASE_PORT: u16 = 8081;
 /// The distance between the ports of two nodes.
 const PORT_STEP: u16 = 10;
+/// The number of ports that a node uses, from its port for clients.
+const PORTS_USED: u16 = 7;
 /// The maximum number of nodes in a local cluster.
 pub const NODES_MAX: u16 = 9;
 
 /// Parses the first node's port for clients. The ports of all nodes follow it.
 pub fn base_port() -> RangedI64ValueParser<u16> {
     clap::value_parser!(u16).range(1..=65_000)
+}
+
+/// Reserves free ports for a new cluster, and returns the first node's port for clients.
+pub fn free_base_port(nodes: u16, reserved: &mut FreePorts) -> Result<u16, Failure> {
+    let of_node = |node| (0..PORTS_USED).map(move |distance| PORT_STEP * node + distance);
+    reserved.reserve_lasting(&(0..nodes).flat_map(of_node).collect::<Vec<_>>())
 }
 
 /// A local cluster.
@@ -40,6 +49,9 @@ pub struct LocalCluster {
     /// Whether access control is on.
     #[serde(default)]
     pub access: bool,
+    /// The file with the first administrator's secret, if the settings name one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admin_secret: Option<PathBuf>,
     /// The nodes.
     pub nodes: Vec<LocalNode>,
 }
@@ -109,19 +121,19 @@ impl LocalDirectory {
     }
 
     /// The file with the first administrator's secret.
-    pub fn admin_secret(&self) -> PathBuf {
-        self.0.join("access").join("admin-secret")
+    pub fn admin_secret(&self, cluster: &LocalCluster) -> PathBuf {
+        cluster.admin_secret.clone().unwrap_or_else(|| self.0.join("access").join("admin-secret"))
     }
 
     /// Creates the key and the secret of the first administrator, if they are missing.
-    pub fn make_access(&self) -> Result<(), Failure> {
+    pub fn make_access(&self, cluster: &LocalCluster) -> Result<(), Failure> {
         let failed = |error: SecretsKeyError| Failure::Failed(error.to_string());
         if !self.secrets_key().exists() {
             SecretsKey::make(&self.secrets_key()).map_err(failed)?;
         }
-        if !self.admin_secret().exists() {
+        if cluster.admin_secret.is_none() && !self.admin_secret(cluster).exists() {
             // A random key also works as a secret.
-            SecretsKey::make(&self.admin_secret()).map_err(failed)?;
+            SecretsKey::make(&self.admin_secret(cluster)).map_err(failed)?;
         }
         Ok(())
     }
@@ -131,7 +143,7 @@ impl LocalDirectory {
         if !cluster.access {
             return Ok(None);
         }
-        let read = Credentials::with_secret_of(FIRST_ADMINISTRATOR, &self.admin_secret());
+        let read = Credentials::with_secret_of(FIRST_ADMINISTRATOR, &self.admin_secret(cluster));
         read.map(Some).map_err(Failure::Failed)
     }
 
@@ -175,14 +187,14 @@ impl LocalDirectory {
     }
 
     /// Creates a node's directory and writes its configuration.
-    pub fn write_config(&self, cluster: &LocalCluster, node: &LocalNode) -> Result<(), Failure> {
+    pub fn write_config(&self, node: &LocalNode, options: &Options) -> Result<(), Failure> {
         let path = self.config_of(node);
         std::fs::create_dir_all(self.of_node(node))
-            .and_then(|()| std::fs::write(&path, self.options(cluster, node).to_toml()))
+            .and_then(|()| std::fs::write(&path, options.to_toml()))
             .map_err(|error| Failure::io(format!("write {}", path.display()), &error))
     }
 
-    /// The configuration of a node.
+    /// The configuration of a node, without the user's settings.
     pub fn options(&self, cluster: &LocalCluster, node: &LocalNode) -> Options {
         let mut options = Options::default();
         options.cluster.name = "local".to_owned();
@@ -202,7 +214,7 @@ impl LocalDirectory {
         if cluster.access {
             options.access.enabled = true;
             options.access.secrets_key = self.secrets_key();
-            options.access.admin_secret = self.admin_secret();
+            options.access.admin_secret = self.admin_secret(cluster);
         }
         options
     }
@@ -244,7 +256,13 @@ impl LocalCluster {
                 process: None,
             }
         };
-        LocalCluster { groups, base_port, access: false, nodes: (0..nodes).map(node).collect() }
+        LocalCluster {
+            groups,
+            base_port,
+            access: false,
+            admin_secret: None,
+            nodes: (0..nodes).map(node).collect(),
+        }
     }
 
     /// Distributes the nodes over this number of zones, in turn.
@@ -292,7 +310,7 @@ mod tests {
         let mut cluster = LocalCluster::new(NODES_MAX, 3, 8081);
         cluster.set_zones(2);
         for node in &cluster.nodes {
-            directory.write_config(&cluster, node).unwrap();
+            directory.write_config(node, &directory.options(&cluster, node)).unwrap();
             let options = Options::load(&directory.config_of(node), []).unwrap();
             assert_eq!((options.node_name(), options.cluster.broker_groups), (node.name.clone(), 3));
             assert_eq!((options.advertised(), &options.node.zone), (node.grpc.clone(), &node.zone));
