@@ -38,6 +38,7 @@ pub enum Begin {
 #[derive(Clone, Debug)]
 pub struct Puller {
     topic: String,
+    group: Option<String>,
     filter: v2::FilterExpression,
     from_replica: bool,
 }
@@ -45,7 +46,13 @@ pub struct Puller {
 impl Puller {
     /// With `from_replica` each broker answers from its own replica, which may lag behind the leader.
     pub fn new(topic: &str, filter: &v2::FilterExpression, from_replica: bool) -> Puller {
-        Puller { topic: topic.to_owned(), filter: filter.clone(), from_replica }
+        Puller { topic: topic.to_owned(), group: None, filter: filter.clone(), from_replica }
+    }
+
+    /// Names a consumer group in the pulls, for access control. Its progress does not change.
+    #[must_use]
+    pub fn of_group(self, group: Option<&str>) -> Puller {
+        Puller { group: group.map(str::to_owned), ..self }
     }
 
     /// Whether each broker answers from its own replica.
@@ -90,7 +97,7 @@ impl Puller {
         wait: Duration,
     ) -> Result<PullAnswer, ClientError> {
         let message = v2::PullMessageRequest {
-            group: None,
+            group: self.group.as_deref().map(resource),
             message_queue: self.queue(queue),
             offset,
             batch_size: i32::try_from(max).unwrap_or(i32::MAX),

@@ -95,8 +95,7 @@ pub fn put(body: &[u8], fields: &mut Map<String, Value>) {
 /// Adds `body` or `body_hex` with the bytes that the application sent. Unlike [`put`] it does not guess: the application may have
 /// sent a gzip file. A body that its client compressed stays so, with `gzip`, if it could not be sent again otherwise.
 pub fn put_exact(body: &[u8], is_compressed: bool, fields: &mut Map<String, Value>) {
-    let plain = is_compressed.then(|| decompressed(body, BODY_BYTES_MAX as usize)).flatten();
-    let plain = plain.and_then(|(plain, is_whole)| is_whole.then_some(plain));
+    let plain = is_compressed.then(|| undone(body, BODY_BYTES_MAX as usize)).flatten();
     if is_compressed && plain.is_none() {
         fields.insert("gzip".to_owned(), true.into());
     }
@@ -105,6 +104,16 @@ pub fn put_exact(body: &[u8], is_compressed: bool, fields: &mut Map<String, Valu
         Ok(text) => fields.insert("body".to_owned(), text.into()),
         Err(_) => fields.insert("body_hex".to_owned(), hex(bytes).into()),
     };
+}
+
+/// The bytes that the application sent: without the compression of its client.
+pub fn exact(body: &[u8], is_compressed: bool) -> Cow<'_, [u8]> {
+    is_compressed.then(|| undone(body, UNPACKED_BYTES_MAX)).flatten().map_or(body.into(), Cow::Owned)
+}
+
+/// The whole decompressed body, if it has at most `most` bytes.
+fn undone(body: &[u8], most: usize) -> Option<Vec<u8>> {
+    decompressed(body, most).and_then(|(plain, is_whole)| is_whole.then_some(plain))
 }
 
 /// The body as text, or a description of its bytes.

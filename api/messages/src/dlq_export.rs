@@ -14,6 +14,7 @@ use terminal::exit::Failure;
 use terminal::output::{line, note, spinner};
 
 use super::dlq::{SelectionArgs, facts, next_page, nothing};
+use super::work_file::{refuse_existing, rename_durably, with_suffix};
 use super::{body, work_queues};
 
 /// Arguments of `dlq export`.
@@ -45,12 +46,7 @@ pub struct ExportArgs {
 
 impl ExportArgs {
     pub async fn run(self) -> Result<(), Failure> {
-        // An earlier export may be the only copy of discarded dead letters.
-        if let Some(path) = self.out.as_ref().filter(|path| path.symlink_metadata().is_ok()) {
-            return Err(
-                Failure::Usage(format!("{} exists", path.display())).advise("name a new file with --out")
-            );
-        }
+        self.out.as_deref().map_or(Ok(()), refuse_existing)?;
         let broker = self.common.target.connect().await?;
         // An older node leaves out properties and message groups.
         work_queues::require(&broker, "`dlq export`").await?;
@@ -72,12 +68,11 @@ impl ExportArgs {
     /// The file gets its name when it is complete and durable: the next command may discard the dead letters.
     async fn export_to(&self, broker: &Broker, path: &Path) -> Result<u64, Failure> {
         let failed = |error: io::Error| Failure::io(format!("write {}", path.display()), &error);
-        let mut partial = path.as_os_str().to_owned();
-        partial.push(format!(".{}.partial", std::process::id()));
+        let partial = with_suffix(path, &format!(".{}.partial", std::process::id()));
         let mut file = BufWriter::new(File::create_new(&partial).map_err(failed)?);
         let exported = self.export(broker, |text| writeln!(file, "{text}").map_err(failed)).await;
         let exported =
-            exported.and_then(|count| finish(file, partial.as_ref(), path).map(|()| count).map_err(failed));
+            exported.and_then(|count| finish(file, &partial, path).map(|()| count).map_err(failed));
         if exported.is_err() {
             // The first error is the one to report.
             let _ = fs::remove_file(&partial);
@@ -124,8 +119,5 @@ fn json_line(letter: &admin::DeadLetter) -> String {
 }
 
 fn finish(file: BufWriter<File>, partial: &Path, path: &Path) -> io::Result<()> {
-    file.into_inner()?.sync_all()?;
-    fs::rename(partial, path)?;
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+    rename_durably(&file.into_inner()?, partial, path)
 }

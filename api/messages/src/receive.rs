@@ -1,25 +1,27 @@
 //! `ledgermq receive`
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use client::access::{Broker, ClientError};
 use client::consumer::{Consumer, POLL_MARGIN, POLL_WAIT_MIN, Poll};
 use client::session::{Role, Session, sql_filter, tag_filter};
 use machine::filter::SqlFilter;
 use proto::v2;
-use terminal::Running;
 use terminal::exit::Failure;
-use terminal::output::{self, OutputArgs, note};
+use terminal::output::{self, Format, OutputArgs, note};
 use terminal::signals::Signals;
 use terminal::target::TargetArgs;
+use terminal::{OUTPUT, Running};
 use tokio::time::Instant;
 use wire::values::parse_duration;
 
+use super::body;
+use super::handover::{Handover, sync_if_regular};
 use super::outage::Outage;
 use super::pull::PullArgs;
 use super::received::{text, value};
@@ -35,11 +37,24 @@ const GIVE_BACK_WITHIN: Duration = Duration::from_secs(5);
 /// How long `--follow` waits for a message: 136 years.
 pub const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
 
+/// The output formats of all commands, and one for pipes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum ReceiveFormat {
+    /// for people
+    #[default]
+    Text,
+    /// for programs
+    Json,
+    /// only the bodies, one in each line
+    Raw,
+}
+
 /// Arguments of `receive`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   ledgermq receive demo --group g
   ledgermq receive demo --group g --max 100 -o json
+  ledgermq receive orders --group report --max 100 -o raw | jq .amount
   ledgermq receive orders --group audit --tag 'paid||refunded' --no-ack
   ledgermq receive orders --group billing --receipts --invisible 5m
   ledgermq receive orders --follow
@@ -48,9 +63,9 @@ pub const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
   ledgermq receive orders --pull --from 2h --from-replica --max 1000 -o json
   ledgermq receive orders --group big --sql \"amount > 100 AND city IN ('Paris', 'Rome')\"
 
-With --group, the command prints and acknowledges each message. With --broadcast or --pull it reads every message from
---from on, and other consumers still get them all. It ends after --max messages, or when none arrives within --wait.
-Exits with 3 if there was no message at all.
+With --group, the command prints each message, and acknowledges only those that were written. With --broadcast or --pull it reads
+every message from --from on, and other consumers still get them all. It ends after --max messages, or when none arrives within
+--wait. Exits with 3 if there was no message at all.
 
 With --follow it does not end: it prints messages as they come, until Ctrl-C. Alone, it shows new messages without a consumer
 group. With --group it also acknowledges them.
@@ -113,8 +128,9 @@ pub struct ReceiveArgs {
     told: OnceLock<()>,
     #[command(flatten)]
     target: TargetArgs,
-    #[command(flatten)]
-    output: OutputArgs,
+    /// Output format
+    #[arg(short = 'o', long, value_enum, default_value_t, value_name = "FORMAT", help_heading = OUTPUT)]
+    output: ReceiveFormat,
 }
 
 /// The reason why a receive ends.
@@ -166,6 +182,9 @@ impl ReceiveArgs {
                 "--nack, --receipts and --lite need a consumer group: add --group G".to_owned(),
             ));
         }
+        if self.receipts && self.output == ReceiveFormat::Raw {
+            return Err(Failure::Usage("-o raw prints no receipts".to_owned()).advise("use -o json"));
+        }
         // Without a broker, the file of an earlier command stays as it is.
         let broker = self.target.connect().await?;
         if let Some(path) = &self.out {
@@ -216,7 +235,14 @@ impl ReceiveArgs {
                 Failure::topic_error(error, &self.topic)
             }
             Stop::Broker(error) => Failure::group_error(error, &self.group),
-            Stop::Output(error) => output::lost(&error),
+            Stop::Output(error) => {
+                if error.kind() == ErrorKind::BrokenPipe && self.output == ReceiveFormat::Text {
+                    note(
+                        "note: the reader of the output has ended. Programs such as jq need -o raw or -o json",
+                    );
+                }
+                output::lost(&error)
+            }
             Stop::Body(failure) => failure,
         }
     }
@@ -356,9 +382,14 @@ impl ReceiveArgs {
         let received = tokio::time::timeout(patience, consumer.receive(&poll)).await;
         let Ok(received) = received else { return Ok(None) };
         let messages = received?;
-        let printed = messages.iter().try_for_each(|message| self.print(message));
         progress.has_printed |= !messages.is_empty();
-        if printed.is_err() || self.no_ack || self.nack {
+        let acknowledges = !(self.no_ack || self.nack || self.receipts);
+        let (written, printed) = match acknowledges {
+            true => self.hand_over(&messages),
+            false => (0, messages.iter().try_for_each(|message| self.print(message))),
+        };
+        let (written, others) = messages.split_at(written);
+        if printed.is_err() || !self.receipts {
             // After an error, some messages were not printed. Then no delivery counts as an attempt.
             let counts = self.nack && printed.is_ok();
             let lease = |message: &v2::Message| Leased {
@@ -366,10 +397,10 @@ impl ReceiveArgs {
                 message: message.clone(),
                 counts,
             };
-            progress.leased.extend(messages.iter().map(lease));
-            printed?;
-        } else if !messages.is_empty() && !self.receipts {
-            for result in self.acknowledge(&consumer, brokers, &messages).await? {
+            progress.leased.extend(others.iter().map(lease));
+        }
+        if !written.is_empty() {
+            for result in self.acknowledge(&consumer, brokers, written).await? {
                 if let Err(error) = result {
                     note(&format!(
                         "warning: a message was not acknowledged and will be redelivered: {error}"
@@ -377,7 +408,31 @@ impl ReceiveArgs {
                 }
             }
         }
-        Ok(Some(messages.len() as u64))
+        printed.map(|()| Some(messages.len() as u64))
+    }
+
+    /// Prints messages. Returns how many of the first ones have arrived, and so may be acknowledged.
+    fn hand_over(&self, messages: &[v2::Message]) -> (usize, Result<(), Stop>) {
+        let (handover, mut written) = (Handover::begin(self.invisible), 0);
+        let printed = messages.iter().try_for_each(|message| {
+            self.print(message)?;
+            handover.until_read().map_err(Stop::Output)?;
+            written += 1;
+            Ok(())
+        });
+        let synced = || -> Result<(), Stop> {
+            self.written.get().map_or(Ok(()), sync_if_regular).map_err(|error| self.body_failure(&error))?;
+            handover.sync().map_err(Stop::Output)
+        };
+        match (written > 0).then(synced) {
+            Some(Err(stop)) => (0, Err(stop)),
+            _ => (written, printed),
+        }
+    }
+
+    fn body_failure(&self, error: &io::Error) -> Stop {
+        let path = self.out.clone().unwrap_or_default();
+        Stop::Body(Failure::io(format!("write a body to {}", path.display()), error))
     }
 
     /// Acknowledges messages. After a failure it tries again until the lease expires, at all brokers in turn: the one that
@@ -408,19 +463,26 @@ impl ReceiveArgs {
 
     /// Prints a message. Its body is written to the file before the message is acknowledged.
     fn print(&self, message: &v2::Message) -> Result<(), Stop> {
-        if let (Some(path), Some(mut file)) = (&self.out, self.written.get()) {
-            let failed =
-                |error: io::Error| Failure::io(format!("write a body to {}", path.display()), &error);
-            file.write_all(&message.body).map_err(|error| Stop::Body(failed(error)))?;
+        if let Some(mut file) = self.written.get() {
+            file.write_all(&message.body).map_err(|error| self.body_failure(&error))?;
         }
-        let system = message.system_properties.as_ref().filter(|_| self.receipts);
-        let receipt = system.and_then(|system| system.receipt_handle.as_deref());
+        let system = message.system_properties.as_ref();
+        let output = match self.output {
+            ReceiveFormat::Text => OutputArgs { output: Format::Text },
+            ReceiveFormat::Json => OutputArgs { output: Format::Json },
+            ReceiveFormat::Raw => {
+                let is_compressed = system.is_some_and(|system| system.body_encoding() == v2::Encoding::Gzip);
+                return output::try_raw_line(&body::exact(&message.body, is_compressed))
+                    .map_err(Stop::Output);
+            }
+        };
+        let receipt = system.filter(|_| self.receipts).and_then(|system| system.receipt_handle.as_deref());
         let mut value = value(message);
         if let Some(receipt) = receipt {
             value["receipt"] = receipt.into();
         }
         let last_line = receipt.map_or(String::new(), |receipt| format!("\n  receipt {receipt}"));
-        self.output.try_print(&value, || text(message) + &last_line).map_err(Stop::Output)
+        output.try_print(&value, || text(message) + &last_line).map_err(Stop::Output)
     }
 }
 

@@ -2,13 +2,12 @@
 
 use std::fs::File;
 use std::io::{ErrorKind, Read};
-use std::iter::Peekable;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
-use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use client::access::{Broker, ClientError, remark, resource};
 use client::producer::{Producer, Sent};
 use proto::v2;
@@ -23,11 +22,12 @@ use wire::properties::{ACKNOWLEDGE, TIMER_KEY};
 use wire::shell::word;
 use wire::values::parse_duration;
 
+use super::input::InputArgs;
 use super::limits::{ACKNOWLEDGING_MESSAGES_MAX, BODY_BYTES_MAX, SEND_BATCH_BYTES_MAX, SEND_BATCH_MAX};
-use super::send_file::{self, Content};
-use super::work_queues;
+use super::record::{Due, Record};
+use super::{send_file, work_queues};
 
-/// The body if none is given.
+/// The body without --body and without a pipe.
 const GREETING: &str = "hello";
 
 /// The delay levels of the 4.x clients, in seconds.
@@ -47,7 +47,7 @@ pub enum TransactionEnd {
 
 /// Arguments of `send`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:
+#[command(group = ArgGroup::new("rows").multiple(true), after_help = "Examples:
   ledgermq send demo --body hello
   date | ledgermq send demo
   ledgermq send orders --body '{\"id\": 7}' --key 7 --tag paid
@@ -55,12 +55,17 @@ pub enum TransactionEnd {
   ledgermq send demo --body later --delay 10s
   ledgermq send orders --body unpaid --timer-key order-4711 --delay 30m
   ledgermq send invoices --body done --acknowledge RECEIPT
+  tail -f app.log | ledgermq send logs --lines
   ledgermq send orders --from-file letters.jsonl
+  ledgermq send customers --from-file customers.csv --key-column id
   ledgermq send demo --body 'load {i}' --count 1000
   ledgermq send alarms --body fire --priority 7
   ledgermq send demo --body 'all or nothing' --transaction commit
 
 Exits with 0 when all messages are stored durably on a majority of the replicas.
+
+A CSV row or a JSON object with a `body` names the fields of its message: key, tag, message_group, delay, priority. Its other columns
+become properties. A row without a `body` is sent as a JSON object. Options such as --tag apply to all messages of a file.
 
 With --acknowledge, the broker stores the messages and acknowledges the receipts in one step. If a lease has ended, it does neither.
 So each input has exactly one result. Create both topics with the same --broker-group if the broker asks for that.")]
@@ -71,11 +76,13 @@ pub struct SendArgs {
     /// message's number [default: hello]
     #[arg(long, value_name = "TEXT|-")]
     body: Option<String>,
-    /// Send the messages in this file, as `dlq export` writes them: one JSON object a line, with body or body_hex, and
-    /// optionally tag, keys, properties and message_group. They get new ids
-    #[arg(long, value_name = "FILE|-",
-        conflicts_with_all = ["body", "keys", "tag", "message_group", "properties", "count", "timer_key"])]
+    /// Send the messages in this file: JSON Lines as `dlq export` and `topic export` write them, other JSON Lines, or CSV.
+    /// They get new ids
+    #[arg(long, value_name = "FILE|-", group = "rows", conflicts_with_all = ["body", "count", "timer_key"])]
     from_file: Option<PathBuf>,
+    /// Send a message for each line of standard input, or of --from-file. Empty lines are skipped
+    #[arg(long, group = "rows", conflicts_with_all = ["body", "count", "timer_key", "format"])]
+    pub(super) lines: bool,
     /// A key to find the message by; may be repeated
     #[arg(long = "key", value_name = "KEY")]
     keys: Vec<String>,
@@ -108,10 +115,10 @@ pub struct SendArgs {
     timer_key: Option<String>,
     /// In the same step, acknowledge the message with this receipt, from `receive --receipts`; may be repeated
     #[arg(long = "acknowledge", value_name = "RECEIPT", value_delimiter = ',', conflicts_with_all = ["transaction", "lite"])]
-    receipts: Vec<String>,
+    pub(super) receipts: Vec<String>,
     /// Send the message in a transaction, and end the transaction like this
     #[arg(long, value_enum, value_name = "END", conflicts_with_all = ["delay", "at", "delay_level"])]
-    transaction: Option<TransactionEnd>,
+    pub(super) transaction: Option<TransactionEnd>,
     /// The lite topic of the message, in a topic of type lite
     #[arg(long, value_name = "NAME", conflicts_with_all = ["delay", "at", "delay_level", "transaction", "message_group"])]
     lite: Option<String>,
@@ -120,7 +127,9 @@ pub struct SendArgs {
     count: Option<u64>,
     /// Timeout for each message. Until then, a send is repeated if the topic is at its maximum rate or backlog
     #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = parse_duration)]
-    timeout: Duration,
+    pub(super) timeout: Duration,
+    #[command(flatten)]
+    pub(super) input: InputArgs,
     #[command(flatten)]
     target: TargetArgs,
     #[command(flatten)]
@@ -142,61 +151,25 @@ impl SendArgs {
     async fn execute(mut self) -> Result<(), Failure> {
         self.receipts.sort_unstable();
         self.receipts.dedup();
-        let (contents, count) = self.contents()?;
-        let mut contents = contents.peekable();
-        let broker = self.target.connect().await?;
-        let about = |error| Failure::topic_error(error, &self.topic);
-        let producer = Producer::open(&broker, &self.topic, self.timeout).await.map_err(about)?;
-        if let Some(option) = self.work_queue_option() {
-            work_queues::require_everywhere(&broker, &self.topic, option).await?;
+        if let Some(path) = self.from_file.as_deref().or(self.lines.then_some(Path::new("-"))) {
+            return send_file::run(&self, path).await;
         }
-        let ids = MessageIds::new();
+        let (body, count) = (self.read_body()?, self.count.unwrap_or(1));
+        let most = self.batch_max(&body, count)?;
+        let mut sending = Sending::open(&self, Some(count)).await?;
         let bar = progress(count, "sending");
-        let (mut number, mut told) = (0, false);
-        while number < count {
-            let messages = self.messages(&ids, self.batch(&mut contents)?);
-            let sent_ids: Vec<String> = messages.iter().map(message_id).collect();
-            let results = producer.send(messages, self.timeout).await;
-            let results = results.map_err(|error| self.failure(error, number))?;
-            if results.len() != sent_ids.len() {
-                return Err(Failure::from(ClientError::Refused {
-                    code: v2::Code::InternalServerError,
-                    message: "the broker's answer does not have one result per message".to_owned(),
-                }));
-            }
-            if let Some(remark) = results.first().and_then(|sent| remark(sent.entry.status.as_ref()))
-                && !std::mem::replace(&mut told, true)
-            {
-                note(&format!("note: {remark}"));
-            }
-            for (id, sent) in sent_ids.iter().zip(&results) {
-                self.end_transaction(&broker, &sent.entry).await?;
-                self.print(id, sent, number, count);
-                number += 1;
+        while sending.sent < count {
+            let numbers = (sending.sent..count).take(most);
+            let messages = sending.messages(numbers.map(|number| self.record(&body, number)).collect());
+            let results = sending.producer.send(messages, self.timeout).await;
+            for sent in results.map_err(|error| self.failure(error, sending.sent))? {
+                sending.stored(&sent, None).await?;
                 bar.inc(1);
             }
         }
         bar.finish_and_clear();
-        if count > 1 && self.output.output == Format::Text {
-            line(&format!(
-                "sent {count} messages to {}{}{}",
-                self.topic,
-                self.acknowledged(),
-                self.how_to_go_on()
-            ));
-        }
+        sending.finish();
         Ok(())
-    }
-
-    /// The contents of the messages, and their number.
-    fn contents(&self) -> Result<(Box<dyn Iterator<Item = Content> + '_>, u64), Failure> {
-        if let Some(path) = &self.from_file {
-            let contents = send_file::read(path)?;
-            let count = contents.len() as u64;
-            return Ok((Box::new(contents.into_iter()), count));
-        }
-        let (body, count) = (self.read_body()?, self.count.unwrap_or(1));
-        Ok((Box::new((0..count).map(move |number| self.content(&body, number))), count))
     }
 
     /// An option that a node from before work queues would take for an ordinary property.
@@ -206,35 +179,22 @@ impl SendArgs {
             .or(self.timer_key.as_ref().map(|_| "--timer-key"))
     }
 
-    /// The contents of the next call: several small ones of the same message group, one large one, or one of a transaction. A
-    /// lease can be acknowledged only once, so such a send has a single call.
-    fn batch(&self, contents: &mut Peekable<impl Iterator<Item = Content>>) -> Result<Vec<Content>, Failure> {
-        let is_one_step = !self.receipts.is_empty();
-        let (most, bytes_max) = match is_one_step {
-            true => (ACKNOWLEDGING_MESSAGES_MAX, BODY_BYTES_MAX as usize),
-            false if self.transaction.is_some() => (1, 0),
-            false => (SEND_BATCH_MAX, SEND_BATCH_BYTES_MAX),
-        };
-        let mut batch = Vec::from_iter(contents.next());
-        let mut bytes: usize = batch.iter().map(|content| content.body.len()).sum();
-        while let Some(next) = contents.next_if(|next| {
-            let is_alike = is_one_step || next.message_group == batch[0].message_group;
-            is_alike && batch.len() < most && bytes + next.body.len() <= bytes_max
-        }) {
-            bytes += next.body.len();
-            batch.push(next);
+    /// The number of messages in a call: several small ones, one large one, or one of a transaction. A lease can be
+    /// acknowledged only once, so such a send has a single call.
+    fn batch_max(&self, body: &[u8], count: u64) -> Result<usize, Failure> {
+        let longest = self.record(body, count - 1).body.len();
+        if !self.receipts.is_empty() {
+            let count = count as usize;
+            return check_one_step(count, count.saturating_mul(longest)).map(|()| count);
         }
-        if is_one_step && contents.peek().is_some() {
-            let limit = format!(
-                "a send that acknowledges can have at most {most} messages and {bytes_max} bytes of bodies"
-            );
-            return Err(Failure::Usage(limit).advise("send fewer or smaller messages"));
-        }
-        Ok(batch)
+        Ok(match self.transaction {
+            Some(_) => 1,
+            None => (SEND_BATCH_BYTES_MAX / longest.max(1)).clamp(1, SEND_BATCH_MAX),
+        })
     }
 
     /// The failure of a call, after `sent` messages.
-    fn failure(&self, error: ClientError, sent: u64) -> Failure {
+    pub(super) fn failure(&self, error: ClientError, sent: u64) -> Failure {
         let is_lease = error.code() == Some(v2::Code::InvalidReceiptHandle);
         let failure = Failure::topic_error(error, &self.topic);
         match sent {
@@ -256,8 +216,8 @@ impl SendArgs {
     }
 
     /// Prints a sent message. With several messages, text output shows only the progress.
-    fn print(&self, id: &str, sent: &Sent, number: u64, count: u64) {
-        let entry = &sent.entry;
+    fn print(&self, sent: &Sent, number: u64, input_line: Option<u64>, is_alone: bool) {
+        let (entry, id) = (&sent.entry, &sent.entry.message_id);
         let mut value = json!({
             "topic": self.topic, "message_id": id, "queue": sent.queue, "offset": entry.offset, "number": number,
         });
@@ -267,6 +227,9 @@ impl SendArgs {
             if !text.is_empty() {
                 value[name] = json!(text);
             }
+        }
+        if let Some(input_line) = input_line {
+            value["line"] = json!(input_line);
         }
         if let Some(key) = &self.timer_key {
             value["timer_key"] = json!(key);
@@ -281,7 +244,7 @@ impl SendArgs {
                 Err(error) if error.kind() == ErrorKind::BrokenPipe => {}
                 Err(error) => lost(&error),
             },
-            Format::Text if count == 1 => line(&self.told(id, sent)),
+            Format::Text if is_alone => line(&self.told(id, sent)),
             Format::Text => {}
         }
     }
@@ -323,38 +286,17 @@ impl SendArgs {
                 "; their transactions are open, and listed by `ledgermq transaction list{flags}`"
             );
         }
-        match self.due(SystemTime::now()) {
+        match self.due() {
             Some(_) => "; to cancel one before its delivery, send with -o json, which has the recall handles"
                 .to_owned(),
             None => String::new(),
         }
     }
 
-    async fn end_transaction(&self, broker: &Broker, entry: &v2::SendResultEntry) -> Result<(), Failure> {
-        let resolution = match self.transaction {
-            Some(TransactionEnd::Commit) => v2::TransactionResolution::Commit,
-            Some(TransactionEnd::Rollback) => v2::TransactionResolution::Rollback,
-            Some(TransactionEnd::LeaveOpen) | None => return Ok(()),
-        };
-        let request = v2::EndTransactionRequest {
-            topic: Some(resource(&self.topic)),
-            message_id: entry.message_id.clone(),
-            transaction_id: entry.transaction_id.clone(),
-            resolution: resolution as i32,
-            source: v2::TransactionSource::SourceClient as i32,
-            ..Default::default()
-        };
-        let result = broker.messaging().end_transaction(broker.headers.request(request, self.timeout)).await;
-        let ended = broker.answer(result).and_then(|answer| ClientError::of_answer(answer.status));
-        ended.map_err(|error| left_open(error, entry))
-    }
-
-    /// The delivery time, if the message is delayed.
-    fn due(&self, now: SystemTime) -> Option<SystemTime> {
+    /// The delivery time, if the messages are delayed.
+    fn due(&self) -> Option<Due> {
         let level = self.delay_level.map(|level| DELAY_LEVELS_SECONDS[usize::from(level) - 1]);
-        let delay = self.delay.or(level.map(Duration::from_secs));
-        let at = self.at.map(|at| SystemTime::UNIX_EPOCH + Duration::from_millis(at.max(0) as u64));
-        delay.map(|delay| now + delay).or(at)
+        self.delay.or(level.map(Duration::from_secs)).map(Due::After).or(self.at.map(Due::At))
     }
 
     fn read_body(&self) -> Result<Vec<u8>, Failure> {
@@ -369,75 +311,147 @@ impl SendArgs {
         if body.len() as u64 > BODY_BYTES_MAX {
             return Err(Failure::Usage(format!("the body is larger than {BODY_BYTES_MAX} bytes")));
         }
-        if body.is_empty() && self.body.is_none() {
-            return Ok(GREETING.into());
-        }
         if body.is_empty() {
-            return Err(Failure::Usage("standard input is empty: a message needs a body".to_owned()));
+            return Err(Failure::Usage("standard input is empty, so nothing was sent".to_owned())
+                .advise("check the command before the pipe, or give the body with --body"));
+        }
+        if is_json_lines(&body) {
+            note("note: all lines of the input are one message; --lines sends a message for each line");
         }
         Ok(body)
     }
 
-    fn content(&self, body: &[u8], number: u64) -> Content {
+    fn record(&self, body: &[u8], number: u64) -> Record {
         let body = match &self.body {
             Some(text) if self.count.is_some() && text.contains("{i}") => {
                 text.replace("{i}", &number.to_string()).into_bytes()
             }
             _ => body.to_vec(),
         };
-        Content {
-            body,
-            is_compressed: false,
-            tag: self.tag.clone(),
-            keys: self.keys.clone(),
-            message_group: self.message_group.clone(),
-            properties: self.properties.iter().cloned().collect(),
-        }
+        Record { body, ..Record::default() }
     }
 
-    /// The messages of one call.
-    fn messages(&self, ids: &MessageIds, mut batch: Vec<Content>) -> Vec<v2::Message> {
-        let properties = &mut batch[0].properties;
-        if !self.receipts.is_empty() {
-            properties.insert(ACKNOWLEDGE.to_owned(), self.receipts.join(","));
+    /// Adds the options to a record. Its own fields count first.
+    fn completed(&self, mut record: Record) -> Record {
+        record.keys.extend(self.keys.iter().cloned());
+        Record {
+            tag: record.tag.or_else(|| self.tag.clone()),
+            message_group: record.message_group.or_else(|| self.message_group.clone()),
+            properties: self.properties.iter().cloned().chain(record.properties).collect(),
+            priority: record.priority.or(self.priority),
+            lite_topic: record.lite_topic.or_else(|| self.lite.clone()),
+            due: record.due.or(self.due()),
+            ..record
         }
-        properties.extend(self.timer_key.clone().map(|key| (TIMER_KEY.to_owned(), key)));
-        batch.into_iter().map(|content| self.message(ids, content)).collect()
+    }
+}
+
+/// The command while it sends.
+pub(super) struct Sending<'a> {
+    args: &'a SendArgs,
+    broker: Broker,
+    pub producer: Producer,
+    ids: MessageIds,
+    /// Whether the command is known to have a single message.
+    is_alone: bool,
+    /// The number of messages that are stored.
+    pub sent: u64,
+    has_remarked: bool,
+}
+
+impl<'a> Sending<'a> {
+    /// `count`: the number of messages, if it is known.
+    pub async fn open(args: &'a SendArgs, count: Option<u64>) -> Result<Sending<'a>, Failure> {
+        let broker = args.target.connect().await?;
+        let producer = Producer::open(&broker, &args.topic, args.timeout).await;
+        let producer = producer.map_err(|error| Failure::topic_error(error, &args.topic))?;
+        if let Some(option) = args.work_queue_option() {
+            work_queues::require_everywhere(&broker, &args.topic, option).await?;
+        }
+        let (ids, is_alone) = (MessageIds::new(), count == Some(1));
+        Ok(Sending { args, broker, producer, ids, is_alone, sent: 0, has_remarked: false })
     }
 
-    fn message(&self, ids: &MessageIds, content: Content) -> v2::Message {
-        let Content { body, is_compressed, tag, keys, message_group, properties } = content;
-        let encoding = if is_compressed { v2::Encoding::Gzip } else { v2::Encoding::Identity };
-        let now = SystemTime::now();
-        let due = self.due(now);
-        let kind = match (self.transaction, due, &message_group) {
-            (Some(_), ..) => v2::MessageType::Transaction,
-            (None, Some(_), _) => v2::MessageType::Delay,
-            (None, None, Some(_)) => v2::MessageType::Fifo,
-            (None, None, None) if self.priority.is_some() => v2::MessageType::Priority,
-            (None, None, None) if self.lite.is_some() => v2::MessageType::Lite,
-            (None, None, None) => v2::MessageType::Normal,
+    /// The messages of one call. They are new ones, even if the records were exported.
+    pub fn messages(&self, mut records: Vec<Record>) -> Vec<v2::Message> {
+        let (args, properties) = (self.args, &mut records[0].properties);
+        if !args.receipts.is_empty() {
+            properties.insert(ACKNOWLEDGE.to_owned(), args.receipts.join(","));
+        }
+        properties.extend(args.timer_key.clone().map(|key| (TIMER_KEY.to_owned(), key)));
+        let message = |record| {
+            let new = Record { message_id: self.ids.next(), born_unix_ms: None, born_host: None, ..record };
+            args.completed(new).into_message(&args.topic, args.transaction.is_some())
         };
-        v2::Message {
-            topic: Some(resource(&self.topic)),
-            user_properties: properties.into_iter().collect(),
-            system_properties: Some(v2::SystemProperties {
-                tag,
-                keys,
-                message_id: ids.next(),
-                body_encoding: encoding as i32,
-                message_type: kind as i32,
-                born_timestamp: Some(now.into()),
-                born_host: "localhost".to_owned(),
-                delivery_timestamp: due.map(Into::into),
-                message_group,
-                priority: self.priority,
-                lite_topic: self.lite.clone(),
-                ..Default::default()
-            }),
-            body: body.into(),
+        records.into_iter().map(message).collect()
+    }
+
+    /// Counts a stored message, ends its transaction, and prints it. `input_line`: its line in a file.
+    pub async fn stored(&mut self, sent: &Sent, input_line: Option<u64>) -> Result<(), Failure> {
+        let (args, number) = (self.args, self.sent);
+        self.sent += 1;
+        if let Some(remark) = remark(sent.entry.status.as_ref())
+            && !std::mem::replace(&mut self.has_remarked, true)
+        {
+            note(&format!("note: {remark}"));
+        }
+        let resolution = match args.transaction {
+            Some(TransactionEnd::Commit) => Some(v2::TransactionResolution::Commit),
+            Some(TransactionEnd::Rollback) => Some(v2::TransactionResolution::Rollback),
+            Some(TransactionEnd::LeaveOpen) | None => None,
+        };
+        if let Some(resolution) = resolution {
+            end_transaction(&self.broker, &args.topic, &sent.entry, resolution, args.timeout).await?;
+        }
+        args.print(sent, number, input_line, self.is_alone);
+        Ok(())
+    }
+
+    /// Prints the result of several messages.
+    pub fn finish(&self) {
+        let Sending { args, sent, .. } = self;
+        if !self.is_alone && args.output.output == Format::Text {
+            let messages = if *sent == 1 { "message" } else { "messages" };
+            line(&format!(
+                "sent {sent} {messages} to {}{}{}",
+                args.topic,
+                args.acknowledged(),
+                args.how_to_go_on()
+            ));
         }
     }
+}
+
+/// Checks that a send that acknowledges fits into one call.
+pub(super) fn check_one_step(messages: usize, bytes: usize) -> Result<(), Failure> {
+    if messages <= ACKNOWLEDGING_MESSAGES_MAX && bytes as u64 <= BODY_BYTES_MAX {
+        return Ok(());
+    }
+    let limit = format!(
+        "a send that acknowledges can have at most {ACKNOWLEDGING_MESSAGES_MAX} messages and {BODY_BYTES_MAX} bytes of bodies"
+    );
+    Err(Failure::Usage(limit).advise("send fewer or smaller messages"))
+}
+
+/// Ends the transaction of a half message.
+pub(super) async fn end_transaction(
+    broker: &Broker,
+    topic: &str,
+    entry: &v2::SendResultEntry,
+    resolution: v2::TransactionResolution,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let request = v2::EndTransactionRequest {
+        topic: Some(resource(topic)),
+        message_id: entry.message_id.clone(),
+        transaction_id: entry.transaction_id.clone(),
+        resolution: resolution as i32,
+        source: v2::TransactionSource::SourceClient as i32,
+        ..Default::default()
+    };
+    let result = broker.messaging().end_transaction(broker.headers.request(request, timeout)).await;
+    let ended = broker.answer(result).and_then(|answer| ClientError::of_answer(answer.status));
+    ended.map_err(|error| left_open(error, entry))
 }
 
 /// The failure if a transaction could not be ended. Without its id, the message could only be sent again.
@@ -457,8 +471,10 @@ fn is_piped(input: impl AsFd) -> bool {
     kind.is_ok_and(|kind| kind.is_fifo() || kind.is_file())
 }
 
-fn message_id(message: &v2::Message) -> String {
-    message.system_properties.as_ref().map(|system| system.message_id.clone()).unwrap_or_default()
+/// Whether a body looks like several JSON objects, one in each line.
+fn is_json_lines(body: &[u8]) -> bool {
+    let mut lines = body.trim_ascii().split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    lines.clone().count() > 1 && lines.all(|line| line.starts_with(b"{") && line.ends_with(b"}"))
 }
 
 #[cfg(test)]

@@ -1,130 +1,200 @@
-//! Reads the messages of `ledgermq send --from-file`: one JSON object a line, as `dlq export` and `receive -o json` print them.
+//! `ledgermq send` with `--from-file` or `--lines`. After a failure it says which lines are stored.
 
-use std::collections::HashMap;
-use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
+use std::pin::pin;
+use std::time::Duration;
 
-use serde::Deserialize;
+use client::access::ClientError;
+use client::producer::{Producer, Sent, Unsent};
+use proto::v2;
 use terminal::exit::Failure;
-use wire::hex::unhex;
+use terminal::output::{progress, spinner};
+use terminal::signals::Signals;
 
-use super::limits::{BODY_BYTES_MAX, FILE_BYTES_MAX};
+use super::input::ranges::LineRanges;
+use super::input::{Input, Row};
+use super::limits::FILE_BATCH_MAX;
+use super::send::{SendArgs, Sending, check_one_step};
 
-/// The parts of a message that its producer chooses.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Content {
-    pub body: Vec<u8>,
-    pub is_compressed: bool,
-    pub tag: Option<String>,
-    pub keys: Vec<String>,
-    pub message_group: Option<String>,
-    pub properties: HashMap<String, String>,
-}
-
-/// A line of the file. Its other fields describe the old message, and are ignored.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Line {
-    body: Option<String>,
-    body_hex: Option<String>,
-    body_truncated: bool,
-    gzip: bool,
-    tag: Option<String>,
-    keys: Vec<String>,
-    message_group: Option<String>,
-    properties: HashMap<String, String>,
-}
-
-/// Reads all messages of a file; `-` is standard input.
-pub fn read(path: &Path) -> Result<Vec<Content>, Failure> {
-    if path == Path::new("-") {
-        return read_lines(std::io::stdin(), "standard input");
-    }
-    let name = path.display().to_string();
-    read_lines(
-        File::open(path).map_err(|error| Failure::Usage(format!("cannot read {name}: {error}")))?,
-        &name,
-    )
-}
-
-fn read_lines(input: impl Read, name: &str) -> Result<Vec<Content>, Failure> {
-    let (mut contents, mut bytes) = (Vec::new(), 0);
-    for (number, line) in (1_u64..).zip(BufReader::new(input.take(FILE_BYTES_MAX + 1)).split(b'\n')) {
-        let line = line.map_err(|error| Failure::io(format!("read {name}"), &error))?;
-        bytes += line.len() as u64 + 1;
-        if bytes > FILE_BYTES_MAX {
-            let large = Failure::Usage(format!("{name} is larger than {FILE_BYTES_MAX} bytes"));
-            return Err(large.advise("split it with `split -C 500M`, and send each part"));
-        }
-        if !line.trim_ascii().is_empty() {
-            contents.push(content(&line).map_err(|why| {
-                Failure::Usage(format!("line {number} of {name} {why}; nothing was sent"))
-                    .advise(r#"write one message a line, such as {"body": "hello"}"#)
-            })?);
-        }
-    }
-    match contents.is_empty() {
-        true => Err(Failure::Nothing(format!("{name} has no messages"))),
-        false => Ok(contents),
-    }
-}
-
-/// The error continues a sentence about the line.
-fn content(line: &[u8]) -> Result<Content, String> {
-    // serde also reads an array as a struct.
-    if !line.trim_ascii_start().starts_with(b"{") {
-        return Err("is not a JSON object".to_owned());
-    }
-    let line: Line = serde_json::from_slice(line).map_err(|error| {
-        format!("is not a message ({})", error.to_string().replace(" at line 1 column ", " at column "))
-    })?;
-    let body = match (line.body, line.body_hex) {
-        _ if line.body_truncated => return Err("has only the start of its body".to_owned()),
-        (Some(text), None) => text.into_bytes(),
-        (None, Some(digits)) => unhex(digits.as_bytes()).ok_or("has a body_hex that is not hexadecimal")?,
-        _ => return Err("needs either body or body_hex".to_owned()),
+/// Sends the messages of a file; `-` is standard input.
+pub async fn run(args: &SendArgs, path: &Path) -> Result<(), Failure> {
+    let input = Input::open(path, args.lines, &args.input)?;
+    let total = input.survey.map(|survey| survey.messages);
+    let mut load = Load {
+        args,
+        sending: Sending::open(args, total).await?,
+        input,
+        done: args.input.skip_lines.clone().unwrap_or_default(),
+        unknown: LineRanges::default(),
     };
-    if body.len() as u64 > BODY_BYTES_MAX {
-        return Err(format!("has a body of more than {BODY_BYTES_MAX} bytes"));
+    let bar = total.map_or_else(|| spinner("sending"), |total| progress(total, "sending"));
+    let result = load
+        .send_all(|sent| match total {
+            Some(_) => bar.set_position(sent),
+            None => bar.set_message(format!("sent {sent} messages")),
+        })
+        .await;
+    bar.finish_and_clear();
+    match result {
+        Ok(()) if load.sending.sent == 0 => Err(load.input.nothing()),
+        Ok(()) => {
+            load.sending.finish();
+            Ok(())
+        }
+        Err(failure) => Err(load.stopped(failure)),
     }
-    Ok(Content {
-        body,
-        is_compressed: line.gzip,
-        tag: line.tag.filter(|tag| !tag.is_empty()),
-        keys: line.keys,
-        message_group: line.message_group.filter(|group| !group.is_empty()),
-        properties: line.properties,
-    })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// An input while it is sent.
+struct Load<'a> {
+    args: &'a SendArgs,
+    sending: Sending<'a>,
+    input: Input,
+    /// The lines that a repeated command must skip.
+    done: LineRanges,
+    /// The lines that may be stored.
+    unknown: LineRanges,
+}
 
-    #[test]
-    fn text_and_bytes_are_read_and_other_fields_are_ignored() {
-        let lines = "{\"body\": \"a\", \"tag\": \"\", \"offset\": 7}\r\n\n{\"body_hex\": \"ff00\", \"gzip\": true, \"tag\": null}";
-        let text = Content { body: b"a".to_vec(), ..Content::default() };
-        let bytes = Content { body: vec![0xff, 0], is_compressed: true, ..Content::default() };
-        assert_eq!(read_lines(lines.as_bytes(), "f").unwrap(), [text, bytes]);
-    }
-
-    #[test]
-    fn a_malformed_line_is_named() {
-        for wrong in [
-            "hello",
-            r#"["a"]"#,
-            "{}",
-            r#"{"body": 7}"#,
-            r#"{"body": "a"#,
-            r#"{"body_hex": "f"}"#,
-            r#"{"body": "a", "body_hex": "ff"}"#,
-            r#"{"body": "a", "body_truncated": true}"#,
-        ] {
-            let failure = read_lines(format!("{{\"body\": \"a\"}}\n{wrong}\n").as_bytes(), "f").unwrap_err();
-            assert!(failure.to_string().starts_with("line 2 of f "), "{wrong}: {failure}");
-            assert_eq!(failure.json()["code"], "usage");
+impl Load<'_> {
+    async fn send_all(&mut self, show: impl Fn(u64)) -> Result<(), Failure> {
+        let mut signals = Signals::listen()?;
+        let interrupted = |name| Failure::Failed(format!("interrupted by {name}"));
+        loop {
+            let batch = tokio::select! {
+                biased;
+                name = signals.next() => return Err(interrupted(name)),
+                batch = self.batch() => batch?,
+            };
+            if batch.is_empty() {
+                return Ok(());
+            }
+            // The first signal waits for the answer, which says what is stored.
+            let mut call = pin!(self.send(batch));
+            let signal = tokio::select! {
+                sent = &mut call => {
+                    show(sent?);
+                    continue;
+                }
+                name = signals.next() => name,
+            };
+            tokio::select! {
+                sent = call => show(sent?),
+                _ = signals.next() => {}
+            }
+            return Err(interrupted(signal));
         }
     }
+
+    /// The rows of the next call. A lease can be acknowledged only once, so such a send has a single call.
+    async fn batch(&mut self) -> Result<Vec<Row>, Failure> {
+        if self.args.receipts.is_empty() {
+            return self.input.batch(if self.args.transaction.is_some() { 1 } else { FILE_BATCH_MAX }).await;
+        }
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        while let Some(row) = self.input.row().await? {
+            bytes += row.record.body.len();
+            rows.push(row);
+            check_one_step(rows.len(), bytes)?;
+        }
+        Ok(rows)
+    }
+
+    /// Sends rows in one call. Returns the number of all messages that were sent so far.
+    async fn send(&mut self, rows: Vec<Row>) -> Result<u64, Failure> {
+        let (lines, records): (Vec<u64>, Vec<_>) = rows.into_iter().map(|row| (row.line, row.record)).unzip();
+        let (messages, producer) = (self.sending.messages(records), &self.sending.producer);
+        self.unknown.add(lines[0], lines[lines.len() - 1]);
+        let result = match self.args.receipts.is_empty() {
+            true => send_until_refused(producer, messages, self.args.timeout).await,
+            false => producer.send_each(messages, self.args.timeout).await,
+        };
+        self.unknown = LineRanges::default();
+        let (stored, error, is_unknown) = match result {
+            Ok(all) => (all.into_iter().map(Some).collect(), None, false),
+            Err(Unsent { stored, error, is_unknown }) => (stored, Some(error), is_unknown),
+        };
+        let (mut first_missing, mut from) = (None, 1);
+        for (line, sent) in lines.into_iter().zip(stored) {
+            match sent {
+                Some(sent) => {
+                    self.done.add(from, line);
+                    self.sending.stored(&sent, Some(line)).await?;
+                }
+                None => {
+                    first_missing.get_or_insert(line);
+                    if is_unknown {
+                        self.unknown.add(from.max(first_missing.unwrap_or(line)), line);
+                    }
+                }
+            }
+            from = line + 1;
+        }
+        let Some(error) = error else { return Ok(self.sending.sent) };
+        let failure = self.args.failure(error, 0);
+        Err(match first_missing.filter(|_| self.args.receipts.is_empty()) {
+            Some(line) => failure.reworded(|text| format!("line {line} of {}: {text}", self.input.name)),
+            None => failure,
+        })
+    }
+
+    /// Adds to a failure what was sent, and how to send the rest.
+    fn stopped(&self, failure: Failure) -> Failure {
+        let (sent, Load { done, unknown, .. }) = (self.sending.sent, self);
+        let mut state = match sent {
+            0 if unknown.is_empty() => return failure.reworded(|text| sentence(&text, "nothing was sent")),
+            0 => "no message is known to be stored".to_owned(),
+            1 => "1 message was sent".to_owned(),
+            _ => format!("{sent} messages were sent"),
+        };
+        if !unknown.is_empty() {
+            state += &format!(", and lines {unknown} may be stored, so a repeat can store them twice");
+        }
+        let skip = if done.is_empty() { String::new() } else { format!(" with --skip-lines {done}") };
+        continued(failure, &state, &format!("to send the rest, repeat the command{skip}"))
+    }
+}
+
+/// As [`Producer::send_each`]. A broker refuses a whole call for one wrong message, and does not name it. So the messages are
+/// then sent one by one, up to the wrong one.
+pub async fn send_until_refused(
+    producer: &Producer,
+    messages: Vec<v2::Message>,
+    timeout: Duration,
+) -> Result<Vec<Sent>, Unsent> {
+    match producer.send_each(messages.clone(), timeout).await {
+        Err(Unsent { error: ClientError::Refused { .. }, stored, is_unknown: false })
+            if stored.len() > 1 && stored.iter().all(Option::is_none) => {}
+        result => return result,
+    }
+    let (count, mut all) = (messages.len(), Vec::new());
+    for message in messages {
+        match producer.send_each(vec![message], timeout).await {
+            Ok(sent) => all.extend(sent),
+            Err(unsent) => {
+                let mut stored: Vec<_> = all.into_iter().map(Some).collect();
+                stored.resize_with(count, || None);
+                return Err(Unsent { stored, ..unsent });
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// The failure of a command that has done a part of its work: with the state of the work, and the way to continue it.
+pub fn continued(failure: Failure, state: &str, next: &str) -> Failure {
+    let (cause, next) = match failure {
+        Failure::Advised { failure, next: first } => (*failure, format!("{first}. Then, {next}")),
+        cause => (cause, next.to_owned()),
+    };
+    let cause = match cause {
+        // Its exit code promises that nothing was done.
+        Failure::Usage(text) => Failure::Failed(text),
+        cause => cause,
+    };
+    cause.reworded(|text| sentence(&text, state)).advise(next)
+}
+
+fn sentence(cause: &str, state: &str) -> String {
+    format!("{}; {state}", cause.trim_end_matches('.'))
 }

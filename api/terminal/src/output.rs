@@ -112,6 +112,19 @@ pub fn try_line(text: &str) -> std::io::Result<()> {
     out.flush()
 }
 
+/// Prints bytes as they are, and a line feed unless they end with one. A terminal gets them as [`harmless`] text.
+///
+/// # Errors
+/// Standard output cannot be written.
+pub fn try_raw_line(bytes: &[u8]) -> std::io::Result<()> {
+    let (mut out, bytes) = (std::io::stdout().lock(), bytes.strip_suffix(b"\n").unwrap_or(bytes));
+    if out.is_terminal() {
+        return try_line(&String::from_utf8_lossy(bytes));
+    }
+    out.write_all(&[bytes, b"\n"].concat())?;
+    out.flush()
+}
+
 /// Makes [`fail`] and [`note`] print JSON: one object per line.
 pub fn errors_as_json() {
     JSON_ERRORS.store(true, Ordering::Relaxed);

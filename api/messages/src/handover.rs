@@ -1,0 +1,66 @@
+//! Finds out whether the output of `receive` has arrived, before its messages are acknowledged.
+//!
+//! A write to a pipe succeeds while the pipe's buffer has room, even if the reader is about to end. So the next message is written
+//! only when the reader has taken the last one: `| head -1` then takes one message, and not all that fit into the buffer.
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt;
+use std::time::{Duration, Instant};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::{Errno, ioctl_fionread};
+
+/// Maximum wait for the reader, for all messages of one receive. Some programs read only after the command has ended.
+const PATIENCE_MAX: Duration = Duration::from_secs(5);
+/// No event says that a pipe is empty. These are the shortest and the longest pause between two looks.
+const PAUSE_MIN: Duration = Duration::from_micros(20);
+const PAUSE_MAX: Duration = Duration::from_millis(5);
+
+/// Standard output, while the messages of one receive are written.
+pub struct Handover {
+    output: Option<File>,
+    /// The end of the wait for the reader of a pipe. `None` if there is no wait.
+    deadline: Option<Instant>,
+}
+
+impl Handover {
+    /// `lease`: the time in which the messages must be acknowledged.
+    pub fn begin(lease: Duration) -> Handover {
+        let output = io::stdout().as_fd().try_clone_to_owned().map(File::from).ok();
+        // A reader that is behind already is not waited for again.
+        let is_empty_pipe = |file: &File| {
+            file.metadata().is_ok_and(|it| it.file_type().is_fifo()) && ioctl_fionread(file) == Ok(0)
+        };
+        let waits = output.as_ref().is_some_and(is_empty_pipe);
+        Handover { output, deadline: waits.then(|| Instant::now() + PATIENCE_MAX.min(lease / 3)) }
+    }
+
+    /// Waits until the reader of a pipe has taken all that was written, or until the deadline. Fails if the reader ends first.
+    pub fn until_read(&self) -> io::Result<()> {
+        let (Some(pipe), Some(deadline)) = (&self.output, self.deadline) else { return Ok(()) };
+        let mut pause = PAUSE_MIN;
+        while ioctl_fionread(pipe)? > 0 && Instant::now() < deadline {
+            // Without requested events, only the end of the reader ends the pause.
+            let timeout = Timespec { tv_sec: 0, tv_nsec: pause.subsec_nanos().into() };
+            match poll(&mut [PollFd::new(pipe, PollFlags::empty())], Some(&timeout)) {
+                Ok(0) | Err(Errno::INTR) => pause = PAUSE_MAX.min(pause * 2),
+                Ok(_) if ioctl_fionread(pipe)? > 0 => return Err(ErrorKind::BrokenPipe.into()),
+                Ok(_) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the output durable if it is a file.
+    pub fn sync(&self) -> io::Result<()> {
+        self.output.as_ref().map_or(Ok(()), sync_if_regular)
+    }
+}
+
+/// Makes a regular file durable. Some file systems report a full disk only then.
+pub fn sync_if_regular(file: &File) -> io::Result<()> {
+    if file.metadata()?.is_file() { file.sync_data() } else { Ok(()) }
+}

@@ -1,0 +1,128 @@
+//! How far an import has come. It is saved before each call, so that only the messages of one call can be in doubt.
+
+use std::collections::HashSet;
+use std::fs::{self, File};
+use std::io::{self, BufReader, Write};
+use std::path::PathBuf;
+
+use machine::hash::{hash64, hash128};
+use serde::{Deserialize, Serialize};
+use terminal::exit::Failure;
+use wire::message_id::MessageIds;
+
+use super::limits::IMPORT_IDS_MAX;
+use super::record::Record;
+use super::work_file::{open_locked, rename_durably, with_suffix};
+
+/// The content of a state file.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct State {
+    /// The identity of the topic. `None` until it exists.
+    pub topic: Option<String>,
+    /// Makes the new ids of this import differ from those of another one.
+    pub salt: String,
+    /// The number of messages, from the start of the input, that the broker has answered.
+    pub done: u64,
+    /// Their digest: the import continues only with the same input.
+    pub digest: u64,
+    /// The number of them that the broker took for repeats.
+    pub repeats: u64,
+    /// The number of messages after them that may be stored.
+    pub in_doubt: usize,
+    /// For each queue, an offset before which those messages are not.
+    pub ends: Vec<u64>,
+}
+
+/// The locked file with a [`State`].
+pub struct StateFile {
+    pub path: PathBuf,
+    _locked: File,
+}
+
+impl StateFile {
+    /// Also returns the state of an interrupted import.
+    pub fn open(path: PathBuf) -> Result<(StateFile, Option<State>), Failure> {
+        let file =
+            open_locked(&path).map_err(|failure| failure.advise("name another place with --state FILE"))?;
+        let is_empty = file.metadata().is_ok_and(|metadata| metadata.len() == 0);
+        let state = (!is_empty).then(|| serde_json::from_reader(BufReader::new(&file))).transpose();
+        let state = state.map_err(|error| {
+            Failure::Usage(format!("{} is not the state of an import ({error})", path.display()))
+                .advise("name another file with --state")
+        })?;
+        Ok((StateFile { path, _locked: file }, state))
+    }
+
+    pub fn save(&mut self, state: &State) -> Result<(), Failure> {
+        let next = with_suffix(&self.path, ".new");
+        let mut file = open_locked(&next)?;
+        let json = serde_json::to_vec(state).expect("a state has string keys only");
+        let written = file.set_len(0).and_then(|()| file.write_all(&json));
+        written
+            .and_then(|()| rename_durably(&file, &next, &self.path))
+            .map_err(|error| self.failed(&error))?;
+        self._locked = file;
+        Ok(())
+    }
+
+    pub fn delete(&self) -> Result<(), Failure> {
+        fs::remove_file(&self.path).map_err(|error| self.failed(&error))
+    }
+
+    fn failed(&self, error: &io::Error) -> Failure {
+        Failure::io(format!("write {}", self.path.display()), error)
+    }
+}
+
+/// Chooses the ids of an input's messages. Each run of an import chooses the same ones.
+#[derive(Default)]
+pub struct Ids {
+    pub salt: String,
+    /// Whether every message gets a new id.
+    renews: bool,
+    /// The number of messages so far, and their digest.
+    pub count: u64,
+    pub digest: u64,
+    /// The number of messages whose id an earlier one had.
+    pub renamed: u64,
+    /// Hashes of the latest ids, and of those before them.
+    seen: [HashSet<u64>; 2],
+}
+
+impl Ids {
+    /// `salt`: that of an interrupted import.
+    pub fn new(salt: Option<String>, renews: bool) -> Ids {
+        Ids { salt: salt.unwrap_or_else(|| MessageIds::new().next()), renews, ..Ids::default() }
+    }
+
+    /// Gives the next record its id. Returns its ids without and with `--new-ids`, which may differ between the runs.
+    pub fn assign(&mut self, record: &mut Record) -> [String; 2] {
+        let (given, keys) = (std::mem::take(&mut record.message_id), record.keys.join(" "));
+        self.count += 1;
+        let before = [self.digest, hash64(&record.body)].map(u64::to_le_bytes).concat();
+        self.digest = hash64(&[&before, given.as_bytes(), keys.as_bytes()].concat());
+        let derived = |seed: &str| {
+            format!("{:032X}", hash128(format!("{seed} {} {}", self.count, self.digest).as_bytes()))
+        };
+        let (new, renamed) = (derived(&self.salt), derived(&given));
+        let kept = match given.is_empty() {
+            true => new.clone(),
+            false if self.is_first(&given) => given,
+            // A topic can have an id twice, as after `dlq resend`. The broker would not store the second message.
+            false => {
+                self.renamed += u64::from(!self.renews);
+                renamed
+            }
+        };
+        record.message_id = if self.renews { new.clone() } else { kept.clone() };
+        [kept, new]
+    }
+
+    fn is_first(&mut self, id: &str) -> bool {
+        if self.seen[0].len() >= IMPORT_IDS_MAX {
+            self.seen[1] = std::mem::take(&mut self.seen[0]);
+        }
+        let hash = hash64(id.as_bytes());
+        self.seen[0].insert(hash) && !self.seen[1].contains(&hash)
+    }
+}

@@ -1,0 +1,236 @@
+//! Makes a message from the columns of a CSV row, or from the fields of a JSON object.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use clap::Args;
+use serde_json::value::RawValue;
+use wire::hex::unhex;
+use wire::moment::{now_unix_ms, parse_future_unix_ms};
+use wire::properties::{DELETE_KEY, TIMER_KEY, is_reserved};
+use wire::values::parse_duration;
+
+use super::{INPUT, Problem};
+use crate::limits::BODY_BYTES_MAX;
+use crate::record::{Due, Record};
+
+/// Options that name columns.
+#[derive(Clone, Debug, Default, Args)]
+pub struct ColumnArgs {
+    /// The column or JSON field with a key; may be repeated
+    #[arg(long, value_name = "NAME", requires = "rows", help_heading = INPUT)]
+    pub key_column: Vec<String>,
+    /// The column or JSON field with the tag
+    #[arg(long, value_name = "NAME", requires = "rows", help_heading = INPUT)]
+    pub tag_column: Option<String>,
+    /// The column or JSON field with the message group
+    #[arg(long, value_name = "NAME", requires = "rows", help_heading = INPUT)]
+    pub message_group_column: Option<String>,
+    /// The column or JSON field with the delay, such as 10s, or with the delivery time
+    #[arg(long, value_name = "NAME", requires = "rows", help_heading = INPUT)]
+    pub delay_column: Option<String>,
+    /// A column or JSON field that becomes a property; may be repeated
+    #[arg(long, value_name = "NAME", requires = "rows", help_heading = INPUT)]
+    pub property_column: Vec<String>,
+    /// The column or JSON field with the body [default: body; without it, the whole row as a JSON object]
+    #[arg(long, value_name = "NAME", requires = "rows", help_heading = INPUT)]
+    pub body_column: Option<String>,
+    /// Send the whole row as a JSON object, even if it has a column with the name body
+    #[arg(long, requires = "rows", conflicts_with = "body_column", help_heading = INPUT)]
+    pub whole_row: bool,
+}
+
+/// A value in a row.
+#[derive(Clone, Copy, Debug)]
+pub enum Cell<'a> {
+    Csv(&'a str),
+    /// As it is written, so that numbers keep their digits.
+    Json(&'a RawValue),
+}
+
+/// The values of a row, with their names.
+pub type Cells<'a> = [(&'a str, Cell<'a>)];
+
+impl ColumnArgs {
+    /// The columns that the options name, each with the field of the message that it fills.
+    pub fn named(&self) -> impl Iterator<Item = (&str, &'static str)> {
+        let options = [
+            (self.key_column.as_slice(), "key"),
+            (self.tag_column.as_slice(), "tag"),
+            (self.message_group_column.as_slice(), "message_group"),
+            (self.delay_column.as_slice(), "delay"),
+            (self.property_column.as_slice(), "property"),
+            (self.body_column.as_slice(), "body"),
+        ];
+        options.into_iter().flat_map(|(names, field)| names.iter().map(move |name| (name.as_str(), field)))
+    }
+
+    /// Whether each row of a file with this first row is a body as a whole.
+    pub fn is_whole(&self, first: &Cells<'_>) -> bool {
+        let is_body = |(name, _): &(&str, Cell<'_>)| matches!(plain(name).as_str(), "body" | "body_hex");
+        self.whole_row || self.body_column.is_none() && !first.iter().any(is_body)
+    }
+
+    /// The message of a row. `whole`: the row as a body, if it has no column for one.
+    pub fn record(&self, cells: &Cells<'_>, whole: Option<Vec<u8>>) -> Result<Record, Problem> {
+        let is_whole = whole.is_some();
+        let mut draft = Draft { body: whole, record: Record::default() };
+        let mut used = Vec::new();
+        for (wanted, field) in self.named() {
+            let (name, cell) = find(cells, wanted)?;
+            used.push(name);
+            draft.set(field, name, cell)?;
+        }
+        // The commands that print messages add fields that describe the old message.
+        let has = |wanted: &str| cells.iter().any(|(name, _)| *name == wanted);
+        let is_printed = has("topic") && (has("message_id") || has("offset"));
+        for &(name, cell) in cells.iter().filter(|(name, _)| !is_whole && !used.contains(name)) {
+            let field = plain(name);
+            let is_replaced = self.named().any(|(_, named)| named == field && named != "key");
+            if (is_replaced || !draft.set(&field, name, cell)?) && !is_printed {
+                draft.set("property", name, cell)?;
+            }
+        }
+        draft.finish()
+    }
+}
+
+/// A message while its row is read.
+struct Draft {
+    body: Option<Vec<u8>>,
+    record: Record,
+}
+
+impl Draft {
+    /// Fills a field from the column `name`. Returns `false` if messages have no such field.
+    fn set(&mut self, field: &str, name: &str, cell: Cell<'_>) -> Result<bool, Problem> {
+        let Some(text) = cell.text()? else { return Ok(true) };
+        let wrong = |expected: &str| {
+            let start: String = text.chars().take(40).collect();
+            let advice = format!("correct the value, or send it as a property with --property-column {name}");
+            Problem::new(format!("has {start:?} in `{name}`, which is not {expected}"), advice)
+        };
+        let (record, filled) = (&mut self.record, Some(text.clone()).filter(|text| !text.trim().is_empty()));
+        match field {
+            "body" | "body_hex" if self.body.is_some() => {
+                return Err(Problem::new("has two bodies", "keep either body or body_hex"));
+            }
+            "body" => self.body = Some(text.into_bytes()),
+            "body_hex" => {
+                self.body = Some(unhex(text.trim().as_bytes()).ok_or_else(|| wrong("hexadecimal"))?)
+            }
+            "body_truncated" if text == "true" => {
+                let advice = "export whole messages with `ledgermq topic export`";
+                return Err(Problem::new("has only the start of its body", advice));
+            }
+            "body_truncated" => {}
+            "gzip" => {
+                record.is_compressed = parse(&text.to_lowercase()).ok_or_else(|| wrong("true or false"))?
+            }
+            "keys" if text.starts_with('[') => {
+                let keys: Vec<&RawValue> = serde_json::from_str(&text).map_err(|_| wrong("a JSON array"))?;
+                for key in keys {
+                    record.keys.extend(Cell::Json(key).text()?);
+                }
+            }
+            "keys" => record.keys.extend(text.split_whitespace().map(str::to_owned)),
+            "key" => record.keys.extend(filled),
+            "tag" => record.tag = filled,
+            "message_group" => record.message_group = filled,
+            "lite_topic" => record.lite_topic = filled,
+            "trace_context" => record.trace_context = filled,
+            "properties" => {
+                let all: BTreeMap<String, &RawValue> =
+                    serde_json::from_str(&text).map_err(|_| wrong("a JSON object"))?;
+                for (name, value) in all {
+                    record.properties.extend(Cell::Json(value).text()?.map(|value| (name, value)));
+                }
+            }
+            "property" => _ = record.properties.insert(name.to_owned(), text),
+            "priority" => record.priority = Some(parse(&text).ok_or_else(|| wrong("a whole number"))?),
+            "delay" => {
+                let after = parse_duration(text.trim()).map(Due::After);
+                let due = after.or_else(|_| parse_future_unix_ms(&text).map(Due::At));
+                record.due = Some(
+                    due.map_err(|_| wrong("a delay such as 10s, or a time such as 2026-12-31T23:59:59Z"))?,
+                );
+            }
+            "due_unix_ms" => record.due = Some(Due::At(parse(&text).ok_or_else(|| wrong("a whole number"))?)),
+            "born_unix_ms" => {
+                record.born_unix_ms = Some(parse(&text).ok_or_else(|| wrong("a whole number"))?)
+            }
+            "born_host" => record.born_host = Some(text),
+            "message_id" => record.message_id = filled.unwrap_or_default(),
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Checks for the mistakes that tables have most often, so that they are found before anything is sent.
+    fn finish(self) -> Result<Record, Problem> {
+        let Draft { body, mut record } = self;
+        // An empty cell must not delete a key by accident.
+        let deletes = record.properties.get(DELETE_KEY).is_some_and(|value| value == "true");
+        let body = body.or(deletes.then(Vec::new));
+        record.body = body.ok_or_else(|| Problem::new("has no body", "give it one, or use --whole-row"))?;
+        check_body(&record.body)?;
+        if let Some(name) = record.properties.keys().find(|name| is_reserved(name)) {
+            return Err(Problem::new(
+                format!("has the property {name}, whose name is reserved"),
+                "rename it",
+            ));
+        }
+        let labels = record.keys.iter().chain(&record.tag).chain(&record.message_group);
+        if labels.chain(record.properties.values()).any(|text| text.contains(char::is_control)) {
+            return Err(Problem::new(
+                "has a line break or another control character in a key, tag, message group or property",
+                "remove it, or put all columns into the body with --whole-row",
+            ));
+        }
+        // The timer key of a delivered message would cancel the waiting message that has the key now.
+        if matches!(record.due, Some(Due::At(unix_ms)) if unix_ms <= now_unix_ms()) {
+            record.properties.remove(TIMER_KEY);
+        }
+        Ok(record)
+    }
+}
+
+impl Cell<'_> {
+    /// `None` for an empty cell and for `null`. A JSON value that is no string is the text that the file has.
+    fn text(self) -> Result<Option<String>, Problem> {
+        match self {
+            Cell::Csv(text) => Ok((!text.is_empty()).then(|| text.to_owned())),
+            Cell::Json(value) if value.get().starts_with(['"', 'n']) => serde_json::from_str(value.get())
+                .map_err(|_| {
+                    Problem::new("has a string that is not valid Unicode", "correct its \\u escapes")
+                }),
+            Cell::Json(value) => Ok(Some(value.get().to_owned())),
+        }
+    }
+}
+
+/// Refuses a body that no broker accepts.
+pub fn check_body(body: &[u8]) -> Result<(), Problem> {
+    match body.len() as u64 {
+        ..=BODY_BYTES_MAX => Ok(()),
+        _ => Err(Problem::new(format!("has a body of more than {BODY_BYTES_MAX} bytes"), "split the body")),
+    }
+}
+
+fn find<'a>(cells: &Cells<'a>, wanted: &str) -> Result<(&'a str, Cell<'a>), Problem> {
+    let exact = cells.iter().find(|(name, _)| *name == wanted);
+    let found = exact.or_else(|| cells.iter().find(|(name, _)| plain(name) == plain(wanted)));
+    found.copied().ok_or_else(|| {
+        let names: Vec<&str> = cells.iter().map(|(name, _)| *name).collect();
+        Problem::new(format!("has no column `{wanted}`"), format!("name one of {}", names.join(", ")))
+    })
+}
+
+/// A name as this file spells it: `Message Group` is `message_group`.
+fn plain(name: &str) -> String {
+    name.to_lowercase().replace([' ', '-'], "_")
+}
+
+fn parse<T: FromStr>(text: &str) -> Option<T> {
+    text.trim().parse().ok()
+}

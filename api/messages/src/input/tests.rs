@@ -1,0 +1,147 @@
+use std::time::Duration;
+
+use super::FileFormat::{Csv, Jsonl, Lines};
+use super::*;
+use crate::record::Due;
+
+fn read_with(args: &InputArgs, format: FileFormat, bytes: &[u8]) -> Result<Vec<Row>, String> {
+    let all = Rows::open(bytes, format, args)
+        .and_then(|mut rows| std::iter::from_fn(|| rows.read().transpose()).collect::<Result<Vec<_>, _>>());
+    all.map_err(|problem| problem.failure("f").to_string())
+}
+
+fn records(format: FileFormat, text: &str) -> Vec<Record> {
+    let rows = read_with(&InputArgs::default(), format, text.as_bytes()).unwrap();
+    rows.into_iter().map(|row| row.record).collect()
+}
+
+fn bodies(args: &InputArgs, format: FileFormat, bytes: &[u8]) -> Vec<String> {
+    let rows = read_with(args, format, bytes).unwrap();
+    rows.into_iter().map(|row| String::from_utf8(row.record.body).unwrap()).collect()
+}
+
+#[test]
+fn a_table_is_the_same_however_it_was_saved() {
+    let plain = "id,city\n007,Zürich\n8,\"a, \"\"b\"\"\nc\"\n";
+    let utf16 =
+        |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+    let saved = [
+        plain.into(),
+        plain.trim_end().into(),
+        format!("\u{feff}{}", plain.replace('\n', "\r\n")).into(),
+        plain.replace('\n', "\r").into(),
+        "sep=;\n;;\nid;city;\n007;Zürich;\n\n;;\n8;\"a, \"\"b\"\"\nc\"\n\x1a".into(),
+        "id\tcity\n007\tZürich\n8\t\"a, \"\"b\"\"\nc\"\n".into(),
+        "id, city\n007, Zürich\n8, \"a, \"\"b\"\"\nc\"\n".into(),
+        utf16(&format!("\u{feff}{plain}"), u16::to_le_bytes),
+        utf16(plain, u16::to_be_bytes),
+    ];
+    let expected = [r#"{"id":"007","city":"Zürich"}"#, r#"{"id":"8","city":"a, \"b\"\nc"}"#];
+    for bytes in saved {
+        assert_eq!(bodies(&InputArgs::default(), Csv, &bytes), expected, "{bytes:?}");
+    }
+    let args = InputArgs { encoding: "cp1252".parse().ok(), header_line: Some(2), ..InputArgs::default() };
+    assert_eq!(bodies(&args, Csv, b"Cities, 2026\nid;city\n007;Z\xfcrich"), expected[..1]);
+}
+
+#[test]
+fn a_row_with_a_body_names_the_fields_of_its_message() {
+    let expected = [Record {
+        body: br#"{"a": 1.10}"#.to_vec(),
+        keys: vec!["12345678901234567890123".to_owned()],
+        tag: Some("paid".to_owned()),
+        due: Some(Due::After(Duration::from_secs(10))),
+        properties: [("City".to_owned(), "Rome".to_owned())].into(),
+        ..Record::default()
+    }];
+    let table =
+        "Key,Tag,Message Group,Delay,City,Body\n12345678901234567890123,paid,,10s,Rome,\"{\"\"a\"\": 1.10}\"";
+    assert_eq!(records(Csv, table), expected);
+    let line = r#"{"body": {"a": 1.10}, "key": 12345678901234567890123, "tag": "paid", "delay": "10s", "City": "Rome"}"#;
+    assert_eq!(records(Jsonl, line), expected);
+}
+
+#[test]
+fn an_exported_record_is_read_again() {
+    let record = Record {
+        body: vec![0xff, 0, b'\n'],
+        is_compressed: true,
+        tag: Some("t".to_owned()),
+        keys: vec!["a b".to_owned(), "c".to_owned()],
+        message_group: Some("g".to_owned()),
+        properties: [("empty".to_owned(), String::new()), ("body".to_owned(), "null".to_owned())].into(),
+        priority: Some(7),
+        lite_topic: Some("l".to_owned()),
+        trace_context: Some("00-1".to_owned()),
+        due: Some(Due::At(1_234)),
+        message_id: "M".to_owned(),
+        born_unix_ms: Some(12),
+        born_host: Some("host".to_owned()),
+    };
+    let mut fields = record.fields();
+    fields.extend([("topic".to_owned(), "old".into()), ("offset".to_owned(), 7.into())]);
+    assert_eq!(records(Jsonl, &serde_json::to_string(&fields).unwrap()), [record]);
+}
+
+#[test]
+fn options_take_fields_from_a_row_that_is_a_body() {
+    let mut args = InputArgs::default();
+    (args.columns.key_column, args.columns.whole_row) = (vec!["ID".to_owned()], true);
+    let line = r#"{"id": 7, "tag": "data", "body": "data"}"#;
+    let expected = Record { body: line.into(), keys: vec!["7".to_owned()], ..Record::default() };
+    assert_eq!(read_with(&args, Jsonl, line.as_bytes()).unwrap()[0].record, expected);
+    let missing = read_with(&args, Csv, b"a,b\n1,2").unwrap_err();
+    assert_eq!(missing, "line 2 of f has no column `ID`: name one of a, b");
+}
+
+#[test]
+fn lines_lose_only_their_ends() {
+    assert_eq!(bodies(&InputArgs::default(), Lines, b"\xef\xbb\xbfa\r\n\n b\rc \n"), ["a", " b\rc "]);
+    let args = InputArgs { encoding: Some(Encoding::Bytes), ..InputArgs::default() };
+    assert_eq!(read_with(&args, Lines, b"\xff\xfe\r\n").unwrap()[0].record.body, b"\xff\xfe\r");
+}
+
+#[test]
+fn a_malformed_row_is_named_and_can_be_skipped() {
+    let cases: [(FileFormat, &[u8], &str); 17] = [
+        (Jsonl, b"{\"body\": 1}\n\nhello", "is not a JSON object"),
+        (Jsonl, b"{\"body\": 1}\n\n{\"body\": \"a", "is not a JSON object"),
+        (Jsonl, b"{\"body\": 1}\n\n{\"body\": null}", "has no body"),
+        (Jsonl, b"\n\n{\"body_hex\": \"f\"}", "not hexadecimal"),
+        (Jsonl, b"\n\n{\"body\": 1, \"body_hex\": \"ff\"}", "two bodies"),
+        (Jsonl, b"\n\n{\"body\": 1, \"body_truncated\": true}", "only the start"),
+        (Csv, b"a,b\r\n\r\n1,2,3", "has 3 values"),
+        (Csv, b"a,b\n1,2\n1", "has 1 values"),
+        (Csv, b"a,b\n1,2\na,b", "repeats the header"),
+        (Csv, b"a,b\n1,2\n1,\xfc", "--encoding windows-1252"),
+        (Csv, b"key,body\na,1\nb,", "has no body"),
+        (Csv, b"body,delay\na,1s\nb,5", "is not a delay"),
+        (Csv, b"body,note\na,b\nc,\"d\ne\"", "line break"),
+        (Csv, b"a,,c\n1,,3\n1,2,3", "no name"),
+        (Csv, b"Title\n\na,b", "--header-line"),
+        (Lines, b"a\nb\n\xfc", "--encoding bytes"),
+        (Lines, b"\xff\xfea\0\n\0\n\0\0\xd8", "is not text"),
+    ];
+    let skipping = InputArgs { skip_lines: "3".parse().ok(), ..InputArgs::default() };
+    for (format, bytes, words) in cases {
+        let error = read_with(&InputArgs::default(), format, bytes).unwrap_err();
+        assert!(error.starts_with("line 3 of f ") && error.contains(words), "{words}: {error}");
+        assert!(read_with(&skipping, format, bytes).is_ok(), "{words}");
+    }
+}
+
+#[test]
+fn a_file_that_cannot_be_split_is_refused() {
+    let cases: [(&[u8], &str); 6] = [
+        (b"a,b\n1,\"2\n3,4\n", "line 2 of f has a quote that is not closed"),
+        (b"a,b\n1,\"2\n3,\"4\"\n", "line 2 of f has text after a closing quote"),
+        (b"Title\na;b\n1;2\n", "line 2 of f has a delimiter"),
+        (b"a;b,c\n1;2,3\n", "line 1 of f can be split at"),
+        (b"a,a\n1,2\n", "line 1 of f has two columns"),
+        (b"PK\x03\x04\x14\0", "line 1 of f is the start of a workbook"),
+    ];
+    for (bytes, start) in cases {
+        let error = read_with(&InputArgs::default(), Csv, bytes).unwrap_err();
+        assert!(error.starts_with(start), "{error}");
+    }
+}

@@ -1,0 +1,151 @@
+//! A message as its producer chose it. `send` and `topic import` send records, and `topic export` writes them.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use client::access::resource;
+use proto::v2;
+use serde_json::{Map, Value, json};
+use store::record::{BodyEncoding, MessageRecord};
+use wire::properties::{BROKER_PROPERTIES, is_reserved};
+
+use super::body;
+use super::received::{sent_properties, unix_ms};
+
+/// The delivery time of a delayed message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Due {
+    /// This long after the send.
+    After(Duration),
+    /// In milliseconds since 1970.
+    At(i64),
+}
+
+/// The fields of a message that a producer can set.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Record {
+    pub body: Vec<u8>,
+    pub is_compressed: bool,
+    pub tag: Option<String>,
+    pub keys: Vec<String>,
+    pub message_group: Option<String>,
+    pub properties: BTreeMap<String, String>,
+    pub priority: Option<i32>,
+    pub lite_topic: Option<String>,
+    pub trace_context: Option<String>,
+    pub due: Option<Due>,
+    /// Empty if the record has none.
+    pub message_id: String,
+    pub born_unix_ms: Option<i64>,
+    pub born_host: Option<String>,
+}
+
+impl Record {
+    /// The record of a message in a queue.
+    pub fn of_queued(message: &v2::Message) -> Record {
+        let system = message.system_properties.clone().unwrap_or_default();
+        Record {
+            body: message.body.to_vec(),
+            is_compressed: system.body_encoding() == v2::Encoding::Gzip,
+            tag: system.tag,
+            keys: system.keys,
+            message_group: system.message_group,
+            properties: sent_properties(message).map(|(name, value)| (name.clone(), value.clone())).collect(),
+            priority: system.priority,
+            lite_topic: system.lite_topic,
+            trace_context: system.trace_context,
+            due: system.delivery_timestamp.map(|time| Due::At(unix_ms(time))),
+            message_id: system.message_id,
+            born_unix_ms: system.born_timestamp.map(unix_ms),
+            born_host: Some(system.born_host),
+        }
+    }
+
+    /// The record of a message in the form in which a broker stores it.
+    pub fn of_stored(stored: MessageRecord) -> Record {
+        let can_be_sent =
+            |(name, _): &(String, String)| !is_reserved(name) && !BROKER_PROPERTIES.contains(&name.as_str());
+        Record {
+            body: stored.body.to_vec(),
+            is_compressed: stored.body_encoding == BodyEncoding::Gzip,
+            tag: stored.tag,
+            keys: stored.keys,
+            message_group: stored.message_group,
+            properties: stored.properties.into_iter().filter(can_be_sent).collect(),
+            priority: stored.priority.map(|priority| i32::try_from(priority).unwrap_or(i32::MAX)),
+            lite_topic: stored.lite_topic,
+            trace_context: stored.trace_context,
+            due: stored.due_ms.map(|due_ms| Due::At(due_ms as i64)),
+            message_id: stored.message_id,
+            born_unix_ms: Some(stored.born_ms as i64),
+            born_host: Some(stored.born_host),
+        }
+    }
+
+    /// About the size of the message, in bytes.
+    pub fn bytes(&self) -> usize {
+        let named = self.properties.iter().flat_map(|(name, value)| [name, value]);
+        let texts = named.chain(&self.keys).chain(&self.tag).chain(&self.trace_context);
+        self.body.len() + texts.map(String::len).sum::<usize>()
+    }
+
+    /// The fields of the record's line in a file. [`super::input`] reads them.
+    pub fn fields(&self) -> Map<String, Value> {
+        let value = json!({
+            "message_id": self.message_id, "tag": self.tag, "keys": self.keys, "message_group": self.message_group,
+            "properties": self.properties, "priority": self.priority, "lite_topic": self.lite_topic,
+            "trace_context": self.trace_context, "born_unix_ms": self.born_unix_ms, "born_host": self.born_host,
+            "due_unix_ms": self.due.map(|due| unix_ms(due.time(SystemTime::now()).into())),
+        });
+        let Value::Object(mut fields) = value else { unreachable!("made as an object") };
+        body::put_exact(&self.body, self.is_compressed, &mut fields);
+        fields
+    }
+
+    /// The message to send. `is_half`: whether it begins a transaction.
+    pub fn into_message(self, topic: &str, is_half: bool) -> v2::Message {
+        let encoding = if self.is_compressed { v2::Encoding::Gzip } else { v2::Encoding::Identity };
+        let kind = match &self {
+            _ if is_half => v2::MessageType::Transaction,
+            Record { due: Some(_), .. } => v2::MessageType::Delay,
+            Record { message_group: Some(_), .. } => v2::MessageType::Fifo,
+            Record { priority: Some(_), .. } => v2::MessageType::Priority,
+            Record { lite_topic: Some(_), .. } => v2::MessageType::Lite,
+            _ => v2::MessageType::Normal,
+        };
+        let now = SystemTime::now();
+        v2::Message {
+            topic: Some(resource(topic)),
+            user_properties: self.properties.into_iter().collect(),
+            system_properties: Some(v2::SystemProperties {
+                tag: self.tag,
+                keys: self.keys,
+                message_id: self.message_id,
+                body_encoding: encoding as i32,
+                message_type: kind as i32,
+                born_timestamp: Some(self.born_unix_ms.map_or(now, time_of).into()),
+                born_host: self.born_host.unwrap_or_else(|| "localhost".to_owned()),
+                delivery_timestamp: self.due.map(|due| due.time(now).into()),
+                message_group: self.message_group,
+                priority: self.priority,
+                lite_topic: self.lite_topic,
+                trace_context: self.trace_context,
+                ..Default::default()
+            }),
+            body: self.body.into(),
+        }
+    }
+}
+
+impl Due {
+    fn time(self, now: SystemTime) -> SystemTime {
+        match self {
+            Due::After(delay) => now + delay,
+            Due::At(unix_ms) => time_of(unix_ms),
+        }
+    }
+}
+
+fn time_of(unix_ms: i64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms.max(0) as u64)
+}

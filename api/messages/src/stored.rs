@@ -1,0 +1,233 @@
+//! Reads the messages that a topic stores, without a consumer group: those in its queues, and the delayed ones.
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
+use std::ops::Range;
+use std::time::Duration;
+
+use client::access::{Broker, ClientError};
+use client::puller::Puller;
+use client::session::tag_filter;
+use proto::{admin, v2};
+use store::record::{MessageRecord, RecordVersion};
+use terminal::exit::Failure;
+use terminal::target::ADMIN_TIMEOUT;
+use tokio::time::Instant;
+
+use super::limits::MERGE_BYTES_MAX;
+use super::received::unix_ms;
+use super::record::Record;
+
+/// Maximum messages in one pull.
+const PULL_MAX: u64 = 32;
+/// Pause between a failure and the next attempt.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
+
+/// A topic, and the brokers that serve it.
+pub struct StoredTopic<'a> {
+    pub name: &'a str,
+    pub brokers: Vec<Broker>,
+    /// The consumer group that pulls name. Access control needs one that the user may read.
+    pub group: Option<&'a str>,
+    /// How long a failing call is repeated.
+    pub timeout: Duration,
+}
+
+/// A topic's settings and queues at one moment.
+pub struct Description {
+    pub topic: admin::Topic,
+    /// The offsets in each queue.
+    pub queues: Vec<Range<u64>>,
+}
+
+impl Description {
+    /// Differs for a topic of another cluster, and for one that was created again.
+    pub fn identity(&self) -> String {
+        format!("{}-{}", self.topic.id, self.topic.created_unix_ms)
+    }
+
+    pub fn is_compacted(&self) -> bool {
+        self.topic.settings.as_ref().is_some_and(|settings| settings.compact())
+    }
+}
+
+impl StoredTopic<'_> {
+    /// `None` if the topic does not exist.
+    pub async fn find(&self) -> Result<Option<Description>, Failure> {
+        let found = self.patiently(async |broker: &Broker| {
+            let request = admin::DescribeTopicRequest { name: self.name.to_owned() };
+            broker.answer(broker.admin().describe_topic(broker.headers.request(request, ADMIN_TIMEOUT)).await)
+        });
+        match found.await {
+            Ok(answer) => Ok(Some(Description {
+                topic: answer.topic.unwrap_or_default(),
+                queues: answer.queues.iter().map(|queue| queue.first_offset..queue.next_offset).collect(),
+            })),
+            Err(ClientError::Status(status)) if status.code() == tonic::Code::NotFound => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub async fn describe(&self) -> Result<Description, Failure> {
+        self.find().await?.ok_or_else(|| Failure::Failed(errors::topic_missing(self.name).to_string()))
+    }
+
+    /// Passes each delayed message that is not due yet to `take`, with its queue. A message that becomes due meanwhile may be
+    /// left out: it is in its queue when this call returns. Returns `false` if the node is too old to read delayed messages.
+    pub async fn read_delayed(
+        &self,
+        topic: &admin::Topic,
+        mut take: impl FnMut(u32, Record) -> Result<(), Failure>,
+    ) -> Result<bool, Failure> {
+        for queue in 0..topic.queues {
+            let mut last = (0, 0);
+            loop {
+                let request = admin::ReadDelayedRequest {
+                    topic: self.name.to_owned(),
+                    id: topic.id,
+                    queue,
+                    last_due_ms: last.0,
+                    last_number: last.1,
+                    record_version: RecordVersion::Second as u32,
+                };
+                let page = self.patiently(async |broker: &Broker| {
+                    let request = broker.headers.request(request.clone(), ADMIN_TIMEOUT);
+                    broker.answer(broker.admin().read_delayed(request).await)
+                });
+                let page = match page.await {
+                    Err(error) if error.is_unknown_call() => return Ok(false),
+                    page => page?,
+                };
+                for bytes in page.records {
+                    let stored = MessageRecord::decode(&bytes).map_err(|error| {
+                        Failure::Failed(format!("cannot read a delayed message: {error}"))
+                    })?;
+                    take(queue, Record::of_stored(stored))?;
+                }
+                if page.delayed == 0 || (page.last_due_ms, page.last_number) == last {
+                    break;
+                }
+                last = (page.last_due_ms, page.last_number);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether the topic has delayed messages. Nodes of all versions know this call.
+    pub async fn has_delayed(&self) -> Result<bool, Failure> {
+        let listed = self.patiently(async |broker: &Broker| {
+            let request =
+                admin::ListTimersRequest { topic: self.name.to_owned(), limit: 1, ..Default::default() };
+            broker.answer(broker.admin().list_timers(broker.headers.request(request, ADMIN_TIMEOUT)).await)
+        });
+        Ok(!listed.await?.timers.is_empty())
+    }
+
+    /// Passes the messages at these offsets of each queue to `take`, in the order in which they were stored: a spread moves a
+    /// message group to another queue. Returns the number of offsets whose messages are deleted or expired.
+    pub async fn read_queues(
+        &self,
+        offsets: Vec<Range<u64>>,
+        mut take: impl FnMut(&v2::Message) -> Result<(), Failure>,
+    ) -> Result<u64, Failure> {
+        let mut missing: u64 = offsets.iter().map(|range| range.end.saturating_sub(range.start)).sum();
+        let mut queues: Vec<_> =
+            offsets.into_iter().map(|unread| Queue { unread, ahead: VecDeque::new() }).collect();
+        // The time of each queue's next message; `None` if it is unknown.
+        let mut next: BinaryHeap<Reverse<(Option<i64>, usize)>> =
+            (0..queues.len()).map(|number| Reverse((None, number))).collect();
+        let mut bytes = 0;
+        while let Some(Reverse((time, number))) = next.pop() {
+            let queue = &mut queues[number];
+            if queue.ahead.is_empty() {
+                self.fill(number, queue).await?;
+                bytes += queue.bytes();
+            }
+            if time.is_some()
+                && let Some(message) = queue.ahead.pop_front()
+            {
+                bytes -= message.body.len();
+                missing -= 1;
+                take(&message)?;
+            }
+            match queue.ahead.front().map(place) {
+                Some((offset, stored_unix_ms)) => {
+                    next.push(Reverse((Some(stored_unix_ms), number)));
+                    // With many queues of large messages, these are read again at their turn.
+                    if bytes > MERGE_BYTES_MAX {
+                        bytes -= queue.bytes();
+                        queue.ahead.clear();
+                        queue.unread.start = offset;
+                    }
+                }
+                None if queue.unread.is_empty() => {}
+                None => next.push(Reverse((None, number))),
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Pulls until the queue has a message, or all its offsets are read.
+    async fn fill(&self, number: usize, queue: &mut Queue) -> Result<(), Failure> {
+        let puller = Puller::new(self.name, &tag_filter("*"), false).of_group(self.group);
+        while queue.ahead.is_empty() && !queue.unread.is_empty() {
+            let Range { start, end } = queue.unread;
+            let most = PULL_MAX.min(end - start) as usize;
+            let pulled = self.patiently(async |broker: &Broker| {
+                puller.pull(broker, number as i32, start as i64, most, Duration::ZERO).await
+            });
+            let pulled = pulled.await.map_err(|error| match error.code() {
+                Some(v2::Code::Forbidden) => {
+                    Failure::from(error).advise("name a consumer group that the user may read with --group")
+                }
+                _ => Failure::topic_error(error, self.name),
+            })?;
+            if pulled.next_offset as u64 <= start {
+                let name = self.name;
+                return Err(Failure::Failed(format!(
+                    "queue {number} of topic {name} ends before offset {end}"
+                )));
+            }
+            queue.unread.start = pulled.next_offset as u64;
+            queue.ahead.extend(pulled.messages.into_iter().filter(|message| place(message).0 < end));
+        }
+        Ok(())
+    }
+
+    /// Repeats a call at the brokers in turn, through an election or the loss of a node.
+    async fn patiently<T>(
+        &self,
+        call: impl AsyncFn(&Broker) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let (deadline, mut turn) = (Instant::now() + self.timeout, 0);
+        loop {
+            match call(&self.brokers[turn % self.brokers.len()]).await {
+                Err(error) if error.is_passing() && Instant::now() < deadline => turn += 1,
+                result => return result,
+            }
+            if turn % self.brokers.len() == 0 {
+                tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+            }
+        }
+    }
+}
+
+/// A queue while it is read.
+struct Queue {
+    unread: Range<u64>,
+    /// Messages that were pulled, and wait for their turn.
+    ahead: VecDeque<v2::Message>,
+}
+
+impl Queue {
+    fn bytes(&self) -> usize {
+        self.ahead.iter().map(|message| message.body.len()).sum()
+    }
+}
+
+/// The offset of a message, and the time when it was stored.
+pub fn place(message: &v2::Message) -> (u64, i64) {
+    let system = message.system_properties.as_ref();
+    let offset = system.and_then(|system| system.queue_offset).unwrap_or_default();
+    (offset as u64, system.and_then(|system| system.store_timestamp).map_or(0, unix_ms))
+}

@@ -1,0 +1,288 @@
+//! `ledgermq topic export`
+//!
+//! The unfinished file is the only state of an export: each line has its queue and offset, so the same command finds where to
+//! continue. Delayed messages come first. One that becomes due meanwhile is then seen twice and recognized, instead of never.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use machine::hash::hash128;
+use proto::admin;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use terminal::CommonArgs;
+use terminal::exit::Failure;
+use terminal::output::{line, note, progress};
+use terminal::signals::Signals;
+use terminal::target::ADMIN_TIMEOUT;
+use wire::values::parse_duration;
+
+use super::limits::{EXPORT_DELAYED_MAX, EXPORT_PASSES_MAX, LINE_BYTES_MAX};
+use super::record::Record;
+use super::send_file::continued;
+use super::stored::{Description, StoredTopic, place};
+use super::work_file::{open_locked, refuse_existing, rename_durably, with_suffix};
+
+/// Arguments of `topic export`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ledgermq topic export orders --out orders.jsonl
+  ledgermq topic export orders | jq -r .body
+  ledgermq topic export orders | ledgermq topic import copy --from-file -
+
+Each line is one JSON object, with all fields that the producer has set. It has the body in `body` if that is text, otherwise in
+`body_hex`. The topic and its consumer groups do not change. After an interruption, repeat a command with --out: it continues where
+it stopped. Exits with 3 if the topic has no messages.")]
+pub struct ExportArgs {
+    /// The topic
+    #[arg(value_name = "TOPIC")]
+    name: String,
+    /// Write to this new file instead of standard output
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Leave out delayed messages that are not due yet
+    #[arg(long)]
+    no_delayed: bool,
+    /// With access control: a consumer group that the user may read. Its progress does not change
+    #[arg(long, short = 'g')]
+    group: Option<String>,
+    /// How long to repeat a read that fails
+    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = parse_duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+/// The fields of a line that say which message it is.
+#[derive(Deserialize)]
+struct Position {
+    message_id: String,
+    queue: u32,
+    /// `None` for a delayed message that is not due yet.
+    offset: Option<u64>,
+}
+
+/// The messages that are exported.
+#[derive(Default)]
+struct Exported {
+    count: u64,
+    /// The next offset of each queue that was read.
+    next: HashMap<u32, u64>,
+    /// Hashes of the ids of delayed messages.
+    delayed: HashSet<u128>,
+}
+
+impl Exported {
+    fn add(&mut self, Position { message_id, queue, offset }: Position) {
+        self.count += 1;
+        match offset {
+            Some(offset) => _ = self.next.insert(queue, offset + 1),
+            None => _ = self.delayed.insert(hash128(message_id.as_bytes())),
+        }
+    }
+
+    fn has_as_delayed(&self, record: &Record) -> bool {
+        record.due.is_some() && self.delayed.contains(&hash128(record.message_id.as_bytes()))
+    }
+
+    /// Reads an unfinished file, and cuts off a line that was not written completely.
+    fn of_file(file: &File) -> io::Result<Exported> {
+        let (mut exported, mut reader, mut length) = (Exported::default(), BufReader::new(file), 0);
+        loop {
+            let mut line = Vec::new();
+            reader.by_ref().take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut line)?;
+            match serde_json::from_slice(&line) {
+                Ok(position) if line.ends_with(b"\n") => exported.add(position),
+                _ => return file.set_len(length).map(|()| exported),
+            }
+            length += line.len() as u64;
+        }
+    }
+
+    /// The offsets of each queue that are still to be read.
+    fn unread(&self, now: &Description) -> Vec<Range<u64>> {
+        let unread = |(queue, all): (u32, &Range<u64>)| *self.next.get(&queue).unwrap_or(&all.start)..all.end;
+        (0..).zip(&now.queues).map(unread).collect()
+    }
+}
+
+impl ExportArgs {
+    pub async fn run(self) -> Result<(), Failure> {
+        self.out.as_deref().map_or(Ok(()), refuse_existing)?;
+        let (name, broker) = (&self.name, self.common.target.connect().await?);
+        let mut topic = StoredTopic {
+            name,
+            brokers: vec![broker.clone()],
+            group: self.group.as_deref(),
+            timeout: self.timeout,
+        };
+        let found = topic.describe().await?;
+        if found.topic.r#type() == admin::TopicType::Lite {
+            return Err(Failure::Failed(format!("topic {name} has lite topics, which cannot be exported"))
+                .advise(format!("read each with `ledgermq receive {name} --group G --lite NAME -o json`")));
+        }
+        topic.brokers = broker.route(name, ADMIN_TIMEOUT).await?.brokers;
+        if let Some(path) = &self.out {
+            return self.export_to(&topic, &found, path).await;
+        }
+        let mut exported = Exported::default();
+        let print = |text: &str| {
+            line(text);
+            Ok(())
+        };
+        self.export(&topic, &found, &mut exported, print).await?;
+        note(&format!("note: exported {} messages", exported.count));
+        Ok(())
+    }
+
+    /// The file gets its name when it is complete and durable: the next command may delete the topic.
+    async fn export_to(
+        &self,
+        topic: &StoredTopic<'_>,
+        found: &Description,
+        path: &Path,
+    ) -> Result<(), Failure> {
+        let partial = with_suffix(path, &format!(".{}.partial", found.identity()));
+        let failed = |error: io::Error| Failure::io(format!("write {}", partial.display()), &error);
+        let file = open_locked(&partial)?;
+        let mut exported = Exported::of_file(&file).map_err(failed)?;
+        if exported.count > 0 {
+            note(&format!("note: continuing after the {} messages in {}", exported.count, partial.display()));
+        }
+        let (mut writer, mut signals) = (BufWriter::new(&file), Signals::listen()?);
+        let write = |text: &str| writeln!(writer, "{text}").map_err(failed);
+        let result = tokio::select! {
+            result = self.export(topic, found, &mut exported, write) => result,
+            name = signals.next() => Err(Failure::Failed(format!("interrupted by {name}"))),
+        };
+        match result.and(writer.flush().map_err(failed)) {
+            Ok(()) => refuse_existing(path)?,
+            Err(failure) if exported.count == 0 => {
+                // The first error is the one to report.
+                let _ = fs::remove_file(&partial);
+                return Err(failure);
+            }
+            Err(failure) => {
+                let state = format!("the unfinished export is in {}", partial.display());
+                return Err(continued(failure, &state, "to continue, repeat the command"));
+            }
+        }
+        rename_durably(&file, &partial, path).map_err(failed)?;
+        let (count, file) = (exported.count, path.display().to_string());
+        let value =
+            json!({ "topic": self.name, "exported": count, "delayed": exported.delayed.len(), "file": file });
+        self.common.output.print(&value, || format!("exported {count} messages to {file}"));
+        Ok(())
+    }
+
+    /// Passes the line of each message that is not exported yet to `write`.
+    async fn export(
+        &self,
+        topic: &StoredTopic<'_>,
+        found: &Description,
+        exported: &mut Exported,
+        mut write: impl FnMut(&str) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if !self.no_delayed && exported.next.is_empty() && !found.is_compacted() {
+            self.export_delayed(topic, found, exported, &mut write).await?;
+        }
+        // Compaction can delete a key's value before it is read, for a newer one beyond the end of this pass. So passes follow
+        // until one misses nothing.
+        for _ in 0..EXPORT_PASSES_MAX {
+            let now = topic.describe().await?;
+            if now.identity() != found.identity() {
+                return Err(Failure::Failed(format!("topic {} was deleted and created again", self.name)));
+            }
+            let missing = self.export_queues(topic, &now, exported, &mut write).await?;
+            if missing > 0 && now.is_compacted() {
+                continue;
+            }
+            if missing > 0 {
+                note(&format!(
+                    "warning: {missing} messages are left out: they expired or were deleted before they were read"
+                ));
+            }
+            return match exported.count {
+                0 => Err(Failure::Nothing(format!("topic {} has no messages to export", self.name))),
+                _ => Ok(()),
+            };
+        }
+        Err(Failure::Failed("compaction deletes values faster than they are exported".to_owned()).advise(
+            format!("keep them longer with `ledgermq topic update {} --compact-after 1h`", self.name),
+        ))
+    }
+
+    async fn export_delayed(
+        &self,
+        topic: &StoredTopic<'_>,
+        found: &Description,
+        exported: &mut Exported,
+        write: &mut impl FnMut(&str) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let refused = |why: String| Failure::Failed(why).advise("leave them out with --no-delayed");
+        let take = |queue: u32, record: Record| {
+            if exported.delayed.len() >= EXPORT_DELAYED_MAX {
+                return Err(refused(format!(
+                    "the topic has more than {EXPORT_DELAYED_MAX} delayed messages"
+                )));
+            }
+            if !exported.has_as_delayed(&record) {
+                write(&self.json_line(&record, queue, None))?;
+                exported.add(Position { message_id: record.message_id, queue, offset: None });
+            }
+            Ok(())
+        };
+        match topic.read_delayed(&found.topic, take).await? || !topic.has_delayed().await? {
+            true => Ok(()),
+            false => Err(refused(
+                "the topic has delayed messages, and the node is too old to export them".to_owned(),
+            )),
+        }
+    }
+
+    /// Exports the queues up to their ends in `now`. Returns the number of offsets without a message.
+    async fn export_queues(
+        &self,
+        topic: &StoredTopic<'_>,
+        now: &Description,
+        exported: &mut Exported,
+        write: &mut impl FnMut(&str) -> Result<(), Failure>,
+    ) -> Result<u64, Failure> {
+        let unread = exported.unread(now);
+        let bar =
+            progress(unread.iter().map(|range| range.end.saturating_sub(range.start)).sum(), "exporting");
+        let is_shown = self.out.is_some() || !io::IsTerminal::is_terminal(&io::stdout());
+        let read = topic.read_queues(unread, |message| {
+            let (record, place) = (Record::of_queued(message), place(message));
+            let queue = message.system_properties.as_ref().map_or(0, |system| system.queue_id as u32);
+            if !exported.has_as_delayed(&record) {
+                write(&self.json_line(&record, queue, Some(place)))?;
+                exported.add(Position { message_id: record.message_id, queue, offset: Some(place.0) });
+            }
+            // The bar would be drawn between the lines.
+            if is_shown {
+                bar.inc(1);
+            }
+            Ok(())
+        });
+        let missing = read.await;
+        bar.finish_and_clear();
+        exported.next.extend((0..).zip(now.queues.iter().map(|range| range.end)));
+        missing
+    }
+
+    /// `place`: the offset, and the time when the message was stored.
+    fn json_line(&self, record: &Record, queue: u32, place: Option<(u64, i64)>) -> String {
+        let (mut line, (offset, stored_unix_ms)) = (Value::from(record.fields()), place.unzip());
+        line["topic"] = json!(self.name);
+        line["queue"] = json!(queue);
+        line["offset"] = json!(offset);
+        line["stored_unix_ms"] = json!(stored_unix_ms);
+        line.to_string()
+    }
+}

@@ -1,0 +1,375 @@
+//! `ledgermq topic import`
+//!
+//! A broker recognizes a repeated id for ten minutes only. So an interrupted import does not send its last call again: it looks
+//! in the topic for the messages of that call, and sends the others.
+
+use std::collections::{HashMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use client::producer::{Producer, Sent};
+use proto::{admin, v2};
+use serde_json::json;
+use terminal::CommonArgs;
+use terminal::exit::Failure;
+use terminal::output::{note, progress, spinner};
+use terminal::signals::Signals;
+use wire::moment::now_unix_ms;
+use wire::properties::TIMER_KEY;
+use wire::values::parse_duration;
+
+use super::import_state::{Ids, State, StateFile};
+use super::input::{Input, InputArgs, Row};
+use super::limits::FILE_BATCH_MAX;
+use super::record::{Due, Record};
+use super::send::end_transaction;
+use super::send_file::{continued, send_until_refused};
+use super::stored::{Description, StoredTopic};
+use super::work_file::with_suffix;
+
+/// A message that was due this long ago is due for the broker, too, even if its clock is behind.
+const CLOCKS_APART_MS: i64 = 5_000;
+
+/// Arguments of `topic import`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ledgermq topic import orders --from-file orders.jsonl
+  gunzip -c orders.jsonl.gz | ledgermq topic import orders --from-file - --state orders.state
+  ledgermq topic import customers --from-file customers.csv --key-column id
+
+The messages keep their ids and all other fields that their producers have set. They get new queues and offsets. A file has no
+settings: create the topic first if it needs some, such as --compact.
+
+After an interruption, repeat the command. It continues where it stopped, and stores no message twice.")]
+pub struct ImportArgs {
+    /// The topic; the first message creates it
+    #[arg(value_name = "TOPIC")]
+    name: String,
+    /// The messages, as `topic export` or `dlq export` writes them, or as `send --from-file` reads them
+    #[arg(long, value_name = "FILE|-", group = "rows")]
+    from_file: PathBuf,
+    /// Give the messages new ids. Use it if the topic had these messages in the last ten minutes
+    #[arg(long)]
+    new_ids: bool,
+    /// The file that keeps the progress until the import is complete [default: FILE.TOPIC.import; none for a pipe]
+    #[arg(long, value_name = "FILE")]
+    state: Option<PathBuf>,
+    /// With access control, to continue an import: a consumer group that the user may read. Its progress does not change
+    #[arg(long, short = 'g')]
+    group: Option<String>,
+    /// Timeout for each message. Until then, a send is repeated if the topic is at its maximum rate or backlog
+    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = parse_duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    input: InputArgs,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+impl ImportArgs {
+    pub async fn run(self) -> Result<(), Failure> {
+        let mut import = self.begin().await?;
+        let total = import.input.survey.map(|survey| survey.messages);
+        let bar = total.map_or_else(|| spinner("importing"), |total| progress(total, "importing"));
+        let show = |done: u64| match total {
+            Some(_) => bar.set_position(done),
+            None => bar.set_message(format!("imported {done} messages")),
+        };
+        let mut signals = Signals::listen()?;
+        let result = tokio::select! {
+            result = import.run(show) => result,
+            name = signals.next() => Err(Failure::Failed(format!("interrupted by {name}"))),
+        };
+        bar.finish_and_clear();
+        match result {
+            Ok(()) => import.finish(),
+            Err(failure) => Err(import.stopped(failure)),
+        }
+    }
+
+    async fn begin(&self) -> Result<Import<'_>, Failure> {
+        let (name, input) = (&self.name, Input::open(&self.from_file, false, &self.input)?);
+        let broker = self.common.target.connect().await?;
+        let mut topic = StoredTopic {
+            name,
+            brokers: vec![broker.clone()],
+            group: self.group.as_deref(),
+            timeout: self.timeout,
+        };
+        let found = topic.find().await?;
+        self.check(&input, found.as_ref())?;
+        let producer = Producer::open(&broker, name, self.timeout).await;
+        let producer = producer.map_err(|error| Failure::topic_error(error, name))?;
+        topic.brokers = producer.brokers().to_vec();
+
+        // /dev/stdin can be a regular file, too.
+        let has_name = input.survey.is_some()
+            && self.from_file != Path::new("-")
+            && !self.from_file.starts_with("/dev/fd")
+            && self.from_file != Path::new("/dev/stdin");
+        let beside = has_name.then(|| with_suffix(&self.from_file, &format!(".{name}.import")));
+        let (file, saved) = self.state.clone().or(beside).map(StateFile::open).transpose()?.unzip();
+        let (saved, identity) = (saved.flatten(), found.as_ref().map(Description::identity));
+        if let Some((file, saved)) = file.as_ref().zip(saved.as_ref())
+            && saved.topic.is_some()
+            && saved.topic != identity
+        {
+            let path = file.path.display();
+            return Err(Failure::Usage(format!("{path} belongs to an import into another topic or cluster"))
+                .advise("to import from the start, delete that file, or name another one with --state"));
+        }
+        let ids = Ids::new(saved.as_ref().map(|saved| saved.salt.clone()), self.new_ids);
+        let ends = found.iter().flat_map(|found| &found.queues).map(|offsets| offsets.end).collect();
+        let state =
+            saved.unwrap_or(State { topic: identity, salt: ids.salt.clone(), ends, ..State::default() });
+        Ok(Import { args: self, input, topic, found, producer, ids, state, file })
+    }
+
+    /// Refuses a topic that cannot take all messages, before it gets a part of them.
+    fn check(&self, input: &Input, found: Option<&Description>) -> Result<(), Failure> {
+        let name = &self.name;
+        if found.is_some_and(|found| found.topic.r#type() == admin::TopicType::Lite) {
+            return Err(not_for_lite_topics());
+        }
+        match input.survey.and_then(|survey| survey.empty_body) {
+            Some(line) if !found.is_some_and(Description::is_compacted) => Err(Failure::Usage(format!(
+                "line {line} of {} has an empty body, which deletes a key, but {name} is not a compacted topic",
+                input.name
+            ))
+            .advise("import into a topic from `ledgermq topic create NAME --compact`")),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// An import while it runs.
+struct Import<'a> {
+    args: &'a ImportArgs,
+    input: Input,
+    topic: StoredTopic<'a>,
+    /// `None` until the topic exists.
+    found: Option<Description>,
+    producer: Producer,
+    ids: Ids,
+    state: State,
+    file: Option<StateFile>,
+}
+
+impl Import<'_> {
+    async fn run(&mut self, show: impl Fn(u64)) -> Result<(), Failure> {
+        if self.state.done > 0 || self.state.in_doubt > 0 {
+            self.skip_done().await?;
+            note(&format!("note: continuing an interrupted import after {} messages", self.state.done));
+            let missing = self.missing_of_last_call().await?;
+            self.send(missing).await?;
+        }
+        loop {
+            show(self.state.done);
+            let mut rows = self.input.batch(FILE_BATCH_MAX).await?;
+            if rows.is_empty() {
+                return if self.state.done == 0 { Err(self.input.nothing()) } else { Ok(()) };
+            }
+            if rows.iter().any(|row| row.record.lite_topic.is_some()) {
+                return Err(not_for_lite_topics());
+            }
+            rows.iter_mut().for_each(|row| _ = self.ids.assign(&mut row.record));
+            self.state.in_doubt = rows.len();
+            if let Some(file) = &mut self.file {
+                file.save(&self.state)?;
+            }
+            self.send(rows).await?;
+        }
+    }
+
+    /// Reads past the messages of the earlier runs.
+    async fn skip_done(&mut self) -> Result<(), Failure> {
+        while self.ids.count < self.state.done
+            && let Some(mut row) = self.input.row().await?
+        {
+            self.ids.assign(&mut row.record);
+        }
+        match (self.ids.count, self.ids.digest) == (self.state.done, self.state.digest) {
+            true => Ok(()),
+            false => {
+                Err(Failure::Failed(format!("{} begins with other messages than before", self.input.name))
+                    .advise(
+                        "use the same input and options, or delete the state file to import from the start",
+                    ))
+            }
+        }
+    }
+
+    /// Reads the messages that are in doubt, and returns those that the topic does not have.
+    async fn missing_of_last_call(&mut self) -> Result<Vec<Row>, Failure> {
+        let (mut rows, mut wanted) = (Vec::new(), HashMap::new());
+        while rows.len() < self.state.in_doubt
+            && let Some(mut row) = self.input.row().await?
+        {
+            wanted.extend(self.ids.assign(&mut row.record).map(|id| (id, rows.len())));
+            rows.push(row);
+        }
+        let Some(found) = &self.found else { return Ok(rows) };
+        let mut is_stored = vec![false; rows.len()];
+        let mut saw = |id: &str| {
+            wanted.get(id).into_iter().for_each(|at| is_stored[*at] = true);
+            Ok(())
+        };
+        // Delayed messages first: one that becomes due meanwhile is then in its queue.
+        if rows.iter().any(|row| row.record.due.is_some())
+            && !self.topic.read_delayed(&found.topic, |_, record| saw(&record.message_id)).await?
+        {
+            note(
+                "warning: the node is too old to look for delayed messages: after ten minutes, some may be stored twice",
+            );
+        }
+        let now = self.topic.describe().await?;
+        let starts = self.state.ends.iter().copied().chain(std::iter::repeat(0));
+        let since = starts.zip(&now.queues).map(|(start, offsets)| start..offsets.end).collect();
+        let deleted = self.topic.read_queues(since, |message| saw(id_of(message))).await?;
+
+        // A message that a later one has replaced is gone. Sent again, it would replace the later one.
+        let (mut replaced, mut missing) = (HashSet::new(), Vec::new());
+        for (row, is_stored) in rows.into_iter().zip(is_stored).rev() {
+            let key = replacing_key(&row.record, now.is_compacted());
+            if is_stored {
+                replaced.extend(key);
+            } else if !key.is_some_and(|key| replaced.contains(&key)) {
+                missing.push(row);
+            }
+        }
+        missing.reverse();
+        if deleted > 0 && !missing.is_empty() && !now.is_compacted() {
+            let count = missing.len();
+            note(&format!(
+                "warning: the topic has deleted messages since the interruption: up to {count} may be delivered twice"
+            ));
+        }
+        Ok(missing)
+    }
+
+    /// Stores the messages that are in doubt, and counts them as done.
+    async fn send(&mut self, rows: Vec<Row>) -> Result<(), Failure> {
+        if !rows.is_empty() {
+            let (name, timeout) = (self.topic.name, self.args.timeout);
+            let is_half =
+                self.found.as_ref().is_some_and(|it| it.topic.r#type() == admin::TopicType::Transaction);
+            let facts: Vec<_> = rows.iter().map(|row| (row.line, row.record.due)).collect();
+            let messages = rows.into_iter().map(|row| row.record.into_message(name, is_half)).collect();
+            let all = send_until_refused(&self.producer, messages, timeout).await.map_err(|unsent| {
+                let (line, _) = facts[unsent.stored.iter().position(Option::is_none).unwrap_or(0)];
+                Failure::topic_error(unsent.error, name)
+                    .reworded(|text| format!("line {line} of {}: {text}", self.input.name))
+            })?;
+            for sent in all.iter().filter(|_| is_half) {
+                let commit = v2::TransactionResolution::Commit;
+                end_transaction(&self.topic.brokers[0], name, &sent.entry, commit, timeout).await?;
+            }
+            self.state.repeats += self.count_repeats(&facts, &all, is_half).await?;
+        }
+        (self.state.done, self.state.digest, self.state.in_doubt) = (self.ids.count, self.ids.digest, 0);
+        Ok(())
+    }
+
+    /// Notes where the queues end now, and counts the messages that the broker has not stored again. It answers such a repeat
+    /// with the place of the earlier message. `facts`: the line and the delivery time of each message.
+    async fn count_repeats(
+        &mut self,
+        facts: &[(u64, Option<Due>)],
+        all: &[Sent],
+        is_half: bool,
+    ) -> Result<u64, Failure> {
+        let (waiting, queued): (Vec<_>, Vec<_>) =
+            facts.iter().zip(all).partition(|(_, sent)| !sent.entry.recall_handle.is_empty());
+        let is_past =
+            |due| matches!(due, Some(Due::At(unix_ms)) if unix_ms < now_unix_ms() - CLOCKS_APART_MS);
+        let mut repeats = waiting.iter().filter(|((_, due), _)| is_past(*due)).count() as u64;
+        let has_places = !is_half && queued.iter().all(|(_, sent)| sent.queue.is_some());
+        let Some(found) = self.found.as_ref().filter(|_| has_places) else {
+            let now = self.topic.describe().await?;
+            let ends: Vec<u64> = now.queues.iter().map(|offsets| offsets.end).collect();
+            let grown = ends.iter().sum::<u64>().saturating_sub(self.state.ends.iter().sum());
+            (self.state.ends, self.state.topic, self.found) = (ends, Some(now.identity()), Some(now));
+            return Ok(repeats + (queued.len() as u64).saturating_sub(grown));
+        };
+        let mut ends = self.state.ends.clone();
+        for ((line, _), sent) in queued {
+            let (queue, offset) = (sent.queue.unwrap_or_default() as usize, sent.entry.offset as u64);
+            ends.resize(ends.len().max(queue + 1), 0);
+            if offset >= ends[queue] {
+                ends[queue] = offset + 1;
+            } else if found.queues.get(queue).is_some_and(|offsets| offset < offsets.start) {
+                let input = &self.input.name;
+                return Err(Failure::Failed(format!(
+                    "line {line} of {input} is not stored: the topic has deleted a message with this id, and still knows the id"
+                ))
+                .advise("wait ten minutes, or add --new-ids"));
+            } else {
+                repeats += 1;
+            }
+        }
+        self.state.ends = ends;
+        Ok(repeats)
+    }
+
+    fn finish(self) -> Result<(), Failure> {
+        let (name, State { done, repeats, .. }, renamed) = (self.topic.name, &self.state, self.ids.renamed);
+        if *repeats > 0 {
+            note(&format!(
+                "warning: {repeats} messages were not stored again: the topic had a message with the same id or dedup property a \
+                 moment ago. With --new-ids, ids do not count"
+            ));
+        }
+        if renamed > 0 {
+            note(&format!(
+                "note: {renamed} messages got a new id, because an earlier message of the input has theirs"
+            ));
+        }
+        let imported = done - repeats;
+        let value = json!({ "topic": name, "imported": imported, "repeats": repeats, "renamed": renamed });
+        self.args.common.output.print(&value, || format!("imported {imported} messages into {name}"));
+        // Last: until the result is printed, a repeated command must find that nothing is left to do.
+        self.file.as_ref().map_or(Ok(()), StateFile::delete)
+    }
+
+    /// Adds to a failure how far the import has come, and how to continue it.
+    fn stopped(&self, failure: Failure) -> Failure {
+        let State { done, in_doubt, .. } = self.state;
+        if done == 0 && in_doubt == 0 {
+            // The first error is the one to report.
+            let _ = self.file.as_ref().map(StateFile::delete);
+            return failure;
+        }
+        let more = if in_doubt > 0 { format!(", and up to {in_doubt} more") } else { String::new() };
+        let state = format!("{done} messages are imported{more}");
+        match &self.file {
+            Some(file) => continued(
+                failure,
+                &format!("{state} (see {})", file.path.display()),
+                "to continue, repeat the command",
+            ),
+            None => continued(
+                failure,
+                &state,
+                "import into an empty topic again; with --state FILE an import can continue",
+            ),
+        }
+    }
+}
+
+fn not_for_lite_topics() -> Failure {
+    Failure::Usage("messages cannot be imported into lite topics".to_owned())
+        .advise("send them with `ledgermq send TOPIC --from-file FILE`")
+}
+
+/// The key by which a message replaces earlier ones: its first key in a compacted topic, or its timer key.
+fn replacing_key(record: &Record, is_compacted: bool) -> Option<String> {
+    match is_compacted {
+        true => record.keys.first().cloned(),
+        false => record.due.and_then(|_| record.properties.get(TIMER_KEY).cloned()),
+    }
+}
+
+fn id_of(message: &v2::Message) -> &str {
+    message.system_properties.as_ref().map_or("", |system| system.message_id.as_str())
+}

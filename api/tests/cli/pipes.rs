@@ -1,0 +1,305 @@
+//! Pipes and files: `send`, `receive`, `topic export` and `topic import` in a shell, at one node.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::cli_process::ports::free_base_port;
+use crate::cli_process::{Background, Ended, by, ended};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+struct Node {
+    endpoint: String,
+    _process: Background,
+    scratch: TempDir,
+}
+
+impl Node {
+    fn start() -> Node {
+        let (scratch, endpoint) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_base_port(1)));
+        let data = scratch.path().join("data");
+        let dev = ["dev", "--bind", &endpoint, "--data", data.to_str().unwrap()];
+        Node { _process: Background::start(&dev, "Ctrl-C stops it"), endpoint, scratch }
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let programs = Path::new(env!("CARGO_BIN_EXE_ledgermq")).parent().unwrap();
+        let mut shell = by("bash", &["-ec", script]);
+        shell.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()));
+        shell.env("LEDGERMQ_ENDPOINT", &self.endpoint).current_dir(self.scratch.path());
+        shell
+    }
+
+    #[track_caller]
+    fn ends(&self, code: i32, script: &str) -> Ended {
+        ended(self.shell(script)).code(code)
+    }
+
+    #[track_caller]
+    fn run(&self, script: &str) -> String {
+        self.ends(0, script).out
+    }
+
+    #[track_caller]
+    fn json(&self, script: &str) -> Value {
+        self.ends(0, &format!("{script} -o json")).json()
+    }
+
+    #[track_caller]
+    fn fails(&self, code: i32, script: &str, words: &[&str]) {
+        let failed = self.ends(code, script);
+        assert!(words.iter().all(|word| failed.err.contains(word)), "{script}: {failed:?}");
+    }
+
+    fn write(&self, name: &str, lines: impl IntoIterator<Item = Value>) {
+        let lines: Vec<String> = lines.into_iter().map(|line| line.to_string()).collect();
+        fs::write(self.scratch.path().join(name), lines.join("\n")).unwrap();
+    }
+
+    #[track_caller]
+    fn stored(&self, topic: &str) -> u64 {
+        let shown = self.json(&format!("ledgermq topic describe {topic}"));
+        shown["queues"].as_array().unwrap().iter().map(|queue| queue["messages"].as_u64().unwrap()).sum()
+    }
+
+    /// The exported messages, without the fields that the broker sets.
+    #[track_caller]
+    fn exported(&self, topic: &str) -> Vec<Value> {
+        let without_place = |line: &str| {
+            let mut message: Value = serde_json::from_str(line).unwrap();
+            for name in ["topic", "queue", "offset", "stored_unix_ms"] {
+                message.as_object_mut().unwrap().remove(name).expect(name);
+            }
+            message
+        };
+        self.run(&format!("ledgermq topic export {topic}")).lines().map(without_place).collect()
+    }
+
+    #[track_caller]
+    fn bodies(&self, topic: &str) -> Vec<String> {
+        self.exported(topic).iter().map(|message| message["body"].as_str().unwrap().to_owned()).collect()
+    }
+}
+
+fn numbers(count: u64) -> Vec<String> {
+    (1..=count).map(|number| number.to_string()).collect()
+}
+
+fn sorted(mut messages: Vec<Value>) -> Vec<Value> {
+    messages.sort_by_key(Value::to_string);
+    messages
+}
+
+#[test]
+fn messages_go_through_pipes() {
+    let node = Node::start();
+    an_empty_pipe_sends_nothing(&node);
+    a_line_is_sent_while_its_pipe_is_open(&node);
+    a_table_is_loaded(&node);
+    a_failed_send_says_how_to_continue(&node);
+    only_what_arrived_is_acknowledged(&node);
+}
+
+#[test]
+fn topics_are_exported_and_imported() {
+    let node = Node::start();
+    every_field_survives(&node);
+    a_deleted_key_stays_deleted(&node);
+    known_ids_lose_no_message(&node);
+    a_killed_export_continues(&node);
+    a_killed_import_continues(&node);
+}
+
+fn an_empty_pipe_sends_nothing(node: &Node) {
+    node.run("ledgermq topic create prices --compact; ledgermq send prices --key EUR --body 1.08");
+    node.fails(2, "true | ledgermq send prices --key EUR", &["standard input is empty"]);
+    node.fails(3, "echo | ledgermq send prices --key EUR --lines", &["no messages"]);
+    assert_eq!(node.bodies("prices"), ["1.08"]);
+    node.run("ledgermq send greetings < /dev/null; ledgermq send greetings <&-; true | ledgermq send greetings --body hello");
+    assert_eq!(node.bodies("greetings"), ["hello"; 3]);
+}
+
+fn a_line_is_sent_while_its_pipe_is_open(node: &Node) {
+    let mut send = node.shell("exec ledgermq send log --lines --tag app -o json");
+    let mut send = send.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let (mut input, mut sent) =
+        (send.stdin.take().unwrap(), BufReader::new(send.stdout.take().unwrap()).lines());
+    for (text, line) in [("a\n", 1), ("\nb\r\n", 3)] {
+        input.write_all(text.as_bytes()).unwrap();
+        assert_eq!(serde_json::from_str::<Value>(&sent.next().unwrap().unwrap()).unwrap()["line"], line);
+    }
+    drop(input);
+    assert!(send.wait().unwrap().success());
+    let mut bodies = node.bodies("log");
+    bodies.sort();
+    assert_eq!(
+        (bodies, &node.exported("log")[0]["tag"]),
+        (vec!["a".to_owned(), "b".to_owned()], &json!("app"))
+    );
+}
+
+fn a_table_is_loaded(node: &Node) {
+    fs::write(
+        node.scratch.path().join("people.csv"),
+        b"sep=;\r\nid;city\r\n007;Z\xfcrich\r\n;\r\n8;Rome\r\n",
+    )
+    .unwrap();
+    node.run("ledgermq topic create people --queues 1");
+    let send = "ledgermq send people --from-file people.csv --key-column id";
+    node.fails(2, send, &["line 3 of people.csv", "nothing was sent", "--encoding"]);
+    assert_eq!(node.run(&format!("{send} --encoding windows-1252")), "sent 2 messages to people\n");
+    let rows = node.run("ledgermq receive people -g report --max 2 -o raw");
+    assert_eq!(rows, "{\"id\":\"007\",\"city\":\"Zürich\"}\n{\"id\":\"8\",\"city\":\"Rome\"}\n");
+    assert_eq!(node.exported("people")[0]["keys"], json!(["007"]));
+}
+
+fn a_failed_send_says_how_to_continue(node: &Node) {
+    node.run("ledgermq topic create rows --queues 1");
+    let rows = |third: Value| [json!({ "body": 1 }), json!({ "body": 2 }), third, json!({ "body": 4 })];
+    node.write("rows.jsonl", rows(json!({ "body": 3, "tag": "a|b" })));
+    node.fails(
+        1,
+        "ledgermq send rows --from-file rows.jsonl",
+        &["line 3 of", "2 messages were sent", "--skip-lines 1-2"],
+    );
+    node.write("rows.jsonl", rows(json!({ "body": 3 })));
+    let piped = "(cat rows.jsonl; echo; echo nonsense) | ledgermq send rows --from-file - --skip-lines 1-2";
+    node.fails(1, piped, &["line 5 of standard input", "2 messages were sent", "--skip-lines 1-4"]);
+    assert_eq!(node.bodies("rows"), numbers(4));
+
+    node.run("ledgermq topic create few --queues 1 --keep unacknowledged --max-backlog 3");
+    node.fails(
+        1,
+        "seq 5 | ledgermq send few --lines --timeout 1s",
+        &["3 messages were sent", "--skip-lines 1-3"],
+    );
+}
+
+fn only_what_arrived_is_acknowledged(node: &Node) {
+    // A delivery that counted would make dead letters.
+    node.run("ledgermq topic create jobs --queues 1; ledgermq group create g --max-attempts 1");
+    node.run("seq 20 | ledgermq send jobs --lines");
+    let receive = "ledgermq receive jobs -g g --max 20";
+    assert_eq!(node.run(&format!("{receive} -o raw | head -2")), "1\n2\n");
+    assert_eq!(node.ends(0, &format!("{receive} -o json | head -1")).json()["body"], "3");
+    assert_eq!(node.run(&format!("{receive} | head -1")), "4\n");
+    node.fails(1, &format!("{receive} -o raw > /dev/full"), &["cannot write to standard output"]);
+    let rest = node.run("ledgermq receive jobs -g g --max 16 -o raw > rest; cat rest");
+    assert_eq!(rest.lines().collect::<Vec<_>>(), numbers(20)[4..]);
+}
+
+fn every_field_survives(node: &Node) {
+    let messages = [
+        json!({ "body_hex": "ff000a80", "tag": "t", "keys": ["a b", "c"], "properties": { "city": "订单", "none": "" } }),
+        json!({ "body": "two\nlines", "message_group": "c7", "trace_context": "00-1", "born_host": "shop" }),
+        json!({ "body": "was due", "due_unix_ms": 1_000_000, "born_unix_ms": 999, "message_id": "own" }),
+        json!({ "body": "waits", "delay": "1h", "properties": { "LEDGERMQ_TIMER_KEY": "k" } }),
+    ];
+    node.write("all.jsonl", messages.clone());
+    node.run("ledgermq topic import first --from-file all.jsonl");
+    let first = node.exported("first");
+    for message in &messages {
+        let fields = || message.as_object().unwrap().iter().filter(|(name, _)| *name != "delay");
+        assert!(
+            first.iter().any(|it| fields().all(|(name, value)| &it[name] == value)),
+            "{message} in {first:?}"
+        );
+    }
+    let written = node.json("ledgermq topic export first --out first.jsonl");
+    assert_eq!((&written["exported"], &written["delayed"]), (&json!(4), &json!(1)));
+    node.fails(2, "ledgermq topic export first --out first.jsonl", &["exists"]);
+    assert_eq!(node.json("ledgermq topic import second --from-file first.jsonl")["imported"], 4);
+    assert_eq!((sorted(node.exported("second")), node.stored("second")), (sorted(first), 3));
+
+    for (kind, option) in [("priority", "--priority 7"), ("transaction", "--transaction commit")] {
+        node.run(&format!(
+            "ledgermq send {kind} {option}; ledgermq topic create {kind}2 --type {kind}
+             ledgermq topic export {kind} | ledgermq topic import {kind}2 --from-file -"
+        ));
+        assert_eq!(node.exported(&format!("{kind}2")), node.exported(kind));
+    }
+}
+
+fn a_deleted_key_stays_deleted(node: &Node) {
+    node.write(
+        "values.jsonl",
+        [("a", "1"), ("b", "2"), ("a", "3"), ("b", "")]
+            .map(|(key, body)| json!({ "key": key, "body": body })),
+    );
+    node.run(
+        "ledgermq topic create values --compact; ledgermq topic create values2 --compact --queues 3
+         ledgermq send values --from-file values.jsonl; ledgermq topic export values --out values.export",
+    );
+    node.fails(2, "ledgermq topic import plain --from-file values.export", &["--compact"]);
+    node.run("ledgermq topic import values2 --from-file values.export");
+    assert_eq!(node.run("ledgermq topic get values2 --key a"), "3\n");
+    node.fails(3, "ledgermq topic get values2 --key b", &["was deleted"]);
+}
+
+fn known_ids_lose_no_message(node: &Node) {
+    node.write("twice.jsonl", [1, 2].map(|body| json!({ "message_id": "same", "body": body })));
+    node.run("ledgermq topic create twice --queues 1");
+    let import = "ledgermq topic import twice --from-file twice.jsonl";
+    assert_eq!(node.json(import), json!({ "topic": "twice", "imported": 2, "repeats": 0, "renamed": 1 }));
+    assert_eq!(node.json(import), json!({ "topic": "twice", "imported": 0, "repeats": 2, "renamed": 1 }));
+    node.run("ledgermq topic purge twice --yes");
+    node.fails(1, import, &["line 1 of twice.jsonl is not stored", "--new-ids"]);
+    node.run(&format!("{import} --new-ids"));
+    assert_eq!(node.bodies("twice"), numbers(2));
+}
+
+fn a_killed_export_continues(node: &Node) {
+    node.write(
+        "many.jsonl",
+        (1..=600).map(|body| json!({ "body": body, "message_group": format!("g{}", body % 7) })),
+    );
+    node.run("ledgermq send many --from-file many.jsonl; ledgermq send many --delay 1h");
+    // The limit on the size of files kills the process in the middle of a line.
+    node.ends(-1, "ulimit -c 0 -f 50; exec ledgermq topic export many --out many.export");
+    node.run("test ! -e many.export; test -s many.export.*.partial");
+    let continued = node.ends(0, "ledgermq topic export many --out many.export");
+    assert!(continued.err.contains("continuing after"), "{continued:?}");
+    assert_eq!(node.run("sort many.export"), node.run("ledgermq topic export many | sort"));
+    assert_eq!(node.run("cat many.export*").lines().count(), 601);
+}
+
+fn a_killed_import_continues(node: &Node) {
+    // The backlog stops the import within its second or a later call.
+    node.run(
+        "ledgermq topic create copy --type mixed --broker-group g1 --keep unacknowledged --max-backlog 400",
+    );
+    let import = "ledgermq topic import copy --from-file many.export";
+    let mut killed = node.shell(&format!("exec {import} --timeout 5m")).spawn().unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    while node.stored("copy") < 399 {
+        assert!(Instant::now() < deadline, "the import does not fill the topic");
+    }
+    node.fails(2, import, &["another command"]);
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    node.run("ledgermq topic update copy --max-backlog none");
+    node.fails(
+        1,
+        "ledgermq topic import copy --from-file many.jsonl --state many.export.copy.import",
+        &["other messages"],
+    );
+    // With other ids the broker recognizes no repeat, as after ten minutes.
+    assert_eq!(node.json(&format!("{import} --new-ids"))["imported"], 601);
+    node.run("test ! -e many.export.copy.import");
+
+    let mut copy = node.exported("copy");
+    assert_eq!(copy.remove(0)["body"], "hello");
+    copy.sort_by_key(|message| message["message_group"].to_string());
+    let mut expected: Vec<u64> = (1..=600).collect();
+    expected.sort_by_key(|body| body % 7);
+    assert_eq!(
+        copy.iter().map(|it| it["body"].as_str().unwrap().parse().unwrap()).collect::<Vec<u64>>(),
+        expected
+    );
+}
