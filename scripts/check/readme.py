@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Follows README.md, docs/start.md and docs/work-queues.md as a new user would, and runs the programs of docs/clients.md.
+"""Follows README.md and the pages for new users as such a user would, and runs the programs of docs/clients.md.
 
     scripts/check/readme.py --binary FILE [--only DOCUMENT]
 
@@ -33,7 +33,10 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "interop"))
 import clients  # noqa: E402 pylint: disable=wrong-import-position
 
-DOCUMENTS = ("README.md", "docs/start.md", "docs/work-queues.md")
+DOCUMENTS = ("README.md", "docs/start.md", "docs/work-queues.md", "docs/pipes.md", "docs/profiles.md", "docs/definitions.md",
+             "docs/testing.md")
+# With these variables, commands would log differently, or write to the developer's own profiles.
+HIDDEN_VARIABLES = ("RUST_LOG", "XDG_CONFIG_HOME")
 PROGRAMS = "docs/clients.md"
 # Each is also the name of its Debian package.
 TOOLS = ("curl", "jq")
@@ -106,7 +109,7 @@ class Reader:
         (directory / "bin").mkdir()
         (directory / "bin/ledgermq").symlink_to(binary)
         (directory / "work").mkdir()
-        own = {name: value for name, value in os.environ.items() if not name.startswith("LEDGERMQ_") and name != "RUST_LOG"}
+        own = {name: value for name, value in os.environ.items() if not name.startswith("LEDGERMQ_") and name not in HIDDEN_VARIABLES}
         # The clients write logs to the home directory.
         self.environment = own | {"PATH": f"{directory}/bin:{own['PATH']}", "HOME": str(directory)}
 
