@@ -16,6 +16,8 @@ CALL = re.compile(r"(?:^|[`$(] ?|-- |-u \w+ )ledgermq ([a-z][^\n`#;|&>)]*)", re.
 CODE = re.compile(r"`[^`\n]+`")
 # Written by clap for every command.
 EVERYWHERE = {"help", "version"}
+# These pages are generated from the program, and a test compares them with it. So only their links are checked.
+GENERATED = "docs/reference/"
 
 
 def slug(heading):
@@ -81,7 +83,8 @@ def main():
     for name in listed.stdout.split():
         path = ROOT / name
         text = path.read_text(encoding="utf-8")
-        for complaint in [*links(path, text), *calls(text, commands, options), *targets(text, made, suites)]:
+        written = "" if name.startswith(GENERATED) else text
+        for complaint in [*links(path, text), *calls(written, commands, options), *targets(written, made, suites)]:
             wrong.append(f"{name}: {complaint}")
     # Alert rules of installed charts link here.
     for page, anchor in re.findall(r"runbook_url: (\S+)#(\S+)", (ROOT / "deploy/prometheus/alerts.yaml").read_text(encoding="utf-8")):

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use super::{Options, characters, keys, old_keys};
+use super::{Options, characters, explained, keys, old_keys};
 
 /// This process's environment, for [`Options::load`]. Both `serve` and `cluster restore` use it, so that they find the same
 /// data directory. Variables that are not UTF-8 are left out.
@@ -87,15 +87,15 @@ impl Options {
         Ok(options)
     }
 
-    /// The whole configuration as TOML, including defaults.
+    /// The whole configuration as TOML, including defaults, with a comment that explains each key.
     pub fn to_toml(&self) -> String {
         let plain = "options are plain tables of strings and numbers";
         if self.old_keys.is_empty() {
-            return toml::to_string(self).expect(plain);
+            return explained::with_comments(toml::to_string(self).expect(plain));
         }
         let mut table = toml::Table::try_from(self).expect(plain);
         old_keys::add(&mut table, &self.old_keys);
-        toml::to_string(&table).expect(plain)
+        explained::with_comments(toml::to_string(&table).expect(plain))
     }
 }
 

@@ -24,7 +24,7 @@ pub struct TierSection {
     pub place: String,
     /// How long messages of tiered topics also stay on local disks, if there is room.
     pub local_ms: Millis,
-    /// Maximum size of the cache for old messages on this node's disk.
+    /// Maximum size of the cache for tiered messages on this node's disk.
     pub cache_bytes: ByteCount,
     /// Rate limit for this node's uploads, in bytes per second. 0: unlimited.
     pub upload_bytes_per_second: ByteCount,
