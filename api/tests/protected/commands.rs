@@ -25,6 +25,7 @@ const WITHOUT_USER: &[&str] = &[
     "acl new-key",
     "bench echo-server",
     "completion",
+    "manual",
     "profile delete",
     "profile list",
     "profile show",
@@ -104,6 +105,7 @@ fn every_command_works_for_an_administrator_and_for_nobody_else() {
     topics_and_groups(&mut walk);
     waiting_messages(&mut walk);
     users(&mut walk);
+    definitions(&mut walk);
     other_cluster(&mut walk);
     tools(&mut walk);
     profiles(&mut walk);
@@ -156,6 +158,9 @@ fn topics_and_groups(walk: &mut Walk) {
     walk.case("group reset-offset billing orders --from first --yes", "LAG");
     walk.case("group delete-subscription billing orders --yes", "billing");
     walk.case("group delete billing --yes", "billing");
+    walk.case("topic export orders --out orders.jsonl", "2 messages");
+    walk.case("topic import imported --from-file orders.jsonl", "imported");
+    walk.shows("message list imported", "first");
     walk.case("topic purge orders --yes", "2 messages");
 
     walk.site.run(1, "topic create prices --compact");
@@ -201,6 +206,14 @@ fn users(walk: &mut Walk) {
     walk.case("acl delete shop --resource topic:orders --yes", "topic:orders");
     walk.case("user update shop --disable", "shop");
     walk.case("user delete shop --yes", "shop");
+}
+
+fn definitions(walk: &mut Walk) {
+    for (command, topic) in [("apply", "planned"), ("definitions apply", "declared")] {
+        walk.site.write("definitions.toml", &format!("[topics.{topic}]\nqueues = 1\n"));
+        walk.case(&format!("{command} -f definitions.toml"), topic);
+        walk.case("definitions export", topic);
+    }
 }
 
 /// The source is protected, too.
