@@ -116,7 +116,7 @@ pub struct ReceiveArgs {
     /// --invisible, also after the command ends
     #[arg(long, conflicts_with_all = ["no_ack", "nack", "pulling"])]
     receipts: bool,
-    /// Write the raw message bodies to this file, one after the other
+    /// Write the raw message bodies to this file, one after the other. The first body replaces what the file contains
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Lease: how long other consumers do not get a message, unless it is acknowledged
@@ -124,6 +124,8 @@ pub struct ReceiveArgs {
     invisible: Duration,
     #[arg(skip)]
     written: OnceLock<File>,
+    #[arg(skip)]
+    replaced: OnceLock<()>,
     #[arg(skip)]
     told: OnceLock<()>,
     #[command(flatten)]
@@ -185,10 +187,11 @@ impl ReceiveArgs {
         if self.receipts && self.output == ReceiveFormat::Raw {
             return Err(Failure::Usage("-o raw prints no receipts".to_owned()).advise("use -o json"));
         }
-        // Without a broker, the file of an earlier command stays as it is.
         let broker = self.target.connect().await?;
         if let Some(path) = &self.out {
-            let created = File::create(path).map(|file| self.written.set(file).expect("set once, here"));
+            // The file may be the only copy of messages that an earlier command acknowledged. It stays until a message arrives.
+            let opened = File::options().write(true).create(true).truncate(false).open(path);
+            let created = opened.map(|file| self.written.set(file).expect("set once, here"));
             created.map_err(|error| Failure::io(format!("create {}", path.display()), &error))?;
         }
         if without_group {
@@ -464,6 +467,9 @@ impl ReceiveArgs {
     /// Prints a message. Its body is written to the file before the message is acknowledged.
     fn print(&self, message: &v2::Message) -> Result<(), Stop> {
         if let Some(mut file) = self.written.get() {
+            if self.replaced.set(()).is_ok() && file.metadata().is_ok_and(|it| it.is_file()) {
+                file.set_len(0).map_err(|error| self.body_failure(&error))?;
+            }
             file.write_all(&message.body).map_err(|error| self.body_failure(&error))?;
         }
         let system = message.system_properties.as_ref();

@@ -286,6 +286,9 @@ impl SendArgs {
                 "; their transactions are open, and listed by `ledgermq transaction list{flags}`"
             );
         }
+        if self.transaction == Some(TransactionEnd::Rollback) {
+            return ", and rolled back each transaction".to_owned();
+        }
         match self.due() {
             Some(_) => "; to cancel one before its delivery, send with -o json, which has the recall handles"
                 .to_owned(),

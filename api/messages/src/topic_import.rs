@@ -41,7 +41,8 @@ const CLOCKS_APART_MS: i64 = 5_000;
 The messages keep their ids and all other fields that their producers have set. They get new queues and offsets. A file has no
 settings: create the topic first if it needs some, such as --compact.
 
-After an interruption, repeat the command. It continues where it stopped, and stores no message twice.")]
+After an interruption, repeat the command. It continues where it stopped, and stores no message twice. A pipe needs --state for
+that. A complete import is not remembered: repeating it can store the messages again.")]
 pub struct ImportArgs {
     /// The topic; the first message creates it
     #[arg(value_name = "TOPIC")]

@@ -1,12 +1,15 @@
 //! Output of commands: aligned text for people, JSON for programs.
 
 use std::borrow::Cow;
-use std::io::{ErrorKind, IsTerminal, Write};
+use std::io::{ErrorKind, IsTerminal, StdoutLock, Write};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use rustix::fs::{OFlags, fcntl_getfl};
+use rustix::io::Errno;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use wire::old_names::JSON_FIELDS;
@@ -107,7 +110,7 @@ pub fn lost(error: &std::io::Error) -> ! {
 /// # Errors
 /// Standard output cannot be written.
 pub fn try_line(text: &str) -> std::io::Result<()> {
-    let mut out = std::io::stdout().lock();
+    let mut out = standard_output()?;
     writeln!(out, "{}", harmless(text, out.is_terminal()))?;
     out.flush()
 }
@@ -117,12 +120,20 @@ pub fn try_line(text: &str) -> std::io::Result<()> {
 /// # Errors
 /// Standard output cannot be written.
 pub fn try_raw_line(bytes: &[u8]) -> std::io::Result<()> {
-    let (mut out, bytes) = (std::io::stdout().lock(), bytes.strip_suffix(b"\n").unwrap_or(bytes));
+    let (mut out, bytes) = (standard_output()?, bytes.strip_suffix(b"\n").unwrap_or(bytes));
     if out.is_terminal() {
         return try_line(&String::from_utf8_lossy(bytes));
     }
     out.write_all(&[bytes, b"\n"].concat())?;
     out.flush()
+}
+
+/// Standard output, if it is open for writing. The standard library would report a write to any other descriptor as done.
+fn standard_output() -> std::io::Result<StdoutLock<'static>> {
+    static IS_WRITABLE: LazyLock<bool> = LazyLock::new(|| {
+        fcntl_getfl(std::io::stdout()).is_ok_and(|flags| flags.intersects(OFlags::WRONLY | OFlags::RDWR))
+    });
+    if *IS_WRITABLE { Ok(std::io::stdout().lock()) } else { Err(Errno::BADF.into()) }
 }
 
 /// Makes [`fail`] and [`note`] print JSON: one object per line.

@@ -190,8 +190,15 @@ fn only_what_arrived_is_acknowledged(node: &Node) {
     assert_eq!(node.ends(0, &format!("{receive} -o json | head -1")).json()["body"], "3");
     assert_eq!(node.run(&format!("{receive} | head -1")), "4\n");
     node.fails(1, &format!("{receive} -o raw > /dev/full"), &["cannot write to standard output"]);
+    node.fails(1, &format!("{receive} -o raw 1< /dev/null"), &["cannot write to standard output"]);
     let rest = node.run("ledgermq receive jobs -g g --max 16 -o raw > rest; cat rest");
     assert_eq!(rest.lines().collect::<Vec<_>>(), numbers(20)[4..]);
+
+    // Only a message replaces the bodies of an earlier command.
+    node.ends(3, "ledgermq receive jobs -g g --wait 1s --out rest");
+    assert_eq!(node.run("cat rest"), rest);
+    node.run("ledgermq send jobs --body last; ledgermq receive jobs -g g --wait 60s --max 1 --out rest");
+    assert_eq!(node.run("cat rest"), "last");
 }
 
 fn every_field_survives(node: &Node) {
