@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Checks the documents: links point to existing files and headings, and commands, options, make targets and suites exist."""
 
+import functools
 import pathlib
 import re
 import subprocess
@@ -26,6 +27,7 @@ def slug(heading):
     return re.sub(r"[^\w\- ]", "", text.strip().lower()).replace(" ", "-")
 
 
+@functools.cache
 def anchors(path):
     text = path.read_text(encoding="utf-8")
     return {slug(heading) for heading in HEADING.findall(FENCED.sub("", text))} | set(ANCHOR.findall(text))
