@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Creates a release of a binary with a temporary key, verifies it as described in SECURITY.md, and checks that changed files are
-# rejected. Installs the Debian package in a directory of its own, if run as root.
+# rejected. Runs lintian on the Debian package, and installs it in a directory of its own if run as root.
 #
-#   scripts/check/release.sh BINARY
+#   scripts/check/release.sh BINARY [ARM64_BINARY]
+#
+# With a second binary (scripts/release/build-arm64.sh) the release has both, and the one in the arm64 package runs under emulation.
 set -euo pipefail
 
 cd "$(dirname "$0")/../.."
 checkout=$PWD
-binary=$(realpath "$1")
+binary=$(realpath "$1") arm64_binary=${2:+$(realpath "$2")}
 scratch=$(mktemp -d)
 node=''
 cleanup() {
@@ -37,11 +39,14 @@ echo 'int main(void) { return 0; }' > "$scratch/program.c"
 cc -o "$scratch/program" "$scratch/program.c"
 scripts/release/needs.sh "$scratch/program" || wrong "a program that needs only glibc is refused"
 echo "ok: a binary that needs more than glibc 2.34 is refused"
+! scripts/release/release.sh --binary "$scratch/program" --binary "$scratch/program" --out "$scratch/refused" > "$scratch/said" 2>&1 &&
+  grep -q 'two binaries are for' "$scratch/said" || wrong "two binaries for one processor are not refused: $(cat "$scratch/said")"
 
 ssh-keygen -q -t ed25519 -N '' -C release@ledgermq.example -f "$scratch/key"
 echo "release@ledgermq.example $(cat "$scratch/key.pub")" > "$scratch/release-signers"
 # `make build` links other libraries than `make release`.
-RELEASE_KEY=$scratch/key scripts/release/release.sh --this-system --binary "$binary" --out "$scratch/dist" > /dev/null
+RELEASE_KEY=$scratch/key scripts/release/release.sh --this-system --binary "$binary" ${arm64_binary:+--binary "$arm64_binary"} \
+  --out "$scratch/dist" > /dev/null
 
 verify() {
   ssh-keygen -q -Y verify -f "$scratch/release-signers" -I release@ledgermq.example -n ledgermq-release -s SHA256SUMS.sig \
@@ -50,8 +55,12 @@ verify() {
 
 cd "$scratch/dist"
 verify || wrong "the unchanged release does not verify"
+for file in ledgermq*; do
+  grep -q " $file\$" SHA256SUMS || wrong "$file has no checksum"
+done
+tarball=$(echo ledgermq-*-linux-"$(uname -m)".tar.gz)
 mkdir "$scratch/unpacked"
-tar --directory "$scratch/unpacked" --extract --file ledgermq-*.tar.gz
+tar --directory "$scratch/unpacked" --extract --file "$tarball"
 "$scratch"/unpacked/*/ledgermq --version
 PYTHONPATH=$checkout/scripts/check python3 -B - "$scratch"/unpacked/* <<'PYTHON'
 import pathlib, sys
@@ -61,7 +70,8 @@ wrong = [f"{page.name}: {complaint}" for page in pages for complaint in docs.lin
 assert pages and not wrong, wrong
 print(f"the links of its {len(pages)} pages lead somewhere")
 PYTHON
-python3 - ledgermq-*.cdx.json <<'PYTHON'
+for bill in ledgermq-*.cdx.json; do
+  python3 - "$bill" <<'PYTHON'
 import json, sys
 bill = json.load(open(sys.argv[1], encoding="utf-8"))
 named = {part["name"]: part for part in bill["components"]}
@@ -71,17 +81,32 @@ unlicensed = [name for name, part in named.items() if not part.get("licenses")]
 assert not unlicensed, f"without a licence: {unlicensed}"
 print(f"the bill of materials has {len(named)} components")
 PYTHON
+done
 
-package=$(echo "$PWD"/ledgermq_*.deb)
+package=$(echo "$PWD"/ledgermq_*_"$(dpkg --print-architecture)".deb)
 dpkg-deb --contents "$package" > "$scratch/contents"
 for file in usr/bin/ledgermq usr/lib/systemd/system/ledgermq.service usr/lib/sysusers.d/ledgermq.conf \
-  usr/share/doc/ledgermq/deploy/systemd/node.toml usr/share/doc/ledgermq/copyright; do
+  usr/share/doc/ledgermq/deploy/systemd/node.toml usr/share/doc/ledgermq/copyright usr/share/man/man1/ledgermq{,-topic-create}.1.gz \
+  usr/share/{bash-completion/completions/ledgermq,zsh/vendor-completions/_ledgermq,fish/vendor_completions.d/ledgermq.fish}; do
   grep -q "root/root .* ./$file\$" "$scratch/contents" || wrong "the Debian package has no /$file"
 done
 dpkg-deb --fsys-tarfile "$package" | tar --extract --to-stdout ./usr/lib/systemd/system/ledgermq.service |
   grep -q '^ExecStart=/usr/bin/ledgermq serve ' || wrong "the package's unit does not start the package's binary"
 dpkg-deb --field "$package" Depends | grep -qw ca-certificates ||
   wrong "the Debian package does not depend on ca-certificates, without which no s3:// address works"
+dpkg-deb --field "$package" Description | grep -q 'RocketMQ 5 and 4' || wrong "the package's description does not name both protocols"
+
+command -v lintian > /dev/null || "$checkout/scripts/install/apt.sh" "to check the Debian package" lintian
+lintian --no-cfg --allow-root --fail-on error --tag-display-limit 0 ledgermq_*.deb || wrong "lintian finds errors"
+echo "ok: lintian finds no errors"
+
+if [ -n "$arm64_binary" ]; then
+  "$checkout/scripts/release/needs.sh" "$arm64_binary"
+  dpkg-deb --extract ledgermq_*_arm64.deb "$scratch/arm64"
+  tar --extract --to-stdout --wildcards --no-wildcards-match-slash --no-recursion --file ledgermq-*-linux-aarch64.tar.gz '*/ledgermq' |
+    cmp - "$scratch/arm64/usr/bin/ledgermq" || wrong "the tarball and the package for arm64 have different binaries"
+  "$checkout/scripts/check/arm64.sh" "$binary" "$scratch/arm64/usr/bin/ledgermq"
+fi
 
 # Installs, runs, removes and purges the package below $root. Its scripts run outside, with DPKG_ROOT.
 try_package() {
@@ -122,10 +147,10 @@ else
   printf '\n*** SKIPPED: the installation of the Debian package: it needs root\n\n' >&2
 fi
 
-cp "ledgermq-"*.tar.gz "$scratch/kept"
-printf 'x' >> ledgermq-*.tar.gz
+cp "$tarball" "$scratch/kept"
+printf 'x' >> "$tarball"
 ! verify || wrong "a changed tarball verifies"
-cp "$scratch/kept" ledgermq-*.tar.gz
+cp "$scratch/kept" "$tarball"
 cp SHA256SUMS "$scratch/sums"
 sha256sum SHA256SUMS.sig >> SHA256SUMS
 ! verify || wrong "changed checksums verify"

@@ -9,8 +9,8 @@ MINOR=34
 
 libraries=$(readelf --dynamic --wide "$1" | sed -nE 's/.*\(NEEDED\).*\[(.*)\]/\1/p')
 foreign=$(grep -vE '^(lib(c|m|pthread|dl|rt|gcc_s)|ld-linux.*)\.so\.[0-9]+$' <<< "$libraries" || true)
-# Lines such as `... *UND* 0000000000000000 (GLIBC_2.36) arc4random`; older versions of objdump write no parentheses.
-newer=$(objdump --dynamic-syms "$1" | sed -nE 's/.*\*UND\*.*[ (]GLIBC_2\.([0-9]+)[0-9.]*\)? +(.*)/\1 \2/p' |
+# Lines such as `... UND arc4random@GLIBC_2.36 (7)`. Unlike objdump, readelf knows the files of every processor.
+newer=$(readelf --dyn-syms --wide "$1" | sed -nE 's/.* UND ([^ @]+)@GLIBC_2\.([0-9]+).*/\2 \1/p' |
   awk -v most="$MINOR" '$1 > most { print "  " $2 " needs glibc 2." $1 }')
 
 [ -n "$foreign$newer" ] || exit 0
