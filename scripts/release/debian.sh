@@ -53,5 +53,6 @@ sed -e "s/@VERSION@/$debian_version/" -e "s/@ARCHITECTURE@/$architecture/" \
 
 chmod -R u=rwX,go=rX "$root"
 find "$root" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +
-dpkg-deb --root-owner-group -Zzstd -z9 --build "$root" "$out/$name" > /dev/null
+# Debian accepts no packages with zstd.
+dpkg-deb --root-owner-group -Zxz --build "$root" "$out/$name" > /dev/null
 echo "$name"
