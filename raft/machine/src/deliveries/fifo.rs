@@ -27,12 +27,13 @@ impl Cursor {
         self.message_groups.get(&order_hash)?.range(..offset).next_back().copied()
     }
 
-    /// Notes that an unacked message was added before others of its group: the next one is not the first any longer. A
-    /// cursor that is read from its rows knows that, too, and both must deliver the same (rule R4).
+    /// Notes that an unacked message was added before others of its group, which are then not ready. A cursor that is read
+    /// from its rows knows that, too, and both must deliver the same (rule R4). Two of them can be in `ready`: the
+    /// redelivery of a group's first message leaves the second one there.
     pub(crate) fn displace_next(&mut self, offset: u64, order_hash: u64) {
         let group = self.message_groups.get(&order_hash);
-        let next = group.and_then(|group| group.range(offset + 1..).next().copied());
-        if let Some(next) = next {
+        let mut later = group.into_iter().flat_map(|group| group.range(offset + 1..)).copied();
+        for next in [later.next(), later.next()].into_iter().flatten() {
             self.ready.remove(&next);
         }
     }
@@ -49,5 +50,28 @@ impl Cursor {
         if !slot.is_leased() || slot.until_ms <= self.drained_to_ms {
             self.make_ready_if_first(first, &slot);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use store::tables::consumers::lease::UnackedMessage;
+
+    use super::*;
+
+    #[test]
+    fn r4_only_the_added_first_message_of_a_group_is_ready() {
+        let waiting = UnackedMessage { order_hash: 2, ..UnackedMessage::default() };
+        let mut cursor = Cursor::at(10, 0);
+        cursor.insert(8, waiting);
+        cursor.insert(9, waiting);
+        // As a redelivery does it.
+        cursor.remove(8);
+        cursor.insert(8, waiting);
+        assert_eq!(Vec::from_iter(cursor.ready.iter().copied()), [8, 9]);
+
+        cursor.insert(0, waiting);
+        cursor.displace_next(0, 2);
+        assert_eq!(Vec::from_iter(cursor.ready.iter().copied()), [0]);
     }
 }
