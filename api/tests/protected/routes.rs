@@ -135,6 +135,12 @@ fn sessions(walk: &mut Walk) {
     walk.case("GET /session", &NOTHING, "\"user\":\"admin\"");
     walk.expect("GET /session", &cookie, &NOTHING, 200);
     walk.expect("DELETE /session", &cookie, &NOTHING, 200);
+    // This cluster has no identity provider. The console's tests sign in at a real one.
+    assert_eq!(walk.expect("GET /session/oidc", "", &NOTHING, 200).json()["enabled"], false);
+    for step in ["start", "finish"] {
+        let refused = walk.expect(&format!("POST /session/oidc/{step}"), "", &json!({}), 400);
+        assert!(refused.body.contains("oidc.issuer"), "{refused:?}");
+    }
 }
 
 fn messages(walk: &mut Walk) {
