@@ -69,7 +69,7 @@ impl Load<'_> {
             if batch.is_empty() {
                 return Ok(());
             }
-            // The first signal waits for the answer, which says what is stored.
+            // After the first signal the command still waits for the broker's answer, to report which messages are stored.
             let mut call = pin!(self.send(batch));
             let signal = tokio::select! {
                 sent = &mut call => {
@@ -138,7 +138,7 @@ impl Load<'_> {
         })
     }
 
-    /// Adds to a failure what was sent, and how to send the rest.
+    /// Extends a failure with the number of sent messages, and with advice on how to send the rest.
     fn stopped(&self, failure: Failure) -> Failure {
         let (sent, Load { done, unknown, .. }) = (self.sending.sent, self);
         let mut state = match sent {

@@ -26,7 +26,7 @@ pub fn read(paths: &[PathBuf]) -> Result<Definitions, Failure> {
     for file in &files {
         let name = if file == Path::new(INPUT) { "standard input".into() } else { file.to_string_lossy() };
         match content(file) {
-            // The command before the pipe has probably failed, and `--prune` would delete what it was to define.
+            // The command before the pipe has probably failed, and with empty input `--prune` would delete all resources.
             Ok(content) if file == Path::new(INPUT) && content.trim().is_empty() => {
                 joined.problems.push("standard input is empty".to_owned());
             }

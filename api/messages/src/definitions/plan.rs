@@ -34,7 +34,7 @@ pub struct Inputs<'a> {
     pub default_retention_ms: Option<u64>,
 }
 
-/// The steps in the order in which they run, and warnings about what they leave as it is.
+/// The steps in the order in which they run, and warnings about the differences that remain.
 #[derive(Default)]
 pub struct Plan {
     pub steps: Vec<Step>,

@@ -218,7 +218,7 @@ fn confirm_topic(wanted: &Topic, answer: admin::TopicResponse) -> Result<(), Fai
     confirm(&found.values(), &wanted.over(&found).values())
 }
 
-/// Fails unless the broker has stored what was asked.
+/// Fails unless the broker has stored the requested settings.
 fn confirm(found: &Values, wanted: &Values) -> Result<(), Failure> {
     let keys: Vec<String> = differences(found, wanted).into_iter().map(|it| it.setting).collect();
     if keys.is_empty() {
