@@ -6,6 +6,7 @@ use broker::session::report::ClientReport;
 use broker::{Broker, Caller, Fault, check, remote};
 use machine::access::{Action, Target};
 use machine::catalog::{ConsumerGroup, Topic};
+use machine::limits::ATTEMPTS_MAX;
 use machine::request::{NewConsumerGroup, Rejection};
 use machine::settings::{GroupChange, GroupSettings};
 use proto::admin::{
@@ -17,7 +18,6 @@ use tokio::time::Instant;
 use super::convert::{start_from, wire_group};
 use super::offsets::queue_statuses;
 use super::settings::retry_policy;
-use crate::limits::ATTEMPTS_MAX;
 
 pub(super) async fn create(
     broker: &Broker,

@@ -8,12 +8,6 @@ pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub const DIGEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time to spread message groups over more queues, unless the request specifies one. Then the spread is cancelled.
 pub const SPREAD_WITHIN: Duration = Duration::from_secs(10);
-/// Maximum number of attempts to deliver a message.
-pub const ATTEMPTS_MAX: u32 = 10_000;
-/// Shortest deduplication window. It must cover the retries of a client.
-pub const DEDUP_WINDOW_MIN: Duration = Duration::from_secs(10);
-/// Shortest idle time after which a lite topic may be deleted.
-pub const LITE_IDLE_MIN: Duration = Duration::from_secs(1);
 /// Messages per page of a search, unless the request specifies a number.
 pub const FOUND_MESSAGES_DEFAULT: usize = 32;
 /// Maximum number of messages per page of a search.

@@ -1,29 +1,25 @@
 //! Converts settings of topics and consumer groups to and from messages of the admin API.
 
 use broker::Fault;
-use machine::limits::DEDUP_WINDOW_MS;
+use machine::limits::{DEDUP_WINDOW_MS, DEDUP_WINDOW_MS_MIN, LITE_IDLE_MS_MIN};
 use machine::settings::{RetryPolicy, TopicSettings};
 use proto::admin;
-
-use crate::limits::{DEDUP_WINDOW_MIN, LITE_IDLE_MIN};
 
 /// Checks and converts the requested settings. Open ones are `None`.
 pub(super) fn topic_settings(wire: Option<admin::TopicSettings>) -> Result<TopicSettings, Fault> {
     let wire = wire.unwrap_or_default();
-    let shortest_ms = DEDUP_WINDOW_MIN.as_millis() as u64;
     if let Some(window_ms) = wire.dedup_window_ms
         && window_ms != 0
-        && !(shortest_ms..=DEDUP_WINDOW_MS).contains(&window_ms)
+        && !(DEDUP_WINDOW_MS_MIN..=DEDUP_WINDOW_MS).contains(&window_ms)
     {
         return Err(Fault::BadRequest(errors::dedup_window(
-            shortest_ms / 1000,
+            DEDUP_WINDOW_MS_MIN / 1000,
             DEDUP_WINDOW_MS / 1000,
             window_ms / 1000,
         )));
     }
-    let shortest_ms = LITE_IDLE_MIN.as_millis() as u64;
-    if let Some(idle_ms) = wire.lite_idle_ms.filter(|idle_ms| (1..shortest_ms).contains(idle_ms)) {
-        return Err(Fault::BadRequest(errors::lite_idle_short(LITE_IDLE_MIN.as_secs(), idle_ms)));
+    if let Some(idle_ms) = wire.lite_idle_ms.filter(|idle_ms| (1..LITE_IDLE_MS_MIN).contains(idle_ms)) {
+        return Err(Fault::BadRequest(errors::lite_idle_short(LITE_IDLE_MS_MIN / 1000, idle_ms)));
     }
     Ok(machine::convert_topic_settings!(wire => TopicSettings))
 }

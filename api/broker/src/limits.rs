@@ -123,14 +123,6 @@ pub const KEYS_INDEXED_MAX: usize = 64;
 pub const MESSAGE_ID_BYTES_MAX: usize = 255;
 /// The name of a message group is shorter than this.
 pub const MESSAGE_GROUP_BYTES_END: usize = 64;
-/// Longest topic name.
-pub const TOPIC_NAME_BYTES_MAX: usize = 127;
-/// Longest name of a retry or dead-letter topic.
-pub const SYSTEM_TOPIC_NAME_BYTES_MAX: usize = 255;
-/// Longest name of a consumer group.
-pub const GROUP_NAME_BYTES_MAX: usize = 120;
-/// Longest name of a user.
-pub const USER_NAME_BYTES_MAX: usize = 64;
 /// Longest name of a mirror.
 pub const MIRROR_NAME_BYTES_MAX: usize = 64;
 /// Queues of a topic.

@@ -2,16 +2,13 @@
 
 use std::borrow::Cow;
 
+pub use machine::rules::names::is_light_queue;
+
 /// Prefix of a dead-letter topic's name. The name of the consumer group follows.
 pub const DEAD_LETTERS: &str = machine::catalog::DEAD_LETTERS_PREFIX;
 
 /// Prefix of a retry topic's name in the older protocol.
 pub const RETRIES: &str = machine::catalog::RETRIES_PREFIX;
-
-/// Whether a topic is a light queue. It has one queue, because its consumers read no other.
-pub fn is_light_queue(name: &str) -> bool {
-    name.starts_with("%LMQ%")
-}
 
 /// The name as a client in `namespace` sees it.
 pub fn client_name<'a>(full: &'a str, namespace: &str) -> Cow<'a, str> {

@@ -51,17 +51,3 @@ pub const DEFINITIONS_DEPTH_MAX: usize = 8;
 pub const DEFINITIONS_LISTED_MAX: usize = 20;
 /// Delivery attempts of a consumer group that names none.
 pub const ATTEMPTS_DEFAULT: u32 = 16;
-/// The broker's maximum of delivery attempts.
-pub const ATTEMPTS_MAX: u32 = 10_000;
-/// The broker's shortest deduplication window.
-pub const DEDUP_WINDOW_MS_MIN: u64 = 10_000;
-/// The broker's shortest idle time of lite topics.
-pub const LITE_IDLE_MS_MIN: u64 = 1_000;
-/// The broker's longest name of a topic.
-pub const TOPIC_NAME_BYTES_MAX: usize = 127;
-/// The broker's longest name of a topic with dead letters or retries.
-pub const SYSTEM_TOPIC_NAME_BYTES_MAX: usize = 255;
-/// The broker's longest name of a consumer group.
-pub const GROUP_NAME_BYTES_MAX: usize = 120;
-/// The broker's longest name of a user.
-pub const USER_NAME_BYTES_MAX: usize = 64;

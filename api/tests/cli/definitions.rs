@@ -263,10 +263,10 @@ fn all_files_are_checked_before_the_first_change() {
         ["create group g done", "create topic wide done"]
     );
 
-    // `apply` repeats the broker's rules, so each must refuse in the same words.
+    // `apply` and the broker must refuse the same, in the same words.
     let (topic, group, user) = ("t".repeat(128), "g".repeat(121), "u".repeat(65));
     let reserved =
-        broker::check::reserved::TOPIC_NAMES.into_iter().chain(["rmq_sys_x", "a.b", topic.as_str()]);
+        machine::rules::names::RESERVED_TOPICS.into_iter().chain(["rmq_sys_x", "a.b", topic.as_str()]);
     let names =
         reserved.map(|name| ("topic", name)).chain([("group", "CID_RMQ_SYS_x"), ("group", group.as_str())]);
     let names = names.chain([("user", "-u"), ("user", user.as_str())]);

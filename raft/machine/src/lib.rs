@@ -32,6 +32,7 @@ pub mod query;
 mod replica;
 pub mod request;
 mod request_error;
+pub mod rules;
 mod set_back;
 pub mod settings;
 pub mod tier;

@@ -9,6 +9,20 @@ pub const FRAME_BODY_BYTES_MAX: usize = 8 << 20;
 pub const NODES_MAX: usize = 64;
 /// Broker groups of a cluster.
 pub const BROKER_GROUPS_MAX: u32 = 64;
+/// Longest topic name.
+pub const TOPIC_NAME_BYTES_MAX: usize = 127;
+/// Longest name of a retry or dead-letter topic.
+pub const SYSTEM_TOPIC_NAME_BYTES_MAX: usize = 255;
+/// Longest name of a consumer group.
+pub const GROUP_NAME_BYTES_MAX: usize = 120;
+/// Longest name of a user.
+pub const USER_NAME_BYTES_MAX: usize = 64;
+/// Maximum number of attempts to deliver a message.
+pub const ATTEMPTS_MAX: u32 = 10_000;
+/// Shortest deduplication window. It must cover the retries of a client.
+pub const DEDUP_WINDOW_MS_MIN: u64 = 10_000;
+/// Shortest idle time after which a lite topic may be deleted.
+pub const LITE_IDLE_MS_MIN: u64 = 1_000;
 /// Queues of a topic.
 pub const QUEUES_MAX: u32 = 4096;
 /// Users of a cluster.

@@ -3,7 +3,6 @@
 pub mod compacted;
 pub mod message;
 pub mod name;
-pub mod reserved;
 
 /// The limits that apply to a request. RocketMQ's gRPC proxy is stricter than its broker, and programs rely on the difference.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,50 +1,24 @@
 //! Checks names of topics, consumer groups and users.
 
+use machine::rules::names;
+
 use crate::Fault;
-use crate::check::reserved;
-use crate::limits::{
-    GROUP_NAME_BYTES_MAX, MIRROR_NAME_BYTES_MAX, SYSTEM_TOPIC_NAME_BYTES_MAX, TOPIC_NAME_BYTES_MAX,
-    USER_NAME_BYTES_MAX,
-};
-use crate::names::{DEAD_LETTERS, RETRIES};
+use crate::limits::MIRROR_NAME_BYTES_MAX;
 
 /// Whether a topic may have this name.
 ///
 /// # Errors
 /// [`Fault::IllegalTopic`] with the reason.
 pub fn topic(name: &str) -> Result<(), Fault> {
-    let illegal = |why| Err(Fault::IllegalTopic(why));
-    if name.trim().is_empty() {
-        return illegal(errors::topic_name_blank());
-    }
-    let longest = match is_system_topic(name) {
-        true => SYSTEM_TOPIC_NAME_BYTES_MAX,
-        false => TOPIC_NAME_BYTES_MAX,
-    };
-    if name.len() > longest {
-        let length = name.len();
-        return illegal(errors::topic_name_long(length, longest));
-    }
-    if let Some(odd) = name.chars().find(|letter| !is_name_letter(*letter)) {
-        return illegal(errors::topic_name_letter(format_args!("{odd:?}")));
-    }
-    if reserved::TOPIC_NAMES.contains(&name) || name.starts_with(reserved::TOPIC_PREFIX) {
-        return illegal(errors::topic_reserved(name));
-    }
-    Ok(())
+    names::topic_problem(name).map_or(Ok(()), |why| Err(Fault::IllegalTopic(why)))
 }
 
-/// Whether a user may have this name. It is the access key of its clients, and is sent in a header.
+/// Whether a user may have this name.
 ///
 /// # Errors
 /// [`Fault::BadRequest`] with the reason.
 pub fn user(name: &str) -> Result<(), Fault> {
-    let fits = |letter: u8| letter.is_ascii_alphanumeric() || b"_-.".contains(&letter);
-    let begins = name.bytes().next().is_some_and(|letter| letter.is_ascii_alphanumeric());
-    match begins && name.len() <= USER_NAME_BYTES_MAX && name.bytes().all(fits) {
-        true => Ok(()),
-        false => Err(Fault::BadRequest(errors::user_name(format_args!("{name:?}"), USER_NAME_BYTES_MAX))),
-    }
+    names::user_problem(name).map_or(Ok(()), |why| Err(Fault::BadRequest(why)))
 }
 
 /// Whether a mirror may have this name.
@@ -66,31 +40,13 @@ pub fn mirror(name: &str) -> Result<(), Fault> {
 /// # Errors
 /// [`Fault::IllegalGroup`] with the reason.
 pub fn group(name: &str) -> Result<(), Fault> {
-    let illegal = |why| Err(Fault::IllegalGroup(why));
-    if name.trim().is_empty() {
-        return illegal(errors::group_name_blank());
-    }
-    if name.len() > GROUP_NAME_BYTES_MAX {
-        let length = name.len();
-        return illegal(errors::group_name_long(length, GROUP_NAME_BYTES_MAX));
-    }
-    if let Some(odd) = name.chars().find(|letter| !is_name_letter(*letter)) {
-        return illegal(errors::group_name_letter(format_args!("{odd:?}")));
-    }
-    if name.starts_with(reserved::GROUP_PREFIX) {
-        return illegal(errors::group_reserved(name));
-    }
-    Ok(())
+    names::group_problem(name).map_or(Ok(()), |why| Err(Fault::IllegalGroup(why)))
 }
 
 /// Whether the topic belongs to a consumer group (its dead letters or retries). Such topics may have longer names, and are
 /// never created by a client's first use.
 pub fn is_system_topic(name: &str) -> bool {
-    name.starts_with(DEAD_LETTERS) || name.starts_with(RETRIES)
-}
-
-fn is_name_letter(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || matches!(letter, '%' | '|' | '_' | '-')
+    names::owner(name).is_some()
 }
 
 #[cfg(test)]

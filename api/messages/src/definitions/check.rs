@@ -1,22 +1,25 @@
 //! Finds the definitions and changes that the broker would refuse, before anything is changed.
 //!
-//! The admin API cannot try a change, so its rules are repeated here. The broker still has the last word.
-//! `api/tests/cli/definitions.rs` compares the two.
+//! The admin API cannot try a change. So this file uses the rules of `machine::rules`, and repeats the checks of single values.
+//! The broker still has the last word. `api/tests/cli/definitions.rs` compares the two.
 
 use client::access::Broker;
 use errors::ErrorText;
-use machine::catalog::DEAD_LETTERS_PREFIX;
+use machine::catalog::{self, DEAD_LETTERS_PREFIX};
 use machine::features::FeatureLevel;
-use machine::limits::{DEDUP_WINDOW_MS, DELIVERIES_PER_S_MAX, QUEUES_MAX, RULES_PER_USER_MAX};
+use machine::limits::{
+    ATTEMPTS_MAX, DEDUP_WINDOW_MS, DEDUP_WINDOW_MS_MIN, DELIVERIES_PER_S_MAX, LITE_IDLE_MS_MIN, QUEUES_MAX,
+    RULES_PER_USER_MAX,
+};
+use machine::rules::names;
+use machine::rules::topic::WantedTopic;
 use machine::settings::{RetryPolicy, TopicSettings};
 use proto::admin::{self, TopicType};
 use terminal::exit::Failure;
 
 use super::cluster::{ask, if_permitted};
 use super::model::{Group, Topic, User, shown};
-use super::names;
 use super::step::{Step, Work};
-use crate::limits::{ATTEMPTS_MAX, DEDUP_WINDOW_MS_MIN, LITE_IDLE_MS_MIN};
 
 /// The texts of the rules that are broken. Each row is a condition that must not hold, and its text.
 macro_rules! broken {
@@ -28,31 +31,41 @@ macro_rules! broken {
 /// The problems of a topic's definition.
 pub fn topic(name: &str, topic: &Topic) -> Vec<String> {
     let set = topic.stored();
-    let (is_compacted, is_lite) = (set.is_compacted(), topic.kind == TopicType::Lite);
+    let is_lite = topic.kind == TopicType::Lite;
     let has_dead_letters = name.starts_with(DEAD_LETTERS_PREFIX);
-    let deletes = is_compacted || is_lite || set.ttl_ms.or(set.retention_bytes).is_some();
+    // The broker's text for this names a flag, which a file does not have.
+    let lacks_keep = set.max_backlog.is_some() && !set.keeps_unacknowledged();
     let queues = topic.queues.unwrap_or(1);
     let window_ms = set.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS);
     let idle_ms = set.lite_idle_ms.unwrap_or(LITE_IDLE_MS_MIN);
     let problems = broken! {
         !(1..=QUEUES_MAX).contains(&queues) => errors::queues_count(QUEUES_MAX, queues),
-        queues != 1 && name.starts_with("%LMQ%") => "a light queue has 1 queue",
+        queues != 1 && names::is_light_queue(name) => "a light queue has 1 queue",
         has_dead_letters && topic.queues.is_some() => "dead letters have a queue in each broker group: leave `queues` out",
         !(DEDUP_WINDOW_MS_MIN..=DEDUP_WINDOW_MS).contains(&window_ms) =>
             errors::dedup_window(DEDUP_WINDOW_MS_MIN / 1000, DEDUP_WINDOW_MS / 1000, window_ms / 1000),
         idle_ms < LITE_IDLE_MS_MIN => errors::lite_idle_short(LITE_IDLE_MS_MIN / 1000, idle_ms),
         !is_lite && set.lite_idle_ms.is_some() => errors::no_lite_topics(name),
-        !is_compacted && set.mentions_compaction() => errors::compacted_not(name),
-        is_compacted && !matches!(topic.kind, TopicType::Normal | TopicType::Fifo) => errors::compacted_type(name),
-        is_compacted && set.ttl_ms.is_some() => errors::compacted_ttl(name),
-        is_compacted && set.dedup_property.is_some() => errors::compacted_dedup(name),
-        set.is_tiered() && is_compacted => errors::tier_compacted(name),
-        set.is_tiered() && is_lite => errors::tier_lite(name),
-        set.is_tiered() && has_dead_letters => errors::tier_dead_letters(name),
-        set.keeps_unacknowledged() && deletes => errors::keep_conflict(name),
-        !set.keeps_unacknowledged() && set.max_backlog.is_some() => "`max_backlog` needs keep = \"unacknowledged\"",
+        lacks_keep => "`max_backlog` needs keep = \"unacknowledged\"",
     };
-    with(names::topic_problem(name), problems)
+    with(
+        names::topic_problem(name),
+        with(settings_problem(name, topic, None).filter(|_| !lacks_keep), problems),
+    )
+}
+
+/// What `meta` would say to the settings. Only the cluster knows the number of its tiered topics.
+fn settings_problem(name: &str, topic: &Topic, before: Option<&TopicSettings>) -> Option<ErrorText> {
+    let kind = match topic.kind {
+        TopicType::Unspecified | TopicType::Normal => catalog::TopicType::Normal,
+        TopicType::Fifo => catalog::TopicType::Fifo,
+        TopicType::Delay => catalog::TopicType::Delay,
+        TopicType::Transaction => catalog::TopicType::Transaction,
+        TopicType::Priority => catalog::TopicType::Priority,
+        TopicType::Lite => catalog::TopicType::Lite,
+        TopicType::Mixed => catalog::TopicType::Mixed,
+    };
+    WantedTopic { name, kind, settings: &topic.stored(), before }.problem(|| 0)
 }
 
 /// The problems of a consumer group's definition.
@@ -86,16 +99,13 @@ fn with(first: Option<ErrorText>, others: Vec<String>) -> Vec<String> {
 
 /// Why an existing topic cannot get its definition.
 pub fn topic_change(name: &str, before: &Topic, after: &Topic) -> Vec<String> {
-    let (was, is) = (&before.settings, &after.settings);
     let (had, wanted) = (before.queues.unwrap_or(0), after.queues.unwrap_or(0));
-    broken! {
+    let problems = broken! {
         wanted < had => errors::queues_fewer(name, had, wanted),
-        wanted > had && was.is_compacted() => errors::compacted_queues(name, wanted),
+        wanted > had && before.settings.is_compacted() => errors::compacted_queues(name, wanted),
         (before.kind == TopicType::Lite) != (after.kind == TopicType::Lite) => errors::lite_type_stays(name),
-        !was.is_compacted() && is.is_compacted() => errors::compacted_later(name),
-        was.is_compacted() && !is.is_compacted() => errors::compacted_before(name),
-        was.is_tiered() && !is.is_tiered() => errors::tier_stays(name),
-    }
+    };
+    with(settings_problem(name, after, Some(&before.stored())), problems)
 }
 
 /// Why an existing consumer group cannot get its definition.

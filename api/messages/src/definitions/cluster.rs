@@ -1,12 +1,12 @@
 //! Reads the definitions that a cluster has.
 
 use client::access::{Broker, ClientError};
+use machine::rules::names;
 use proto::admin;
 use terminal::exit::Failure;
 use tonic::Code;
 
 use super::model::{Definitions, Group, Topic, User};
-use super::names;
 
 /// Calls a method of the admin API, and returns its answer.
 macro_rules! ask {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
 use machine::catalog::DEAD_LETTERS_PREFIX;
+use machine::rules::names;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
 use terminal::output::{Format, line, note};
@@ -11,7 +12,6 @@ use terminal::{CommonArgs, Running};
 
 use super::cluster::Cluster;
 use super::model::{Definitions, Group, Topic, User, Values, in_order, rule_values};
-use super::names;
 
 /// A section of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

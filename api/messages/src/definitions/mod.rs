@@ -12,7 +12,6 @@ mod files;
 mod format;
 mod loss;
 mod model;
-mod names;
 mod plan;
 mod report;
 mod secrets;

@@ -4,6 +4,7 @@ use clap::ValueEnum;
 use machine::access::{Effect, Rule};
 use machine::catalog::DEAD_LETTERS_PREFIX;
 use machine::mirror::matches;
+use machine::rules::names;
 use machine::settings::TopicSettings;
 use proto::admin::TopicType;
 
@@ -11,7 +12,7 @@ use super::cluster::Cluster;
 use super::model::{Definitions, Difference, Group, Topic, User, Values, differences, rule_values};
 use super::secrets::Secrets;
 use super::step::{Step, Work};
-use super::{check, loss, names};
+use super::{check, loss};
 
 /// What `--prune` may delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

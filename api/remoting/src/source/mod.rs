@@ -15,7 +15,7 @@ mod tables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use broker::check::{self, reserved};
+use broker::check;
 use client::credentials::Credentials;
 use client::tls::ClientTls;
 use futures::future::join_all;
@@ -24,6 +24,7 @@ use machine::hash::hash128;
 use machine::mirror::{NewMirror, Original, matches};
 use machine::names::ClusterId;
 use machine::request::NewConsumerGroup;
+use machine::rules::names::{is_reserved_group, is_reserved_topic};
 use machine::settings::TopicSettings;
 use raft::node::{SourceCursor, SourceFacts, SourceQueue};
 use serde::de::DeserializeOwned;
@@ -89,9 +90,7 @@ impl RocketMq {
     pub async fn describe(&self, link: &NewMirror, catalog: &Catalog) -> Result<SourceFacts, String> {
         let answers = self.ask_names(vec![(GET_ALL_TOPICS, Fields::new())]).await?;
         let names: Vec<TopicNames> = answers.iter().map(table).collect::<Result<_, _>>()?;
-        let is_reserved =
-            |name: &str| reserved::TOPIC_NAMES.contains(&name) || name.starts_with(reserved::TOPIC_PREFIX);
-        let is_wanted = |name: &String| matches(&link.topics, name) && !is_reserved(name);
+        let is_wanted = |name: &String| matches(&link.topics, name) && !is_reserved_topic(name);
         let names: Vec<String> = names.into_iter().flat_map(|it| it.topic_list).filter(is_wanted).collect();
         let routes = self.routes_of(&names).await?;
         // The brokers that the copy of a topic began with.
@@ -161,8 +160,7 @@ impl RocketMq {
             let offsets = self.offsets(broker).await?;
             let readers =
                 topics.iter().flat_map(|topic| offsets.of_topic(&topic.name)).map(|(group, _)| group);
-            let is_wanted =
-                |group: &&str| matches(&link.groups, group) && !group.starts_with(reserved::GROUP_PREFIX);
+            let is_wanted = |group: &&str| matches(&link.groups, group) && !is_reserved_group(group);
             names.extend(readers.filter(is_wanted).map(str::to_owned));
             let known: Groups = table(&self.ask(broker, GET_ALL_GROUP_CONFIG).await?)?;
             settings.extend(known.subscription_group_table);

@@ -3,14 +3,15 @@
 
 use std::time::Duration;
 
-use admin::limits::{ATTEMPTS_MAX, DEDUP_WINDOW_MIN, LITE_IDLE_MIN};
 use broker::Broker;
 use broker::limits::{
-    GROUP_NAME_BYTES_MAX, LITE_TOPIC_BYTES_MAX, MESSAGE_GROUP_BYTES_END, PROPERTIES_BYTES_MAX,
-    PROPERTIES_MAX, QUEUES_MAX, TOPIC_NAME_BYTES_MAX, USER_NAME_BYTES_MAX,
+    LITE_TOPIC_BYTES_MAX, MESSAGE_GROUP_BYTES_END, PROPERTIES_BYTES_MAX, PROPERTIES_MAX, QUEUES_MAX,
 };
 use machine::catalog::{StartFrom, TopicType};
-use machine::limits::{BROKER_GROUPS_MAX, DEDUP_WINDOW_MS, RETRY_LEVELS_MAX, RETRY_PAUSE_MS_MAX};
+use machine::limits::{
+    ATTEMPTS_MAX, BROKER_GROUPS_MAX, DEDUP_WINDOW_MS, DEDUP_WINDOW_MS_MIN, GROUP_NAME_BYTES_MAX,
+    LITE_IDLE_MS_MIN, RETRY_LEVELS_MAX, RETRY_PAUSE_MS_MAX, TOPIC_NAME_BYTES_MAX, USER_NAME_BYTES_MAX,
+};
 use raft::limits::TRANSACTIONS_LISTED_MAX;
 use serde_json::{Value, json};
 
@@ -24,9 +25,9 @@ pub fn limits(edge: &Broker) -> Value {
         "attempts": ATTEMPTS_MAX,
         "retry_levels": RETRY_LEVELS_MAX,
         "retry_pause_ms": RETRY_PAUSE_MS_MAX,
-        "dedup_window_min_ms": millis(DEDUP_WINDOW_MIN),
+        "dedup_window_min_ms": DEDUP_WINDOW_MS_MIN,
         "dedup_window_max_ms": DEDUP_WINDOW_MS,
-        "lite_idle_min_ms": millis(LITE_IDLE_MIN),
+        "lite_idle_min_ms": LITE_IDLE_MS_MIN,
         "body_bytes": edge.options.limits.body_bytes,
         "properties": PROPERTIES_MAX,
         "properties_bytes": PROPERTIES_BYTES_MAX,

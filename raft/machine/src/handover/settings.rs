@@ -9,7 +9,6 @@ use store::tables::TableStore;
 
 use crate::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
 use crate::meta::machine::MetaMachine;
-use crate::meta::{compacted, tiered, work_queue};
 use crate::mirror::Mirror;
 use crate::names::{ConsumerGroupId, TopicId};
 use crate::settings::{GroupSettings, TopicSettings, follow};
@@ -115,10 +114,7 @@ impl<T: TableStore> MetaMachine<T> {
 
     fn change_copy(&mut self, mut topic: Topic) {
         let before = &self.catalog.topics[&topic.name];
-        let is_valid = compacted::check(&topic, Some(&before.settings)).is_ok()
-            && work_queue::check(&topic).is_ok()
-            && tiered::check(&topic, Some(&before.settings), &self.catalog.topics).is_ok();
-        if is_valid && topic != *before {
+        if self.check_settings(&topic).is_ok() && topic != *before {
             topic.revision += 1;
             self.put_topic(topic);
         }

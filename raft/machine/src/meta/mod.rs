@@ -1,13 +1,11 @@
 //! The state machine of `meta`: topics, consumer groups, nodes, users, mirrors.
 
 pub(crate) mod access;
-pub(crate) mod compacted;
 pub(crate) mod consumers;
 pub(crate) mod give_up;
 pub(crate) mod machine;
 pub(crate) mod mirrors;
 pub(crate) mod nodes;
 pub(crate) mod spread_steps;
-pub(crate) mod tiered;
 mod topics;
 pub(crate) mod work_queue;

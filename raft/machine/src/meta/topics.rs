@@ -5,13 +5,14 @@ use std::ops::Range;
 use store::tables::TableStore;
 use store::tables::catalog::CatalogKey;
 
-use super::{compacted, tiered, work_queue};
+use super::work_queue;
 use crate::catalog::{Growth, Mapping, Topic, TopicType};
 use crate::features::FeatureLevel;
 use crate::limits::{GROWTHS_MAX, QUEUES_MAX};
 use crate::meta::machine::MetaMachine;
 use crate::names::{RaftGroupId, TopicId};
 use crate::request::{NewTopic, Rejection};
+use crate::rules::topic::WantedTopic;
 use crate::settings::TopicSettings;
 
 impl<T: TableStore> MetaMachine<T> {
@@ -20,11 +21,9 @@ impl<T: TableStore> MetaMachine<T> {
             if !new.if_not_exists {
                 return Err(Rejection::AlreadyExists { what: "topic".into(), name: new.name });
             }
-            if new.settings.is_compacted() {
+            if new.settings.is_compacted() && !topic.settings.is_compacted() {
                 // A producer may have created it as an ordinary topic, whose values are deleted.
-                let mut wanted = topic.clone();
-                wanted.settings.compact = Some(true);
-                compacted::check(&wanted, Some(&topic.settings))?;
+                return Err(Rejection::Invalid(errors::compacted_later(&new.name)));
             }
             if new.settings.keeps_unacknowledged() && !topic.settings.keeps_unacknowledged() {
                 // As above: its messages would be deleted.
@@ -46,9 +45,7 @@ impl<T: TableStore> MetaMachine<T> {
             spread: 0,
             mapping: Mapping::default(),
         };
-        compacted::check(&topic, None)?;
-        tiered::check(&topic, None, &self.catalog.topics)?;
-        work_queue::check(&topic)?;
+        self.check_settings(&topic)?;
         work_queue::check_broker_group(&topic, &self.catalog)?;
         topic.id = self.new_topic_id();
         topic.queues = self.distribute_queues(topic.id, topic.kind, 0..new.queues);
@@ -92,11 +89,8 @@ impl<T: TableStore> MetaMachine<T> {
         if topic.kind == TopicType::Priority && topic.groups().len() > 1 {
             return refused(errors::priority_apart(name));
         }
-        let before = topic.settings.clone();
         topic.settings.change(settings);
-        compacted::check(&topic, Some(&before))?;
-        tiered::check(&topic, Some(&before), &self.catalog.topics)?;
-        work_queue::check(&topic)?;
+        self.check_settings(&topic)?;
         work_queue::check_broker_group(&topic, &self.catalog)?;
         if self.catalog.topics.get(name) == Some(&topic) {
             return Ok(topic);
@@ -113,6 +107,15 @@ impl<T: TableStore> MetaMachine<T> {
 
     pub(crate) fn topic(&self, name: &str) -> Result<Topic, Rejection> {
         self.catalog.topics.get(name).cloned().ok_or_else(|| topic_not_found(name))
+    }
+
+    /// Whether the catalog can take a new or changed topic with these settings.
+    pub(crate) fn check_settings(&self, topic: &Topic) -> Result<(), Rejection> {
+        let topics = &self.catalog.topics;
+        let before = topics.get(&topic.name).map(|before| &before.settings);
+        let wanted = WantedTopic { name: &topic.name, kind: topic.kind, settings: &topic.settings, before };
+        let problem = wanted.problem(|| topics.values().filter(|other| other.settings.is_tiered()).count());
+        problem.map_or(Ok(()), |why| Err(Rejection::Invalid(why)))
     }
 
     pub(crate) fn check_queues(&self, queues: u32) -> Result<(), Rejection> {

@@ -1,24 +1,8 @@
-//! The settings of topics that keep unacknowledged messages, and of topics in one broker group.
+//! Topics that have all their queues in one broker group.
 
-use crate::catalog::{Catalog, Topic, TopicType};
+use crate::catalog::{Catalog, Topic};
 use crate::names::RaftGroupId;
 use crate::request::Rejection;
-
-/// Whether a topic can have its settings. Nothing but a consumer or an operator may end a message that the topic keeps.
-pub(crate) fn check(topic: &Topic) -> Result<(), Rejection> {
-    let settings = &topic.settings;
-    let deletes = settings.is_compacted()
-        || settings.ttl_ms.is_some()
-        || settings.retention_bytes.is_some()
-        || topic.kind == TopicType::Lite;
-    match settings.keeps_unacknowledged() {
-        true if deletes => Err(Rejection::Invalid(errors::keep_conflict(&topic.name))),
-        false if settings.max_backlog.is_some() => {
-            Err(Rejection::Invalid(errors::backlog_needs_keep(&topic.name)))
-        }
-        _ => Ok(()),
-    }
-}
 
 /// Whether a topic can be in the broker group that its settings name: that group exists, and no queue would have to move.
 pub(crate) fn check_broker_group(topic: &Topic, catalog: &Catalog) -> Result<(), Rejection> {

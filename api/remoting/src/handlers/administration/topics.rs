@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::check::{self, reserved};
+use broker::check;
 use broker::names::RETRIES;
 use broker::remote;
 use machine::access::{Action, Target};
 use machine::catalog::{Catalog, Topic};
+use machine::rules::names::is_reserved_topic;
 use machine::settings::TopicSettings;
 use proto::admin::admin_server::Admin;
 use proto::admin::{self, CreateTopicRequest, DeleteTopicRequest, UpdateTopicRequest};
@@ -76,10 +77,9 @@ pub fn names(call: &Call<'_>) -> Result<Reply, Refusal> {
 /// Answers with the names of system topics.
 pub fn system_names(call: &Call<'_>) -> Result<Reply, Refusal> {
     let catalog = call.broker().node.catalog();
-    let is_system =
-        |name: &&str| reserved::TOPIC_NAMES.contains(name) || name.starts_with(reserved::TOPIC_PREFIX);
     let topics = listed(call, &catalog);
-    let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).filter(is_system).collect();
+    let names: Vec<&str> =
+        topics.iter().map(|topic| topic.name.as_str()).filter(|name| is_reserved_topic(name)).collect();
     // From the name server, the tools go on to this broker.
     let body = json!({ "brokerAddr": call.handler.address, "topicList": names });
     Ok(Reply::body(fastjson::json(&body).into_bytes()))
