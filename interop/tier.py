@@ -1,6 +1,6 @@
 """Writes a tiered topic that is far larger than the disks of its nodes, and reads it back with the official Python client.
 
-    python3 tier.py [--binary PATH] [--gib N] [--nodes N] [--kills N] [--compress | --s3 DIR | --seaweedfs FILE [--line MB]]
+    python3 tier.py [--binary PATH] [--gib N] [--nodes N] [--kills N] [--compress | --s3 DIR | --seaweedfs FILE [--bandwidth MB]]
                     [--recent-rate N] [--work DIR] [--unprotected] [--keep] [-o json]
 
 The leader is killed while messages are written and uploaded, before they are read, and while they are read. Every byte is
@@ -317,7 +317,7 @@ def parse():
                        help="use moto's S3 server, installed in DIR, instead of a shared directory")
     place.add_argument("--seaweedfs", type=pathlib.Path, metavar="FILE",
                        help="use the S3 server of SeaweedFS, whose program `weed` this is: for measurements")
-    parser.add_argument("--line", type=float, default=0, metavar="MB",
+    parser.add_argument("--bandwidth", "--line", type=float, default=0, metavar="MB",
                         help="with --seaweedfs: each connection reads at most this many MB a second, as from a store far away")
     parser.add_argument("--recent-rate", type=int, default=100, metavar="N",
                         help="recent messages a second, alone and while old ones are read; 0: none (default: 100)")
@@ -329,8 +329,8 @@ def parse():
     options = parser.parse_args()
     if options.gib * GIB < MESSAGE_BYTES:
         parser.error("--gib: expected at least one message of 1 MiB")
-    if options.line and not options.seaweedfs:
-        parser.error("--line needs --seaweedfs")
+    if options.bandwidth and not options.seaweedfs:
+        parser.error("--bandwidth needs --seaweedfs")
     if options.recent_rate < 0:
         parser.error("--recent-rate: expected 0 or more messages a second")
     return options
@@ -345,7 +345,7 @@ def open_store(options, work, quota):
         return objects.Bucket(options.s3.absolute(), size)
     if options.seaweedfs:
         objects.must_compress(free, nodes + size, 0)
-        return objects.Seaweed(options.seaweedfs.absolute(), work / "objects", options.line * 1e6)
+        return objects.Seaweed(options.seaweedfs.absolute(), work / "objects", options.bandwidth * 1e6)
     if not objects.must_compress(free, nodes, size, options.compress):
         return objects.Directory(work / "objects")
     say(f"the objects go to a file system with compression, because {free / GIB:.1f} GiB of disk space are free"

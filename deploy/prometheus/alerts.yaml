@@ -309,7 +309,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Uploads of old messages of {{ $labels.group }} are {{ $value | humanizeDuration }} late"
+          summary: "Uploads of tiered messages of {{ $labels.group }} are {{ $value | humanizeDuration }} late"
           description: >-
             No message is lost, but the disks fill up. `ledgermq tier status` has the reason. Check the object store and its
             credentials.
@@ -322,7 +322,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.node_id }} cannot read some old messages from the object store"
+          summary: "{{ $labels.node_id }} cannot read some tiered messages from the object store"
           description: >-
             Consumers of these messages wait; others continue. Check the object store. `ledgermq tier check` lists missing
             objects.

@@ -25,7 +25,7 @@ const TITLES: Record<string, string> = {
   timers: "定时消息",
   transactions: "事务",
   mirrors: "镜像",
-  "old-messages": "旧消息",
+  "old-messages": "多级存储",
   access: "访问控制",
   doctor: "诊断",
   overview: "概览",

@@ -7,6 +7,7 @@ use wire::localized::LocalizedText;
 
 use super::{Finding, Level, next};
 
+/// Released programs print this name in JSON, so it stays.
 const CHECK: &str = "old messages";
 
 /// Runs all checks. Without an object store and without tiered topics there is nothing to check.
@@ -23,14 +24,14 @@ pub fn findings(tier: &GetTierResponse) -> Vec<Finding> {
         let level = if tier.groups.is_empty() { Level::Warn } else { Level::Bad };
         let what = LocalizedText::new(
             "tier_no_place",
-            "it has no object store, so it can neither upload old messages nor read them",
+            "it has no object store, so it can neither upload tiered messages nor read them",
         );
         found.push(Finding::new(level, CHECK, format!("{} ({})", node.name, node.node), what, same_place()));
     }
     if places.len() > 1 {
         let what = LocalizedText::new(
             "tier_places_differ",
-            "the nodes have different object stores, so they do not find each other's old messages: {places}",
+            "the nodes have different object stores, so they do not find each other's tiered messages: {places}",
         );
         let places = places.into_iter().collect::<Vec<_>>().join(", ");
         found.push(Finding::new(Level::Bad, CHECK, "cluster", what.with("places", places), same_place()));
@@ -55,7 +56,7 @@ fn unreadable(group: &TierGroup) -> Option<Finding> {
     let fault = group.unreadable.as_ref()?;
     let what = LocalizedText::new(
         "tier_reads_fail",
-        "old messages in the object store have been unreadable since {since_unix_ms}: {reason}",
+        "tiered messages in the object store have been unreadable since {since_unix_ms}: {reason}",
     );
     let what = what.at("since_unix_ms", fault.since_unix_ms).with("reason", &fault.text);
     Some(Finding::new(Level::Bad, CHECK, &group.group, what, next("ledgermq tier check")))
@@ -90,7 +91,7 @@ fn late(group: &TierGroup) -> Option<Finding> {
                 .with("reason", &fault.text),
             LocalizedText::new(
                 "check_object_store",
-                "check the object store and its credentials. Until it works, old messages stay on the disks of the nodes",
+                "check the object store and its credentials. Until the uploads work, the messages stay on the disks of the nodes",
             ),
         ),
         None if group.overdue_ms > 0 => (

@@ -61,7 +61,7 @@ pub struct TopicSettingsArgs {
     /// 24h
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     deletes_kept: Option<u64>,
-    /// Move old messages to the object store that the nodes are configured with (tier.place). Consumers read them as
+    /// Tiered storage: move older messages to the object store that the nodes are configured with (tier.place). Consumers read them as
     /// before. A topic stays tiered
     #[arg(long)]
     tier: bool,

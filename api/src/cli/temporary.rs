@@ -24,7 +24,7 @@ pub fn create() -> Result<PathBuf, Failure> {
     remove_abandoned(&parent);
     let own = locked_in(&parent).map_err(|error| {
         Failure::io(format!("create a directory in {}", parent.display()), &error)
-            .advise("name another place with TMPDIR")
+            .advise("name another directory with TMPDIR")
     })?;
     Ok(OWN.get_or_init(|| own).0.clone())
 }

@@ -33,7 +33,7 @@ fn settings_are_shown_as_they_were_written_and_a_paused_group_waits() {
     for command in ["create", "update"] {
         let refused = run(&["topic", command, "demo", "--tier", "--retention", "365d"]).code(1);
         assert!(
-            refused.err.contains("no place for tiered topics: set `tier.place` on every node"),
+            refused.err.contains("no object store for tiered topics: set `tier.place` on every node"),
             "{refused:?}"
         );
     }

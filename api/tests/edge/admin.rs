@@ -160,7 +160,7 @@ async fn a_cluster_without_an_object_store_says_so() {
     assert!(findings.iter().all(|finding| finding.check != "old messages"), "{findings:?}");
 
     for (group, reason) in [
-        ("g1", "this node has no place for them"),
+        ("g1", "this node has no object store"),
         ("g7", "there is no broker group g7 in this cluster"),
         ("meta", "there is no broker group meta in this cluster"),
         ("", "is not the name of a Raft group"),

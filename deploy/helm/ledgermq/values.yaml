@@ -166,7 +166,7 @@ peerTls:
     duration: 2160h
     renewBefore: 720h
 
-# Old messages of tiered topics are in an object store (docs/tiering.md). config.tier has its place and the other settings:
+# Tiered storage moves older messages to an object store (docs/tiering.md). config.tier has the bucket and the other settings:
 #   config:
 #     tier: {place: "s3://BUCKET/PREFIX", local_ms: 24h, cache_bytes: 10GiB}
 tier:

@@ -419,7 +419,7 @@ impl Requests {
             Err(error) => {
                 // Callers try again at once.
                 tokio::time::sleep(OLD_RETRY_PAUSE).await;
-                Err(AskError::Failed(format!("cannot read old messages from the object store: {error}")))
+                Err(AskError::Failed(format!("cannot read tiered messages from the object store: {error}")))
             }
         }
     }

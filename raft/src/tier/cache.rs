@@ -86,7 +86,7 @@ impl ChunkCache {
         let bytes_max = match usable {
             Ok(()) => options.cache_bytes,
             Err(error) => {
-                tracing::warn!(dir = %dir.display(), %error, "old messages are read without a cache");
+                tracing::warn!(dir = %dir.display(), %error, "tiered messages are read without a cache");
                 0
             }
         };
@@ -292,7 +292,7 @@ impl ChunkCache {
         // Readers do without it for a while.
         state.limited = Some((0, Instant::now() + OLD_CACHE_REST));
         if state.log.holds(Instant::now()) {
-            tracing::warn!(dir = %self.dir.display(), %error, "cannot write to the cache for old messages");
+            tracing::warn!(dir = %self.dir.display(), %error, "cannot write to the cache for tiered messages");
         }
         None
     }

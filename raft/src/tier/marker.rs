@@ -48,14 +48,16 @@ impl TierOptions {
     /// The error if the objects of this cluster are somewhere else.
     pub(crate) fn not_here(&self) -> TierError {
         let (place, question) = (&self.place, self.question());
-        TierError::Failed(format!("the place {place} does not have the objects of this cluster: {question}"))
+        TierError::Failed(format!(
+            "the object store {place} does not have the objects of this cluster: {question}"
+        ))
     }
 
     /// The error if another node should have written the marker.
     pub(crate) fn not_marked(&self) -> TierError {
         let (place, question) = (&self.place, self.question());
         TierError::Failed(format!(
-            "the place {place} does not have the marker of this cluster: {question} Do all nodes have the same place?"
+            "the object store {place} does not have the marker of this cluster: {question} Do all nodes have the same `tier.place`?"
         ))
     }
 
@@ -73,7 +75,9 @@ impl TierOptions {
         match self.has_marker(cluster).await {
             Ok(false) => {
                 let (place, question) = (&self.place, self.question());
-                TierError::Failed(format!("the place {place} does not have the object {name}: {question}"))
+                TierError::Failed(format!(
+                    "the object store {place} does not have the object {name}: {question}"
+                ))
             }
             Ok(true) => TierError::Missing(name.to_owned()),
             Err(error) => error,

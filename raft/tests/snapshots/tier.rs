@@ -191,7 +191,7 @@ async fn a_place_that_is_not_mounted_gets_no_packs_and_loses_none() {
     let objects = || bucket.objects.lock().expect("no test panicked");
     let mut mounted = std::mem::take(&mut *objects());
     bucket.is_away.store(false, Ordering::Relaxed);
-    let why = "the place file:///mnt/old does not have the objects of this cluster: is it mounted?";
+    let why = "the object store file:///mnt/old does not have the objects of this cluster: is it mounted?";
     let status = until(&cluster, why, |status| status.fault.as_ref().is_some_and(|it| it.text == why)).await;
     cluster.send(1, &topic, 1_100..1_120).await;
     let compared = cluster.node(1).tier().compare(GROUP, test_deadline()).await;

@@ -116,7 +116,7 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
     } else if let Some(fault) = store_fault {
         let text = about(LocalizedText::new(
             "stuck_object_store",
-            "The object store fails, so {group} may have to wait for old messages of {topic}: {reason}. Waiting messages: \
+            "The object store fails, so {group} may have to wait for tiered messages of {topic}: {reason}. Waiting messages: \
              {messages}, the oldest from {since_unix_ms}.",
         ));
         stuck("object_store", &text.with("reason", fault), "ledgermq tier status".to_owned())
@@ -295,7 +295,7 @@ pub(super) fn transactions(
 pub(super) fn unreadable(topic: &str, fault: &TierFault) -> Stuck {
     let text = LocalizedText::new(
         "stuck_unreadable",
-        "Consumers of {topic} may wait for old messages that cannot be read from the object store: {reason}.",
+        "Consumers of {topic} may wait for tiered messages that cannot be read from the object store: {reason}.",
     );
     let text = text.with("topic", topic).with("reason", &fault.text);
     Stuck {
@@ -413,7 +413,7 @@ mod tests {
         let found = cause(&lag(20_000, 0), 0).expect("a cause");
         assert_eq!((found.reason.as_str(), found.next.as_str()), ("object_store", "ledgermq tier status"));
         assert!(
-            found.cause.contains("old messages of orders: bucket old: access denied."),
+            found.cause.contains("tiered messages of orders: bucket old: access denied."),
             "{}",
             found.cause
         );

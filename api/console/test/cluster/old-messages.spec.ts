@@ -8,7 +8,7 @@ import { Cluster } from "../support/cluster";
 import { expect, isAccessible, test } from "../support/fixtures";
 import { expectToast, fact, row } from "../support/forms";
 
-const inStore = (form: Locator) => form.getByRole("checkbox", { name: "Keep old messages in an object store" });
+const inStore = (form: Locator) => form.getByRole("checkbox", { name: "Move older messages to an object store" });
 
 async function openCreate(page: Page, cluster: Cluster): Promise<Locator> {
   await page.goto(`${cluster.http()}/console/topics?do=create`);

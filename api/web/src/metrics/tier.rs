@@ -15,7 +15,7 @@ pub(super) fn write(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
     };
     page.gauges(
         "ledgermq_tier_objects",
-        "Objects with old messages of a broker group that this node leads.",
+        "Objects with tiered messages of a broker group that this node leads.",
         rows(|group| group.objects as f64),
     )?;
     page.gauges("ledgermq_tier_object_bytes", "Their size.", rows(|group| group.bytes as f64))?;
@@ -31,7 +31,7 @@ pub(super) fn write(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
     )?;
     page.gauges(
         "ledgermq_tier_unreadable",
-        "1 if some old messages cannot be read, or the leader has not checked that yet.",
+        "1 if some tiered messages cannot be read, or the leader has not checked that yet.",
         rows(|group| {
             let is_good =
                 group.audit.as_ref().is_some_and(|it| it.checked_ms.is_some() && it.unreadable.is_none());
@@ -39,8 +39,8 @@ pub(super) fn write(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
         }),
     )?;
     let counts = tier.cache().unwrap_or_default();
-    page.gauge("ledgermq_tier_cache_bytes", "Size of the cache for old messages.", counts.bytes)?;
-    page.counter("ledgermq_tier_read_bytes", "Bytes of old messages that were read.", counts.read_bytes)?;
+    page.gauge("ledgermq_tier_cache_bytes", "Size of the cache for tiered messages.", counts.bytes)?;
+    page.counter("ledgermq_tier_read_bytes", "Bytes of tiered messages that were read.", counts.read_bytes)?;
     page.counter(
         "ledgermq_tier_fetched_bytes",
         "Bytes that came from the object store for them.",

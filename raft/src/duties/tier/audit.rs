@@ -61,7 +61,7 @@ async fn audit(duties: &Duties, group: &Group, last: &mut LastAudit) {
         }
     }
     if let (Some(reason), None) = (&problem, tier.audits.result(group.id).unreadable) {
-        tracing::warn!(group = %group.id, reason, "cannot read some old messages");
+        tracing::warn!(group = %group.id, reason, "cannot read some tiered messages");
     }
     tier.audits.ended(group.id, problem);
     last.ended = Some(Instant::now());

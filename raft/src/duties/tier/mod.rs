@@ -176,7 +176,7 @@ pub(crate) async fn keep_packing(duties: Arc<Duties>, group: Group) {
                     work.failed(&error);
                     if work.log.holds(Instant::now()) {
                         tracing::warn!(group = %group.id, %error,
-                            "cannot move old messages to the object store: trying again");
+                            "cannot upload tiered messages to the object store: trying again");
                     }
                 }
             }

@@ -83,7 +83,7 @@ impl Pass<'_> {
                     if self.is_shared().await? {
                         if !were_kept {
                             tracing::warn!(group = %self.group.id, notice = self.notice_address(),
-                                "expired objects are kept for a copy of this cluster: delete the notice when only one uses the place");
+                                "expired objects are kept for a copy of this cluster: delete the notice when only one cluster uses the bucket or directory");
                         }
                         objects.kept_at = Some(Instant::now());
                         return Ok(());

@@ -15,7 +15,7 @@ const shell = {
     timers: "Timers",
     transactions: "Transactions",
     mirrors: "Mirrors",
-    oldMessages: "Old messages",
+    oldMessages: "Tiered storage",
     access: "Access",
     doctor: "Doctor",
     stuck: "Stuck",

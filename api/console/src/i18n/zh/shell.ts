@@ -17,7 +17,7 @@ const shell: Like<typeof en> = {
     timers: "定时消息",
     transactions: "事务",
     mirrors: "镜像",
-    oldMessages: "旧消息",
+    oldMessages: "多级存储",
     access: "访问控制",
     doctor: "诊断",
     stuck: "阻塞",

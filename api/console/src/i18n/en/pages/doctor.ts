@@ -20,8 +20,8 @@ const doctor = {
   emptyAlerts: "Nothing needs attention.",
   showAll: "Show all findings",
   now: "Check now",
-  // Empty: English uses the names that the node sends.
-  checks: {} as Readonly<Record<string, string>>,
+  // All other checks have the names that the node sends.
+  checks: { "old messages": "tiered storage" } as Readonly<Record<string, string>>,
   places: {
     cluster: "cluster",
     topic: (name: string) => `topic ${name}`,
@@ -36,7 +36,7 @@ const doctor = {
     level: (_name: string) => "Raise the feature level …",
     stuck: (_name: string) => "Open the stuck messages",
     mirrors: (_name: string) => "Open the mirrors",
-    oldMessages: (_name: string) => "Open the uploads of old messages",
+    oldMessages: (_name: string) => "Open the tiered storage",
   },
 };
 

@@ -2,18 +2,18 @@ import { number } from "../../../format";
 import { plural } from "../../plural";
 
 const oldMessages = {
-  title: "Old messages",
-  lead: "Tiered topics keep their old messages in an object store, and not on the disks of the nodes. Consumers read them as before.",
+  title: "Tiered storage",
+  lead: "Tiered topics move their older messages from the disks of the nodes to an object store. Consumers read these messages as before.",
   reload: "Reload",
   noPlace: "The cluster has no object store yet.",
   noPlaceHint: (setting: string) =>
     `Set \`tier.place\` on every node, for example to \`s3://BUCKET/PREFIX\`, and restart the nodes. Then turn on “${setting}” in the settings of a topic.`,
-  noTopics: "No topic keeps its old messages in the object store.",
+  noTopics: "No topic uses tiered storage.",
   noTopicsHint: (setting: string) => `Turn on “${setting}” in the settings of a topic.`,
   toTopics: "Open the topics",
   begin: "How to begin",
   unready: (nodes: string) => `No object store on ${nodes}`,
-  unreadyHint: "Without it a node can neither upload nor read old messages. Set `tier.place` as on the other nodes, and restart it.",
+  unreadyHint: "Without an object store a node can neither upload nor read tiered messages. Set `tier.place` as on the other nodes, and restart the node.",
   objects: "Objects",
   objectsEnding: (objects: number, ending: number) => `${number(objects)}, and ${number(ending)} being deleted`,
   size: "Size",
@@ -24,7 +24,7 @@ const oldMessages = {
   late: (span: string) => `${span} late`,
   failing: "failing",
   unchecked: "not checked yet",
-  unreadable: "Some old messages cannot be read",
+  unreadable: "Some tiered messages cannot be read",
   lastCheck: "Last check",
   failed: "Uploads fail",
   since: "Since",
@@ -36,7 +36,7 @@ const oldMessages = {
   topicsOf: (group: string) => `Tiered topics in ${group}`,
   topicsDeleted: "Its tiered topics were deleted. Their objects follow.",
   reading: "Reading",
-  readingLead: "Nodes read old messages from the object store, and keep a part of them in a cache on their disks. The counts are since the start of each node.",
+  readingLead: "Nodes read tiered messages from the object store, and keep a part of them in a cache on their disks. The counts are since the start of each node.",
   node: "Node",
   store: "Object store",
   noStore: "none",
@@ -52,7 +52,7 @@ const oldMessages = {
   missing: (objects: number) => `${plural(objects, "object is", "objects are")} missing or damaged`,
   missingHint: "Consumers cannot read the messages in them. Restore these objects, for example from an older version in the bucket.",
   unneeded: (objects: number) => `No message needs ${plural(objects, "object", "objects")}`,
-  unneededHint: "An interrupted upload can leave an object for a day. You may delete those that are older than two days, unless a copy of this cluster's data uses the same place.",
+  unneededHint: "An interrupted upload can leave an object for a day. You may delete those that are older than two days, unless a copy of this cluster's data uses the same bucket or directory.",
   more: (objects: number) => `and ${number(objects)} more`,
 };
 

@@ -58,7 +58,7 @@ const stuck = {
     group: "Open the consumer group",
     clients: "Show the clients",
     limits: "Change the delivery rate",
-    oldMessages: "Open the uploads of old messages",
+    oldMessages: "Open the tiered storage",
   },
 };
 

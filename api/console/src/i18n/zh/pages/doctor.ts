@@ -37,7 +37,7 @@ const doctor: Like<typeof en> = {
     mirrors: "镜像",
     stuck: "阻塞",
     kept: "保留至确认",
-    "old messages": "旧消息",
+    "old messages": "多级存储",
   },
   places: {
     cluster: "集群",

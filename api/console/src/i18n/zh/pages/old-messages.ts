@@ -3,7 +3,7 @@ import type en from "../../en/pages/old-messages";
 import type { Like } from "../../like";
 
 const oldMessages: Like<typeof en> = {
-  title: "旧消息",
+  title: "多级存储",
   lead: "启用多级存储的主题将旧消息存放在对象存储中，不占用节点磁盘。消费者照常读取。",
   reload: "刷新",
   noPlace: "集群尚未配置对象存储。",

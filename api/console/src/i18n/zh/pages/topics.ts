@@ -108,7 +108,7 @@ const topics: Like<typeof en> = {
     tierCompacted: "压缩主题不支持此项：其旧消息按 Key 删除。",
     tierDeadLetters: "死信始终保存在节点上。",
     tierNoPlace: "集群尚未配置对象存储。请在每个节点上设置 `tier.place`。",
-    oldMessages: "旧消息",
+    oldMessages: "多级存储",
     inObjectStore: "在对象存储中",
     newestStays: "每个 Key 的最新消息永久保留",
     atOnce: "立即",
