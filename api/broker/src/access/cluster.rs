@@ -3,13 +3,15 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use machine::access::{Action, Target};
+use machine::access::{Action, Target, User};
+use machine::catalog::Catalog;
 use raft::latest::TakeLatest;
 use raft::node::Node;
 
 use super::authorizer::{AccessControl, Authorizer, source};
 use super::known_user::KnownUser;
 use super::permission::RequiredPermission;
+use crate::caller::Credentials;
 use crate::{Caller, Fault};
 
 /// Checks callers against the users and rules of the cluster.
@@ -32,7 +34,7 @@ impl ClusterAccess {
     /// [`Fault::Unauthorized`], [`Fault::Forbidden`].
     pub fn admit(&self, caller: &Caller, needs: &[RequiredPermission<'_>]) -> Result<(), Fault> {
         match self.authorizer.is_closed() {
-            true => self.authorizer.admit(&self.node.catalog(), &self.cluster, caller, needs).map(drop),
+            true => self.user(&self.node.catalog(), caller, needs).map(drop),
             false => Ok(()),
         }
     }
@@ -48,9 +50,25 @@ impl ClusterAccess {
             return Ok(Cow::Borrowed(&caller.client_id));
         }
         let catalog = self.node.catalog();
-        let user = self.authorizer.admit(&catalog, &self.cluster, caller, needs)?;
+        let user = self.user(&catalog, caller, needs)?;
         let id = caller.client_id.as_str();
         Ok(user.map_or(id.into(), |user| [&user.name, id].join("/").into()))
+    }
+
+    /// A node has no users while its cluster is founded, or before it has copied the catalog. It must not call a signature wrong
+    /// then: clients give up after that error, and repeat a request after this one.
+    fn user<'c>(
+        &self,
+        catalog: &'c Catalog,
+        caller: &Caller,
+        needs: &[RequiredPermission<'_>],
+    ) -> Result<Option<Cow<'c, User>>, Fault> {
+        if catalog.users.is_empty() && !matches!(caller.credentials, Credentials::Missing) {
+            return Err(Fault::TooManyRequests(
+                "this node does not have the users of its cluster yet: try again".into(),
+            ));
+        }
+        self.authorizer.admit(catalog, &self.cluster, caller, needs)
     }
 
     /// The user of a caller that [`ClusterAccess::admit`] accepted. `None` without access control.
