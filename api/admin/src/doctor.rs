@@ -27,7 +27,7 @@ pub(super) async fn examine(broker: &Broker, caller: &Caller, deadline: Instant)
     let mut findings = doctor::cluster::findings(&status);
     findings.extend(doctor::consumers::findings(&lags));
     findings.extend(doctor::stuck::findings(&stuck));
-    let topics = topic::list(broker, caller, &Default::default()).topics;
+    let topics = topic::listed(broker, caller, &broker.node.catalog(), false);
     findings.extend(doctor::kept::findings(&topics, &group::list(broker, caller).groups, &lags, &stuck));
     findings.extend(doctor::tier::findings(&tier));
     findings.extend(mirrors.into_iter().filter_map(doctor::mirrors::finding));

@@ -85,7 +85,11 @@ pub(super) async fn delete(
 pub(super) fn list(broker: &Broker, caller: &Caller) -> ListGroupsResponse {
     let catalog = broker.node.catalog();
     let listed = |group: &&ConsumerGroup| broker.access.may(caller, Action::List, Target::group(&group.name));
-    ListGroupsResponse { groups: catalog.consumers.values().filter(listed).map(wire_group).collect() }
+    let groups: Vec<_> = catalog.consumers.values().filter(listed).map(wire_group).collect();
+    // No name has a `*`, so only a rule for all consumer groups allows this one.
+    let filtered = !broker.access.may(caller, Action::List, Target::group("*"))
+        || groups.len() < catalog.consumers.len();
+    ListGroupsResponse { groups, filtered }
 }
 
 /// Describes a consumer group. Its topics are not stored, so they are collected: topics that its clients subscribe to on any

@@ -6,6 +6,8 @@ use std::time::Duration;
 pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time to compute the digests of all replicas, unless the request specifies one.
 pub const DIGEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the description of a topic waits for the cluster's id. A node learns the id a moment after its start.
+pub const CLUSTER_ID_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Time to spread message groups over more queues, unless the request specifies one. Then the spread is cancelled.
 pub const SPREAD_WITHIN: Duration = Duration::from_secs(10);
 /// Messages per page of a search, unless the request specifies a number.

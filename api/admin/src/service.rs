@@ -153,7 +153,7 @@ methods! {
     digest_replicas(DigestReplicasRequest) -> DigestReplicasResponse: [Cluster(Get)]
         => digest::digest(broker, &it).await;
     list_topics(ListTopicsRequest) -> ListTopicsResponse: FILTERED
-        => Ok(topic::list(broker, caller, &it));
+        => topic::list(broker, caller, it, deadline).await;
     list_groups(ListGroupsRequest) -> ListGroupsResponse: FILTERED
         => Ok(group::list(broker, caller));
     cluster_status(ClusterStatusRequest) -> ClusterStatusResponse: [Cluster(Get)]

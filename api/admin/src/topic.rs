@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker::limits::QUEUES_MAX;
 use broker::{Broker, Caller, Fault, check};
 use machine::access::{Action, Target};
-use machine::catalog::TopicType;
+use machine::catalog::{Catalog, TopicType};
 use machine::request::{NewTopic, Rejection};
 use machine::settings::TopicSettings;
 use proto::admin::{
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::convert::{topic_type, wire_topic};
 use super::settings::topic_settings;
-use crate::limits::SPREAD_WITHIN;
+use crate::limits::{CLUSTER_ID_WAIT_MAX, SPREAD_WITHIN};
 
 pub(super) async fn create(
     broker: &Broker,
@@ -126,18 +126,38 @@ pub(super) async fn describe(
     let queues = topic.queues.iter().zip(places).enumerate().map(status).collect();
     let behind = broker.node.search().behind_spread(topic, deadline).await?.into_iter();
     let behind_spread = behind.map(|(group, messages)| GroupBehindSpread { group, messages }).collect();
-    Ok(DescribeTopicResponse { topic: Some(wire_topic(topic)), queues, behind_spread })
+    let cluster_id = broker.node.cluster().known_id(deadline.min(Instant::now() + CLUSTER_ID_WAIT_MAX)).await;
+    let cluster_id = cluster_id.map(|id| id.to_string()).unwrap_or_default();
+    Ok(DescribeTopicResponse { topic: Some(wire_topic(topic)), queues, behind_spread, cluster_id })
 }
 
 /// Lists the topics that the caller may list.
-pub(super) fn list(broker: &Broker, caller: &Caller, request: &ListTopicsRequest) -> ListTopicsResponse {
-    let catalog = broker.node.catalog();
-    let listed = |name: &str| {
-        (request.all || !check::name::is_system_topic(name))
+pub(super) async fn list(
+    broker: &Broker,
+    caller: &Caller,
+    request: ListTopicsRequest,
+    deadline: Instant,
+) -> Result<ListTopicsResponse, Fault> {
+    let catalog = match request.confirmed {
+        true => broker.node.mirrors().confirmed_catalog(deadline).await?,
+        false => broker.node.catalog(),
+    };
+    let filtered = !broker.access.may_on_all_topics(caller, Action::List, "");
+    Ok(ListTopicsResponse { topics: listed(broker, caller, &catalog, request.all), filtered })
+}
+
+/// The topics of a catalog that the caller may list. `all` includes those with retries and dead letters.
+pub(super) fn listed(
+    broker: &Broker,
+    caller: &Caller,
+    catalog: &Catalog,
+    all: bool,
+) -> Vec<proto::admin::Topic> {
+    let is_listed = |name: &str| {
+        (all || !check::name::is_system_topic(name))
             && broker.access.may(caller, Action::List, Target::topic(name))
     };
-    let topics = catalog.topics.values().filter(|topic| listed(&topic.name)).map(wire_topic).collect();
-    ListTopicsResponse { topics }
+    catalog.topics.values().filter(|topic| is_listed(&topic.name)).map(wire_topic).collect()
 }
 
 /// Deletes the messages in the queues of a topic.

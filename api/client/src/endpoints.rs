@@ -11,9 +11,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::codegen::http::Uri;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
+use wire::READY_SERVICE;
 
 use crate::access::{Broker, ClientError, Headers, HostPort};
-use crate::limits::{ADDRESSES_MAX, CONNECT_TIMEOUT, HEAD_START, SILENCE_MAX};
+use crate::limits::{ADDRESSES_MAX, CONNECT_TIMEOUT, HEAD_START, READY_TIMEOUT, SILENCE_MAX};
 use crate::tls::{self, ClientTls};
 
 /// A client's first bytes in HTTP/2: the preface, and a frame of settings without a value.
@@ -48,7 +52,8 @@ impl Endpoints {
         found.map_err(|reason| ClientError::Unreachable { endpoint: self.0[0].clone(), reason })
     }
 
-    /// Connects to an address that answers. After a lost connection, the next call tries all addresses again, while
+    /// Connects to the first node that is ready, or else to the first that answers. A node that is cut off from its peers answers,
+    /// but cannot serve. After a lost connection, the next call tries all addresses again, while
     /// [`Broker::endpoint`] still names the first choice. No call is repeated: only its caller knows whether that is safe.
     ///
     /// # Errors
@@ -58,6 +63,21 @@ impl Endpoints {
         if self.single().is_some() {
             return Broker::connect(endpoint, headers).await;
         }
+        let first = self.beginning_with(endpoint, headers.clone());
+        let (mut broker, mut others) = (first.clone(), self.0.to_vec());
+        while says_not_ready(&broker).await {
+            others.retain(|address| *address != broker.endpoint);
+            if others.is_empty() {
+                return Ok(first);
+            }
+            let Ok(next) = first_to_answer(&others, headers.tls()).await else { return Ok(first) };
+            broker = self.beginning_with(next, headers.clone());
+        }
+        Ok(broker)
+    }
+
+    /// A connection that goes to `endpoint` at its first call.
+    fn beginning_with(&self, endpoint: HostPort, headers: Headers) -> Broker {
         let mut addresses = self.0.to_vec();
         addresses.sort_by_key(|address| *address != endpoint);
         // A lost machine closes no connection, so only a ping reveals the loss.
@@ -80,8 +100,16 @@ impl Endpoints {
                 Ok::<_, io::Error>(TokioIo::new(JoinedWrites::new(tls::open(tls.as_ref(), &uri).await?)))
             }
         });
-        Ok(Broker { endpoint, channel: settings.connect_with_connector_lazy(connector), headers })
+        Broker { endpoint, channel: settings.connect_with_connector_lazy(connector), headers }
     }
+}
+
+/// Whether a node says that it is not ready. Older nodes do not know the question.
+async fn says_not_ready(broker: &Broker) -> bool {
+    let (mut health, request) =
+        (HealthClient::new(broker.channel.clone()), HealthCheckRequest { service: READY_SERVICE.to_owned() });
+    let answer = timeout(READY_TIMEOUT, health.check(request)).await;
+    matches!(answer, Ok(Ok(answer)) if answer.get_ref().status() == ServingStatus::NotServing)
 }
 
 impl fmt::Display for Endpoints {

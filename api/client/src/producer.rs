@@ -6,7 +6,7 @@ use std::time::Duration;
 use proto::v2;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
-use wire::QUEUES_HEADER;
+use wire::{QUEUES_HEADER, REPEATS_HEADER};
 
 use super::access::{Broker, ClientError, Route};
 
@@ -21,6 +21,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 pub struct Producer {
     brokers: Vec<Broker>,
     next: AtomicUsize,
+    /// See [`Producer::repeating_within`].
+    window: Duration,
 }
 
 /// A message that was sent.
@@ -30,6 +32,10 @@ pub struct Sent {
     pub entry: v2::SendResultEntry,
     /// Its queue, if the broker returns it.
     pub queue: Option<u32>,
+    /// The time since the first attempt that may have stored it, too. Zero without such an attempt.
+    pub in_doubt_for: Duration,
+    /// Whether the broker took it for a repeat of another send, and did not store it. Older brokers do not say.
+    pub is_repeat: bool,
 }
 
 /// A send that has failed, at least for one of its messages.
@@ -50,7 +56,9 @@ impl Producer {
         let mut backoff = BACKOFF_MIN;
         loop {
             match broker.route(topic, ATTEMPT_TIMEOUT).await {
-                Ok(Route { brokers, .. }) => return Ok(Producer { brokers, next: AtomicUsize::new(0) }),
+                Ok(Route { brokers, .. }) => {
+                    return Ok(Producer { brokers, next: AtomicUsize::new(0), window: Duration::MAX });
+                }
                 // Without a connection, the user wants to know at once.
                 Err(error) if error.is_passing() && !error.is_connection() && began.elapsed() < timeout => {
                     tracing::debug!(endpoint = %broker.endpoint, %error, "no route yet: retrying");
@@ -59,6 +67,12 @@ impl Producer {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Fails instead of repeating a send with an unknown outcome too late: the broker recognizes a repeat only for `window`.
+    #[must_use]
+    pub fn repeating_within(self, window: Duration) -> Producer {
+        Producer { window, ..self }
     }
 
     /// The brokers that serve the topic.
@@ -88,29 +102,50 @@ impl Producer {
         timeout: Duration,
     ) -> Result<Vec<Sent>, Unsent> {
         let mut stored: Vec<Option<Sent>> = messages.iter().map(|_| None).collect();
-        let (mut deadline, mut backoff, mut is_unknown) = (Instant::now() + timeout, BACKOFF_MIN, false);
+        let (mut deadline, mut backoff) = (Instant::now() + timeout, BACKOFF_MIN);
+        // For each message, the start of the first attempt that may have stored it.
+        let mut doubts: Vec<Option<Instant>> = vec![None; messages.len()];
         loop {
             let turn = self.next.fetch_add(1, Ordering::Relaxed);
             let broker = &self.brokers[turn % self.brokers.len()];
             let open: Vec<usize> = (0..messages.len()).filter(|at| stored[*at].is_none()).collect();
+            let began = Instant::now();
             let results = attempt(broker, open.iter().map(|at| messages[*at].clone()).collect()).await;
             let mut first = None;
-            for (at, result) in open.into_iter().zip(results.unwrap_or_else(|error| vec![Err(error)])) {
+            let results = results.unwrap_or_else(|error| {
+                for at in open.iter().filter(|_| may_be_stored(&error)) {
+                    doubts[*at].get_or_insert(began);
+                }
+                first = Some(error);
+                Vec::new()
+            });
+            for (at, result) in open.into_iter().zip(results) {
                 match result {
-                    Ok(sent) => (stored[at], deadline) = (Some(sent), Instant::now() + timeout),
+                    Ok(sent) => {
+                        let in_doubt_for = doubts[at].map_or(Duration::ZERO, |since| since.elapsed());
+                        let is_repeat = sent.is_repeat && doubts[at].is_none();
+                        stored[at] = Some(Sent { in_doubt_for, is_repeat, ..sent });
+                        (doubts[at], deadline) = (None, Instant::now() + timeout);
+                    }
                     Err(error) => {
-                        is_unknown |= may_be_stored(&error);
+                        if may_be_stored(&error) {
+                            doubts[at].get_or_insert(began);
+                        }
                         first.get_or_insert(error);
                     }
                 }
             }
             let Some(error) = first else { return Ok(stored.into_iter().flatten().collect()) };
+            let in_doubt_for = doubts.iter().flatten().min().map(Instant::elapsed);
+            let is_unknown = in_doubt_for.is_some();
             if !error.is_passing() {
                 return Err(Unsent { error, stored, is_unknown });
             }
             tracing::debug!(endpoint = %broker.endpoint, %error, "send failed: retrying");
-            if Instant::now() + backoff >= deadline {
-                let error = ClientError::OutOfTime { after: timeout, last: Box::new(error) };
+            let is_too_late =
+                in_doubt_for.is_some_and(|time| time + backoff + ATTEMPT_TIMEOUT >= self.window);
+            if is_too_late || Instant::now() + backoff >= deadline {
+                let error = ClientError::OutOfTime { after: timeout.min(self.window), last: Box::new(error) };
                 return Err(Unsent { error, stored, is_unknown });
             }
             wait(&mut backoff).await;
@@ -125,7 +160,9 @@ async fn attempt(
 ) -> Result<Vec<Result<Sent, ClientError>>, ClientError> {
     let (count, message) = (messages.len(), v2::SendMessageRequest { messages });
     let result = broker.messaging().send_message(broker.headers.request(message, ATTEMPT_TIMEOUT)).await;
-    let queues = result.as_ref().map_or_else(|_| Vec::new(), |response| queues(response.metadata()));
+    let told =
+        |name| result.as_ref().map_or_else(|_| Vec::new(), |response| numbers(response.metadata(), name));
+    let (queues, repeats) = (told(QUEUES_HEADER), told(REPEATS_HEADER));
     let answer = broker.answer(result)?;
     if answer.entries.len() != count {
         ClientError::of_answer(answer.status)?;
@@ -134,11 +171,16 @@ async fn attempt(
             message: "the broker's answer does not have one result per message".to_owned(),
         });
     }
-    let queues = queues.into_iter().map(Some).chain(std::iter::repeat(None));
-    let result = |(entry, queue): (v2::SendResultEntry, _)| {
-        ClientError::of_answer(entry.status.clone()).map(|()| Sent { entry, queue })
+    let result = |(at, entry): (u32, v2::SendResultEntry)| {
+        let (queue, is_repeat) = (queues.get(at as usize).copied(), repeats.contains(&at));
+        ClientError::of_answer(entry.status.clone()).map(|()| Sent {
+            entry,
+            queue,
+            in_doubt_for: Duration::ZERO,
+            is_repeat,
+        })
     };
-    Ok(answer.entries.into_iter().zip(queues).map(result).collect())
+    Ok((0..).zip(answer.entries).map(result).collect())
 }
 
 /// Whether a message may be stored in spite of this failure. As in HTTP, codes from 50000 on are failures of the broker.
@@ -150,9 +192,9 @@ fn may_be_stored(error: &ClientError) -> bool {
     }
 }
 
-fn queues(headers: &MetadataMap) -> Vec<u32> {
-    let told = headers.get(QUEUES_HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    told.split(',').map_while(|queue| queue.parse().ok()).collect()
+fn numbers(headers: &MetadataMap, name: &str) -> Vec<u32> {
+    let told = headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    told.split(',').map_while(|number| number.parse().ok()).collect()
 }
 
 async fn wait(backoff: &mut Duration) {

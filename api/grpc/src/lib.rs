@@ -8,6 +8,7 @@ mod dialled;
 mod framing;
 #[cfg(fuzzing)]
 pub mod fuzzing;
+mod health;
 mod http2;
 pub mod limits;
 pub mod messaging;

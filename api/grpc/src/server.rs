@@ -12,11 +12,12 @@ use proto::v2::messaging_service_server::MessagingServiceServer;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::server::NamedService;
 use tonic::service::Routes;
-use tonic_health::ServingStatus;
 use wire::limits::INBOUND_MESSAGE_BYTES_MAX;
 
 use crate::admission::AdmissionLayer;
+use crate::health::NodeHealth;
 use crate::messaging::Messaging;
 use crate::messaging::direct::DirectLayer;
 use crate::stand_in::StandIn;
@@ -116,14 +117,11 @@ pub async fn start(
 
 /// All services of the client port.
 async fn services(messaging: Messaging, more: MoreServices) -> Result<Routes, EdgeError> {
-    let (health, health_service) = tonic_health::server::health_reporter();
+    let names = [&[MessagingServiceServer::<Messaging>::NAME][..], &more.names].concat();
+    let health_service = NodeHealth::server(messaging.0.clone(), &names).await;
     let messaging = MessagingServiceServer::new(messaging)
         .max_decoding_message_size(INBOUND_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(limits::OUTBOUND_MESSAGE_BYTES_MAX);
-    health.set_serving::<MessagingServiceServer<Messaging>>().await;
-    for name in more.names {
-        health.set_service_status(name, ServingStatus::Serving).await;
-    }
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(proto::FILE_DESCRIPTOR_SET)

@@ -10,6 +10,7 @@ use terminal::exit::Failure;
 use terminal::output::{ConfirmArgs, line};
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
+use wire::plural::counted;
 
 use super::user::{print_users, users};
 
@@ -131,7 +132,7 @@ impl AclCommand {
                 let request = broker.headers.request(request, ADMIN_TIMEOUT);
                 let deleted = broker.answer(broker.admin().delete_rules(request).await)?.deleted;
                 common.output.print(&json!({ "deleted": deleted }), || {
-                    format!("deleted {deleted} rules of user {user} for {resource}")
+                    format!("deleted {} of user {user} for {resource}", counted(deleted, "rule"))
                 });
                 Ok(())
             }

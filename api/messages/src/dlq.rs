@@ -269,6 +269,7 @@ pub(super) fn facts(letter: &admin::DeadLetter) -> Map<String, Value> {
         "dead_lettered_unix_ms": letter.dead_lettered_unix_ms, "tag": letter.tag, "keys": letter.keys,
         "message_group": (!letter.message_group.is_empty()).then_some(&letter.message_group),
         "properties": properties.collect::<BTreeMap<_, _>>(),
+        "priority": letter.priority, "lite_topic": letter.lite_topic, "trace_context": letter.trace_context,
         "dead_letter_queue": letter.queue,
         "dead_letter_offset": letter.offset, "resent_offset": letter.resent_offset,
         "resent_unix_ms": letter.resent_offset.map(|_| letter.resent_unix_ms),

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use terminal::CommonArgs;
 use terminal::exit::Failure;
 use terminal::output::{line, note, spinner};
+use wire::plural::counted;
 
 use super::dlq::{SelectionArgs, facts, next_page, nothing};
 use super::work_file::{refuse_existing, rename_durably, with_suffix};
@@ -55,13 +56,15 @@ impl ExportArgs {
                 line(text);
                 Ok(())
             };
-            note(&format!("note: exported {} dead letters", self.export(&broker, print).await?));
+            note(&format!("note: exported {}", counted(self.export(&broker, print).await?, "dead letter")));
             return Ok(());
         };
         let exported = self.export_to(&broker, path).await?;
         let file = path.display().to_string();
         let value = json!({ "group": self.group, "exported": exported, "file": file });
-        self.common.output.print(&value, || format!("exported {exported} dead letters to {file}"));
+        self.common
+            .output
+            .print(&value, || format!("exported {} to {file}", counted(exported, "dead letter")));
         Ok(())
     }
 

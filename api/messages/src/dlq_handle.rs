@@ -8,6 +8,7 @@ use terminal::CommonArgs;
 use terminal::exit::Failure;
 use terminal::output::progress;
 use terminal::target::ADMIN_TIMEOUT;
+use wire::plural::counted_were;
 
 use super::dlq::{LettersArgs, collect, handling, nothing};
 use super::limits::DEAD_LETTERS_AT_ONCE;
@@ -187,7 +188,9 @@ impl Tally {
         };
         let left =
             self.full + self.not_subscribed + self.topic_gone + self.compacted + self.expired + self.unknown;
-        (left > 0).then(|| Failure::Failed(format!("{left} dead letters were not retried")).advise(next))
+        (left > 0).then(|| {
+            Failure::Failed(format!("{} not retried", counted_were(left, "dead letter"))).advise(next)
+        })
     }
 }
 

@@ -12,6 +12,7 @@ use wire::message_id::MessageIds;
 
 use super::limits::IMPORT_IDS_MAX;
 use super::record::Record;
+use super::stored::LastSeen;
 use super::work_file::{open_locked, rename_durably, with_suffix};
 
 /// The content of a state file.
@@ -19,6 +20,9 @@ use super::work_file::{open_locked, rename_durably, with_suffix};
 pub struct State {
     /// The identity of the topic. `None` until it exists.
     pub topic: Option<String>,
+    /// The id of its cluster. Empty until a node has named it.
+    #[serde(default)]
+    pub cluster_id: String,
     /// Makes the new ids of this import differ from those of another one.
     pub salt: String,
     /// The number of messages, from the start of the input, that the broker has answered.
@@ -31,6 +35,9 @@ pub struct State {
     pub in_doubt: usize,
     /// For each queue, an offset before which those messages are not.
     pub ends: Vec<u64>,
+    /// The last messages that the import has stored.
+    #[serde(default)]
+    pub last: LastSeen,
 }
 
 /// The locked file with a [`State`].
@@ -43,7 +50,7 @@ impl StateFile {
     /// Also returns the state of an interrupted import.
     pub fn open(path: PathBuf) -> Result<(StateFile, Option<State>), Failure> {
         let file =
-            open_locked(&path).map_err(|failure| failure.advise("name another place with --state FILE"))?;
+            open_locked(&path).map_err(|failure| failure.advise("name another file with --state FILE"))?;
         let is_empty = file.metadata().is_ok_and(|metadata| metadata.len() == 0);
         let state = (!is_empty).then(|| serde_json::from_reader(BufReader::new(&file))).transpose();
         let state = state.map_err(|error| {

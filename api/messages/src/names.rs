@@ -55,7 +55,7 @@ async fn in_cluster(kind: NameKind, broker: &Broker, prefix: &str) -> Result<Vec
         NameKind::Profile => Vec::new(),
         NameKind::Topic => {
             // Topics of dead letters are many. Only they start with this character.
-            let request = admin::ListTopicsRequest { all: prefix.starts_with('%') };
+            let request = admin::ListTopicsRequest { all: prefix.starts_with('%'), confirmed: false };
             let answer = service.list_topics(broker.headers.request(request, ADMIN_TIMEOUT)).await;
             broker.answer(answer)?.topics.into_iter().map(|topic| topic.name).collect()
         }

@@ -1,17 +1,18 @@
 //! Reads the messages that a topic stores, without a consumer group: those in its queues, and the delayed ones.
 
+use std::cell::Cell;
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
 use client::access::{Broker, ClientError};
-use client::puller::Puller;
+use client::puller::{PullAnswer, Puller};
 use client::session::tag_filter;
 use proto::{admin, v2};
 use store::record::{MessageRecord, RecordVersion};
 use terminal::exit::Failure;
-use terminal::target::ADMIN_TIMEOUT;
+use terminal::target::{ADMIN_TIMEOUT, TargetArgs};
 use tokio::time::Instant;
 
 use super::limits::MERGE_BYTES_MAX;
@@ -26,24 +27,38 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
 /// A topic, and the brokers that serve it.
 pub struct StoredTopic<'a> {
     pub name: &'a str,
-    pub brokers: Vec<Broker>,
+    brokers: Vec<Broker>,
+    /// The index of the broker that has answered last.
+    turn: Cell<usize>,
     /// The consumer group that pulls name. Access control needs one that the user may read.
-    pub group: Option<&'a str>,
+    group: Option<&'a str>,
     /// How long a failing call is repeated.
-    pub timeout: Duration,
+    timeout: Duration,
 }
+
+/// For each queue, the offset and the id of the last message that a command has stored or read.
+pub type LastSeen = BTreeMap<u32, (u64, String)>;
 
 /// A topic's settings and queues at one moment.
 pub struct Description {
     pub topic: admin::Topic,
     /// The offsets in each queue.
     pub queues: Vec<Range<u64>>,
+    /// Empty if the node does not say.
+    pub cluster_id: String,
 }
 
 impl Description {
-    /// Differs for a topic of another cluster, and for one that was created again.
+    /// Differs for a topic of another cluster, and for one that was created again. A restore does not change it.
     pub fn identity(&self) -> String {
         format!("{}-{}", self.topic.id, self.topic.created_unix_ms)
+    }
+
+    /// Whether this is the topic that had this identity in this cluster. A restored or recovered cluster is another one: its new
+    /// messages reuse offsets. An unknown cluster counts as the same, or an upgrade would look like a restore.
+    pub fn continues(&self, identity: &str, cluster_id: &str) -> bool {
+        self.identity() == identity
+            && (self.cluster_id == cluster_id || self.cluster_id.is_empty() || cluster_id.is_empty())
     }
 
     pub fn is_compacted(&self) -> bool {
@@ -51,7 +66,55 @@ impl Description {
     }
 }
 
-impl StoredTopic<'_> {
+impl<'a> StoredTopic<'a> {
+    /// Connects to the cluster. If that node cannot serve, calls go to the other addresses of `target`.
+    pub async fn connect(
+        name: &'a str,
+        target: &TargetArgs,
+        group: Option<&'a str>,
+        timeout: Duration,
+    ) -> Result<StoredTopic<'a>, Failure> {
+        let first = target.connect().await?;
+        let endpoints = target.choice()?.endpoints;
+        let others: Vec<Broker> =
+            endpoints.addresses().iter().map(|it| Broker::lazy(it.clone(), first.headers.clone())).collect();
+        let mut topic = StoredTopic { name, brokers: vec![first], turn: Cell::new(0), group, timeout };
+        topic.add_brokers(&others);
+        Ok(topic)
+    }
+
+    /// The broker that has answered last.
+    pub fn broker(&self) -> &Broker {
+        &self.brokers[self.turn.get()]
+    }
+
+    /// Adds the brokers that are not known yet.
+    pub fn add_brokers(&mut self, more: &[Broker]) {
+        for broker in more {
+            if self.brokers.iter().all(|known| known.endpoint != broker.endpoint) {
+                self.brokers.push(broker.clone());
+            }
+        }
+    }
+
+    /// Whether the queues have lost a message that an earlier run of the command has seen, as after the recovery of a broker
+    /// group. New messages then reuse its offset. A message that retention or compaction has deleted shows nothing.
+    pub async fn has_other_history(&self, now: &Description, seen: &LastSeen) -> Result<bool, Failure> {
+        for (queue, (offset, id)) in seen {
+            let offsets = now.queues.get(*queue as usize).cloned().unwrap_or_default();
+            if *offset >= offsets.end {
+                return Ok(true);
+            }
+            if *offset >= offsets.start {
+                let pulled = self.pull(*queue as usize, *offset, 1).await?;
+                if pulled.messages.first().is_some_and(|it| place(it).0 == *offset && id_of(it) != id) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
     /// `None` if the topic does not exist.
     pub async fn find(&self) -> Result<Option<Description>, Failure> {
         let found = self.patiently(async |broker: &Broker| {
@@ -62,6 +125,7 @@ impl StoredTopic<'_> {
             Ok(answer) => Ok(Some(Description {
                 topic: answer.topic.unwrap_or_default(),
                 queues: answer.queues.iter().map(|queue| queue.first_offset..queue.next_offset).collect(),
+                cluster_id: answer.cluster_id,
             })),
             Err(ClientError::Status(status)) if status.code() == tonic::Code::NotFound => Ok(None),
             Err(error) => Err(error.into()),
@@ -70,6 +134,24 @@ impl StoredTopic<'_> {
 
     pub async fn describe(&self) -> Result<Description, Failure> {
         self.find().await?.ok_or_else(|| Failure::Failed(errors::topic_missing(self.name).to_string()))
+    }
+
+    /// As [`StoredTopic::describe`], and fails unless the topic still has the history of `before`.
+    pub async fn describe_same(&self, before: &Description) -> Result<Description, Failure> {
+        let now = self.describe().await?;
+        match now.continues(&before.identity(), &before.cluster_id) {
+            true => Ok(now),
+            false => Err(Failure::Failed(format!(
+                "topic {} was deleted and created again, or its cluster was restored, while the command ran",
+                self.name
+            ))),
+        }
+    }
+
+    /// Fails if the user may not read the queues. Reading delayed messages needs fewer permissions.
+    pub async fn check_readable(&self, found: &Description) -> Result<(), Failure> {
+        let Some(offsets) = found.queues.first() else { return Ok(()) };
+        self.pull(0, offsets.end, 1).await.map(drop)
     }
 
     /// Passes each delayed message that is not due yet to `take`, with its queue. A message that becomes due meanwhile may be
@@ -169,19 +251,9 @@ impl StoredTopic<'_> {
 
     /// Pulls until the queue has a message, or all its offsets are read.
     async fn fill(&self, number: usize, queue: &mut Queue) -> Result<(), Failure> {
-        let puller = Puller::new(self.name, &tag_filter("*"), false).of_group(self.group);
         while queue.ahead.is_empty() && !queue.unread.is_empty() {
             let Range { start, end } = queue.unread;
-            let most = PULL_MAX.min(end - start) as usize;
-            let pulled = self.patiently(async |broker: &Broker| {
-                puller.pull(broker, number as i32, start as i64, most, Duration::ZERO).await
-            });
-            let pulled = pulled.await.map_err(|error| match error.code() {
-                Some(v2::Code::Forbidden) => {
-                    Failure::from(error).advise("name a consumer group that the user may read with --group")
-                }
-                _ => Failure::topic_error(error, self.name),
-            })?;
+            let pulled = self.pull(number, start, PULL_MAX.min(end - start) as usize).await?;
             if pulled.next_offset as u64 <= start {
                 let name = self.name;
                 return Err(Failure::Failed(format!(
@@ -194,18 +266,32 @@ impl StoredTopic<'_> {
         Ok(())
     }
 
+    async fn pull(&self, queue: usize, offset: u64, most: usize) -> Result<PullAnswer, Failure> {
+        let puller = Puller::new(self.name, &tag_filter("*"), false).of_group(self.group);
+        let pulled = self.patiently(async |broker: &Broker| {
+            puller.pull(broker, queue as i32, offset as i64, most, Duration::ZERO).await
+        });
+        pulled.await.map_err(|error| match error.code() {
+            Some(v2::Code::Forbidden) => {
+                Failure::from(error).advise("name a consumer group that the user may read with --group")
+            }
+            _ => Failure::topic_error(error, self.name),
+        })
+    }
+
     /// Repeats a call at the brokers in turn, through an election or the loss of a node.
     async fn patiently<T>(
         &self,
         call: impl AsyncFn(&Broker) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let (deadline, mut turn) = (Instant::now() + self.timeout, 0);
+        let (deadline, first) = (Instant::now() + self.timeout, self.turn.get());
         loop {
-            match call(&self.brokers[turn % self.brokers.len()]).await {
-                Err(error) if error.is_passing() && Instant::now() < deadline => turn += 1,
+            match call(self.broker()).await {
+                Err(error) if error.is_passing() && Instant::now() < deadline => {}
                 result => return result,
             }
-            if turn % self.brokers.len() == 0 {
+            self.turn.set((self.turn.get() + 1) % self.brokers.len());
+            if self.turn.get() == first {
                 tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
             }
         }
@@ -230,4 +316,8 @@ pub fn place(message: &v2::Message) -> (u64, i64) {
     let system = message.system_properties.as_ref();
     let offset = system.and_then(|system| system.queue_offset).unwrap_or_default();
     (offset as u64, system.and_then(|system| system.store_timestamp).map_or(0, unix_ms))
+}
+
+pub fn id_of(message: &v2::Message) -> &str {
+    message.system_properties.as_ref().map_or("", |system| system.message_id.as_str())
 }

@@ -9,6 +9,7 @@ use terminal::output::{ConfirmArgs, note};
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
 use wire::moment::print_unix_ms;
+use wire::plural::counted;
 use wire::table::table;
 
 use super::definitions::existing;
@@ -194,7 +195,7 @@ impl TopicView {
     fn message_groups(&self) -> String {
         match (&self.spreading, self.ordered_queues) {
             (Some(_), ordered) => format!("on {ordered}, being spread"),
-            (None, ordered) if ordered == 0 || ordered == self.queues => "on all".to_owned(),
+            (None, ordered) if ordered == 0 || ordered == self.queues => "on all queues".to_owned(),
             (None, ordered) => format!("on {ordered}"),
         }
     }
@@ -224,10 +225,10 @@ impl TopicView {
             _ => String::new(),
         };
         format!(
-            "topic {}: {}, {} queues{priorities}{groups}{set}, created {}",
+            "topic {}: {}, {}{priorities}{groups}{set}, created {}",
             self.name,
             self.r#type,
-            self.queues,
+            counted(self.queues, "queue"),
             print_unix_ms(self.created_unix_ms)
         )
     }
@@ -311,7 +312,7 @@ impl TopicCommand {
 
 async fn list(all: bool, common: &CommonArgs) -> Result<(), Failure> {
     let broker = common.target.connect().await?;
-    let request = broker.headers.request(admin::ListTopicsRequest { all }, ADMIN_TIMEOUT);
+    let request = broker.headers.request(admin::ListTopicsRequest { all, confirmed: false }, ADMIN_TIMEOUT);
     let answer = broker.answer(broker.admin().list_topics(request).await)?;
     if answer.topics.is_empty() {
         let advice = "no topics: create one with `ledgermq topic create demo`";

@@ -20,12 +20,13 @@ use terminal::exit::Failure;
 use terminal::output::{line, note, progress};
 use terminal::signals::Signals;
 use terminal::target::ADMIN_TIMEOUT;
+use wire::plural::counted;
 use wire::values::parse_duration;
 
 use super::limits::{EXPORT_DELAYED_MAX, EXPORT_PASSES_MAX, LINE_BYTES_MAX};
 use super::record::Record;
-use super::send_file::continued;
-use super::stored::{Description, StoredTopic, place};
+use super::send::file::continued;
+use super::stored::{Description, LastSeen, StoredTopic, place};
 use super::work_file::{open_locked, refuse_existing, rename_durably, with_suffix};
 
 /// Arguments of `topic export`.
@@ -73,6 +74,7 @@ struct Exported {
     count: u64,
     /// The next offset of each queue that was read.
     next: HashMap<u32, u64>,
+    last: LastSeen,
     /// Hashes of the ids of delayed messages.
     delayed: HashSet<u128>,
 }
@@ -81,7 +83,10 @@ impl Exported {
     fn add(&mut self, Position { message_id, queue, offset }: Position) {
         self.count += 1;
         match offset {
-            Some(offset) => _ = self.next.insert(queue, offset + 1),
+            Some(offset) => {
+                self.next.insert(queue, offset + 1);
+                self.last.insert(queue, (offset, message_id));
+            }
             None => _ = self.delayed.insert(hash128(message_id.as_bytes())),
         }
     }
@@ -114,19 +119,17 @@ impl Exported {
 impl ExportArgs {
     pub async fn run(self) -> Result<(), Failure> {
         self.out.as_deref().map_or(Ok(()), refuse_existing)?;
-        let (name, broker) = (&self.name, self.common.target.connect().await?);
-        let mut topic = StoredTopic {
-            name,
-            brokers: vec![broker.clone()],
-            group: self.group.as_deref(),
-            timeout: self.timeout,
-        };
+        let name = &self.name;
+        let mut topic =
+            StoredTopic::connect(name, &self.common.target, self.group.as_deref(), self.timeout).await?;
         let found = topic.describe().await?;
         if found.topic.r#type() == admin::TopicType::Lite {
             return Err(Failure::Failed(format!("topic {name} has lite topics, which cannot be exported"))
                 .advise(format!("read each with `ledgermq receive {name} --group G --lite NAME -o json`")));
         }
-        topic.brokers = broker.route(name, ADMIN_TIMEOUT).await?.brokers;
+        let route = topic.broker().route(name, ADMIN_TIMEOUT).await?;
+        topic.add_brokers(&route.brokers);
+        topic.check_readable(&found).await?;
         if let Some(path) = &self.out {
             return self.export_to(&topic, &found, path).await;
         }
@@ -136,7 +139,7 @@ impl ExportArgs {
             Ok(())
         };
         self.export(&topic, &found, &mut exported, print).await?;
-        note(&format!("note: exported {} messages", exported.count));
+        note(&format!("note: exported {}", counted(exported.count, "message")));
         Ok(())
     }
 
@@ -147,10 +150,20 @@ impl ExportArgs {
         found: &Description,
         path: &Path,
     ) -> Result<(), Failure> {
-        let partial = with_suffix(path, &format!(".{}.partial", found.identity()));
+        // In a restored cluster the export starts again, in another file.
+        let cluster: String = found.cluster_id.chars().filter(char::is_ascii_hexdigit).take(16).collect();
+        let partial = with_suffix(path, &format!(".{}-{cluster}.partial", found.identity()));
         let failed = |error: io::Error| Failure::io(format!("write {}", partial.display()), &error);
         let file = open_locked(&partial)?;
         let mut exported = Exported::of_file(&file).map_err(failed)?;
+        if topic.has_other_history(found, &exported.last).await? {
+            return Err(Failure::Usage(format!(
+                "{} has messages that topic {} no longer has",
+                partial.display(),
+                self.name
+            ))
+            .advise("to export from the start, move or delete that file"));
+        }
         if exported.count > 0 {
             note(&format!("note: continuing after the {} messages in {}", exported.count, partial.display()));
         }
@@ -176,7 +189,7 @@ impl ExportArgs {
         let (count, file) = (exported.count, path.display().to_string());
         let value =
             json!({ "topic": self.name, "exported": count, "delayed": exported.delayed.len(), "file": file });
-        self.common.output.print(&value, || format!("exported {count} messages to {file}"));
+        self.common.output.print(&value, || format!("exported {} to {file}", counted(count, "message")));
         Ok(())
     }
 
@@ -194,14 +207,12 @@ impl ExportArgs {
         // Compaction can delete a key's value before it is read, for a newer one beyond the end of this pass. So passes follow
         // until one misses nothing.
         for _ in 0..EXPORT_PASSES_MAX {
-            let now = topic.describe().await?;
-            if now.identity() != found.identity() {
-                return Err(Failure::Failed(format!("topic {} was deleted and created again", self.name)));
-            }
+            let now = topic.describe_same(found).await?;
             let missing = self.export_queues(topic, &now, exported, &mut write).await?;
             if missing > 0 && now.is_compacted() {
                 continue;
             }
+            topic.describe_same(found).await?;
             if missing > 0 {
                 note(&format!(
                     "warning: {missing} messages are left out: they expired or were deleted before they were read"

@@ -1,6 +1,6 @@
 //! `ledgermq topic import`
 //!
-//! A broker recognizes a repeated id for ten minutes only. So an interrupted import does not send its last call again: it looks
+//! A broker recognizes a repeated id for at most ten minutes. So an interrupted import does not send its last call again: it looks
 //! in the topic for the messages of that call, and sends the others.
 
 use std::collections::{HashMap, HashSet};
@@ -16,16 +16,18 @@ use terminal::exit::Failure;
 use terminal::output::{note, progress, spinner};
 use terminal::signals::Signals;
 use wire::moment::now_unix_ms;
+use wire::plural::{counted, counted_were};
 use wire::properties::TIMER_KEY;
 use wire::values::parse_duration;
 
 use super::import_state::{Ids, State, StateFile};
 use super::input::{Input, InputArgs, Row};
+use super::late_repeats::{DEFAULT_WINDOW, dedup_window, warn_of_doubles};
 use super::limits::FILE_BATCH_MAX;
 use super::record::{Due, Record};
-use super::send::end_transaction;
-use super::send_file::{continued, send_until_refused};
-use super::stored::{Description, StoredTopic};
+use super::send::file::{continued, send_until_refused};
+use super::send::transaction::end_transaction;
+use super::stored::{Description, StoredTopic, id_of};
 use super::work_file::with_suffix;
 
 /// A message that was due this long ago is due for the broker, too, even if its clock is behind.
@@ -91,18 +93,13 @@ impl ImportArgs {
 
     async fn begin(&self) -> Result<Import<'_>, Failure> {
         let (name, input) = (&self.name, Input::open(&self.from_file, false, &self.input)?);
-        let broker = self.common.target.connect().await?;
-        let mut topic = StoredTopic {
-            name,
-            brokers: vec![broker.clone()],
-            group: self.group.as_deref(),
-            timeout: self.timeout,
-        };
+        let mut topic =
+            StoredTopic::connect(name, &self.common.target, self.group.as_deref(), self.timeout).await?;
         let found = topic.find().await?;
         self.check(&input, found.as_ref())?;
-        let producer = Producer::open(&broker, name, self.timeout).await;
+        let producer = Producer::open(topic.broker(), name, self.timeout).await;
         let producer = producer.map_err(|error| Failure::topic_error(error, name))?;
-        topic.brokers = producer.brokers().to_vec();
+        topic.add_brokers(producer.brokers());
 
         // /dev/stdin can be a regular file, too.
         let has_name = input.survey.is_some()
@@ -113,18 +110,33 @@ impl ImportArgs {
         let (file, saved) = self.state.clone().or(beside).map(StateFile::open).transpose()?.unzip();
         let (saved, identity) = (saved.flatten(), found.as_ref().map(Description::identity));
         if let Some((file, saved)) = file.as_ref().zip(saved.as_ref())
-            && saved.topic.is_some()
-            && saved.topic != identity
+            && !continues(saved, &topic, found.as_ref()).await?
         {
-            let path = file.path.display();
-            return Err(Failure::Usage(format!("{path} belongs to an import into another topic or cluster"))
-                .advise("to import from the start, delete that file, or name another one with --state"));
+            return Err(Failure::Usage(format!(
+                "{} belongs to an import into another topic or cluster, or the cluster was restored or recovered since then",
+                file.path.display()
+            ))
+            .advise("to import from the start, delete that file, or name another one with --state"));
         }
+        let window = found.as_ref().map_or(DEFAULT_WINDOW, |found| dedup_window(&found.topic));
+        // With a state file, the next run finds out which messages are stored.
+        let producer = if file.is_some() { producer.repeating_within(window) } else { producer };
         let ids = Ids::new(saved.as_ref().map(|saved| saved.salt.clone()), self.new_ids);
         let ends = found.iter().flat_map(|found| &found.queues).map(|offsets| offsets.end).collect();
         let state =
             saved.unwrap_or(State { topic: identity, salt: ids.salt.clone(), ends, ..State::default() });
-        Ok(Import { args: self, input, topic, found, producer, ids, state, file })
+        Ok(Import {
+            args: self,
+            input,
+            topic,
+            found,
+            producer,
+            ids,
+            state,
+            file,
+            window,
+            has_delayed_repeats: false,
+        })
     }
 
     /// Refuses a topic that cannot take all messages, before it gets a part of them.
@@ -155,6 +167,10 @@ struct Import<'a> {
     ids: Ids,
     state: State,
     file: Option<StateFile>,
+    /// How long the broker recognizes a repeated message.
+    window: Duration,
+    /// Whether the broker took a delayed message for a repeat. It also does so if a node has repeated the send internally.
+    has_delayed_repeats: bool,
 }
 
 impl Import<'_> {
@@ -169,13 +185,19 @@ impl Import<'_> {
             show(self.state.done);
             let mut rows = self.input.batch(FILE_BATCH_MAX).await?;
             if rows.is_empty() {
-                return if self.state.done == 0 { Err(self.input.nothing()) } else { Ok(()) };
+                let Some(found) = self.found.as_ref().filter(|_| self.state.done > 0) else {
+                    return Err(self.input.nothing());
+                };
+                return self.topic.describe_same(found).await.map(drop);
             }
             if rows.iter().any(|row| row.record.lite_topic.is_some()) {
                 return Err(not_for_lite_topics());
             }
             rows.iter_mut().for_each(|row| _ = self.ids.assign(&mut row.record));
             self.state.in_doubt = rows.len();
+            if let Some(found) = self.found.as_ref().filter(|found| !found.cluster_id.is_empty()) {
+                self.state.cluster_id.clone_from(&found.cluster_id);
+            }
             if let Some(file) = &mut self.file {
                 file.save(&self.state)?;
             }
@@ -262,9 +284,10 @@ impl Import<'_> {
                 Failure::topic_error(unsent.error, name)
                     .reworded(|text| format!("line {line} of {}: {text}", self.input.name))
             })?;
+            warn_of_doubles(&all, self.window);
             for sent in all.iter().filter(|_| is_half) {
                 let commit = v2::TransactionResolution::Commit;
-                end_transaction(&self.topic.brokers[0], name, &sent.entry, commit, timeout).await?;
+                end_transaction(self.topic.broker(), name, &sent.entry, commit, timeout).await?;
             }
             self.state.repeats += self.count_repeats(&facts, &all, is_half).await?;
         }
@@ -284,10 +307,15 @@ impl Import<'_> {
             facts.iter().zip(all).partition(|(_, sent)| !sent.entry.recall_handle.is_empty());
         let is_past =
             |due| matches!(due, Some(Due::At(unix_ms)) if unix_ms < now_unix_ms() - CLOCKS_APART_MS);
-        let mut repeats = waiting.iter().filter(|((_, due), _)| is_past(*due)).count() as u64;
+        let mut repeats =
+            waiting.iter().filter(|((_, due), sent)| sent.is_repeat || is_past(*due)).count() as u64;
+        self.has_delayed_repeats |= waiting.iter().any(|(_, sent)| sent.is_repeat);
         let has_places = !is_half && queued.iter().all(|(_, sent)| sent.queue.is_some());
         let Some(found) = self.found.as_ref().filter(|_| has_places) else {
-            let now = self.topic.describe().await?;
+            let now = match &self.found {
+                Some(found) => self.topic.describe_same(found).await?,
+                None => self.topic.describe().await?,
+            };
             let ends: Vec<u64> = now.queues.iter().map(|offsets| offsets.end).collect();
             let grown = ends.iter().sum::<u64>().saturating_sub(self.state.ends.iter().sum());
             (self.state.ends, self.state.topic, self.found) = (ends, Some(now.identity()), Some(now));
@@ -299,6 +327,10 @@ impl Import<'_> {
             ends.resize(ends.len().max(queue + 1), 0);
             if offset >= ends[queue] {
                 ends[queue] = offset + 1;
+                // A repeat by --dedup-property has the offset of a message with another id.
+                if !sent.is_repeat && sent.in_doubt_for.is_zero() {
+                    self.state.last.insert(queue as u32, (offset, sent.entry.message_id.clone()));
+                }
             } else if found.queues.get(queue).is_some_and(|offsets| offset < offsets.start) {
                 let input = &self.input.name;
                 return Err(Failure::Failed(format!(
@@ -317,18 +349,28 @@ impl Import<'_> {
         let (name, State { done, repeats, .. }, renamed) = (self.topic.name, &self.state, self.ids.renamed);
         if *repeats > 0 {
             note(&format!(
-                "warning: {repeats} messages were not stored again: the topic had a message with the same id or dedup property a \
-                 moment ago. With --new-ids, ids do not count"
+                "warning: {} not stored again: the topic had a message with the same id or dedup property a \
+                 moment ago. With --new-ids, ids do not count",
+                counted_were(*repeats, "message")
             ));
+        }
+        if self.has_delayed_repeats {
+            note(
+                "note: if a leader changed during the import, that number can include delayed messages that this import has stored: see `ledgermq timer list`",
+            );
         }
         if renamed > 0 {
             note(&format!(
-                "note: {renamed} messages got a new id, because an earlier message of the input has theirs"
+                "note: {} got a new id, because the input has the old id twice",
+                counted(renamed, "message")
             ));
         }
         let imported = done - repeats;
         let value = json!({ "topic": name, "imported": imported, "repeats": repeats, "renamed": renamed });
-        self.args.common.output.print(&value, || format!("imported {imported} messages into {name}"));
+        self.args
+            .common
+            .output
+            .print(&value, || format!("imported {} into {name}", counted(imported, "message")));
         // Last: until the result is printed, a repeated command must find that nothing is left to do.
         self.file.as_ref().map_or(Ok(()), StateFile::delete)
     }
@@ -358,6 +400,21 @@ impl Import<'_> {
     }
 }
 
+/// Whether the topic still has what the interrupted import has stored.
+async fn continues(
+    saved: &State,
+    topic: &StoredTopic<'_>,
+    found: Option<&Description>,
+) -> Result<bool, Failure> {
+    match (&saved.topic, found) {
+        (None, _) => Ok(true),
+        (Some(identity), Some(found)) if found.continues(identity, &saved.cluster_id) => {
+            Ok(!topic.has_other_history(found, &saved.last).await?)
+        }
+        _ => Ok(false),
+    }
+}
+
 fn not_for_lite_topics() -> Failure {
     Failure::Usage("messages cannot be imported into lite topics".to_owned())
         .advise("send them with `ledgermq send TOPIC --from-file FILE`")
@@ -369,8 +426,4 @@ fn replacing_key(record: &Record, is_compacted: bool) -> Option<String> {
         true => record.keys.first().cloned(),
         false => record.due.and_then(|_| record.properties.get(TIMER_KEY).cloned()),
     }
-}
-
-fn id_of(message: &v2::Message) -> &str {
-    message.system_properties.as_ref().map_or("", |system| system.message_id.as_str())
 }

@@ -7,6 +7,7 @@ use terminal::CommonArgs;
 use terminal::exit::Failure;
 use terminal::output::ConfirmArgs;
 use terminal::target::ADMIN_TIMEOUT;
+use wire::plural::counted;
 use wire::shell::word;
 
 use super::work_queues;
@@ -40,7 +41,7 @@ impl PurgeArgs {
         let admin::PurgeTopicResponse { messages, delayed } =
             answer.map_err(|error| Failure::topic_error(error, name))?;
         self.common.output.print(&json!({ "topic": name, "purged": messages, "delayed": delayed }), || {
-            let purged = format!("purged topic {name}: {messages} messages deleted");
+            let purged = format!("purged topic {name}: {} deleted", counted(messages, "message"));
             let (topic, flags) = (word(name), self.common.target.flags());
             match delayed {
                 0 => purged,

@@ -113,7 +113,9 @@ impl SpreadArgs {
                 )));
             }
             tokio::time::sleep(LOOK_EVERY).await;
-            let request = broker.headers.request(admin::ListTopicsRequest { all: true }, ADMIN_TIMEOUT);
+            let request = broker
+                .headers
+                .request(admin::ListTopicsRequest { all: true, confirmed: false }, ADMIN_TIMEOUT);
             let answer = broker.answer(broker.admin().list_topics(request).await)?;
             let found = answer.topics.into_iter().find(|topic| topic.name == self.name);
             topic = found.ok_or_else(|| Failure::Failed(format!("topic {} was deleted", self.name)))?;

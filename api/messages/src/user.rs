@@ -10,6 +10,7 @@ use terminal::output::ConfirmArgs;
 use terminal::target::ADMIN_TIMEOUT;
 use terminal::{CommonArgs, Running};
 use wire::moment::print_unix_ms;
+use wire::plural::counted;
 use wire::table::table;
 
 use super::acl::{rule_line, rule_value};
@@ -178,8 +179,7 @@ fn state(user: &admin::User) -> String {
     let role = match (user.admin, user.rules.len()) {
         (true, _) => "an administrator".to_owned(),
         (false, 0) => "no rules yet, so no access".to_owned(),
-        (false, 1) => "1 rule".to_owned(),
-        (false, count) => format!("{count} rules"),
+        (false, count) => counted(count, "rule"),
     };
     if user.enabled { role } else { format!("disabled, {role}") }
 }

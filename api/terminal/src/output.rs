@@ -167,7 +167,12 @@ pub fn prompt(text: &str) {
 /// Text as it is written. It can contain what any producer has sent, and a terminal obeys control characters. So a terminal gets
 /// them spelled out, in a form that is valid JSON, too. Files and pipes get the text unchanged.
 pub fn harmless(text: &str, is_terminal: bool) -> Cow<'_, str> {
-    let is_obeyed = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
+    let is_obeyed = |letter: char| match letter {
+        '\n' | '\t' => false,
+        // These change the direction of the text that follows.
+        '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
+        _ => letter.is_control(),
+    };
     if !is_terminal || !text.contains(is_obeyed) {
         return text.into();
     }
@@ -272,6 +277,7 @@ mod tests {
         let text = "a\x1b]0;title\x07\u{9b}2J\rb\r\n\t订单";
         assert_eq!(harmless(text, true), "a\\u001b]0;title\\u0007\\u009b2J\\u000db\n\t订单");
         assert_eq!(harmless(text, false), text);
+        assert_eq!(harmless("a\u{202e}txt.exe", true), "a\\u202etxt.exe");
     }
 
     #[test]

@@ -236,6 +236,13 @@ fn a_failure_half_way_says_what_was_done() {
     assert_has(&failed.err, &["1 of 3 changes were made, then topic b failed"]);
     assert_has(&site.run_as("shop", SECRET, "definitions export").code(1).err, &["--only topics,groups"]);
     assert_has(&site.run_as("shop", SECRET, "definitions export --only topics").code(0).out, &["[topics.a]"]);
+    let partial = site.run_as("shop", SECRET, "definitions export --only groups").code(0);
+    assert_has(&partial.err, &["may not list all consumer groups"]);
+    site.write("empty.toml", "");
+    assert_has(
+        &site.run("apply -f topics.toml empty.toml --prune --dry-run").code(2).err,
+        &["empty.toml is empty"],
+    );
     let rest = site.run("apply -f topics.toml -o json").code(0).json();
     assert_eq!(changes(&rest), ["create topic b done", "create topic c done"]);
 }

@@ -6,6 +6,7 @@ mod cli_process;
 mod definitions;
 mod dev;
 mod flow;
+mod interrupted;
 mod local;
 mod pipes;
 mod profiles;

@@ -111,6 +111,7 @@ fn topics_are_exported_and_imported() {
     let node = Node::start();
     every_field_survives(&node);
     a_deleted_key_stays_deleted(&node);
+    a_dead_letter_keeps_its_priority(&node);
     known_ids_lose_no_message(&node);
     a_killed_export_continues(&node);
     a_killed_import_continues(&node);
@@ -119,6 +120,7 @@ fn topics_are_exported_and_imported() {
 fn an_empty_pipe_sends_nothing(node: &Node) {
     node.run("ledgermq topic create prices --compact; ledgermq send prices --key EUR --body 1.08");
     node.fails(2, "true | ledgermq send prices --key EUR", &["standard input is empty"]);
+    node.fails(2, "ledgermq send prices --key EUR < /dev/null", &["standard input has no body"]);
     node.fails(3, "echo | ledgermq send prices --key EUR --lines", &["no messages"]);
     assert_eq!(node.bodies("prices"), ["1.08"]);
     node.run("ledgermq send greetings < /dev/null; ledgermq send greetings <&-; true | ledgermq send greetings --body hello");
@@ -166,7 +168,7 @@ fn a_failed_send_says_how_to_continue(node: &Node) {
     node.fails(
         1,
         "ledgermq send rows --from-file rows.jsonl",
-        &["line 3 of", "2 messages were sent", "--skip-lines 1-2"],
+        &["line 3 of", "2 messages were sent", "correct the line", "--skip-lines 1-2"],
     );
     node.write("rows.jsonl", rows(json!({ "body": 3 })));
     let piped = "(cat rows.jsonl; echo; echo nonsense) | ledgermq send rows --from-file - --skip-lines 1-2";
@@ -199,6 +201,12 @@ fn only_what_arrived_is_acknowledged(node: &Node) {
     assert_eq!(node.run("cat rest"), rest);
     node.run("ledgermq send jobs --body last; ledgermq receive jobs -g g --wait 60s --max 1 --out rest");
     assert_eq!(node.run("cat rest"), "last");
+
+    // This reader starts to read only when the command has ended.
+    node.run("ledgermq send jobs --body unread; mkfifo ended");
+    let receive = "ledgermq receive jobs -g g --wait 60s --invisible 9s -o raw";
+    let late = node.ends(0, &format!("{{ {receive}; : > ended; }} | {{ cat ended; cat; }}"));
+    assert!(late.out == "unread\n" && late.err.contains("the reader of the pipe is slow"), "{late:?}");
 }
 
 fn every_field_survives(node: &Node) {
@@ -233,6 +241,18 @@ fn every_field_survives(node: &Node) {
     }
 }
 
+fn a_dead_letter_keeps_its_priority(node: &Node) {
+    node.run("ledgermq topic create alarms --type priority; ledgermq group create once --max-attempts 1");
+    node.write("alarm.jsonl", [json!({ "body": "fire", "priority": 7, "trace_context": "00-1" })]);
+    node.run(
+        "ledgermq send alarms --from-file alarm.jsonl; ledgermq receive alarms -g once --wait 60s --nack",
+    );
+    node.run("ledgermq receive %DLQ%once -g inspectors --wait 60s");
+    node.run("ledgermq dlq export once | ledgermq send alarms --from-file -");
+    let again = node.json("ledgermq receive alarms -g once --wait 60s");
+    assert_eq!((&again["body"], &again["priority"]), (&json!("fire"), &json!(7)));
+}
+
 fn a_deleted_key_stays_deleted(node: &Node) {
     node.write(
         "values.jsonl",
@@ -259,6 +279,10 @@ fn known_ids_lose_no_message(node: &Node) {
     node.fails(1, import, &["line 1 of twice.jsonl is not stored", "--new-ids"]);
     node.run(&format!("{import} --new-ids"));
     assert_eq!(node.bodies("twice"), numbers(2));
+
+    node.write("later.jsonl", [json!({ "message_id": "later", "body": 1, "delay": "1h" })]);
+    let import = "ledgermq topic import later --from-file later.jsonl";
+    assert_eq!((&node.json(import)["imported"], &node.json(import)["repeats"]), (&json!(1), &json!(1)));
 }
 
 fn a_killed_export_continues(node: &Node) {

@@ -240,6 +240,12 @@ fn profiles_are_created_shown_and_deleted() {
         user.fails(&[], &format!("profile {line}"), code, words);
     }
     assert_eq!(std::fs::read_to_string(user.path(FILE)).unwrap(), saved);
+    user.fails(
+        &[("LEDGERMQ_PROFILES_FILE", "typo")],
+        "topic list --profile a",
+        2,
+        "typo, which does not exist",
+    );
     user.fails(&[("LEDGERMQ_PROFILES_FILE", ".config")], "profile use --none", 2, "not a regular file");
 
     user.run(&format!("profile create a --endpoint {second} --replace")).code(0);

@@ -39,7 +39,12 @@ async fn topics_are_made_changed_listed_and_deleted() {
         admin.describe_topic(DescribeTopicRequest { name: "orders".into() }).await.unwrap().into_inner();
     assert_eq!(described.queues.len(), 6);
     assert!(described.queues.iter().all(|queue| queue.leader_node == 1 && queue.broker_group == "g1"));
-    let listed = admin.list_topics(ListTopicsRequest { all: false }).await.unwrap().into_inner().topics;
+    let listed = admin
+        .list_topics(ListTopicsRequest { all: false, confirmed: false })
+        .await
+        .unwrap()
+        .into_inner()
+        .topics;
     assert_eq!(listed.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), ["orders"]);
 
     let delete = DeleteTopicRequest { name: "orders".into() };

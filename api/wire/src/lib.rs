@@ -8,6 +8,7 @@ pub mod localized;
 pub mod message_id;
 pub mod moment;
 pub mod old_names;
+pub mod plural;
 pub mod properties;
 pub mod shell;
 pub mod table;
@@ -20,3 +21,7 @@ pub const REMARKS_HEADER: &str = "x-ledgermq-remarks";
 /// Header of the response to a send by such a client: the queue of each message, separated by commas. The protocol has only the
 /// offsets.
 pub const QUEUES_HEADER: &str = "x-ledgermq-queues";
+/// Header of the same response: the indexes of the messages that the broker took for repeats, separated by commas.
+pub const REPEATS_HEADER: &str = "x-ledgermq-repeats";
+/// The name in gRPC's health service that is serving only while the node is ready, as in `/readyz`.
+pub const READY_SERVICE: &str = "ready";

@@ -116,6 +116,12 @@ fn asked_for(
         retried: letter.handling == Some(Handling::Retried),
         discarded,
         message_group: record.as_ref().and_then(|record| record.message_group.clone()).unwrap_or_default(),
+        priority: record
+            .as_ref()
+            .and_then(|record| record.priority)
+            .map(|it| i32::try_from(it).unwrap_or(i32::MAX)),
+        lite_topic: record.as_ref().and_then(|record| record.lite_topic.clone()),
+        trace_context: record.as_ref().and_then(|record| record.trace_context.clone()),
         properties: record
             .iter()
             .flat_map(|record| record.properties.clone())

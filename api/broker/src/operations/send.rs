@@ -37,6 +37,8 @@ pub struct Accepted {
     pub group: RaftGroupId,
     /// Its offset, or the number under which it waits.
     pub place: MessageLocation,
+    /// Whether it was stored before. That can have been an earlier attempt of this send.
+    pub is_repeat: bool,
     /// Its key in the deduplication window.
     id: u128,
     due_ms: Option<u64>,
@@ -55,7 +57,15 @@ impl Accepted {
         let (due_ms, is_half) = (options.due_ms, options.check_after_ms.is_some());
         // The first message may have another id.
         let id = if published.duplicate && !is_half { publish.repeat_key().0 } else { dedup };
-        Ok(Accepted { queue: published.queue, group, place: published.place, id, due_ms, is_half })
+        Ok(Accepted {
+            queue: published.queue,
+            group,
+            place: published.place,
+            is_repeat: published.duplicate,
+            id,
+            due_ms,
+            is_half,
+        })
     }
 
     /// The transaction of a half message.

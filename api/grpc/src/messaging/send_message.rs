@@ -12,7 +12,7 @@ use broker::{Broker, Caller, Fault};
 use machine::request::MessageLocation;
 use proto::v2::{Message, SendMessageRequest, SendMessageResponse, SendResultEntry};
 use tonic::Response;
-use wire::QUEUES_HEADER;
+use wire::{QUEUES_HEADER, REPEATS_HEADER};
 
 use super::remark;
 use crate::convert::name::named;
@@ -50,6 +50,9 @@ async fn send(
     let queue = |result: &SendResult| Some(result.outcome.as_ref().ok()?.queue.number.to_string());
     let names_queues = caller.wants_remarks && count <= QUEUES_REPORTED_MAX;
     let queues: Option<Vec<String>> = names_queues.then(|| results.iter().map(queue).collect()).flatten();
+    let is_repeat = |at: &usize| results[*at].outcome.as_ref().is_ok_and(|accepted| accepted.is_repeat);
+    let repeats: Vec<String> =
+        (0..if names_queues { count } else { 0 }).filter(is_repeat).map(|at| at.to_string()).collect();
     let priority = priority.filter(|_| results[0].outcome.is_ok());
     let mut entries: Vec<_> = results.into_iter().map(|result| entry(result, caller.language)).collect();
     if let Some(priority) = priority {
@@ -60,9 +63,12 @@ async fn send(
         several => Some(of_entries(several.iter().filter_map(|it| it.status.as_ref()), caller.language)),
     };
     let mut response = Response::new(SendMessageResponse { status, entries });
-    if let Some(queues) = queues {
-        let value = queues.join(",").parse().expect("digits and commas are ASCII");
-        response.metadata_mut().insert(QUEUES_HEADER, value);
+    for (name, numbers) in [(QUEUES_HEADER, queues.unwrap_or_default()), (REPEATS_HEADER, repeats)] {
+        if !numbers.is_empty() {
+            response
+                .metadata_mut()
+                .insert(name, numbers.join(",").parse().expect("digits and commas are ASCII"));
+        }
     }
     Ok(response)
 }

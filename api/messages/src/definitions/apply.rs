@@ -73,7 +73,7 @@ impl ApplyArgs {
 
     async fn execute(self) -> Result<(), Failure> {
         let only_shows = self.dry_run || self.check;
-        let wanted = files::read(&self.files)?;
+        let wanted = files::read(&self.files, !self.prune.is_empty())?;
         let (secrets, unreadable) = secrets::read(&wanted);
         if !only_shows && !unreadable.is_empty() {
             return Err(report::refusal(&unreadable));
@@ -147,6 +147,9 @@ impl ApplyArgs {
                     .to_owned(),
             );
         }
+        plan.warnings.extend(
+            cluster.hidden(self.prune.contains(&Prunable::Topics), self.prune.contains(&Prunable::Groups)),
+        );
         check::with_cluster(&broker, &mut plan.steps).await?;
         Ok((broker, plan))
     }

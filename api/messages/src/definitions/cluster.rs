@@ -36,17 +36,28 @@ pub struct Cluster {
     pub has: Definitions,
     /// The mirrors that are not promoted. `None` if the caller may not list them.
     pub mirrors: Option<Vec<admin::Mirror>>,
+    /// Whether there can be topics that the caller may not list.
+    pub hides_topics: bool,
+    /// The same for consumer groups.
+    pub hides_groups: bool,
 }
 
 impl Cluster {
     /// Reads the cluster. `without_users` is the advice for a caller who may not list users, or `None` if they are not needed.
     pub async fn read(broker: &Broker, without_users: Option<&str>) -> Result<Cluster, Failure> {
         let mut has = Definitions::default();
-        let topics = ask!(broker.list_topics(admin::ListTopicsRequest { all: true }))?.topics.into_iter();
-        let topics = topics.filter(|topic| !names::is_reserved_topic(&topic.name));
+        // This call comes first: after it the node has all changes, also those of consumer groups and users.
+        let topics = ask!(broker.list_topics(admin::ListTopicsRequest { all: true, confirmed: true }));
+        // `apply --wait` also waits for a cluster that is still starting.
+        let topics = topics.map_err(|error| match error.is_passing() && !error.is_connection() {
+            true => Failure::Unreachable(error.to_string()),
+            false => error.into(),
+        })?;
+        let groups = ask!(broker.list_groups(admin::ListGroupsRequest {}))?;
+        let (hides_topics, hides_groups) = (topics.filtered, groups.filtered);
+        let topics = topics.topics.into_iter().filter(|topic| !names::is_reserved_topic(&topic.name));
         has.topics = topics.map(|topic| (topic.name.clone(), Topic::of(topic))).collect();
-        let groups = ask!(broker.list_groups(admin::ListGroupsRequest {}))?.groups.into_iter();
-        let groups = groups.filter(|group| !names::is_reserved_group(&group.name));
+        let groups = groups.groups.into_iter().filter(|group| !names::is_reserved_group(&group.name));
         has.groups = groups.map(|group| (group.name.clone(), Group::of(group))).collect();
         if let Some(advice) = without_users {
             let users = ask!(broker.list_users(admin::ListUsersRequest::default())).map_err(|error| {
@@ -69,7 +80,20 @@ impl Cluster {
         };
         let mirrors =
             mirrors.map(|all| all.into_iter().filter(|mirror| mirror.state != "promoted").collect());
-        Ok(Cluster { has, mirrors })
+        Ok(Cluster { has, mirrors, hides_topics, hides_groups })
+    }
+
+    /// The warning for a caller who cannot see all `topics` or all `groups`, although the command needs all.
+    pub fn hidden(&self, topics: bool, groups: bool) -> Option<String> {
+        let kinds = match (topics && self.hides_topics, groups && self.hides_groups) {
+            (true, true) => "topics and consumer groups",
+            (true, false) => "topics",
+            (false, true) => "consumer groups",
+            (false, false) => return None,
+        };
+        Some(format!(
+            "this user may not list all {kinds}, so the command ignores the others: allow the action `list` on them"
+        ))
     }
 
     /// The mirror that writes a topic.

@@ -43,7 +43,11 @@ fn warn(what: &str, found: &Values, wanted: &Values) {
     let differences = differences(found, wanted);
     let parts: Vec<String> = differences
         .iter()
-        .map(|it| format!("{} is {}, not {}", it.setting, shown(it.from.as_ref()), shown(it.to.as_ref())))
+        .map(|it| match (&it.setting, it.from.as_ref(), it.to.as_ref()) {
+            (setting, None, wanted) => format!("{setting} is not set, and you asked for {}", shown(wanted)),
+            (setting, found, None) => format!("{setting} is {}, and you did not ask for that", shown(found)),
+            (setting, found, wanted) => format!("{setting} is {}, not {}", shown(found), shown(wanted)),
+        })
         .collect();
     if !parts.is_empty() {
         note(&format!(

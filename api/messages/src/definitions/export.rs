@@ -48,6 +48,9 @@ impl ExportArgs {
         let broker = self.common.target.connect().await?;
         let advice = "run the command as an administrator, or add --only topics,groups";
         let cluster = Cluster::read(&broker, wants(Section::Users).then_some(advice)).await?;
+        if let Some(hidden) = cluster.hidden(wants(Section::Topics), wants(Section::Groups)) {
+            note(&format!("warning: {hidden}"));
+        }
         let mut definitions = cluster.has.clone();
         definitions.groups.retain(|_, _| wants(Section::Groups));
         definitions.topics.retain(|name, topic| wants(Section::Topics) && keep(&cluster, name, topic));

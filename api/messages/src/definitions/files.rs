@@ -15,8 +15,9 @@ use crate::limits::{DEFINITIONS_BYTES_MAX, DEFINITIONS_DEPTH_MAX};
 /// The path that means standard input.
 const INPUT: &str = "-";
 
-/// Reads and checks all files. The failure lists every problem that was found.
-pub fn read(paths: &[PathBuf]) -> Result<Definitions, Failure> {
+/// Reads and checks all files. The failure lists every problem that was found. `prunes`: whether the command deletes what
+/// the files lack.
+pub fn read(paths: &[PathBuf], prunes: bool) -> Result<Definitions, Failure> {
     let (mut joined, mut files) = (Joined::default(), Vec::new());
     for path in paths {
         if let Err(error) = find(path, 0, &mut files) {
@@ -29,6 +30,12 @@ pub fn read(paths: &[PathBuf]) -> Result<Definitions, Failure> {
             // The command before the pipe has probably failed, and with empty input `--prune` would delete all resources.
             Ok(content) if file == Path::new(INPUT) && content.trim().is_empty() => {
                 joined.problems.push("standard input is empty".to_owned());
+            }
+            // A failed `definitions export > FILE` leaves such a file.
+            Ok(content) if prunes && content.trim().is_empty() => {
+                joined.problems.push(format!(
+                    "{name} is empty, so --prune would delete what it defined: restore or delete the file"
+                ));
             }
             Ok(content) => joined.add(&name, file.parent().unwrap_or(Path::new("")), &content),
             Err(reason) => joined.problems.push(format!("cannot read {name}: {reason}")),

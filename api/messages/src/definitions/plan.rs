@@ -325,7 +325,7 @@ mod tests {
         };
         let copies = vec![copy("copied", "copying"), copy("promoted", "promoted")];
         let mirror = admin::Mirror { copies, groups: vec!["mirror*".into()], ..Default::default() };
-        let cluster = Cluster { has, mirrors: Some(vec![mirror]) };
+        let cluster = Cluster { has, mirrors: Some(vec![mirror]), ..Cluster::default() };
         let expected =
             ["Delete user other", "Delete consumer group g", "Delete topic old", "Delete topic promoted"];
         assert_eq!(steps(&cluster, "[topics.copied]\nttl = '1h'", &ALL, Some("me")), expected);
@@ -341,7 +341,7 @@ mod tests {
                  {{ resource = '{name}:x', actions = ['get'], deny = true }}]"
             )
         };
-        let cluster = Cluster { has: defined(&rules("topic")), mirrors: None };
+        let cluster = Cluster { has: defined(&rules("topic")), mirrors: None, ..Cluster::default() };
         let expected = [
             "Create rule of user u that denies group:x",
             "Create rule of user u that allows group:*",
@@ -353,7 +353,11 @@ mod tests {
 
     #[test]
     fn an_administrator_stays() {
-        let cluster = Cluster { has: defined("users = { a = { admin = true }, z = {} }"), mirrors: None };
+        let cluster = Cluster {
+            has: defined("users = { a = { admin = true }, z = {} }"),
+            mirrors: None,
+            ..Cluster::default()
+        };
         let swapped = "users = { a = {}, z = { admin = true } }";
         assert_eq!(steps(&cluster, swapped, &[], None), ["Update user z", "Update user a"]);
         assert!(steps(&cluster, swapped, &[], Some("a"))[1].contains("would lose its rights"));
@@ -363,7 +367,7 @@ mod tests {
     #[test]
     fn a_switch_that_is_left_out_stays() {
         let has = defined("topics.t.read_only = true\ngroups.g.paused = true\nusers.u.enabled = false");
-        let cluster = Cluster { has, mirrors: None };
+        let cluster = Cluster { has, mirrors: None, ..Cluster::default() };
         assert_eq!(steps(&cluster, "[topics.t]\n[groups.g]\n[users.u]", &[], None), [""; 0]);
         let back = "topics.t.read_only = false\ngroups.g.paused = false\nusers.u.enabled = true";
         assert_eq!(

@@ -225,7 +225,8 @@ fn confirm(found: &Values, wanted: &Values) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::Failed(format!(
-        "the broker has other values for {}: another client changed them meanwhile, or the node is too old for them",
+        "the broker has other values for {}: the user may not list it, another client changed it meanwhile, or the node is \
+         too old for these settings",
         keys.join(", ")
     )))
 }

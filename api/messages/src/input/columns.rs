@@ -146,6 +146,10 @@ impl Draft {
                     record.properties.extend(Cell::Json(value).text()?.map(|value| (name, value)));
                 }
             }
+            // Spreadsheets save `true` as `TRUE`.
+            "property" if name == DELETE_KEY && matches!(cell, Cell::Csv(_)) => {
+                record.properties.insert(name.to_owned(), text.to_ascii_lowercase());
+            }
             "property" => _ = record.properties.insert(name.to_owned(), text),
             "priority" => record.priority = Some(parse(&text).ok_or_else(|| wrong("a whole number"))?),
             "delay" => {

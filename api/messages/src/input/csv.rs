@@ -1,6 +1,8 @@
 //! Reads the rows of a CSV file. Unlike the usual readers it refuses a quote that is not closed, which would join all later
 //! rows into one value, and it knows the line of each row.
 
+use wire::plural::counted;
+
 use super::Problem;
 use super::lines::{Lines, text};
 use crate::limits::LINE_BYTES_MAX;
@@ -73,7 +75,8 @@ impl Table {
         let values = row.values.iter().map(|value| text(value)).collect::<Result<Vec<_>, _>>()?;
         let (found, wanted, header) = (values.len(), self.names.len(), self.header_line);
         if found < wanted || values[wanted..].iter().any(|value| !value.trim().is_empty()) {
-            let why = format!("has {found} values, but the header in line {header} has {wanted}");
+            let why =
+                format!("has {}, but the header in line {header} has {wanted}", counted(found, "value"));
             let advice = format!("correct the row, and put values with a delimiter in quotes. {HEADER}");
             return Err(Problem::new(why, advice));
         }

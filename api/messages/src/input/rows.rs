@@ -1,8 +1,9 @@
 //! Reads the messages of a file in one of the formats, one at a time.
 
-use std::collections::BTreeMap;
+use std::fmt;
 use std::io::Read;
 
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -80,11 +81,18 @@ impl<'a> Rows<'a> {
         if !line.starts_with('{') {
             return Err(Problem::new("is not a JSON object", ONE_A_LINE));
         }
-        let fields: BTreeMap<String, &RawValue> = serde_json::from_str(line).map_err(|error| {
+        let Fields(mut fields) = serde_json::from_str(line).map_err(|error| {
             let error = error.to_string().replace(" at line 1 column ", " at column ");
             Problem::new(format!("is not a JSON object ({error})"), ONE_A_LINE)
         })?;
+        fields.sort_by(|(one, _), (other, _)| one.cmp(other));
         let cells: Vec<_> = fields.iter().map(|(name, value)| (name.as_str(), Cell::Json(value))).collect();
+        // A row that is a body as a whole keeps both values.
+        if !self.is_whole(&cells)
+            && let Some([(name, _), _]) = cells.windows(2).find(|pair| pair[0].0 == pair[1].0)
+        {
+            return Err(Problem::new(format!("has the field `{name}` twice"), "keep one of the two values"));
+        }
         self.of_cells(&cells, || line.to_owned())
     }
 
@@ -96,9 +104,16 @@ impl<'a> Rows<'a> {
         self.of_cells(&cells, || format!("{{{}}}", named.iter().map(field).collect::<Vec<_>>().join(",")))
     }
 
+    fn is_whole(&mut self, cells: &Cells<'_>) -> bool {
+        *self.is_whole.get_or_insert_with(|| self.args.columns.is_whole(cells))
+    }
+
     fn of_cells(&mut self, cells: &Cells<'_>, whole: impl FnOnce() -> String) -> Parsed {
-        let columns = &self.args.columns;
-        let is_whole = *self.is_whole.get_or_insert_with(|| columns.is_whole(cells));
+        let (columns, is_whole) = (&self.args.columns, self.is_whole(cells));
+        if is_whole && !columns.is_whole(cells) {
+            let advice = "give every row a body, or send all rows as they are with --whole-row";
+            return Err(Problem::new("has a body, but the first row has none", advice));
+        }
         let record = columns.record(cells, is_whole.then(|| whole().into_bytes()))?;
         if !std::mem::replace(&mut self.has_begun, true) {
             let names = cells.iter().map(|(name, _)| *name);
@@ -115,3 +130,27 @@ impl<'a> Rows<'a> {
 }
 
 type Parsed = Result<Record, Problem>;
+
+/// The fields of a JSON object. A map would drop one of two fields with the same name.
+struct Fields<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'a> Deserialize<'a> for Fields<'a> {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Fields<'a>, D::Error> {
+        deserializer.deserialize_map(Fields(Vec::new()))
+    }
+}
+
+impl<'a> Visitor<'a> for Fields<'a> {
+    type Value = Fields<'a>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<M: MapAccess<'a>>(mut self, mut map: M) -> Result<Fields<'a>, M::Error> {
+        while let Some(field) = map.next_entry()? {
+            self.0.push(field);
+        }
+        Ok(self)
+    }
+}

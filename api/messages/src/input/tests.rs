@@ -62,6 +62,12 @@ fn a_row_with_a_body_names_the_fields_of_its_message() {
 }
 
 #[test]
+fn a_spreadsheet_can_delete_a_key() {
+    let saved = records(Csv, "key,body,DELETE_KEY\na,,TRUE\nb,old,True");
+    assert_eq!(saved, records(Csv, "key,body,DELETE_KEY\na,,true\nb,old,true"));
+}
+
+#[test]
 fn an_exported_record_is_read_again() {
     let record = Record {
         body: vec![0xff, 0, b'\n'],
@@ -103,15 +109,17 @@ fn lines_lose_only_their_ends() {
 
 #[test]
 fn a_malformed_row_is_named_and_can_be_skipped() {
-    let cases: [(FileFormat, &[u8], &str); 17] = [
+    let cases: [(FileFormat, &[u8], &str); 19] = [
         (Jsonl, b"{\"body\": 1}\n\nhello", "is not a JSON object"),
         (Jsonl, b"{\"body\": 1}\n\n{\"body\": \"a", "is not a JSON object"),
         (Jsonl, b"{\"body\": 1}\n\n{\"body\": null}", "has no body"),
+        (Jsonl, b"{\"key\": 1}\n\n{\"key\": 2, \"body\": 1}", "the first row has none"),
         (Jsonl, b"\n\n{\"body_hex\": \"f\"}", "not hexadecimal"),
         (Jsonl, b"\n\n{\"body\": 1, \"body_hex\": \"ff\"}", "two bodies"),
         (Jsonl, b"\n\n{\"body\": 1, \"body_truncated\": true}", "only the start"),
+        (Jsonl, b"\n\n{\"body\": 1, \"tag\": \"a\", \"body\": 2}", "the field `body` twice"),
         (Csv, b"a,b\r\n\r\n1,2,3", "has 3 values"),
-        (Csv, b"a,b\n1,2\n1", "has 1 values"),
+        (Csv, b"a,b\n1,2\n1", "has 1 value,"),
         (Csv, b"a,b\n1,2\na,b", "repeats the header"),
         (Csv, b"a,b\n1,2\n1,\xfc", "--encoding windows-1252"),
         (Csv, b"key,body\na,1\nb,", "has no body"),

@@ -129,7 +129,8 @@ async fn kept_findings(
     lags: &[admin::Lag],
     stuck: &admin::ListStuckResponse,
 ) -> Result<Vec<Finding>, Failure> {
-    let topics = broker.headers.request(admin::ListTopicsRequest { all: false }, ADMIN_TIMEOUT);
+    let topics =
+        broker.headers.request(admin::ListTopicsRequest { all: false, confirmed: false }, ADMIN_TIMEOUT);
     let topics = broker.answer(broker.admin().list_topics(topics).await)?.topics;
     let groups = broker.headers.request(admin::ListGroupsRequest {}, ADMIN_TIMEOUT);
     let groups = broker.answer(broker.admin().list_groups(groups).await)?.groups;

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::exit::Failure;
 use crate::identity::CredentialArgs;
 use crate::limits::PROFILE_NAME_BYTES_MAX;
+use crate::output::note;
 
 /// The variable with the name of another file.
 const FILE_VARIABLE: &str = "LEDGERMQ_PROFILES_FILE";
@@ -106,7 +107,13 @@ impl ProfileFile {
     pub fn of_user() -> Result<&'static ProfileFile, Failure> {
         static FILE: OnceLock<Result<ProfileFile, Failure>> = OnceLock::new();
         let read = || match (variable(FILE_VARIABLE), usual_path()) {
-            (Some(path), _) => ProfileFile::read(path),
+            (Some(path), _) => {
+                // With a mistyped name the command would reach this machine's broker instead of the default profile's cluster.
+                if path.try_exists().is_ok_and(|exists| !exists) {
+                    note(&format!("warning: {FILE_VARIABLE} names {}, which does not exist", path.display()));
+                }
+                ProfileFile::read(path)
+            }
             // After `sudo -u`, HOME can be the directory of another user.
             (None, Some(path)) if path.symlink_metadata().is_ok() => ProfileFile::read(path),
             (None, path) => {

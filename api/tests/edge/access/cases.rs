@@ -275,7 +275,7 @@ fn topics_and_groups() -> Vec<Case> {
             admin::DescribeTopicRequest { name: topic.clone() },
             &[&[GET_TOPIC]],
         ),
-        case(path!(own "ListTopics"), admin::ListTopicsRequest { all: true }, &[]),
+        case(path!(own "ListTopics"), admin::ListTopicsRequest { all: true, confirmed: false }, &[]),
         case(
             path!(own "SpreadTopic"),
             admin::SpreadTopicRequest { name: topic.clone(), ..Default::default() },

@@ -323,7 +323,7 @@ async fn lists_show_what_may_be_seen_and_searches_find_no_more() {
     all.send(hidden).await;
     guarded.allowed("reader", &[("list", "topic:orders"), ("subscribe", "topic:orders")]).await;
     let mut admin = guarded.admin().await;
-    let request = proto::admin::ListTopicsRequest { all: true };
+    let request = proto::admin::ListTopicsRequest { all: true, confirmed: false };
     let listed = admin.list_topics(signed("reader", request)).await.expect("a list").into_inner().topics;
     assert_eq!(listed.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), ["orders"]);
     let groups = admin.list_groups(signed("reader", Default::default())).await.expect("a list");

@@ -209,6 +209,11 @@ async fn a_packed_dead_letter_says_so_and_makes_no_topic_anew() {
     admin.delete_topic(DeleteTopicRequest { name: "orders".into() }).await.unwrap();
     let again = ResendMessageRequest { id: letters[0].message_id.clone(), topic: "%DLQ%g".into() };
     assert_eq!(admin.resend_message(again).await.unwrap_err().code(), Code::NotFound);
-    let topics = admin.list_topics(ListTopicsRequest { all: false }).await.unwrap().into_inner().topics;
+    let topics = admin
+        .list_topics(ListTopicsRequest { all: false, confirmed: false })
+        .await
+        .unwrap()
+        .into_inner()
+        .topics;
     assert_eq!(topics, []);
 }

@@ -5,7 +5,7 @@ import { decodeBase64, unpack } from "../../ui";
 
 /** A message to export. */
 export interface Exported {
-  /** Its id, place and times. A send uses only the due time of a delayed message. */
+  /** Its id, place and times. A send uses only the due time, the priority, the lite topic and the trace context. */
   facts: Record<string, string | number | boolean | null>;
   tag: string;
   keys: readonly string[];
@@ -44,6 +44,9 @@ export async function ofDeadLetter(letter: DeadLetter): Promise<Exported> {
     resent_offset,
     resent_unix_ms: resent_offset === null ? null : letter.resent_unix_ms,
     state,
+    priority: letter.priority ?? null,
+    lite_topic: letter.lite_topic ?? null,
+    trace_context: letter.trace_context ?? null,
     handled_unix_ms: state === "open" ? null : letter.resent_unix_ms,
   };
   return { facts, ...(await contentOf(letter)), body_truncated: false };

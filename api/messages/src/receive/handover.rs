@@ -18,6 +18,15 @@ const PATIENCE_MAX: Duration = Duration::from_secs(5);
 const PAUSE_MIN: Duration = Duration::from_micros(20);
 const PAUSE_MAX: Duration = Duration::from_millis(5);
 
+/// How a wait for the reader of a pipe ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reader {
+    /// The reader has taken the message, or there was no wait.
+    InTime,
+    /// The message is still in the pipe.
+    Late,
+}
+
 /// Standard output, while the messages of one receive are written.
 pub struct Handover {
     output: Option<File>,
@@ -38,10 +47,13 @@ impl Handover {
     }
 
     /// Waits until the reader of a pipe has taken all that was written, or until the deadline. Fails if the reader ends first.
-    pub fn until_read(&self) -> io::Result<()> {
-        let (Some(pipe), Some(deadline)) = (&self.output, self.deadline) else { return Ok(()) };
+    pub fn until_read(&self) -> io::Result<Reader> {
+        let (Some(pipe), Some(deadline)) = (&self.output, self.deadline) else { return Ok(Reader::InTime) };
         let mut pause = PAUSE_MIN;
-        while ioctl_fionread(pipe)? > 0 && Instant::now() < deadline {
+        while ioctl_fionread(pipe)? > 0 {
+            if Instant::now() >= deadline {
+                return Ok(Reader::Late);
+            }
             // Without requested events, only the end of the reader ends the pause.
             let timeout = Timespec { tv_sec: 0, tv_nsec: pause.subsec_nanos().into() };
             match poll(&mut [PollFd::new(pipe, PollFlags::empty())], Some(&timeout)) {
@@ -51,7 +63,7 @@ impl Handover {
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(())
+        Ok(Reader::InTime)
     }
 
     /// Makes the output durable if it is a file.

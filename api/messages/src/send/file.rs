@@ -10,11 +10,26 @@ use proto::v2;
 use terminal::exit::Failure;
 use terminal::output::{progress, spinner};
 use terminal::signals::Signals;
+use wire::plural::counted_were;
 
-use super::input::ranges::LineRanges;
-use super::input::{Input, Row};
-use super::limits::FILE_BATCH_MAX;
-use super::send::{SendArgs, Sending, check_one_step};
+use super::sending::Sending;
+use super::{SendArgs, check_one_step};
+use crate::input::ranges::LineRanges;
+use crate::input::{Input, Row};
+use crate::limits::FILE_BATCH_MAX;
+
+/// The refusals that a repeated command would get again for the same line.
+const WRONG_MESSAGE: [v2::Code; 9] = [
+    v2::Code::IllegalMessageTag,
+    v2::Code::IllegalMessageKey,
+    v2::Code::IllegalMessageGroup,
+    v2::Code::IllegalMessagePropertyKey,
+    v2::Code::IllegalDeliveryTime,
+    v2::Code::MessageBodyEmpty,
+    v2::Code::MessageBodyTooLarge,
+    v2::Code::MessagePropertiesTooLarge,
+    v2::Code::MessagePropertyConflictWithType,
+];
 
 /// Sends the messages of a file; `-` is standard input.
 pub async fn run(args: &SendArgs, path: &Path) -> Result<(), Failure> {
@@ -109,11 +124,12 @@ impl Load<'_> {
             true => send_until_refused(producer, messages, self.args.timeout).await,
             false => producer.send_each(messages, self.args.timeout).await,
         };
-        self.unknown = LineRanges::default();
-        let (stored, error, is_unknown) = match result {
+        let (stored, error, is_unknown): (Vec<_>, _, _) = match result {
             Ok(all) => (all.into_iter().map(Some).collect(), None, false),
             Err(Unsent { stored, error, is_unknown }) => (stored, Some(error), is_unknown),
         };
+        self.sending.look_for_doubles(stored.iter().flatten()).await;
+        self.unknown = LineRanges::default();
         let (mut first_missing, mut from) = (None, 1);
         for (line, sent) in lines.into_iter().zip(stored) {
             match sent {
@@ -131,7 +147,11 @@ impl Load<'_> {
             from = line + 1;
         }
         let Some(error) = error else { return Ok(self.sending.sent) };
-        let failure = self.args.failure(error, 0);
+        let is_wrong_line = error.code().is_some_and(|code| WRONG_MESSAGE.contains(&code));
+        let failure = match self.args.failure(error, 0) {
+            failure if is_wrong_line => failure.advise("correct the line, or add its number to --skip-lines"),
+            failure => failure,
+        };
         Err(match first_missing.filter(|_| self.args.receipts.is_empty()) {
             Some(line) => failure.reworded(|text| format!("line {line} of {}: {text}", self.input.name)),
             None => failure,
@@ -144,8 +164,7 @@ impl Load<'_> {
         let mut state = match sent {
             0 if unknown.is_empty() => return failure.reworded(|text| sentence(&text, "nothing was sent")),
             0 => "no message is known to be stored".to_owned(),
-            1 => "1 message was sent".to_owned(),
-            _ => format!("{sent} messages were sent"),
+            _ => format!("{} sent", counted_were(sent, "message")),
         };
         if !unknown.is_empty() {
             state += &format!(", and lines {unknown} may be stored, so a repeat can store them twice");

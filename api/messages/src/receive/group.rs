@@ -1,0 +1,258 @@
+//! `receive --group`: polls the brokers, acknowledges the messages that were written, and gives the others back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::access::{Broker, ClientError};
+use client::consumer::{Consumer, POLL_MARGIN, POLL_WAIT_MIN, Poll};
+use client::session::{Role, Session};
+use proto::v2;
+use terminal::exit::Failure;
+use terminal::output::note;
+use terminal::signals::Signals;
+use tokio::time::Instant;
+
+use super::{ReceiveArgs, Stop};
+use crate::outage::Outage;
+
+/// Maximum messages in one call.
+const BATCH_MAX: usize = 32;
+/// Brokers wait for messages for 5 s to 20 s before they answer a poll.
+const POLL_WAIT_MAX: Duration = Duration::from_secs(20);
+/// Pause between a failure and the next attempt, and how late an answer may arrive.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
+/// After this time, the first failure ends the attempts to give messages back.
+const GIVE_BACK_WITHIN: Duration = Duration::from_secs(5);
+
+/// The state of a receive.
+#[derive(Default)]
+struct Progress {
+    received: u64,
+    /// Whether a message was printed. It is not received before it is acknowledged.
+    has_printed: bool,
+    /// Messages without an acknowledgement. At its end the command releases them for other consumers.
+    leased: Vec<Leased>,
+}
+
+/// A message that is not acknowledged.
+struct Leased {
+    consumer: Arc<Consumer>,
+    message: v2::Message,
+    /// Whether its delivery counts as an attempt.
+    counts: bool,
+}
+
+impl ReceiveArgs {
+    /// Receives as a member of the consumer group.
+    pub(super) async fn consume(&self, broker: Broker, filter: v2::FilterExpression) -> Result<(), Failure> {
+        let route = broker.route(&self.topic, POLL_WAIT_MAX).await;
+        let route = route.map_err(|error| Failure::topic_error(error, &self.topic))?;
+        self.tell(route.remark);
+        let brokers = route.brokers;
+        let role = Role::SimpleConsumer {
+            group: self.group.clone(),
+            topic: self.topic.clone(),
+            filter: filter.clone(),
+        };
+        let mut signals = Signals::listen()?;
+        let session = Session::begin(broker, role).await;
+        let mut progress = Progress::default();
+        let result = tokio::select! {
+            result = self.receive(&brokers, &filter, &mut progress) => result,
+            _ = signals.next() => Ok(()),
+        };
+        tokio::select! {
+            () = give_back(progress.leased, &brokers) => {}
+            // Many messages take long if their broker does not answer.
+            name = signals.next() => note(&format!(
+                "warning: interrupted by {name}: some messages stay leased, and are redelivered later"
+            )),
+        }
+        // The broker releases the leases of a client that ends its session.
+        if !self.receipts {
+            session.end().await;
+        }
+        match result {
+            Ok(()) if !progress.has_printed && !self.follow => Err(self.nothing()),
+            Ok(()) => Ok(()),
+            Err(stop) => Err(self.failure(stop)),
+        }
+    }
+
+    /// Prints the broker's remark about the topic or the consumer group, once.
+    fn tell(&self, remark: Option<String>) {
+        if let Some(remark) = remark
+            && self.told.set(()).is_ok()
+        {
+            note(&format!("note: {remark}"));
+        }
+    }
+
+    /// Polls the brokers in turn until there are enough messages, or none for `--wait`.
+    async fn receive(
+        &self,
+        brokers: &[Broker],
+        filter: &v2::FilterExpression,
+        progress: &mut Progress,
+    ) -> Result<(), Stop> {
+        let mut turn = 0;
+        let mut quiet_since = Instant::now();
+        let (mut lost, outage): (Option<(Instant, ClientError)>, _) = (None, Outage::default());
+        while progress.received < self.most() {
+            let left = self.patience().saturating_sub(quiet_since.elapsed());
+            if left.is_zero() && turn > 0 {
+                break;
+            }
+            let broker = &brokers[turn % brokers.len()];
+            turn += 1;
+            let max = BATCH_MAX.min(usize::try_from(self.most() - progress.received).unwrap_or(BATCH_MAX));
+            match self.poll((broker, brokers), filter, (max, left), progress).await {
+                // The rest of the wait was too short for an answer. A lasting failure is still the last that is known.
+                Ok(None) => lost = lost.filter(|(since, _)| since.elapsed() >= POLL_WAIT_MIN),
+                Ok(Some(messages)) => {
+                    lost = None;
+                    outage.is_over();
+                    if messages > 0 {
+                        progress.received += messages;
+                        quiet_since = Instant::now();
+                        // This broker has messages: ask it again.
+                        turn -= 1;
+                    }
+                }
+                Err(Stop::Broker(error)) if error.is_passing() && !left.is_zero() => {
+                    tracing::debug!(endpoint = %broker.endpoint, %error, "receive failed: trying again");
+                    let since = lost.as_ref().map_or_else(Instant::now, |(since, _)| *since);
+                    outage.lasts(since, &error);
+                    // A broker that ends says why. After that nothing listens.
+                    lost = match lost {
+                        Some((since, reason)) if error.is_connection() && !reason.is_connection() => {
+                            Some((since, reason))
+                        }
+                        _ => Some((since, error)),
+                    };
+                    tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+                }
+                Err(stop) => return Err(stop),
+            }
+        }
+        match lost {
+            // Without an answer it is unknown whether there are messages. A short wait may fall into an election.
+            Some((_, error))
+                if progress.received == 0 && (!error.is_transient() || self.patience() >= POLL_WAIT_MIN) =>
+            {
+                Err(error.into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Polls a broker once, and prints and acknowledges the messages. Returns their number, or `None` without an answer in time.
+    /// Those that it does not acknowledge are added to `progress`.
+    async fn poll(
+        &self,
+        (broker, brokers): (&Broker, &[Broker]),
+        filter: &v2::FilterExpression,
+        (max, left): (usize, Duration),
+        progress: &mut Progress,
+    ) -> Result<Option<u64>, Stop> {
+        let mut consumer = Consumer::open(broker.clone(), &self.group, &self.topic, filter).await?;
+        self.tell(consumer.remark.take());
+        let consumer = Arc::new(consumer);
+        if !self.lite.is_empty() {
+            consumer.subscribe_lite(&self.lite).await?;
+        }
+        let poll = Poll { max, wait: left.min(POLL_WAIT_MAX), invisible: self.invisible };
+        // A broker waits longer than requested if that is too short for it. Otherwise a late answer says why there are no messages.
+        let is_short = left + PAUSE_AFTER_FAILURE < POLL_WAIT_MIN;
+        let patience = left + if is_short { PAUSE_AFTER_FAILURE } else { POLL_MARGIN };
+        let received = tokio::time::timeout(patience, consumer.receive(&poll)).await;
+        let Ok(received) = received else { return Ok(None) };
+        let messages = received?;
+        progress.has_printed |= !messages.is_empty();
+        let acknowledges = !(self.no_ack || self.nack || self.receipts);
+        let (written, printed) = match acknowledges {
+            true => self.hand_over(&messages),
+            false => (0, messages.iter().try_for_each(|message| self.print(message))),
+        };
+        let (written, others) = messages.split_at(written);
+        if printed.is_err() || !self.receipts {
+            // After an error, some messages were not printed. Then no delivery counts as an attempt.
+            let counts = self.nack && printed.is_ok();
+            let lease = |message: &v2::Message| Leased {
+                consumer: consumer.clone(),
+                message: message.clone(),
+                counts,
+            };
+            progress.leased.extend(others.iter().map(lease));
+        }
+        if !written.is_empty() {
+            for result in self.acknowledge(&consumer, brokers, written).await? {
+                if let Err(error) = result {
+                    note(&format!(
+                        "warning: a message was not acknowledged and will be redelivered: {error}"
+                    ));
+                }
+            }
+        }
+        printed.map(|()| Some(messages.len() as u64))
+    }
+
+    /// Acknowledges messages. After a failure it tries again until the lease expires, at all brokers in turn: the one that
+    /// delivered the messages may be gone.
+    async fn acknowledge(
+        &self,
+        consumer: &Consumer,
+        brokers: &[Broker],
+        messages: &[v2::Message],
+    ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
+        let deadline = Instant::now() + self.invisible;
+        let (mut consumer, mut others) = (consumer.clone(), brokers.iter().cycle());
+        loop {
+            let result = consumer.acknowledge(messages).await;
+            let is_passing = match &result {
+                Ok(each) => each.iter().any(|one| one.as_ref().is_err_and(|error| error.is_passing())),
+                Err(error) => error.is_passing(),
+            };
+            if !is_passing || Instant::now() >= deadline {
+                return result;
+            }
+            tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+            if let Some(broker) = others.next() {
+                consumer = consumer.at(broker);
+            }
+        }
+    }
+}
+
+/// Ends the leases of messages, so that they are delivered again at once. If their broker is gone, another one does it. If no
+/// broker does it, the rest stays leased: each attempt can take seconds, and one SIGTERM must end the command.
+async fn give_back(leased: Vec<Leased>, brokers: &[Broker]) {
+    let (begun, mut left) = (Instant::now(), leased.len());
+    let mut instead: Option<&Broker> = None;
+    for Leased { consumer, message, counts } in leased {
+        let mut result = match instead {
+            Some(broker) => consumer.at(broker).put_back(&message, counts).await,
+            None => consumer.put_back(&message, counts).await,
+        };
+        for broker in brokers {
+            if !result.as_ref().is_err_and(ClientError::is_connection) {
+                break;
+            }
+            instead = Some(broker);
+            result = consumer.at(broker).put_back(&message, counts).await;
+        }
+        if let Err(error) = result {
+            let is_late = error.is_passing() && begun.elapsed() >= GIVE_BACK_WITHIN;
+            if left > 1 && (error.is_connection() || is_late) {
+                note(&format!(
+                    "warning: {left} unacknowledged messages stay leased, and are redelivered later: {error}"
+                ));
+                return;
+            }
+            note(&format!(
+                "warning: an unacknowledged message stays leased, and is redelivered later: {error}"
+            ));
+        }
+        left -= 1;
+    }
+}

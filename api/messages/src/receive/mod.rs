@@ -1,0 +1,241 @@
+//! `ledgermq receive`
+
+mod group;
+mod handover;
+mod write;
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::path::PathBuf;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use client::access::{Broker, ClientError};
+use client::session::{sql_filter, tag_filter};
+use machine::filter::SqlFilter;
+use proto::v2;
+use terminal::exit::Failure;
+use terminal::output::{self, note};
+use terminal::signals::Signals;
+use terminal::target::TargetArgs;
+use terminal::{OUTPUT, Running};
+use wire::values::parse_duration;
+
+use crate::pull::PullArgs;
+
+/// How long `--follow` waits for a message: 136 years.
+pub const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
+
+/// The output formats of all commands, and one for pipes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum ReceiveFormat {
+    /// for people
+    #[default]
+    Text,
+    /// for programs
+    Json,
+    /// only the bodies, one in each line
+    Raw,
+}
+
+/// Arguments of `receive`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ledgermq receive demo --group g
+  ledgermq receive demo --group g --max 100 -o json
+  ledgermq receive orders --group report --max 100 -o raw | jq .amount
+  ledgermq receive orders --group audit --tag 'paid||refunded' --no-ack
+  ledgermq receive orders --group billing --receipts --invisible 5m
+  ledgermq receive orders --follow
+  ledgermq receive prices --broadcast --from last --max 1000
+  ledgermq receive orders --pull --queue 3 --offset 1200 --max 10
+  ledgermq receive orders --pull --from 2h --from-replica --max 1000 -o json
+  ledgermq receive orders --group big --sql \"amount > 100 AND city IN ('Paris', 'Rome')\"
+
+With --group, the command prints each message, and acknowledges only those that were written. With --broadcast or --pull it reads
+every message from --from on, and other consumers still get them all. It ends after --max messages, or when none arrives within
+--wait. Exits with 3 if there was no message at all.
+
+With --follow it does not end: it prints messages as they come, until Ctrl-C. Alone, it shows new messages without a consumer
+group. With --group it also acknowledges them.
+
+A missing consumer group is created, and starts with the oldest message. To get only new messages, create it before with
+`ledgermq group create G --from last`.")]
+pub struct ReceiveArgs {
+    /// The topic
+    topic: String,
+    /// The consumer group
+    #[arg(
+        long,
+        short = 'g',
+        required_unless_present_any = ["pulling", "follow"],
+        conflicts_with = "pulling",
+        default_value = "",
+        hide_default_value = true
+    )]
+    group: String,
+    #[command(flatten)]
+    pulls: PullArgs,
+    /// Print messages as they come, until Ctrl-C
+    #[arg(long, short = 'f', conflicts_with = "wait")]
+    follow: bool,
+    /// Maximum number of messages to receive [default: 1; with --follow: no limit]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    max: Option<u64>,
+    /// How long to wait for a message
+    #[arg(long, default_value = "20s", value_name = "DURATION", value_parser = parse_duration)]
+    wait: Duration,
+    /// Only messages with one of these tags
+    #[arg(long, default_value = "*", value_name = "TAG||TAG")]
+    tag: String,
+    /// Only messages whose properties match this SQL92 condition
+    #[arg(long, value_name = "CONDITION", conflicts_with = "tag")]
+    sql: Option<String>,
+    /// Receive from this lite topic, in a topic of type lite; may be repeated
+    #[arg(long = "lite", value_name = "NAME")]
+    lite: Vec<String>,
+    /// Show messages without acknowledging them. When the command ends they are available again, and this does not
+    /// count as a delivery attempt
+    #[arg(long)]
+    no_ack: bool,
+    /// Reject the messages: they are redelivered, and become dead letters after the consumer group's last attempt
+    #[arg(long, conflicts_with_all = ["no_ack", "pulling"])]
+    nack: bool,
+    /// Print the receipt of each message for `send --acknowledge`, and do not acknowledge it. It stays leased for
+    /// --invisible, also after the command ends
+    #[arg(long, conflicts_with_all = ["no_ack", "nack", "pulling"])]
+    receipts: bool,
+    /// Write the raw message bodies to this file, one after the other. The first body replaces what the file contains
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Lease: how long other consumers do not get a message, unless it is acknowledged
+    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = parse_duration)]
+    invisible: Duration,
+    #[arg(skip)]
+    written: OnceLock<File>,
+    #[arg(skip)]
+    replaced: OnceLock<()>,
+    #[arg(skip)]
+    told: OnceLock<()>,
+    #[arg(skip)]
+    warned: OnceLock<()>,
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Output format
+    #[arg(short = 'o', long, value_enum, default_value_t, value_name = "FORMAT", help_heading = OUTPUT)]
+    output: ReceiveFormat,
+}
+
+/// The reason why a receive ends.
+enum Stop {
+    /// A broker's error.
+    Broker(ClientError),
+    /// Standard output cannot be written.
+    Output(io::Error),
+    /// The file of `--out` cannot be written.
+    Body(Failure),
+}
+
+impl From<ClientError> for Stop {
+    fn from(error: ClientError) -> Stop {
+        Stop::Broker(error)
+    }
+}
+
+impl ReceiveArgs {
+    /// Runs the command.
+    #[inline(never)]
+    pub fn run(self) -> Running {
+        Box::pin(self.execute())
+    }
+
+    async fn execute(self) -> Result<(), Failure> {
+        let filter = self.filter()?;
+        let without_group = self.pulls.is_asked() || self.follow && self.group.is_empty();
+        if without_group && (self.nack || self.receipts || !self.lite.is_empty()) {
+            return Err(Failure::Usage(
+                "--nack, --receipts and --lite need a consumer group: add --group G".to_owned(),
+            ));
+        }
+        if self.receipts && self.output == ReceiveFormat::Raw {
+            return Err(Failure::Usage("-o raw prints no receipts".to_owned()).advise("use -o json"));
+        }
+        let broker = self.target.connect().await?;
+        if let Some(path) = &self.out {
+            // The file may be the only copy of messages that an earlier command acknowledged. It stays until a message arrives.
+            let opened = File::options().write(true).create(true).truncate(false).open(path);
+            let created = opened.map(|file| self.written.set(file).expect("set once, here"));
+            created.map_err(|error| Failure::io(format!("create {}", path.display()), &error))?;
+        }
+        if without_group {
+            return self.pull(broker, &filter).await;
+        }
+        self.consume(broker, filter).await
+    }
+
+    /// The failure of the command. After an error of standard output the process ends here: see [`output::lost`].
+    fn failure(&self, stop: Stop) -> Failure {
+        match stop {
+            Stop::Broker(error) if error.code() == Some(v2::Code::TopicNotFound) => {
+                Failure::topic_error(error, &self.topic)
+            }
+            Stop::Broker(error) => Failure::group_error(error, &self.group),
+            Stop::Output(error) => {
+                if error.kind() == ErrorKind::BrokenPipe && self.output == ReceiveFormat::Text {
+                    note(
+                        "note: the reader of the output has ended. Programs such as jq need -o raw or -o json",
+                    );
+                }
+                output::lost(&error)
+            }
+            Stop::Body(failure) => failure,
+        }
+    }
+
+    async fn pull(&self, broker: Broker, filter: &v2::FilterExpression) -> Result<(), Failure> {
+        let (about, until) = ((self.topic.as_str(), filter), (self.most(), self.patience()));
+        let mut signals = Signals::listen()?;
+        let mut received = 0_u64;
+        let print = |message: &v2::Message| -> Result<(), Failure> {
+            self.print(message).map_err(|stop| self.failure(stop))?;
+            received += 1;
+            Ok(())
+        };
+        tokio::select! {
+            ended = self.pulls.run(broker, about, until, print) => ended?,
+            _ = signals.next() => {}
+        }
+        match received {
+            0 if !self.follow => Err(self.nothing()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Maximum number of messages.
+    fn most(&self) -> u64 {
+        self.max.unwrap_or(if self.follow { u64::MAX } else { 1 })
+    }
+
+    /// How long to wait for a message.
+    fn patience(&self) -> Duration {
+        if self.follow { FOREVER } else { self.wait }
+    }
+
+    fn nothing(&self) -> Failure {
+        Failure::Nothing(format!("no message arrived within {} s", self.wait.as_secs_f32()))
+    }
+
+    /// The filter from the arguments. Invalid SQL is reported with its position, before a broker is asked.
+    fn filter(&self) -> Result<v2::FilterExpression, Failure> {
+        let Some(sql) = &self.sql else { return Ok(tag_filter(&self.tag)) };
+        match SqlFilter::parse(sql) {
+            Ok(_) => Ok(sql_filter(sql)),
+            Err(error) => {
+                let blanks = " ".repeat(error.character - 1);
+                let on_one_line = sql.replace(char::is_whitespace, " ");
+                Err(Failure::Usage(format!("--sql: {error}\n  {on_one_line}\n  {blanks}^")))
+            }
+        }
+    }
+}

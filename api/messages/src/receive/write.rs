@@ -1,0 +1,70 @@
+//! Writes received messages to standard output, and their bodies to the file of `--out`.
+
+use std::io::{self, Write};
+
+use proto::v2;
+use terminal::exit::Failure;
+use terminal::output::{self, Format, OutputArgs, note};
+
+use super::handover::{Handover, Reader, sync_if_regular};
+use super::{ReceiveArgs, ReceiveFormat, Stop};
+use crate::body;
+use crate::received::{text, value};
+
+impl ReceiveArgs {
+    /// Prints messages. Returns how many of the first ones have arrived, and so may be acknowledged.
+    pub(super) fn hand_over(&self, messages: &[v2::Message]) -> (usize, Result<(), Stop>) {
+        let (handover, mut written) = (Handover::begin(self.invisible), 0);
+        let printed = messages.iter().try_for_each(|message| {
+            self.print(message)?;
+            if handover.until_read().map_err(Stop::Output)? == Reader::Late && self.warned.set(()).is_ok() {
+                note(
+                    "warning: the reader of the pipe is slow, so messages are acknowledged before it has read them. They \
+                     are lost if the reader ends early. To prevent that, write to a file, or use --receipts",
+                );
+            }
+            written += 1;
+            Ok(())
+        });
+        let synced = || -> Result<(), Stop> {
+            self.written.get().map_or(Ok(()), sync_if_regular).map_err(|error| self.body_failure(&error))?;
+            handover.sync().map_err(Stop::Output)
+        };
+        match (written > 0).then(synced) {
+            Some(Err(stop)) => (0, Err(stop)),
+            _ => (written, printed),
+        }
+    }
+
+    fn body_failure(&self, error: &io::Error) -> Stop {
+        let path = self.out.clone().unwrap_or_default();
+        Stop::Body(Failure::io(format!("write a body to {}", path.display()), error))
+    }
+
+    /// Prints a message. Its body is written to the file before the message is acknowledged.
+    pub(super) fn print(&self, message: &v2::Message) -> Result<(), Stop> {
+        if let Some(mut file) = self.written.get() {
+            if self.replaced.set(()).is_ok() && file.metadata().is_ok_and(|it| it.is_file()) {
+                file.set_len(0).map_err(|error| self.body_failure(&error))?;
+            }
+            file.write_all(&message.body).map_err(|error| self.body_failure(&error))?;
+        }
+        let system = message.system_properties.as_ref();
+        let output = match self.output {
+            ReceiveFormat::Text => OutputArgs { output: Format::Text },
+            ReceiveFormat::Json => OutputArgs { output: Format::Json },
+            ReceiveFormat::Raw => {
+                let is_compressed = system.is_some_and(|system| system.body_encoding() == v2::Encoding::Gzip);
+                return output::try_raw_line(&body::exact(&message.body, is_compressed))
+                    .map_err(Stop::Output);
+            }
+        };
+        let receipt = system.filter(|_| self.receipts).and_then(|system| system.receipt_handle.as_deref());
+        let mut value = value(message);
+        if let Some(receipt) = receipt {
+            value["receipt"] = receipt.into();
+        }
+        let last_line = receipt.map_or(String::new(), |receipt| format!("\n  receipt {receipt}"));
+        output.try_print(&value, || text(message) + &last_line).map_err(Stop::Output)
+    }
+}

@@ -1,0 +1,96 @@
+//! The connection and the counts of `send`, whether its messages come from its options or from a file.
+
+use client::access::{Broker, remark};
+use client::producer::{Producer, Sent};
+use proto::v2;
+use terminal::exit::Failure;
+use terminal::output::{Format, line, note};
+use wire::message_id::MessageIds;
+use wire::plural::counted;
+use wire::properties::{ACKNOWLEDGE, TIMER_KEY};
+
+use super::transaction::end_transaction;
+use super::{SendArgs, TransactionEnd};
+use crate::record::Record;
+use crate::{late_repeats, work_queues};
+
+/// The command while it sends.
+pub struct Sending<'a> {
+    args: &'a SendArgs,
+    broker: Broker,
+    pub producer: Producer,
+    ids: MessageIds,
+    /// Whether the command is known to have a single message.
+    is_alone: bool,
+    /// The number of messages that are stored.
+    pub sent: u64,
+    has_remarked: bool,
+}
+
+impl<'a> Sending<'a> {
+    /// `count`: the number of messages, if it is known.
+    pub async fn open(args: &'a SendArgs, count: Option<u64>) -> Result<Sending<'a>, Failure> {
+        let broker = args.target.connect().await?;
+        let producer = Producer::open(&broker, &args.topic, args.timeout).await;
+        let producer = producer.map_err(|error| Failure::topic_error(error, &args.topic))?;
+        if let Some(option) = args.work_queue_option() {
+            work_queues::require_everywhere(&broker, &args.topic, option).await?;
+        }
+        let (ids, is_alone) = (MessageIds::new(), count == Some(1));
+        Ok(Sending { args, broker, producer, ids, is_alone, sent: 0, has_remarked: false })
+    }
+
+    /// The messages of one call. They are new ones, even if the records were exported.
+    pub fn messages(&self, mut records: Vec<Record>) -> Vec<v2::Message> {
+        let (args, properties) = (self.args, &mut records[0].properties);
+        if !args.receipts.is_empty() {
+            properties.insert(ACKNOWLEDGE.to_owned(), args.receipts.join(","));
+        }
+        properties.extend(args.timer_key.clone().map(|key| (TIMER_KEY.to_owned(), key)));
+        let message = |record| {
+            let new = Record { message_id: self.ids.next(), born_unix_ms: None, born_host: None, ..record };
+            args.completed(new).into_message(&args.topic, args.transaction.is_some())
+        };
+        records.into_iter().map(message).collect()
+    }
+
+    /// Warns if these messages of a call may be stored twice.
+    pub async fn look_for_doubles(&self, all: impl Iterator<Item = &Sent> + Clone) {
+        late_repeats::look_for_doubles(all, &self.broker, &self.args.topic).await;
+    }
+
+    /// Counts a stored message, ends its transaction, and prints it. `input_line`: its line in a file.
+    pub async fn stored(&mut self, sent: &Sent, input_line: Option<u64>) -> Result<(), Failure> {
+        let (args, number) = (self.args, self.sent);
+        self.sent += 1;
+        if let Some(remark) = remark(sent.entry.status.as_ref())
+            && !std::mem::replace(&mut self.has_remarked, true)
+        {
+            note(&format!("note: {remark}"));
+        }
+        let resolution = match args.transaction {
+            Some(TransactionEnd::Commit) => Some(v2::TransactionResolution::Commit),
+            Some(TransactionEnd::Rollback) => Some(v2::TransactionResolution::Rollback),
+            Some(TransactionEnd::LeaveOpen) | None => None,
+        };
+        if let Some(resolution) = resolution {
+            end_transaction(&self.broker, &args.topic, &sent.entry, resolution, args.timeout).await?;
+        }
+        args.print(sent, number, input_line, self.is_alone);
+        Ok(())
+    }
+
+    /// Prints the result of several messages.
+    pub fn finish(&self) {
+        let Sending { args, sent, .. } = self;
+        if !self.is_alone && args.output.output == Format::Text {
+            line(&format!(
+                "sent {} to {}{}{}",
+                counted(*sent, "message"),
+                args.topic,
+                args.acknowledged(),
+                args.how_to_go_on()
+            ));
+        }
+    }
+}
