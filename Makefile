@@ -146,8 +146,11 @@ interop-tools: ## Only download and build the official clients
 
 check: $(call chosen,check) ## Check one part of the product as its users run it
 
-check-readme: build ## Type the commands of README.md, docs/start.md and docs/work-queues.md, and run the programs of docs/clients.md
+check-readme: build ## Type the commands of README.md and of the pages for new users, and run the programs of docs/clients.md
 	@python3 -B scripts/check/readme.py --binary $(LEDGERMQ) $(ARGS)
+
+check-fixtures: build ## Run the fixtures of docs/testing.md with pytest and JUnit
+	@python3 -B scripts/check/fixtures.py --binary $(LEDGERMQ) $(ARGS)
 
 check-console: build ## Test the console in Chromium with real clusters, and the HTTP API with invalid requests
 	@scripts/check/console.sh $(LEDGERMQ) $(ARGS)

@@ -74,6 +74,7 @@ STEPS = [
     Step("console", f"scripts/check/console.sh {BINARY}", 500),
     # It exits with 3, and says so, where Kubernetes cannot run.
     Step("kubernetes", f"python3 -B interop/kubernetes/bench.py --short --binary {BINARY} || [ $? -eq 3 ]", 500),
+    Step("fixtures", f"python3 -B scripts/check/fixtures.py --binary {BINARY}", 120),
     Step("spring", f"python3 -B interop/spring.py --binary {BINARY}", 150),
     Step("mqadmin", f"python3 -B interop/rocketmq4_admin.py --version 5.3.3 --binary {BINARY}", 400),
     Step("differential", f"python3 -B interop/differential/compare.py --binary {BINARY}", 150),
