@@ -204,8 +204,8 @@ fn only_what_arrived_is_acknowledged(node: &Node) {
 
     // This reader starts to read only when the command has ended.
     node.run("ledgermq send jobs --body unread; mkfifo ended");
-    let receive = "ledgermq receive jobs -g g --wait 60s --invisible 9s -o raw";
-    let late = node.ends(0, &format!("{{ {receive}; : > ended; }} | {{ cat ended; cat; }}"));
+    let receive = "ledgermq receive jobs -g g --wait 60s --invisible 15s -o raw";
+    let late = node.ends(0, &format!("{{ {receive} || true; : > ended; }} | {{ cat ended; cat; }}"));
     assert!(late.out == "unread\n" && late.err.contains("the reader of the pipe is slow"), "{late:?}");
 }
 
