@@ -57,8 +57,10 @@ test("the stream that tells a page what happens does not make its session last",
   await logIn(page, guarded.http(), who.user, who.secret);
   await page.goto(`${guarded.http()}/console/cluster`);
   await expect(heading(page)).toHaveText("Cluster");
-  const cookie = await setUsedAt(page, guarded, Date.now() - 10 * MINUTE_MS);
+  await setUsedAt(page, guarded, Date.now() - 10 * MINUTE_MS);
+  // The page's first calls may still renew the cookie, so only the stream's own answer is looked at.
+  const answered = page.waitForResponse((response) => response.url().endsWith("/api/v1/events"));
   // As the page does it again every few minutes.
   await page.evaluate(() => new Promise((resolve) => new EventSource("/api/v1/events").addEventListener("cluster", resolve)));
-  expect(await cookieOf(page)).toBe(cookie);
+  expect(await (await answered).headerValue("set-cookie")).toBeNull();
 });
