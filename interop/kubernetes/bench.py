@@ -22,6 +22,7 @@ import time
 sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent))
 
 import clients
+import definitions
 import machine
 import older
 import sandbox
@@ -82,9 +83,13 @@ def play(options: argparse.Namespace, release: Release, outcomes: list[Outcome])
     if options.scenarios & {"tier", "backup"}:
         release.start_object_store()
     began = time.monotonic()
-    release.install(f"image.tag={first.stem}", f"cluster.seedReplicas={options.seeds}", chart=options.previous_chart or CHART)
+    # Version 0.2.0 has no `apply`.
+    file = None if options.previous or options.previous_chart else definitions.prepare(release)
+    release.install(f"image.tag={first.stem}", f"cluster.seedReplicas={options.seeds}", chart=options.previous_chart or CHART,
+                    definitions=file)
     release.until_whole()
-    outcomes.append(report(Outcome("install", round(time.monotonic() - began))))
+    violations = definitions.violations(release) if file else []
+    outcomes.append(report(Outcome("install", round(time.monotonic() - began), violations=violations)))
     application = Application(release)
     traffic, stage = Traffic(application), scenarios.Stage(release, application, last.stem)
     for name, action in scenarios.SCENARIOS.items():

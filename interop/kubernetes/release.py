@@ -74,8 +74,9 @@ class Release:
                       "-master.volumeSizeLimitMB=1024", "-s3", f"-s3.port={S3_PORT}", "-s3.config=/run/objects/users.json")
         until("the bucket", lambda: urllib.request.urlopen(urllib.request.Request(f"{S3}/{BUCKET}", method="PUT"), timeout=60))
 
-    def install(self, *values: str, chart: pathlib.Path = CHART) -> None:
-        run("helm", "install", NAME, chart, "--set", ",".join((*VALUES, *values)))
+    def install(self, *values: str, chart: pathlib.Path = CHART, definitions: pathlib.Path | None = None) -> None:
+        job = ("--set-file", f"definitions.text={definitions}", "--set", "definitions.secretName=definitions") if definitions else ()
+        run("helm", "install", NAME, chart, "--set", ",".join((*VALUES, *values)), *job)
         self.replicas = 3
 
     def upgrade(self, *values: str) -> None:
