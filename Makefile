@@ -187,10 +187,12 @@ console: ## Build the console's files from api/console/src (needs Node.js; build
 	@scripts/install/console-tools.sh
 	@cd api/console && npm ci --no-progress --silent && npm run --silent check && npm run --silent build
 
-# `make release ARM64=1` adds a cross-compiled binary for arm64, if it passes scripts/check/arm64.sh. This path is not tested yet.
+# On x86_64 a release also has a cross-compiled binary for arm64, which must pass scripts/check/arm64.sh. `ARM64=` leaves it out.
+ARM64 ?= $(filter x86_64,$(shell uname -m))
+
 release: install ## Create tarballs, Debian packages, bills of materials, checksums and a signature in dist/ (RELEASE_KEY=FILE signs)
 	@echo "A release compiles RocksDB, and LedgerMQ twice. That takes about an hour and a half on two cores."
-	@$(if $(ARM64),echo "Then it compiles both once more for arm64.")
+	@$(if $(ARM64),echo "Compiling both for arm64 takes more than another hour. To leave arm64 out: make release ARM64=")
 	@binary=$$(scripts/release/build.sh); \
 	  $(if $(ARM64),arm64=$$(scripts/release/build-arm64.sh); scripts/check/arm64.sh "$$binary" "$$arm64";) \
 	  scripts/release/release.sh --binary "$$binary" $(if $(ARM64),--binary "$$arm64") $(ARGS)

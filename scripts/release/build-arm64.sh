@@ -4,8 +4,6 @@
 #
 #   scripts/release/build-arm64.sh
 #
-# This script is not tested yet: no build of it has run to its end.
-#
 # ARM64_ROCKSDB names a librocksdb.a for arm64, of the version in Cargo.lock. Without it RocksDB is compiled.
 set -euo pipefail
 
