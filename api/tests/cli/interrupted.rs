@@ -94,7 +94,7 @@ fn a_node_without_a_majority_confirms_no_definitions_and_is_passed_over() {
     assert!(unknown.code != 0 && !unknown.out.contains("matches"), "{unknown:?}");
     let describe = format!("ledgermq topic describe elsewhere --endpoint {alone},{}", shell.endpoint);
     shell.ends(0, &describe);
-    // If no node is ready, the first one still says what it knows.
+    // If no node is ready, the command uses the first node that answers.
     let unused = format!("127.0.0.1:{}", free_base_port(1));
     let listed = shell.ends(0, &format!("ledgermq topic list --endpoint {alone},{unused}"));
     assert!(listed.out.lines().any(|line| line.starts_with("t ")), "{listed:?}");
@@ -123,7 +123,7 @@ fn no_repeat_after_the_deduplication_window_goes_unnoticed() {
     let signal = |name: &str| shell.ends(0, &format!("kill -{name} {}", node.child.id()));
     signal("STOP");
     write(2);
-    // Only time ends the window.
+    // The deduplication window of 10 s must pass. No event marks its end.
     std::thread::sleep(Duration::from_secs(12));
     let stopped = importing.wait_with_output().unwrap();
     signal("CONT");

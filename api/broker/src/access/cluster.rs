@@ -55,8 +55,8 @@ impl ClusterAccess {
         Ok(user.map_or(id.into(), |user| [&user.name, id].join("/").into()))
     }
 
-    /// A node has no users while its cluster is founded, or before it has copied the catalog. It must not call a signature wrong
-    /// then: clients give up after that error, and repeat a request after this one.
+    /// A node has no users while its cluster is founded, or before it has copied the catalog. Meanwhile the node answers
+    /// `TooManyRequests`, which clients retry. They would not retry `Unauthorized`.
     fn user<'c>(
         &self,
         catalog: &'c Catalog,

@@ -34,7 +34,7 @@ pub fn read(paths: &[PathBuf], prunes: bool) -> Result<Definitions, Failure> {
             // A failed `definitions export > FILE` leaves such a file.
             Ok(content) if prunes && content.trim().is_empty() => {
                 joined.problems.push(format!(
-                    "{name} is empty, so --prune would delete what it defined: restore or delete the file"
+                    "{name} is empty, so --prune could delete too much: restore or delete the file"
                 ));
             }
             Ok(content) => joined.add(&name, file.parent().unwrap_or(Path::new("")), &content),

@@ -18,7 +18,7 @@ pub fn read_body(option: Option<&str>, has_key: bool) -> Result<Vec<u8>, Failure
     match option {
         Some(body) if body != "-" => return Ok(body.into()),
         None if is_piped(std::io::stdin()) => {}
-        // Under cron or systemd, standard input is /dev/null, and nobody sees what was sent.
+        // Under cron or systemd, standard input is /dev/null. The greeting would replace the key's value unnoticed.
         None if has_key && !std::io::stdin().is_terminal() => {
             return Err(Failure::Usage("standard input has no body, so nothing was sent".to_owned())
                 .advise("give the body with --body, or through a pipe"));
