@@ -18,7 +18,8 @@ export default defineConfig({
     // Recording takes a quarter of the processor time. To see the steps of a test that fails: ARGS="FILE --trace on".
     trace: "off",
     launchOptions: {
-      executablePath: process.env["CHROMIUM"] ?? "/usr/bin/chromium",
+      // The same engine without windows, tabs and profiles: it needs about half the processor time of the whole browser.
+      executablePath: process.env["CHROMIUM"] ?? "/usr/bin/chromium-headless-shell",
       args: [
         "--no-sandbox",
         "--disable-gpu",
