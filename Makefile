@@ -83,7 +83,7 @@ proof-model: install ## Try the decisions of founding, joining and moving in eve
 	@$(CARGO_TARGET_DIR)/release/model $(ARGS)
 
 # Uses a build of tokio with simulated time and with random numbers from the seed: see .cargo/rustc-wrapper.
-proof-simulation: install test-tools ## Test whole clusters in one process, deterministic for a seed (SIMULATION_SEEDS=1..51)
+proof-simulation: install test-tools ## Test whole clusters in one process, deterministic for a seed (SIMULATION_SEEDS=1..51, or long)
 	@$(CARGO) test $(SIMULATED) --test simulation $(ARGS)
 
 proof-oracle: build oracle-checks ## Compare real nodes with a model of the broker, on new random programs: an hour (ARGS="--minutes 5")

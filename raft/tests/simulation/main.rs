@@ -37,22 +37,13 @@ mod source;
 mod stall;
 mod workload;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 // Else tokio's own random numbers decide some orders, and a seed does not repeat a run.
 #[expect(unexpected_cfgs, reason = "only this program asks for it")]
 const _: () =
     assert!(cfg!(tokio_unstable), "the simulation needs `--cfg tokio_unstable`: type `make simulate`");
 
-/// Runs one test at a time, because each uses all cores.
-fn alone() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[test]
 fn the_same_seed_twice_gives_the_same_trace() {
-    let _alone = alone();
     let with_images = operator::Episode::RollBackMost.seeds().take(1);
     let with_lookups = operator::Episode::SlowLookups.seeds().take(1);
     for seed in (1..=4).chain([run::MIRROR_SEEDS_FROM]).chain(with_images).chain(with_lookups) {

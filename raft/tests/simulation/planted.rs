@@ -112,7 +112,6 @@ fn is_found(bug: PlantedBug, most: u64) -> bool {
 
 #[test]
 fn every_planted_bug_is_found() {
-    let _alone = crate::alone();
     // Each core searches for a bug of its own. Most bugs need one seed, and a second seed beside it would be wasted.
     let (wanted, next) = (wanted(), AtomicUsize::new(0));
     let search = || -> Vec<&str> {

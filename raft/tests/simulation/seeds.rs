@@ -1,4 +1,4 @@
-//! Runs many seeds: those in `SIMULATION_SEEDS` (`17`, or `1..500`), or else those for every push.
+//! Runs many seeds: those in `SIMULATION_SEEDS` (`17`, `1..500`, or `long` before a release), or else those for every commit.
 
 use std::time::Instant;
 
@@ -6,29 +6,39 @@ use crate::operator::{DRILL_SEEDS_FROM, OPERATOR_SEEDS_FROM};
 use crate::process::{self, Outcome};
 use crate::run::{DISK_SEEDS_FROM, LEADER_SEEDS_FROM, MIRROR_SEEDS_FROM, TIER_SEEDS_FROM};
 
-/// The seeds for every push.
-const PUSH_SEEDS: std::ops::Range<u64> = 1..51;
-const PUSH_LEADER_SEEDS: std::ops::Range<u64> = LEADER_SEEDS_FROM..LEADER_SEEDS_FROM + 5;
-const PUSH_DISK_SEEDS: std::ops::Range<u64> = DISK_SEEDS_FROM..DISK_SEEDS_FROM + 10;
-const PUSH_TIER_SEEDS: std::ops::Range<u64> = TIER_SEEDS_FROM..TIER_SEEDS_FROM + 4;
-const PUSH_MIRROR_SEEDS: std::ops::Range<u64> = MIRROR_SEEDS_FROM..MIRROR_SEEDS_FROM + 6;
-/// Each kind of episode is the first one of a seed.
-const PUSH_OPERATOR_SEEDS: std::ops::Range<u64> = OPERATOR_SEEDS_FROM..OPERATOR_SEEDS_FROM + 20;
-/// Each drill but the last. That one shows a known limit: the only voter of a broker group must reach the leader of `meta` itself.
-const PUSH_DRILL_SEEDS: std::ops::Range<u64> = DRILL_SEEDS_FROM..DRILL_SEEDS_FROM + 10;
+/// Seeds with one kind of faults, and how many of them run.
+struct Kind {
+    first: u64,
+    every_commit: u64,
+    long: u64,
+}
+
+const KINDS: [Kind; 7] = [
+    Kind { first: 1, every_commit: 24, long: 200 },
+    Kind { first: LEADER_SEEDS_FROM, every_commit: 4, long: 20 },
+    Kind { first: DISK_SEEDS_FROM, every_commit: 6, long: 40 },
+    // One of these takes as long as seven others.
+    Kind { first: TIER_SEEDS_FROM, every_commit: 2, long: 12 },
+    Kind { first: MIRROR_SEEDS_FROM, every_commit: 4, long: 24 },
+    // Each kind of episode is the first one of a seed.
+    Kind { first: OPERATOR_SEEDS_FROM, every_commit: 20, long: 300 },
+    // Each drill has one seed.
+    Kind { first: DRILL_SEEDS_FROM, every_commit: 11, long: 1000 },
+];
 const REGRESSIONS: &str = include_str!("regressions.txt");
 
-/// The seeds to run. Regressions come first.
+/// The regressions, and then the first seeds of each kind.
+fn of_all_kinds(count: impl Fn(&Kind) -> u64) -> Vec<u64> {
+    let others = KINDS.iter().flat_map(|kind| kind.first..kind.first + count(kind));
+    regressions().chain(others.filter(|seed| regressions().all(|known| known != *seed))).collect()
+}
+
+/// The seeds to run.
 fn wanted() -> Vec<u64> {
-    let Ok(text) = std::env::var("SIMULATION_SEEDS") else {
-        let special =
-            PUSH_LEADER_SEEDS.chain(PUSH_DISK_SEEDS).chain(PUSH_TIER_SEEDS).chain(PUSH_MIRROR_SEEDS);
-        let with_operator = PUSH_OPERATOR_SEEDS.chain(PUSH_DRILL_SEEDS);
-        let mut seeds: Vec<u64> = regressions().collect();
-        let others = PUSH_SEEDS.chain(special).chain(with_operator);
-        seeds.extend(others.filter(|seed| regressions().all(|known| known != *seed)));
-        return seeds;
-    };
+    let Ok(text) = std::env::var("SIMULATION_SEEDS") else { return of_all_kinds(|kind| kind.every_commit) };
+    if text == "long" {
+        return of_all_kinds(|kind| kind.long);
+    }
     let number = |text: &str| text.trim().parse().unwrap_or_else(|_| panic!("SIMULATION_SEEDS: {text:?}"));
     match text.split_once("..") {
         Some((from, to)) => (number(from)..number(to)).collect(),
@@ -59,7 +69,6 @@ fn tell(outcome: &Outcome) {
 
 #[test]
 fn seeds() {
-    let _alone = crate::alone();
     let seeds = wanted();
     let keep_trace = std::env::var(process::TRACE).is_ok();
     let (begun, mut failed, mut ran) = (Instant::now(), Vec::new(), 0);

@@ -20,7 +20,6 @@ fn silent_for(seed: u64, nodes: u64, cut_off: usize) -> Report {
 
 #[test]
 fn a_leader_on_a_lost_machine_is_replaced_within_half_a_second() {
-    let _alone = crate::alone();
     for (seed, nodes) in [(1, 3), (2, 3), (3, 3), (4, 5)] {
         let gap = silent_for(seed, nodes, nodes as usize - 1).longest_gap;
         let expected = Duration::from_millis(250)..Duration::from_millis(500);
@@ -30,7 +29,6 @@ fn a_leader_on_a_lost_machine_is_replaced_within_half_a_second() {
 
 #[test]
 fn a_minority_that_has_lost_the_leader_starts_no_election() {
-    let _alone = crate::alone();
     for (seed, nodes) in [(1, 3), (2, 5)] {
         let [undisturbed, disturbed] =
             [0, nodes as usize / 2].map(|cut_off| silent_for(seed, nodes, cut_off).term);

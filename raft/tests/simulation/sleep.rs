@@ -30,7 +30,6 @@ fn went_forward_ms(seed: u64, nodes: u64, fault: Fault) -> i64 {
 
 #[test]
 fn the_log_follows_machines_that_slept() {
-    let _alone = crate::alone();
     let cases = [(1, vec![0]), (3, vec![0, 1, 2]), (3, vec![0]), (3, vec![1]), (3, vec![2]), (3, vec![0, 1])];
     for (seed, (nodes, asleep)) in (1..).zip(cases) {
         let forward_ms = went_forward_ms(seed, nodes, Fault::Sleep(asleep.clone(), LASTS));
@@ -42,7 +41,6 @@ fn the_log_follows_machines_that_slept() {
 
 #[test]
 fn the_log_follows_no_wall_clock_that_jumps_alone() {
-    let _alone = crate::alone();
     for (seed, node) in (1..).zip(0..3) {
         let forward_ms = went_forward_ms(seed, 3, Fault::ClockJumps(node, LASTS.as_millis() as i64));
         let stayed = forward_ms.abs() < LASTS.as_millis() as i64 / 2;

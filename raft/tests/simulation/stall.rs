@@ -20,7 +20,6 @@ fn stalled_for(seed: u64, lasts: Duration) -> Report {
 
 #[test]
 fn clients_are_served_while_the_disk_of_the_leader_stands_still() {
-    let _alone = crate::alone();
     for seed in 1..6 {
         let lasts = Duration::from_secs(4);
         let Report { longest_gap: gap, gave_way, .. } = stalled_for(seed, lasts);
@@ -32,7 +31,6 @@ fn clients_are_served_while_the_disk_of_the_leader_stands_still() {
 
 #[test]
 fn a_disk_that_is_only_slow_deposes_nobody() {
-    let _alone = crate::alone();
     for seed in 1..4 {
         let lasts = Duration::from_millis(250);
         let Report { longest_gap: gap, gave_way, .. } = stalled_for(seed, lasts);

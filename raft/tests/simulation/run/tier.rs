@@ -95,7 +95,6 @@ mod tests {
 
     #[test]
     fn an_object_store_that_answers_late_ends_no_lease() {
-        let _alone = crate::alone();
         // With this seed, an answer takes longer than a lease.
         let settings = Settings { plan: Vec::new(), ..Settings::for_seed(TIER_SEEDS_FROM + 3) };
         let report =
