@@ -4,10 +4,6 @@ set -euo pipefail
 
 cd "$(dirname "$0")/../.."
 
-cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
-cargo clippy --release --locked --workspace --all-targets -- -D warnings
-cargo clippy --release --locked --workspace --features life-cycle-model/checker --bin model -- -D warnings
-
 scripts/check/lint/scripts.sh
 
 # Each test that SECURITY.md names must exist.
@@ -34,3 +30,8 @@ command -v cargo-deny >/dev/null || PATH=$PATH:$(scripts/install/cargo-tool.sh c
 # A build downloads only the crates of this machine's target.
 cargo fetch --locked --quiet
 cargo deny --offline check --hide-inclusion-graph bans licenses sources
+
+# Last, because it takes the longest, and waits for any other command that compiles.
+cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
+cargo clippy --release --locked --workspace --all-targets -- -D warnings
+cargo clippy --release --locked --workspace --features life-cycle-model/checker --bin model -- -D warnings

@@ -50,10 +50,11 @@ EVERY_COMMIT = [
     tools("clients4", "python3 -B interop/rocketmq4.py --quick --prepare-only", 1),
     tools("machines", "python3 -B interop/machines/measure.py --prepare-only", 1),
     tools("readme", "python3 -B scripts/check/readme.py --prepare-only", 1),
-    compute("lint", "scripts/check/lint.sh", 8),
-    compute("advisories", "scripts/check/advisories.sh", 1),
+    # Cargo lets one command compile at a time. The simulation goes first, so that it runs while Clippy has the build directory.
     compute("simulation", "make --no-print-directory proof-simulation", 20),
+    compute("lint", "scripts/check/lint.sh", 15),
     compute("model", "make --no-print-directory proof-model", 2),
+    compute("advisories", "scripts/check/advisories.sh", 1),
     isolated("console", f"scripts/check/console.sh {BROKER}", 15, "console-tools"),
     isolated("clusters", f"{JEPSEN} suite --tier push --binary {BROKER} {RESULTS}", 8),
     isolated("planted", f'{JEPSEN} planted --push --jobs 2 --binary "$PROGRAMS/ledgermq-planted" {RESULTS}', 7),
@@ -95,6 +96,7 @@ BEFORE_RELEASE = [
     # `cargo fuzz` sets this flag, and the entry points of the protocols exist only with it.
     compute("fuzz-targets", "RUSTFLAGS='--cfg fuzzing' cargo check --locked --keep-going --manifest-path api/fuzz/Cargo.toml", 8,
             ("api/fuzz/", "raft/machine/tests/")),
+    compute("simulation-long", "SIMULATION_SEEDS=long make --no-print-directory proof-simulation ARGS=seeds", 25),
     compute("model-long", "make --no-print-directory proof-model ARGS=2", 20),
     Step("shipped", Lane.COMPUTE, 'make --no-print-directory broker && scripts/check/released.sh "$CARGO_TARGET_DIR/release/ledgermq"', 12,
          needs=("build",), paths=("store/src/planted.rs",)),

@@ -20,8 +20,8 @@ class Lane(Enum):
 
 
 # The number of steps that a lane runs at once. Three isolated steps fill two cores, and then official clients miss their time limits.
-# Beside two, the steps that compute get the rest.
-WIDTH = {Lane.MAIN: 1, Lane.TOOLS: 1, Lane.COMPUTE: 1, Lane.ISOLATED: 2, Lane.ONLINE: 1}
+# Beside two, the steps that compute get the rest. It takes two of those to use it all: Clippy checks one crate after the other.
+WIDTH = {Lane.MAIN: 1, Lane.TOOLS: 1, Lane.COMPUTE: 2, Lane.ISOLATED: 2, Lane.ONLINE: 1}
 
 
 @dataclass(frozen=True)

@@ -44,7 +44,7 @@ class Scheduling(unittest.TestCase):
         self.assertEqual((self.directory / "reads.log").read_text(), "met\n")
 
     def test_a_full_lane_waits(self):
-        self.failures(Step("a", Lane.COMPUTE, "true", 1), Step("b", Lane.COMPUTE, "true", 1))
+        self.failures(Step("a", Lane.TOOLS, "true", 1), Step("b", Lane.TOOLS, "true", 1))
         self.assertEqual(self.events, ["+a", "-a", "+b", "-b"])
 
     def test_a_hanging_step_fails_even_if_it_ignores_the_request_to_end(self):
