@@ -202,25 +202,32 @@ fn recover_and_go_on(disk: &SimulatedDisk, models: &[Model], acked: usize, issue
     log.close();
 }
 
+fn fail_power_at_every_call(seed: u64) {
+    let (plan, models) = workload(seed, 60);
+    let mut crashes = 0;
+    for n in 1.. {
+        let disk = SimulatedDisk::new(seed * 100_000 + n);
+        disk.power_off_at(n);
+        let acked = run(&disk, &plan, 1);
+        if !disk.is_off() {
+            assert_eq!(acked, plan.len());
+            break;
+        }
+        crashes += 1;
+        disk.restart();
+        recover_and_go_on(&disk, &models, acked, acked, &format!("seed {seed}, call {n}"));
+    }
+    assert!(crashes > 100, "only {crashes} calls: the workload is too small");
+}
+
 #[test]
 fn power_failure_at_every_call() {
-    for seed in 1..=4 {
-        let (plan, models) = workload(seed, 60);
-        let mut crashes = 0;
-        for n in 1.. {
-            let disk = SimulatedDisk::new(seed * 100_000 + n);
-            disk.power_off_at(n);
-            let acked = run(&disk, &plan, 1);
-            if !disk.is_off() {
-                assert_eq!(acked, plan.len());
-                break;
-            }
-            crashes += 1;
-            disk.restart();
-            recover_and_go_on(&disk, &models, acked, acked, &format!("seed {seed}, call {n}"));
+    // On a busy machine, a seed mostly waits until the log's thread gets its turn.
+    std::thread::scope(|scope| {
+        for seed in 1..=4 {
+            scope.spawn(move || fail_power_at_every_call(seed));
         }
-        assert!(crashes > 100, "only {crashes} calls: the workload is too small");
-    }
+    });
 }
 
 #[test]

@@ -17,9 +17,10 @@ fn bodies(lines: &str) -> Vec<String> {
 #[test]
 fn what_waits_survives_the_leader_and_comes_once() {
     let (local, started) = Local::start(3, 1);
-    let delayed = ["send", "demo", "--body", "later {i}", "--count", "20", "--delay", "6s", "-o", "json"];
-    let delayed = local.client(&delayed).code(0).out;
-    let recalled: Value = serde_json::from_str(delayed.lines().next().expect("a line")).expect("JSON");
+    local.client(&["send", "demo", "--body", "later {i}", "--count", "19", "--delay", "6s"]).code(0);
+    // It must still wait when it is recalled, however long the failover takes.
+    let recalled = ["send", "demo", "--body", "recalled", "--delay", "1h", "-o", "json"];
+    let recalled = local.client(&recalled).code(0).json();
     let open = ["send", "demo", "--body", "half", "--transaction", "leave-open", "-o", "json"];
     let open = local.client(&open).code(0).json();
     let dropped = ["send", "demo", "--body", "dropped", "--transaction", "rollback"];
@@ -48,10 +49,12 @@ fn what_waits_survives_the_leader_and_comes_once() {
     with(&recall).code(0);
 
     let receive = ["receive", "demo", "-g", "g", "--max", "20", "--wait", "20s", "-o", "json"];
-    let mut expected: Vec<String> = (1..20).map(|number| format!("later {number}")).collect();
+    let mut expected: Vec<String> = (0..19).map(|number| format!("later {number}")).collect();
     expected.push("half".to_owned());
     expected.sort();
     assert_eq!(bodies(&with(&receive).code(0).out), expected);
     let nothing = with(&["receive", "demo", "-g", "g", "--max", "1", "--wait", "5s", "-o", "json"]);
-    assert_eq!(nothing.out, "", "a message was delivered twice, or although it was recalled or rolled back");
+    assert_eq!(nothing.out, "", "a message was delivered twice, or although it was rolled back");
+    let waiting = with(&["timer", "list", "-o", "json"]).code(0).json();
+    assert_eq!(waiting["total"], 0, "the recalled message still waits");
 }

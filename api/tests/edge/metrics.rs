@@ -345,15 +345,19 @@ async fn a_leader_that_no_quorum_answers_is_not_told_as_one() {
     let leader = servers[0].node.leader_of(RaftGroupId(1)).expect("a leader").0 as usize - 1;
     let http = listen(&servers[leader]).await;
     let led = async || Page::read(&get(&http, "*/*").await.1).value("ledgermq_raft_has_leader{group=\"g1\"}");
-    assert_eq!(led().await, 1.0);
+    let until_led_is = async |wanted: f64| {
+        let deadline = Instant::now() + PATIENCE;
+        while led().await != wanted {
+            assert!(Instant::now() < deadline, "the metric does not become {wanted}");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    // A new leader counts once a quorum has answered it.
+    until_led_is(1.0).await;
     for server in servers.iter().enumerate().filter(|(at, _)| *at != leader).map(|(_, server)| server) {
         server.node.drain(Instant::now() + Duration::from_secs(1)).await;
     }
-    let deadline = Instant::now() + PATIENCE;
-    while led().await != 0.0 {
-        assert!(Instant::now() < deadline, "the leader still reports a leader");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    until_led_is(0.0).await;
 }
 
 #[tokio::test]

@@ -52,6 +52,18 @@ impl Node {
         kib.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024
     }
 
+    /// How many times as long the node's work has taken because its threads had to wait for a processor.
+    fn slowed_by(&self) -> f64 {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.process.child.id())).expect("it runs");
+        let times = threads.flatten().filter_map(|thread| {
+            let figures = std::fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            let mut figures = figures.split_whitespace().map(|figure| figure.parse::<f64>().ok());
+            figures.next()?.zip(figures.next()?)
+        });
+        let (ran, waited) = times.fold((0.0, 0.0), |sums, (ran, waited)| (sums.0 + ran, sums.1 + waited));
+        1.0 + waited / ran.max(1.0)
+    }
+
     /// The value of a metric, selected by its name and one label.
     async fn metric(&self, name: &str, label: &str) -> f64 {
         let answer = attacks::http_get(self.port + 1, "/metrics").await;
@@ -77,6 +89,7 @@ async fn beside<T>(node: &Node, name: &str, attack: impl Future<Output = T>) -> 
     let bound = std::env::var("LEDGERMQ_HOSTILE_P99_MS").ok().and_then(|ms| ms.parse().ok());
     // Other tests share the disk and the cores.
     let slow = std::env::var("LEDGERMQ_SLOW").ok().and_then(|times| times.parse().ok()).unwrap_or(1.0);
+    let slow = node.slowed_by().max(slow);
     assert!(p99 < bound.map_or(P99_MAX.mul_f64(slow), Duration::from_millis), "{name}: p99 {p99:?}");
     assert!(memory < MEMORY_MIB_MAX, "{name}: {memory} MiB");
     seen
