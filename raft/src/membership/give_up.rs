@@ -34,7 +34,7 @@ use crate::routing::route::invalid;
 use crate::routing::submit::done;
 
 /// Timeout of one attempt to confirm the catalog after a start. The node may ask a leader that was lost meanwhile.
-const CONFIRM_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const CONFIRM_WITHIN: Duration = Duration::from_secs(2);
 /// Pause between two attempts.
 const CONFIRM_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
@@ -245,21 +245,30 @@ impl Membership {
     /// begins after this node's start. A peer that cannot confirm answers with an error.
     async fn ask_peers_what_was_given_up(&self) -> Infallible {
         let ask = |id: NodeId| async move {
-            let mut client = self.router.peers.client(id, Lane::Control).ok()?;
-            timeout(2 * CONFIRM_WITHIN, client.given_up(GivenUpRequest {})).await.ok()?.ok()
+            self.router.peers.client(id, Lane::Control).ok()?.given_up(GivenUpRequest {}).await.ok()
         };
+        let groups = self.until_a_peer_confirms(ask).await.into_inner().groups;
+        let _ = self.router.groups.given_up.set(groups.into_iter().map(RaftGroupId).collect());
+        tracing::info!("a peer has confirmed which broker groups exist");
+        std::future::pending().await
+    }
+
+    /// Asks all peers that are up, again and again, and returns the first answer. It begins with a pause, in which this node mostly
+    /// gets its own confirmation.
+    pub(super) async fn until_a_peer_confirms<T, F>(&self, ask: impl Fn(NodeId) -> F) -> T
+    where
+        F: Future<Output = Option<T>>,
+    {
         loop {
             sleep(self.router.peers.answer_wait()).await;
             let mut peers = self.router.peers.ids();
             peers.retain(|id| self.router.presence.is_up(*id));
-            let mut answers: FuturesUnordered<_> = peers.into_iter().map(ask).collect();
+            let mut answers: FuturesUnordered<_> =
+                peers.into_iter().map(|id| timeout(2 * CONFIRM_WITHIN, ask(id))).collect();
             while let Some(answer) = answers.next().await {
-                let Some(answer) = answer else { continue };
-                let groups = answer.into_inner().groups.into_iter().map(RaftGroupId);
-                let _ = self.router.groups.given_up.set(groups.collect());
-                tracing::info!("a peer has confirmed which broker groups exist");
-                drop(answers);
-                return std::future::pending().await;
+                if let Ok(Some(answer)) = answer {
+                    return answer;
+                }
             }
         }
     }

@@ -3,6 +3,7 @@
 //! At its first start a node founds a cluster or joins one (`bootstrap`). Commands of `meta` add and remove nodes and
 //! replicas. Each node does its own part of that.
 
+mod alone;
 pub(crate) mod bootstrap;
 pub(crate) mod clock_file;
 pub(crate) mod cluster_id;

@@ -76,11 +76,17 @@ impl Membership {
         let is_placed = self.router.catalog.latest().placements.contains_key(&group.id);
         let is_alone = is_placed && group.voters() == [self.router.id];
         let has_peers = self.router.nodes().len() > 1;
-        if is_alone
-            && has_peers
-            && !self.until_confirmed_catalog().await.is_in_placement(self.router.id, group.id)
-        {
-            return self.doubt(group);
+        if is_alone && has_peers {
+            let catalog = tokio::select! {
+                biased;
+                catalog = self.until_confirmed_catalog() => Some(catalog),
+                () = self.until_confirmed_alone(group.id) => None,
+            };
+            // This node's own catalog is still unconfirmed, and must not decide anything.
+            let Some(catalog) = catalog else { return group.start_campaigning(self.router.id).await };
+            if !catalog.is_in_placement(self.router.id, group.id) {
+                return self.doubt(group);
+            }
         }
         if has_peers && group.voters() == [self.router.id] && self.has_other_voters_now(group).await {
             return self.doubt(group);

@@ -14,11 +14,12 @@ use proto::peer::snapshot_chunk::Part;
 use proto::peer::{
     AppendRequest, AppendResponse, AskEdgeRequest, AskEdgeResponse, AskRequest, AskResponse,
     ChangeReplicaRequest, ChangeReplicaResponse, ChangeVotersRequest, ChangeVotersResponse,
-    CheckTransactionRequest, CheckTransactionResponse, DeadLettersRequest, DeadLettersResponse,
-    DigestRequest, DigestResponse, ForwardRequest, ForwardResponse, GivenUpRequest, GivenUpResponse,
-    HandOverRequest, HandOverResponse, HelloRequest, HelloResponse, ProbeRequest, ProbeResponse,
-    ReceiveRequest, ReceiveResponse, SnapshotChunk, SnapshotOffer, SnapshotOfferResponse, SnapshotResponse,
-    StatusRequest, StatusResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    CheckTransactionRequest, CheckTransactionResponse, ConfirmAloneRequest, ConfirmAloneResponse,
+    DeadLettersRequest, DeadLettersResponse, DigestRequest, DigestResponse, ForwardRequest, ForwardResponse,
+    GivenUpRequest, GivenUpResponse, HandOverRequest, HandOverResponse, HelloRequest, HelloResponse,
+    ProbeRequest, ProbeResponse, ReceiveRequest, ReceiveResponse, SnapshotChunk, SnapshotOffer,
+    SnapshotOfferResponse, SnapshotResponse, StatusRequest, StatusResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -399,6 +400,14 @@ impl Peer for PeerService {
     async fn given_up(&self, request: Request<GivenUpRequest>) -> Result<Response<GivenUpResponse>, Status> {
         self.member(request)?;
         self.rooms.membership.given_up_for_peer().await.map(Response::new)
+    }
+
+    async fn confirm_alone(
+        &self,
+        request: Request<ConfirmAloneRequest>,
+    ) -> Result<Response<ConfirmAloneResponse>, Status> {
+        let caller = Caller::of(&request).pass;
+        self.rooms.membership.confirm_alone(self.member(request)?, caller).await.map(Response::new)
     }
 }
 

@@ -14,8 +14,8 @@ const PUSH_TIER_SEEDS: std::ops::Range<u64> = TIER_SEEDS_FROM..TIER_SEEDS_FROM +
 const PUSH_MIRROR_SEEDS: std::ops::Range<u64> = MIRROR_SEEDS_FROM..MIRROR_SEEDS_FROM + 6;
 /// Each kind of episode is the first one of a seed.
 const PUSH_OPERATOR_SEEDS: std::ops::Range<u64> = OPERATOR_SEEDS_FROM..OPERATOR_SEEDS_FROM + 20;
-/// Each drill but the last. That one shows a known limit: the only voter of a broker group must reach the leader of `meta` itself.
-const PUSH_DRILL_SEEDS: std::ops::Range<u64> = DRILL_SEEDS_FROM..DRILL_SEEDS_FROM + 10;
+/// Each drill.
+const PUSH_DRILL_SEEDS: std::ops::Range<u64> = DRILL_SEEDS_FROM..DRILL_SEEDS_FROM + 11;
 const REGRESSIONS: &str = include_str!("regressions.txt");
 
 /// The seeds to run. Regressions come first.

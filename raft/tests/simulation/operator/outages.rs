@@ -6,8 +6,10 @@ use machine::names::RaftGroupId;
 use raft::simulation::{self, NameServer};
 
 use super::health::PATIENCE;
-use super::liveness::{AFTER_ELECTION, WITHOUT_ELECTION};
+use super::images::{Image, Medium};
+use super::liveness::{AFTER_ELECTION, AFTER_UNSEEN_RESTART, WITHOUT_ELECTION};
 use super::{Operator, Played};
+use crate::invariants::Held;
 
 impl Operator {
     pub(super) fn others(&self, than: &[usize]) -> Vec<usize> {
@@ -74,18 +76,37 @@ impl Operator {
     }
 
     /// The machine with the only replica of a broker group restarts while its link to the leader of `meta` is cut. A third
-    /// machine reaches both.
+    /// machine reaches both. The machine may first start with an earlier image, which only that leader can notice.
     pub(super) fn restart_behind_cut(&mut self) -> Played {
         let Some(holder) = self.holder_of_single_replica()? else { return Ok(false) };
         let others = self.others(&[holder]);
         let leader = *self.dice.pick(&others);
-        self.transfer_leader(RaftGroupId::META, self.site.machines[leader].id)?;
+        let third = self.others(&[holder, leader]);
+        self.transfer_leader(RaftGroupId::META, self.site.machines[third[0]].id)?;
+        let earlier = self.take_image(holder);
+        for group in self.status()?.groups.iter().filter(|group| group.placed.is_none()) {
+            self.transfer_leader(group.group, self.site.machines[leader].id)?;
+        }
         self.restore_health()?;
         self.site.cut(holder, leader, PATIENCE);
+        if self.dice.once_in(2) {
+            self.start_image_for_a_while(holder, &earlier)?;
+        }
         self.site.restart(holder, Duration::ZERO);
-        self.expect_service(&self.others(&[holder, leader]), AFTER_ELECTION)?;
+        self.expect_service(&third, AFTER_UNSEEN_RESTART)?;
         self.site.mend_links();
         Ok(true)
+    }
+
+    /// Then the operator puts the newest data back. Any message that the image has acknowledged is lost.
+    fn start_image_for_a_while(&mut self, at: usize, image: &Image) -> Held {
+        self.site.stop(at);
+        let newest = self.take_image(at);
+        self.put_image(at, image, Medium::Blocks);
+        self.site.start(at);
+        self.site.pass(AFTER_UNSEEN_RESTART)?;
+        self.put_image(at, &newest, Medium::Blocks);
+        self.trust(at)
     }
 
     /// The machine of a broker group with one replica.

@@ -11,6 +11,7 @@ use super::health::PATIENCE;
 use super::images::Medium;
 use super::liveness::AFTER_ELECTION;
 use super::{Operator, Played};
+use crate::invariants::Held;
 
 impl Operator {
     /// The only seed is removed, and its supervisor starts it again with the same configuration. It must join as a new node.
@@ -81,6 +82,14 @@ impl Operator {
         }));
     }
 
+    /// Vouches for the directory of a stopped machine.
+    pub(super) fn trust(&self, at: usize) -> Held {
+        let machine = &self.site.machines[at];
+        simulation::note(format_args!("on {}: cluster repair --trust", machine.name));
+        let trusted = Repair::begin(&machine.data, machine.id).and_then(|repair| repair.trust());
+        trusted.map(drop).map_err(|error| format!("cluster repair refuses an intact node: {error}"))
+    }
+
     /// A directory gets `repair --trust`, and is copied. The copy comes back later, and only a machine that lags runs beside it.
     pub(super) fn return_trusted_copy(&mut self) -> Played {
         let &[copied, lagging, witness] = &self.shuffled(self.site.in_service())[..] else {
@@ -91,10 +100,7 @@ impl Operator {
             self.site.stop(lagging);
         }
         self.site.stop(copied);
-        let machine = &self.site.machines[copied];
-        simulation::note(format_args!("on {}: cluster repair --trust", machine.name));
-        let trusted = Repair::begin(&machine.data, machine.id).and_then(|repair| repair.trust());
-        trusted.map_err(|error| format!("cluster repair refuses an intact node: {error}"))?;
+        self.trust(copied)?;
         let copy = self.take_image(copied);
         self.site.start(copied);
         self.await_ready(copied)?;
