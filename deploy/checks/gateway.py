@@ -35,14 +35,27 @@ def pod_complaints(spec: Json, sidecar: Json) -> list[str]:
     return complaints
 
 
+def name_complaints(made: list[Json], names: list[str], domain: str, ports: set[int]) -> list[str]:
+    """`names`: those of --nodes. The gateway must find all pods, and some of them without a new answer of the DNS."""
+    [nodes] = objects.of_kind(made, "StatefulSet")
+    services = {f"{service['metadata']['name']}.{domain}:8081": service["spec"] for service in objects.of_kind(made, "Service")}
+    complaints = []
+    if names[0] != f"{nodes['spec']['serviceName']}.{domain}:8081":
+        complaints.append("the first of --nodes is not the service with all pods")
+    fixed = [spec for name, spec in services.items() if name in names and spec.get("clusterIP") != "None"
+             and spec.get("publishNotReadyAddresses") and ports <= {port["port"] for port in spec["ports"]}]
+    if len({spec["selector"].get(objects.POD_NAME) for spec in fixed} - {None}) < min(3, nodes["spec"]["replicas"]):
+        complaints.append("after all pods were replaced, it would wait for the DNS")
+    return complaints
+
+
 def cluster_complaints(made: list[Json], spec: Json, sidecar: Json) -> list[str]:
     [nodes] = objects.of_kind(made, "StatefulSet")
     [node], config = nodes["spec"]["template"]["spec"]["containers"], objects.config_of(made)
     settings = {entry["name"]: entry.get("value") for entry in node["env"]}
     name = settings["LEDGERMQ_GRPC__ADVERTISE"].partition(":")[0]
-    complaints = []
-    if after("--nodes", sidecar["args"]) != f"{nodes['spec']['serviceName']}.{name.partition('.')[2]}:8081":
-        complaints.append("--nodes is not the service with all pods")
+    needed = {port["containerPort"] for port in node["ports"] if port["name"] in ("grpc", "broker")}
+    complaints = name_complaints(made, after("--nodes", sidecar["args"]).split(","), name.partition(".")[2], needed)
     if node["readinessProbe"].get("initialDelaySeconds", 0) * 2 <= 32:
         complaints.append("three pods can be replaced before the DNS has told it one new address")
     # It uses TLS as soon as there is a certificate, so that plaintext can be refused later.
@@ -52,7 +65,6 @@ def cluster_complaints(made: list[Json], spec: Json, sidecar: Json) -> list[str]
                for pod in (spec, nodes["spec"]["template"]["spec"])]
     if secrets[0] & secrets[1]:
         complaints.append("has a secret of the nodes")
-    needed = {port["containerPort"] for port in node["ports"] if port["name"] in ("grpc", "broker")}
     for policy in objects.of_kind(made, "NetworkPolicy"):
         # The rule after the one for the nodes.
         if closed := needed - {port["port"] for port in policy["spec"]["ingress"][1]["ports"]}:

@@ -17,6 +17,7 @@ CRDS = yaml.safe_load((HERE / "crds.yaml").read_text(encoding="utf-8"))
 VERSIONS = ("1.27", "1.31", "1.34")
 # The names that `--insecure` accepts, in the product's order.
 PROTECTIONS = ("plaintext", "access", "peers")
+POD_NAME = "statefulset.kubernetes.io/pod-name"
 
 
 def name_of(thing):
@@ -144,8 +145,10 @@ def agreement_complaints(objects):
     terms += [term["podAffinityTerm"] for term in anti.get("preferredDuringSchedulingIgnoredDuringExecution", [])]
     selectors += [("podAntiAffinity", term["labelSelector"]["matchLabels"]) for term in terms]
     tests = [test["metadata"]["labels"] for test in of_kind(objects, "Pod")]
+    # Kubernetes adds this label.
+    pods = [{**labels, POD_NAME: f"{nodes['metadata']['name']}-{ordinal}"} for ordinal in range(nodes["spec"]["replicas"])]
     for what, selector in selectors:
-        if not selects(selector, labels):
+        if not any(selects(selector, one) for one in pods):
             complaints.append(f"{what}: selects no node: {selector}")
         if any(selects(selector, test) for test in tests):
             complaints.append(f"{what}: selects the pod of the test")

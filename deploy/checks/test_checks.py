@@ -90,6 +90,7 @@ PLANTED = [
     (f"{TEMPLATES}/_gateway.tpl", "restartPolicy: Always", "", playground, "gateway: is no sidecar"),
     (f"{TEMPLATES}/_gateway.tpl", "127.0.0.1", "0.0.0.0", playground, "past the network policy"),
     (f"{TEMPLATES}/_gateway.tpl", '"ledgermq.domain"', '"ledgermq.clients"', playground, "not the service with all pods"),
+    (f"{TEMPLATES}/services.yaml", "    statefulset.kubernetes.io/pod-name: {{ $pod }}\n", "", playground, "would wait for the DNS"),
     (f"{TEMPLATES}/_gateway.tpl", "path: secret-key", "path: secret", everything, "gateway: LEDGERMQ_SECRET_KEY_FILE is"),
     (f"{TEMPLATES}/networkpolicy.yaml", "{{ .broker }}", "{{ .old }}", everything, "does not admit it to [10921]"),
     (f"{TEMPLATES}/networkpolicy.yaml", "definitionsSelector", "testSelector", everything, "does not admit its pod"),

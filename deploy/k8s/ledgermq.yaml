@@ -148,8 +148,8 @@ data:
               imagePullPolicy: IfNotPresent
               # A sidecar: it starts before the application, and ends after it.
               restartPolicy: Always
-              # This name also has the pods that are not ready yet, so the gateway knows a new pod before an old one ends.
-              args: [gateway, --nodes, "ledgermq-headless.ledgermq.svc.cluster.local:8081", --bind, "127.0.0.1:8081", --log-format, json]
+              # The first name has all pods, also those that are not ready yet. The others lead to single pods at addresses that stay.
+              args: [gateway, --nodes, "ledgermq-headless.ledgermq.svc.cluster.local:8081,ledgermq-0.ledgermq.svc.cluster.local:8081,ledgermq-1.ledgermq.svc.cluster.local:8081,ledgermq-2.ledgermq.svc.cluster.local:8081", --bind, "127.0.0.1:8081", --log-format, json]
               # The kubelet cannot reach loopback, so a command asks the cluster through the gateway. There is no other probe: a restart
               # would not bring a cluster back, and the application decides whether it is ready without one.
               startupProbe:
@@ -226,6 +226,81 @@ spec:
     - name: peer
       port: 8083
       targetPort: peer
+---
+# Leads to one pod, at an address that stays. Gateways find a replaced pod here, while the DNS still has its old address.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ledgermq-0
+  namespace: ledgermq
+  labels:
+    app.kubernetes.io/name: ledgermq
+    app.kubernetes.io/instance: ledgermq
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/part-of: ledgermq
+    app.kubernetes.io/component: gateways
+spec:
+  type: ClusterIP
+  # A gateway asks the node itself whether it can serve.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: ledgermq
+    app.kubernetes.io/instance: ledgermq
+    statefulset.kubernetes.io/pod-name: ledgermq-0
+  ports:
+    - name: grpc
+      port: 8081
+      targetPort: grpc
+---
+# Leads to one pod, at an address that stays. Gateways find a replaced pod here, while the DNS still has its old address.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ledgermq-1
+  namespace: ledgermq
+  labels:
+    app.kubernetes.io/name: ledgermq
+    app.kubernetes.io/instance: ledgermq
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/part-of: ledgermq
+    app.kubernetes.io/component: gateways
+spec:
+  type: ClusterIP
+  # A gateway asks the node itself whether it can serve.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: ledgermq
+    app.kubernetes.io/instance: ledgermq
+    statefulset.kubernetes.io/pod-name: ledgermq-1
+  ports:
+    - name: grpc
+      port: 8081
+      targetPort: grpc
+---
+# Leads to one pod, at an address that stays. Gateways find a replaced pod here, while the DNS still has its old address.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ledgermq-2
+  namespace: ledgermq
+  labels:
+    app.kubernetes.io/name: ledgermq
+    app.kubernetes.io/instance: ledgermq
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/part-of: ledgermq
+    app.kubernetes.io/component: gateways
+spec:
+  type: ClusterIP
+  # A gateway asks the node itself whether it can serve.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: ledgermq
+    app.kubernetes.io/instance: ledgermq
+    statefulset.kubernetes.io/pod-name: ledgermq-2
+  ports:
+    - name: grpc
+      port: 8081
+      targetPort: grpc
 ---
 # The name that clients dial. It has the addresses of all ready nodes, and each of them serves all requests. The service is
 # headless, because gRPC then knows all addresses, and tries the next one at once if one does not answer.
@@ -374,8 +449,8 @@ spec:
           # next pod.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
-            # Drains wait only for this probe, and the DNS may hide a new pod from gateways for 30 s. So replacing two pods must
-            # take longer, or the end of the third would leave gateways without a known node.
+            # Drains wait only for this probe, and the DNS may hide a new pod for 30 s. So replacing two pods must take longer, or
+            # the end of the third would leave no known node to a gateway that has only the name of the headless service.
             initialDelaySeconds: 20
             periodSeconds: 5
             timeoutSeconds: 3

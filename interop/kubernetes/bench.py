@@ -70,6 +70,8 @@ def report(outcome: Outcome) -> Outcome:
                  f"{outcome.send_pause_seconds} s, of a consumer {outcome.delivery_pause_seconds} s")
     elif outcome.acknowledged:
         text += f"; {outcome.acknowledged} acknowledged messages checked"
+    if outcome.resume_seconds is not None:
+        text += f"; all producers went on {outcome.resume_seconds} s after most pods had started"
     say(text)
     for violation in outcome.violations[:SHOWN_VIOLATIONS]:
         say(f"  VIOLATED: {violation[:300]}")
@@ -99,7 +101,8 @@ def play(options: argparse.Namespace, release: Release, outcomes: list[Outcome])
             if not is_older and not application.has_gateway:
                 application.add_gateway()
             # All topics share the log: one that is not tiered would keep it on the disks.
-            outcomes.append(report(traffic.during(name, functools.partial(action, stage), "tier" in options.scenarios)))
+            outcome = traffic.during(name, functools.partial(action, stage), "tier" in options.scenarios, name in scenarios.OUTAGES)
+            outcomes.append(report(outcome))
 
     began, name, sends = time.monotonic(), "all messages", traffic.sends
     if "restore" in options.scenarios:

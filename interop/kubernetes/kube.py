@@ -5,6 +5,7 @@ import os
 import pathlib
 import socket
 import ssl
+import struct
 import sys
 import urllib.request
 from typing import Any
@@ -98,6 +99,16 @@ class Kubernetes:
         """Asks the API server. That is far cheaper than starting kubectl, so waiting takes no time from the nodes."""
         with urllib.request.urlopen(API + path, timeout=30, context=self.tls) as answer:
             return bytes(answer.read())
+
+    def cached_for(self, name: str) -> int:
+        """The seconds for which the DNS will repeat its present answer for a name."""
+        labels = b"".join(bytes([len(label)]) + label for label in name.encode().split(b"."))
+        with socket.socket(type=socket.SOCK_DGRAM) as resolver:
+            resolver.settimeout(5)
+            # One question, for addresses of IPv4.
+            resolver.sendto(struct.pack("!6H", 1, 0x100, 1, 0, 0, 0) + labels + struct.pack("!B2H", 0, 1, 1), (CONTROL, 53))
+            # The last record ends with its time to live, the length of the address, and the address.
+            return int.from_bytes(resolver.recv(4096)[-10:-6], "big")
 
     def get(self, path: str) -> Json:
         return dict(json.loads(self.read(path)))

@@ -1,6 +1,7 @@
 """A release of the chart with all protections, operated with the commands of docs/kubernetes.md."""
 
 import base64
+import datetime
 import json
 import pathlib
 import secrets
@@ -16,6 +17,7 @@ from testbench.commands import BenchError, attempt, run, until
 
 NAME = "ledgermq"
 HOST = f"{NAME}.{NAME}.svc.cluster.local"
+PODS_HOST = f"{NAME}-headless.{NAME}.svc.cluster.local"
 REMOTING_HOST = f"{NAME}-remoting.{NAME}.svc.cluster.local"
 CHART = tools.ROOT / "deploy/helm/ledgermq"
 BUCKET = "bench"
@@ -47,7 +49,7 @@ class Release:
                           "metadata": {"name": NAME, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
         self.secret("access", {"seal-key": run(binary, "acl", "new-key").strip(), "admin-secret": self.admin_secret})
         self.tls_secret("clients", self.authority, HOST)
-        self.tls_secret("peers", Authority(self.work / "peers-authority"), f"*.{NAME}-headless.{NAME}.svc.cluster.local")
+        self.tls_secret("peers", Authority(self.work / "peers-authority"), f"*.{PODS_HOST}")
         self.s3_secret = secrets.token_hex(16)
         self.secret("bucket", {"AWS_ENDPOINT_URL": S3, "AWS_REGION": "us-east-1", "AWS_ACCESS_KEY_ID": "nodes",
                                "AWS_SECRET_ACCESS_KEY": self.s3_secret})
@@ -103,6 +105,11 @@ class Release:
 
     def pods(self) -> list[Json]:
         return list(self.kubernetes.get(f"/api/v1/namespaces/{NAME}/pods?labelSelector=app.kubernetes.io/name%3D{NAME}")["items"])
+
+    def majority_started_ns(self) -> int:
+        """When most pods had their present process. Kubernetes rounds the times down to seconds."""
+        starts = sorted(pod["status"]["containerStatuses"][0]["state"]["running"]["startedAt"] for pod in self.pods())
+        return int(datetime.datetime.fromisoformat(starts[len(starts) // 2]).timestamp()) * 10**9
 
     def machine_of(self, ordinal: int) -> int:
         host = self.pod(ordinal)["spec"]["nodeName"]

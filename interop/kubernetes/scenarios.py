@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 import machine
 from application import Application
-from kube import is_ready
-from release import BUCKET, NAME, Release, pod_name
+from kube import DNS_CACHE_SECONDS, is_ready
+from release import BUCKET, NAME, PODS_HOST, Release, pod_name
 from testbench.commands import BenchError, run, until
 from traffic import KINDS
 
@@ -63,6 +63,15 @@ def drain(stage: Stage) -> None:
 
 def force_delete(stage: Stage) -> None:
     replace_pod(stage.release, stage.release.leader(), "--force", "--grace-period=0")
+
+
+def delete_all(stage: Stage) -> None:
+    """Every pod at once, just after the DNS has cached their addresses."""
+    release = stage.release
+    until("a new answer of the DNS", lambda: release.kubernetes.cached_for(PODS_HOST) >= DNS_CACHE_SECONDS - 2)
+    old = {pod["metadata"]["uid"] for pod in release.pods()}
+    run("kubectl", "delete", "pod", "--selector", f"app.kubernetes.io/name={NAME}", "--now", "--wait=false")
+    until("new pods", lambda: old.isdisjoint(pod["metadata"]["uid"] for pod in release.pods()))
 
 
 def lose_volume_of(release: Release, ordinal: int) -> None:
@@ -183,6 +192,8 @@ def restore(stage: Stage) -> None:
 
 SCENARIOS: dict[str, Callable[[Stage], None]] = {
     action.__name__.replace("_", "-"): action
-    for action in (upgrade, drain, force_delete, lose_volume, lose_first_volume, power, dead_machine, scale, evict_in_update, tier,
-                   backup)
+    for action in (upgrade, drain, force_delete, delete_all, lose_volume, lose_first_volume, power, dead_machine, scale,
+                   evict_in_update, tier, backup)
 }
+# In all other scenarios a majority runs at all times.
+OUTAGES = {"delete-all"}

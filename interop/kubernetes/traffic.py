@@ -32,6 +32,8 @@ class Outcome:
     # The longest times in which one producer got no acknowledgement, and one consumer no message.
     send_pause_seconds: float | None = None
     delivery_pause_seconds: float | None = None
+    # After an outage: the time from the start of most pods until the last producer got an acknowledgement.
+    resume_seconds: float | None = None
     violations: list[str] = dataclasses.field(default_factory=list)
 
 
@@ -82,7 +84,7 @@ class Traffic:
                 raise BenchError(f"a client could not start: {deaths[0]}")
         return programs
 
-    def during(self, name: str, action: Callable[[], None], is_tiered: bool) -> Outcome:
+    def during(self, name: str, action: Callable[[], None], is_tiered: bool, is_outage: bool) -> Outcome:
         """Each scenario has new clients and topics, so a client that hangs does not spoil the next one."""
         for kind, type_ in KINDS.items():
             self.release.ledgermq("topic", "create", f"{name}-{kind}", "--type", type_, *(["--tier"] if is_tiered else []))
@@ -115,15 +117,21 @@ class Traffic:
         self.sends += sends
         pauses = [max(longest_pause(progress_of(stream, events), from_ns, until_ns) for program in programs
                       for stream in program.streams) for programs in (producers, consumers)]
-        # A majority lives in every scenario.
         failed = [send for send in sends if not send["ok"]]
+        resumed_ns, resume_seconds = 0, None
+        if is_outage:
+            started_ns = self.release.majority_started_ns()
+            resumed_ns = max(min((at for at in progress_of(stream, events) if at > started_ns), default=until_ns)
+                             for program in producers for stream in program.streams)
+            resume_seconds = round((resumed_ns - started_ns) / 1e9, 1)
         # Only a gateway can hide the end of a node from a client that tries once.
         avoidable = [f"the send of {send['key']} failed: {' '.join(send['error'].split())}" for send in failed
-                     if self.application.has_gateway or not send["stream"].startswith("produce:chosen:")]
+                     if send["start_ns"] > resumed_ns
+                     and (self.application.has_gateway or not send["stream"].startswith("produce:chosen:"))]
         violations = [*self.audit(sends), *(f"{stream} has not gone on" for stream in stuck), *avoidable, *undelivered(),
                       *checks.clients_lived(events, []), *checks.order_holds(events)]
         return Outcome(name, round((whole_ns - from_ns) / 1e9), len(sends) - len(failed), len(failed), pauses[0], pauses[1],
-                       violations)
+                       resume_seconds, violations)
 
     def audit(self, sends: list[Json]) -> list[str]:
         """Compares what the topics have with these sends."""

@@ -42,6 +42,8 @@ pub const BUSY_SILENCES: u32 = 5;
 pub const ALONE_SILENCE: Duration = Duration::from_secs(15);
 /// Time for a report of a node that still sends to its clients. Then it is asked over a new connection.
 pub const REPORT_WAIT: Duration = Duration::from_secs(20);
+/// Time for one attempt to open a connection. The next attempt may take another way.
+pub const CONNECT_WAIT: Duration = SILENCE_MAX;
 /// Pause before a node that does not answer is asked again.
 pub const WATCH_RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The same for a server that does not understand a gateway.

@@ -102,7 +102,7 @@ impl Linker<'_> {
 /// # Errors
 /// The connection failed, or another server answers.
 pub async fn greet(address: SocketAddr, greeting: Greeting) -> io::Result<(TcpStream, Report)> {
-    let mut stream = TcpStream::connect(address).await?;
+    let mut stream = until_answered(|| TcpStream::connect(address)).await?;
     stream.set_nodelay(true)?;
     // A reset at the end: otherwise the kernel would deliver old requests to a lost node when it returns.
     rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO))?;
@@ -111,8 +111,37 @@ pub async fn greet(address: SocketAddr, greeting: Greeting) -> io::Result<(TcpSt
     Ok((stream, report))
 }
 
+/// Begins a new attempt whenever one gets no answer. The kernel would repeat the old one ever more rarely, and a NAT, such as a service
+/// of Kubernetes, would keep leading it to a machine that is gone.
+async fn until_answered<F: Future>(attempt: impl Fn() -> F) -> F::Output {
+    loop {
+        if let Ok(answer) = timeout(limits::CONNECT_WAIT, attempt()).await {
+            return answer;
+        }
+    }
+}
+
 /// An address for a greeting. A listener for IPv6 shows its IPv4 clients in a form that they cannot dial.
 pub fn dialled(address: SocketAddr) -> Dialled {
     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
     Dialled::new(&address.to_string()).expect("the address of a socket has a port")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_attempt_without_an_answer_is_replaced() {
+        let attempts = Cell::new(0);
+        let attempt = || async {
+            if attempts.replace(attempts.get() + 1) == 0 {
+                std::future::pending::<()>().await;
+            }
+            attempts.get()
+        };
+        assert_eq!(until_answered(attempt).await, 2);
+    }
 }

@@ -135,6 +135,8 @@ struct Candidate {
     node: Arc<Node>,
     report: Report,
     rank: Rank,
+    /// See [`Seen::given`].
+    given: Option<usize>,
 }
 
 impl Known {
@@ -157,7 +159,7 @@ impl Known {
                 send_away(node, leave, is_new);
             }
             if let Some((rank, report)) = rank.zip(seen.last) {
-                candidates.push(Candidate { node: node.clone(), report, rank });
+                candidates.push(Candidate { node: node.clone(), report, rank, given: seen.given });
             }
         }
         candidates
@@ -254,7 +256,8 @@ impl Nodes {
         self.candidates().iter().any(|other| other.node.address != than.address && !other.rank.is_late)
     }
 
-    /// The best node for a client, except those that were `tried`. Of equal nodes, the one with the fewest clients.
+    /// The best node for a client, except those that were `tried`. Of equal nodes, the one with the fewest clients. A node with
+    /// several addresses counts once, under the first name in `--nodes`.
     pub fn choose(&self, protocol: &Protocol, tried: &[SocketAddr]) -> Option<Choice> {
         // Locked until the client counts, so that no decision in between misses it.
         let mut known = self.known();
@@ -265,6 +268,9 @@ impl Nodes {
             };
             (port != 0 && !tried.contains(&candidate.node.address)).then_some((candidate, port))
         });
+        let (mut candidates, mut runs) = (candidates.collect::<Vec<_>>(), BTreeSet::new());
+        candidates.sort_by_key(|(candidate, _)| (candidate.rank, candidate.given.unwrap_or(usize::MAX)));
+        let candidates = candidates.into_iter().filter(|(candidate, _)| runs.insert(candidate.report.run));
         // By chance among equals: otherwise all gateways with one client would choose the same node.
         let (Candidate { node, report, .. }, port) = candidates.min_by_key(|(candidate, _)| {
             (candidate.rank, candidate.node.clients.load(Ordering::Relaxed), rand::random::<u32>())
@@ -324,6 +330,18 @@ pub mod tests {
         assert_eq!(chosen(&nodes), Some(2));
         assert!(!nodes.has_other(&second) && nodes.has_other(&first));
         assert!(nodes.choose(&Protocol::Older { broker_port: 1, advertise: None }, &[]).is_none());
+    }
+
+    #[test]
+    fn the_second_address_of_a_node_gets_clients_only_while_the_first_does_not_answer() {
+        let nodes = Nodes::new(Duration::MAX);
+        let [second, first] = [1, 2].map(|port| given(&nodes, ([127, 0, 0, 1], port).into()));
+        second.state().seen.given = Some(1);
+        nodes.set_report(&second, first.report());
+        let choices: Vec<Choice> = (0..2).filter_map(|_| nodes.choose(&Protocol::Grpc, &[])).collect();
+        assert_eq!(choices.iter().map(|choice| choice.address.port()).collect::<Vec<_>>(), [2, 2]);
+        nodes.set_report(&first, None);
+        assert_eq!(chosen(&nodes), Some(1));
     }
 
     #[test]

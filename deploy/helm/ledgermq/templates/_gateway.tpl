@@ -3,14 +3,18 @@
 {{- define "ledgermq.gateway" -}}
 {{- $tls := include "ledgermq.tlsSecret" . -}}
 {{- $user := .Values.access.secretName -}}
+{{- $nodes := list (printf "%s:8081" (include "ledgermq.domain" .)) -}}
+{{- range $ordinal := until (int (include "ledgermq.fixedPods" .)) -}}
+{{- $nodes = append $nodes (printf "%s-%d.%s.svc.%s:8081" (include "ledgermq.fullname" $) $ordinal $.Release.Namespace $.Values.cluster.dnsDomain) -}}
+{{- end -}}
 initContainers:
   - name: ledgermq-gateway
     image: {{ include "ledgermq.image" . | quote }}
     imagePullPolicy: {{ .Values.image.pullPolicy }}
     # A sidecar: it starts before the application, and ends after it.
     restartPolicy: Always
-    # This name also has the pods that are not ready yet, so the gateway knows a new pod before an old one ends.
-    args: [gateway, --nodes, "{{ include "ledgermq.domain" . }}:8081", --bind, "127.0.0.1:8081", --log-format, {{ .Values.logs.format }}]
+    # The first name has all pods, also those that are not ready yet. The others lead to single pods at addresses that stay.
+    args: [gateway, --nodes, {{ join "," $nodes | quote }}, --bind, "127.0.0.1:8081", --log-format, {{ .Values.logs.format }}]
     {{- if or $tls $user }}
     env:
       {{- if $tls }}

@@ -24,6 +24,11 @@
 {{ include "ledgermq.fullname" . }}.{{ .Release.Namespace }}.svc.{{ .Values.cluster.dnsDomain }}
 {{- end }}
 
+{{/* The number of pods that have a service of their own. Each node serves all requests, so gateways need only one that runs. */}}
+{{- define "ledgermq.fixedPods" -}}
+{{ min 3 (int .Values.replicas) }}
+{{- end }}
+
 {{/* The section `remoting` of the configuration, with the defaults of this chart. Empty unless clients of RocketMQ 4 are served.
      All pods tell these clients the name of one service: a client whose pod is gone finds another one at the same address. */}}
 {{- define "ledgermq.remoting" -}}

@@ -42,6 +42,36 @@ spec:
     - name: peer
       port: 8083
       targetPort: peer
+{{- range $ordinal := until (int (include "ledgermq.fixedPods" .)) }}
+{{- $pod := printf "%s-%d" (include "ledgermq.fullname" $) $ordinal }}
+---
+# Leads to one pod, at an address that stays. Gateways find a replaced pod here, while the DNS still has its old address.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $pod }}
+  namespace: {{ $.Release.Namespace }}
+  labels:
+    {{- include "ledgermq.labels" $ | nindent 4 }}
+    app.kubernetes.io/component: gateways
+spec:
+  type: ClusterIP
+  # A gateway asks the node itself whether it can serve.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "ledgermq.selector" $ | nindent 4 }}
+    statefulset.kubernetes.io/pod-name: {{ $pod }}
+  ports:
+    - name: grpc
+      port: 8081
+      targetPort: grpc
+    {{- with include "ledgermq.remotingPorts" $ | fromYaml }}
+    # A gateway dials the port that the node reports.
+    - name: broker
+      port: {{ .broker }}
+      targetPort: broker
+    {{- end }}
+{{- end }}
 ---
 # The name that clients dial. It has the addresses of all ready nodes, and each of them serves all requests. The service is
 # headless, because gRPC then knows all addresses, and tries the next one at once if one does not answer.

@@ -181,8 +181,8 @@ spec:
           # next pod.
           readinessProbe:
             httpGet: {path: /readyz, port: http{{ $scheme }}}
-            # Drains wait only for this probe, and the DNS may hide a new pod from gateways for 30 s. So replacing two pods must
-            # take longer, or the end of the third would leave gateways without a known node.
+            # Drains wait only for this probe, and the DNS may hide a new pod for 30 s. So replacing two pods must take longer, or
+            # the end of the third would leave no known node to a gateway that has only the name of the headless service.
             initialDelaySeconds: 20
             periodSeconds: 5
             timeoutSeconds: 3
