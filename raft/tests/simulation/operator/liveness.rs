@@ -14,9 +14,6 @@ use crate::invariants::Held;
 
 /// The bound if the fault may cost a leader: the timeout of an election, a second one after a split vote, and a repeated send.
 pub const AFTER_ELECTION: Duration = Duration::from_secs(5);
-/// The bound if a new process needs the leader of `meta` to admit it, and that leader has not seen the old one end. It waits up to 6 s
-/// for a ping, because the old one may still run.
-pub const AFTER_UNSEEN_RESTART: Duration = Duration::from_secs(8);
 /// The bound if each Raft group keeps its leader.
 pub const WITHOUT_ELECTION: Duration = Duration::from_secs(2);
 /// The time in which new rounds begin. A fault may show only when a timer ends.

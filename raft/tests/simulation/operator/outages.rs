@@ -7,9 +7,12 @@ use raft::simulation::{self, NameServer};
 
 use super::health::PATIENCE;
 use super::images::{Image, Medium};
-use super::liveness::{AFTER_ELECTION, AFTER_UNSEEN_RESTART, WITHOUT_ELECTION};
+use super::liveness::{AFTER_ELECTION, WITHOUT_ELECTION};
 use super::{Operator, Played};
 use crate::invariants::Held;
+
+/// Well above the time after which the newest data would serve.
+const IMAGE_RUNS_FOR: Duration = Duration::from_secs(8);
 
 impl Operator {
     pub(super) fn others(&self, than: &[usize]) -> Vec<usize> {
@@ -93,7 +96,7 @@ impl Operator {
             self.start_image_for_a_while(holder, &earlier)?;
         }
         self.site.restart(holder, Duration::ZERO);
-        self.expect_service(&third, AFTER_UNSEEN_RESTART)?;
+        self.expect_service(&third, AFTER_ELECTION)?;
         self.site.mend_links();
         Ok(true)
     }
@@ -104,7 +107,7 @@ impl Operator {
         let newest = self.take_image(at);
         self.put_image(at, image, Medium::Blocks);
         self.site.start(at);
-        self.site.pass(AFTER_UNSEEN_RESTART)?;
+        self.site.pass(IMAGE_RUNS_FOR)?;
         self.put_image(at, &newest, Medium::Blocks);
         self.trust(at)
     }
