@@ -188,6 +188,20 @@ def check_scaling(checks, helm):
     checks.part("scaling changes no pod; a changed configuration restarts them", complaints)
 
 
+def check_names(checks, helm):
+    """Checks that numbered releases can share a namespace, and that a long name leaves the services valid and distinct."""
+
+    def names(fullname):
+        made = render(helm, "--set", f"fullnameOverride={fullname}", *PLAYGROUND)
+        return [thing["metadata"]["name"] for thing in objects.of_kind(made, "Service")]
+
+    complaints = [f"two releases have the service {name}" for name in set(names("mq")) & set(names("mq-2"))]
+    longest = names("m" * 63)
+    if len(set(longest)) < len(longest) or max(map(len, longest)) > 63:
+        complaints.append(f"the services of a release with a long name are invalid: {longest}")
+    checks.part("the names of services are valid, and differ between releases", complaints)
+
+
 def check_shrinking(checks, helm):
     checks.part("fewer replicas are refused with the steps, unless they are safe", shrinking.complaints(helm, CHART))
 
@@ -489,6 +503,7 @@ def main():
         check_set(checks, arguments.helm, name, values)
     check_refusals(checks, arguments.helm)
     check_scaling(checks, arguments.helm)
+    check_names(checks, arguments.helm)
     check_shrinking(checks, arguments.helm)
     check_documented(checks)
     check_users(checks, arguments.helm)

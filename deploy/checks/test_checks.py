@@ -39,7 +39,7 @@ def compose(checks, tools):
 
 playground, everything, mixed = on_set("playground"), on_set("all"), on_set("mixed")
 refusals, scaling = with_helm(check.check_refusals), with_helm(check.check_scaling)
-users = with_helm(check.check_users)
+users, names = with_helm(check.check_users), with_helm(check.check_names)
 files, plain, versions = with_helm(check.check_files), without(check.check_plain), without(check.check_versions)
 values, examples = without(check.check_values), without(check.check_examples)
 unit, documented = without(check.check_unit), without(check.check_documented)
@@ -91,6 +91,7 @@ PLANTED = [
     (f"{TEMPLATES}/_gateway.tpl", "127.0.0.1", "0.0.0.0", playground, "past the network policy"),
     (f"{TEMPLATES}/_gateway.tpl", '"ledgermq.domain"', '"ledgermq.clients"', playground, "not the service with all pods"),
     (f"{TEMPLATES}/services.yaml", "    statefulset.kubernetes.io/pod-name: {{ $pod }}\n", "", playground, "would wait for the DNS"),
+    (f"{TEMPLATES}/services.yaml", "}}-pod-{{", "}}-{{", names, "two releases have the service mq-2"),
     (f"{TEMPLATES}/_gateway.tpl", "path: secret-key", "path: secret", everything, "gateway: LEDGERMQ_SECRET_KEY_FILE is"),
     (f"{TEMPLATES}/networkpolicy.yaml", "{{ .broker }}", "{{ .old }}", everything, "does not admit it to [10921]"),
     (f"{TEMPLATES}/networkpolicy.yaml", "definitionsSelector", "testSelector", everything, "does not admit its pod"),

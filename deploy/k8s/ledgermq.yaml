@@ -149,7 +149,7 @@ data:
               # A sidecar: it starts before the application, and ends after it.
               restartPolicy: Always
               # The first name has all pods, also those that are not ready yet. The others lead to single pods at addresses that stay.
-              args: [gateway, --nodes, "ledgermq-headless.ledgermq.svc.cluster.local:8081,ledgermq-0.ledgermq.svc.cluster.local:8081,ledgermq-1.ledgermq.svc.cluster.local:8081,ledgermq-2.ledgermq.svc.cluster.local:8081", --bind, "127.0.0.1:8081", --log-format, json]
+              args: [gateway, --nodes, "ledgermq-headless.ledgermq.svc.cluster.local:8081,ledgermq-pod-0.ledgermq.svc.cluster.local:8081,ledgermq-pod-1.ledgermq.svc.cluster.local:8081,ledgermq-pod-2.ledgermq.svc.cluster.local:8081", --bind, "127.0.0.1:8081", --log-format, json]
               # The kubelet cannot reach loopback, so a command asks the cluster through the gateway. There is no other probe: a restart
               # would not bring a cluster back, and the application decides whether it is ready without one.
               startupProbe:
@@ -231,7 +231,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: ledgermq-0
+  name: ledgermq-pod-0
   namespace: ledgermq
   labels:
     app.kubernetes.io/name: ledgermq
@@ -256,7 +256,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: ledgermq-1
+  name: ledgermq-pod-1
   namespace: ledgermq
   labels:
     app.kubernetes.io/name: ledgermq
@@ -281,7 +281,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: ledgermq-2
+  name: ledgermq-pod-2
   namespace: ledgermq
   labels:
     app.kubernetes.io/name: ledgermq

@@ -5,7 +5,7 @@
 {{- $user := .Values.access.secretName -}}
 {{- $nodes := list (printf "%s:8081" (include "ledgermq.domain" .)) -}}
 {{- range $ordinal := until (int (include "ledgermq.fixedPods" .)) -}}
-{{- $nodes = append $nodes (printf "%s-%d.%s.svc.%s:8081" (include "ledgermq.fullname" $) $ordinal $.Release.Namespace $.Values.cluster.dnsDomain) -}}
+{{- $nodes = append $nodes (printf "%s-pod-%d.%s.svc.%s:8081" (include "ledgermq.fullname" $) $ordinal $.Release.Namespace $.Values.cluster.dnsDomain) -}}
 {{- end -}}
 initContainers:
   - name: ledgermq-gateway

@@ -44,12 +44,13 @@ spec:
       targetPort: peer
 {{- range $ordinal := until (int (include "ledgermq.fixedPods" .)) }}
 {{- $pod := printf "%s-%d" (include "ledgermq.fullname" $) $ordinal }}
+{{- /* Not the pod's own name: that may be the name of another release, and so of its service for clients. */}}
 ---
 # Leads to one pod, at an address that stays. Gateways find a replaced pod here, while the DNS still has its old address.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $pod }}
+  name: {{ include "ledgermq.fullname" $ }}-pod-{{ $ordinal }}
   namespace: {{ $.Release.Namespace }}
   labels:
     {{- include "ledgermq.labels" $ | nindent 4 }}
