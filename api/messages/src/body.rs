@@ -1,49 +1,21 @@
 //! Prints message bodies: text as text, other bytes in hex. Compressed bodies are decompressed first.
 
 use std::borrow::Cow;
-use std::io::{ErrorKind, Read};
 
-use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
 use serde_json::{Map, Value};
 use wire::hex::hex;
+use wire::packed::{self, GZIP, ZLIB};
 use wire::printable::one_line;
 
 use super::limits::BODY_BYTES_MAX;
 
 /// Maximum size of a decompressed body. A larger one is printed compressed.
 const UNPACKED_BYTES_MAX: usize = 64 << 20;
-/// The first bytes of a gzip file.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
-/// The first byte of zlib, which clients of RocketMQ 4 use. The protocol calls both gzip.
-const ZLIB: u8 = 0x78;
 
-/// Whether a body is compressed with zlib. The first two bytes may also begin a text.
-fn is_zlib(body: &[u8]) -> bool {
+/// Whether a body seems to be compressed. The first two bytes of zlib may also begin a text.
+fn seems_packed(body: &[u8]) -> bool {
     let is_binary = || std::str::from_utf8(body).is_err_and(|error| error.error_len().is_some());
-    matches!(body, [ZLIB, 0x01 | 0x5e | 0x9c | 0xda, ..]) && is_binary()
-}
-
-/// Decompresses a body, up to `most` bytes. The flag says whether these are all. `None` if it is not compressed, is damaged,
-/// or has other bytes after its end. A gzip file can have several members.
-fn decompressed(body: &[u8], most: usize) -> Option<(Vec<u8>, bool)> {
-    // One more than the limit, to see whether there are more.
-    let limit = most as u64 + 1;
-    let (mut plain, mut rest) = (Vec::new(), body);
-    let read = if body.starts_with(&GZIP) {
-        MultiGzDecoder::new(&mut rest).take(limit).read_to_end(&mut plain)
-    } else if is_zlib(body) {
-        ZlibDecoder::new(&mut rest).take(limit).read_to_end(&mut plain)
-    } else {
-        return None;
-    };
-    let is_whole = match read {
-        Ok(_) if plain.len() > most => false,
-        Ok(_) if rest.is_empty() => true,
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof && !plain.is_empty() => false,
-        Ok(_) | Err(_) => return None,
-    };
-    plain.truncate(most);
-    Some((plain, is_whole))
+    body.starts_with(&GZIP) || (matches!(body, [ZLIB, 0x01 | 0x5e | 0x9c | 0xda, ..]) && is_binary())
 }
 
 /// The decompressed body if it was compressed; otherwise the body as it is, which is borrowed.
@@ -60,7 +32,7 @@ pub fn contains(body: &[u8], text: &str) -> bool {
 pub fn line(body: &[u8], characters: usize) -> String {
     // A character has four bytes at most.
     let most = characters * 4;
-    let decompressed = decompressed(body, most);
+    let decompressed = seems_packed(body).then(|| packed::start(body, most)).flatten();
     let plain = decompressed.as_ref().map_or(body, |(plain, _)| plain.as_slice());
     let start = &plain[..plain.len().min(most)];
     let text = match std::str::from_utf8(start) {
@@ -114,7 +86,7 @@ pub fn exact(body: &[u8], is_compressed: bool) -> Option<Cow<'_, [u8]>> {
 
 /// The whole decompressed body, if it has at most `most` bytes.
 fn undone(body: &[u8], most: usize) -> Option<Vec<u8>> {
-    decompressed(body, most).and_then(|(plain, is_whole)| is_whole.then_some(plain))
+    seems_packed(body).then(|| packed::whole(body, most)).flatten()
 }
 
 /// The body as text, or a description of its bytes.

@@ -8,6 +8,7 @@ pub mod localized;
 pub mod message_id;
 pub mod moment;
 pub mod old_names;
+pub mod packed;
 pub mod plural;
 pub mod printable;
 pub mod properties;

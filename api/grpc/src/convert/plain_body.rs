@@ -3,17 +3,12 @@
 //! Clients of RocketMQ 4 compress with zlib. The protocol calls that gzip, and most clients read both. The one for Node.js fails with
 //! all messages of a response, and the one for Rust unpacks nothing.
 
-use std::io::Read;
-
 use broker::caller::ClientLanguage;
-use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
 use proto::v2::{Encoding, Message};
 use wire::limits::BODY_BYTES_MAX;
+use wire::packed::{self, ZLIB};
 
 use crate::convert::delivered::digest;
-
-/// The first byte of zlib.
-pub const ZLIB: u8 = 0x78;
 
 /// Whether the client needs such bodies unpacked.
 pub fn cannot_read_zlib(language: ClientLanguage) -> bool {
@@ -37,15 +32,8 @@ pub fn unpack_for(language: ClientLanguage, message: &mut Message) {
 
 /// The content of a body in gzip or zlib. `None` if the body is damaged, has bytes after its end, or its content is larger than a
 /// body may be.
-pub fn unpacked(mut body: &[u8]) -> Option<Vec<u8>> {
-    let decoder: Box<dyn Read + '_> = match body.first() {
-        Some(&ZLIB) => Box::new(ZlibDecoder::new(&mut body)),
-        _ => Box::new(MultiGzDecoder::new(&mut body)),
-    };
-    let mut content = Vec::new();
-    // One more than the limit, to see whether there are more.
-    decoder.take(BODY_BYTES_MAX as u64 + 1).read_to_end(&mut content).ok()?;
-    (content.len() <= BODY_BYTES_MAX && body.is_empty()).then_some(content)
+pub fn unpacked(body: &[u8]) -> Option<Vec<u8>> {
+    packed::whole(body, BODY_BYTES_MAX)
 }
 
 #[cfg(test)]

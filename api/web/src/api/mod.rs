@@ -42,7 +42,6 @@ use broker::connections::Peer;
 use broker::{Broker, Caller};
 use bytes::Bytes;
 use credentials::signature::AUTHORIZATION;
-use grpc::convert::plain_body::ZLIB;
 use grpc::convert::status::ToStatus;
 use machine::access::{Action, User};
 use prost::Message as _;
@@ -52,6 +51,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use wire::packed::ZLIB;
 
 use crate::limits::{BODY_BYTES_MAX, LOGIN_BYTES_MAX};
 use crate::metrics::Exporter;
