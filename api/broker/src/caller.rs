@@ -87,6 +87,7 @@ impl Caller {
             language: self.language,
             version: self.version.clone(),
             address: self.peer().map(|peer| peer.address.to_string()).unwrap_or_default(),
+            source: self.source(),
             is_direct: self.peer().is_some_and(Peer::is_direct),
         }
     }
@@ -145,6 +146,8 @@ pub struct ClientFacts {
     pub version: String,
     /// The address that its requests come from.
     pub address: String,
+    /// The same without the port.
+    pub source: Option<IpAddr>,
     /// See [`Peer::is_direct`].
     pub is_direct: bool,
 }

@@ -13,8 +13,12 @@ pub const GATEWAY_REPORT_PAUSE: Duration = Duration::from_millis(20);
 
 // Clients.
 
-/// Maximum client sessions of this node.
+/// Places for the client sessions of this node.
 pub const SESSIONS_MAX: usize = 100_000;
+/// A session has one place, and one more for each such amount of its topics and filters.
+pub const SESSION_PLACE_BYTES: usize = 4 << 10;
+/// Locked queues that a node knows.
+pub const QUEUE_LOCKS_MAX: usize = 1 << 20;
 /// A client that is silent for this time is removed.
 pub const SESSION_EXPIRY: Duration = Duration::from_secs(120);
 /// The same for a client whose last telemetry stream is closed. Heartbeats come every 10 s; the Rust client's every 30 s.
@@ -121,11 +125,9 @@ pub const ERROR_BYTES_MAX: usize = 4 << 10;
 pub const SMALL_ANSWER_BYTES: usize = 2 << 10;
 /// The answer to a read is refused at the limit if it is larger than this.
 pub const LARGE_ANSWER_BYTES: usize = 256 << 10;
-/// Other answers are refused at this many times the limit.
+/// Other answers are refused at this many times the limit, and so are resources that one address may use up.
 pub const OVERDRAFT_TIMES: usize = 2;
-/// Interval between looks for room, for the next piece of an answer.
-pub const ANSWER_ROOM_LOOK_EVERY: Duration = Duration::from_millis(20);
-/// Longest wait for that room. The leases run meanwhile, and so does the time limit of the client.
+/// Longest wait for room, for the next piece of an answer. The leases run meanwhile, and so does the time limit of the client.
 pub const ANSWER_ROOM_WAIT_MAX: Duration = Duration::from_millis(500);
 
 // Messages and names.
@@ -161,6 +163,10 @@ pub const ORPHAN_RECOVERY_MAX: Duration = Duration::from_secs(3600);
 
 /// Lite topics of one topic that one client may subscribe to, for one consumer group.
 pub const LITE_SUBSCRIPTION_QUOTA: usize = 1_000;
+/// Places for the subscriptions that a node knows. Each lite topic of a subscription has one, of about 40 bytes.
+pub const LITE_PLACES_MAX: usize = 8_000_000;
+/// Further places of each subscription, for the id of its client.
+pub const LITE_SUBSCRIPTION_PLACES: usize = 32;
 /// A subscription to lite topics expires if the client does not repeat it within this time. Official clients repeat it every 30
 /// s.
 pub const LITE_SILENCE_MAX: Duration = Duration::from_secs(120);

@@ -3,6 +3,7 @@
 //! The query and its response are JSON.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,6 @@ use raft::node::{ClockReport, MirrorReports};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::Broker;
 use crate::connections::usage::LimitedResource;
 use crate::limits::{CLIENT_ANSWER_WAIT, EDGE_ANSWER_WAIT};
 use crate::meters::history::{HistorySample, Subject};
@@ -25,6 +25,7 @@ use crate::reports::usage::{self, TopicTotals};
 use crate::session::command::execute;
 use crate::session::lite::LiteSubscription;
 use crate::session::report::ClientReport;
+use crate::{Broker, Caller};
 
 pub use crate::reports::lags::LagTotals;
 pub use crate::session::command::{ClientCommand, ClientCommandError, Done};
@@ -79,6 +80,9 @@ enum Question {
         client_id: String,
         command: ClientCommand,
         wait_ms: u64,
+        /// The address that asks for it. Older versions send none.
+        #[serde(default)]
+        source: Option<IpAddr>,
     },
     /// A query of a [`crate::protocol::Protocol`].
     #[serde(rename = "Remoting")]
@@ -154,9 +158,9 @@ async fn answer(broker: &Broker, question: Question) -> Answer {
         Question::Tier => Answer::Tier(own_tier(broker)),
         Question::Clocks => Answer::Clocks(broker.node.cluster().clocks()),
         Question::TakeWallClock => Answer::TookWallClock(broker.node.cluster().take_wall_clock().await),
-        Question::Command { client_id, command, wait_ms } => {
+        Question::Command { client_id, command, wait_ms, source } => {
             let wait = Duration::from_millis(wait_ms).min(CLIENT_ANSWER_WAIT);
-            Answer::Command(execute(&broker.clients, &client_id, command, Instant::now() + wait).await)
+            Answer::Command(execute(broker, source, &client_id, command, Instant::now() + wait).await)
         }
         Question::Protocol(question) => {
             match broker.clients.protocols.all().into_iter().find_map(|it| it.answer(&question)) {
@@ -337,6 +341,7 @@ pub async fn share_lite(
 /// If the client did not execute the command.
 pub async fn command(
     broker: &Broker,
+    caller: &Caller,
     client_id: &str,
     command: ClientCommand,
     deadline: Instant,
@@ -350,6 +355,7 @@ pub async fn command(
             client_id: client_id.to_owned(),
             command: command.clone(),
             wait_ms: until.saturating_duration_since(Instant::now()).as_millis() as u64,
+            source: caller.source(),
         };
         // The wait limits the client's response, so the query itself gets some more time.
         match ask(broker, node, question, until + ANSWER_MARGIN).await {

@@ -73,12 +73,13 @@ impl Broker {
         if let Some(traces) = &options.traces {
             node.record_spans(traces.sink());
         }
+        let usage = ResourceUsage::new(&options.limits);
         let broker = Arc::new(Broker {
             commits: Commits::default(),
             access: ClusterAccess::new(node.clone(), options.cluster.clone(), options.access.clone()),
-            clients: Arc::new(ConnectedClients::new(node.clone())),
+            clients: Arc::new(ConnectedClients::new(node.clone(), &usage)),
             searches: Turns::new(SEARCHES_MAX),
-            usage: ResourceUsage::new(&options.limits),
+            usage,
             cuts: Arc::default(),
             gateways: Arc::new(Gateways::new(node.clone(), &options)),
             node,

@@ -122,8 +122,14 @@ pub(super) async fn stack_trace(
     call: &Call<'_>,
     request: PrintThreadStackTraceRequest,
 ) -> Result<PrintThreadStackTraceResponse, Fault> {
-    let done =
-        remote::command(call.broker, &request.client_id, ClientCommand::StackTrace, call.deadline).await;
+    let done = remote::command(
+        call.broker,
+        call.caller,
+        &request.client_id,
+        ClientCommand::StackTrace,
+        call.deadline,
+    )
+    .await;
     match done.map_err(|why| not_done(why, &request.client_id))? {
         Done::StackTrace(trace) => {
             Ok(PrintThreadStackTraceResponse { thread_stack_trace: Some(trace), ..Default::default() })
@@ -139,7 +145,7 @@ pub(super) async fn verify(call: &Call<'_>, request: VerifyMessageRequest) -> Re
     let resource = request.topic.clone().unwrap_or_default();
     let message = messages::by_its_id(call, topic, &resource, &request.message_id).await?;
     let command = ClientCommand::Verify(message.encode_to_vec());
-    let done = remote::command(call.broker, &request.client_id, command, call.deadline).await;
+    let done = remote::command(call.broker, call.caller, &request.client_id, command, call.deadline).await;
     match done.map_err(|why| not_done(why, &request.client_id))? {
         Done::Verified { code, message } => Ok(Status { code, message }),
         Done::StackTrace(_) => Err(not_done(ClientCommandError::Silent, &request.client_id)),

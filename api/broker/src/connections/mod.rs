@@ -6,6 +6,7 @@ pub mod disconnects;
 pub mod gateways;
 pub mod parsed;
 pub mod proof;
+mod resources;
 pub mod turns;
 pub mod usage;
 

@@ -9,73 +9,16 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use errors::ErrorText;
 use machine::request::RequestError;
+use tokio::sync::Notify;
 use wire::edge_limits::EdgeLimits;
 
 use super::Peer;
 use super::bucket::Bucket;
 use crate::Fault;
-use crate::limits::RECORD_BYTES_MAX;
+use crate::limits::{OVERDRAFT_TIMES, RECORD_BYTES_MAX};
 
-/// A limited resource.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LimitedResource {
-    /// Connections.
-    Connections,
-    /// Requests in flight, including streams and long polls.
-    Requests,
-    /// Bytes of requests without an answer, with their parsed size. See [`super::parsed`].
-    RequestBytes,
-    /// Receives and pulls in flight.
-    LongPolls,
-    /// Bytes of message bodies in sends without a response.
-    SendBytes,
-    /// Bytes of answers that are not written yet. See [`super::answers`].
-    AnswerBytes,
-    /// Topics and consumer groups that their first use is creating.
-    Creates,
-}
-
-/// All resources, in the order of their numbers.
-pub const LIMITED_RESOURCES: [LimitedResource; 7] = [
-    LimitedResource::Connections,
-    LimitedResource::Requests,
-    LimitedResource::RequestBytes,
-    LimitedResource::LongPolls,
-    LimitedResource::SendBytes,
-    LimitedResource::AnswerBytes,
-    LimitedResource::Creates,
-];
-
-impl LimitedResource {
-    /// The name in metrics.
-    pub fn name(self) -> &'static str {
-        match self {
-            LimitedResource::Connections => "connections",
-            LimitedResource::Requests => "requests",
-            LimitedResource::RequestBytes => "request_bytes",
-            LimitedResource::LongPolls => "long_polls",
-            LimitedResource::SendBytes => "send_bytes",
-            LimitedResource::AnswerBytes => "answer_bytes",
-            LimitedResource::Creates => "creates",
-        }
-    }
-
-    /// The error for a request that exceeds the limit.
-    pub fn exhausted(self) -> ErrorText {
-        let what = match self {
-            LimitedResource::Connections => "connections to this node",
-            LimitedResource::Requests => "requests on this node",
-            LimitedResource::RequestBytes => "bytes of requests on this node",
-            LimitedResource::LongPolls => "long polls on this node",
-            LimitedResource::SendBytes => "bytes of sends on this node",
-            LimitedResource::AnswerBytes => "bytes of answers that clients have not read yet",
-            LimitedResource::Creates => return errors::creates_full(),
-        };
-        errors::text!("too many {what}: try again later")
-    }
-}
+pub use super::resources::{LIMITED_RESOURCES, LimitedResource};
 
 type Counts = [AtomicUsize; LIMITED_RESOURCES.len()];
 
@@ -145,6 +88,10 @@ pub struct ResourceUsage {
     share_percent: usize,
     // Addresses that use nothing stay for a while: their record must outlive their last connection.
     holders: Mutex<HashMap<IpAddr, Arc<AddressUsage>>>,
+    /// The addresses that the last removal left. Sessions outlive connections, so they can be many.
+    holders_left: AtomicUsize,
+    /// Signals that a share or a limit is no longer overdrawn.
+    repaid: Notify,
 }
 
 /// A used amount of a resource. It is released when this is dropped.
@@ -159,25 +106,19 @@ pub struct Reservation {
 impl ResourceUsage {
     /// Creates the counters; nothing is in use.
     pub fn new(limits: &EdgeLimits) -> Arc<ResourceUsage> {
-        let bounds = LIMITED_RESOURCES.map(|what| match what {
-            LimitedResource::Connections => limits.connections,
-            LimitedResource::Requests => limits.requests,
-            LimitedResource::RequestBytes => limits.request_bytes,
-            LimitedResource::LongPolls => limits.long_polls,
-            LimitedResource::SendBytes => limits.send_bytes,
-            LimitedResource::AnswerBytes => limits.answer_bytes,
-            LimitedResource::Creates => limits.creates,
-        });
+        let bounds = LIMITED_RESOURCES.map(|what| what.bound(limits));
         let share_percent = usize::from(limits.address_share_percent);
-        let (total, refused, holders) = Default::default();
-        Arc::new(ResourceUsage { total, refused, bounds, share_percent, holders })
+        let (total, refused, holders, holders_left, repaid) = Default::default();
+        Arc::new(ResourceUsage { total, refused, bounds, share_percent, holders, holders_left, repaid })
     }
 
     /// The usage of an address.
     pub fn holder(&self, address: IpAddr) -> Arc<AddressUsage> {
         let mut holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner);
-        if holders.len() > 2 * self.bounds[LimitedResource::Connections as usize] {
+        let left = self.holders_left.load(Ordering::Relaxed);
+        if holders.len() > 2 * left.max(self.bounds[LimitedResource::Connections as usize]) {
             holders.retain(|_, holder| Arc::strong_count(holder) > 1 || holder.is_blocked());
+            self.holders_left.store(holders.len(), Ordering::Relaxed);
         }
         holders.entry(counted_as(address)).or_default().clone()
     }
@@ -191,6 +132,16 @@ impl ResourceUsage {
     ) -> Option<Reservation> {
         let mut taken = Reservation { usage: self.clone(), holder: holder.clone(), what, amount: 0 };
         taken.grow(amount).then_some(taken)
+    }
+
+    /// As [`ResourceUsage::take`], for a caller that may be connected to another node. Callers without a known address share one.
+    pub fn take_for(
+        self: &Arc<Self>,
+        source: Option<IpAddr>,
+        what: LimitedResource,
+        amount: usize,
+    ) -> Option<Reservation> {
+        self.take(&self.holder(source.unwrap_or(Ipv4Addr::UNSPECIFIED.into())), what, amount)
     }
 
     /// Reserves an amount for a caller, until the returned value is dropped.
@@ -276,6 +227,14 @@ impl ResourceUsage {
         (bound.saturating_mul(self.share_percent) / 100).clamp(1, bound.max(1))
     }
 
+    /// Lowers a count, and wakes the waiting tasks if that brings it back within its limit.
+    fn subtract(&self, count: &AtomicUsize, amount: usize, bound: usize) {
+        let before = count.fetch_sub(amount, Ordering::Relaxed);
+        if before > bound && before - amount <= bound {
+            self.repaid.notify_waiters();
+        }
+    }
+
     fn count_refusal(&self, what: LimitedResource) {
         self.refused[what as usize].fetch_add(1, Ordering::Relaxed);
     }
@@ -290,20 +249,34 @@ fn add(count: &AtomicUsize, amount: usize, bound: usize) -> bool {
 impl Reservation {
     /// Reserves more. Returns `false` and reserves nothing if a limit is reached.
     pub fn grow(&mut self, amount: usize) -> bool {
-        let at = self.what as usize;
-        let usage = &self.usage;
-        let mine = &self.holder.counts[at];
-        if !add(mine, amount, usage.share(self.what)) {
+        let (usage, at) = (&self.usage, self.what as usize);
+        let (mine, total) = (&self.holder.counts[at], &usage.total[at]);
+        let (share, mut bound) = (usage.share(self.what), usage.bounds[at]);
+        if self.what.is_lent() {
+            if add(total, amount, bound) {
+                mine.fetch_add(amount, Ordering::Relaxed);
+                self.amount += amount;
+                return true;
+            }
+            bound *= OVERDRAFT_TIMES;
+        }
+        if !add(mine, amount, share) {
             usage.count_refusal(self.what);
             return false;
         }
-        if !add(&usage.total[at], amount, usage.bounds[at]) {
-            mine.fetch_sub(amount, Ordering::Relaxed);
+        if !add(total, amount, bound) {
+            usage.subtract(mine, amount, share);
             usage.count_refusal(self.what);
             return false;
         }
         self.amount += amount;
         true
+    }
+
+    /// Grows or shrinks to this amount. Returns `false` and changes nothing if a limit is reached.
+    pub fn resize(&mut self, amount: usize) -> bool {
+        self.shrink(self.amount.saturating_sub(amount));
+        amount == self.amount || self.grow(amount - self.amount)
     }
 
     /// Reserves more, even beyond the limits, unless more than `times` one of them is in use already.
@@ -321,6 +294,18 @@ impl Reservation {
         let (usage, at) = (&self.usage, self.what as usize);
         self.holder.counts[at].load(Ordering::Relaxed) <= usage.share(self.what).saturating_mul(times)
             && usage.held(self.what) <= usage.bounds[at].saturating_mul(times)
+    }
+
+    /// Waits until neither the share of its address nor the total limit is overdrawn.
+    pub async fn until_within(&self) {
+        loop {
+            // Created before the look, so that no signal between the two is lost.
+            let repaid = self.usage.repaid.notified();
+            if self.is_within(1) {
+                return;
+            }
+            repaid.await;
+        }
     }
 
     /// Moves an amount to a new reservation. The part that this one lacks is added without a limit.
@@ -355,8 +340,9 @@ impl Reservation {
         if amount == 0 {
             return;
         }
-        self.holder.counts[at].fetch_sub(amount, Ordering::Relaxed);
-        self.usage.total[at].fetch_sub(amount, Ordering::Relaxed);
+        let usage = &self.usage;
+        usage.subtract(&self.holder.counts[at], amount, usage.share(self.what));
+        usage.subtract(&usage.total[at], amount, usage.bounds[at]);
         self.amount -= amount;
     }
 }
@@ -376,6 +362,8 @@ pub(super) fn counted_as(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
 
     fn usage(connections: usize, share_percent: u8) -> Arc<ResourceUsage> {
@@ -400,6 +388,39 @@ mod tests {
         drop(ones);
         assert_eq!(usage.held(LimitedResource::Connections), 4);
         assert!(take(&other).is_some() && take(&one).is_some());
+    }
+
+    #[test]
+    fn no_address_takes_any_resource_from_all_others() {
+        let usage = usage(10, 50);
+        for what in LIMITED_RESOURCES {
+            let bound = usage.bounds[what as usize];
+            let take = |last: u8, amount| usage.take_for(Some([10, 0, 0, last].into()), what, amount);
+            let mut held = vec![take(1, if what.is_lent() { bound } else { bound / 2 })];
+            assert!(take(1, 1).is_none(), "{what:?}");
+            held.push(take(2, bound / 2));
+            assert!(take(2, 1).is_none(), "{what:?}");
+            held.extend(what.is_lent().then(|| take(3, bound / 2)));
+            assert!(held.iter().all(Option::is_some) && take(4, 1).is_none(), "{what:?}");
+            drop(held);
+            assert_eq!(usage.held(what), 0, "{what:?}");
+        }
+    }
+
+    #[test]
+    fn a_wait_for_room_ends_when_the_share_and_the_limit_are_repaid() {
+        let usage = usage(10, 50);
+        let keep =
+            |address, amount| usage.keep(&holder(&usage, address), LimitedResource::Connections, amount);
+        for (address, amount) in [("10.0.0.1", 7), ("10.0.0.2", 12)] {
+            let (mine, mut overdrawn) = (keep("10.0.0.1", 0), keep(address, amount));
+            let mut waiting = Box::pin(mine.until_within());
+            for _ in 0..2 {
+                assert!(waiting.as_mut().now_or_never().is_none(), "{address}");
+                overdrawn.shrink(1);
+            }
+            assert!(waiting.now_or_never().is_some(), "{address}");
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use machine::catalog::{ConsumerGroup, Topic, TopicType};
 use machine::hash::hash64;
 use machine::request::{Delivered, Isolation, Receive, RequestError, TopicRules};
 use store::record::{MessageRecord, RecordView};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use wire::values::Millis;
 
 use super::{Client, Consumer};
@@ -22,8 +22,7 @@ use crate::delivery::long_poll::{PollBounds, Polling, polling};
 use crate::delivery::undelivered::{Poller, Unanswered, Unsent};
 use crate::handles::receipt::Handle;
 use crate::limits::{
-    ANSWER_ROOM_LOOK_EVERY, ANSWER_ROOM_WAIT_MAX, AUTO_RENEW_LEASE, INVISIBLE_MAX, INVISIBLE_MIN,
-    RECEIVE_BATCH_MAX,
+    ANSWER_ROOM_WAIT_MAX, AUTO_RENEW_LEASE, INVISIBLE_MAX, INVISIBLE_MIN, RECEIVE_BATCH_MAX,
 };
 use crate::message::publish::lite_group;
 use crate::session::lite::LiteSubscription;
@@ -113,14 +112,12 @@ impl Received {
     /// After [`ANSWER_ROOM_WAIT_MAX`] the remaining messages are released, and the answer ends without them. The client that has
     /// overdrawn the limit may read nothing for longer than these leases last.
     pub async fn until_room(&mut self) {
-        let mut first_look: Option<Instant> = None;
-        while !self.unsent.as_slice().is_empty() && !self.unread.is_within(1) {
-            if first_look.get_or_insert_with(Instant::now).elapsed() >= ANSWER_ROOM_WAIT_MAX {
-                self.unsent.release_rest();
-                self.unread.shrink(self.unread.amount());
-                return;
-            }
-            tokio::time::sleep(ANSWER_ROOM_LOOK_EVERY).await;
+        if self.unsent.as_slice().is_empty() || self.unread.is_within(1) {
+            return;
+        }
+        if timeout(ANSWER_ROOM_WAIT_MAX, self.unread.until_within()).await.is_err() {
+            self.unsent.release_rest();
+            self.unread.shrink(self.unread.amount());
         }
     }
 

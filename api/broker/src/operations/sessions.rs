@@ -28,14 +28,13 @@ impl Client<'_> {
     /// Sets its role.
     ///
     /// # Errors
-    /// If it may not send to or read all of these topics, or a name or a filter is invalid.
+    /// If it may not send to or read all of these topics, a name or a filter is invalid, or they have no room.
     pub fn set_role(&self, role: ClientRole) -> Result<(), Fault> {
         self.broker.access.admit(self.caller, &permissions(&role))?;
         role.filters.values().try_for_each(|expression| filter::parse(expression).map(drop))?;
         role.topics.iter().try_for_each(|topic| check::name::topic(topic))?;
         let user = self.broker.access.user_of(self.caller);
-        self.broker.clients.sessions.set_role(&self.id, ClientRole { user, ..role });
-        Ok(())
+        self.broker.clients.sessions.set_role(&self.id, ClientRole { user, ..role })
     }
 
     /// Waits until its user has lost a permission for this role.
@@ -90,7 +89,8 @@ impl Consumer<'_> {
         let (Change::Add(names) | Change::Remove(names) | Change::Replace(names)) = &change;
         names.iter().try_for_each(|name| check::message::lite_topic(name))?;
         self.client.seen();
-        let subscription = broker.clients.lite.change(id, topic.id, group.id, change, start)?;
+        let client = (&**id, self.client.caller.source());
+        let subscription = broker.clients.lite.change(client, topic.id, group.id, change, start)?;
         remote::share_lite(broker, id, (topic.id, group.id), subscription, deadline).await;
         Ok(())
     }

@@ -13,6 +13,7 @@ use super::lite::LiteSubscriptions;
 use super::pending::Pending;
 use super::registry::Registry;
 use crate::Caller;
+use crate::connections::usage::ResourceUsage;
 use crate::limits::{RELEASES_MAX, UNDELIVERED_RELEASE_TIMEOUT};
 use crate::protocol::Protocols;
 
@@ -33,11 +34,11 @@ pub struct ConnectedClients {
 
 impl ConnectedClients {
     /// No client is connected yet.
-    pub(crate) fn new(node: Node) -> ConnectedClients {
+    pub(crate) fn new(node: Node, usage: &Arc<ResourceUsage>) -> ConnectedClients {
         ConnectedClients {
             node,
-            sessions: Registry::default(),
-            lite: LiteSubscriptions::default(),
+            sessions: Registry::new(usage.clone()),
+            lite: LiteSubscriptions::new(usage.clone()),
             pending: Pending::default(),
             protocols: Protocols::default(),
             releases: Arc::new(Semaphore::new(RELEASES_MAX)),

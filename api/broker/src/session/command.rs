@@ -1,11 +1,14 @@
 //! Commands that a client of this node executes. It gets them over its telemetry stream.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use machine::request::Transaction;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
-use super::clients::ConnectedClients;
+use crate::Broker;
+use crate::connections::usage::LimitedResource;
 
 /// A request of the broker to a connected client. The client's protocol encodes it.
 #[derive(Debug)]
@@ -50,18 +53,23 @@ pub enum Done {
     },
 }
 
-/// Sends a command to a client of this node, and waits for its response.
+/// Sends a command to a client of this node, and waits for its response. `source` is the address that asks for it.
 ///
 /// # Errors
 /// If the client did not execute the command.
 pub async fn execute(
-    clients: &ConnectedClients,
+    broker: &Broker,
+    source: Option<IpAddr>,
     client_id: &str,
     command: ClientCommand,
     until: Instant,
 ) -> Result<Done, ClientCommandError> {
-    let way = clients.sessions.way_to(client_id).ok_or(ClientCommandError::NotConnected)?;
-    let (nonce, answer) = clients.pending.ask(client_id).ok_or(ClientCommandError::Silent)?;
+    let way = broker.clients.sessions.way_to(client_id).ok_or(ClientCommandError::NotConnected)?;
+    let _place = broker
+        .usage
+        .take_for(source, LimitedResource::ClientCommands, 1)
+        .ok_or(ClientCommandError::Silent)?;
+    let (nonce, answer) = broker.clients.pending.ask(client_id);
 
     // `None`: the client disconnected.
     let answered = async {

@@ -2,17 +2,20 @@
 //! subscription, and each node has the latest subscriptions of all clients.
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use machine::catalog::StartFrom;
 use machine::hash::hash64;
 use machine::names::{ConsumerGroupId, TopicId};
+use machine::request::RequestError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::Fault;
-use crate::limits::{LITE_SILENCE_MAX, LITE_SUBSCRIPTION_QUOTA};
+use crate::connections::usage::{LimitedResource, Reservation, ResourceUsage};
+use crate::limits::{LITE_SILENCE_MAX, LITE_SUBSCRIPTION_PLACES, LITE_SUBSCRIPTION_QUOTA};
 
 /// A change of a client's subscription; lite topics by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,9 +35,16 @@ pub struct LiteSubscription {
     topics: BTreeMap<u64, StartFrom>,
     /// When the client changed it, by the clock of the node that got the change. The latest change wins.
     said_ms: u64,
+    /// The address of the client. Older versions send none.
+    #[serde(default)]
+    source: Option<IpAddr>,
 }
 
 impl LiteSubscription {
+    fn places(&self) -> usize {
+        LITE_SUBSCRIPTION_PLACES + self.topics.len()
+    }
+
     /// Hashes of the lite topics, grouped by their start.
     pub fn by_start(&self) -> Vec<(StartFrom, Vec<u64>)> {
         let mut groups: Vec<(StartFrom, Vec<u64>)> = Vec::new();
@@ -54,6 +64,8 @@ type Key = (TopicId, ConsumerGroupId);
 #[derive(Debug)]
 struct Client {
     subscriptions: HashMap<Key, LiteSubscription>,
+    /// Counts them, for the address of the first one.
+    places: Option<Reservation>,
     /// When the client last subscribed or polled.
     heard: Instant,
     /// Wakes the client's polls after a change.
@@ -61,21 +73,27 @@ struct Client {
 }
 
 /// The subscriptions, by client id.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct LiteSubscriptions {
     // Locked once for each change and each poll; never across an await.
     clients: Mutex<HashMap<String, Client>>,
+    usage: Arc<ResourceUsage>,
 }
 
 impl LiteSubscriptions {
+    /// No client has subscribed yet.
+    pub(crate) fn new(usage: Arc<ResourceUsage>) -> LiteSubscriptions {
+        LiteSubscriptions { clients: Mutex::default(), usage }
+    }
+
     /// Changes a client's subscription. Lite topics that it already reads keep their start. Returns the whole new subscription,
     /// to forward it to the other nodes.
     ///
     /// # Errors
-    /// [`Fault::LiteSubscriptionQuota`]; the subscription is then unchanged.
+    /// [`Fault::LiteSubscriptionQuota`] or [`RequestError::Overloaded`]; the subscription is then unchanged.
     pub fn change(
         &self,
-        client_id: &str,
+        (client_id, source): (&str, Option<IpAddr>),
         topic: TopicId,
         group: ConsumerGroupId,
         change: Change,
@@ -110,12 +128,15 @@ impl LiteSubscriptions {
                 "the client subscribes to {count} lite topics; at most {LITE_SUBSCRIPTION_QUOTA} are allowed"
             )));
         }
-        let subscription = LiteSubscription { topics, said_ms };
-        put(&mut clients, client_id, (topic, group), subscription.clone());
-        Ok(subscription)
+        let subscription = LiteSubscription { topics, said_ms, source };
+        let client = clients.entry(client_id.to_owned()).or_insert_with(Client::new);
+        match client.put(&self.usage, (topic, group), subscription.clone()) {
+            true => Ok(subscription),
+            false => Err(RequestError::Overloaded(LimitedResource::LiteSubscriptions.exhausted()).into()),
+        }
     }
 
-    /// Stores a subscription from another node, unless this node has a newer one.
+    /// Stores a subscription from another node, unless this node has a newer one or no room. Clients repeat it.
     pub fn take(
         &self,
         client_id: &str,
@@ -126,7 +147,8 @@ impl LiteSubscriptions {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         let known = clients.get(client_id).and_then(|client| client.subscriptions.get(&(topic, group)));
         if known.is_none_or(|known| known.said_ms <= subscription.said_ms) {
-            put(&mut clients, client_id, (topic, group), subscription);
+            let client = clients.entry(client_id.to_owned()).or_insert_with(Client::new);
+            client.put(&self.usage, (topic, group), subscription);
         }
     }
 
@@ -155,10 +177,14 @@ impl LiteSubscriptions {
         clients.values().any(reads)
     }
 
-    /// Removes clients that have neither subscribed nor polled for [`LITE_SILENCE_MAX`].
+    /// Removes clients that have neither subscribed nor polled for [`LITE_SILENCE_MAX`]. Those without a subscription are not
+    /// counted, so they stay only while they poll.
     pub fn expire(&self, now: Instant) {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        clients.retain(|_, client| now.saturating_duration_since(client.heard) < LITE_SILENCE_MAX);
+        clients.retain(|_, client| {
+            let is_needed = client.places.is_some() || Arc::strong_count(&client.changed) > 1;
+            is_needed && now.saturating_duration_since(client.heard) < LITE_SILENCE_MAX
+        });
     }
 
     /// Removes a client.
@@ -169,25 +195,45 @@ impl LiteSubscriptions {
 
 impl Client {
     fn new() -> Client {
-        Client { subscriptions: HashMap::new(), heard: Instant::now(), changed: Arc::default() }
+        Client { subscriptions: HashMap::new(), places: None, heard: Instant::now(), changed: Arc::default() }
     }
-}
 
-fn put(clients: &mut HashMap<String, Client>, client_id: &str, key: Key, subscription: LiteSubscription) {
-    let client = clients.entry(client_id.to_owned()).or_insert_with(Client::new);
-    client.heard = Instant::now();
-    let before = client.subscriptions.get(&key).map(|known| &known.topics);
-    if *before.unwrap_or(&BTreeMap::new()) != subscription.topics {
-        client.changed.notify_waiters();
+    /// Stores a subscription. Returns `false` and keeps the earlier one if it has no room.
+    fn put(&mut self, usage: &Arc<ResourceUsage>, key: Key, subscription: LiteSubscription) -> bool {
+        self.heard = Instant::now();
+        let before = self.subscriptions.get(&key);
+        let others =
+            self.places.as_ref().map_or(0, Reservation::amount) - before.map_or(0, LiteSubscription::places);
+        let wanted = others + subscription.places();
+        let has_room = match &mut self.places {
+            Some(places) => places.resize(wanted),
+            None => {
+                self.places = usage.take_for(subscription.source, LimitedResource::LiteSubscriptions, wanted);
+                self.places.is_some()
+            }
+        };
+        if has_room {
+            if *before.map_or(&BTreeMap::new(), |known| &known.topics) != subscription.topics {
+                self.changed.notify_waiters();
+            }
+            self.subscriptions.insert(key, subscription);
+        }
+        has_room
     }
-    client.subscriptions.insert(key, subscription);
 }
 
 #[cfg(test)]
 mod tests {
+    use wire::edge_limits::EdgeLimits;
+
     use super::*;
+    use crate::limits::LITE_PLACES_MAX;
 
     const PLACE: (TopicId, ConsumerGroupId) = (TopicId(1), ConsumerGroupId(2));
+
+    fn subscriptions() -> LiteSubscriptions {
+        LiteSubscriptions::new(ResourceUsage::new(&EdgeLimits::default()))
+    }
 
     fn names(names: &[&str]) -> Vec<String> {
         names.iter().map(|name| (*name).to_owned()).collect()
@@ -199,8 +245,9 @@ mod tests {
 
     #[test]
     fn a_subscription_is_added_to_taken_from_and_replaced() {
-        let all = LiteSubscriptions::default();
-        let change = |change| drop(all.change("c", PLACE.0, PLACE.1, change, StartFrom::First).unwrap());
+        let all = subscriptions();
+        let change =
+            |change| drop(all.change(("c", None), PLACE.0, PLACE.1, change, StartFrom::First).unwrap());
         change(Change::Add(names(&["a", "b"])));
         change(Change::Add(names(&["b", "c"])));
         assert_eq!(read(&all), 3);
@@ -214,8 +261,8 @@ mod tests {
 
     #[test]
     fn what_is_read_already_keeps_its_beginning() {
-        let all = LiteSubscriptions::default();
-        let change = |change, start| drop(all.change("c", PLACE.0, PLACE.1, change, start).unwrap());
+        let all = subscriptions();
+        let change = |change, start| drop(all.change(("c", None), PLACE.0, PLACE.1, change, start).unwrap());
         change(Change::Add(names(&["a"])), StartFrom::First);
         change(Change::Replace(names(&["a", "b"])), StartFrom::Time(5));
         let found = all.of("c", PLACE.0, PLACE.1).by_start();
@@ -226,10 +273,10 @@ mod tests {
 
     #[test]
     fn the_later_word_counts_and_is_forgotten_when_nobody_repeats_it() {
-        let (here, there) = (LiteSubscriptions::default(), LiteSubscriptions::default());
+        let (here, there) = (subscriptions(), subscriptions());
         let say = |names: &[&str]| {
             let change = Change::Replace(names.iter().map(|name| (*name).to_owned()).collect());
-            here.change("c", PLACE.0, PLACE.1, change, StartFrom::First).unwrap()
+            here.change(("c", None), PLACE.0, PLACE.1, change, StartFrom::First).unwrap()
         };
         let (first, second) = (say(&["a"]), say(&["a", "b"]));
         there.take("c", PLACE.0, PLACE.1, second);
@@ -243,10 +290,30 @@ mod tests {
 
     #[test]
     fn more_than_the_quota_is_refused_whole() {
-        let all = LiteSubscriptions::default();
+        let all = subscriptions();
         let many: Vec<String> = (0..=LITE_SUBSCRIPTION_QUOTA).map(|number| number.to_string()).collect();
-        let refused = all.change("c", PLACE.0, PLACE.1, Change::Add(many), StartFrom::First);
+        let refused = all.change(("c", None), PLACE.0, PLACE.1, Change::Add(many), StartFrom::First);
         assert!(matches!(refused, Err(Fault::LiteSubscriptionQuota(_))), "{refused:?}");
         assert_eq!(read(&all), 0);
+    }
+
+    #[test]
+    fn an_address_that_has_all_places_keeps_its_subscriptions_and_others_get_theirs() {
+        let all = subscriptions();
+        let (one, other) = (Some([10, 0, 0, 1].into()), Some([10, 0, 0, 2].into()));
+        let add = |client, name| {
+            all.change(client, PLACE.0, PLACE.1, Change::Add(names(&[name])), StartFrom::First)
+        };
+        let rest = LITE_PLACES_MAX - add(("c", one), "a").unwrap().places();
+        let rest = all.usage.take_for(one, LimitedResource::LiteSubscriptions, rest).unwrap();
+        assert!(add(("c", one), "b").is_err() && add(("d", one), "a").is_err());
+        assert!(add(("c", one), "a").is_ok() && add(("e", other), "a").is_ok());
+        assert_eq!(read(&all), 1);
+
+        let _polling = all.changes_of("f");
+        all.expire(Instant::now());
+        assert_eq!(all.clients.lock().unwrap().len(), 3, "the refused client is forgotten");
+        all.expire(Instant::now() + LITE_SILENCE_MAX);
+        assert_eq!(all.usage.held(LimitedResource::LiteSubscriptions), rest.amount());
     }
 }

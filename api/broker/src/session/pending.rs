@@ -6,14 +6,13 @@ use std::sync::{Mutex, PoisonError};
 use tokio::sync::oneshot;
 
 use super::command::Done;
-use crate::limits::PENDING_COMMANDS_MAX;
 
 struct Waiting {
     client_id: String,
     answer: oneshot::Sender<Done>,
 }
 
-/// The waiting commands, by the nonce that a command and its response share. At most [`PENDING_COMMANDS_MAX`].
+/// The waiting commands, by the nonce that a command and its response share. [`super::command::execute`] limits their number.
 #[derive(Default)]
 pub struct Pending {
     // A mutex is enough: only people send such commands, and rarely.
@@ -21,18 +20,15 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Creates a nonce for a command to a client, and a receiver for the response. `None` if too many commands wait.
-    pub fn ask(&self, client_id: &str) -> Option<(String, oneshot::Receiver<Done>)> {
+    /// Creates a nonce for a command to a client, and a receiver for the response.
+    pub fn ask(&self, client_id: &str) -> (String, oneshot::Receiver<Done>) {
         let mut waiting = self.lock();
         // A sender that timed out, or whose caller disconnected, does not wait any longer.
         waiting.retain(|_, waiting| !waiting.answer.is_closed());
-        if waiting.len() >= PENDING_COMMANDS_MAX {
-            return None;
-        }
         let nonce = format!("{:032x}", rand::random::<u128>());
         let (answer, receiver) = oneshot::channel();
         waiting.insert(nonce.clone(), Waiting { client_id: client_id.to_owned(), answer });
-        Some((nonce, receiver))
+        (nonce, receiver)
     }
 
     /// Passes a response to the waiting command. A response without a waiting command, or from another client, is dropped.
@@ -58,7 +54,7 @@ mod tests {
     #[tokio::test]
     async fn an_answer_reaches_who_asked_and_only_from_who_was_asked() {
         let pending = Pending::default();
-        let (nonce, answer) = pending.ask("a").unwrap();
+        let (nonce, answer) = pending.ask("a");
         pending.answered("b", &nonce, Done::StackTrace("not mine".into()));
         pending.answered("a", "another nonce", Done::StackTrace("too late".into()));
         pending.answered("a", &nonce, Done::StackTrace("main".into()));
@@ -69,9 +65,8 @@ mod tests {
     #[test]
     fn commands_without_a_waiting_sender_leave_room() {
         let pending = Pending::default();
-        let waiting: Vec<_> = (0..PENDING_COMMANDS_MAX).map(|_| pending.ask("a").unwrap()).collect();
-        assert!(pending.ask("a").is_none());
-        drop(waiting);
-        assert!(pending.ask("a").is_some());
+        drop(pending.ask("a"));
+        let _waiting = pending.ask("a");
+        assert_eq!(pending.lock().len(), 1);
     }
 }

@@ -1,16 +1,19 @@
 //! The registry of clients that called this node recently.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, Once};
 
 use machine::hash::hash64;
+use machine::request::RequestError;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use crate::Fault;
 use crate::access::known_user::KnownUser;
 use crate::caller::ClientFacts;
+use crate::connections::usage::{LimitedResource, Reservation, ResourceUsage};
 use crate::delivery::filter::Expression;
-use crate::limits::{SESSION_EXPIRY, SESSION_LOST_EXPIRY, SESSIONS_MAX};
+use crate::limits::{SESSION_EXPIRY, SESSION_LOST_EXPIRY, SESSION_PLACE_BYTES, SESSIONS_MAX};
 use crate::session::command::ToClient;
 use crate::session::report::{ClientReport, ClientType};
 
@@ -30,6 +33,16 @@ pub struct ClientRole {
     pub user: Option<KnownUser>,
 }
 
+impl ClientRole {
+    /// The places of a session with this role.
+    fn places(&self) -> usize {
+        let filters = self.filters.iter().flat_map(|(topic, filter)| [topic, &filter.text]);
+        let bytes: usize =
+            self.topics.iter().chain(filters).map(|text| size_of::<String>() + text.len()).sum();
+        1 + bytes / SESSION_PLACE_BYTES
+    }
+}
+
 /// Sends commands to a client's telemetry stream.
 pub type CommandSender = mpsc::Sender<ToClient>;
 
@@ -37,6 +50,8 @@ pub type CommandSender = mpsc::Sender<ToClient>;
 struct Session {
     facts: ClientFacts,
     role: ClientRole,
+    /// Counts for the address of its first request.
+    places: Reservation,
     /// Open telemetry streams, the newest last.
     streams: Vec<CommandSender>,
     /// Whether it ever had a stream.
@@ -55,36 +70,48 @@ impl Session {
     }
 }
 
-/// All sessions of this node, at most [`SESSIONS_MAX`]. Further clients are served, but have no session.
-#[derive(Debug, Default)]
+/// All sessions of this node, within [`LimitedResource::Sessions`]. Further clients are served, but have no session.
+#[derive(Debug)]
 pub struct Registry {
     // A mutex is enough, without a sharded map: each client locks it once for each heartbeat and each receive.
     sessions: Mutex<HashMap<String, Session>>,
+    usage: Arc<ResourceUsage>,
+    warned: Once,
 }
 
 impl Registry {
+    /// No client has called yet.
+    pub(crate) fn new(usage: Arc<ResourceUsage>) -> Registry {
+        Registry { sessions: Mutex::default(), usage, warned: Once::new() }
+    }
+
     /// Records a request of the client.
     pub(crate) fn seen(&self, client_id: &str, now: Instant, facts: impl FnOnce() -> ClientFacts) {
         let mut sessions = self.lock();
         if let Some(session) = sessions.get_mut(client_id) {
             (session.seen, session.is_gone) = (now, false);
-        } else if sessions.len() < SESSIONS_MAX {
-            let session = Session {
-                facts: facts(),
-                role: ClientRole::default(),
-                streams: Vec::new(),
-                streamed: false,
-                seen: now,
-                is_gone: false,
-            };
-            sessions.insert(client_id.to_owned(), session);
-            if sessions.len() == SESSIONS_MAX {
+            return;
+        }
+        let facts = facts();
+        let Some(places) = self.usage.take_for(facts.source, LimitedResource::Sessions, 1) else {
+            return self.warned.call_once(|| {
                 tracing::warn!(
                     clients = SESSIONS_MAX,
+                    address = facts.address,
                     "too many clients: further ones are not listed, and get no transaction checks from this node"
                 );
-            }
-        }
+            });
+        };
+        let session = Session {
+            facts,
+            role: ClientRole::default(),
+            places,
+            streams: Vec::new(),
+            streamed: false,
+            seen: now,
+            is_gone: false,
+        };
+        sessions.insert(client_id.to_owned(), session);
     }
 
     /// Records an open telemetry stream; `commands` sends to it.
@@ -134,10 +161,17 @@ impl Registry {
     }
 
     /// Sets the role of a client.
-    pub(crate) fn set_role(&self, client_id: &str, role: ClientRole) {
+    ///
+    /// # Errors
+    /// [`RequestError::Overloaded`] if its topics and filters have no room; the role is then unchanged.
+    pub(crate) fn set_role(&self, client_id: &str, role: ClientRole) -> Result<(), Fault> {
         if let Some(session) = self.lock().get_mut(client_id) {
+            if !session.places.resize(role.places()) {
+                return Err(RequestError::Overloaded(LimitedResource::Sessions.exhausted()).into());
+            }
             session.role = role;
         }
+        Ok(())
     }
 
     /// The type of a client, if it is known.
@@ -230,7 +264,13 @@ fn present(sessions: &HashMap<String, Session>) -> impl Iterator<Item = (&String
 mod tests {
     use std::time::Duration;
 
+    use wire::edge_limits::EdgeLimits;
+
     use super::*;
+
+    fn registry() -> Registry {
+        Registry::new(ResourceUsage::new(&EdgeLimits::default()))
+    }
 
     fn role(group: &str) -> ClientRole {
         let topics = vec!["t".into()];
@@ -239,7 +279,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_silent_client_is_forgotten_after_two_minutes() {
-        let (registry, start) = (Registry::default(), Instant::now());
+        let (registry, start) = (registry(), Instant::now());
         registry.seen("a", start, ClientFacts::default);
         registry.seen("b", start, ClientFacts::default);
         registry.seen("b", start + Duration::from_secs(60), ClientFacts::default);
@@ -250,7 +290,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_whose_last_stream_broke_is_forgotten_sooner() {
-        let (registry, start) = (Registry::default(), Instant::now());
+        let (registry, start) = (registry(), Instant::now());
         registry.seen("a", start, ClientFacts::default);
         let ((one, _one), (two, _two)) = (mpsc::channel(1), mpsc::channel(1));
         registry.stream_opened("a", one.clone());
@@ -264,13 +304,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_suspended_client_continues_with_its_stream_and_its_settings() {
-        let (registry, start) = (Registry::default(), Instant::now());
+        let (registry, start) = (registry(), Instant::now());
         let after = |seconds| start + Duration::from_secs(seconds);
         let producer = ClientRole { kind: ClientType::Producer, topics: vec!["t".into()], ..role("") };
         registry.seen("a", start, ClientFacts::default);
         let (stream, _stream) = mpsc::channel(1);
         registry.stream_opened("a", stream.clone());
-        registry.set_role("a", producer);
+        registry.set_role("a", producer).unwrap();
         assert_eq!(registry.expire(after(120)), ["a"]);
         assert_eq!(registry.expire(after(121)), [""; 0], "it is gone already");
         assert_eq!((registry.len(), registry.producers_of("t").len()), (0, 0));
@@ -288,20 +328,41 @@ mod tests {
 
     #[tokio::test]
     async fn the_clients_of_a_group_are_listed_and_settings_survive_the_stream() {
-        let (registry, now) = (Registry::default(), Instant::now());
+        let (registry, now) = (registry(), Instant::now());
         for client in ["b", "a", "c"] {
             registry.seen(client, now, ClientFacts::default);
         }
         let (stream, _stream) = mpsc::channel(1);
         registry.stream_opened("a", stream.clone());
-        registry.set_role("a", role("g"));
-        registry.set_role("b", role("g"));
-        registry.set_role("c", role("h"));
+        registry.set_role("a", role("g")).unwrap();
+        registry.set_role("b", role("g")).unwrap();
+        registry.set_role("c", role("h")).unwrap();
         registry.stream_closed("a", &stream);
         let mut ids: Vec<_> = registry.reports_of("g", false).into_iter().map(|it| it.client_id).collect();
         ids.sort_unstable();
         assert_eq!(ids, ["a", "b"]);
         assert_eq!(registry.kind("a"), Some(ClientType::PushConsumer));
         assert!(registry.remove("a") && !registry.remove("a"));
+    }
+
+    #[tokio::test]
+    async fn one_address_may_fill_all_places_and_another_one_still_gets_a_session() {
+        let (registry, now) = (registry(), Instant::now());
+        let from = |last: u8| {
+            move || ClientFacts { source: Some([10, 0, 0, last].into()), ..ClientFacts::default() }
+        };
+        for number in 0..=SESSIONS_MAX {
+            registry.seen(&number.to_string(), now, from(1));
+        }
+        assert_eq!(registry.len(), SESSIONS_MAX);
+        registry.seen("other", now, from(2));
+        assert_eq!(registry.len(), SESSIONS_MAX + 1);
+
+        let large = ClientRole { topics: vec!["t".repeat(100); 100], ..role("g") };
+        assert!(registry.set_role("0", large.clone()).is_err() && registry.set_role("0", role("g")).is_ok());
+        registry.set_role("other", large).unwrap();
+        assert_eq!(registry.usage.held(LimitedResource::Sessions), SESSIONS_MAX + 4);
+        registry.expire(now + SESSION_EXPIRY);
+        assert_eq!(registry.usage.held(LimitedResource::Sessions), 0);
     }
 }

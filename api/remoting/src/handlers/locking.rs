@@ -1,6 +1,7 @@
 //! Locks and unlocks queues: see [`super::locks`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use broker::delivery::commits::Key;
 use broker::{Caller, resolve};
@@ -165,7 +166,7 @@ pub async fn lock(
         let _ = resolve::known_topic(&handler.broker.node, topic, deadline).await;
     }
     let locked = loop {
-        if let Some(wishes) = by_leader(handler, &asked, user.as_deref())
+        if let Some(wishes) = by_leader(handler, &asked, user.as_deref(), caller.source())
             && let Some(locked) = ask_leaders(handler, wishes, deadline).await
         {
             break locked;
@@ -208,7 +209,13 @@ pub async fn unlock(handler: &Handler, caller: &Caller, body: &[u8]) -> Result<R
     let written = handler.broker.commits.write_of(&handler.broker, &group);
     let _ = timeout_at(deadline - LOCK_COPY_WAIT, written).await;
     let queues = mq_set.into_iter().map(|queue| (queue.topic, queue.queue_id)).collect();
-    let question = Question::Unlock(Wish { group, client_id, user: user_name(handler, caller), queues });
+    let question = Question::Unlock(Wish {
+        group,
+        client_id,
+        user: user_name(handler, caller),
+        source: caller.source(),
+        queues,
+    });
     // A lock that a node does not hear of ends by itself.
     let nodes = handler.broker.live_nodes();
     join_all(nodes.iter().map(|node| ask(&handler.broker, node.id, &question, deadline))).await;
@@ -226,7 +233,12 @@ fn read(body: &[u8]) -> Result<LockRequest, Refusal> {
 }
 
 /// The wish for each leader. `None` if a queue has none now. Queues that do not exist are left out.
-fn by_leader(handler: &Handler, asked: &LockRequest, user: Option<&str>) -> Option<BTreeMap<NodeId, Wish>> {
+fn by_leader(
+    handler: &Handler,
+    asked: &LockRequest,
+    user: Option<&str>,
+    source: Option<IpAddr>,
+) -> Option<BTreeMap<NodeId, Wish>> {
     let catalog = handler.broker.node.catalog();
     let mut wishes: BTreeMap<NodeId, Wish> = BTreeMap::new();
     for MessageQueue { topic, queue_id, .. } in &asked.mq_set {
@@ -236,6 +248,7 @@ fn by_leader(handler: &Handler, asked: &LockRequest, user: Option<&str>) -> Opti
             group: asked.consumer_group.clone(),
             client_id: asked.client_id.clone(),
             user: user.map(str::to_owned),
+            source,
             queues: Vec::new(),
         });
         wish.queues.push((topic.clone(), *queue_id));

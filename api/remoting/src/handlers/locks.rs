@@ -4,13 +4,16 @@
 //! for all locks. So the next leader knows them.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, PoisonError};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use broker::connections::usage::{LimitedResource, Reservation, ResourceUsage};
+use broker::limits::QUEUE_LOCKS_MAX;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::limits::{LOCK_TIME, LOCKS_MAX, LOCKS_TOLD_MAX};
+use crate::limits::{LOCK_TIME, LOCKS_TOLD_MAX};
 
 /// Queues that a client wants to lock or to unlock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +25,9 @@ pub struct Wish {
     /// The name of its user. `None` from a node without access control, or of version 0.2.0.
     #[serde(default)]
     pub user: Option<String>,
+    /// Its address, for which new locks count. Older versions send none.
+    #[serde(default)]
+    pub source: Option<IpAddr>,
     /// The queues: topic and number.
     pub queues: Vec<(String, u32)>,
 }
@@ -42,13 +48,10 @@ struct Lock {
     client_id: String,
     user: Option<String>,
     until: Instant,
+    place: Reservation,
 }
 
 impl Lock {
-    fn new(wish: &Wish, until: Instant) -> Lock {
-        Lock { client_id: wish.client_id.clone(), user: wish.user.clone(), until }
-    }
-
     /// Whether the client of a wish has it. Another user cannot renew or remove it by naming the same client id.
     fn is_of(&self, wish: &Wish) -> bool {
         let users = self.user.as_ref().zip(wish.user.as_ref());
@@ -59,28 +62,26 @@ impl Lock {
 type Key = (String, String, u32);
 
 /// The locks that this node knows, by consumer group, topic and queue.
-#[derive(Default)]
 pub struct Locks {
     // A mutex is enough: a client locks its queues every 20 s.
     locks: Mutex<HashMap<Key, Lock>>,
+    usage: Arc<ResourceUsage>,
 }
 
 impl Locks {
+    /// No queue is locked yet.
+    pub fn new(usage: Arc<ResourceUsage>) -> Locks {
+        Locks { locks: Mutex::default(), usage }
+    }
+
     /// Locks those of the queues that no other client has, and returns them. A client renews its own locks.
     pub fn lock(&self, wish: &Wish, now: Instant) -> Vec<(String, u32)> {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
-        if locks.len() + wish.queues.len() > LOCKS_MAX {
-            locks.retain(|_, lock| lock.until > now);
-        }
+        let mut locks = self.with_room_for(wish, now);
         let mut locked = Vec::new();
         for (topic, queue) in &wish.queues {
             let key = (wish.group.clone(), topic.clone(), *queue);
-            let is_free = match locks.get(&key) {
-                Some(lock) => lock.until <= now || lock.is_of(wish),
-                None => locks.len() < LOCKS_MAX,
-            };
-            if is_free {
-                locks.insert(key, Lock::new(wish, now + LOCK_TIME));
+            let is_free = locks.get(&key).is_none_or(|lock| lock.until <= now || lock.is_of(wish));
+            if is_free && self.put(&mut locks, key, wish, now + LOCK_TIME) {
                 locked.push((topic.clone(), *queue));
             }
         }
@@ -89,10 +90,9 @@ impl Locks {
 
     /// Notes locks that the leader has given.
     pub fn copy(&self, given: &Wish, now: Instant) {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
-        for (topic, queue) in given.queues.iter().take(LOCKS_MAX.saturating_sub(locks.len())) {
-            let lock = Lock::new(given, now + LOCK_TIME);
-            locks.insert((given.group.clone(), topic.clone(), *queue), lock);
+        let mut locks = self.with_room_for(given, now);
+        for (topic, queue) in &given.queues {
+            self.put(&mut locks, (given.group.clone(), topic.clone(), *queue), given, now + LOCK_TIME);
         }
     }
 
@@ -112,6 +112,7 @@ impl Locks {
                 group: group.to_owned(),
                 client_id: client_id.to_owned(),
                 user: user.map(str::to_owned),
+                source: None,
                 queues,
             },
             left_ms: (until - now).as_millis() as u64,
@@ -121,13 +122,13 @@ impl Locks {
 
     /// Notes the locks that another node knows. Those that were given last count.
     pub fn learn(&self, given: Vec<Given>, now: Instant) {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
         for Given { locks: wish, left_ms } in given {
+            let mut locks = self.with_room_for(&wish, now);
             let until = now + Duration::from_millis(left_ms).min(LOCK_TIME);
-            for (topic, queue) in wish.queues.iter().take(LOCKS_MAX.saturating_sub(locks.len())) {
+            for (topic, queue) in &wish.queues {
                 let key = (wish.group.clone(), topic.clone(), *queue);
                 if locks.get(&key).is_none_or(|known| known.until < until) {
-                    locks.insert(key, Lock::new(&wish, until));
+                    self.put(&mut locks, key, &wish, until);
                 }
             }
         }
@@ -143,22 +144,46 @@ impl Locks {
             }
         }
     }
+
+    /// The locks, without those that have ended if the wish might not fit otherwise.
+    fn with_room_for(&self, wish: &Wish, now: Instant) -> MutexGuard<'_, HashMap<Key, Lock>> {
+        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.usage.held(LimitedResource::QueueLocks) + wish.queues.len() > QUEUE_LOCKS_MAX {
+            locks.retain(|_, lock| lock.until > now);
+        }
+        locks
+    }
+
+    /// Gives a queue to the client of a wish. Returns whether that had room; a renewal always has.
+    fn put(&self, locks: &mut HashMap<Key, Lock>, key: Key, wish: &Wish, until: Instant) -> bool {
+        let renewed = locks.remove(&key).filter(|lock| lock.is_of(wish)).map(|lock| lock.place);
+        let place = renewed.or_else(|| self.usage.take_for(wish.source, LimitedResource::QueueLocks, 1));
+        let Some(place) = place else { return false };
+        locks.insert(key, Lock { client_id: wish.client_id.clone(), user: wish.user.clone(), until, place });
+        true
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
+    use wire::edge_limits::EdgeLimits;
+
     use super::*;
+
+    fn no_locks() -> Locks {
+        Locks::new(ResourceUsage::new(&EdgeLimits::default()))
+    }
 
     fn wish(client_id: &str, queues: &[u32]) -> Wish {
         let queues = queues.iter().map(|queue| ("orders".to_owned(), *queue)).collect();
-        Wish { group: "g".to_owned(), client_id: client_id.to_owned(), user: None, queues }
+        Wish { group: "g".to_owned(), client_id: client_id.to_owned(), user: None, source: None, queues }
     }
 
     #[tokio::test]
     async fn a_queue_has_one_client_at_a_time() {
-        let (locks, start) = (Locks::default(), Instant::now());
+        let (locks, start) = (no_locks(), Instant::now());
         assert_eq!(locks.lock(&wish("a", &[0, 1]), start).len(), 2);
         let later = start + Duration::from_secs(20);
         assert_eq!(locks.lock(&wish("b", &[1, 2]), later), [("orders".to_owned(), 2)]);
@@ -175,7 +200,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_next_leader_knows_the_locks() {
-        let (next, now) = (Locks::default(), Instant::now());
+        let (next, now) = (no_locks(), Instant::now());
         next.copy(&wish("a", &[0]), now);
         assert!(next.lock(&wish("b", &[0]), now).is_empty());
         assert_eq!(next.lock(&wish("a", &[0]), now).len(), 1);
@@ -183,7 +208,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_that_has_started_knows_the_locks() {
-        let (old, started, now) = (Locks::default(), Locks::default(), Instant::now());
+        let (old, started, now) = (no_locks(), no_locks(), Instant::now());
         old.lock(&wish("a", &[0, 1]), now);
         let later = now + Duration::from_secs(20);
         old.lock(&wish("b", &[2]), later);
@@ -197,5 +222,23 @@ mod tests {
         started.learn(old.given(later), later);
         assert!(started.lock(&wish("a", &[0]), later).is_empty(), "the newest lock counts");
         assert!(old.given(later + LOCK_TIME).is_empty());
+    }
+
+    #[tokio::test]
+    async fn an_address_that_has_all_places_renews_its_locks_and_others_get_theirs() {
+        let (locks, now) = (no_locks(), Instant::now());
+        let from = |last: u8, queues| Wish {
+            source: Some([10, 0, 0, last].into()),
+            ..wish(&last.to_string(), queues)
+        };
+        let _rest = locks
+            .usage
+            .take_for(from(1, &[]).source, LimitedResource::QueueLocks, QUEUE_LOCKS_MAX - 1)
+            .unwrap();
+        for _ in 0..2 {
+            assert_eq!(locks.lock(&from(1, &[0, 1]), now), [("orders".to_owned(), 0)]);
+        }
+        assert_eq!(locks.lock(&from(2, &[1]), now).len(), 1);
+        assert_eq!(locks.lock(&from(1, &[2]), now + LOCK_TIME).len(), 1, "ended locks leave their places");
     }
 }

@@ -94,6 +94,7 @@ impl Handler {
     pub fn new(broker: Arc<Broker>, address: String) -> Handler {
         let own_address = address.parse().ok().filter(|own: &SocketAddr| !own.ip().is_unspecified());
         Handler {
+            locks: Locks::new(broker.usage.clone()),
             broker,
             address,
             own_address,
@@ -102,7 +103,6 @@ impl Handler {
             administration: Administration::default(),
             members: Members::default(),
             started_ms: clock::now_ms(),
-            locks: Locks::default(),
             ids: MessageIds::new(),
             conversions: Turns::new(CONVERSIONS_MAX),
         }

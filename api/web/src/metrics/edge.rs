@@ -72,6 +72,16 @@ fn gauge(what: LimitedResource) -> (&'static str, &'static str) {
         LimitedResource::Creates => {
             ("ledgermq_creates", "Topics and consumer groups that are being created by their first use.")
         }
+        LimitedResource::Sessions => ("ledgermq_session_places", "Places that the sessions of clients use."),
+        LimitedResource::ClientCommands => {
+            ("ledgermq_client_commands", "Commands to clients that wait for a response.")
+        }
+        LimitedResource::LiteSubscriptions => {
+            ("ledgermq_lite_subscription_places", "Places that subscriptions to lite topics use.")
+        }
+        LimitedResource::QueueLocks => {
+            ("ledgermq_queue_locks", "Locks of orderly consumers that this node stores.")
+        }
     }
 }
 
