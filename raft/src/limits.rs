@@ -98,6 +98,8 @@ pub const LOG_STALL_PAUSE: Duration = Duration::from_secs(5);
 pub const LEADERS_CHOSEN_FOR: Duration = Duration::from_secs(60 * 60);
 /// Maximum bytes of records in one answer with dead letters. The first one is always included.
 pub const DEAD_LETTERS_PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Maximum size of a message that a node reads from a caller that it has not admitted. It has a few names and addresses.
+pub const PEER_GREETING_BYTES_MAX: usize = 4 * 1024;
 /// Maximum changes of connections to other nodes that wait to be processed.
 pub const PEER_EVENTS_QUEUED_MAX: usize = 64;
 /// Maximum greetings to `cluster.any_node` in a second, while a peer does not answer.

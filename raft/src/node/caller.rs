@@ -1,6 +1,7 @@
 //! Reads the headers by which a peer names itself.
 
 use tonic::Request;
+use tonic::codegen::http::HeaderMap;
 
 use crate::peers::pool::{CLUSTER_HEADER, PASS_HEADER};
 use crate::peers::runs::Pass;
@@ -15,16 +16,17 @@ pub(super) struct Caller {
 
 impl Caller {
     pub(super) fn of<T>(request: &Request<T>) -> Caller {
-        let tag = header(request, CLUSTER_HEADER).and_then(|tag| u64::from_str_radix(tag, 16).ok());
-        Caller { tag, pass: pass(request) }
+        Caller::of_headers(request.metadata().as_ref())
     }
-}
 
-fn header<'a, T>(request: &'a Request<T>, name: &'static str) -> Option<&'a str> {
-    request.metadata().get(name)?.to_str().ok()
+    pub(super) fn of_headers(headers: &HeaderMap) -> Caller {
+        let header = |name: &str| headers.get(name)?.to_str().ok();
+        let tag = header(CLUSTER_HEADER).and_then(|tag| u64::from_str_radix(tag, 16).ok());
+        Caller { tag, pass: header(PASS_HEADER).and_then(|pass| pass.parse().ok()) }
+    }
 }
 
 /// The pass of a call. Older versions send none.
 pub(super) fn pass<T>(request: &Request<T>) -> Option<Pass> {
-    header(request, PASS_HEADER)?.parse().ok()
+    Caller::of(request).pass
 }

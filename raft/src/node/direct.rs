@@ -1,6 +1,10 @@
 //! A short way for the calls that peers make most: appends, and forwarded commands. tonic answers the others.
+//!
+//! Only an admitted caller gets a large message parsed: its lists can take many times its size.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -10,14 +14,17 @@ use proto::codec::SizedCodec;
 use proto::peer::peer_server::{Peer, PeerServer};
 use proto::peer::{AppendRequest, AppendResponse};
 use proto::unary;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codec::{Codec, EncodeBody};
+use tonic::codegen::Body as _;
 use tonic::codegen::http::{Request, Response, header};
 use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataMap};
 use tonic::server::NamedService;
 
+use super::caller::Caller;
 use super::server::PeerService;
-use crate::limits::PEER_MESSAGE_BYTES_MAX;
+use crate::limits::{PEER_GREETING_BYTES_MAX, PEER_MESSAGE_BYTES_MAX};
 
 /// The peer service on the peer port.
 #[derive(Clone)]
@@ -49,9 +56,21 @@ impl tower::Service<Request<Body>> for DirectPeer {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let method = request.uri().path().rsplit('/').next().filter(|_| unary::is_plain(&request));
-        let service = self.service.clone();
+        let method = request.uri().path().rsplit('/').next();
         match method {
+            Some("Watch") => {
+                return self.others.clone().max_decoding_message_size(PEER_GREETING_BYTES_MAX).call(request);
+            }
+            // These streams check their caller before they read.
+            Some("Append" | "InstallSnapshot") => {}
+            _ => {
+                if let Err(refused) = self.service.admit(Caller::of_headers(request.headers())) {
+                    return Box::pin(async move { Ok(refuse(request.into_body(), refused).await) });
+                }
+            }
+        }
+        let service = self.service.clone();
+        match method.filter(|_| unary::is_plain(&request)) {
             Some("Append") => Box::pin(async move { Ok(append(&service, request)) }),
             Some("Forward") => Box::pin(async move {
                 Ok(unary::call(request, PEER_MESSAGE_BYTES_MAX, |request| service.forward(request)).await)
@@ -59,6 +78,12 @@ impl tower::Service<Request<Body>> for DirectPeer {
             _ => self.others.call(request),
         }
     }
+}
+
+/// Drops a request as it arrives, and then answers. An earlier answer would reset the stream while its caller writes.
+async fn refuse(mut body: Body, refused: Status) -> Response<Body> {
+    while let Some(Ok(_)) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {}
+    refused.into_http()
 }
 
 fn append(service: &PeerService, request: Request<Body>) -> Response<Body> {

@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status};
 
 use super::{other_data, stranger, to_member};
 use crate::latest::Latest;
+use crate::limits::PEER_GREETING_BYTES_MAX;
 use crate::options::NodeOptions;
 use crate::peers::port;
 use crate::platform::{self, TcpListener};
@@ -49,7 +50,8 @@ impl JoiningNode {
         let answers =
             Answers { cluster: options.cluster.clone(), own, restored_tag, was_removed, calls: heard };
         let (end, ended) = oneshot::channel::<()>();
-        let services = Routes::new(platform::dated(EntranceServer::new(answers)));
+        let entrance = EntranceServer::new(answers).max_decoding_message_size(PEER_GREETING_BYTES_MAX);
+        let services = Routes::new(platform::dated(entrance));
         let stopped = Box::pin(async move {
             let _ = ended.await;
         });

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 
 use super::{NO_DATA, from_member, stranger, to_member};
 use crate::latest::Latest;
+use crate::limits::PEER_GREETING_BYTES_MAX;
 use crate::membership::Membership;
 
 /// Timeout of an admission, which an election may delay.
@@ -21,7 +22,7 @@ const ADMIT_WITHIN: Duration = Duration::from_secs(5);
 
 /// The service for nodes without an id.
 pub(crate) fn serve(node: Arc<Membership>) -> EntranceServer<impl Entrance> {
-    EntranceServer::new(JoinService { node })
+    EntranceServer::new(JoinService { node }).max_decoding_message_size(PEER_GREETING_BYTES_MAX)
 }
 
 struct JoinService {
