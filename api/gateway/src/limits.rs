@@ -19,6 +19,8 @@ pub const NODE_WAIT: Duration = Duration::from_secs(10);
 pub const NODE_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Bytes to read at once, in each direction of a connection.
 pub const READ_BYTES: usize = 16 << 10;
+/// A connection is closed when one side has read nothing of waiting bytes for this time, as at a node.
+pub const WRITE_WAIT_MAX: Duration = Duration::from_secs(45);
 /// Time for a node to close a connection that its client has closed.
 pub const CLOSE_WAIT: Duration = Duration::from_secs(5);
 /// Time for clients to close their connections when the gateway stops.
@@ -71,6 +73,12 @@ pub const UNKNOWN_NODE_GRACE: Duration = Duration::from_secs(5);
 
 /// Largest frame. Clients accept no larger one.
 pub const FRAME_BYTES_MAX: usize = 16 << 20;
+/// A frame up to this size is not counted. The limit of connections bounds such frames.
+pub const FRAME_BYTES_UNCOUNTED: usize = 2 * READ_BYTES;
+/// Bytes of larger frames in each direction, from their first byte until they are passed on. Further ones wait in their sockets.
+pub const PASSING_BYTES_MAX: usize = 256 << 20;
+/// Time for such a frame to get room and to arrive, as at a node.
+pub const FRAME_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Bytes of unanswered requests that are stored, for all clients. Further requests are passed on, but cannot be repeated.
 pub const STORED_BYTES_MAX: usize = 256 << 20;
 /// A stored request counts this much more than its bytes.

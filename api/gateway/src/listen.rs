@@ -44,8 +44,7 @@ pub struct Clients {
     nodes: Arc<Nodes>,
     protection: SharedProtection,
     connections: Arc<Semaphore>,
-    /// Counts the bytes of requests that are stored to be repeated.
-    stored_bytes: Arc<Semaphore>,
+    room: older::Room,
     /// When the log last had a refused client.
     warned: Mutex<Option<Instant>>,
 }
@@ -57,7 +56,7 @@ impl Clients {
             nodes,
             protection,
             connections: Arc::new(Semaphore::new(limits::CONNECTIONS_MAX)),
-            stored_bytes: Arc::new(Semaphore::new(limits::STORED_BYTES_MAX)),
+            room: older::Room::default(),
             warned: Mutex::default(),
         }
     }
@@ -90,9 +89,7 @@ impl Clients {
         let dialled = for_routes(client.local_addr()?, protocol);
         let linker = Linker { nodes: &self.nodes, protocol, dialled, tls };
         match protocol {
-            Protocol::Older { .. } if is_plain => {
-                older::serve(client, &linker, self.stored_bytes.clone()).await
-            }
+            Protocol::Older { .. } if is_plain => older::serve(client, &linker, &self.room).await,
             _ => relay::serve(client, linker.link().await?).await,
         }
     }

@@ -3,9 +3,10 @@
 
 use std::io;
 
+use bytes::Buf;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::limits;
 use crate::link::Link;
@@ -39,9 +40,21 @@ async fn copy(
     let mut bytes = Vec::with_capacity(limits::READ_BYTES);
     while from.read_buf(&mut bytes).await? > 0 {
         received();
-        to.write_all(&bytes).await?;
-        to.flush().await?;
+        write(&mut to, &mut &bytes[..]).await?;
         bytes.clear();
     }
     to.shutdown().await
+}
+
+/// Writes and flushes all bytes. If the future is dropped, `bytes` has the rest.
+///
+/// # Errors
+/// The connection failed, or took nothing for [`limits::WRITE_WAIT_MAX`].
+pub async fn write(to: &mut (impl AsyncWrite + Unpin), bytes: &mut impl Buf) -> io::Result<()> {
+    while bytes.has_remaining() {
+        if timeout(limits::WRITE_WAIT_MAX, to.write_buf(bytes)).await?? == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+    }
+    timeout(limits::WRITE_WAIT_MAX, to.flush()).await?
 }

@@ -3,13 +3,17 @@
 //! A frame is its length (4 bytes), the form of its header (1), the header's length (3), the header, and a body.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
 
-use crate::limits::{FRAME_BYTES_MAX, READ_BYTES};
+use crate::limits::{FRAME_BYTES_MAX, FRAME_BYTES_UNCOUNTED, FRAME_WAIT_MAX, READ_BYTES};
 
+const LENGTH_BYTES: usize = 4;
 const JSON: u8 = 0;
 const COMPACT: u8 = 1;
 const ANSWER: i32 = 1;
@@ -55,17 +59,43 @@ impl Head {
 }
 
 /// The received bytes of the next frames.
-#[derive(Debug, Default)]
-pub struct Frames(BytesMut);
+#[derive(Debug)]
+pub struct Frames {
+    bytes: BytesMut,
+    /// Has a permit for each byte of large frames.
+    room: Arc<Semaphore>,
+    /// When the next frame must be complete, if it is large.
+    until: Option<Instant>,
+    /// Counts that frame, until the first read after it was taken.
+    counted: Option<OwnedSemaphorePermit>,
+}
 
 impl Frames {
-    /// Reads more bytes. Returns whether the connection is still open. Nothing is lost if the future is dropped.
+    /// Nothing is received yet.
+    pub fn new(room: Arc<Semaphore>) -> Frames {
+        Frames { bytes: BytesMut::new(), room, until: None, counted: None }
+    }
+
+    /// Reads more bytes, once all complete frames are taken and passed on. Returns whether the connection is still open. Nothing is
+    /// lost if the future is dropped.
     ///
     /// # Errors
-    /// Those of the connection.
+    /// Those of the connection; a large frame is late.
     pub async fn read(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<bool> {
-        self.0.reserve(READ_BYTES);
-        Ok(from.read_buf(&mut self.0).await? > 0)
+        if self.until.is_none() {
+            self.counted = None;
+        }
+        let Some(whole) = self.next_bytes()?.filter(|whole| *whole > FRAME_BYTES_UNCOUNTED) else {
+            self.bytes.reserve(READ_BYTES);
+            return Ok(from.read_buf(&mut self.bytes).await? > 0);
+        };
+        let until = *self.until.get_or_insert_with(|| Instant::now() + FRAME_WAIT_MAX);
+        if self.counted.is_none() {
+            let counted = timeout_at(until, self.room.clone().acquire_many_owned(whole as u32)).await?;
+            self.counted = Some(counted.expect("nothing closes the semaphore"));
+        }
+        self.bytes.reserve(whole.saturating_sub(self.bytes.len()));
+        Ok(timeout_at(until, from.read_buf(&mut self.bytes)).await?? > 0)
     }
 
     /// The next frame with all its bytes, if it is complete.
@@ -73,26 +103,35 @@ impl Frames {
     /// # Errors
     /// The bytes are not a frame.
     pub fn take(&mut self) -> io::Result<Option<(Head, BytesMut)>> {
-        let invalid = || io::Error::new(io::ErrorKind::InvalidData, "not a frame of RocketMQ 4");
-        let Some(length) = self.0.first_chunk() else { return Ok(None) };
-        let whole = length.len() + u32::from_be_bytes(*length) as usize;
-        if whole > length.len() + FRAME_BYTES_MAX {
-            return Err(invalid());
-        }
-        if self.0.len() < whole {
+        let Some(whole) = self.next_bytes()?.filter(|whole| *whole <= self.bytes.len()) else {
             return Ok(None);
-        }
-        let frame = self.0.split_to(whole);
-        if whole > 2 * READ_BYTES {
+        };
+        let frame = self.bytes.split_to(whole);
+        if whole > FRAME_BYTES_UNCOUNTED {
             // The connection must not keep the memory of a large frame.
-            self.0 = BytesMut::from(&self.0[..]);
+            self.bytes = BytesMut::from(&self.bytes[..]);
+            self.until = None;
         }
         Ok(Some((Head::of(&frame).ok_or_else(invalid)?, frame)))
     }
+
+    /// The size of the next frame, if it is known.
+    fn next_bytes(&self) -> io::Result<Option<usize>> {
+        match self.bytes.first_chunk().map(|length| u32::from_be_bytes(*length) as usize) {
+            Some(length) if length > FRAME_BYTES_MAX => Err(invalid()),
+            length => Ok(length.map(|length| LENGTH_BYTES + length)),
+        }
+    }
+}
+
+fn invalid() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "not a frame of RocketMQ 4")
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
 
     fn frame(form: u8, header: &[u8]) -> Vec<u8> {
@@ -106,7 +145,7 @@ mod tests {
         let compact = frame(COMPACT, &[1, 54, 0, 1, 145, 0, 0, 0, 9, 0, 0, 0, 1, 0, 0]);
         let bytes = [&json[..], &compact].concat();
         for size in 1..=bytes.len() {
-            let (mut frames, mut taken) = (Frames::default(), Vec::new());
+            let (mut frames, mut taken) = (Frames::new(Arc::new(Semaphore::new(0))), Vec::new());
             for mut piece in bytes.chunks(size) {
                 assert!(frames.read(&mut piece).await.unwrap());
                 while let Some((head, frame)) = frames.take().unwrap() {
@@ -129,7 +168,28 @@ mod tests {
             frame(COMPACT, b"x"),
             frame(2, b"{}"),
         ] {
-            assert!(Frames(BytesMut::from(&bytes[..])).take().is_err(), "{bytes:?}");
+            let mut frames = Frames::new(Arc::new(Semaphore::new(0)));
+            frames.bytes.extend_from_slice(&bytes);
+            assert!(frames.take().is_err(), "{bytes:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_large_frame_waits_until_an_earlier_one_is_passed_on() {
+        let mut large = frame(JSON, b"{}");
+        large.resize(LENGTH_BYTES + (1 << 20), 0);
+        large[..LENGTH_BYTES].copy_from_slice(&(1_u32 << 20).to_be_bytes());
+        let room = Arc::new(Semaphore::new(large.len()));
+        let (mut first, mut second) = (Frames::new(room.clone()), Frames::new(room));
+        let (mut of_first, mut of_second) = (&large[..], &large[..]);
+        while first.take().unwrap().is_none() {
+            assert!(first.read(&mut of_first).await.unwrap());
+        }
+        assert!(second.read(&mut of_second).await.unwrap());
+        assert!(second.read(&mut of_second).now_or_never().is_none());
+        assert!(!first.read(&mut of_first).await.unwrap());
+        while second.take().unwrap().is_none() {
+            assert!(second.read(&mut of_second).await.unwrap());
         }
     }
 }

@@ -19,8 +19,29 @@ use crate::limits;
 use crate::link::{Link, Linker};
 use crate::listen::Broken;
 use crate::nodes::Node;
+use crate::relay::write;
 use frames::Frames;
 use unanswered::Unanswered;
+
+/// The memory of all connections. Each semaphore has a permit for each byte.
+pub struct Room {
+    /// Requests that are stored to be repeated.
+    stored: Arc<Semaphore>,
+    requests: Arc<Semaphore>,
+    /// Apart from the requests: a node may read no further request until its answers are read.
+    answers: Arc<Semaphore>,
+}
+
+impl Default for Room {
+    fn default() -> Room {
+        let of = |bytes| Arc::new(Semaphore::new(bytes));
+        Room {
+            stored: of(limits::STORED_BYTES_MAX),
+            requests: of(limits::PASSING_BYTES_MAX),
+            answers: of(limits::PASSING_BYTES_MAX),
+        }
+    }
+}
 
 /// The side that ended the work with one node.
 enum End {
@@ -45,22 +66,23 @@ struct Answers {
     moves: u32,
 }
 
-/// Serves a client until it closes its connection. `room` counts the stored bytes.
+/// Serves a client until it closes its connection.
 ///
 /// # Errors
 /// The client's connection failed, or no node serves it.
-pub async fn serve(client: &mut TcpStream, linker: &Linker<'_>, room: Arc<Semaphore>) -> Result<(), Broken> {
+pub async fn serve(client: &mut TcpStream, linker: &Linker<'_>, room: &Room) -> Result<(), Broken> {
     let (mut from_client, mut to_client) = client.split();
     // A mutex only because the two directions share it. They run in one task.
-    let open = Mutex::new(Unanswered::new(room, Instant::now()));
-    let mut requests = Requests { frames: Frames::default(), heard: Instant::now(), is_closed: false };
+    let open = Mutex::new(Unanswered::new(room.stored.clone(), Instant::now()));
+    let mut requests =
+        Requests { frames: Frames::new(room.requests.clone()), heard: Instant::now(), is_closed: false };
     let mut answers = Answers::default();
     loop {
         let Link { stream, choice } = linker.link().await?;
         let (from_node, to_node) = tokio::io::split(stream);
         let end = tokio::select! {
             end = requests.pass(&mut from_client, to_node, &open) => end,
-            end = answers.pass(from_node, &mut to_client, &open, &choice.node) => end,
+            end = answers.pass(from_node, Frames::new(room.answers.clone()), &mut to_client, &open, &choice.node) => end,
             () = choice.cut.cancelled() => End::Node,
         };
         answers.moves += 1;
@@ -88,7 +110,7 @@ impl Requests {
     ) -> End {
         let mut bytes = lock(open).repeated(Instant::now());
         loop {
-            if node.write_all(&std::mem::take(&mut bytes)).await.is_err() || node.flush().await.is_err() {
+            if write(&mut node, &mut &std::mem::take(&mut bytes)[..]).await.is_err() {
                 return End::Node;
             }
             match self.next(client, open).await {
@@ -129,13 +151,13 @@ impl Answers {
     async fn pass(
         &mut self,
         mut from: impl AsyncRead + Unpin,
+        mut frames: Frames,
         client: &mut (impl AsyncWrite + Unpin),
         open: &Mutex<Unanswered>,
         node: &Node,
     ) -> End {
-        let mut frames = Frames::default();
         loop {
-            if let Err(error) = client.write_all_buf(&mut self.unwritten).await {
+            if let Err(error) = write(client, &mut self.unwritten).await {
                 return End::Client(Err(error));
             }
             self.unwritten = BytesMut::new();
