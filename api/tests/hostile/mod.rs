@@ -8,6 +8,7 @@
 mod alone;
 mod attacks;
 mod good;
+mod memory;
 mod walk;
 mod wire;
 
@@ -31,7 +32,7 @@ static MACHINE: RwLock<()> = RwLock::const_new(());
 struct Node {
     process: Process,
     port: u16,
-    _scratch: tempfile::TempDir,
+    scratch: tempfile::TempDir,
 }
 
 impl Node {
@@ -41,15 +42,14 @@ impl Node {
         let data = scratch.path().join("data");
         let bind = format!("127.0.0.1:{port}");
         let args = ["dev", "--bind", &bind, "--data", data.to_str().expect("UTF-8"), "--log", "warn"];
-        Node { process: Process::start(&args, "Ctrl-C stops it"), port, _scratch: scratch }
+        let process = Process::start(&args, "Ctrl-C stops it");
+        memory::cap(&process, 2 * MEMORY_MIB_MAX);
+        Node { process, port, scratch }
     }
 
     /// The node's peak memory use.
     fn memory_mib(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.child.id()));
-        let status = status.expect("it runs");
-        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("on Linux");
-        kib.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1024
+        memory::peak_mib(&self.process)
     }
 
     /// The value of a metric, selected by its name and one label.

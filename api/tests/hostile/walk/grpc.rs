@@ -1,4 +1,4 @@
-//! The methods of the client port, from the descriptors of their services.
+//! The methods of the ports for gRPC clients and for peers, from the descriptors of their services.
 
 use std::sync::LazyLock;
 
@@ -14,13 +14,15 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::SECRET;
-use crate::hostile::Node;
+
+const PEERS: &str = "ledgermq.peer.v1";
 
 static DESCRIPTORS: LazyLock<FileDescriptorSet> =
     LazyLock::new(|| FileDescriptorSet::decode(proto::FILE_DESCRIPTOR_SET).expect("descriptors"));
 
 #[derive(Debug)]
 pub struct Route {
+    port: u16,
     path: String,
     input: String,
     pub streams_in: bool,
@@ -64,12 +66,22 @@ impl Message for Raw {
     }
 }
 
-pub fn routes() -> Vec<Route> {
+/// The methods for clients, at this port.
+pub fn of_clients(port: u16) -> Vec<Route> {
+    routes(port, |package| package != PEERS)
+}
+
+/// The methods that nodes call.
+pub fn of_peers(port: u16) -> Vec<Route> {
+    routes(port, |package| package == PEERS)
+}
+
+fn routes(port: u16, is_served: impl Fn(&str) -> bool) -> Vec<Route> {
     let mut routes = Vec::new();
-    // Nodes call each other on a port of their own.
-    for file in DESCRIPTORS.file.iter().filter(|file| file.package() != "ledgermq.peer.v1") {
+    for file in DESCRIPTORS.file.iter().filter(|file| is_served(file.package())) {
         for service in &file.service {
             routes.extend(service.method.iter().map(|method| Route {
+                port,
                 path: format!("/{}.{}/{}", file.package(), service.name(), method.name()),
                 input: method.input_type().to_owned(),
                 streams_in: method.client_streaming(),
@@ -100,16 +112,16 @@ impl Route {
     /// A request with this many empty items in one list.
     pub fn with_items(&self, count: usize) -> Option<Vec<u8>> {
         first(&self.input, &|field| {
-            let is_list =
-                field.label() == Label::Repeated && [Type::String, Type::Message].contains(&field.r#type());
+            let is_list = field.label() == Label::Repeated
+                && [Type::String, Type::Bytes, Type::Message].contains(&field.r#type());
             is_list.then(|| delimited(field, &[]).repeat(count))
         })
     }
 
-    pub async fn call(&self, node: &Node, user: &str, request: Vec<u8>) -> Answer {
+    pub async fn call(&self, user: &str, request: Vec<u8>) -> Answer {
         let mut bytes = 0;
         let read = async {
-            let mut answers = begin(node, &self.path, user, request).await?;
+            let mut answers = begin(self.port, &self.path, user, request).await?;
             while let Some(answer) = answers.message().await? {
                 bytes += answer.decoded_bytes;
             }
@@ -127,8 +139,8 @@ impl Route {
 }
 
 /// Sends a request on a new connection. That answers pings, but takes only 64 KiB of an answer that is not read.
-pub async fn begin(node: &Node, path: &str, user: &str, encoded: Vec<u8>) -> Result<Streaming<Raw>, Status> {
-    let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{}", node.port)).expect("an endpoint");
+pub async fn begin(port: u16, path: &str, user: &str, encoded: Vec<u8>) -> Result<Streaming<Raw>, Status> {
+    let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}")).expect("an endpoint");
     let channel = endpoint.initial_stream_window_size(65_535).connect().await.expect("a connection");
     let mut request = Request::new(Raw { encoded, decoded_bytes: 0 });
     let signature = sign(user, SECRET.as_bytes(), b"today");

@@ -6,10 +6,11 @@ use std::time::Duration;
 use prost::Message;
 use proto::admin::TraceMessageRequest;
 use proto::v2::{MessageQueue, PullMessageRequest, ReceiveMessageRequest, Resource};
+use testkit::BROKER;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until};
 
-use super::{grpc, http};
+use super::{grpc, http, older_client};
 use crate::edge::rocketmq4::client::code;
 use crate::hostile::attacks::until;
 use crate::hostile::{MACHINE, Node};
@@ -50,7 +51,7 @@ async fn ask(node: &Node, way: Way, number: usize) -> Box<dyn Any> {
     let resource = |name: &str| Some(Resource { name: name.to_owned(), ..Resource::default() });
     let message_queue = Some(MessageQueue { topic: resource("large"), ..MessageQueue::default() });
     let seconds = |seconds| Some(prost_types::Duration { seconds, nanos: 0 });
-    let by_grpc = async |path: &str, request| Box::new(grpc::begin(node, path, "admin", request).await);
+    let by_grpc = async |path: &str, request| Box::new(grpc::begin(node.port, path, "admin", request).await);
     match way {
         Way::GrpcReceive => {
             let request = ReceiveMessageRequest {
@@ -78,7 +79,7 @@ async fn ask(node: &Node, way: Way, number: usize) -> Box<dyn Any> {
         }
         // Two answers are more than the buffers of a socket take.
         Way::OlderPull | Way::OlderPop => {
-            let mut client = node.older_client().await;
+            let mut client = older_client(node.port + BROKER).await;
             for group in [format!("{group}a"), format!("{group}b")] {
                 let names =
                     [("consumerGroup", &*group), ("topic", "large"), ("queueId", "0"), ("maxMsgNums", "1")];
@@ -116,8 +117,10 @@ async fn by_http(node: &Node, requests: &str) -> Box<dyn Any> {
 #[tokio::test]
 async fn unread_answers_count_until_their_timeout_and_idle_connections_stay() {
     let _beside = MACHINE.read().await;
-    let node =
-        Node::configured(&format!("[limits]\nanswer_bytes = '{LIMIT_MIB}MiB'\naddress_share_percent = 100"));
+    let node = Node::configured(
+        &format!("[limits]\nanswer_bytes = '{LIMIT_MIB}MiB'\naddress_share_percent = 100"),
+        6 * LIMIT_MIB,
+    );
     let (mut used, mut unused) = (http::connect(&node).await, http::connect(&node).await);
     let health = http::head("GET /livez", "", 0);
     used.write_all(health.as_bytes()).await.expect("sent");
