@@ -14,6 +14,7 @@ mod nodes;
 mod older;
 mod protection;
 mod relay;
+mod room;
 mod watch;
 
 use std::io;

@@ -6,6 +6,10 @@ use std::time::Duration;
 
 /// Connections of clients. Each needs two open files.
 pub const CONNECTIONS_MAX: usize = 8_192;
+/// The part of a limit of connections or bytes that an address gets even if others have used that limit up.
+pub const SHARE_PERCENT: u8 = 50;
+/// With such shares, all addresses together may have this many times the limit.
+pub const OVERDRAFT_TIMES: usize = 2;
 /// Connections that the kernel has accepted and this process has not.
 pub const LISTEN_BACKLOG: u32 = 4_096;
 /// Pause after a failed accept. Accepting fails when no file descriptors are left.

@@ -8,12 +8,13 @@ use std::time::Duration;
 use greeting::Dialled;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::link::{Linker, NoNode, dialled};
 use crate::nodes::{Nodes, Protocol};
 use crate::protection::SharedProtection;
+use crate::room::{Resource, Room, Rooms};
 use crate::{ListenError, limits, older, relay};
 
 /// The first byte of every TLS connection.
@@ -43,8 +44,9 @@ impl From<NoNode> for Broken {
 pub struct Clients {
     nodes: Arc<Nodes>,
     protection: SharedProtection,
-    connections: Arc<Semaphore>,
-    room: older::Room,
+    rooms: Rooms,
+    /// Each connection has a read lock.
+    open: Arc<RwLock<()>>,
     /// When the log last had a refused client.
     warned: Mutex<Option<Instant>>,
 }
@@ -52,19 +54,12 @@ pub struct Clients {
 impl Clients {
     /// No client is connected yet.
     pub fn new(nodes: Arc<Nodes>, protection: SharedProtection) -> Clients {
-        Clients {
-            nodes,
-            protection,
-            connections: Arc::new(Semaphore::new(limits::CONNECTIONS_MAX)),
-            room: older::Room::default(),
-            warned: Mutex::default(),
-        }
+        Clients { nodes, protection, rooms: Rooms::default(), open: Arc::default(), warned: Mutex::default() }
     }
 
     /// Waits until no client is connected.
     pub async fn all_closed(&self) {
-        // The semaphore is never closed.
-        let _ = self.connections.acquire_many(limits::CONNECTIONS_MAX as u32).await;
+        drop(self.open.write().await);
     }
 
     fn refused(&self, reason: &str) {
@@ -75,7 +70,7 @@ impl Clients {
         }
     }
 
-    async fn serve(&self, client: &mut TcpStream, protocol: &Protocol) -> Result<(), Broken> {
+    async fn serve(&self, client: &mut TcpStream, protocol: &Protocol, room: &Room) -> Result<(), Broken> {
         client.set_nodelay(true)?;
         let mut first = [0];
         if timeout(limits::FIRST_BYTE_WAIT, client.peek(&mut first)).await.map_err(io::Error::from)?? == 0 {
@@ -89,7 +84,7 @@ impl Clients {
         let dialled = for_routes(client.local_addr()?, protocol);
         let linker = Linker { nodes: &self.nodes, protocol, dialled, tls };
         match protocol {
-            Protocol::Older { .. } if is_plain => older::serve(client, &linker, &self.room).await,
+            Protocol::Older { .. } if is_plain => older::serve(client, &linker, room).await,
             _ => relay::serve(client, linker.link().await?).await,
         }
     }
@@ -139,14 +134,16 @@ impl Port {
                     continue;
                 }
             };
-            let Ok(counted) = clients.connections.clone().try_acquire_owned() else {
+            let room = clients.rooms.of(address.ip());
+            let Some(counted) = room.take(Resource::Connections, 1) else {
                 clients.refused("too many connections: spread the clients over more gateways");
                 continue;
             };
+            let open = clients.open.clone().read_owned().await;
             let (clients, protocol) = (clients.clone(), self.protocol.clone());
             tokio::spawn(async move {
-                let _counted = counted;
-                let Err(broken) = clients.serve(&mut client, &protocol).await else { return };
+                let _held = (counted, open);
+                let Err(broken) = clients.serve(&mut client, &protocol, &room).await else { return };
                 match broken {
                     Broken::NoNode(reason) => clients.refused(&reason),
                     _ => tracing::debug!(client = %address, %broken, "connection ended"),

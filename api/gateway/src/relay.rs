@@ -2,6 +2,7 @@
 //! repeats its requests over a new one.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::Buf;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -51,10 +52,36 @@ async fn copy(
 /// # Errors
 /// The connection failed, or took nothing for [`limits::WRITE_WAIT_MAX`].
 pub async fn write(to: &mut (impl AsyncWrite + Unpin), bytes: &mut impl Buf) -> io::Result<()> {
+    write_within(limits::WRITE_WAIT_MAX, to, bytes).await
+}
+
+async fn write_within(
+    wait: Duration,
+    to: &mut (impl AsyncWrite + Unpin),
+    bytes: &mut impl Buf,
+) -> io::Result<()> {
     while bytes.has_remaining() {
-        if timeout(limits::WRITE_WAIT_MAX, to.write_buf(bytes)).await?? == 0 {
+        if timeout(wait, to.write_buf(bytes)).await?? == 0 {
             return Err(io::ErrorKind::WriteZero.into());
         }
     }
-    timeout(limits::WRITE_WAIT_MAX, to.flush()).await?
+    timeout(wait, to.flush()).await?
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{BufWriter, duplex};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_write_and_a_flush_fail_in_time_if_nobody_reads() {
+        // With a buffer, as TLS has one, only the flush waits.
+        for (buffer, left) in [(0, 6), (100, 0)] {
+            let (to, _unread) = duplex(4);
+            let (mut to, mut bytes) = (BufWriter::with_capacity(buffer, to), &[7; 10][..]);
+            let error = write_within(Duration::from_millis(10), &mut to, &mut bytes).await.unwrap_err();
+            assert_eq!((error.kind(), bytes.len()), (io::ErrorKind::TimedOut, left));
+        }
+    }
 }

@@ -32,8 +32,6 @@ pub const SEND_HERE_BYTES_MAX: usize = 64 << 10;
 pub const JOINED_ANSWERS_BYTES_MAX: usize = 16 << 10;
 /// First room for answers that are written together.
 pub const JOINED_ANSWERS_BYTES_USUAL: usize = 4 << 10;
-/// Interval between looks for free memory, for a frame that has to wait for it.
-pub const ROOM_LOOK_EVERY: Duration = Duration::from_millis(20);
 /// After the start of a shutdown, requests are read for this time: newer clients are told to connect again.
 pub const GOING_AWAY_WAIT: Duration = Duration::from_millis(300);
 /// Time for a client to receive the last answers.
@@ -85,6 +83,8 @@ pub const LAST_COMMITS_WAIT: Duration = Duration::from_secs(2);
 pub const LOCK_TIME: Duration = Duration::from_secs(60);
 /// Time for the answer to a lock: after 1 s the client gives up.
 pub const LOCK_WAIT: Duration = Duration::from_millis(800);
+/// Pause before a lock is asked for again, while a queue has no leader.
+pub const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Time for other nodes to note a lock.
 pub const LOCK_COPY_WAIT: Duration = Duration::from_millis(300);
 /// Locked queues that a node tells another one that has started. Clients repeat the rest within 20 s.

@@ -1,9 +1,10 @@
 //! The resources that [`super::usage`] counts, with their limits.
 
 use errors::ErrorText;
+use shares::Pool;
 use wire::edge_limits::EdgeLimits;
 
-use crate::limits::{LITE_PLACES_MAX, PENDING_COMMANDS_MAX, QUEUE_LOCKS_MAX, SESSIONS_MAX};
+use crate::limits::{LITE_PLACES_MAX, OVERDRAFT_TIMES, PENDING_COMMANDS_MAX, QUEUE_LOCKS_MAX, SESSIONS_MAX};
 
 /// A limited resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +66,12 @@ impl LimitedResource {
         }
     }
 
+    /// Its counter; nothing is in use.
+    pub(super) fn pool(self, limits: &EdgeLimits) -> Pool {
+        let pool = Pool::new(self.bound(limits), limits.address_share_percent);
+        if self.is_lent() { pool.lent(OVERDRAFT_TIMES) } else { pool }
+    }
+
     /// The limit for all addresses together.
     pub(super) fn bound(self, limits: &EdgeLimits) -> usize {
         match self {
@@ -83,7 +90,7 @@ impl LimitedResource {
     }
 
     /// Whether one address may use all of the limit: it may be a gateway, and no setting raises these limits. The shares of other
-    /// addresses then come on top, up to [`crate::limits::OVERDRAFT_TIMES`] the limit.
+    /// addresses then come on top, up to [`OVERDRAFT_TIMES`] the limit.
     pub(super) fn is_lent(self) -> bool {
         matches!(
             self,

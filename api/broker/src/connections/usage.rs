@@ -3,29 +3,26 @@
 //! Everything that a caller can make this node store is counted here, and has a limit. One address may use only a share of each
 //! limit, so that it leaves room for others. IPv6 addresses count by their /64 network: its owner has all addresses in it.
 
-use std::collections::HashMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use machine::request::RequestError;
-use tokio::sync::Notify;
+use shares::{Addresses, Count, Pool};
 use wire::edge_limits::EdgeLimits;
 
 use super::Peer;
 use super::bucket::Bucket;
 use crate::Fault;
-use crate::limits::{OVERDRAFT_TIMES, RECORD_BYTES_MAX};
+use crate::limits::RECORD_BYTES_MAX;
 
 pub use super::resources::{LIMITED_RESOURCES, LimitedResource};
-
-type Counts = [AtomicUsize; LIMITED_RESOURCES.len()];
 
 /// The resources of one address. All its connections share this value.
 #[derive(Debug, Default)]
 pub struct AddressUsage {
-    counts: Counts,
+    counts: [Count; LIMITED_RESOURCES.len()],
     log_lines: Mutex<Bucket>,
     suppressed: AtomicU64,
     misbehaviour: Mutex<Misbehaviour>,
@@ -82,16 +79,9 @@ const LOG_LINES_PER_SECOND: u32 = 1;
 /// The resources of all callers.
 #[derive(Debug)]
 pub struct ResourceUsage {
-    total: Counts,
+    pools: [Pool; LIMITED_RESOURCES.len()],
     refused: [AtomicU64; LIMITED_RESOURCES.len()],
-    bounds: [usize; LIMITED_RESOURCES.len()],
-    share_percent: usize,
-    // Addresses that use nothing stay for a while: their record must outlive their last connection.
-    holders: Mutex<HashMap<IpAddr, Arc<AddressUsage>>>,
-    /// The addresses that the last removal left. Sessions outlive connections, so they can be many.
-    holders_left: AtomicUsize,
-    /// Signals that a share or a limit is no longer overdrawn.
-    repaid: Notify,
+    holders: Addresses<AddressUsage>,
 }
 
 /// A used amount of a resource. It is released when this is dropped.
@@ -106,21 +96,16 @@ pub struct Reservation {
 impl ResourceUsage {
     /// Creates the counters; nothing is in use.
     pub fn new(limits: &EdgeLimits) -> Arc<ResourceUsage> {
-        let bounds = LIMITED_RESOURCES.map(|what| what.bound(limits));
-        let share_percent = usize::from(limits.address_share_percent);
-        let (total, refused, holders, holders_left, repaid) = Default::default();
-        Arc::new(ResourceUsage { total, refused, bounds, share_percent, holders, holders_left, repaid })
+        Arc::new(ResourceUsage {
+            pools: LIMITED_RESOURCES.map(|what| what.pool(limits)),
+            refused: Default::default(),
+            holders: Addresses::new(limits.connections, AddressUsage::is_blocked),
+        })
     }
 
     /// The usage of an address.
     pub fn holder(&self, address: IpAddr) -> Arc<AddressUsage> {
-        let mut holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner);
-        let left = self.holders_left.load(Ordering::Relaxed);
-        if holders.len() > 2 * left.max(self.bounds[LimitedResource::Connections as usize]) {
-            holders.retain(|_, holder| Arc::strong_count(holder) > 1 || holder.is_blocked());
-            self.holders_left.store(holders.len(), Ordering::Relaxed);
-        }
-        holders.entry(counted_as(address)).or_default().clone()
+        self.holders.of(address)
     }
 
     /// Reserves an amount for this address. `None`, and a counted refusal, if its share or the total limit is reached.
@@ -132,6 +117,17 @@ impl ResourceUsage {
     ) -> Option<Reservation> {
         let mut taken = Reservation { usage: self.clone(), holder: holder.clone(), what, amount: 0 };
         taken.grow(amount).then_some(taken)
+    }
+
+    /// As [`ResourceUsage::take`], but waits for room.
+    pub async fn until_taken(
+        self: &Arc<Self>,
+        holder: &Arc<AddressUsage>,
+        what: LimitedResource,
+        amount: usize,
+    ) -> Reservation {
+        self.pools[what as usize].until_taken(&holder.counts[what as usize], amount).await;
+        Reservation { usage: self.clone(), holder: holder.clone(), what, amount }
     }
 
     /// As [`ResourceUsage::take`], for a caller that may be connected to another node. Callers without a known address share one.
@@ -201,10 +197,7 @@ impl ResourceUsage {
 
     /// The amount that this address may still reserve. 0 counts as a refusal.
     pub fn room(&self, holder: &AddressUsage, what: LimitedResource) -> usize {
-        let at = what as usize;
-        let of_all = self.bounds[at].saturating_sub(self.total[at].load(Ordering::Relaxed));
-        let of_share = self.share(what).saturating_sub(holder.counts[at].load(Ordering::Relaxed));
-        let room = of_all.min(of_share);
+        let room = self.pools[what as usize].room(&holder.counts[what as usize]);
         if room == 0 {
             self.count_refusal(what);
         }
@@ -213,7 +206,7 @@ impl ResourceUsage {
 
     /// The amount in use by all addresses.
     pub fn held(&self, what: LimitedResource) -> usize {
-        self.total[what as usize].load(Ordering::Relaxed)
+        self.pools[what as usize].held()
     }
 
     /// Refusals since the start of the process.
@@ -221,52 +214,16 @@ impl ResourceUsage {
         self.refused[what as usize].load(Ordering::Relaxed)
     }
 
-    /// The share of one address, at least 1.
-    fn share(&self, what: LimitedResource) -> usize {
-        let bound = self.bounds[what as usize];
-        (bound.saturating_mul(self.share_percent) / 100).clamp(1, bound.max(1))
-    }
-
-    /// Lowers a count, and wakes the waiting tasks if that brings it back within its limit.
-    fn subtract(&self, count: &AtomicUsize, amount: usize, bound: usize) {
-        let before = count.fetch_sub(amount, Ordering::Relaxed);
-        if before > bound && before - amount <= bound {
-            self.repaid.notify_waiters();
-        }
-    }
-
     fn count_refusal(&self, what: LimitedResource) {
         self.refused[what as usize].fetch_add(1, Ordering::Relaxed);
     }
 }
 
-/// Adds an amount if the sum stays within the limit.
-fn add(count: &AtomicUsize, amount: usize, bound: usize) -> bool {
-    let within = |held: usize| held.checked_add(amount).filter(|sum| *sum <= bound);
-    count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, within).is_ok()
-}
-
 impl Reservation {
     /// Reserves more. Returns `false` and reserves nothing if a limit is reached.
     pub fn grow(&mut self, amount: usize) -> bool {
-        let (usage, at) = (&self.usage, self.what as usize);
-        let (mine, total) = (&self.holder.counts[at], &usage.total[at]);
-        let (share, mut bound) = (usage.share(self.what), usage.bounds[at]);
-        if self.what.is_lent() {
-            if add(total, amount, bound) {
-                mine.fetch_add(amount, Ordering::Relaxed);
-                self.amount += amount;
-                return true;
-            }
-            bound *= OVERDRAFT_TIMES;
-        }
-        if !add(mine, amount, share) {
-            usage.count_refusal(self.what);
-            return false;
-        }
-        if !add(total, amount, bound) {
-            usage.subtract(mine, amount, share);
-            usage.count_refusal(self.what);
+        if !self.pool().take(self.count(), amount) {
+            self.usage.count_refusal(self.what);
             return false;
         }
         self.amount += amount;
@@ -291,21 +248,12 @@ impl Reservation {
 
     /// Whether at most `times` the share of its address, and `times` the total limit, are in use.
     pub fn is_within(&self, times: usize) -> bool {
-        let (usage, at) = (&self.usage, self.what as usize);
-        self.holder.counts[at].load(Ordering::Relaxed) <= usage.share(self.what).saturating_mul(times)
-            && usage.held(self.what) <= usage.bounds[at].saturating_mul(times)
+        self.pool().is_within(self.count(), times)
     }
 
     /// Waits until neither the share of its address nor the total limit is overdrawn.
     pub async fn until_within(&self) {
-        loop {
-            // Created before the look, so that no signal between the two is lost.
-            let repaid = self.usage.repaid.notified();
-            if self.is_within(1) {
-                return;
-            }
-            repaid.await;
-        }
+        self.pool().until_within(self.count()).await;
     }
 
     /// Moves an amount to a new reservation. The part that this one lacks is added without a limit.
@@ -326,23 +274,28 @@ impl Reservation {
         self.amount
     }
 
+    fn pool(&self) -> &Pool {
+        &self.usage.pools[self.what as usize]
+    }
+
+    fn count(&self) -> &Count {
+        &self.holder.counts[self.what as usize]
+    }
+
     fn add_anyway(&mut self, amount: usize) {
         if amount > 0 {
-            self.holder.counts[self.what as usize].fetch_add(amount, Ordering::Relaxed);
-            self.usage.total[self.what as usize].fetch_add(amount, Ordering::Relaxed);
+            self.pool().take_anyway(self.count(), amount);
             self.amount += amount;
         }
     }
 
     /// Releases an amount, or all if there is less.
     pub fn shrink(&mut self, amount: usize) {
-        let (at, amount) = (self.what as usize, amount.min(self.amount));
+        let amount = amount.min(self.amount);
         if amount == 0 {
             return;
         }
-        let usage = &self.usage;
-        usage.subtract(&self.holder.counts[at], amount, usage.share(self.what));
-        usage.subtract(&usage.total[at], amount, usage.bounds[at]);
+        self.pool().give_back(self.count(), amount);
         self.amount -= amount;
     }
 }
@@ -350,13 +303,6 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.shrink(self.amount);
-    }
-}
-
-pub(super) fn counted_as(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
-        address @ IpAddr::V4(_) => address,
     }
 }
 
@@ -394,7 +340,7 @@ mod tests {
     fn no_address_takes_any_resource_from_all_others() {
         let usage = usage(10, 50);
         for what in LIMITED_RESOURCES {
-            let bound = usage.bounds[what as usize];
+            let bound = what.bound(&EdgeLimits { connections: 10, ..EdgeLimits::default() });
             let take = |last: u8, amount| usage.take_for(Some([10, 0, 0, last].into()), what, amount);
             let mut held = vec![take(1, if what.is_lent() { bound } else { bound / 2 })];
             assert!(take(1, 1).is_none(), "{what:?}");
@@ -452,15 +398,6 @@ mod tests {
         let _here = [holder(&usage, "2001:db8::1"), holder(&usage, "10.0.0.1")];
         assert!(same("2001:db8::1", "2001:db8::ffff:1") && same("10.0.0.1", "::ffff:10.0.0.1"));
         assert!(!same("2001:db8::1", "2001:db8:0:1::1") && !same("10.0.0.1", "10.0.0.2"));
-    }
-
-    #[test]
-    fn addresses_that_are_gone_are_forgotten() {
-        let usage = usage(10, 50);
-        for number in 0..10_000_u32 {
-            usage.holder(std::net::Ipv4Addr::from_bits(number).into());
-        }
-        assert!(usage.holders.lock().unwrap().len() < 30);
     }
 
     #[test]

@@ -3,15 +3,15 @@
 //! A frame is its length (4 bytes), the form of its header (1), the header's length (3), the header, and a body.
 
 use std::io;
-use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use crate::limits::{FRAME_BYTES_MAX, FRAME_BYTES_UNCOUNTED, FRAME_WAIT_MAX, READ_BYTES};
+use crate::room::{Counted, Resource, Room};
 
 const LENGTH_BYTES: usize = 4;
 const JSON: u8 = 0;
@@ -62,18 +62,21 @@ impl Head {
 #[derive(Debug)]
 pub struct Frames {
     bytes: BytesMut,
-    /// Has a permit for each byte of large frames.
-    room: Arc<Semaphore>,
+    room: Room,
+    /// The resource that large frames use.
+    what: Resource,
+    /// Time for a large frame.
+    wait: Duration,
     /// When the next frame must be complete, if it is large.
     until: Option<Instant>,
     /// Counts that frame, until the first read after it was taken.
-    counted: Option<OwnedSemaphorePermit>,
+    counted: Option<Counted>,
 }
 
 impl Frames {
     /// Nothing is received yet.
-    pub fn new(room: Arc<Semaphore>) -> Frames {
-        Frames { bytes: BytesMut::new(), room, until: None, counted: None }
+    pub fn new(room: Room, what: Resource) -> Frames {
+        Frames { bytes: BytesMut::new(), room, what, wait: FRAME_WAIT_MAX, until: None, counted: None }
     }
 
     /// Reads more bytes, once all complete frames are taken and passed on. Returns whether the connection is still open. Nothing is
@@ -89,10 +92,9 @@ impl Frames {
             self.bytes.reserve(READ_BYTES);
             return Ok(from.read_buf(&mut self.bytes).await? > 0);
         };
-        let until = *self.until.get_or_insert_with(|| Instant::now() + FRAME_WAIT_MAX);
+        let until = *self.until.get_or_insert_with(|| Instant::now() + self.wait);
         if self.counted.is_none() {
-            let counted = timeout_at(until, self.room.clone().acquire_many_owned(whole as u32)).await?;
-            self.counted = Some(counted.expect("nothing closes the semaphore"));
+            self.counted = Some(timeout_at(until, self.room.until_taken(self.what, whole)).await?);
         }
         self.bytes.reserve(whole.saturating_sub(self.bytes.len()));
         Ok(timeout_at(until, from.read_buf(&mut self.bytes)).await?? > 0)
@@ -139,13 +141,39 @@ mod tests {
         [&[0, 0, 0, 8 + length, form, 0, 0, length][..], header, b"body"].concat()
     }
 
+    fn large() -> Vec<u8> {
+        let mut large = frame(JSON, b"{}");
+        large.resize(LENGTH_BYTES + (1 << 20), 0);
+        large[..LENGTH_BYTES].copy_from_slice(&(1_u32 << 20).to_be_bytes());
+        large
+    }
+
+    fn frames_in(room: &Room) -> Frames {
+        Frames::new(room.clone(), Resource::Requests)
+    }
+
+    #[tokio::test]
+    async fn a_large_frame_fails_in_time_without_room_or_without_its_rest() {
+        let large = large();
+        for bound in [0, large.len()] {
+            let room = Room::of_size(bound);
+            let mut frames = Frames { wait: Duration::from_millis(10), ..frames_in(&room) };
+            let (_silent, rest) = tokio::io::duplex(1);
+            let mut from = AsyncReadExt::chain(&large[..100], rest);
+            assert!(frames.read(&mut from).await.unwrap());
+            assert_eq!(frames.read(&mut from).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+            drop(frames);
+            assert!(room.take(Resource::Requests, bound).is_some());
+        }
+    }
+
     #[tokio::test]
     async fn both_forms_are_read_however_they_come() {
         let json = frame(JSON, br#"{"code":310,"extFields":{"opaque":"1"},"flag":2,"opaque":-5}"#);
         let compact = frame(COMPACT, &[1, 54, 0, 1, 145, 0, 0, 0, 9, 0, 0, 0, 1, 0, 0]);
         let bytes = [&json[..], &compact].concat();
         for size in 1..=bytes.len() {
-            let (mut frames, mut taken) = (Frames::new(Arc::new(Semaphore::new(0))), Vec::new());
+            let (mut frames, mut taken) = (frames_in(&Room::of_size(0)), Vec::new());
             for mut piece in bytes.chunks(size) {
                 assert!(frames.read(&mut piece).await.unwrap());
                 while let Some((head, frame)) = frames.take().unwrap() {
@@ -168,7 +196,7 @@ mod tests {
             frame(COMPACT, b"x"),
             frame(2, b"{}"),
         ] {
-            let mut frames = Frames::new(Arc::new(Semaphore::new(0)));
+            let mut frames = frames_in(&Room::of_size(0));
             frames.bytes.extend_from_slice(&bytes);
             assert!(frames.take().is_err(), "{bytes:?}");
         }
@@ -176,11 +204,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_frame_waits_until_an_earlier_one_is_passed_on() {
-        let mut large = frame(JSON, b"{}");
-        large.resize(LENGTH_BYTES + (1 << 20), 0);
-        large[..LENGTH_BYTES].copy_from_slice(&(1_u32 << 20).to_be_bytes());
-        let room = Arc::new(Semaphore::new(large.len()));
-        let (mut first, mut second) = (Frames::new(room.clone()), Frames::new(room));
+        let large = large();
+        let room = Room::of_size(large.len());
+        let (mut first, mut second) = (frames_in(&room), frames_in(&room));
         let (mut of_first, mut of_second) = (&large[..], &large[..]);
         while first.take().unwrap().is_none() {
             assert!(first.read(&mut of_first).await.unwrap());

@@ -7,12 +7,11 @@ mod frames;
 mod unanswered;
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::limits;
@@ -20,28 +19,9 @@ use crate::link::{Link, Linker};
 use crate::listen::Broken;
 use crate::nodes::Node;
 use crate::relay::write;
+use crate::room::{Resource, Room};
 use frames::Frames;
 use unanswered::Unanswered;
-
-/// The memory of all connections. Each semaphore has a permit for each byte.
-pub struct Room {
-    /// Requests that are stored to be repeated.
-    stored: Arc<Semaphore>,
-    requests: Arc<Semaphore>,
-    /// Apart from the requests: a node may read no further request until its answers are read.
-    answers: Arc<Semaphore>,
-}
-
-impl Default for Room {
-    fn default() -> Room {
-        let of = |bytes| Arc::new(Semaphore::new(bytes));
-        Room {
-            stored: of(limits::STORED_BYTES_MAX),
-            requests: of(limits::PASSING_BYTES_MAX),
-            answers: of(limits::PASSING_BYTES_MAX),
-        }
-    }
-}
 
 /// The side that ended the work with one node.
 enum End {
@@ -73,16 +53,17 @@ struct Answers {
 pub async fn serve(client: &mut TcpStream, linker: &Linker<'_>, room: &Room) -> Result<(), Broken> {
     let (mut from_client, mut to_client) = client.split();
     // A mutex only because the two directions share it. They run in one task.
-    let open = Mutex::new(Unanswered::new(room.stored.clone(), Instant::now()));
+    let open = Mutex::new(Unanswered::new(room.clone(), Instant::now()));
+    let frames = |what| Frames::new(room.clone(), what);
     let mut requests =
-        Requests { frames: Frames::new(room.requests.clone()), heard: Instant::now(), is_closed: false };
+        Requests { frames: frames(Resource::Requests), heard: Instant::now(), is_closed: false };
     let mut answers = Answers::default();
     loop {
         let Link { stream, choice } = linker.link().await?;
         let (from_node, to_node) = tokio::io::split(stream);
         let end = tokio::select! {
             end = requests.pass(&mut from_client, to_node, &open) => end,
-            end = answers.pass(from_node, Frames::new(room.answers.clone()), &mut to_client, &open, &choice.node) => end,
+            end = answers.pass(from_node, frames(Resource::Answers), &mut to_client, &open, &choice.node) => end,
             () = choice.cut.cancelled() => End::Node,
         };
         answers.moves += 1;

@@ -3,13 +3,12 @@
 //! The lost node may have stored a send. Then its message is stored twice, as when the client itself repeats it.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::frames::Head;
 use crate::limits::{REPEAT_PULL_WITHIN, REPEAT_WITHIN, STORED_OVERHEAD_BYTES};
+use crate::room::{Counted, Resource, Room};
 
 const PULL: i32 = 11;
 const LITE_PULL: i32 = 361;
@@ -23,13 +22,13 @@ struct Stored {
     frame: Vec<u8>,
     /// When the client stops waiting for the answer.
     until: Instant,
-    _counted: OwnedSemaphorePermit,
+    _counted: Counted,
 }
 
 /// The stored requests of one connection.
 #[derive(Debug)]
 pub struct Unanswered {
-    room: Arc<Semaphore>,
+    room: Room,
     /// By their `opaque`.
     requests: HashMap<i32, Stored>,
     /// It makes the client a member of its groups. The client sends the next one after up to 30 s.
@@ -41,8 +40,8 @@ pub struct Unanswered {
 }
 
 impl Unanswered {
-    /// `room` has a permit for each byte that may be stored.
-    pub fn new(room: Arc<Semaphore>, now: Instant) -> Unanswered {
+    /// Nothing is stored yet.
+    pub fn new(room: Room, now: Instant) -> Unanswered {
         Unanswered { room, requests: HashMap::new(), heartbeat: None, unwanted: None, count: 0, pruned: now }
     }
 
@@ -57,8 +56,7 @@ impl Unanswered {
         self.count += 1;
         let within = if matches!(head.code, PULL | LITE_PULL) { REPEAT_PULL_WITHIN } else { REPEAT_WITHIN };
         let store = || {
-            let bytes = u32::try_from(frame.len() + STORED_OVERHEAD_BYTES).ok()?;
-            let counted = self.room.clone().try_acquire_many_owned(bytes).ok()?;
+            let counted = self.room.take(Resource::Stored, frame.len() + STORED_OVERHEAD_BYTES)?;
             Some(Stored { number: self.count, frame: frame.to_vec(), until: now + within, _counted: counted })
         };
         match head.code {
@@ -111,7 +109,7 @@ mod tests {
     #[test]
     fn the_next_node_gets_the_heartbeat_and_the_requests_that_still_wait() {
         let now = Instant::now();
-        let mut open = Unanswered::new(Arc::new(Semaphore::new(1 << 20)), now);
+        let mut open = Unanswered::new(Room::of_size(1 << 20), now);
         let sent = [
             (HEARTBEAT, 0, b"h"),
             (SEND, 0, b"a"),
@@ -135,7 +133,7 @@ mod tests {
 
     #[test]
     fn stored_bytes_have_a_limit() {
-        let (now, room) = (Instant::now(), Arc::new(Semaphore::new(STORED_OVERHEAD_BYTES + 1)));
+        let (now, room) = (Instant::now(), Room::of_size(STORED_OVERHEAD_BYTES + 1));
         let mut open = Unanswered::new(room, now);
         open.sent(head(SEND, 1, 0), b"a", now);
         open.sent(head(SEND, 2, 0), b"b", now);

@@ -18,7 +18,7 @@ use super::neighbours::{Question, Told, ask, ask_others};
 use crate::commands::consumers::{self, LockRequest, MessageQueue};
 use crate::commands::{Code, Refusal, Reply, check_length};
 use crate::limits::{
-    ADDRESSES_LOOK_EVERY, ADDRESSES_LOOK_SOON, LOCK_COPY_WAIT, LOCK_WAIT, NEIGHBOUR_WAIT, ROOM_LOOK_EVERY,
+    ADDRESSES_LOOK_EVERY, ADDRESSES_LOOK_SOON, LOCK_COPY_WAIT, LOCK_RETRY_PAUSE, LOCK_WAIT, NEIGHBOUR_WAIT,
 };
 use crate::server::client::Client;
 
@@ -174,7 +174,7 @@ pub async fn lock(
         if Instant::now() >= deadline {
             return Err(no_leader());
         }
-        sleep(ROOM_LOOK_EVERY).await;
+        sleep(LOCK_RETRY_PAUSE).await;
     };
     let is_locked = |queue: &&MessageQueue| locked.contains(&(queue.topic.clone(), queue.queue_id));
     let locked: Vec<&MessageQueue> = asked.mq_set.iter().filter(is_locked).collect();

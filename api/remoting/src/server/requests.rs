@@ -107,11 +107,15 @@ impl<R: AsyncRead + Unpin> Requests<R> {
         };
         let until = *self.waiting_since.get_or_insert_with(Instant::now) + time_max;
         let wanted = (LENGTH_BYTES + length.unwrap_or(0)).max(self.read_bytes);
-        let may_read = length.is_none() || self.room.is_some();
-        let Requests { read, received, look, .. } = self;
+        // A frame without room waits in the socket.
+        let lacking = length.filter(|_| self.room.is_none());
+        let Requests { read, usage, holder, received, look, .. } = self;
         tokio::select! {
             biased;
-            more = more(read, received, may_read.then_some(wanted)) => {
+            room = usage.until_taken(holder, LimitedResource::RequestBytes, lacking.unwrap_or(0)), if lacking.is_some() => {
+                self.room = Some(room);
+            }
+            more = more(read, received, wanted), if lacking.is_none() => {
                 more?;
                 if received.len() == received.capacity() {
                     self.read_bytes = limits::READ_BYTES;
@@ -152,16 +156,8 @@ impl<R: AsyncRead + Unpin> Requests<R> {
     }
 }
 
-/// Reads received bytes, up to about `wanted` in all. `None`: the next frame has no room, and waits in the socket.
-async fn more(
-    read: &mut (impl AsyncRead + Unpin),
-    received: &mut BytesMut,
-    wanted: Option<usize>,
-) -> io::Result<()> {
-    let Some(wanted) = wanted else {
-        sleep(limits::ROOM_LOOK_EVERY).await;
-        return Ok(());
-    };
+/// Reads received bytes, up to about `wanted` in all.
+async fn more(read: &mut (impl AsyncRead + Unpin), received: &mut BytesMut, wanted: usize) -> io::Result<()> {
     received.reserve(wanted.saturating_sub(received.len()).max(1));
     match read.read_buf(received).await? {
         0 => Err(io::ErrorKind::UnexpectedEof.into()),
@@ -173,6 +169,7 @@ async fn more(
 mod tests {
     use std::time::Duration;
 
+    use futures::FutureExt;
     use tokio::io::AsyncWriteExt;
     use tokio::time::timeout;
     use wire::edge_limits::EdgeLimits;
@@ -207,6 +204,20 @@ mod tests {
         assert_eq!(usage.held(LimitedResource::RequestBytes), 0);
         drop(client);
         assert!(matches!(requests.next().await, Err(ReadError::Io(_))));
+    }
+
+    #[tokio::test]
+    async fn a_frame_without_room_goes_on_with_the_release() {
+        let limits = EdgeLimits::default();
+        let usage = ResourceUsage::new(&limits);
+        let holder = usage.holder([127, 0, 0, 1].into());
+        let all = usage.keep(&holder, LimitedResource::RequestBytes, limits.request_bytes);
+        let frame = encoded(1, 100);
+        let mut requests = Requests::new(&frame[..], usage, holder);
+        let mut next = Box::pin(requests.next());
+        assert!(next.as_mut().now_or_never().is_none());
+        drop(all);
+        assert_eq!(next.now_or_never().expect("no timer comes first").unwrap().0.opaque, 1);
     }
 
     #[tokio::test]
