@@ -3,14 +3,13 @@
 //! Everything that a caller can make this node store is counted here, and has a limit. One address may use only a share of each
 //! limit, so that it leaves room for others. IPv6 addresses count by their /64 network: its owner has all addresses in it.
 
-use std::collections::HashMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use errors::ErrorText;
 use machine::request::RequestError;
+use shares::{Addresses, Count, Pool};
 use wire::edge_limits::EdgeLimits;
 
 use super::Peer;
@@ -18,71 +17,12 @@ use super::bucket::Bucket;
 use crate::Fault;
 use crate::limits::RECORD_BYTES_MAX;
 
-/// A limited resource.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LimitedResource {
-    /// Connections.
-    Connections,
-    /// Requests in flight, including streams and long polls.
-    Requests,
-    /// Bytes of requests without an answer, with their parsed size. See [`super::parsed`].
-    RequestBytes,
-    /// Receives and pulls in flight.
-    LongPolls,
-    /// Bytes of message bodies in sends without a response.
-    SendBytes,
-    /// Bytes of answers that are not written yet. See [`super::answers`].
-    AnswerBytes,
-    /// Topics and consumer groups that their first use is creating.
-    Creates,
-}
-
-/// All resources, in the order of their numbers.
-pub const LIMITED_RESOURCES: [LimitedResource; 7] = [
-    LimitedResource::Connections,
-    LimitedResource::Requests,
-    LimitedResource::RequestBytes,
-    LimitedResource::LongPolls,
-    LimitedResource::SendBytes,
-    LimitedResource::AnswerBytes,
-    LimitedResource::Creates,
-];
-
-impl LimitedResource {
-    /// The name in metrics.
-    pub fn name(self) -> &'static str {
-        match self {
-            LimitedResource::Connections => "connections",
-            LimitedResource::Requests => "requests",
-            LimitedResource::RequestBytes => "request_bytes",
-            LimitedResource::LongPolls => "long_polls",
-            LimitedResource::SendBytes => "send_bytes",
-            LimitedResource::AnswerBytes => "answer_bytes",
-            LimitedResource::Creates => "creates",
-        }
-    }
-
-    /// The error for a request that exceeds the limit.
-    pub fn exhausted(self) -> ErrorText {
-        let what = match self {
-            LimitedResource::Connections => "connections to this node",
-            LimitedResource::Requests => "requests on this node",
-            LimitedResource::RequestBytes => "bytes of requests on this node",
-            LimitedResource::LongPolls => "long polls on this node",
-            LimitedResource::SendBytes => "bytes of sends on this node",
-            LimitedResource::AnswerBytes => "bytes of answers that clients have not read yet",
-            LimitedResource::Creates => return errors::creates_full(),
-        };
-        errors::text!("too many {what}: try again later")
-    }
-}
-
-type Counts = [AtomicUsize; LIMITED_RESOURCES.len()];
+pub use super::resources::{LIMITED_RESOURCES, LimitedResource};
 
 /// The resources of one address. All its connections share this value.
 #[derive(Debug, Default)]
 pub struct AddressUsage {
-    counts: Counts,
+    counts: [Count; LIMITED_RESOURCES.len()],
     log_lines: Mutex<Bucket>,
     suppressed: AtomicU64,
     misbehaviour: Mutex<Misbehaviour>,
@@ -139,12 +79,9 @@ const LOG_LINES_PER_SECOND: u32 = 1;
 /// The resources of all callers.
 #[derive(Debug)]
 pub struct ResourceUsage {
-    total: Counts,
+    pools: [Pool; LIMITED_RESOURCES.len()],
     refused: [AtomicU64; LIMITED_RESOURCES.len()],
-    bounds: [usize; LIMITED_RESOURCES.len()],
-    share_percent: usize,
-    // Addresses that use nothing stay for a while: their record must outlive their last connection.
-    holders: Mutex<HashMap<IpAddr, Arc<AddressUsage>>>,
+    holders: Addresses<AddressUsage>,
 }
 
 /// A used amount of a resource. It is released when this is dropped.
@@ -159,27 +96,16 @@ pub struct Reservation {
 impl ResourceUsage {
     /// Creates the counters; nothing is in use.
     pub fn new(limits: &EdgeLimits) -> Arc<ResourceUsage> {
-        let bounds = LIMITED_RESOURCES.map(|what| match what {
-            LimitedResource::Connections => limits.connections,
-            LimitedResource::Requests => limits.requests,
-            LimitedResource::RequestBytes => limits.request_bytes,
-            LimitedResource::LongPolls => limits.long_polls,
-            LimitedResource::SendBytes => limits.send_bytes,
-            LimitedResource::AnswerBytes => limits.answer_bytes,
-            LimitedResource::Creates => limits.creates,
-        });
-        let share_percent = usize::from(limits.address_share_percent);
-        let (total, refused, holders) = Default::default();
-        Arc::new(ResourceUsage { total, refused, bounds, share_percent, holders })
+        Arc::new(ResourceUsage {
+            pools: LIMITED_RESOURCES.map(|what| what.pool(limits)),
+            refused: Default::default(),
+            holders: Addresses::new(limits.connections, AddressUsage::is_blocked),
+        })
     }
 
     /// The usage of an address.
     pub fn holder(&self, address: IpAddr) -> Arc<AddressUsage> {
-        let mut holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner);
-        if holders.len() > 2 * self.bounds[LimitedResource::Connections as usize] {
-            holders.retain(|_, holder| Arc::strong_count(holder) > 1 || holder.is_blocked());
-        }
-        holders.entry(counted_as(address)).or_default().clone()
+        self.holders.of(address)
     }
 
     /// Reserves an amount for this address. `None`, and a counted refusal, if its share or the total limit is reached.
@@ -191,6 +117,27 @@ impl ResourceUsage {
     ) -> Option<Reservation> {
         let mut taken = Reservation { usage: self.clone(), holder: holder.clone(), what, amount: 0 };
         taken.grow(amount).then_some(taken)
+    }
+
+    /// As [`ResourceUsage::take`], but waits for room.
+    pub async fn until_taken(
+        self: &Arc<Self>,
+        holder: &Arc<AddressUsage>,
+        what: LimitedResource,
+        amount: usize,
+    ) -> Reservation {
+        self.pools[what as usize].until_taken(&holder.counts[what as usize], amount).await;
+        Reservation { usage: self.clone(), holder: holder.clone(), what, amount }
+    }
+
+    /// As [`ResourceUsage::take`], for a caller that may be connected to another node. Callers without a known address share one.
+    pub fn take_for(
+        self: &Arc<Self>,
+        source: Option<IpAddr>,
+        what: LimitedResource,
+        amount: usize,
+    ) -> Option<Reservation> {
+        self.take(&self.holder(source.unwrap_or(Ipv4Addr::UNSPECIFIED.into())), what, amount)
     }
 
     /// Reserves an amount for a caller, until the returned value is dropped.
@@ -250,10 +197,7 @@ impl ResourceUsage {
 
     /// The amount that this address may still reserve. 0 counts as a refusal.
     pub fn room(&self, holder: &AddressUsage, what: LimitedResource) -> usize {
-        let at = what as usize;
-        let of_all = self.bounds[at].saturating_sub(self.total[at].load(Ordering::Relaxed));
-        let of_share = self.share(what).saturating_sub(holder.counts[at].load(Ordering::Relaxed));
-        let room = of_all.min(of_share);
+        let room = self.pools[what as usize].room(&holder.counts[what as usize]);
         if room == 0 {
             self.count_refusal(what);
         }
@@ -262,7 +206,7 @@ impl ResourceUsage {
 
     /// The amount in use by all addresses.
     pub fn held(&self, what: LimitedResource) -> usize {
-        self.total[what as usize].load(Ordering::Relaxed)
+        self.pools[what as usize].held()
     }
 
     /// Refusals since the start of the process.
@@ -270,40 +214,26 @@ impl ResourceUsage {
         self.refused[what as usize].load(Ordering::Relaxed)
     }
 
-    /// The share of one address, at least 1.
-    fn share(&self, what: LimitedResource) -> usize {
-        let bound = self.bounds[what as usize];
-        (bound.saturating_mul(self.share_percent) / 100).clamp(1, bound.max(1))
-    }
-
     fn count_refusal(&self, what: LimitedResource) {
         self.refused[what as usize].fetch_add(1, Ordering::Relaxed);
     }
 }
 
-/// Adds an amount if the sum stays within the limit.
-fn add(count: &AtomicUsize, amount: usize, bound: usize) -> bool {
-    let within = |held: usize| held.checked_add(amount).filter(|sum| *sum <= bound);
-    count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, within).is_ok()
-}
-
 impl Reservation {
     /// Reserves more. Returns `false` and reserves nothing if a limit is reached.
     pub fn grow(&mut self, amount: usize) -> bool {
-        let at = self.what as usize;
-        let usage = &self.usage;
-        let mine = &self.holder.counts[at];
-        if !add(mine, amount, usage.share(self.what)) {
-            usage.count_refusal(self.what);
-            return false;
-        }
-        if !add(&usage.total[at], amount, usage.bounds[at]) {
-            mine.fetch_sub(amount, Ordering::Relaxed);
-            usage.count_refusal(self.what);
+        if !self.pool().take(self.count(), amount) {
+            self.usage.count_refusal(self.what);
             return false;
         }
         self.amount += amount;
         true
+    }
+
+    /// Grows or shrinks to this amount. Returns `false` and changes nothing if a limit is reached.
+    pub fn resize(&mut self, amount: usize) -> bool {
+        self.shrink(self.amount.saturating_sub(amount));
+        amount == self.amount || self.grow(amount - self.amount)
     }
 
     /// Reserves more, even beyond the limits, unless more than `times` one of them is in use already.
@@ -318,9 +248,12 @@ impl Reservation {
 
     /// Whether at most `times` the share of its address, and `times` the total limit, are in use.
     pub fn is_within(&self, times: usize) -> bool {
-        let (usage, at) = (&self.usage, self.what as usize);
-        self.holder.counts[at].load(Ordering::Relaxed) <= usage.share(self.what).saturating_mul(times)
-            && usage.held(self.what) <= usage.bounds[at].saturating_mul(times)
+        self.pool().is_within(self.count(), times)
+    }
+
+    /// Waits until neither the share of its address nor the total limit is overdrawn.
+    pub async fn until_within(&self) {
+        self.pool().until_within(self.count()).await;
     }
 
     /// Moves an amount to a new reservation. The part that this one lacks is added without a limit.
@@ -341,22 +274,28 @@ impl Reservation {
         self.amount
     }
 
+    fn pool(&self) -> &Pool {
+        &self.usage.pools[self.what as usize]
+    }
+
+    fn count(&self) -> &Count {
+        &self.holder.counts[self.what as usize]
+    }
+
     fn add_anyway(&mut self, amount: usize) {
         if amount > 0 {
-            self.holder.counts[self.what as usize].fetch_add(amount, Ordering::Relaxed);
-            self.usage.total[self.what as usize].fetch_add(amount, Ordering::Relaxed);
+            self.pool().take_anyway(self.count(), amount);
             self.amount += amount;
         }
     }
 
     /// Releases an amount, or all if there is less.
     pub fn shrink(&mut self, amount: usize) {
-        let (at, amount) = (self.what as usize, amount.min(self.amount));
+        let amount = amount.min(self.amount);
         if amount == 0 {
             return;
         }
-        self.holder.counts[at].fetch_sub(amount, Ordering::Relaxed);
-        self.usage.total[at].fetch_sub(amount, Ordering::Relaxed);
+        self.pool().give_back(self.count(), amount);
         self.amount -= amount;
     }
 }
@@ -367,15 +306,10 @@ impl Drop for Reservation {
     }
 }
 
-pub(super) fn counted_as(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
-        address @ IpAddr::V4(_) => address,
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
 
     fn usage(connections: usize, share_percent: u8) -> Arc<ResourceUsage> {
@@ -400,6 +334,39 @@ mod tests {
         drop(ones);
         assert_eq!(usage.held(LimitedResource::Connections), 4);
         assert!(take(&other).is_some() && take(&one).is_some());
+    }
+
+    #[test]
+    fn no_address_takes_any_resource_from_all_others() {
+        let usage = usage(10, 50);
+        for what in LIMITED_RESOURCES {
+            let bound = what.bound(&EdgeLimits { connections: 10, ..EdgeLimits::default() });
+            let take = |last: u8, amount| usage.take_for(Some([10, 0, 0, last].into()), what, amount);
+            let mut held = vec![take(1, if what.is_lent() { bound } else { bound / 2 })];
+            assert!(take(1, 1).is_none(), "{what:?}");
+            held.push(take(2, bound / 2));
+            assert!(take(2, 1).is_none(), "{what:?}");
+            held.extend(what.is_lent().then(|| take(3, bound / 2)));
+            assert!(held.iter().all(Option::is_some) && take(4, 1).is_none(), "{what:?}");
+            drop(held);
+            assert_eq!(usage.held(what), 0, "{what:?}");
+        }
+    }
+
+    #[test]
+    fn a_wait_for_room_ends_when_the_share_and_the_limit_are_repaid() {
+        let usage = usage(10, 50);
+        let keep =
+            |address, amount| usage.keep(&holder(&usage, address), LimitedResource::Connections, amount);
+        for (address, amount) in [("10.0.0.1", 7), ("10.0.0.2", 12)] {
+            let (mine, mut overdrawn) = (keep("10.0.0.1", 0), keep(address, amount));
+            let mut waiting = Box::pin(mine.until_within());
+            for _ in 0..2 {
+                assert!(waiting.as_mut().now_or_never().is_none(), "{address}");
+                overdrawn.shrink(1);
+            }
+            assert!(waiting.now_or_never().is_some(), "{address}");
+        }
     }
 
     #[test]
@@ -431,15 +398,6 @@ mod tests {
         let _here = [holder(&usage, "2001:db8::1"), holder(&usage, "10.0.0.1")];
         assert!(same("2001:db8::1", "2001:db8::ffff:1") && same("10.0.0.1", "::ffff:10.0.0.1"));
         assert!(!same("2001:db8::1", "2001:db8:0:1::1") && !same("10.0.0.1", "10.0.0.2"));
-    }
-
-    #[test]
-    fn addresses_that_are_gone_are_forgotten() {
-        let usage = usage(10, 50);
-        for number in 0..10_000_u32 {
-            usage.holder(std::net::Ipv4Addr::from_bits(number).into());
-        }
-        assert!(usage.holders.lock().unwrap().len() < 30);
     }
 
     #[test]

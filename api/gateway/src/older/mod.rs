@@ -7,18 +7,19 @@ mod frames;
 mod unanswered;
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::limits;
 use crate::link::{Link, Linker};
 use crate::listen::Broken;
 use crate::nodes::Node;
+use crate::relay::write;
+use crate::room::{Resource, Room};
 use frames::Frames;
 use unanswered::Unanswered;
 
@@ -45,22 +46,24 @@ struct Answers {
     moves: u32,
 }
 
-/// Serves a client until it closes its connection. `room` counts the stored bytes.
+/// Serves a client until it closes its connection.
 ///
 /// # Errors
 /// The client's connection failed, or no node serves it.
-pub async fn serve(client: &mut TcpStream, linker: &Linker<'_>, room: Arc<Semaphore>) -> Result<(), Broken> {
+pub async fn serve(client: &mut TcpStream, linker: &Linker<'_>, room: &Room) -> Result<(), Broken> {
     let (mut from_client, mut to_client) = client.split();
     // A mutex only because the two directions share it. They run in one task.
-    let open = Mutex::new(Unanswered::new(room, Instant::now()));
-    let mut requests = Requests { frames: Frames::default(), heard: Instant::now(), is_closed: false };
+    let open = Mutex::new(Unanswered::new(room.clone(), Instant::now()));
+    let frames = |what| Frames::new(room.clone(), what);
+    let mut requests =
+        Requests { frames: frames(Resource::Requests), heard: Instant::now(), is_closed: false };
     let mut answers = Answers::default();
     loop {
         let Link { stream, choice } = linker.link().await?;
         let (from_node, to_node) = tokio::io::split(stream);
         let end = tokio::select! {
             end = requests.pass(&mut from_client, to_node, &open) => end,
-            end = answers.pass(from_node, &mut to_client, &open, &choice.node) => end,
+            end = answers.pass(from_node, frames(Resource::Answers), &mut to_client, &open, &choice.node) => end,
             () = choice.cut.cancelled() => End::Node,
         };
         answers.moves += 1;
@@ -88,7 +91,7 @@ impl Requests {
     ) -> End {
         let mut bytes = lock(open).repeated(Instant::now());
         loop {
-            if node.write_all(&std::mem::take(&mut bytes)).await.is_err() || node.flush().await.is_err() {
+            if write(&mut node, &mut &std::mem::take(&mut bytes)[..]).await.is_err() {
                 return End::Node;
             }
             match self.next(client, open).await {
@@ -129,13 +132,13 @@ impl Answers {
     async fn pass(
         &mut self,
         mut from: impl AsyncRead + Unpin,
+        mut frames: Frames,
         client: &mut (impl AsyncWrite + Unpin),
         open: &Mutex<Unanswered>,
         node: &Node,
     ) -> End {
-        let mut frames = Frames::default();
         loop {
-            if let Err(error) = client.write_all_buf(&mut self.unwritten).await {
+            if let Err(error) = write(client, &mut self.unwritten).await {
                 return End::Client(Err(error));
             }
             self.unwritten = BytesMut::new();
