@@ -24,6 +24,7 @@ use crate::deliveries::rate::Rates;
 use crate::deliveries::subscription::DeletedSubscriptions;
 use crate::deliveries::unacked_cursors::UnackedCursors;
 use crate::handover::Handovers;
+use crate::lite::fence::TypeFences;
 use crate::lite::topics::LiteTopics;
 use crate::messages::keys::KeyIndex;
 use crate::messages::mirrored::MirroredTopics;
@@ -59,6 +60,7 @@ pub struct Machine<T> {
     pub(crate) halves: Halves,
     pub(crate) resolved: ResolvedWindow,
     pub(crate) lite: LiteTopics,
+    pub(crate) type_fences: TypeFences,
     pub(crate) deleted_subscriptions: DeletedSubscriptions,
     pub(crate) spreads: Spreads,
     pub(crate) mirrored: MirroredTopics,
@@ -96,6 +98,7 @@ impl<T: TableStore> Machine<T> {
             keys: KeyIndex::open(&tables)?,
             journal: Journal::open(&tables)?,
             lite: LiteTopics::open(&tables)?,
+            type_fences: TypeFences::open(&tables)?,
             deleted_subscriptions: DeletedSubscriptions::open(&tables)?,
             spreads: Spreads::open(&tables)?,
             mirrored: MirroredTopics::open(&tables)?,
@@ -242,6 +245,7 @@ impl<T: TableStore> Machine<T> {
             Command::ExpireLite { topic, idle_ms, name_hashes } => {
                 self.expire_lite(topic, idle_ms, &name_hashes)
             }
+            Command::FenceType(fence) => Ok(self.fence_type(fence)),
             Command::FenceQueues { topic, generation, from, to } => {
                 Ok(self.fence_queues(topic, generation, from, to))
             }

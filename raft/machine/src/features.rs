@@ -102,6 +102,8 @@ impl FeatureLevel {
     pub const ISOLATED_RETRIES: FeatureLevel = FeatureLevel(12);
     /// A topic remembers all changes of its number of queues for which a send can be repeated ([`crate::catalog::Growth`]).
     pub const ALL_GROWTHS: FeatureLevel = FeatureLevel(12);
+    /// The type of an empty topic can change to or from lite ([`crate::command::Command::FenceType`]).
+    pub const TYPE_FENCES: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

@@ -75,6 +75,7 @@ impl<T: TableStore> Machine<T> {
             key_after(&self.lite.next, after),
             key_after(self.half_counts(), after),
             key_after(&self.spreads.by_topic, after),
+            key_after(&self.type_fences.by_topic, after),
             key_after(&self.mirrored.sealed, after),
             key_after(self.tiered_topics(), after),
         ];

@@ -23,6 +23,7 @@ pub(crate) mod tick;
 pub(crate) mod tier;
 mod tiered;
 pub(crate) mod timer_release;
+pub(crate) mod type_fences;
 pub(crate) mod undelivered_leases;
 
 use std::path::PathBuf;

@@ -52,6 +52,7 @@ pub(crate) fn start_group(duties: &Arc<Duties>, group: &Group) {
         router.spawn(timer_release::keep_releasing(router.clone(), group.clone()));
         router.spawn(lite_idle::keep_expiring(duties.clone(), group.clone()));
         router.spawn(leftovers::keep_deleting(duties.clone(), group.clone()));
+        router.spawn(super::type_fences::keep_opening(duties.clone(), group.clone()));
         router.spawn(mirrors::pull::keep_pulling(duties.clone(), group.clone()));
         router.spawn(mirrors::promote::keep_sealing(duties.clone(), group.clone()));
         router.spawn(compaction::keep_compacting(duties.clone(), group.clone()));

@@ -63,7 +63,7 @@ impl<'a> Topics<'a> {
     ///
     /// # Errors
     /// [`machine::request::Rejection::TopicNotFound`]. [`machine::request::Rejection::Invalid`] for fewer queues than
-    /// the topic has, and for a change to or from lite that would hide messages.
+    /// the topic has, and for a change to or from lite that would hide messages or is below [`FeatureLevel::TYPE_FENCES`].
     #[inline(never)]
     pub fn update(
         self,
@@ -76,7 +76,11 @@ impl<'a> Topics<'a> {
         Box::pin(async move {
             self.check_settings(&settings)?;
             if let Some(kind) = kind {
-                self.check_type(name, kind, deadline).await?;
+                let catalog = self.requests.confirmed_catalog(deadline).await?.catalog;
+                let is_other = |topic: &&Topic| (topic.kind == TopicType::Lite) != (kind == TopicType::Lite);
+                if let Some(topic) = catalog.topics.get(name).filter(is_other) {
+                    return self.change_type(topic, kind, queues, settings, deadline).await;
+                }
             }
             let change = MetaAction::UpdateTopic { name: name.to_owned(), kind, queues, settings };
             self.change_topic(change, deadline).await

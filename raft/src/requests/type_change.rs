@@ -1,97 +1,78 @@
-//! Decides whether the type of a topic may change to or from lite.
-//!
-//! Lite topics have queues of their own, and a receive reads either these or the others. So the change is refused while it would
-//! hide a message. A send that is in flight during the change can still be hidden. Only the side that would be hidden counts, so
-//! changing the type back shows that message again, unless the other side has a message by then.
+//! Changes the type of a topic to or from lite, behind the fences of `raft/machine/src/lite/fence.rs`. If a change is interrupted,
+//! `duties/type_fences.rs` opens the topic again.
 
-use machine::catalog::{Catalog, DEAD_LETTERS_PREFIX, Topic, TopicType};
-use machine::handover::{DeadLetterCount, HandoverQuery, QueueOwed};
-use machine::limits::LITE_QUEUES_FROM;
+use machine::MetaAction;
+use machine::catalog::{DEAD_LETTERS_PREFIX, Topic, TopicType};
+use machine::command::{FenceStep, TypeFence, encode_fence_type};
+use machine::features::FeatureLevel;
+use machine::handover::{DeadLetterCount, HandoverQuery};
+use machine::names::{RaftGroupId, TopicId};
 use machine::query::Query;
-use machine::request::{Filter, RequestError};
+use machine::request::{Rejection, RequestError};
 use machine::rules::names;
+use machine::settings::TopicSettings;
 use tokio::time::Instant;
 
-use crate::limits::{FIND_MESSAGES_MAX, MIRROR_CURSOR_QUEUES};
+use crate::limits::MIRROR_CURSOR_QUEUES;
 use crate::requests::Topics;
-use crate::requests::newest::NewestQuery;
 use crate::routing::route::invalid;
 
 impl Topics<'_> {
-    /// Fails if consumers would not get some message of the topic once it has this type.
-    pub(super) async fn check_type(
+    /// Changes a topic of a confirmed catalog, unless consumers would not get one of its messages afterwards.
+    pub(super) async fn change_type(
         self,
-        name: &str,
+        topic: &Topic,
         kind: TopicType,
+        queues: Option<u32>,
+        settings: TopicSettings,
+        deadline: Instant,
+    ) -> Result<Topic, RequestError> {
+        // Consumer groups put their dead letters and retries into ordinary queues.
+        if names::owner(&topic.name).is_some() {
+            return Err(invalid(errors::lite_type_stays(&topic.name)));
+        }
+        self.router.needs(FeatureLevel::TYPE_FENCES)?;
+        // A topic in use must not refuse sends for a change that cannot succeed.
+        self.find_empty(topic, FenceStep::Check, deadline).await?;
+        let closed = (topic.id, topic.revision);
+        let change = MetaAction::ChangeType { name: topic.name.clone(), kind, queues, settings, closed };
+        let changed = match self.find_empty(topic, FenceStep::Close, deadline).await {
+            Ok(()) => self.change_topic(change, deadline).await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = self.open_fences(closed, topic.groups(), deadline).await {
+            tracing::warn!(topic = topic.name, %error, "a broker group will open the topic later");
+        }
+        changed
+    }
+
+    /// Ends the change that began at this revision of a topic, whether it has succeeded or not. These broker groups then take the
+    /// messages of the topic's type. Any node may do that at any time.
+    pub(crate) async fn open_fences(
+        self,
+        (topic, revision): (TopicId, u64),
+        groups: Vec<RaftGroupId>,
         deadline: Instant,
     ) -> Result<(), RequestError> {
+        let topic = self.change_topic(MetaAction::EndTypeChange { topic, revision }, deadline).await?;
+        let open = encode_fence_type(TypeFence::of(&topic, FenceStep::Open));
+        self.router.submit_to_each(groups, open, deadline).await
+    }
+
+    /// Takes a step in all broker groups of a topic. Fails if the topic has messages or open dead letters.
+    async fn find_empty(self, topic: &Topic, step: FenceStep, deadline: Instant) -> Result<(), RequestError> {
+        let command = encode_fence_type(TypeFence::of(topic, step));
+        let is_empty = match self.router.submit_to_each(topic.groups(), command, deadline).await {
+            // A closed topic gets no new dead letters, and none returns to it. So this answer lasts.
+            Ok(()) => !self.has_dead_letters(topic, deadline).await?,
+            Err(RequestError::Rejected(Rejection::Invalid(_))) => false,
+            Err(error) => return Err(error),
+        };
+        is_empty.then_some(()).ok_or_else(|| invalid(errors::lite_type_stays(&topic.name)))
+    }
+
+    async fn has_dead_letters(self, topic: &Topic, deadline: Instant) -> Result<bool, RequestError> {
         let catalog = self.requests.confirmed_catalog(deadline).await?.catalog;
-        let Some(topic) = catalog.topics.get(name) else { return Ok(()) };
-        let hides = match (topic.kind == TopicType::Lite, kind == TopicType::Lite) {
-            (true, false) => self.has_lite_messages(topic, deadline).await?,
-            (false, true) => self.has_other_messages(&catalog, topic, deadline).await?,
-            _ => return Ok(()),
-        };
-        // Consumer groups put their dead letters and retries into ordinary queues. The topic's dead letters could not return to it.
-        match hides
-            || names::owner(name).is_some()
-            || self.has_dead_letters(&catalog, topic, deadline).await?
-        {
-            true => Err(invalid(errors::lite_type_stays(name))),
-            false => Ok(()),
-        }
-    }
-
-    async fn has_lite_messages(self, topic: &Topic, deadline: Instant) -> Result<bool, RequestError> {
-        let query = NewestQuery {
-            topic: topic.clone(),
-            queue: None,
-            before: None,
-            from_ms: 0,
-            limit: FIND_MESSAGES_MAX,
-            tags: Filter::All,
-            key: None,
-            text: None,
-            body_bytes: 0,
-        };
-        let page = self.requests.search().newest(query, deadline).await?;
-        let is_cut = page.incomplete || page.next.is_some();
-        Ok(is_cut || page.messages.iter().any(|it| it.found.place.queue.number >= LITE_QUEUES_FROM))
-    }
-
-    async fn has_other_messages(
-        self,
-        catalog: &Catalog,
-        topic: &Topic,
-        deadline: Instant,
-    ) -> Result<bool, RequestError> {
-        let mut readers = Vec::new();
-        for group in topic.groups() {
-            let query = Query::Handover(HandoverQuery::Owed(topic.queues_of(group).collect()));
-            for queue in self.requests.ask::<Vec<QueueOwed>>(group, query, deadline).await? {
-                if queue.first < queue.end || queue.delayed > 0 || queue.transactions > 0 {
-                    return Ok(true);
-                }
-                readers
-                    .extend(queue.readers.iter().filter(|(_, acked)| *acked < queue.end).map(|(id, _)| *id));
-            }
-        }
-        // An unacknowledged message can outlast its place in the queue.
-        for reader in catalog.consumers.values().filter(|group| readers.contains(&group.id)) {
-            let places = self.requests.offsets().lags(topic, reader, deadline).await?;
-            if places.iter().any(|place| place.state.lag() > 0) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    async fn has_dead_letters(
-        self,
-        catalog: &Catalog,
-        topic: &Topic,
-        deadline: Instant,
-    ) -> Result<bool, RequestError> {
         for group in catalog.groups.iter().copied() {
             let queues: Vec<_> = catalog
                 .topics

@@ -18,7 +18,9 @@ fn has_choice(action: &MetaAction, catalog: &Catalog) -> bool {
     let queues_of = |name: &str| catalog.topics.get(name).map_or(0, |topic| topic.queues.len() as u32);
     let adds = match action {
         MetaAction::CreateTopic(new) => queues_of(&new.name) == 0,
-        MetaAction::UpdateTopic { name, queues, .. } => queues.is_some_and(|queues| queues > queues_of(name)),
+        MetaAction::UpdateTopic { name, queues, .. } | MetaAction::ChangeType { name, queues, .. } => {
+            queues.is_some_and(|queues| queues > queues_of(name))
+        }
         MetaAction::Mirror(MirrorAction::Copy { original, .. }) => {
             original.queues > queues_of(&original.name)
         }

@@ -8,5 +8,6 @@ mod rules;
 mod sql;
 mod tls;
 mod traffic;
+mod type_change;
 mod upgrade;
 mod voters;

@@ -52,6 +52,16 @@ async fn the_level_is_raised_once_all_nodes_can_read_it() {
     assert_eq!(raised.expect("all nodes can read the older level"), OLD);
     let why = refusal(cluster.node(1).cluster().raise_feature_level(Some(NEW), test_deadline()).await);
     assert!(why.starts_with("node 3 ") && why.contains("reads up to feature level 11, not 12"), "{why}");
+    cluster.topic("empty", TopicType::Normal, 1).await;
+    let lite = cluster.node(1).topics().update(
+        "empty",
+        Some(TopicType::Lite),
+        None,
+        TopicSettings::default(),
+        test_deadline(),
+    );
+    let why = lite.await.expect_err("node 3 knows no fence").to_string();
+    assert!(why.contains("feature level 12"), "{why}");
     cluster.stop(3).await;
     let why = refusal(cluster.node(2).cluster().raise_feature_level(None, test_deadline()).await);
     assert!(why.starts_with("node 3 ") && why.contains("does not answer"), "{why}");

@@ -68,6 +68,8 @@ pub enum RowKind {
     Spread = 0x70,
     /// Whether a consumer group has acknowledged the messages before that: see [`crate::tables::queues::spread`].
     Cleared = 0x71,
+    /// The messages that a topic takes after a change to or from lite: see [`crate::tables::queues::type_fence`].
+    TypeFence = 0x72,
     /// The summary of a sparse block: see [`crate::tables::queues::sparse`].
     Sparse = 0x78,
     /// A message of a compacted topic, by its key: see [`crate::tables::queues::compaction`].
@@ -131,6 +133,7 @@ impl RowKind {
             RowKind::DeletedSubscription => "deleted subscription",
             RowKind::Spread => "spread",
             RowKind::Cleared => "cleared",
+            RowKind::TypeFence => "type fence",
             RowKind::Sparse => "sparse block",
             RowKind::Compaction => "compaction",
             RowKind::Mirrored => "mirrored topic",

@@ -148,8 +148,7 @@ pub async fn with_cluster(broker: &Broker, steps: &mut [Step]) -> Result<(), Fai
         if change.is_tiered() && tier.as_ref().is_some_and(|tier| tier.place.is_empty()) {
             step.obstacles.push(errors::tier_needs_place().to_string());
         }
-        if let Work::UpdateTopic { before, after } = &step.work
-            && (before.kind == TopicType::Lite) != (after.kind == TopicType::Lite)
+        if changes_lite(&step.work)
             && (names::owner(&step.name).is_some() || has_messages(broker, &step.name).await?)
         {
             step.obstacles.push(errors::lite_type_stays(&step.name).to_string());
@@ -207,6 +206,13 @@ fn level(work: &Work) -> FeatureLevel {
         (change.read_only.is_some(), FeatureLevel::READ_ONLY),
         (limits_rate || change != change.before_work_queues(), FeatureLevel::WORK_QUEUES),
         (isolates, FeatureLevel::ISOLATED_RETRIES),
+        (changes_lite(work), FeatureLevel::TYPE_FENCES),
     ];
     needs.into_iter().filter_map(|(is_needed, level)| is_needed.then_some(level)).max().unwrap_or_default()
+}
+
+/// Whether a topic changes to or from lite.
+fn changes_lite(work: &Work) -> bool {
+    let Work::UpdateTopic { before, after } = work else { return false };
+    (before.kind == TopicType::Lite) != (after.kind == TopicType::Lite)
 }

@@ -11,7 +11,7 @@ use super::encode::{
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
     RELOCATE_HEADER_BYTES, ReceiveCommand, Verdict, abandon, acknowledge_runs, batch, commit, compact,
-    drop_timers, lite, mirror, resent, short_publish, spread, tier, waiting, work_queue,
+    drop_timers, lite, mirror, resent, short_publish, spread, tier, type_fence, waiting, work_queue,
 };
 use crate::catalog::StartFrom;
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
@@ -222,6 +222,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
         },
         Kind::Trim => Command::Trim { queue: queue(&mut reader)?, first: reader.varint()? },
         Kind::ExpireLite => lite::payload(&mut reader)?,
+        Kind::FenceType => type_fence::payload(&mut reader)?,
         Kind::Compact => compact::payload(&mut reader)?,
         Kind::FenceQueues | Kind::ClearSpread => spread::payload(kind, &mut reader)?,
         Kind::RaiseFloor => Command::RaiseFloor(LogPosition(reader.varint()?)),

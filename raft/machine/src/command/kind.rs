@@ -61,6 +61,7 @@ kinds! {
     LateDeadLetter = 38,
     ExactChange = 39,
     Commit = 42,
+    FenceType = 43,
     Compact = 45,
     MirrorStart = 46,
     MirrorNoCursor = 47,

@@ -24,6 +24,7 @@ mod resent;
 mod short_publish;
 mod spread;
 mod tier;
+mod type_fence;
 mod waiting;
 mod work_queue;
 
@@ -58,6 +59,7 @@ pub use tier::{
     BeginPack, PackEnd, encode_begin_pack, encode_end_pack, encode_finish_pack, encode_pin_in_pack,
     encode_tier_topic,
 };
+pub use type_fence::{FenceStep, TypeFence, encode_fence_type};
 pub use waiting::{encode_end_transaction, encode_note_checks, encode_recall, encode_release_due};
 pub use work_queue::{
     LetterAction, encode_acknowledge_and_publish, encode_allow_deliveries, encode_handle_dead_letters,
@@ -345,6 +347,8 @@ pub enum Command {
         /// Hashes of their names.
         name_hashes: Vec<u64>,
     },
+    /// A step of a topic's change to or from lite. Needs [`crate::features::FeatureLevel::TYPE_FENCES`].
+    FenceType(TypeFence),
     /// Starts a spread of a topic's message groups over more queues. It fences the queues: from then on, messages with
     /// a message group are accepted only if they were sent under the new generation.
     FenceQueues {

@@ -129,6 +129,9 @@ impl<T: TableStore> Machine<T> {
         if self.came_from_copy(queue, offsets)? {
             return Ok(Outcome::Rejected(Rejection::Invalid(WRITTEN_BY_MIRROR.into())));
         }
+        if let Some(rejected) = self.origin_is_fenced(queue, offsets)? {
+            return Ok(rejected);
+        }
         let results = offsets.iter().map(|offset| self.resend_one(queue, *offset));
         Ok(Outcome::Resent(results.collect::<Result<_, _>>()?))
     }
@@ -147,6 +150,26 @@ impl<T: TableStore> Machine<T> {
             }
         }
         Ok(false)
+    }
+
+    /// The refusal of open dead letters, if one of them would return to a topic that does not take it.
+    pub(super) fn origin_is_fenced(
+        &self,
+        queue: QueueKey,
+        offsets: &[u64],
+    ) -> Result<Option<Outcome>, MachineFailure> {
+        if self.type_fences.by_topic.is_empty() {
+            return Ok(None);
+        }
+        for offset in offsets {
+            if let Some(row) = self.dead_letter_at(queue, *offset)?.filter(|row| row.resent.is_none())
+                && let Err(rejection) =
+                    self.check_fence_of(QueueKey { topic: TopicId(row.from.0), number: row.from.1 })
+            {
+                return Ok(Some(Outcome::Rejected(rejection)));
+            }
+        }
+        Ok(None)
     }
 
     pub(super) fn dead_letter_at(

@@ -28,6 +28,11 @@ impl<T: TableStore> Machine<T> {
         if let Some(rejected) = self.topic_is_gone(queue.topic).or_else(|| too_many(offsets)) {
             return Ok(rejected);
         }
+        if matches!(action, LetterAction::Retry { .. })
+            && let Some(rejected) = self.origin_is_fenced(queue, offsets)?
+        {
+            return Ok(rejected);
+        }
         let results = offsets.iter().map(|offset| self.handle_one(queue, *offset, action));
         Ok(Outcome::Resent(results.collect::<Result<_, _>>()?))
     }

@@ -74,6 +74,7 @@ impl<T: TableStore> Machine<T> {
             if can_fail || command.queue.topic != first.queue.topic {
                 return Err(Rejection::Invalid(errors::acknowledging_kind()));
             }
+            self.check_fence(&command.message())?;
             if !self.spreads.accepts(&command.message()) {
                 return Err(Rejection::Respread);
             }

@@ -87,6 +87,9 @@ impl<T: TableStore> Machine<T> {
             return Outcome::Published(first);
         }
         let PublishOptions { business_key, timer_key, .. } = *message.options;
+        if let Err(rejection) = self.check_fence(message) {
+            return Outcome::Rejected(rejection);
+        }
         if !self.spreads.accepts(message) {
             return Outcome::Rejected(Rejection::Respread);
         }

@@ -21,7 +21,7 @@ use crate::catalog::{Catalog, ConsumerGroup, NodeInfo, RetiredGroup, Topic, Topi
 use crate::command::{Command, CommandError, Commands, encode_meta};
 use crate::features::FeatureLevel;
 use crate::limits::META_REQUESTS_MAX;
-use crate::names::{ClusterId, NodeId, RaftGroupId};
+use crate::names::{ClusterId, NodeId, RaftGroupId, TopicId};
 use crate::outcome::Outcome;
 use crate::progress::Progress;
 use crate::request::{NewConsumerGroup, NewTopic, Rejection};
@@ -54,6 +54,28 @@ pub enum MetaAction {
         /// Other changed settings.
         #[serde(default, skip_serializing_if = "TopicSettings::is_empty")]
         settings: TopicSettings,
+    },
+    /// As [`MetaAction::UpdateTopic`], but the type may change to or from lite. This action and the next one need
+    /// [`FeatureLevel::TYPE_FENCES`].
+    ChangeType {
+        /// The topic's name.
+        name: String,
+        /// The new type.
+        kind: TopicType,
+        /// The new number of queues, if it changes.
+        queues: Option<u32>,
+        /// Other changed settings.
+        settings: TopicSettings,
+        /// The id and the revision with which all its broker groups have closed the topic.
+        closed: (TopicId, u64),
+    },
+    /// Gives a topic a later revision, unless it has one, and returns it. No [`MetaAction::ChangeType`] for the given revision can
+    /// succeed afterwards, so the broker groups may open the topic.
+    EndTypeChange {
+        /// The topic.
+        topic: TopicId,
+        /// The revision of a fence.
+        revision: u64,
     },
     /// Deletes a topic, and returns it.
     DeleteTopic {
@@ -310,7 +332,13 @@ impl<T: TableStore> MetaMachine<T> {
         match action {
             MetaAction::CreateTopic(new) => self.create_topic(new).map(topic),
             MetaAction::UpdateTopic { name, kind, queues, settings } => {
-                self.update_topic(&name, kind, queues, settings).map(topic)
+                self.update_topic(&name, kind, queues, settings, None).map(topic)
+            }
+            MetaAction::ChangeType { name, kind, queues, settings, closed } => {
+                self.update_topic(&name, Some(kind), queues, settings, Some(closed)).map(topic)
+            }
+            MetaAction::EndTypeChange { topic: id, revision } => {
+                self.end_type_change(id, revision).map(topic)
             }
             MetaAction::DeleteTopic { name } => self.delete_topic(&name).map(topic),
             MetaAction::Spread(action) => self.spread(action).map(topic),

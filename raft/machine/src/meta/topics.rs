@@ -58,6 +58,7 @@ impl<T: TableStore> MetaMachine<T> {
         kind: Option<TopicType>,
         queues: Option<u32>,
         settings: TopicSettings,
+        closed: Option<(TopicId, u64)>,
     ) -> Result<Topic, Rejection> {
         let refused = |why| Err(Rejection::Invalid(why));
         let mut topic = self.topic(name)?;
@@ -85,6 +86,7 @@ impl<T: TableStore> MetaMachine<T> {
                 topic.spread = before;
             }
         }
+        let was_lite = topic.kind == TopicType::Lite;
         topic.kind = kind.unwrap_or(topic.kind);
         if topic.kind == TopicType::Priority && topic.groups().len() > 1 {
             return refused(errors::priority_apart(name));
@@ -92,11 +94,30 @@ impl<T: TableStore> MetaMachine<T> {
         topic.settings.change(settings);
         self.check_settings(&topic)?;
         work_queue::check_broker_group(&topic, &self.catalog)?;
+        // Below the level, the logs of version 0.2.0 have such changes.
+        if was_lite != (topic.kind == TopicType::Lite)
+            && closed != Some((topic.id, topic.revision))
+            && self.catalog.feature_level >= FeatureLevel::TYPE_FENCES
+        {
+            return refused(errors::text!(
+                "topic {name} was changed meanwhile, or the change of its type took too long: try again"
+            ));
+        }
         if self.catalog.topics.get(name) == Some(&topic) {
             return Ok(topic);
         }
         topic.revision += 1;
         Ok(self.put_topic(topic))
+    }
+
+    /// See [`crate::MetaAction::EndTypeChange`]. A fence can be ahead of the catalog if `meta` was recovered from one replica.
+    pub(crate) fn end_type_change(&mut self, id: TopicId, revision: u64) -> Result<Topic, Rejection> {
+        let topic = self.catalog.topic_by_id(id).cloned();
+        let topic = topic.ok_or_else(|| topic_not_found(&format!("number {}", id.0)))?;
+        match topic.revision > revision {
+            true => Ok(topic),
+            false => Ok(self.put_topic(Topic { revision: revision + 1, ..topic })),
+        }
     }
 
     pub(crate) fn delete_topic(&mut self, name: &str) -> Result<Topic, Rejection> {

@@ -25,6 +25,7 @@ mod spread;
 mod spread_order;
 mod steps;
 mod stored_rows;
+mod type_fence;
 mod waiting;
 mod wakes;
 mod witness;

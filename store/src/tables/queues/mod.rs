@@ -12,3 +12,4 @@ pub mod old_ids;
 pub mod retained;
 pub mod sparse;
 pub mod spread;
+pub mod type_fence;
