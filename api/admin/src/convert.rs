@@ -84,6 +84,18 @@ pub(super) fn start_from(wire: i32, unix_ms: i64) -> Result<Option<StartFrom>, F
     })
 }
 
+/// As [`start_from`], for the calls of released versions. These ignore a time beside another start, so it only gets a warning.
+pub(super) fn start_with_warning(
+    wire: i32,
+    unix_ms: i64,
+) -> Result<(Option<StartFrom>, Option<String>), Fault> {
+    if unix_ms == 0 || wire == admin::StartFrom::Time as i32 {
+        return Ok((start_from(wire, unix_ms)?, None));
+    }
+    let warning = format!("the time {unix_ms} is ignored: it needs the start START_FROM_TIME");
+    Ok((start_from(wire, 0)?, Some(warning)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -15,7 +15,7 @@ use proto::admin::{
 };
 use tokio::time::Instant;
 
-use super::convert::{start_from, wire_group};
+use super::convert::{start_with_warning, wire_group};
 use super::offsets::queue_statuses;
 use super::settings::retry_policy;
 
@@ -36,16 +36,17 @@ pub(super) async fn create(
         isolate_retries: request.isolate_retries,
         ..GroupSettings::default()
     };
+    let (start, warning) = start_with_warning(request.start_from, request.start_unix_ms)?;
     let new = NewConsumerGroup {
         name: request.name,
         fifo: request.fifo,
         max_attempts,
-        start: start_from(request.start_from, request.start_unix_ms)?.unwrap_or(broker.options.default_start),
+        start: start.unwrap_or(broker.options.default_start),
         if_not_exists: request.if_not_exists,
         settings,
     };
     let group = broker.node.topics().create_group(new, deadline).await?;
-    Ok(GroupResponse { group: Some(wire_group(&group)) })
+    Ok(GroupResponse { group: Some(wire_group(&group)), warning })
 }
 
 /// Changes the given settings. All others keep their values.
@@ -64,7 +65,7 @@ pub(super) async fn update(
         isolate_retries: request.isolate_retries,
     };
     let group = broker.node.topics().update_group(&request.name, change, deadline).await?;
-    Ok(GroupResponse { group: Some(wire_group(&group)) })
+    Ok(GroupResponse { group: Some(wire_group(&group)), warning: None })
 }
 
 fn check_attempts(attempts: u32) -> Result<u16, Fault> {

@@ -11,7 +11,7 @@ use proto::admin::{
 };
 use tokio::time::Instant;
 
-use super::convert::start_from;
+use super::convert::start_with_warning;
 use super::group::known;
 
 pub(super) async fn group_offsets(
@@ -29,12 +29,13 @@ pub(super) async fn reset_offset(
     request: ResetOffsetRequest,
     deadline: Instant,
 ) -> Result<ResetOffsetResponse, Fault> {
-    let to = start_from(request.to, request.unix_ms)?;
+    let (to, warning) = start_with_warning(request.to, request.unix_ms)?;
     let (group, topic) = named(broker, &request.group, request.topic)?;
     topic.check_reset()?;
     if request.preview {
         let target = target(to, request.queue, request.offset)?;
-        return preview(broker, &group, &topic, (request.queue, target), deadline).await;
+        let previewed = preview(broker, &group, &topic, (request.queue, target), deadline).await?;
+        return Ok(ResetOffsetResponse { warning, ..previewed });
     }
     match (to, request.queue, request.offset) {
         (Some(to), queue, None) => move_all(broker, &group, &topic, queue, to, deadline).await?,
@@ -47,7 +48,7 @@ pub(super) async fn reset_offset(
         _ => return Err(nowhere()),
     }
     let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
-    Ok(ResetOffsetResponse { queues: queue_statuses(&topic, &places).collect() })
+    Ok(ResetOffsetResponse { queues: queue_statuses(&topic, &places).collect(), warning })
 }
 
 /// The target of a reset.
@@ -87,7 +88,7 @@ async fn preview(
         let to = offset_of(broker, (topic, number), place.state, target, deadline).await?;
         place.state = place.state.moved_to(to);
     }
-    Ok(ResetOffsetResponse { queues: queue_statuses(topic, &places).collect() })
+    Ok(ResetOffsetResponse { queues: queue_statuses(topic, &places).collect(), warning: None })
 }
 
 /// The offset that a reset would set in a queue with this state.

@@ -52,6 +52,12 @@ pub const TOP_RATE_AGE_MS_MAX: i64 = 25_000;
 
 /// Maximum size of a file of definitions.
 pub const DEFINITIONS_BYTES_MAX: u64 = 64 << 20;
+/// Maximum topics, consumer groups and users in a file of definitions. Each needs about 1 KiB of memory.
+pub const DEFINITIONS_ENTRIES_MAX: usize = 500_000;
+/// Maximum commas in a file of definitions. This bounds the items of its lists.
+pub const DEFINITIONS_COMMAS_MAX: usize = 2_000_000;
+/// TOML that is too large for its parser is parsed in pieces of about this size.
+pub const DEFINITIONS_PIECE_BYTES: usize = 64 << 10;
 /// Maximum levels of directories with definitions. It ends a loop of symbolic links.
 pub const DEFINITIONS_DEPTH_MAX: usize = 8;
 /// Maximum problems in an error of `apply`, and maximum names in its question.

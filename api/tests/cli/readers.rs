@@ -117,6 +117,26 @@ fn every_reader_is_bounded() {
 }
 
 #[test]
+fn a_large_file_of_definitions_is_read_to_its_end_in_little_memory() {
+    let node = Node::start();
+    // Comments raise the estimate of the parser's memory, but cost no time.
+    let comment = ".".repeat(200);
+    for (first, entry, last) in [
+        ("", format!("[topics.t&] # {comment}"), "[topics.last]\\nqueus = 1"),
+        ("[topics]", format!("t& = {{ queues = 1 }} # {comment}"), "\\nlast = { queus = 1 }"),
+        (
+            "{\"topics\": {",
+            format!("\"t&\": {{\"dedup_property\": \"{comment}\"}},"),
+            "\\n\"last\": {\"queus\": 1}}}",
+        ),
+    ] {
+        let file = format!("echo '{first}'; seq 2000 | sed 's/.*/{entry}/'; printf '{last}'");
+        let script = format!("ulimit -c 0 -d {}; ({file}) | ledgermq apply --file -", 1 << 20);
+        node.fails(2, &script, &["line 2003", "unknown key `queus`"]);
+    }
+}
+
+#[test]
 fn every_time_without_a_zone_is_named() {
     let times = options(&["TIME", "A..B"]).into_iter().filter(|(command, _)| command != "gateway");
     times.for_each(|option| assert_listed(TIMES, &option));

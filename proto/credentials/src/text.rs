@@ -14,16 +14,25 @@ use crate::limits::{
 /// # Errors
 /// I/O errors of the system; [`io::ErrorKind::InvalidData`] for a file in another encoding, or one that is too large.
 pub fn read(path: &Path) -> io::Result<String> {
-    read_from(File::open(path)?, TEXT_FILE_BYTES_MAX)
+    let text = read_from(File::open(path)?, TEXT_FILE_BYTES_MAX)?;
+    check_parsable(&text)?;
+    Ok(text)
 }
 
-/// As [`read`], for any input. Every text that is parsed as a whole comes through here: the parser of TOML has no limit of its
-/// own, and needs up to some hundred bytes for a byte.
+/// As [`read`], for any input, and without [`check_parsable`].
 ///
 /// # Errors
 /// See [`read`].
 pub fn read_from(input: impl Read, bytes_max: u64) -> io::Result<String> {
-    let text = decode(&bounded(input, bytes_max)?).map_err(invalid)?;
+    decode(&bounded(input, bytes_max)?).map_err(invalid)
+}
+
+/// Every text that is parsed into a tree comes through here: the parser of TOML has no limit of its own, and needs up to some
+/// hundred bytes for a byte.
+///
+/// # Errors
+/// If the tree could need more than the limit.
+pub fn check_parsable(text: &str) -> io::Result<()> {
     let mut parsed_bytes = text.len() * PARSED_BYTES_PER_BYTE;
     for byte in text.bytes() {
         parsed_bytes += match byte {
@@ -37,7 +46,7 @@ pub fn read_from(input: impl Read, bytes_max: u64) -> io::Result<String> {
             ));
         }
     }
-    Ok(text)
+    Ok(())
 }
 
 /// The bytes of a file that [`read`] would not find too large.

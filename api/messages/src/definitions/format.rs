@@ -16,14 +16,19 @@ use serde::{Deserialize, Deserializer};
 use wire::values::{ByteCount, parse_duration};
 
 use super::model::{Group, Topic, User, action};
+use super::pieces::{self, Piece};
 use super::secrets::SecretSource;
 use crate::group::From as Start;
-use crate::limits::ATTEMPTS_DEFAULT;
+use crate::limits::{
+    ATTEMPTS_DEFAULT, DEFINITIONS_COMMAS_MAX, DEFINITIONS_ENTRIES_MAX, DEFINITIONS_PIECE_BYTES,
+};
 use crate::settings::{self, Keep, Retry};
 use crate::topic::TopicKind;
 
+const TOO_LARGE: &str = "it is too large to be parsed: check that it is the right file, or split it";
+
 /// A file. A section that it lacks is `None`.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "the sections topics, groups and users")]
 pub struct File {
     pub topics: Option<Named<TopicEntry>>,
@@ -31,17 +36,56 @@ pub struct File {
     pub users: Option<Named<UserEntry>>,
 }
 
+impl File {
+    fn entries(&self) -> usize {
+        Named::len(self.topics.as_ref()) + Named::len(self.groups.as_ref()) + Named::len(self.users.as_ref())
+    }
+
+    fn append(&mut self, later: File) {
+        Named::append(&mut self.topics, later.topics);
+        Named::append(&mut self.groups, later.groups);
+        Named::append(&mut self.users, later.users);
+    }
+}
+
 /// Parses a file. The error names the line, and never quotes it: a secret may have been written there.
 pub fn parse(content: &str) -> Result<File, String> {
-    if content.trim_start().starts_with('{') {
-        return serde_json::from_str(content).map_err(|error| {
-            let (line, column, whole) = (error.line(), error.column(), error.to_string());
-            let message = whole.trim_end_matches(&format!(" at line {line} column {column}"));
-            format!("line {line}, column {column}: {}", explained(message, content, line))
-        });
+    if content.matches(',').count() > DEFINITIONS_COMMAS_MAX {
+        return Err(TOO_LARGE.to_owned());
     }
-    toml::from_str(content).map_err(|error: toml::de::Error| {
-        let at = error.span().map_or(0, |span| span.start);
+    let mut file = File::default();
+    let mut add = |part: File| {
+        file.append(part);
+        (file.entries() <= DEFINITIONS_ENTRIES_MAX).then_some(()).ok_or(TOO_LARGE)
+    };
+    if content.trim_start().starts_with('{') {
+        add(parse_json(content)?)?;
+    } else {
+        // Only in one piece can the lines of an entry be anywhere.
+        let piece_bytes =
+            if text::check_parsable(content).is_ok() { usize::MAX } else { DEFINITIONS_PIECE_BYTES };
+        for piece in pieces::of(content, piece_bytes) {
+            add(parse_toml(content, &piece)?)?;
+        }
+    }
+    Ok(file)
+}
+
+/// This parser builds no tree, so it needs only the memory of its result.
+fn parse_json(content: &str) -> Result<File, String> {
+    serde_json::from_str(content).map_err(|error| {
+        let (line, column, whole) = (error.line(), error.column(), error.to_string());
+        let message = whole.trim_end_matches(&format!(" at line {line} column {column}"));
+        format!("line {line}, column {column}: {}", explained(message, content, line))
+    })
+}
+
+fn parse_toml(content: &str, piece: &Piece<'_>) -> Result<File, String> {
+    let document = [piece.header, &content[piece.lines.clone()]].concat();
+    text::check_parsable(&document).map_err(|error| error.to_string())?;
+    toml::from_str(&document).map_err(|error: toml::de::Error| {
+        let at =
+            piece.lines.start + error.span().map_or(0, |span| span.start).saturating_sub(piece.header.len());
         let line = content.get(..at).unwrap_or(content).matches('\n').count() + 1;
         format!("{}: {}", text::place(content, at), explained(error.message(), content, line))
     })
@@ -67,6 +111,20 @@ fn explained(message: &str, content: &str, line: usize) -> String {
 /// Entries with their names. A map would silently drop one of two entries with the same name, which JSON allows.
 pub struct Named<T>(pub Vec<(String, T)>);
 
+impl<T> Named<T> {
+    fn len(section: Option<&Named<T>>) -> usize {
+        section.map_or(0, |section| section.0.len())
+    }
+
+    fn append(section: &mut Option<Named<T>>, later: Option<Named<T>>) {
+        match (section.as_mut(), later) {
+            (Some(section), Some(later)) => section.0.extend(later.0),
+            (None, later) => *section = later,
+            (_, None) => {}
+        }
+    }
+}
+
 impl<'de, T: Deserialize<'de>> Deserialize<'de> for Named<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         from.deserialize_map(NamedVisitor(PhantomData))
@@ -85,6 +143,9 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for NamedVisitor<T> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Named<T>, A::Error> {
         let mut entries = Vec::new();
         while let Some(entry) = map.next_entry()? {
+            if entries.len() == DEFINITIONS_ENTRIES_MAX {
+                return Err(A::Error::custom(TOO_LARGE));
+            }
             entries.push(entry);
         }
         Ok(Named(entries))

@@ -119,7 +119,9 @@ async fn no_route_ignores_or_misreads_a_part_of_its_request() {
         // Without access control a login is refused before its body is read.
         if route.reads_json() && route.pattern != "/session" && !route.pattern.ends_with("oidc/start") {
             let gbk = ("content-type", "application/json; Charset=\"GBK\"");
-            refuses("", &[gbk], r#"{"topic": "é"}"#, 415, "charset").await;
+            let labelled = port.ask(verb, &path, &[gbk], r#"{"é": 1}"#).await;
+            assert_refused(&labelled, 400, "é", &path);
+            assert!(labelled.head.contains("read as UTF-8"), "{verb} {path}: {}", labelled.head);
             refuses("", &[], r#"{"other": null}"#, 400, "other").await;
             for (name, _) in route.body.as_object().unwrap().iter().filter(|it| it.1["type"] == "string") {
                 refuses("", &[], &format!(r#"{{"{name}": "1s", "{name}": "2s"}}"#), 400, name).await;
@@ -143,7 +145,6 @@ async fn fields_that_contradict_each_other_or_would_be_dropped_are_refused() {
         ("POST", "/groups/g/reset?preview=", r#"{"topic": "jobs"}"#, "preview is empty"),
         ("POST", "/groups", r#"{"name": "g", "max_attempts": 1, "maxAttempts": 2}"#, "twice"),
         ("POST", "/groups?max_attempts=1", r#"{"name": "g", "maxAttempts": 2}"#, "twice"),
-        ("POST", "/groups", r#"{"name": "g", "start_unix_ms": 5}"#, "START_FROM_TIME"),
         ("PATCH", "/topics/jobs", r#"{"settings": {"ttl_ms": 1000, "ttlMs": 2000}}"#, "twice"),
         ("PATCH", "/topics/jobs", r#"{"settings": {"retention_bytes": 18446744073709551616}}"#, "range"),
         ("POST", "/topics/jobs/messages", r#"{"body": "eA==", "properties": {"a": "1", "a": "2"}}"#, "twice"),
@@ -186,6 +187,30 @@ async fn requests_with_one_meaning_are_accepted() {
         [true, false, false, true],
         "{sent}"
     );
+}
+
+#[tokio::test]
+async fn guesses_that_released_versions_made_are_accepted_and_named() {
+    let (_server, port) = started().await;
+    let latin = [("content-type", "application/json; charset=ISO-8859-1")];
+    for (text, warns) in [("é中", true), ("plain", false)] {
+        let batch = json!({ "messages": [{ "body": text }] }).to_string();
+        let sent = port.ask("POST", "/api/v1/topics/jobs/send-batch", &latin, &batch).await;
+        assert_eq!((sent.status, sent.head.contains("read as UTF-8")), (200, warns), "{}", sent.head);
+    }
+    let created = port.done("POST", "/groups", &json!({ "name": "late", "start_unix_ms": 5 })).await;
+    assert_eq!(created["group"]["start_from"], "START_FROM_FIRST");
+    let received = port.done("POST", "/groups/late/receive", &json!({ "topic": "jobs" })).await;
+    assert_eq!(received["messages"][0]["body"], "é中");
+
+    let mut reset = json!({ "topic": "jobs", "to": "START_FROM_LAST", "unix_ms": 5 });
+    let moved = port.done("POST", "/groups/late/reset", &reset).await;
+    reset["preview"] = json!(true);
+    for answer in [created, moved, port.done("POST", "/groups/late/reset", &reset).await] {
+        assert!(answer["warning"].as_str().is_some_and(|it| it.contains("START_FROM_TIME")), "{answer}");
+    }
+    reset["to"] = json!("START_FROM_TIME");
+    assert_eq!(port.done("POST", "/groups/late/reset", &reset).await["warning"], Value::Null);
 }
 
 #[tokio::test]

@@ -12,12 +12,12 @@ use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, HOST, IF_MATCH,
-    IF_NONE_MATCH, TRANSFER_ENCODING,
+    IF_NONE_MATCH, TRANSFER_ENCODING, WARNING,
 };
-use axum::http::{HeaderMap, HeaderName, Method, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use futures::StreamExt;
+use futures::TryStreamExt;
 
 use super::error::ApiError;
 use super::queue;
@@ -39,7 +39,7 @@ pub async fn understood(request: Request, next: Next) -> Response {
         return error.into_response();
     }
     match has_body && has_other_charset(request.headers()) && !queue::takes_bytes(request.uri().path()) {
-        true => only_ascii(request, next).await,
+        true => as_utf8(request, next).await,
         false => next.run(request).await,
     }
 }
@@ -145,23 +145,20 @@ fn has_other_charset(headers: &HeaderMap) -> bool {
     )
 }
 
-/// Runs a request whose JSON is said not to be UTF-8. Some libraries say ISO-8859-1 by default, and ASCII means the same in it.
-async fn only_ascii(request: Request, next: Next) -> Response {
+/// Runs a request whose JSON is said not to be UTF-8. Some libraries say ISO-8859-1 by default, whatever they send. JSON is always
+/// UTF-8 (RFC 8259), and its parser refuses other bytes. Beyond ASCII the label may still be right, so the answer names the guess.
+async fn as_utf8(request: Request, next: Next) -> Response {
     let has_other = Arc::new(AtomicBool::new(false));
     let found = has_other.clone();
     let request = request.map(|body| {
-        Body::from_stream(body.into_data_stream().map(move |part| match part {
-            Ok(bytes) if !bytes.is_ascii() => {
-                found.store(true, Ordering::Relaxed);
-                Err(axum::Error::new("not ASCII"))
-            }
-            part => part,
+        Body::from_stream(body.into_data_stream().inspect_ok(move |bytes| {
+            found.fetch_or(!bytes.is_ascii(), Ordering::Relaxed);
         }))
     });
-    let response = next.run(request).await;
-    let why = "JSON must be UTF-8, but the content-type names another charset";
-    match has_other.load(Ordering::Relaxed) {
-        true => ApiError::with(StatusCode::UNSUPPORTED_MEDIA_TYPE, why).into_response(),
-        false => response,
+    let mut response = next.run(request).await;
+    if has_other.load(Ordering::Relaxed) {
+        let warning = "299 - \"the JSON is read as UTF-8, although its content-type names another charset\"";
+        response.headers_mut().append(WARNING, HeaderValue::from_static(warning));
     }
+    response
 }
