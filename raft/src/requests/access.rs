@@ -53,7 +53,9 @@ fn is_done(action: &AccessAction, catalog: &Catalog) -> bool {
     let user = |name: &str| catalog.users.get(name);
     match action {
         AccessAction::CreateUser { name, .. } => user(name).is_some(),
-        AccessAction::EndSession { name, begun_ms } => catalog.ended_sessions.is_logged_out(name, *begun_ms),
+        AccessAction::EndSession { name, begun_ms } => {
+            catalog.ended_sessions.is_logged_out(name, *begun_ms, 0)
+        }
         AccessAction::DeleteUser { name } => user(name).is_none(),
         AccessAction::UpdateUser { name, secret, role, enabled } => user(name).is_none_or(|user: &User| {
             (secret.is_empty() || *secret == user.secret)

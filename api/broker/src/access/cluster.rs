@@ -163,22 +163,23 @@ impl ClusterAccess {
         }
     }
 
-    /// Ends the session that `name` began at this time. Returns whether it has ended at all nodes: below
+    /// Ends a session. Returns whether it has ended at all nodes: below
     /// [`FeatureLevel::ENDED_SESSIONS`] only this node knows, until it stops.
     ///
     /// # Errors
     /// If `meta` has not confirmed the logout until the deadline. The session has then ended at this node.
-    pub async fn log_out(&self, name: &str, begun_ms: u64, deadline: Instant) -> Result<bool, Fault> {
+    pub async fn log_out(&self, session: &Session, deadline: Instant) -> Result<bool, Fault> {
         let catalog = self.node.catalog();
         let Some(logouts) = self.authorizer.logouts() else { return Ok(true) };
-        if catalog.ended_sessions.is_logged_out(name, begun_ms) {
+        if session.is_among(&catalog.ended_sessions) {
             return Ok(true);
         }
-        logouts.add(name, begun_ms);
+        logouts.add(session);
         if catalog.feature_level < FeatureLevel::ENDED_SESSIONS {
             return Ok(false);
         }
-        let action = AccessAction::EndSession { name: name.to_owned(), begun_ms };
+        let action =
+            AccessAction::EndSession { name: session.owner.name().to_owned(), begun_ms: session.begun_ms };
         self.node.topics().change_access(action, deadline).await?;
         Ok(true)
     }

@@ -9,6 +9,7 @@ use credentials::signature;
 use machine::access::User;
 use machine::access::sessions::{EndedSessions, SessionEnd};
 use machine::catalog::Catalog;
+use machine::names::ClusterId;
 use raft::clock;
 use ring::hmac;
 use tokio::sync::Notify;
@@ -28,6 +29,8 @@ pub struct Session {
     pub begun_ms: u64,
     /// The version of the catalog at the login. 0 in cookies of older versions.
     pub catalog_version: u64,
+    /// The cluster of the login, if its id was known. A restored cluster has another id, and may lack the session's end.
+    pub cluster: Option<ClusterId>,
     /// When it expires, in milliseconds since 1970.
     pub ends_ms: u64,
 }
@@ -62,6 +65,11 @@ impl Owner {
 }
 
 impl Session {
+    /// Whether its logout is among these ends.
+    pub(super) fn is_among(&self, ended: &EndedSessions) -> bool {
+        ended.is_logged_out(self.owner.name(), self.begun_ms, self.catalog_version)
+    }
+
     /// The user of the session, if the session lives. The user may be disabled: it may then do nothing.
     ///
     /// `verify` calls its second argument with the key of a user's current secret.
@@ -76,8 +84,9 @@ impl Session {
         let is_later = |version: u64| version > self.catalog_version;
         let has_returned = |user: &str| ended.of(user).is_some_and(|ends| is_later(ends.return_version));
         if clock::now_ms() >= self.ends_ms
-            || ended.is_logged_out(name, self.begun_ms)
-            || logouts.contains(name, self.begun_ms)
+            || self.cluster.is_some_and(|cluster| catalog.cluster_id != Some(cluster))
+            || self.is_among(ended)
+            || logouts.contains(self)
         {
             return Err(over());
         }
@@ -107,14 +116,15 @@ pub(super) struct Logouts {
 }
 
 impl Logouts {
-    pub(super) fn add(&self, name: &str, begun_ms: u64) {
+    pub(super) fn add(&self, session: &Session) {
         let mut ended = self.ended.write().unwrap_or_else(PoisonError::into_inner);
-        ended.note(name, SessionEnd::Logout { begun_ms }, clock::now_ms());
+        let logout = SessionEnd::Logout { begun_ms: session.begun_ms };
+        ended.note(session.owner.name(), logout, clock::now_ms(), session.catalog_version + 1);
         drop(ended);
         self.added.notify_waiters();
     }
 
-    fn contains(&self, name: &str, begun_ms: u64) -> bool {
-        self.ended.read().unwrap_or_else(PoisonError::into_inner).is_logged_out(name, begun_ms)
+    fn contains(&self, session: &Session) -> bool {
+        session.is_among(&self.ended.read().unwrap_or_else(PoisonError::into_inner))
     }
 }

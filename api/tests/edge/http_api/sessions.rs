@@ -200,3 +200,19 @@ async fn a_cookie_is_secure_if_the_client_uses_tls_and_stays_so() {
         assert_eq!(renewed.ends_with("; Secure"), is_secure, "{header:?}");
     }
 }
+
+/// A restored cluster has the users and the secrets key of its original, but another id, and not all of its logouts.
+#[tokio::test]
+async fn a_session_lives_only_in_the_cluster_of_its_login() {
+    let (original, restored) = (Scene::at(FeatureLevel::NEWEST).await, Scene::at(FeatureLevel::NEWEST).await);
+    let mut catalog = original.guarded.server.node.catalog_changes();
+    timeout(PATIENCE, catalog.wait_for(|catalog| catalog.cluster_id.is_some()))
+        .await
+        .unwrap()
+        .map(drop)
+        .unwrap();
+    let cookie = original.log_in("admin").await;
+    assert_eq!(original.ask("GET", &cookie).await.status, 200);
+    assert_eq!(restored.ask("GET", &cookie).await.status, 401);
+    assert_eq!(restored.ask("GET", &restored.log_in("admin").await).await.status, 200);
+}

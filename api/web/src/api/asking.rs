@@ -53,15 +53,20 @@ pub fn session(api: &Api, edge: &Broker, headers: &HeaderMap) -> Option<Session>
     }
 }
 
-/// The credentials of a session. They are an extension of the request, which no client can set. A session is not idle during
-/// its request, so only its age can end it by time.
-pub fn of_session(api: &Api, session: &Session, peer: &Peer) -> Asking {
+/// A session as the authorizer knows it.
+pub(super) fn decided(api: &Api, session: &Session) -> access::Session {
     let owner = match api.oidc.as_ref().and_then(|oidc| oidc.person(session)) {
         Some(person) => Owner::Person(person),
         None => Owner::user(session.user.clone(), &session.secret),
     };
-    let Session { begun_ms, catalog_version, .. } = *session;
-    let session = access::Session { owner, begun_ms, catalog_version, ends_ms: session.last_ms() };
+    let Session { begun_ms, catalog_version, cluster, .. } = *session;
+    access::Session { owner, begun_ms, catalog_version, cluster, ends_ms: session.last_ms() }
+}
+
+/// The credentials of a session. They are an extension of the request, which no client can set. A session is not idle during
+/// its request, so only its age can end it by time.
+pub fn of_session(api: &Api, session: &Session, peer: &Peer) -> Asking {
+    let session = decided(api, session);
     let mut asking = asking(HeaderMap::new(), peer);
     let caller = Caller { credentials: Credentials::Session(Arc::new(session)), ..caller(&asking) };
     asking.extensions.insert(caller);

@@ -354,8 +354,7 @@ async fn log_in(
     let Login { user, secret } =
         serde_json::from_slice(&body).map_err(|error| ApiError::bad_request(error.to_string()))?;
     let asking = asking::showing(&user, &secret, &peer);
-    let session =
-        Session::begin(user, secret, clock::now_ms()).begun_with(edge.node.catalog().version, is_tls);
+    let session = Session::begin(user, secret, clock::now_ms()).begun_with(&edge.node.catalog(), is_tls);
     let told = match describe_session(&edge, &asking, Some(&session)) {
         Ok(told) => told,
         Err(error) if error.is_of_nobody() => {
@@ -387,7 +386,7 @@ async fn end_session(api: &Api, headers: &HeaderMap) -> Result<bool, ApiError> {
         return Ok(true);
     };
     let deadline = tokio::time::Instant::now() + crate::limits::SESSION_CONFIRM_WAIT_MAX;
-    let ended = edge.access.log_out(&session.user, session.begun_ms, deadline).await;
+    let ended = edge.access.log_out(&asking::decided(api, &session), deadline).await;
     ended.map_err(|_| ApiError::outcome_unknown(errors::logout_unconfirmed()))
 }
 

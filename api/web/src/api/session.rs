@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use credentials::secrets_key::SecretsKey;
+use machine::catalog::Catalog;
+use machine::names::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use super::cookie::SealedCookie;
@@ -50,6 +52,9 @@ pub struct Session {
     /// The version of the catalog before the login was checked.
     #[serde(default)]
     pub(super) catalog_version: u64,
+    /// The id of the cluster at the login.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cluster: Option<ClusterId>,
     /// Whether the client used TLS at the login. Behind a proxy, later requests may not show that.
     #[serde(default)]
     is_tls: bool,
@@ -82,13 +87,14 @@ impl Session {
             begun_ms: now_ms,
             used_ms: now_ms,
             catalog_version: 0,
+            cluster: None,
             is_tls: false,
         }
     }
 
     /// The session with the circumstances of its login.
-    pub(super) fn begun_with(self, catalog_version: u64, is_tls: bool) -> Session {
-        Session { catalog_version, is_tls, ..self }
+    pub(super) fn begun_with(self, catalog: &Catalog, is_tls: bool) -> Session {
+        Session { catalog_version: catalog.version, cluster: catalog.cluster_id, is_tls, ..self }
     }
 
     /// A new session of a person.

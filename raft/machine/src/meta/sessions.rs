@@ -21,7 +21,8 @@ impl<T: TableStore> MetaMachine<T> {
             return;
         }
         let now_ms = self.progress.log_time_ms();
-        let changed = Arc::make_mut(&mut self.change().ended_sessions).note(name, end, now_ms);
+        let version = self.next_version();
+        let changed = Arc::make_mut(&mut self.change().ended_sessions).note(name, end, now_ms, version);
         let ended = self.catalog.ended_sessions.clone();
         for name in &changed {
             let key = CatalogKey::EndedSessions(name);

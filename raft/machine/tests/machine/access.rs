@@ -154,32 +154,53 @@ fn ends_of_sessions_are_stored_from_their_level_on_and_survive_a_restart() {
         ended.of("shop").map(|ends| (ends.secret_version, ends.return_version)),
         Some((version, version))
     );
-    assert!(ended.is_logged_out("oidc:eve", 5));
-    assert!(!ended.is_logged_out("oidc:eve", 4) && !ended.is_logged_out("shop", 5));
+    assert!(ended.is_logged_out("oidc:eve", 5, 0));
+    assert!(!ended.is_logged_out("oidc:eve", 4, 0) && !ended.is_logged_out("shop", 5, 0));
 }
 
 #[test]
 fn no_number_of_logouts_brings_a_session_back() {
     let mut ended = EndedSessions::default();
     let log_out = |ended: &mut EndedSessions, name: &str, begun_ms| {
-        ended.note(name, SessionEnd::Logout { begun_ms }, 0)
+        ended.note(name, SessionEnd::Logout { begun_ms }, 0, 1)
     };
     log_out(&mut ended, "ada", 10);
     let last_ms = 10 + LOGOUTS_PER_NAME_MAX as u64;
     for begun_ms in 10..=last_ms {
         log_out(&mut ended, "eve", begun_ms);
     }
-    assert!(ended.is_logged_out("eve", 10) && ended.is_logged_out("ada", 10));
-    assert!(!ended.is_logged_out("ada", 9) && !ended.is_logged_out("eve", last_ms + 1));
+    assert!(ended.is_logged_out("eve", 10, 0) && ended.is_logged_out("ada", 10, 0));
+    assert!(!ended.is_logged_out("ada", 9, 0) && !ended.is_logged_out("eve", last_ms + 1, 0));
     assert_eq!(
-        ended.clone().note("tom", SessionEnd::Returned { version: 1 }, 11 + SESSION_END_KEPT_MS),
-        ["ada", "tom"]
+        ended.clone().note("tom", SessionEnd::Returned { version: 1 }, 11 + SESSION_END_KEPT_MS, 1),
+        ["ada", "", "tom"]
     );
 
     for number in 0..LOGOUTS_MAX as u64 {
         log_out(&mut ended, &(number % 50).to_string(), number / 50);
     }
     assert_eq!(ended.of("ada"), None);
-    assert!(ended.is_logged_out("ada", 10) && ended.is_logged_out("eve", last_ms));
-    assert!(!ended.is_logged_out("ada", last_ms + 1));
+    assert!(ended.is_logged_out("ada", 10, 0) && ended.is_logged_out("eve", last_ms, 0));
+    assert!(!ended.is_logged_out("ada", last_ms + 1, 0));
+}
+
+#[test]
+fn a_clock_that_was_ahead_brings_no_session_back_and_stops_no_login() {
+    let ahead_ms = |days: u64| days * 2 * SESSION_END_KEPT_MS;
+    let mut ended = EndedSessions::default();
+    ended.note("ada", SessionEnd::Logout { begun_ms: 10 }, 20, 2);
+    ended.note("tom", SessionEnd::SecretEnded { version: 3 }, 30, 3);
+    // It drops the other two entries.
+    ended.note("eve", SessionEnd::Logout { begun_ms: 40 }, ahead_ms(1), 4);
+    assert!(ended.of("ada").is_none() && ended.of("tom").is_none());
+    assert!(
+        ended.is_logged_out("ada", 10, 1)
+            && ended.is_logged_out("tom", 25, 2)
+            && ended.is_logged_out("eve", 40, 3)
+    );
+    assert!(!ended.is_logged_out("ada", 35, 3));
+
+    ended.note("bob", SessionEnd::Logout { begun_ms: ahead_ms(2) }, ahead_ms(2), 5);
+    assert!(ended.is_logged_out("eve", 40, 3));
+    assert!(!ended.is_logged_out("eve", 50, 5), "a login after the clock is right again");
 }
