@@ -137,6 +137,20 @@ fn a_large_file_of_definitions_is_read_to_its_end_in_little_memory() {
 }
 
 #[test]
+fn a_large_file_of_definitions_is_refused_with_the_cause() {
+    let node = Node::start();
+    let entries = format!("seq 2000 | sed 's/.*/t&.queues = 1 # {}/'", ".".repeat(200));
+    for (line, words) in [
+        ("open = { queues = 1", ["line 3,", "closing bracket"]),
+        ("open.type = \"fifo", ["line 3,", "or quote"]),
+        ("t2000.type = \"fifo\"", ["topic t2000", "its lines together"]),
+    ] {
+        let file = format!("printf '[topics]\\nfirst = {{}}\\n{line}\\n'; {entries}");
+        node.fails(2, &format!("({file}) | ledgermq apply --file -"), &words);
+    }
+}
+
+#[test]
 fn every_time_without_a_zone_is_named() {
     let times = options(&["TIME", "A..B"]).into_iter().filter(|(command, _)| command != "gateway");
     times.for_each(|option| assert_listed(TIMES, &option));

@@ -156,7 +156,10 @@ impl Joined {
         };
         self.problems.extend(problems.into_iter().map(placed));
         if let Some(first) = self.origins.insert(what.clone(), file.to_owned()) {
-            self.problems.push(format!("{file}: {what} is also defined in {first}: keep one definition"));
+            // In a large file, the two may be parts of one definition: see `pieces.rs`.
+            let how = if first == file { ", with all its lines together" } else { "" };
+            self.problems
+                .push(format!("{file}: {what} is also defined in {first}: keep one definition{how}"));
         }
     }
 

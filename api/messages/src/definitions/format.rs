@@ -82,7 +82,12 @@ fn parse_json(content: &str) -> Result<File, String> {
 
 fn parse_toml(content: &str, piece: &Piece<'_>) -> Result<File, String> {
     let document = [piece.header, &content[piece.lines.clone()]].concat();
-    text::check_parsable(&document).map_err(|error| error.to_string())?;
+    if text::check_parsable(&document).is_err() {
+        let place = text::place(content, piece.last_entry);
+        return Err(format!(
+            "{place}: this entry is too large to be parsed: it may lack a closing bracket or quote"
+        ));
+    }
     toml::from_str(&document).map_err(|error: toml::de::Error| {
         let at =
             piece.lines.start + error.span().map_or(0, |span| span.start).saturating_sub(piece.header.len());

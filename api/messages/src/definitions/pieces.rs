@@ -11,12 +11,14 @@ pub struct Piece<'a> {
     pub header: &'a str,
     /// Its bytes in the file.
     pub lines: Range<usize>,
+    /// Where its last entry begins in the file. Only that entry can make it large.
+    pub last_entry: usize,
 }
 
 /// Cuts a file at the first new entry after each `bytes`.
 pub fn of(content: &str, bytes: usize) -> Vec<Piece<'_>> {
     let mut pieces = Vec::new();
-    let mut piece = Piece { header: "", lines: 0..content.len() };
+    let mut piece = Piece { header: "", lines: 0..content.len(), last_entry: 0 };
     let (mut header, mut header_keys, mut entry) = ("", Vec::new(), Vec::new());
     let mut at = 0;
     while at < content.len() {
@@ -33,8 +35,10 @@ pub fn of(content: &str, bytes: usize) -> Vec<Piece<'_>> {
             entry = path;
             if at - piece.lines.start >= bytes {
                 pieces.push(Piece { lines: piece.lines.start..at, ..piece });
-                piece = Piece { header: if is_header { "" } else { header }, lines: at..content.len() };
+                piece.header = if is_header { "" } else { header };
+                piece.lines.start = at;
             }
+            piece.last_entry = at;
         }
         at += line.len();
     }
