@@ -24,6 +24,7 @@ use crate::{Machine, MachineFailure};
 const CLOSED: &str = "the type of the topic is changing: send the message again in a moment";
 const OTHER_TYPE: &str =
     "the type of the topic has changed to or from lite, so it does not take this message";
+const OUTDATED: &str = "the type of the topic was changed meanwhile: try again";
 const NOT_EMPTY: &str = "the topic has messages";
 
 /// The fences of the topics that have one. All others take any message.
@@ -64,7 +65,12 @@ impl<T: TableStore> Machine<T> {
         // Only a later revision opens a closed topic: until then `meta` can still change the type.
         let is_later =
             |before: &TypeFenceRow| (revision, row.is_closed) > (before.revision, before.is_closed);
-        if step != FenceStep::Check && self.type_fences.by_topic.get(&topic).is_none_or(is_later) {
+        let before = self.type_fences.by_topic.get(&topic);
+        // `meta` may rely on this answer. After a recovery of `meta`, its revision can be earlier than that of the fence.
+        if step == FenceStep::Close && before.is_some_and(|before| before.revision > revision) {
+            return Outcome::Rejected(Rejection::Full(OUTDATED.into()));
+        }
+        if step != FenceStep::Check && before.is_none_or(is_later) {
             row.put(self.progress.batch());
             self.type_fences.by_topic.insert(topic, row);
         }

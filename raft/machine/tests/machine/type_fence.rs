@@ -54,7 +54,7 @@ fn a_closed_topic_takes_nothing_until_a_later_revision_opens_it_for_one_type() {
     }
     assert!(fence(&mut broker, FenceStep::Open, 4, true));
     // These are late, or change nothing.
-    assert!(fence(&mut broker, FenceStep::Close, 3, false));
+    assert!(!fence(&mut broker, FenceStep::Close, 3, true), "it must not say that the topic is closed");
     assert!(fence(&mut broker, FenceStep::Open, 2, false));
     assert!(fence(&mut broker, FenceStep::Check, 5, false));
     broker.reopen();
