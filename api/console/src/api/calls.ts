@@ -44,6 +44,10 @@ export const groups = {
   offsets: (group: string, topic: string, s?: Stop) => get<t.GroupOffsetsResponse>(path`/groups/${group}/offsets`, { topic }, s),
 };
 
+export const acts = {
+  preview: async (act: Partial<t.Act>) => (await post<t.PreviewActsResponse>("/acts/preview", { acts: [act] })).ended,
+};
+
 export const observe = {
   lags: (query: { group?: string; topic?: string; limit?: number } = {}, s?: Stop) => get<t.ListLagsResponse>("/lags", query, s),
   stuck: (query: { group?: string; topic?: string; limit?: number; longer_than_ms?: number } = {}, s?: Stop) =>

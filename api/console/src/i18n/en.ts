@@ -10,6 +10,7 @@ import clusterGroup from "./en/pages/cluster-group";
 import deadLetters from "./en/pages/dead-letters";
 import deadLettersGroup from "./en/pages/dead-letters-group";
 import doctor from "./en/pages/doctor";
+import ended from "./en/pages/ended";
 import exporting from "./en/pages/exporting";
 import group from "./en/pages/group";
 import groups from "./en/pages/groups";
@@ -38,6 +39,7 @@ const en = {
   deadLetters,
   deadLettersGroup,
   doctor,
+  ended,
   exporting,
   group,
   groups,

@@ -9,6 +9,7 @@ import clusterGroup from "./zh/pages/cluster-group";
 import deadLetters from "./zh/pages/dead-letters";
 import deadLettersGroup from "./zh/pages/dead-letters-group";
 import doctor from "./zh/pages/doctor";
+import ended from "./zh/pages/ended";
 import exporting from "./zh/pages/exporting";
 import group from "./zh/pages/group";
 import groups from "./zh/pages/groups";
@@ -38,6 +39,7 @@ const zh: Texts = {
   deadLetters,
   deadLettersGroup,
   doctor,
+  ended,
   exporting,
   group,
   groups,

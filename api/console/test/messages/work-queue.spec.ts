@@ -124,3 +124,42 @@ test("a work queue is created, repaired, consumed with curl, and purged", async 
     await expect(fact(page, "Messages")).toContainText(/^0/);
   });
 });
+
+test("an act that ends kept messages asks, and says how many", async ({ page, cluster }) => {
+  const dialog = page.getByRole("dialog");
+  const open = async (place: string, button: string) => {
+    await page.goto(`${cluster.http()}/console/${place}`);
+    await page.getByRole("main").getByRole("button", { name: button, exact: true }).first().click();
+  };
+  const topic = await makeTopic(cluster, { settings: { keep_unacknowledged: true } });
+  await send(cluster, topic);
+  const group = await makeDeadLetters(cluster, topic, 1);
+  for (let sent = 0; sent < 3; sent++) await send(cluster, topic);
+  const [jobs, letter] = [`3 unacknowledged messages in ${topic}`, `1 open dead letter in %DLQ%${group}`];
+  const says = async (...texts: string[]) => {
+    for (const text of texts) await expect(dialog).toContainText(text);
+  };
+
+  await open(`dead-letters/${group}`, "Discard all");
+  await says("1 dead letter matches now.");
+  await open(`groups/${group}`, "Delete");
+  await says(jobs, letter);
+  await open(`groups/${group}?tab=skip&topic=${topic}`, "Preview");
+  await page.getByRole("region", { name: "Preview" }).getByRole("button", { name: "Skip" }).click();
+  await says(jobs);
+  await open(`topics/${topic}`, "Purge");
+  await says(jobs);
+  await open(`topics/${topic}`, "Delete");
+  await says(jobs, letter);
+
+  const keeps = async () => (await cluster.api("GET", `/topics/${topic}`)).topic.settings.keep_unacknowledged === true;
+  await open(`topics/${topic}`, "Change");
+  await dialog.getByLabel("Keep until acknowledged").uncheck();
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await says(jobs, letter);
+  await isAccessible(page);
+  expect(await keeps()).toBe(true);
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(dialog).toHaveCount(0);
+  expect(await keeps()).toBe(false);
+});

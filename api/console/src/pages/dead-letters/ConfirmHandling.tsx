@@ -1,9 +1,10 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { useLoad } from "../../api/load";
 import type { DeadLetter } from "../../api/types";
 import { useText } from "../../i18n";
-import { CheckField, Confirm } from "../../ui";
-import type { Handling } from "./handle";
+import { CheckField, Confirm, errorText } from "../../ui";
+import { countAll, type Filter, type Handling } from "./handle";
 
 /** The action that a user has chosen, and its dead letters. */
 export interface Asked {
@@ -15,12 +16,12 @@ export interface Asked {
 export function ConfirmHandling(props: {
   group: string;
   asked: Asked;
-  isFiltered: boolean;
+  filter: Filter;
   onConfirm: (handling: Handling) => void;
   onClose: () => void;
 }): VNode {
   const t = useText().deadLettersGroup;
-  const { group, asked } = props;
+  const { group, asked, filter } = props;
   const { letters } = asked;
   const [toEveryGroup, setToEveryGroup] = useState(false);
   const handling = toEveryGroup ? "resend" : asked.handling;
@@ -35,10 +36,17 @@ export function ConfirmHandling(props: {
       onClose={props.onClose}
     >
       <div class="form">
-        {isAll && <p>{props.isFiltered ? t.allFiltered : t.allUnfiltered}</p>}
+        {isAll && <p>{filter.from_unix_ms || filter.to_unix_ms ? t.allFiltered : t.allUnfiltered}</p>}
+        {isAll && <Count group={group} filter={filter} />}
         <p>{words.text}</p>
         {asked.handling === "retry" && <CheckField label={t.toEveryGroup} hint={t.toEveryGroupHint} value={toEveryGroup} onChange={setToEveryGroup} />}
       </div>
     </Confirm>
   );
+}
+
+function Count(props: { group: string; filter: Filter }): VNode {
+  const t = useText().deadLettersGroup;
+  const { data, error } = useLoad((signal) => countAll(props.group, props.filter, signal), []);
+  return <p aria-live="polite"><strong>{error ? t.uncounted(errorText(error)) : data === null ? t.counting : t.counted(data)}</strong></p>;
 }

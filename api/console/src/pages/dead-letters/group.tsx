@@ -116,7 +116,7 @@ function GroupLetters(props: { group: string }): VNode {
         <ConfirmHandling
           group={group}
           asked={asked}
-          isFiltered={Boolean(filter.from_unix_ms || filter.to_unix_ms)}
+          filter={filter}
           onConfirm={(handling) => void handle(handling, asked.letters)}
           onClose={() => ask(null)}
         />

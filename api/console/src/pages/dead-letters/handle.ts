@@ -52,3 +52,14 @@ export async function handleAll(control: StepsControl, job: Job, filter: Filter)
     control.tell({ done: total(outcome) });
   } while (cursor && !control.stopped);
 }
+
+/** The number of dead letters that `handleAll` would handle now. */
+export async function countAll(group: string, filter: Filter, signal: AbortSignal): Promise<number> {
+  const bounds = { ...filter, to_unix_ms: Math.min(filter.to_unix_ms ?? Infinity, nodeTime()) };
+  let [count, cursor] = [0, ""];
+  do {
+    const page = await deadLetters.list(group, { ...bounds, limit: PAGE, cursor, places_only: true, resent: false }, signal);
+    [count, cursor] = [count + page.dead_letters.length, page.cursor];
+  } while (cursor);
+  return count;
+}

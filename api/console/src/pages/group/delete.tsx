@@ -4,6 +4,7 @@ import type { DescribeGroupResponse } from "../../api/types";
 import { useText } from "../../i18n";
 import { href, navigate } from "../../router";
 import { Confirm, toast } from "../../ui";
+import { Ended } from "../parts/Ended";
 
 /** Deletes a consumer group. The user must type its name. */
 export function DeleteGroup(props: { data: DescribeGroupResponse; lag: number; onClose: () => void }): VNode {
@@ -19,6 +20,7 @@ export function DeleteGroup(props: { data: DescribeGroupResponse; lag: number; o
       <p>{t.deleteLag(props.lag)}</p>
       {clients > 0 && <p><strong>{t.deleteClients(clients)}</strong></p>}
       <p>{t.deleteLetters}</p>
+      <Ended act={{ kind: "KIND_DELETE_GROUP", group: name }} />
     </Confirm>
   );
 }

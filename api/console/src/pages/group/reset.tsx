@@ -5,6 +5,7 @@ import type { DescribeGroupResponse } from "../../api/types";
 import { number } from "../../format";
 import { useText } from "../../i18n";
 import { Button, Card, Confirm, Notice, Table, toast, type Column } from "../../ui";
+import { Ended } from "../parts/Ended";
 import { movesOf, type Move, type Moves } from "./moves";
 import { ResetForm, type ResetRequest } from "./ResetForm";
 
@@ -69,6 +70,7 @@ export function ResetTab(props: { data: DescribeGroupResponse; reload: () => voi
           onClose={() => confirm(false)}
         >
           <Summary moves={preview.moves} />
+          <Ended act={{ ...preview.request, kind: "KIND_RESET_OFFSET", group: group.name }} />
         </Confirm>
       )}
     </>

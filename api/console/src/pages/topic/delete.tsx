@@ -5,6 +5,7 @@ import type { DescribeTopicResponse } from "../../api/types";
 import { useText } from "../../i18n";
 import { href, navigate } from "../../router";
 import { Confirm, toast } from "../../ui";
+import { Ended } from "../parts/Ended";
 import { lacksGroups } from "../parts/KnownLags";
 import { isCounted, messagesIn } from "./parts";
 
@@ -25,6 +26,7 @@ export function DeleteTopic(props: { data: DescribeTopicResponse; onClose: () =>
       <p>{!isCounted(type) ? d.lite : messages > 0 ? d.messages(messages) : d.none}</p>
       {(type === "TOPIC_TYPE_DELAY" || type === "TOPIC_TYPE_MIXED") && <p>{d.waiting}</p>}
       <Readers topic={name} />
+      <Ended act={{ kind: "KIND_DELETE_TOPIC", topic: name }} />
     </Confirm>
   );
 }
