@@ -25,6 +25,7 @@ use crate::deliveries::subscription::DeletedSubscriptions;
 use crate::deliveries::unacked_cursors::UnackedCursors;
 use crate::handover::Handovers;
 use crate::lite::topics::LiteTopics;
+use crate::messages::delete::Deletions;
 use crate::messages::keys::KeyIndex;
 use crate::messages::mirrored::MirroredTopics;
 use crate::messages::packs::Packs;
@@ -48,7 +49,7 @@ pub struct Machine<T> {
     pub(crate) unacked_cursors: UnackedCursors,
     pub(crate) dedup: Repeats,
     pub(crate) acknowledged: AcknowledgedWindow,
-    pub(crate) deleted: BTreeSet<Deleted>,
+    pub(crate) deleted: Deletions,
     /// Records that must be kept although their part of the log may be old.
     pub(crate) pinned: PinnedRecords,
     /// The lowest log position that is still needed.
@@ -110,7 +111,7 @@ impl<T: TableStore> Machine<T> {
             unacked_cursors: UnackedCursors::default(),
             dedup: Repeats::default(),
             acknowledged: AcknowledgedWindow::default(),
-            deleted: BTreeSet::new(),
+            deleted: Deletions::default(),
             pinned: PinnedRecords::default(),
             floor: LogPosition::default(),
             dead_letters: DeadLetters::default(),
@@ -171,8 +172,8 @@ impl<T: TableStore> Machine<T> {
             Some(())
         })?;
         let deleted = &mut self.deleted;
-        each_row(tables, RowKind::Deleted, |key, _| {
-            deleted.insert(Deleted::read(key)?);
+        each_row(tables, RowKind::Deleted, |key, value| {
+            deleted.load(Deleted::read(key, value)?);
             Some(())
         })
     }
@@ -270,9 +271,8 @@ impl<T: TableStore> Machine<T> {
             }
             Command::EndPack { number, end } => self.end_pack(number, end),
             Command::PinInPack { number, positions } => self.pin_in_pack(number, &positions),
-            Command::DeleteTopic(topic) => self.delete_topic(topic),
+            Command::Delete { gone, has_turn } => self.delete(gone, has_turn),
             Command::DropTimers(keys) => self.drop_timers(&keys),
-            Command::DeleteConsumer(consumer) => Ok(self.delete_consumer(consumer)),
             Command::DeleteSubscription { consumer, topic } => Ok(self.delete_subscription(consumer, topic)),
             // It took effect at the start of the frame.
             Command::SetBack => Ok(Outcome::Done),

@@ -102,6 +102,8 @@ impl FeatureLevel {
     pub const ISOLATED_RETRIES: FeatureLevel = FeatureLevel(12);
     /// A topic remembers all changes of its number of queues for which a send can be repeated ([`crate::catalog::Growth`]).
     pub const ALL_GROWTHS: FeatureLevel = FeatureLevel(12);
+    /// A broker group forgets its oldest deletion first ([`crate::command::Command::Delete`]).
+    pub const DELETION_TURNS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

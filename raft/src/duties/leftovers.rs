@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use machine::InUse;
-use machine::command::{encode_delete_consumer, encode_delete_topic, encode_drop_timers};
+use machine::command::{encode_deletion, encode_drop_timers};
 use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
+use store::tables::queues::deleted::Deleted;
 use store::tables::waiting::timer::TimerKey;
 use tokio::time::Instant;
 
@@ -56,9 +57,11 @@ async fn search_on(duties: &Duties, group: &Group, search: &mut Search) {
     let (ids, reached) = group.replica().broker().ids_in_use(from, LEFTOVER_IDS_AT_ONCE);
     search.reached = reached;
     let deleted = meta.replica().deleted_among(ids);
-    let topics = deleted.topics.iter().map(|topic| encode_delete_topic(*topic));
-    let consumers = deleted.consumers.iter().map(|consumer| encode_delete_consumer(*consumer));
-    let commands: Vec<Bytes> = topics.chain(consumers).take(LEFTOVERS_DELETED_AT_ONCE).collect();
+    let topics = deleted.topics.iter().map(|topic| Deleted::Topic(topic.0));
+    let consumers = deleted.consumers.iter().map(|consumer| Deleted::Consumer(consumer.0));
+    let level = duties.router.catalog.latest().feature_level;
+    let gone = topics.chain(consumers).take(LEFTOVERS_DELETED_AT_ONCE);
+    let commands: Vec<Bytes> = gone.map(|gone| encode_deletion(gone, level)).collect();
     if commands.is_empty() {
         return;
     }

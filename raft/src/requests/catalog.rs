@@ -12,6 +12,7 @@ use machine::rules::acts::outlasts_deletion;
 use machine::rules::names;
 use machine::settings::{GroupChange, TopicSettings};
 use machine::{MetaAction, command};
+use store::tables::queues::deleted::Deleted;
 use tokio::time::Instant;
 
 use crate::latest::Latest;
@@ -95,7 +96,8 @@ impl<'a> Topics<'a> {
             }
             let topic = self.router.catalog.latest().topics.get(name).cloned();
             let topic = topic.ok_or_else(|| Rejection::TopicNotFound { name: name.to_owned() })?;
-            let command = command::encode_delete_topic(topic.id);
+            let level = self.router.catalog.latest().feature_level;
+            let command = command::encode_deletion(Deleted::Topic(topic.id.0), level);
             // Leaders of older versions do not complete an interrupted deletion, and retention never deletes messages of a
             // compacted or tiered topic. So these go first: the topic is in the catalog until they are gone, and the deletion can
             // be repeated.
@@ -176,12 +178,12 @@ impl<'a> Topics<'a> {
             let Some(consumer) = catalog.consumers.get(&name) else {
                 return Err(Rejection::ConsumerNotFound { name }.into());
             };
-            let mut commands = vec![command::encode_delete_consumer(consumer.id)];
+            let mut gone = vec![Deleted::Consumer(consumer.id.0)];
             let action = match self.router.knows(FeatureLevel::OWNERS) {
                 true => {
                     let owned =
                         consumer.own_topics().into_iter().filter_map(|name| catalog.topics.get(&name));
-                    commands.extend(owned.map(|topic| command::encode_delete_topic(topic.id)));
+                    gone.extend(owned.map(|topic| Deleted::Topic(topic.id.0)));
                     MetaAction::DeleteConsumerAndTopics { name }
                 }
                 false => MetaAction::DeleteConsumer { name },
@@ -190,7 +192,8 @@ impl<'a> Topics<'a> {
                 Outcome::Consumer(_) | Outcome::Done => {}
                 other => return Err(unexpected(other)),
             }
-            join_all(commands.into_iter().map(|command| self.delete_rows(command, deadline))).await;
+            let commands = gone.into_iter().map(|gone| command::encode_deletion(gone, catalog.feature_level));
+            join_all(commands.map(|command| self.delete_rows(command, deadline))).await;
             Ok(())
         })
     }

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use store::coding::Reader;
 use store::position::LogPosition;
+use store::tables::queues::deleted::Deleted;
 
 use super::encode::{
     FLAG_AUTO_RENEW, FLAG_BY_PRIORITY, FLAG_FIFO, FLAG_FILTER, FLAG_IN_FLIGHT, FLAG_INTERVAL,
-    FLAG_LONE_RETRIES, FLAG_TTL, START_FIRST, START_LAST, START_TIME, TO_OFFSET,
+    FLAG_LONE_RETRIES, FLAG_TTL, HAS_TURN, START_FIRST, START_LAST, START_TIME, TO_OFFSET,
 };
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
@@ -232,15 +233,20 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
             waiting::payload(kind, &mut reader)?
         }
         Kind::SetBack => Command::SetBack,
-        Kind::DeleteTopic => Command::DeleteTopic(TopicId(reader.varint32()?)),
+        Kind::DeleteTopic => deletion(Deleted::Topic, &mut reader)?,
         Kind::DropTimers => drop_timers::payload(&mut reader)?,
         Kind::DeleteSubscription => Command::DeleteSubscription {
             consumer: ConsumerGroupId(reader.varint32()?),
             topic: TopicId(reader.varint32()?),
         },
-        Kind::DeleteConsumer => Command::DeleteConsumer(ConsumerGroupId(reader.varint32()?)),
+        Kind::DeleteConsumer => deletion(Deleted::Consumer, &mut reader)?,
     };
     reader.is_empty().then_some(command)
+}
+
+fn deletion(kind: fn(u32) -> Deleted, reader: &mut Reader<'_>) -> Option<Command> {
+    let (gone, has_turn) = (kind(reader.varint32()?), !reader.is_empty());
+    (!has_turn || reader.u8()? == HAS_TURN).then_some(Command::Delete { gone, has_turn })
 }
 
 fn publish(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command> {

@@ -3,12 +3,14 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use store::coding::put_varint;
 use store::position::LogPosition;
+use store::tables::queues::deleted::Deleted;
 
 use super::waiting::encode_extras;
 use super::{
     COMMAND_HEADER_BYTES, Kind, LeaseRef, OffsetTarget, PUBLISH_HEADER_BYTES, RELOCATE_HEADER_BYTES, Verdict,
 };
 use crate::catalog::StartFrom;
+use crate::features::FeatureLevel;
 use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 use crate::request::{ChangeKind, Filter, Isolation, Publish, PublishOptions, Receipt, Receive};
 
@@ -23,6 +25,8 @@ pub(super) const FLAG_BY_PRIORITY: u8 = 16;
 pub(super) const FLAG_TTL: u8 = 32;
 pub(super) const FLAG_LONE_RETRIES: u8 = 64;
 pub(super) const FLAG_INTERVAL: u8 = 128;
+
+pub(super) const HAS_TURN: u8 = 1;
 
 pub(super) const START_FIRST: u8 = 0;
 pub(super) const START_LAST: u8 = 1;
@@ -225,18 +229,27 @@ pub fn encode_set_offset(consumer: ConsumerGroupId, queue: QueueKey, to: OffsetT
     finish(out)
 }
 
-/// The command that deletes a topic's queues.
-pub fn encode_delete_topic(topic: TopicId) -> Bytes {
-    let mut out = begin(Kind::DeleteTopic, 5);
-    put_varint(&mut out, u64::from(topic.0));
+/// The command that deletes a topic's queues or a consumer group's state, in a cluster at this level.
+pub fn encode_deletion(gone: Deleted, level: FeatureLevel) -> Bytes {
+    let (mut out, number) = match gone {
+        Deleted::Topic(number) => (begin(Kind::DeleteTopic, 6), number),
+        Deleted::Consumer(number) => (begin(Kind::DeleteConsumer, 6), number),
+    };
+    put_varint(&mut out, u64::from(number));
+    if level >= FeatureLevel::DELETION_TURNS {
+        out.put_u8(HAS_TURN);
+    }
     finish(out)
 }
 
-/// The command that deletes a consumer group's state.
+/// As [`encode_deletion`] for a topic, in the format of the first level.
+pub fn encode_delete_topic(topic: TopicId) -> Bytes {
+    encode_deletion(Deleted::Topic(topic.0), FeatureLevel::FIRST)
+}
+
+/// The same for a consumer group.
 pub fn encode_delete_consumer(consumer: ConsumerGroupId) -> Bytes {
-    let mut out = begin(Kind::DeleteConsumer, 5);
-    put_varint(&mut out, u64::from(consumer.0));
-    finish(out)
+    encode_deletion(Deleted::Consumer(consumer.0), FeatureLevel::FIRST)
 }
 
 /// The command that deletes a consumer group's state in a topic.

@@ -36,10 +36,11 @@ pub use decode::{Commands, decode};
 pub use drop_timers::encode_drop_timers;
 pub use encode::{
     encode_acknowledge, encode_change_lease, encode_dead_letter, encode_delete_consumer,
-    encode_delete_subscription, encode_delete_topic, encode_exact_change, encode_late_dead_letter,
-    encode_meta, encode_postpone, encode_publish, encode_publish_in, encode_raise_floor, encode_receive,
-    encode_receive_with_verdicts, encode_release_client, encode_relocate, encode_renew_leases, encode_resend,
-    encode_set_back, encode_set_offset, encode_shorten_leases, encode_subscribe, encode_trim, publish_bytes,
+    encode_delete_subscription, encode_delete_topic, encode_deletion, encode_exact_change,
+    encode_late_dead_letter, encode_meta, encode_postpone, encode_publish, encode_publish_in,
+    encode_raise_floor, encode_receive, encode_receive_with_verdicts, encode_release_client, encode_relocate,
+    encode_renew_leases, encode_resend, encode_set_back, encode_set_offset, encode_shorten_leases,
+    encode_subscribe, encode_trim, publish_bytes,
 };
 pub use error::CommandError;
 pub use frame::FrameBuilder;
@@ -66,6 +67,7 @@ pub use work_queue::{
 
 use bytes::Bytes;
 use store::position::LogPosition;
+use store::tables::queues::deleted::Deleted;
 use store::tables::waiting::timer::TimerKey;
 
 use crate::catalog::StartFrom;
@@ -304,12 +306,15 @@ pub enum Command {
         /// Whether the client is known to commit. Only then is the cursor marked as pulled.
         commits: bool,
     },
-    /// Deletes the queues of a topic and all cursors in them.
-    DeleteTopic(TopicId),
+    /// Deletes the queues of a topic and all cursors in them, or the state of a consumer group.
+    Delete {
+        /// The topic or the consumer group.
+        gone: Deleted,
+        /// It is remembered longer than all earlier deletions. Needs [`crate::features::FeatureLevel::DELETION_TURNS`].
+        has_turn: bool,
+    },
     /// Deletes those of these delayed messages whose topic was deleted. Needs [`crate::features::FeatureLevel::OWNERS`].
     DropTimers(Vec<TimerKey>),
-    /// Deletes the state of a consumer group.
-    DeleteConsumer(ConsumerGroupId),
     /// Deletes the state of a consumer group in a topic. Its next receive starts there as if it were the first.
     DeleteSubscription {
         /// The consumer group.

@@ -1,11 +1,13 @@
 //! Deletes topics and consumer groups. Their ids are never reused.
 
-use store::tables::TableStore;
+use std::collections::BTreeSet;
+
 use store::tables::consumers::cursor::CursorRow;
 use store::tables::consumers::dead_letter::DeadLetterRow;
 use store::tables::consumers::lease::delete_rows;
 use store::tables::queues::compaction::KeyedMessage;
 use store::tables::queues::deleted::Deleted;
+use store::tables::{Batch, TableStore};
 
 use crate::deliveries::cursor::CursorKey;
 use crate::limits::DELETED_MAX;
@@ -13,8 +15,51 @@ use crate::names::{ConsumerGroupId, TopicId};
 use crate::outcome::Outcome;
 use crate::{Machine, MachineFailure};
 
+/// The last [`DELETED_MAX`] deletions.
+#[derive(Default)]
+pub(crate) struct Deletions {
+    all: BTreeSet<Deleted>,
+    /// In the order in which they are forgotten.
+    turns: BTreeSet<(u64, Deleted)>,
+}
+
+impl Deletions {
+    pub(crate) fn contains(&self, gone: &Deleted) -> bool {
+        self.all.contains(gone)
+    }
+
+    pub(crate) fn load(&mut self, (gone, turn): (Deleted, u64)) {
+        self.all.insert(gone);
+        self.turns.insert((turn, gone));
+    }
+
+    /// Without a turn, the lowest topic is forgotten first, even if it was just deleted. Older versions do that (rule R4).
+    fn remember(&mut self, gone: Deleted, has_turn: bool, batch: &mut Batch) {
+        if !self.contains(&gone) {
+            let turn = if has_turn { self.turns.last().map_or(1, |(last, _)| last + 1) } else { 0 };
+            self.load((gone, turn));
+            gone.put(turn, batch);
+        }
+        while self.turns.len() > DELETED_MAX {
+            let (_, oldest) = self.turns.pop_first().expect("there is one");
+            self.all.remove(&oldest);
+            oldest.delete(batch);
+        }
+    }
+}
+
 impl<T: TableStore> Machine<T> {
-    pub(crate) fn delete_topic(&mut self, topic: TopicId) -> Result<Outcome, MachineFailure> {
+    /// See [`crate::command::Command::Delete`].
+    pub(crate) fn delete(&mut self, gone: Deleted, has_turn: bool) -> Result<Outcome, MachineFailure> {
+        match gone {
+            Deleted::Topic(topic) => self.delete_topic(TopicId(topic))?,
+            Deleted::Consumer(consumer) => self.delete_consumer(ConsumerGroupId(consumer)),
+        }
+        self.deleted.remember(gone, has_turn, self.progress.batch());
+        Ok(Outcome::Done)
+    }
+
+    fn delete_topic(&mut self, topic: TopicId) -> Result<(), MachineFailure> {
         self.lite.delete_topic(topic, self.progress.batch());
         self.halves.delete_topic(topic, &mut self.pinned, self.progress.batch());
         for key in self.delete_cursors(|key| key.queue.topic == topic) {
@@ -34,9 +79,8 @@ impl<T: TableStore> Machine<T> {
         self.mirrored.forget_topic(topic, self.progress.batch());
         self.handovers.forget_topic(topic, self.progress.batch());
         self.packs.forget_topic(topic, self.progress.batch());
-        self.remember_deleted(Deleted::Topic(topic.0));
         self.effects.ready.retain(|queue| queue.topic != topic);
-        Ok(Outcome::Done)
+        Ok(())
     }
 
     /// Whether the topic was deleted in this broker group.
@@ -44,14 +88,12 @@ impl<T: TableStore> Machine<T> {
         self.deleted.contains(&Deleted::Topic(topic.0))
     }
 
-    pub(crate) fn delete_consumer(&mut self, consumer: ConsumerGroupId) -> Outcome {
+    fn delete_consumer(&mut self, consumer: ConsumerGroupId) {
         self.delete_cursors(|key| key.consumer == consumer);
         self.deleted_subscriptions.forget(|of, _| of == consumer, self.progress.batch());
         self.handovers.forget_starts(|of, _| of == consumer, self.progress.batch());
         self.rates.forget(consumer, self.progress.batch());
         self.spreads.forget_consumer(consumer, self.progress.batch());
-        self.remember_deleted(Deleted::Consumer(consumer.0));
-        Outcome::Done
     }
 
     /// Deletes the matching cursors and returns their keys.
@@ -67,15 +109,5 @@ impl<T: TableStore> Machine<T> {
             self.release_retained(key.queue, ..);
         }
         keys
-    }
-
-    fn remember_deleted(&mut self, gone: Deleted) {
-        if self.deleted.insert(gone) {
-            gone.put(self.progress.batch());
-        }
-        while self.deleted.len() > DELETED_MAX {
-            let oldest = self.deleted.pop_first().expect("there is one");
-            oldest.delete(self.progress.batch());
-        }
     }
 }

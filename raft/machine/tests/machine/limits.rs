@@ -1,10 +1,11 @@
 //! Limits that are reached, and the way back.
 
 use bytes::Bytes;
+use machine::access::Role;
 use machine::catalog::{NodeInfo, StartFrom, Topic, TopicType};
 use machine::command::{
-    OffsetTarget, encode_acknowledge, encode_delete_topic, encode_publish, encode_recall, encode_receive,
-    encode_release_due, encode_resend, encode_set_offset,
+    OffsetTarget, encode_acknowledge, encode_delete_topic, encode_deletion, encode_publish, encode_recall,
+    encode_receive, encode_release_due, encode_resend, encode_set_offset,
 };
 use machine::features::FeatureLevel;
 use machine::limits::*;
@@ -17,8 +18,9 @@ use machine::request::{
     TopicRules,
 };
 use machine::settings::{GroupSettings, TopicSettings};
-use machine::{Keyed, MetaAction, MirrorAction, SpreadAction};
+use machine::{AccessAction, Keyed, MetaAction, MirrorAction, SpreadAction};
 use store::tables::consumers::journal::{JournalChunk, chunk_of};
+use store::tables::queues::deleted::Deleted;
 use store::tables::{Batch, MemoryTables, TableStore};
 
 use crate::metadata::Meta;
@@ -279,6 +281,25 @@ fn a_release_says_that_more_messages_are_due() {
     }
 }
 
+#[test]
+fn the_oldest_deletion_is_forgotten_first() {
+    // The replicas of an older version must get the same rows (rule R4).
+    for (level, is_remembered) in [(FeatureLevel::DELETION_TURNS, true), (FeatureLevel::WORK_QUEUES, false)] {
+        let tables = MemoryTables::new();
+        let mut rig = Rig::open(tables.clone());
+        let consumers = (CONSUMER.0..).take(DELETED_MAX).map(Deleted::Consumer);
+        rig.apply(&Vec::from_iter(consumers.map(|gone| encode_deletion(gone, level)))).unwrap();
+        let is_refused = |rig: &mut Rig<_>, command| matches!(outcome(rig, command), Outcome::Rejected(_));
+        assert!(is_refused(&mut rig, encode_receive(&wanted(1))));
+        rig.apply(&[encode_deletion(Deleted::Topic(queue(0).topic.0), level)]).unwrap();
+        rig.apply(&[encode_deletion(Deleted::Topic(u32::MAX), level)]).unwrap();
+        assert_eq!(is_refused(&mut rig, publish()), is_remembered, "a late send at level {level}");
+        rig.reopen(tables);
+        rig.apply(&[encode_deletion(Deleted::Consumer(u32::MAX), level)]).unwrap();
+        assert_eq!(is_refused(&mut rig, publish()), is_remembered, "after a start at level {level}");
+    }
+}
+
 fn refusal(outcome: Outcome) -> String {
     match outcome {
         Outcome::Rejected(rejection) => rejection.to_string(),
@@ -351,9 +372,24 @@ fn the_catalog_takes_as_many_as_its_limit_and_refuses_one_more() {
     };
     let with_rate =
         |rate: usize| new_group(rate, GroupSettings { max_per_s: Some(rate as u32), ..Default::default() });
+    let user = |number: usize| {
+        let (name, secret) = (format!("u{number}"), vec![1]);
+        MetaAction::Access(AccessAction::CreateUser { name, secret, role: Role::Admin, first: false })
+    };
+    let tiered = |number: usize| {
+        MetaAction::CreateTopic(NewTopic {
+            name: format!("t{number}"),
+            kind: TopicType::Normal,
+            queues: 1,
+            if_not_exists: false,
+            settings: TopicSettings { tier: Some(true), ..Default::default() },
+        })
+    };
     // The first number that is tried, the limit, and the action for a number.
     type Case = (usize, usize, fn(usize) -> MetaAction);
-    let cases: [Case; 6] = [
+    let cases: [Case; 8] = [
+        (1, USERS_MAX, user),
+        (1, TIERED_TOPICS_MAX, tiered),
         (1, NODES_MAX, node),
         (1, MIRRORS_MAX, |number| new_mirror(number, 1)),
         (MIRROR_PATTERNS_MAX, MIRROR_PATTERNS_MAX, |count| new_mirror(count, count)),

@@ -3,10 +3,10 @@
 //!
 //! ```text
 //! key: 40 | u8 kind: 0 topic, 1 consumer group | u32 number        (big endian)
-//! value: empty
+//! value: u64 turn: its number among the deletions, from 1 on (big endian). Empty: 0, below feature level 12
 //! ```
 
-use crate::tables::row_kind::key_u32;
+use crate::tables::row_kind::{key_u32, key_u64};
 use crate::tables::{Batch, RowKind};
 
 /// A deleted topic or consumer group.
@@ -20,8 +20,9 @@ pub enum Deleted {
 
 impl Deleted {
     /// Writes the row.
-    pub fn put(self, batch: &mut Batch) {
-        batch.put(&self.key(), &[]);
+    pub fn put(self, turn: u64, batch: &mut Batch) {
+        let value = turn.to_be_bytes();
+        batch.put(&self.key(), if turn == 0 { &[] } else { &value });
     }
 
     /// Removes the row.
@@ -29,12 +30,13 @@ impl Deleted {
         batch.delete(&self.key());
     }
 
-    /// Decodes the key of a row; `None` if it is malformed.
-    pub fn read(key: &[u8]) -> Option<Deleted> {
+    /// Decodes a row, with its turn; `None` if it is malformed.
+    pub fn read(key: &[u8], value: &[u8]) -> Option<(Deleted, u64)> {
         let number = key_u32(key, 2)?;
+        let turn = if value.is_empty() { 0 } else { key_u64(value, 0)? };
         match key.get(1)? {
-            0 => Some(Deleted::Topic(number)),
-            1 => Some(Deleted::Consumer(number)),
+            0 => Some((Deleted::Topic(number), turn)),
+            1 => Some((Deleted::Consumer(number), turn)),
             _ => None,
         }
     }
