@@ -39,11 +39,7 @@ pub(super) async fn preview(
     }
     let catalog = broker.node.catalog();
     let counter = Counter { broker, catalog: &catalog, deadline: soon(deadline) };
-    let subscriptions = match keeping::applies(&catalog) {
-        true => broker.node.offsets().subscriptions(&catalog, counter.deadline).await?,
-        false => Subscriptions::new(),
-    };
-    let mut facts = Facts { catalog: Catalog::clone(&catalog), subscriptions };
+    let mut facts = facts(&counter).await?;
     let mut ended = Vec::new();
     for (index, asked) in (0..).zip(&request.acts) {
         let settings = topic_settings(asked.settings.clone())?;
@@ -62,6 +58,24 @@ pub(super) async fn preview(
         tokio::task::yield_now().await;
     }
     Ok(PreviewActsResponse { ended })
+}
+
+/// The facts before the first act.
+pub(super) async fn facts(Counter { broker, catalog, deadline }: &Counter<'_>) -> Result<Facts, Fault> {
+    let subscriptions = match keeping::applies(catalog) {
+        true => broker.node.offsets().subscriptions(catalog, *deadline).await?,
+        false => Subscriptions::new(),
+    };
+    Ok(Facts { catalog: Catalog::clone(catalog), subscriptions })
+}
+
+pub(super) fn kind_of(Ending { topic, part }: &Ending) -> ended_messages::Kind {
+    match part {
+        Part::Delayed => ended_messages::Kind::Delayed,
+        _ if topic.name.starts_with(DEAD_LETTERS_PREFIX) => ended_messages::Kind::DeadLetters,
+        _ if names::owner(&topic.name).is_some() => ended_messages::Kind::Retries,
+        _ => ended_messages::Kind::Unacknowledged,
+    }
 }
 
 fn act<'a>(asked: &'a admin::Act, settings: &'a TopicSettings) -> Result<Act<'a>, Fault> {
@@ -87,15 +101,15 @@ fn act<'a>(asked: &'a admin::Act, settings: &'a TopicSettings) -> Result<Act<'a>
 }
 
 /// Asks the leaders for the numbers.
-struct Counter<'a> {
-    broker: &'a Broker,
+pub(super) struct Counter<'a> {
+    pub(super) broker: &'a Broker,
     /// Before the first act.
-    catalog: &'a Catalog,
-    deadline: Instant,
+    pub(super) catalog: &'a Catalog,
+    pub(super) deadline: Instant,
 }
 
 impl Counter<'_> {
-    async fn count(&self, Ending { topic, part }: &Ending) -> Result<u64, Fault> {
+    pub(super) async fn count(&self, Ending { topic, part }: &Ending) -> Result<u64, Fault> {
         let (mirrors, mut count) = (self.broker.node.mirrors(), 0);
         match part {
             // An earlier act of the preview creates this reader, so nothing is kept for it yet.
@@ -163,19 +177,9 @@ impl Counter<'_> {
     }
 
     /// The kind and the names of an ending.
-    fn describe(
-        &self,
-        caller: &Caller,
-        asked: &admin::Act,
-        Ending { topic, part }: &Ending,
-    ) -> EndedMessages {
+    fn describe(&self, caller: &Caller, asked: &admin::Act, ending: &Ending) -> EndedMessages {
+        let Ending { topic, part } = ending;
         let owner = names::owner(&topic.name);
-        let kind = match part {
-            Part::Delayed => ended_messages::Kind::Delayed,
-            _ if topic.name.starts_with(DEAD_LETTERS_PREFIX) => ended_messages::Kind::DeadLetters,
-            _ if owner.is_some() => ended_messages::Kind::Retries,
-            _ => ended_messages::Kind::Unacknowledged,
-        };
         let reader = match part {
             Part::OfReader(id) | Part::Skipped { reader: Some(id), .. } => self.group(*id),
             _ => None,
@@ -189,7 +193,7 @@ impl Counter<'_> {
         };
         let group = owner.or(reader.map(|group| group.name.as_str()));
         EndedMessages {
-            kind: kind as i32,
+            kind: kind_of(ending) as i32,
             at_least: matches!(part, Part::Unacknowledged(readers) if readers.len() > 1),
             topic: shown(&topic.name, Target::topic(&topic.name)),
             group: group.map(|name| shown(name, Target::group(name))).unwrap_or_default(),

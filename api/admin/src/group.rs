@@ -8,6 +8,7 @@ use machine::access::{Action, Target};
 use machine::catalog::{ConsumerGroup, Topic};
 use machine::limits::ATTEMPTS_MAX;
 use machine::request::{NewConsumerGroup, Rejection};
+use machine::rules::acts::Act;
 use machine::settings::{GroupChange, GroupSettings};
 use proto::admin::{
     CreateGroupRequest, DeleteGroupRequest, DeleteGroupResponse, DescribeGroupRequest, DescribeGroupResponse,
@@ -79,7 +80,8 @@ pub(super) async fn delete(
     request: DeleteGroupRequest,
     deadline: Instant,
 ) -> Result<DeleteGroupResponse, Fault> {
-    broker.node.topics().delete_group(&request.name, deadline).await?;
+    let delete = broker.node.topics().delete_group(&request.name, deadline);
+    crate::ended::logged(broker, Act::DeleteGroup(&request.name), deadline, delete).await?;
     Ok(DeleteGroupResponse {})
 }
 

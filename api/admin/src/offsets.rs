@@ -6,6 +6,7 @@ use machine::catalog::{ConsumerGroup, StartFrom, Topic};
 use machine::command::OffsetTarget;
 use machine::query::QueuePlace;
 use machine::request::{QueueState, Rejection};
+use machine::rules::acts::{Act, SubscriptionChange};
 use proto::admin::{
     GroupOffsetsRequest, GroupOffsetsResponse, GroupQueueStatus, ResetOffsetRequest, ResetOffsetResponse,
 };
@@ -32,20 +33,25 @@ pub(super) async fn reset_offset(
     let to = start_from(request.to, request.unix_ms)?;
     let (group, topic) = named(broker, &request.group, request.topic)?;
     topic.check_reset()?;
+    let target = target(to, request.queue, request.offset)?;
     if request.preview {
-        let target = target(to, request.queue, request.offset)?;
         return preview(broker, &group, &topic, (request.queue, target), deadline).await;
     }
-    match (to, request.queue, request.offset) {
-        (Some(to), queue, None) => move_all(broker, &group, &topic, queue, to, deadline).await?,
-        (None, Some(queue), Some(offset)) => {
-            let end = broker.node.offsets().cursor(&topic, queue, None, deadline).await?.state.end;
-            within(offset, queue, end)?;
-            let to = OffsetTarget::Offset(offset);
-            broker.node.offsets().move_to(group.id, &topic, queue, to, deadline).await?;
+    let reset = async {
+        match (target, request.queue) {
+            (OffsetTarget::Start(to), queue) => move_all(broker, &group, &topic, queue, to, deadline).await,
+            (OffsetTarget::Offset(offset), queue) => {
+                let queue = queue.ok_or_else(nowhere)?;
+                let end = broker.node.offsets().cursor(&topic, queue, None, deadline).await?.state.end;
+                within(offset, queue, end)?;
+                broker.node.offsets().move_to(group.id, &topic, queue, target, deadline).await?;
+                Ok(())
+            }
         }
-        _ => return Err(nowhere()),
-    }
+    };
+    let change = SubscriptionChange::Reset(request.queue, target);
+    let act = Act::Subscription { group: &group.name, topic: &topic.name, change };
+    crate::ended::logged(broker, act, deadline, reset).await?;
     let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
     Ok(ResetOffsetResponse { queues: queue_statuses(&topic, &places).collect() })
 }

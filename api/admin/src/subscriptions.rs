@@ -7,6 +7,7 @@ use machine::access::{Action, Target};
 use machine::catalog::{Topic, TopicType};
 use machine::features::FeatureLevel;
 use machine::request::RequestError;
+use machine::rules::acts::{Act, SubscriptionChange};
 use machine::rules::keeping;
 use proto::admin::{
     GroupSubscription, ListSubscriptionsResponse, PlanLookRequest, PlanLookResponse, SubscribeGroupRequest,
@@ -27,7 +28,13 @@ pub(super) async fn subscribe(
     // Both may have been created a moment ago, at another node.
     let group = resolve::known_consumer(&broker.node, &request.group, deadline).await?;
     let topic = resolve::known_topic(&broker.node, &request.topic, deadline).await?;
-    let created = broker.node.offsets().subscribe(&group, &topic, from, deadline).await?;
+    let act = Act::Subscription {
+        group: &group.name,
+        topic: &topic.name,
+        change: SubscriptionChange::Create(from),
+    };
+    let subscribe = broker.node.offsets().subscribe(&group, &topic, from, deadline);
+    let created = crate::ended::logged(broker, act, deadline, subscribe).await?;
     let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
     Ok(SubscribeGroupResponse { created, queues: queue_statuses(&topic, &places).collect() })
 }

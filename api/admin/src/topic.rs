@@ -7,6 +7,7 @@ use broker::{Broker, Caller, Fault, check};
 use machine::access::{Action, Target};
 use machine::catalog::{Catalog, TopicType};
 use machine::request::{NewTopic, Rejection};
+use machine::rules::acts::Act;
 use machine::settings::TopicSettings;
 use proto::admin::{
     CreateTopicRequest, DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest, DescribeTopicResponse,
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 
 use super::convert::{topic_type, wire_topic};
 use super::settings::topic_settings;
+use crate::ended::logged;
 use crate::limits::{CLUSTER_ID_WAIT_MAX, SPREAD_WITHIN};
 
 pub(super) async fn create(
@@ -54,7 +56,8 @@ pub(super) async fn update(
     if let Some(kind) = kind.or(known) {
         check_lite(&request.name, kind, &settings)?;
     }
-    let topic = broker.node.topics().update(&request.name, kind, queues, settings, deadline).await?;
+    let update = broker.node.topics().update(&request.name, kind, queues, settings.clone(), deadline);
+    let topic = logged(broker, Act::UpdateTopic(&request.name, &settings), deadline, update).await?;
     if queues.is_some()
         && let Err(error) = super::subscriptions::extend(broker, &topic, deadline).await
     {
@@ -112,7 +115,8 @@ pub(super) async fn delete(
     {
         tracing::warn!(topic = topic.name, %error, "the readers of the deleted topic may count as new, and keep messages");
     }
-    let deletion = broker.node.topics().delete(&request.name, deadline).await?;
+    let delete = broker.node.topics().delete(&request.name, deadline);
+    let deletion = logged(broker, Act::DeleteTopic(&request.name), deadline, delete).await?;
     Ok(DeleteTopicResponse { emptied: deletion == Deletion::Emptied, missing: deletion == Deletion::Missing })
 }
 

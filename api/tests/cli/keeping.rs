@@ -1,9 +1,10 @@
 //! Subscriptions in advance, and the acts that end the keeping of messages: each says how many, and asks or warns.
 
 use serde_json::json;
-use testkit::until;
+use testkit::{BROKER, until};
 
 use super::shell::Node;
+use crate::edge::rocketmq4::client::Older;
 
 const QUEUES: &str =
     "[topics.jobs]\nkeep = 'unacknowledged'\n[topics.news]\n[groups.mail]\nmax_attempts = 1\n[groups.feed]\n";
@@ -14,7 +15,7 @@ fn apply(definitions: &str, flags: &str) -> String {
 
 /// Consumer group `mail` reads a topic with `keep`, and has one open dead letter. `feed` reads an ordinary topic.
 fn node_with_a_dead_letter() -> Node {
-    let node = Node::start();
+    let node = Node::logged();
     node.run(&apply(QUEUES, ""));
     node.run(
         "ledgermq send jobs --body job; ledgermq receive jobs -g mail --wait 60s --nack
@@ -98,6 +99,40 @@ fn each_act_says_how_many_messages_it_ends() {
     }
     let done = node.ends(0, "ledgermq topic purge jobs --yes");
     assert!(done.err.starts_with("warning: this deletes 8 unacknowledged"), "{done:?}");
+}
+
+#[tokio::test]
+async fn the_log_has_the_numbers_for_callers_that_are_not_asked() {
+    let node = node_with_a_dead_letter();
+    let ended = |act: &str, topic: &str, kind: &str, messages: u64| {
+        node.process
+            .until_logged(&format!("act=\"{act}\" topic=\"{topic}\" kind={kind} messages={messages}"));
+    };
+    node.run("ledgermq send jobs --count 2");
+    let mut mqadmin = Older::connect(([127, 0, 0, 1], node.port + BROKER).into(), "tool").await;
+    mqadmin.call(222, &[("group", "mail"), ("topic", "jobs"), ("timestamp", "-1")], b"").await.ok();
+    ended("group reset-offset mail jobs", "jobs", "Unacknowledged", 2);
+    node.run("ledgermq send jobs --count 3; ledgermq group reset-offset mail jobs --from last --yes");
+    ended("group reset-offset mail jobs", "jobs", "Unacknowledged", 3);
+    node.run("ledgermq send jobs --count 4; ledgermq topic update jobs --keep time");
+    ended("topic update jobs", "jobs", "Unacknowledged", 4);
+    node.run("ledgermq topic update jobs --keep unacknowledged; ledgermq group delete-subscription mail jobs --yes");
+    ended("group delete-subscription mail jobs", "jobs", "Unacknowledged", 4);
+    mqadmin.call(207, &[("groupName", "mail")], b"").await.ok();
+    ended("group delete mail", "%DLQ%mail", "DeadLetters", 1);
+    node.run("ledgermq topic create other --keep unacknowledged; ledgermq send other --count 5");
+    mqadmin.call(215, &[("topic", "other")], b"").await.ok();
+    ended("topic delete other", "other", "Unacknowledged", 5);
+}
+
+#[test]
+fn send_says_how_many_messages_were_repeats() {
+    let node = Node::start();
+    node.run("ledgermq topic create jobs --dedup-property KEYS");
+    assert_eq!(node.ends(0, "ledgermq send jobs --key a --body first").err, "");
+    node.fails(0, "ledgermq send jobs --key a --body second", &["1 repeat,"]);
+    node.fails(0, "seq 3 | ledgermq send jobs --key b --lines", &["2 repeats,"]);
+    assert_eq!(node.stored("jobs"), 2);
 }
 
 #[test]

@@ -6,23 +6,36 @@ use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::{Ended, Process, binary, by, ended, free_base_port};
+use testkit::{Ended, Process, binary, by, command, ended, free_base_port};
+
+const READY: &str = "Ctrl-C stops it";
 
 pub struct Node {
     /// Its port for gRPC clients.
     pub port: u16,
-    _process: Process,
+    pub process: Process,
     pub scratch: TempDir,
 }
 
 impl Node {
     pub fn start() -> Node {
+        Node::start_by(|dev, _| Process::start(dev, READY))
+    }
+
+    /// A node whose process has its log.
+    pub fn logged() -> Node {
+        let node = Node::start_by(|dev, scratch| Process::logged(command(dev), scratch.join("log")));
+        node.process.until_logged(READY);
+        node
+    }
+
+    fn start_by(start: impl FnOnce(&[&str], &Path) -> Process) -> Node {
         let scratch = tempfile::tempdir().unwrap();
         let port = free_base_port(1);
         let endpoint = format!("127.0.0.1:{port}");
         let data = scratch.path().join("data");
         let dev = ["dev", "--bind", &endpoint, "--data", data.to_str().unwrap()];
-        Node { _process: Process::start(&dev, "Ctrl-C stops it"), port, scratch }
+        Node { process: start(&dev, scratch.path()), port, scratch }
     }
 
     pub fn shell(&self, script: &str) -> Command {

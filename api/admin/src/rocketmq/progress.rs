@@ -10,9 +10,11 @@ use futures::future::try_join_all;
 use grpc::convert::time::{self, wire_duration};
 use machine::access::{Action, Target};
 use machine::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
+use machine::command::OffsetTarget;
 use machine::hash::hash64;
 use machine::names::{QueueKey, RaftGroupId};
 use machine::query::{By, QueuePlace};
+use machine::rules::acts::{Act, SubscriptionChange};
 use proto::v2::describe_group_accumulation_response::GroupAccumulation;
 use proto::v2::query_time_span_response::QueueTimeSpan;
 use proto::v2::{
@@ -209,7 +211,10 @@ pub(super) async fn reset(
         None => StartFrom::Last,
         Some(timestamp) => StartFrom::Time(time::unix_ms(timestamp)),
     };
-    call.broker.node.offsets().reset(group.id, topic, to, call.deadline).await?;
+    let change = SubscriptionChange::Reset(None, OffsetTarget::Start(to));
+    let act = Act::Subscription { group: &group.name, topic: &topic.name, change };
+    let reset = call.broker.node.offsets().reset(group.id, topic, to, call.deadline);
+    crate::ended::logged(call.broker, act, call.deadline, reset).await?;
     Ok(ResetGroupOffsetResponse::default())
 }
 

@@ -8,6 +8,7 @@ use broker::{Fault, remote};
 use grpc::convert::filter::wire_expression;
 use grpc::convert::time::wire_timestamp;
 use machine::catalog::{ConsumerGroup, Topic};
+use machine::rules::acts::{Act, SubscriptionChange};
 use proto::v2::describe_subscription_response::ClientSubscriptionInfo;
 use proto::v2::{
     DeleteSubscriptionRequest, DeleteSubscriptionResponse, DescribeSubscriptionRequest,
@@ -113,7 +114,10 @@ pub(super) async fn delete(
             topic.name
         )));
     }
-    call.broker.node.offsets().delete_subscription(group.id, topic, call.deadline).await?;
+    let act =
+        Act::Subscription { group: &group.name, topic: &topic.name, change: SubscriptionChange::Delete };
+    let delete = call.broker.node.offsets().delete_subscription(group.id, topic, call.deadline);
+    crate::ended::logged(call.broker, act, call.deadline, delete).await?;
     Ok(DeleteSubscriptionResponse::default())
 }
 

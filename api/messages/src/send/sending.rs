@@ -24,6 +24,8 @@ pub struct Sending<'a> {
     is_alone: bool,
     /// The number of messages that are stored.
     pub sent: u64,
+    /// Those of them that the broker had already.
+    repeats: u64,
     has_remarked: bool,
 }
 
@@ -37,7 +39,7 @@ impl<'a> Sending<'a> {
             work_queues::require_everywhere(&broker, &args.topic, option).await?;
         }
         let (ids, is_alone) = (MessageIds::new(), count == Some(1));
-        Ok(Sending { args, broker, producer, ids, is_alone, sent: 0, has_remarked: false })
+        Ok(Sending { args, broker, producer, ids, is_alone, sent: 0, repeats: 0, has_remarked: false })
     }
 
     /// The messages of one call. They are new ones, even if the records were exported.
@@ -63,6 +65,7 @@ impl<'a> Sending<'a> {
     pub async fn stored(&mut self, sent: &Sent, input_line: Option<u64>) -> Result<(), Failure> {
         let (args, number) = (self.args, self.sent);
         self.sent += 1;
+        self.repeats += u64::from(sent.is_repeat);
         if let Some(remark) = remark(sent.entry.status.as_ref())
             && !std::mem::replace(&mut self.has_remarked, true)
         {
@@ -82,7 +85,13 @@ impl<'a> Sending<'a> {
 
     /// Prints the result of several messages.
     pub fn finish(&self) {
-        let Sending { args, sent, .. } = self;
+        let Sending { args, sent, repeats, .. } = self;
+        if *repeats > 0 {
+            let repeats = counted(*repeats, "repeat");
+            note(&format!(
+                "note: the topic's --dedup-property found {repeats}, which it did not store again"
+            ));
+        }
         if !self.is_alone && args.output.output == Format::Text {
             line(&format!(
                 "sent {} to {}{}{}",

@@ -6,8 +6,10 @@
 use broker::Fault;
 use broker::operations::offsets::committed;
 use futures::future::try_join_all;
+use machine::catalog::StartFrom;
 use machine::command::OffsetTarget;
 use machine::query::QueuePlace;
+use machine::rules::acts::{Act, SubscriptionChange};
 use serde_json::json;
 
 use super::groups::missing;
@@ -63,7 +65,17 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
     let moves = wanted.iter().map(|(queue, to)| {
         offsets.move_to(consumer.id, topic, *queue, OffsetTarget::Offset(*to), call.deadline)
     });
-    try_join_all(moves).await.map_err(Fault::from)?;
+    let to = match (target, wanted.as_slice()) {
+        (_, [(_, to)]) => OffsetTarget::Offset(*to),
+        // Without force it skips nothing.
+        _ if !is_forced => OffsetTarget::Start(StartFrom::First),
+        (Target::End, _) => OffsetTarget::Start(StartFrom::Last),
+        (Target::Time(time_ms), _) => OffsetTarget::Start(StartFrom::Time(time_ms)),
+        (Target::Offset(offset), _) => OffsetTarget::Offset(offset),
+    };
+    let act = Act::Subscription { group, topic: &topic.name, change: SubscriptionChange::Reset(only, to) };
+    let moves = async { try_join_all(moves).await };
+    admin::ended::logged(broker, act, call.deadline, moves).await.map_err(Fault::from)?;
 
     let queues = || wanted.iter().map(move |(queue, to)| (call.queue(&topic.name, *queue as usize), *to));
     let event = format!("{wanted:?}");

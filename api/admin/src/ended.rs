@@ -1,0 +1,88 @@
+//! Logs how many kept messages and open dead letters an act has ended. Programs and `mqadmin` confirm nothing, and most of their
+//! answers have no place for a number.
+
+use broker::{Broker, Fault};
+use machine::catalog::Catalog;
+use machine::rules::acts::{Act, Ending, can_end};
+use machine::rules::keeping;
+use tokio::time::{Instant, timeout_at};
+
+use crate::acts::{Counter, facts, kind_of};
+use crate::subscriptions::soon;
+
+/// Runs `work`, which performs `act`. The messages are counted before, and the act does not depend on that count.
+///
+/// # Errors
+/// Those of `work`.
+pub async fn logged<T, E>(
+    broker: &Broker,
+    act: Act<'_>,
+    deadline: Instant,
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    let counted = Box::pin(count(broker, act, deadline)).await;
+    let done = work.await?;
+    let act = name(act);
+    match counted {
+        Some(endings) => {
+            for (ending, messages) in endings {
+                let (topic, kind) = (&ending.topic.name, kind_of(&ending));
+                tracing::warn!(act, topic, ?kind, messages, "an act has ended kept messages");
+            }
+        }
+        None => tracing::warn!(act, "an act may have ended kept messages: a broker group did not count them"),
+    }
+    Ok(done)
+}
+
+/// `None` if the number is unknown.
+async fn count(broker: &Broker, act: Act<'_>, deadline: Instant) -> Option<Vec<(Ending, u64)>> {
+    let catalog = broker.node.catalog();
+    if is_harmless(&catalog, act) {
+        return Some(Vec::new());
+    }
+    // Most of the time is left for the act, which may not need the broker group that is silent.
+    let now = Instant::now();
+    let deadline = soon(now + deadline.saturating_duration_since(now) / 4);
+    let counter = Counter { broker, catalog: &catalog, deadline };
+    let counting = async {
+        let mut counted = Vec::new();
+        for ending in facts(&counter).await?.perform(act) {
+            let messages = counter.count(&ending).await?;
+            counted.extend((messages > 0).then_some((ending, messages)));
+        }
+        Ok::<_, Fault>(counted)
+    };
+    timeout_at(deadline, counting).await.ok()?.ok()
+}
+
+/// Saves the count, which reads the whole catalog.
+fn is_harmless(catalog: &Catalog, act: Act<'_>) -> bool {
+    match act {
+        Act::UpdateTopic(name, change) => {
+            !can_end(name, catalog.topics.get(name).map(|topic| &topic.settings), change)
+        }
+        Act::Subscription { .. } => !keeping::applies(catalog),
+        _ => false,
+    }
+}
+
+/// The words of the command line.
+fn name(act: Act<'_>) -> String {
+    use machine::rules::acts::SubscriptionChange::{Create, Delete, Reset};
+    match act {
+        Act::CreateTopic(topic, _) => format!("topic create {topic}"),
+        Act::UpdateTopic(topic, _) => format!("topic update {topic}"),
+        Act::PurgeTopic(topic) => format!("topic purge {topic}"),
+        Act::DeleteTopic(topic) => format!("topic delete {topic}"),
+        Act::CreateGroup(group, _) => format!("group create {group}"),
+        Act::DeleteGroup(group) => format!("group delete {group}"),
+        Act::Subscription { group, topic, change: Create(_) } => format!("group subscribe {group} {topic}"),
+        Act::Subscription { group, topic, change: Reset(..) } => {
+            format!("group reset-offset {group} {topic}")
+        }
+        Act::Subscription { group, topic, change: Delete } => {
+            format!("group delete-subscription {group} {topic}")
+        }
+    }
+}
