@@ -18,6 +18,8 @@ DELAY_SECONDS_MAX = 60
 class ClientHttp:
     def __init__(self, http: HttpPort) -> None:
         self._http = http
+        # Whether the answer to the last send has called it a repeat.
+        self.was_repeat = False
 
     def send(self, message: Message) -> str:
         """Every second message goes as a batch of one. Neither answer has a recall handle."""
@@ -31,6 +33,7 @@ class ClientHttp:
             options["property"] = [f"{name}={value}" for name, value in message.own_properties.items()]
             answer = self._http.submit("POST", f"{path}/send", message.body, **_given(key=message.key, acknowledge=receipts), **options)
         expect(answer["message_id"] == message.id, "changed", f"{message.body} has the id {message.id}, but the answer is {answer}")
+        self.was_repeat = bool(answer.get("repeat"))
         return ""
 
     def send_batch(self, messages: list[Message]) -> list[tuple[int, int] | None]:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from acts import check_numbers
 from model import Group, State
 from model_topic import CLOCK_SECONDS, Stage, Topic
 from outcomes import Refused, expect, require
@@ -80,6 +81,7 @@ def add_queue(world: World, topic: str) -> None:
 def delete_topic(world: World, topic: str) -> None:
     # A mirror keeps the copy of a deleted topic, on purpose.
     require(not world.copy)
+    check_numbers(world, "DELETE_TOPIC", topic=world.topic(topic))
     world.model.delete_topic(world.topic(topic))
     for group in world.model.groups:
         world.broker.disconnect(group)
@@ -88,6 +90,7 @@ def delete_topic(world: World, topic: str) -> None:
 
 def purge(world: World, topic: str) -> None:
     purged = world.topic(topic)
+    check_numbers(world, "PURGE_TOPIC", topic=purged)
     world.await_due()
     with _refusable(world, may_refuse=purged.type == "lite"):
         answer = world.broker.change("POST", f"/topics/{topic}/purge")
@@ -148,6 +151,7 @@ def delete_group(world: World, group: str) -> None:
     require(not world.copy)
     deleted = world.group(group)
     world.broker.disconnect(group)
+    check_numbers(world, "DELETE_GROUP", deleted)
     world.broker.change("DELETE", f"/groups/{group}")
     world.now()
     world.model.delete_group(deleted)
@@ -156,6 +160,8 @@ def delete_group(world: World, group: str) -> None:
 def reset(world: World, group: str, topic: str, to: str = "first") -> None:
     reader, source = world.group(group), world.topic(topic)
     world.broker.disconnect(group)
+    if to == "last" and source.type != "lite":
+        check_numbers(world, "RESET_OFFSET", reader, source)
     world.await_due()
     with _refusable(world, may_refuse=source.type == "lite"):
         world.broker.change("POST", f"/groups/{group}/reset", topic=topic, to=f"START_FROM_{to.upper()}")
@@ -177,6 +183,7 @@ def unsubscribe(world: World, group: str, topic: str) -> None:
     reader, source = world.group(group), world.topic(topic)
     require(source in reader.subscriptions)
     world.broker.disconnect(group)
+    check_numbers(world, "DELETE_SUBSCRIPTION", reader, source)
     world.broker.command("group", "delete-subscription", group, topic, "--yes")
     world.now()
     reader.begin(source)

@@ -8,6 +8,7 @@ from itertools import takewhile
 from typing import Any
 
 import backlog
+from levels import SUBSCRIPTIONS
 from messages import EXTRAS_OF_4, HTTP, Message, Protocol
 from model_topic import Entry, Stage, Topic
 from outcomes import Full, Refused, Violation, expect, require
@@ -78,12 +79,20 @@ def store(world: World, message: Message, makes_room: bool = False, is_own_job: 
     entry = Entry(message, stage, now, math.inf if message.due else time.time(), handle, target.generation)
     entry.has_business_key = bool(message.key and target.settings.get("dedup_property"))
     if not twins or _may_be_stored(world, target, entry, twins):
+        _check_answer(world, message, is_repeat=False)
         if needs_room and target.settings.get("max_backlog"):
             world.now()
             backlog.judge_acceptance(world.model, target, world.broker.broker_groups_of(target.name))
         target.add(entry)
         _check_queue(world, target, message, handle)
     return True
+
+
+def _check_answer(world: World, message: Message, is_repeat: bool) -> None:
+    """Only an answer over HTTP has a place for this."""
+    if message.protocol == HTTP and world.broker.client_http.was_repeat != is_repeat:
+        expect(world.broker.get("/cluster")["feature_level"] < SUBSCRIPTIONS, "answer to a repeat",
+               f"{message.body} is {'a' if is_repeat else 'no'} repeat, but its answer says otherwise")
 
 
 def _check_queue(world: World, topic: Topic, message: Message, queue: str) -> None:
@@ -145,6 +154,7 @@ def repeat(world: World, topic: str, number: int) -> None:
                                              reversed(world.history))}
     require(not (message.receipts and since & OUTDATE_RECEIPTS) and not (entry.stage is Stage.REPLACED and "promote" in since))
     world.broker.producer(message.protocol).send(replace(message, due=message.first_due or message.due))
+    _check_answer(world, message, is_repeat=True)
 
 
 def reschedule(world: World, topic: str, number: int, turn: int = 0) -> None:
