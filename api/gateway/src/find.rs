@@ -36,6 +36,7 @@ pub async fn run(
         is_exposed,
         tasks: JoinSet::new(),
         running: BTreeMap::new(),
+        unwatched: 0,
     };
     tokio::join!(resolve(&given, learned, watches), learn(&nodes, &protection, tell));
 }
@@ -50,12 +51,14 @@ struct Watches {
     is_exposed: bool,
     tasks: JoinSet<()>,
     running: BTreeMap<SocketAddr, AbortHandle>,
+    /// The number of addresses above the limit.
+    unwatched: usize,
 }
 
 impl Watches {
     /// Watches the addresses of these names. An address that has left the DNS is kept while it is still useful.
     fn follow(&mut self, names: &Names, given: &[HostPort], failing: &BTreeSet<HostPort>) {
-        let Watches { nodes, silence, is_exposed, tasks, running } = self;
+        let Watches { nodes, silence, is_exposed, tasks, running, unwatched } = self;
         running.retain(|address, task| {
             let stays =
                 names.values().any(|found| found.contains(address)) || !nodes.remove_if_unused(*address);
@@ -76,6 +79,13 @@ impl Watches {
                     )
                 });
             }
+        }
+        let left: BTreeSet<_> = names.values().flatten().filter(|it| !running.contains_key(it)).collect();
+        if std::mem::replace(unwatched, left.len()) == 0 && !left.is_empty() {
+            tracing::warn!(
+                limit = limits::ADDRESSES_MAX,
+                "the nodes have too many addresses, so some get no clients: name fewer in --nodes"
+            );
         }
         nodes.rename(|address, last| naming(address, last, names, given, failing));
     }
@@ -131,7 +141,8 @@ async fn resolve(given: &[HostPort], mut learned: watch::Receiver<Vec<HostPort>>
 
 async fn lookup(name: HostPort) -> (HostPort, std::io::Result<Vec<SocketAddr>>) {
     let found = lookup_host(name.to_string()).await;
-    (name, found.map(|found| found.take(limits::ADDRESSES_MAX).collect()))
+    // One more than the limit, to see whether there are more.
+    (name, found.map(|found| found.take(limits::ADDRESSES_MAX + 1).collect()))
 }
 
 /// Asks for the list of nodes while a live node is not known, and warns if that does not help.
@@ -222,6 +233,25 @@ mod tests {
             let failing = failing.split_whitespace().map(name).collect();
             let expected = expected.map(|(host, given)| Naming { name: name(host), given });
             assert_eq!(naming(address, &name(last), &names, &given, &failing), expected, "{names:?}");
+        }
+    }
+
+    /// The test never yields, so no watch runs or connects.
+    #[tokio::test]
+    async fn addresses_above_the_limit_are_counted_and_not_watched() {
+        let mut watches = Watches {
+            nodes: Arc::new(Nodes::new(Duration::MAX)),
+            silence: limits::SILENCE_MIN,
+            is_exposed: false,
+            tasks: JoinSet::new(),
+            running: BTreeMap::new(),
+            unwatched: 0,
+        };
+        for above in [0, 1] {
+            let ports = 1..=(limits::ADDRESSES_MAX + above) as u16;
+            let addresses = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port))).collect();
+            watches.follow(&Names::from([("mq:1".parse().unwrap(), addresses)]), &[], &BTreeSet::new());
+            assert_eq!((watches.running.len(), watches.unwatched), (limits::ADDRESSES_MAX, above));
         }
     }
 

@@ -67,3 +67,10 @@ fn no_empty_value_drops_a_key_of_a_definition() {
         }
     }
 }
+
+#[test]
+fn directories_that_are_too_deep_are_refused() {
+    let node = Node::start();
+    node.run("mkdir -p 1/2/3/4/5/6/7/8; echo '[topics.a]' > 1/2/3/4/5/6/7/8/own.toml; ledgermq apply -f 1");
+    node.fails(2, "mkdir 1/2/3/4/5/6/7/8/9; ledgermq apply -f 1", &["more than 8 levels"]);
+}

@@ -2,20 +2,23 @@
 
 use std::time::Duration;
 
+use ::admin::limits::{FOUND_MESSAGES_MAX, PREVIEWED_ACTS_MAX};
 use broker::limits::{KEYS_INDEXED_MAX, SEND_BATCH_MAX};
 use futures::future::join_all;
 use grpc::limits::QUEUES_REPORTED_MAX;
 use machine::catalog::TopicType;
-use machine::limits::{TIMERS_LISTED_MAX, TIMERS_LOOKED_AT_MAX};
+use machine::limits::{FIND_RECORDS_MAX, TIMERS_LISTED_MAX, TIMERS_LOOKED_AT_MAX};
 use proto::admin::admin_client::AdminClient;
 use proto::admin::query_messages_request::{By, Time};
 use proto::admin::{
-    ListStuckRequest, ListTimersRequest, ListTransactionsRequest, QueryMessagesRequest,
-    QueryMessagesResponse, Stuck,
+    Act, CreateTopicRequest, ListStuckRequest, ListTimersRequest, ListTransactionsRequest,
+    PreviewActsRequest, QueryMessagesRequest, QueryMessagesResponse, Stuck, TopicSettings,
 };
 use proto::v2::messaging_service_client::MessagingServiceClient;
 use proto::v2::{Message, MessageType, SendMessageRequest};
-use raft::limits::{FIND_BYTES_MAX, HALVES_AT_ONCE, NEW_DEAD_LETTERS_MAX, TRANSACTIONS_LISTED_MAX};
+use raft::limits::{
+    FIND_BYTES_MAX, FIND_LITE_TOPICS_MAX, HALVES_AT_ONCE, NEW_DEAD_LETTERS_MAX, TRANSACTIONS_LISTED_MAX,
+};
 use testkit::PATIENCE;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
@@ -107,6 +110,60 @@ async fn a_search_by_key_says_that_a_message_has_keys_outside_the_index() {
         let page = query(&server, last, String::new()).await;
         assert_eq!((page.messages.is_empty(), page.incomplete), (incomplete, incomplete));
     }
+}
+
+#[tokio::test]
+async fn a_search_by_id_says_that_it_is_cut_also_after_a_message() {
+    let server = Server::start().await;
+    // Such a topic has no index of ids.
+    let settings =
+        TopicSettings { compact: Some(true), compact_after_ms: Some(3_600_000), ..Default::default() };
+    let topic =
+        CreateTopicRequest { name: "demo".into(), queues: 1, settings: Some(settings), ..Default::default() };
+    admin(&server).await.create_topic(topic).await.expect("a topic");
+    let client = server.client("c").await;
+    let keyed = || message_with("demo", "x", |system| system.keys = vec![system.message_id.clone()]);
+    let first = keyed();
+    let id = By::Id(system(&first).message_id.clone());
+    client.send(first).await;
+    for (more, incomplete) in [(FIND_RECORDS_MAX - 2, false), (2, true)] {
+        send_many(&client, more, keyed).await;
+        let page = query(&server, id.clone(), String::new()).await;
+        assert_eq!((page.messages.len(), page.incomplete), (1, incomplete));
+    }
+}
+
+#[tokio::test]
+async fn a_search_by_time_says_that_it_leaves_out_lite_topics() {
+    let server = Server::start().await;
+    server.topic("demo", TopicType::Lite, 1).await;
+    let client = server.client("c").await;
+    let alone = || message_with("demo", "x", |system| system.lite_topic = Some(system.message_id.clone()));
+    for (more, incomplete) in [(FIND_LITE_TOPICS_MAX, false), (1, true)] {
+        for _ in 0..more {
+            client.send(alone()).await;
+        }
+        assert_eq!(query(&server, By::Time(Time::default()), String::new()).await.incomplete, incomplete);
+    }
+}
+
+#[tokio::test]
+async fn a_search_continues_after_its_largest_page() {
+    let server = Server::start().await;
+    send_many(&server.client("c").await, FOUND_MESSAGES_MAX + 1, || message("demo", "x")).await;
+    let by = Some(By::Time(Time::default()));
+    let request = QueryMessagesRequest { topic: "demo".into(), by, limit: u32::MAX, ..Default::default() };
+    let first = admin(&server).await.query_messages(request).await.expect("an answer").into_inner();
+    let second = query(&server, By::Time(Time::default()), first.continuation).await;
+    assert_eq!((first.messages.len(), second.messages.len()), (FOUND_MESSAGES_MAX, 1));
+}
+
+#[tokio::test]
+async fn a_preview_of_too_many_acts_is_refused() {
+    let server = Server::start().await;
+    let request = PreviewActsRequest { acts: vec![Act::default(); PREVIEWED_ACTS_MAX + 1] };
+    let refused = admin(&server).await.preview_acts(request).await.expect_err("a refusal");
+    assert!(refused.message().contains(&format!("at most {PREVIEWED_ACTS_MAX} acts")), "{refused:?}");
 }
 
 #[tokio::test]

@@ -91,7 +91,6 @@ impl<'a> super::Search<'a> {
             let mut page = MessagePage::default();
             // A broker group has more messages after this mark. Later ones of the others must wait for the next page.
             let mut end: Option<Mark> = None;
-            let mut lacks_group = false;
             for (group, queues) in places_to_look(&query) {
                 if only.is_some_and(|only| only != group) {
                     continue;
@@ -104,7 +103,7 @@ impl<'a> super::Search<'a> {
                 let answer =
                     self.requests.ask_records(group, Query::Find(search), source, until, until).await;
                 if has_id && answer.is_err() {
-                    lacks_group = true;
+                    page.cut = true;
                     continue;
                 }
                 let (found, records): (Found, _) = answer?;
@@ -119,10 +118,6 @@ impl<'a> super::Search<'a> {
                         page.messages.push(FoundMessage { group, place, record });
                     }
                 }
-            }
-            if is_id && !page.messages.is_empty() {
-                // In a busy topic, the queues without the id always reach the limit.
-                page.cut = lacks_group;
             }
             page.messages.sort_by_key(|message| message.place.mark);
             page.messages.retain(|message| end.is_none_or(|end| message.place.mark <= end));

@@ -6,7 +6,7 @@ use machine::hash::hash64;
 use machine::request::{Receipt, Receive, RequestError};
 use raft::node::Node;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use super::lite::LiteSubscriptions;
@@ -65,7 +65,7 @@ impl ConnectedClients {
     pub(crate) async fn release(&self, client_id: &str, deadline: Instant) {
         let client = hash64(client_id.as_bytes());
         self.node.messages().client_gone(client);
-        let Ok(permit) = self.releases.clone().try_acquire_owned() else { return };
+        let Some(permit) = turn_to_release(&self.releases) else { return };
         let node = self.node.clone();
         let releasing = tokio::spawn(async move {
             if let Err(error) = node.messages().release_client(client, deadline).await {
@@ -99,7 +99,7 @@ impl ConnectedClients {
     fn release_undelivered(&self, release: impl Future<Output = Result<(), RequestError>> + Send + 'static) {
         // A request can be dropped together with its runtime.
         let Ok(runtime) = Handle::try_current() else { return };
-        let Ok(permit) = self.undelivered.clone().try_acquire_owned() else { return };
+        let Some(permit) = turn_to_release(&self.undelivered) else { return };
         runtime.spawn(async move {
             if let Err(error) = release.await {
                 tracing::debug!(%error, "cannot release the leases of undelivered messages: they end by themselves");
@@ -107,4 +107,16 @@ impl ConnectedClients {
             drop(permit);
         });
     }
+}
+
+/// `None` at the limit. Only the call that reaches the limit warns, so a flood of further ones does not fill the log.
+fn turn_to_release(turns: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+    let permit = turns.clone().try_acquire_owned().ok()?;
+    if turns.available_permits() == 0 {
+        tracing::warn!(
+            limit = RELEASES_MAX,
+            "too many releases of leases at once: further leases end by themselves"
+        );
+    }
+    Some(permit)
 }

@@ -340,6 +340,12 @@ impl Members {
                 .entry(group.to_owned())
                 .or_default()
                 .push(Member { client: client.clone(), user });
+            if client.producer_groups.load(Ordering::Relaxed) == GROUPS_PER_CLIENT_MAX {
+                tracing::warn!(
+                    limit = GROUPS_PER_CLIENT_MAX,
+                    "a client has too many producer groups: it gets no transaction checks for further ones"
+                );
+            }
         }
     }
 

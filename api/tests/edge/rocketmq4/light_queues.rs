@@ -83,3 +83,14 @@ async fn a_send_that_may_not_create_its_light_queue_stores_nothing() {
     assert!(refused.code != 0 && refused.remark.contains("%LMQ%new"), "{refused:?}");
     assert!(guarded.server.node.catalog().topics.is_empty());
 }
+
+#[tokio::test]
+async fn a_send_for_too_many_light_queues_stores_nothing() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    let queues =
+        Vec::from_iter((0..=broker::limits::LIGHT_QUEUES_MAX).map(|number| format!("%LMQ%{number}")));
+    let refused = client.sends("parent", "x", &[(DISPATCH, &queues.join(","))]).await;
+    assert!(refused.remark.contains("light queues"), "{refused:?}");
+    assert!(server.node.catalog().topics.is_empty());
+}

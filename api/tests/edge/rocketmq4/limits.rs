@@ -64,4 +64,8 @@ async fn nonsense_ends_the_connection_or_gets_an_error() {
     let refused = client.call(code::HEARTBEAT, &[], heartbeat.to_string().as_bytes()).await;
     assert_eq!(refused.code, 29, "{}", refused.remark);
     assert!(!server.node.catalog().consumers.contains_key("g"), "a refused client creates nothing");
+    let groups: Vec<_> = (0..1_001).map(|number| json!({"groupName": format!("p{number}")})).collect();
+    let heartbeat = json!({"clientID": "c", "producerDataSet": groups});
+    let refused = client.call(code::HEARTBEAT, &[], heartbeat.to_string().as_bytes()).await;
+    assert!(refused.remark.contains("1001 groups"), "{refused:?}");
 }

@@ -33,8 +33,14 @@ impl SeenClients {
             self.seen.retain(|_, seen| now.duration_since(*seen) < CLIENT_SILENCE_MAX);
             self.searched = Some(now);
         }
-        if self.seen.len() < CLIENTS_MAX || self.seen.contains_key(&client) {
+        let has_room = self.seen.len() < CLIENTS_MAX || self.seen.contains_key(&client);
+        if has_room {
             self.seen.insert(client, now);
+        } else if is_due {
+            tracing::warn!(
+                limit = CLIENTS_MAX,
+                "too many clients: the leases of further ones are not renewed"
+            );
         }
     }
 }
