@@ -9,7 +9,10 @@ test("each dialog is accessible, fits a phone, and is left without doing anythin
   const group = await makeGroup(cluster);
   await send(cluster, topic);
   const asked: string[] = [];
-  page.on("request", (request) => request.method() !== "GET" && asked.push(`${request.method()} ${request.url()}`));
+  page.on("request", (request) => {
+    const onlyReads = request.method() === "GET" || request.url().endsWith("/acts/preview");
+    if (!onlyReads) asked.push(`${request.method()} ${request.url()}`);
+  });
   const dialogs = [
     ["cluster", "do=remove-node&node=3", "Remove node3"],
     ["cluster", "do=add-groups", "Add broker groups"],
