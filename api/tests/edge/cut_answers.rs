@@ -134,6 +134,31 @@ async fn a_search_by_id_says_that_it_is_cut_also_after_a_message() {
 }
 
 #[tokio::test]
+async fn a_busy_broker_group_without_the_id_does_not_cut_a_search_that_has_found_it() {
+    let server = Server::start_with(2, |_| {}).await;
+    server.topic("demo", TopicType::Fifo, 2).await;
+    let topic = server.node.catalog().topics["demo"].clone();
+    let [quiet, busy] = [0, 1].map(|queue| {
+        let is_there = |name: &String| topic.queue_of(machine::hash::hash64(name.as_bytes())) == queue;
+        (0..100).map(|number: u32| number.to_string()).find(is_there)
+    });
+    let second = now_s() - machine::hash::born_ms(0) as i64 / 1000;
+    let [sent, unsent] = [1, 2].map(|number| format!("01FFEEDDCCBBAA0011{second:08X}{number:08X}"));
+    let client = server.client("c").await;
+    client
+        .send(message_with("demo", "x", |it| (it.message_id, it.message_group) = (sent.clone(), quiet)))
+        .await;
+    send_many(&client, FIND_RECORDS_MAX, || {
+        message_with("demo", "x", |it| it.message_group.clone_from(&busy))
+    })
+    .await;
+    for (id, expected) in [(sent, (1, false)), (unsent, (0, true))] {
+        let page = query(&server, By::Id(id), String::new()).await;
+        assert_eq!((page.messages.len(), page.incomplete), expected);
+    }
+}
+
+#[tokio::test]
 async fn a_search_by_time_says_that_it_leaves_out_lite_topics() {
     let server = Server::start().await;
     server.topic("demo", TopicType::Lite, 1).await;

@@ -91,6 +91,7 @@ impl<'a> super::Search<'a> {
             let mut page = MessagePage::default();
             // A broker group has more messages after this mark. Later ones of the others must wait for the next page.
             let mut end: Option<Mark> = None;
+            let mut lacks_group = false;
             for (group, queues) in places_to_look(&query) {
                 if only.is_some_and(|only| only != group) {
                     continue;
@@ -103,7 +104,7 @@ impl<'a> super::Search<'a> {
                 let answer =
                     self.requests.ask_records(group, Query::Find(search), source, until, until).await;
                 if has_id && answer.is_err() {
-                    page.cut = true;
+                    lacks_group = true;
                     continue;
                 }
                 let (found, records): (Found, _) = answer?;
@@ -119,6 +120,11 @@ impl<'a> super::Search<'a> {
                     }
                 }
             }
+            // The minutes after an id's birth are read only for its first message, and in a busy topic the queues without the id always
+            // reach the limit there. A compacted topic is read for all messages with the id.
+            let is_born = matches!(query.by, By::Id { born_ms: Some(_), .. });
+            let has_first = is_born && !query.topic.settings.is_compacted() && !page.messages.is_empty();
+            page.cut = lacks_group || page.cut && !has_first;
             page.messages.sort_by_key(|message| message.place.mark);
             page.messages.retain(|message| end.is_none_or(|end| message.place.mark <= end));
             let more = end.is_some() || page.messages.len() > limit;
