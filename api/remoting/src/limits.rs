@@ -88,7 +88,7 @@ pub const LOCK_WAIT: Duration = Duration::from_millis(800);
 /// Time for other nodes to note a lock.
 pub const LOCK_COPY_WAIT: Duration = Duration::from_millis(300);
 /// Locked queues that a node knows.
-pub const LOCKS_MAX: usize = 1 << 20;
+pub const LOCKS_MAX: usize = if cfg!(test) { 8 } else { 1 << 20 };
 /// Locked queues that a node tells another one that has started. Clients repeat the rest within 20 s.
 pub const LOCKS_TOLD_MAX: usize = 10_000;
 

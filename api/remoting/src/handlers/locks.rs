@@ -69,18 +69,12 @@ impl Locks {
     /// Locks those of the queues that no other client has, and returns them. A client renews its own locks.
     pub fn lock(&self, wish: &Wish, now: Instant) -> Vec<(String, u32)> {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
-        if locks.len() + wish.queues.len() > LOCKS_MAX {
-            locks.retain(|_, lock| lock.until > now);
-        }
+        make_room(&mut locks, wish, now);
         let mut locked = Vec::new();
         for (topic, queue) in &wish.queues {
             let key = (wish.group.clone(), topic.clone(), *queue);
-            let is_free = match locks.get(&key) {
-                Some(lock) => lock.until <= now || lock.is_of(wish),
-                None => locks.len() < LOCKS_MAX,
-            };
-            if is_free {
-                locks.insert(key, Lock::new(wish, now + LOCK_TIME));
+            let is_free = locks.get(&key).is_none_or(|lock| lock.until <= now || lock.is_of(wish));
+            if is_free && put(&mut locks, key, Lock::new(wish, now + LOCK_TIME)) {
                 locked.push((topic.clone(), *queue));
             }
         }
@@ -90,9 +84,9 @@ impl Locks {
     /// Notes locks that the leader has given.
     pub fn copy(&self, given: &Wish, now: Instant) {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
-        for (topic, queue) in given.queues.iter().take(LOCKS_MAX.saturating_sub(locks.len())) {
-            let lock = Lock::new(given, now + LOCK_TIME);
-            locks.insert((given.group.clone(), topic.clone(), *queue), lock);
+        make_room(&mut locks, given, now);
+        for (topic, queue) in &given.queues {
+            put(&mut locks, (given.group.clone(), topic.clone(), *queue), Lock::new(given, now + LOCK_TIME));
         }
     }
 
@@ -124,10 +118,11 @@ impl Locks {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
         for Given { locks: wish, left_ms } in given {
             let until = now + Duration::from_millis(left_ms).min(LOCK_TIME);
-            for (topic, queue) in wish.queues.iter().take(LOCKS_MAX.saturating_sub(locks.len())) {
+            make_room(&mut locks, &wish, now);
+            for (topic, queue) in &wish.queues {
                 let key = (wish.group.clone(), topic.clone(), *queue);
                 if locks.get(&key).is_none_or(|known| known.until < until) {
-                    locks.insert(key, Lock::new(&wish, until));
+                    put(&mut locks, key, Lock::new(&wish, until));
                 }
             }
         }
@@ -143,6 +138,22 @@ impl Locks {
             }
         }
     }
+}
+
+/// Forgets the locks that have ended, if those of `wish` might not fit otherwise.
+fn make_room(locks: &mut HashMap<Key, Lock>, wish: &Wish, now: Instant) {
+    if locks.len() + wish.queues.len() > LOCKS_MAX {
+        locks.retain(|_, lock| lock.until > now);
+    }
+}
+
+/// Returns false at the limit. A known queue needs no room, so its lock is always renewed.
+fn put(locks: &mut HashMap<Key, Lock>, key: Key, lock: Lock) -> bool {
+    let has_room = locks.len() < LOCKS_MAX || locks.contains_key(&key);
+    if has_room && locks.insert(key, lock).is_none() && locks.len() == LOCKS_MAX {
+        tracing::warn!(limit = LOCKS_MAX, "too many locked queues: orderly consumers get no further ones");
+    }
+    has_room
 }
 
 #[cfg(test)]
@@ -171,6 +182,26 @@ mod tests {
         assert_eq!(locks.lock(&wish("b", &[1]), start + LOCK_TIME).len(), 1, "the lock was not renewed");
         locks.unlock(&wish("a", &[0]));
         assert_eq!(locks.lock(&wish("b", &[0]), start + LOCK_TIME).len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_lock_above_the_limit_is_refused() {
+        let (locks, now) = (Locks::default(), Instant::now());
+        let all = Vec::from_iter(0..=LOCKS_MAX as u32);
+        assert_eq!(locks.lock(&wish("a", &all), now).len(), LOCKS_MAX);
+        assert_eq!(locks.lock(&wish("a", &[0]), now).len(), 1, "a renewal needs no room");
+        assert_eq!(locks.lock(&wish("b", &all[LOCKS_MAX..]), now + LOCK_TIME).len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_follower_at_the_limit_notes_renewals_and_forgets_ended_locks() {
+        let (all, start) = (Vec::from_iter(0..LOCKS_MAX as u32), Instant::now());
+        for (queue, copied) in [(0, start + LOCK_TIME / 2), (u32::MAX, start + LOCK_TIME)] {
+            let next = Locks::default();
+            next.copy(&wish("a", &all), start);
+            next.copy(&wish("a", &[queue]), copied);
+            assert!(next.lock(&wish("b", &[queue]), start + LOCK_TIME).is_empty(), "queue {queue}");
+        }
     }
 
     #[tokio::test]
