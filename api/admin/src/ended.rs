@@ -4,7 +4,7 @@
 use broker::{Broker, Fault};
 use machine::catalog::Catalog;
 use machine::rules::acts::{Act, Ending, can_end};
-use machine::rules::keeping;
+use machine::rules::{keeping, names};
 use tokio::time::{Instant, timeout_at};
 
 use crate::acts::{Counter, facts, kind_of};
@@ -63,6 +63,7 @@ fn is_harmless(catalog: &Catalog, act: Act<'_>) -> bool {
             !can_end(name, catalog.topics.get(name).map(|topic| &topic.settings), change)
         }
         Act::Subscription { .. } => !keeping::applies(catalog),
+        Act::DeleteTopic(name) => names::owner(name).is_none() && !keeping::applies(catalog),
         _ => false,
     }
 }

@@ -60,8 +60,6 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
     });
     let wanted: Vec<(u32, u64)> = try_join_all(wanted).await?;
 
-    // A node may still have to write earlier commits.
-    call.ask_all(Question::Reset { group: group.to_owned(), topic: topic.name.clone() }).await;
     let moves = wanted.iter().map(|(queue, to)| {
         offsets.move_to(consumer.id, topic, *queue, OffsetTarget::Offset(*to), call.deadline)
     });
@@ -74,7 +72,11 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
         (Target::Offset(offset), _) => OffsetTarget::Offset(offset),
     };
     let act = Act::Subscription { group, topic: &topic.name, change: SubscriptionChange::Reset(only, to) };
-    let moves = async { try_join_all(moves).await };
+    let moves = async {
+        // A node may still have to write earlier commits. No count may lie between this and the moves: it lets new ones gather.
+        call.ask_all(Question::Reset { group: group.to_owned(), topic: topic.name.clone() }).await;
+        try_join_all(moves).await
+    };
     admin::ended::logged(broker, act, call.deadline, moves).await.map_err(Fault::from)?;
 
     let queues = || wanted.iter().map(move |(queue, to)| (call.queue(&topic.name, *queue as usize), *to));
