@@ -89,9 +89,10 @@ def store(world: World, message: Message, makes_room: bool = False, is_own_job: 
 
 
 def _check_answer(world: World, message: Message, is_repeat: bool) -> None:
-    """Only an answer over HTTP has a place for this."""
+    """Only an answer over HTTP has a place for this. If a leader changes, a node can repeat a send itself, and answers that repeat."""
     if message.protocol == HTTP and world.broker.client_http.was_repeat != is_repeat:
-        expect(world.broker.get("/cluster")["feature_level"] < SUBSCRIPTIONS, "answer to a repeat",
+        cluster = world.broker.get("/cluster")
+        expect(cluster["feature_level"] < SUBSCRIPTIONS or (not is_repeat and len(cluster["nodes"]) > 1), "answer to a repeat",
                f"{message.body} is {'a' if is_repeat else 'no'} repeat, but its answer says otherwise")
 
 

@@ -89,7 +89,8 @@ impl<'a> Sending<'a> {
         if *repeats > 0 {
             let repeats = counted(*repeats, "repeat");
             note(&format!(
-                "note: the topic's --dedup-property found {repeats}, which it did not store again"
+                "note: the broker found {repeats}, which it did not store again: by the topic's --dedup-property, or because a node sent \
+                 a message anew during a failover"
             ));
         }
         if !self.is_alone && args.output.output == Format::Text {
