@@ -135,3 +135,37 @@ impl Ids {
         self.seen[0].insert(hash) && !self.seen[1].contains(&hash)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_is_renamed_until_it_is_forgotten() {
+        // A forgotten id stays as it is. The broker then stores the message, or the import counts it as a repeat.
+        for (between, renamed) in [(IMPORT_IDS_MAX, 1), (2 * IMPORT_IDS_MAX, 0)] {
+            let mut ids = Ids::new(None, false);
+            let mut assign = |id: usize| {
+                let mut record = Record { message_id: id.to_string(), ..Record::default() };
+                ids.assign(&mut record);
+                record.message_id
+            };
+            (0..=between).for_each(|id| assert_eq!(assign(id), id.to_string()));
+            assert_eq!((u64::from(assign(0) != "0"), ids.renamed), (renamed, renamed));
+        }
+    }
+
+    #[test]
+    fn a_state_above_the_limit_is_refused_and_not_taken_for_a_new_import() {
+        let path = std::env::temp_dir().join(format!("ledgermq-{}.import", MessageIds::new().next()));
+        let json = serde_json::to_string(&State { done: 7, ..State::default() }).unwrap();
+        let [at, above] = [0, 1].map(|above| {
+            let width = IMPORT_STATE_BYTES_MAX as usize + above;
+            fs::write(&path, format!("{json:>width$}")).unwrap();
+            StateFile::open(path.clone()).map(|(_, state)| state.map(|state| state.done))
+        });
+        fs::remove_file(&path).unwrap();
+        assert_eq!(at.unwrap(), Some(7));
+        assert!(above.unwrap_err().to_string().contains("is not the state of an import"));
+    }
+}

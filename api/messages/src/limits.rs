@@ -28,9 +28,9 @@ pub const EXPORT_DELAYED_MAX: usize = 10_000_000;
 /// Maximum passes of an export over a compacted topic.
 pub const EXPORT_PASSES_MAX: usize = 100;
 /// An import knows at least this many of its latest ids, and at most twice as many.
-pub const IMPORT_IDS_MAX: usize = 3_000_000;
+pub const IMPORT_IDS_MAX: usize = if cfg!(test) { 4 } else { 3_000_000 };
 /// Maximum size of the state file of an import.
-pub const IMPORT_STATE_BYTES_MAX: u64 = 16 << 20;
+pub const IMPORT_STATE_BYTES_MAX: u64 = if cfg!(test) { 1 << 10 } else { 16 << 20 };
 /// Maximum dead letters to retry, resend or discard in one call.
 pub const DEAD_LETTERS_AT_ONCE: usize = 500;
 

@@ -146,7 +146,9 @@ impl ExportArgs {
         }
         // Compaction can delete a key's value before it is read, for a newer one beyond the end of this pass. So passes follow
         // until one misses nothing.
-        for _ in 0..EXPORT_PASSES_MAX {
+        let mut passes = 0;
+        loop {
+            count_pass(&mut passes, &self.name)?;
             let now = topic.describe_same(found).await?;
             let missing = self.export_queues(topic, &now, exported, &mut write).await?;
             if missing > 0 && now.is_compacted() {
@@ -164,9 +166,6 @@ impl ExportArgs {
                 _ => Ok(()),
             };
         }
-        Err(Failure::Failed("compaction deletes values faster than they are exported".to_owned()).advise(
-            format!("keep them longer with `ledgermq topic update {} --compact-after 1h`", self.name),
-        ))
     }
 
     async fn export_delayed(
@@ -176,25 +175,20 @@ impl ExportArgs {
         exported: &mut Exported,
         write: &mut impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let refused = |why: String| Failure::Failed(why).advise("leave them out with --no-delayed");
         let mut of_earlier_runs = exported.waiting.clone();
         let take = |queue: u32, record: Record| {
             let line = self.json_line(&record, found, queue, None);
             if of_earlier_runs.take(&line) {
                 return Ok(());
             }
-            if exported.delayed >= EXPORT_DELAYED_MAX {
-                return Err(refused(format!(
-                    "the topic has more than {EXPORT_DELAYED_MAX} delayed messages"
-                )));
-            }
+            check_room_for_delayed(exported)?;
             write(&line.to_string())?;
             exported.add(&line);
             Ok(())
         };
         match topic.read_delayed(&found.topic, take).await? || !topic.has_delayed().await? {
             true => Ok(()),
-            false => Err(refused(
+            false => Err(delayed_refused(
                 "the topic has delayed messages, and the node is too old to export them".to_owned(),
             )),
         }
@@ -250,5 +244,47 @@ impl ExportArgs {
         line["offset"] = json!(offset);
         line["stored_unix_ms"] = json!(stored_unix_ms);
         line
+    }
+}
+
+fn count_pass(passes: &mut usize, topic: &str) -> Result<(), Failure> {
+    *passes += 1;
+    match *passes <= EXPORT_PASSES_MAX {
+        true => Ok(()),
+        false => Err(Failure::Failed("compaction deletes values faster than they are exported".to_owned())
+            .advise(format!("keep them longer with `ledgermq topic update {topic} --compact-after 1h`"))),
+    }
+}
+
+fn check_room_for_delayed(exported: &Exported) -> Result<(), Failure> {
+    match exported.delayed < EXPORT_DELAYED_MAX {
+        true => Ok(()),
+        false => {
+            Err(delayed_refused(format!("the topic has more than {EXPORT_DELAYED_MAX} delayed messages")))
+        }
+    }
+}
+
+fn delayed_refused(why: String) -> Failure {
+    Failure::Failed(why).advise("leave them out with --no-delayed")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_export_above_a_limit_fails_and_names_the_way_out() {
+        let mut passes = 0;
+        (0..EXPORT_PASSES_MAX).for_each(|_| count_pass(&mut passes, "t").unwrap());
+        assert!(count_pass(&mut passes, "t").unwrap_err().to_string().contains("update t --compact-after"));
+
+        let mut exported = Exported::default();
+        for (delayed, has_room) in [(EXPORT_DELAYED_MAX - 1, true), (EXPORT_DELAYED_MAX, false)] {
+            exported.delayed = delayed;
+            let advice =
+                check_room_for_delayed(&exported).err().map(|it| it.to_string().contains("--no-delayed"));
+            assert_eq!(advice, (!has_room).then_some(true));
+        }
     }
 }

@@ -10,6 +10,8 @@
 //! This crate also has the plain types that the machines share with the node and the edge: commands, requests, queries,
 //! the catalog, SQL filters.
 
+#[cfg(test)]
+mod above_limits;
 pub mod access;
 mod broker;
 pub mod by_name;

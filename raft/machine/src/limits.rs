@@ -56,7 +56,7 @@ pub const MIRROR_PATTERNS_MAX: usize = 64;
 /// Offsets of left out messages that the catalog keeps for each queue of a copy.
 pub const LEFT_OUT_OFFSETS_MAX: usize = 16;
 /// Topics that a mirror copies.
-pub const MIRROR_COPIES_MAX: usize = 4096;
+pub const MIRROR_COPIES_MAX: usize = if cfg!(test) { 8 } else { 4096 };
 /// Clusters that a message may come through before it is copied once more.
 pub const MIRROR_HOPS_MAX: usize = 4;
 /// Entries that a mirror keeps about the things that its promotions left at the source.
@@ -64,7 +64,7 @@ pub const LEFT_BEHIND_MAX: usize = 100;
 /// Bytes of delayed messages that a promotion reads at once. A longer message is read alone.
 pub const DELAYED_PAGE_BYTES: usize = 1 << 20;
 /// Dead letters of a queue whose topics a promotion looks up. The others may be from any topic.
-pub const DEAD_LETTER_ORIGINS_MAX: u64 = 100_000;
+pub const DEAD_LETTER_ORIGINS_MAX: u64 = if cfg!(test) { 8 } else { 100_000 };
 
 // Sends.
 
@@ -106,7 +106,7 @@ pub const PARKED_MAX: usize = 4096;
 /// Longest extension of a lease.
 pub const RENEWAL_MS_MAX: u64 = 3 * 60 * 60 * 1000;
 /// Runs of ended leases kept to recognize a repeated acknowledgement.
-pub const ACKNOWLEDGED_RUNS_MAX: usize = 1 << 18;
+pub const ACKNOWLEDGED_RUNS_MAX: usize = if cfg!(test) { 8 } else { 1 << 18 };
 /// How long an ended lease is kept for that, in log time.
 pub const ACKNOWLEDGED_WINDOW_MS: u64 = 60 * 1000;
 /// Topics that one consumer group reads with pop consumers.
@@ -148,7 +148,7 @@ pub const DELETE_MARKER_WAIT_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
 /// Tiered topics of a cluster.
 pub const TIERED_TOPICS_MAX: usize = 1024;
 /// Packs of a broker group, with those whose objects are being deleted.
-pub const PACKS_MAX: usize = 1 << 20;
+pub const PACKS_MAX: usize = if cfg!(test) { 8 } else { 1 << 20 };
 /// The number of a pack is at most this much greater than the last one. Random steps give two copies of a log different numbers.
 pub const PACK_NUMBER_STEP_MAX: u64 = 1 << 33;
 /// Longest range of the log that a pack covers. The packs with a position start at most this far before it.
@@ -163,7 +163,7 @@ pub const PINNED_BLOCKS_AT_ONCE: usize = 64;
 /// First queue number of lite topics. Other queues have lower numbers.
 pub const LITE_QUEUES_FROM: u32 = 1 << 20;
 /// Lite topics of a broker group.
-pub const LITE_TOPICS_MAX: usize = 1 << 21;
+pub const LITE_TOPICS_MAX: usize = if cfg!(test) { 8 } else { 1 << 21 };
 /// Idle lite topics that one command deletes.
 pub const LITE_GONE_AT_ONCE: usize = 256;
 /// Lite topics that one receive reads.
@@ -180,7 +180,7 @@ pub const TIMERS_LISTED_MAX: usize = 1_000;
 /// Delayed messages scanned for that list, under the machine's lock.
 pub const TIMERS_LOOKED_AT_MAX: usize = 5_000;
 /// Open transactions of a broker group.
-pub const HALVES_MAX: usize = 1 << 20;
+pub const HALVES_MAX: usize = if cfg!(test) { 8 } else { 1 << 20 };
 /// How long the end of a transaction, or the recall of a delayed message, is stored, in log time.
 pub const ENDED_WINDOW_MS: u64 = 10 * 60 * 1000;
 /// Maximum stored ends.
