@@ -104,6 +104,8 @@ impl FeatureLevel {
     pub const ALL_GROWTHS: FeatureLevel = FeatureLevel(12);
     /// The type of an empty topic can change to or from lite ([`crate::command::Command::FenceType`]).
     pub const TYPE_FENCES: FeatureLevel = FeatureLevel(12);
+    /// A broker group forgets its oldest deletion first ([`crate::command::Command::Delete`]).
+    pub const DELETION_TURNS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

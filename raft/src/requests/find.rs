@@ -120,10 +120,11 @@ impl<'a> super::Search<'a> {
                     }
                 }
             }
-            if is_id && !page.messages.is_empty() {
-                // In a busy topic, the queues without the id always reach the limit.
-                page.cut = lacks_group;
-            }
+            // The minutes after an id's birth are read only for its first message, and in a busy topic the queues without the id always
+            // reach the limit there. A compacted topic is read for all messages with the id.
+            let is_born = matches!(query.by, By::Id { born_ms: Some(_), .. });
+            let has_first = is_born && !query.topic.settings.is_compacted() && !page.messages.is_empty();
+            page.cut = lacks_group || page.cut && !has_first;
             page.messages.sort_by_key(|message| message.place.mark);
             page.messages.retain(|message| end.is_none_or(|end| message.place.mark <= end));
             let more = end.is_some() || page.messages.len() > limit;

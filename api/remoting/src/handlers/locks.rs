@@ -199,6 +199,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_follower_at_the_limit_notes_renewals_and_forgets_ended_locks() {
+        let start = Instant::now();
+        for (queue, copied) in [(0, start + LOCK_TIME / 2), (1, start + LOCK_TIME)] {
+            let next = no_locks();
+            let _rest = next.usage.take_for(None, LimitedResource::QueueLocks, QUEUE_LOCKS_MAX - 1).unwrap();
+            next.copy(&wish("a", &[0]), start);
+            next.copy(&wish("a", &[queue]), copied);
+            let other = Wish { source: Some([10, 0, 0, 2].into()), ..wish("b", &[queue]) };
+            assert!(next.lock(&other, start + LOCK_TIME).is_empty(), "queue {queue}");
+        }
+    }
+
+    #[tokio::test]
     async fn the_next_leader_knows_the_locks() {
         let (next, now) = (no_locks(), Instant::now());
         next.copy(&wish("a", &[0]), now);
