@@ -125,7 +125,7 @@ test("a work queue is created, repaired, consumed with curl, and purged", async 
   });
 });
 
-test("an act that ends kept messages asks, and says how many", async ({ page, cluster }) => {
+test("an act that ends kept messages asks, and says how many", async ({ page, ownNode: cluster }) => {
   const dialog = page.getByRole("dialog");
   const open = async (place: string, button: string) => {
     await page.goto(`${cluster.http()}/console/${place}`);

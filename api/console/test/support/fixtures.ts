@@ -7,6 +7,8 @@ import { Cluster } from "./cluster";
 interface Fixtures {
   /** Fails the test when the page has an uncaught error, or breaks its own security policy. */
   page: Page;
+  /** One node for this test alone. In the shared cluster, the consumer groups of other tests can keep its messages. */
+  ownNode: Cluster;
 }
 
 interface WorkerFixtures {
@@ -33,6 +35,11 @@ export const test = base.extend<Fixtures, WorkerFixtures>({
     },
     { scope: "worker", timeout: 120_000 },
   ],
+  ownNode: async ({}, use) => {
+    const cluster = await Cluster.start(1);
+    await use(cluster);
+    await cluster.stop();
+  },
   page: async ({ page }, use) => {
     const built = process.env["CONSOLE_DIST"];
     // What `build.mjs --out DIR` wrote, in place of what is in the binary.
