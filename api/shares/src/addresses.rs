@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The records, by address. Those that nobody uses stay for a while.
+/// One record for each address. An unused record is not removed at once.
 #[derive(Debug)]
 pub struct Addresses<T> {
     usual: usize,
-    /// Whether a record must stay although nobody uses it.
+    /// Whether an unused record must be kept.
     stays: fn(&T) -> bool,
     /// With the number that the last removal left: records can outlive connections, so they can be many.
     records: Mutex<(HashMap<IpAddr, Arc<T>>, usize)>,

@@ -24,7 +24,7 @@ impl Count {
     }
 }
 
-/// A limited resource. Its user gives back all that it has taken.
+/// A limited resource. A caller must release each amount that it has reserved.
 #[derive(Debug, Default)]
 pub struct Pool {
     total: AtomicUsize,
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!([middle.run(), large.run()], [Some(false), None]);
         pool.give_back(&mine, 9);
         drop(middle);
-        assert_eq!(large.run(), Some(true), "a task that gives up passes its turn on");
+        assert_eq!(large.run(), Some(true), "a cancelled task must wake the next one");
         assert_eq!((pool.held(), pool.waiting.load(SeqCst), mine.line().len()), (5, 0, 0));
     }
 
