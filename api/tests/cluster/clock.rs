@@ -230,8 +230,9 @@ async fn a_node_that_starts_with_its_clock_nearly_a_second_ahead_cuts_no_lease()
     let (local, started) = Local::start(3, 1);
     let client = client(&started);
     client.send(message("brief", "leased")).await;
-    lease(&client, "brief", 10).await;
+    // The lease begins before its answer arrives, so only the time of the request is a lower bound.
     let leased_at = Instant::now();
+    lease(&client, "brief", 10).await;
     for node in [1, 2, 3] {
         local.local(&["kill", &node.to_string()]).code(0);
     }
