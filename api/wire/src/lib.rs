@@ -31,5 +31,17 @@ pub const REPEATS_HEADER: &str = "x-ledgermq-repeats";
 /// Header of a send with exported messages. They may have everything that a producer of RocketMQ 4 can send, except reserved
 /// properties.
 pub const EXPORTED_HEADER: &str = "x-ledgermq-exported";
+/// Header of LedgerMQ's own clients, over gRPC and HTTP. They know several nodes, and their receives wait exactly as long as they ask.
+pub const WORKER_HEADER: &str = "x-ledgermq-worker";
+/// Header of a `ChangeInvisibleDuration` that says what it means: [`CHANGE_EXTEND`], [`CHANGE_RETRY`] or [`CHANGE_RETRY_AFTER`].
+pub const CHANGE_HEADER: &str = "x-ledgermq-change";
+/// The worker is still at work on the message.
+pub const CHANGE_EXTEND: &str = "extend";
+/// The message has failed, and comes again after the pause of the retry policy. Only older nodes use the duration of the request.
+pub const CHANGE_RETRY: &str = "retry";
+/// The message has failed, and comes again after the duration of the request.
+pub const CHANGE_RETRY_AFTER: &str = "retry-after";
+/// Binary header of a `ChangeInvisibleDuration` or a `ForwardMessageToDeadLetterQueue`: why the message has failed, in UTF-8.
+pub const REASON_HEADER: &str = "x-ledgermq-reason-bin";
 /// The name in gRPC's health service that is serving only while the node is ready, as in `/readyz`.
 pub const READY_SERVICE: &str = "ready";
