@@ -8,8 +8,8 @@ from typing import Any
 
 from messages import EXTRAS, EXTRAS_OF_4, HTTP, POP, Protocol
 from program import Program, Step, step
-from settings import (DEFINED_SETTINGS, GROUP_SETTINGS, SHORT_MS, SMALL_LIMITS, STARTS, TOPIC_SETTINGS, TOPIC_TYPES, WORK_GROUP_SETTINGS,
-                      WORK_TOPIC_SETTINGS, YEAR_MS)
+from settings import (DEFINED_SETTINGS, GROUP_SETTINGS, RATE_WITH_PERIOD, SHORT_MS, SMALL_LIMITS, STARTS, TOPIC_SETTINGS, TOPIC_TYPES,
+                      WORK_GROUP_SETTINGS, WORK_TOPIC_SETTINGS, YEAR_MS)
 
 LENGTH = 60
 # The weights of steps: in every program, in some programs, and in some heavy programs.
@@ -208,6 +208,8 @@ class _Writer:
             self.created_groups.add(group)
             settings = {name: self.sometimes(self.pick(values)) for name, values in GROUP_SETTINGS.items() if name != "paused"}
             settings["max_per_s"] = self.if_using("rate", [5, 20], 0.7)
+            if settings["max_per_s"] == 20:
+                settings |= {"max_per_s": None, "max_rate": RATE_WITH_PERIOD}
             settings["max_attempts"] = self.if_using("pops", [MANY_ATTEMPTS], 0.4) or settings["max_attempts"]
             self.add("create-group", group=group, fifo=self.sometimes(True, 0.4), start=self.sometimes(self.pick(STARTS), 0.4),
                      tag=self.sometimes("red", 0.15), **settings)

@@ -207,8 +207,14 @@ class Group:
         self.move(topic, State.PASSED)
         return letters
 
+    @property
+    def per_second(self) -> float:
+        """The delivery rate; 0: no limit."""
+        rate = self.settings.get("max_rate")
+        return float(rate["count"] / rate["period_s"] if rate else self.settings.get("max_per_s", 0))
+
     def note_rate(self, count: int, asked: float, answered: float, broker_groups: int) -> None:
-        if count and (rate := self.settings.get("max_per_s")):
+        if count and (rate := self.per_second):
             self.deliveries.add(count, asked - CLOCK_SECONDS, answered)
             excess = self.deliveries.excess(rate, broker_groups)
             expect(not excess, "rate", f"{self.name} may get {rate} messages a second, but gets {excess}")

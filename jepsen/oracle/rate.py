@@ -19,7 +19,7 @@ class Deliveries:
     def clear(self) -> None:
         self.answers.clear()
 
-    def excess(self, per_second: int, broker_groups: int) -> str | None:
+    def excess(self, per_second: float, broker_groups: int) -> str | None:
         """Describes a time with too many deliveries that ends with the last answer."""
         total, end = 0, self.answers[-1][2]
         for count, earliest, _ in reversed(self.answers):

@@ -183,7 +183,9 @@ def _reasons(group: Group, entry: Entry) -> set[str]:
     if state is not State.READY:
         return {"leased"} if state is State.LEASED else FINISHED
     causes = {"group_paused": group.settings.get("paused"), "in_flight_limit": group.settings.get("in_flight_max"),
-              "behind_predecessor": group.fifo and entry.order}
+              "behind_predecessor": group.fifo and entry.order,
+              # An HTTP worker stays listed with its filter for a while, also one of a deleted consumer group with this name.
+              "filtered": entry.message.tag != "red"}
     return WAITING | {*_given(causes)}
 
 

@@ -39,7 +39,9 @@ WORK_TOPIC_SETTINGS: dict[str, list[Any]] = {
     "broker_group": [1, 1, 2],
 }
 WORK_GROUP_SETTINGS: dict[str, list[Any]] = {"max_per_s": [5, 20, 0]}
-KNOWN_GROUP_FIELDS = {"name", "isolate_retries", *GROUP_SETTINGS, *WORK_GROUP_SETTINGS}
+# A value of `max_rate`: deliveries, and their period in seconds.
+RATE_WITH_PERIOD = "90/4"
+KNOWN_GROUP_FIELDS = {"name", "isolate_retries", "max_rate", *GROUP_SETTINGS, *WORK_GROUP_SETTINGS}
 # Limits of the nodes that a program can make so small that it reaches them.
 SMALL_LIMITS = {
     "retention": {"LEDGERMQ_RETENTION__MAX_AGE_MS": str(SHORT_MS)},
@@ -57,6 +59,7 @@ KNOWN_FIELDS = {
     "UpdateTopicRequest": {"name", "type", "queues", "settings"},
     "CreateGroupRequest": {"fifo", "start_from", "start_unix_ms", "if_not_exists", *KNOWN_GROUP_FIELDS},
     "UpdateGroupRequest": KNOWN_GROUP_FIELDS,
+    "DeliveryRate": {"count", "period_s"},
     "RetryPolicy": {"levels_ms", "exponential"},
 }
 KNOWN_VALUES = {("CreateTopicRequest", "type"): {*TOPIC_TYPES}, ("CreateGroupRequest", "start_from"): {*STARTS}}

@@ -120,7 +120,10 @@ def expire(world: World, topic: str) -> None:
 
 
 def _group_fields(settings: dict[str, Any]) -> dict[str, Any]:
-    return {name: {"levels_ms": [value]} if name == "retry" else value for name, value in settings.items()}
+    fields: dict[str, Any] = {name: {"levels_ms": [value]} if name == "retry" else value for name, value in settings.items()}
+    if "max_rate" in fields:
+        fields["max_rate"] = dict(zip(("count", "period_s"), map(int, settings["max_rate"].split("/")), strict=True))
+    return fields
 
 
 def create_group(world: World, group: str, fifo: bool = False, start: str = "first", tag: str | None = None, **settings: Any) -> None:
@@ -140,10 +143,13 @@ def create_group(world: World, group: str, fifo: bool = False, start: str = "fir
 def update_group(world: World, group: str, **settings: Any) -> None:
     require(settings)
     fields = _group_fields(settings)
+    if changes_rate := "max_per_s" in fields or "max_rate" in fields:
+        for either in ("max_per_s", "max_rate"):
+            world.group(group).settings.pop(either, None)
     world.group(group).settings.update(fields)
     world.broker.change("PATCH", f"/groups/{group}", **fields)
     world.model.bury_exhausted(world.group(group))
-    if "max_per_s" in settings:
+    if changes_rate:
         world.group(group).deliveries.clear()
 
 

@@ -174,7 +174,7 @@ def reuse_receipt(world: World, group: str, topic: str, then: str = "ack", back:
 
 def pull_queue(world: World, group: Group, topic: str, queue: int, tag: str | None) -> tuple[list[Delivery], int]:
     """Also returns the offset to commit."""
-    end = world.broker.queues(topic)[queue]["next_offset"] if group.settings.get("max_per_s") else 0
+    end = world.broker.queues(topic)[queue]["next_offset"] if group.per_second else 0
     asked = world.now()
     deliveries, offset = world.broker.puller(group.name).pull(group.name, topic, queue, tag, end)
     group.note_rate(len(deliveries), asked, world.now(), world.model.broker_groups)

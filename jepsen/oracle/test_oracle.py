@@ -226,6 +226,13 @@ class WorkQueueTest(WithTopicAndGroup):
         self.assert_breaks("phantom", old)
         self.deliver(due)
 
+    def test_a_rate_can_be_below_one_a_second(self):
+        self.group.settings["max_rate"] = {"count": 6, "period_s": 60}
+        for second in (0, 10, 20):
+            self.group.note_rate(1, second, second, broker_groups=1)
+        with self.assertRaisesRegex(Violation, "^rate:"):
+            self.group.note_rate(1, 25, 25, broker_groups=1)
+
     def test_a_rate_bounds_bursts_and_long_runs(self):
         self.group.settings["max_per_s"] = 5
         for tick in range(100):

@@ -16,14 +16,14 @@ pub(super) async fn list(
     request: ListClientsRequest,
     deadline: Instant,
 ) -> ListClientsResponse {
-    let mut clients: BTreeMap<String, Client> = BTreeMap::new();
+    let mut clients: BTreeMap<(String, String), Client> = BTreeMap::new();
     for (node, reports) in remote::clients_by_node(broker, &request.group, deadline).await {
         for report in reports.into_iter().filter(|report| is_wanted(report, &request)) {
             if !may_be_listed(broker, caller, &report) {
                 continue;
             }
-            let told = wire(report);
-            let client = clients.entry(told.client_id.clone()).or_insert_with(|| told.clone());
+            let (key, told) = (report.key(), wire(report));
+            let client = clients.entry(key).or_insert_with(|| told.clone());
             // A client connects to several nodes, but not all of them have its settings.
             if client.subscriptions.len() < told.subscriptions.len() {
                 *client = Client { nodes: std::mem::take(&mut client.nodes), ..told };
@@ -64,6 +64,7 @@ fn wire(report: ClientReport) -> Client {
         version: report.version,
         address: report.address,
         direct: report.is_direct,
+        worker: report.is_worker,
         group: report.group,
         topics: report.topics,
         subscriptions: report.filters.into_iter().map(subscription).collect(),

@@ -2,6 +2,7 @@
 
 use broker::Fault;
 use machine::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
+use machine::settings::Rate;
 use proto::admin;
 
 use super::settings::wire_retry;
@@ -59,7 +60,11 @@ pub(super) fn wire_group(group: &ConsumerGroup) -> admin::Group {
         retry: Some(wire_retry(&group.settings.retry)),
         paused: group.settings.paused,
         in_flight_max: group.settings.in_flight_max.unwrap_or(0),
-        max_per_s: group.settings.max_per_s.unwrap_or(0),
+        max_per_s: group.settings.rate().map_or(0, Rate::per_s),
+        max_rate: group
+            .settings
+            .rate()
+            .map(|Rate { count, period_s }| admin::DeliveryRate { count, period_s }),
         isolate_retries: group.settings.isolate_retries,
         in_use: group.is_in_use(),
     }

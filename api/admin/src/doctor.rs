@@ -32,7 +32,7 @@ pub(super) async fn examine(broker: &Broker, caller: &Caller, deadline: Instant)
     findings.extend(doctor::tier::findings(&tier));
     findings.extend(mirrors.into_iter().filter_map(doctor::mirrors::finding));
     findings.extend(doctor::log_time::findings(&times));
-    findings.extend(doctor::failover::finding(&status, &listed.clients));
+    findings.extend(doctor::failover::findings(&status, &listed.clients));
     findings.extend(certificates(&status).await);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let worst = findings.first().map_or(Level::Ok, |finding| finding.level);

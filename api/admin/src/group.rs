@@ -9,7 +9,7 @@ use machine::catalog::{ConsumerGroup, Topic};
 use machine::limits::ATTEMPTS_MAX;
 use machine::request::{NewConsumerGroup, Rejection};
 use machine::rules::acts::Act;
-use machine::settings::{GroupChange, GroupSettings};
+use machine::settings::{GroupChange, GroupSettings, Rate};
 use proto::admin::{
     CreateGroupRequest, DeleteGroupRequest, DeleteGroupResponse, DescribeGroupRequest, DescribeGroupResponse,
     GroupClient, GroupResponse, ListGroupsResponse, UpdateGroupRequest,
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::convert::{start_with_warning, wire_group};
 use super::offsets::queue_statuses;
-use super::settings::retry_policy;
+use super::settings::{rate, retry_policy};
 
 pub(super) async fn create(
     broker: &Broker,
@@ -30,10 +30,12 @@ pub(super) async fn create(
         0 => broker.options.default_max_attempts,
         attempts => check_attempts(attempts)?,
     };
+    let (max_per_s, max_rate) = Rate::fields(rate(Some(request.max_per_s), request.max_rate)?);
     let settings = GroupSettings {
         retry: request.retry.map(retry_policy).transpose()?.unwrap_or_default(),
         in_flight_max: (request.in_flight_max > 0).then_some(request.in_flight_max),
-        max_per_s: (request.max_per_s > 0).then_some(request.max_per_s),
+        max_per_s,
+        max_rate,
         isolate_retries: request.isolate_retries,
         ..GroupSettings::default()
     };
@@ -56,13 +58,16 @@ pub(super) async fn update(
     request: UpdateGroupRequest,
     deadline: Instant,
 ) -> Result<GroupResponse, Fault> {
+    let rate = rate(request.max_per_s, request.max_rate)?;
+    let (_, max_rate) = Rate::fields(rate);
     let change = GroupChange {
         max_attempts: request.max_attempts.map(check_attempts).transpose()?,
         retry: request.retry.map(retry_policy).transpose()?,
         paused: request.paused,
         in_flight_max: request.in_flight_max,
         pop: None,
-        max_per_s: request.max_per_s,
+        max_per_s: rate.filter(|_| max_rate.is_none()).map(|rate| rate.count),
+        max_rate,
         isolate_retries: request.isolate_retries,
     };
     let group = broker.node.topics().update_group(&request.name, change, deadline).await?;

@@ -16,7 +16,7 @@ use machine::mirror::{Original, matches, prefix_of};
 use machine::names::{ClusterId, QueueKey, RaftGroupId};
 use machine::query::{CursorPlace, Pull, Pulled, QueuePlace, TimersWanted};
 use machine::request::{Filter, NewConsumerGroup, RequestError};
-use machine::settings::{GroupSettings, TopicSettings};
+use machine::settings::{GroupSettings, Rate, TopicSettings};
 use proto::admin::{
     self, DescribeSourceRequest, DescribeSourceResponse, ReadCursorsRequest, ReadCursorsResponse, ReadQueue,
     ReadQueuesRequest, ReadQueuesResponse, ReadTopic, RefusedTopic, SourceCursor, SourceQueues, SourceTopic,
@@ -26,7 +26,7 @@ use store::record::MessageRecord;
 use tokio::time::Instant;
 
 use super::convert::{start_from, topic_type, wire_group, wire_topic};
-use super::settings::{retry_policy, topic_settings};
+use super::settings::{rate, retry_policy, topic_settings};
 use crate::limits::{
     RECORD_OVERHEAD, SOURCE_BYTES_MAX, SOURCE_ELECTION_WAIT_MAX, SOURCE_LEADER_WAIT_MAX,
     SOURCE_LOOK_EVERY_MAX, SOURCE_LOOK_EVERY_MIN, SOURCE_QUEUE_MESSAGES_MAX, SOURCE_READS_AT_ONCE,
@@ -416,6 +416,8 @@ pub fn consumer_group(group: admin::Group) -> Result<NewConsumerGroup, String> {
         group.retry.clone().map(retry_policy).transpose().map_err(|fault| refused(fault.to_string()))?;
     let start =
         start_from(group.start_from, group.start_unix_ms).map_err(|fault| refused(fault.to_string()))?;
+    let rate = rate(Some(group.max_per_s), group.max_rate).map_err(|fault| refused(fault.to_string()))?;
+    let (max_per_s, max_rate) = Rate::fields(rate);
     Ok(NewConsumerGroup {
         fifo: group.fifo,
         max_attempts: u16::try_from(group.max_attempts).unwrap_or(u16::MAX),
@@ -425,7 +427,8 @@ pub fn consumer_group(group: admin::Group) -> Result<NewConsumerGroup, String> {
             retry: retry.unwrap_or_default(),
             paused: group.paused,
             in_flight_max: (group.in_flight_max > 0).then_some(group.in_flight_max),
-            max_per_s: (group.max_per_s > 0).then_some(group.max_per_s),
+            max_per_s,
+            max_rate,
             isolate_retries: group.isolate_retries,
             ..GroupSettings::default()
         },

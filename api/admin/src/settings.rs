@@ -2,8 +2,26 @@
 
 use broker::Fault;
 use machine::limits::{DEDUP_WINDOW_MS, DEDUP_WINDOW_MS_MIN, LITE_IDLE_MS_MIN};
-use machine::settings::{RetryPolicy, TopicSettings};
+use machine::settings::{Rate, RetryPolicy, TopicSettings};
 use proto::admin;
+
+/// The requested delivery rate, from its two forms. `None`: the request has none. A count of 0 means no limit.
+///
+/// # Errors
+/// If the forms differ. They agree in a copy of a consumer group's description.
+pub(super) fn rate(
+    max_per_s: Option<u32>,
+    max_rate: Option<admin::DeliveryRate>,
+) -> Result<Option<Rate>, Fault> {
+    let Some(admin::DeliveryRate { count, period_s }) = max_rate else {
+        return Ok(max_per_s.map(|count| Rate { count, period_s: 1 }));
+    };
+    let rate = Rate { count, period_s };
+    match max_per_s.is_none_or(|per_s| per_s == 0 || per_s == rate.per_s()) {
+        true => Ok(Some(rate)),
+        false => Err(Fault::BadRequest(errors::delivery_rates_differ())),
+    }
+}
 
 /// Checks and converts the requested settings. Open ones are `None`.
 pub(super) fn topic_settings(wire: Option<admin::TopicSettings>) -> Result<TopicSettings, Fault> {

@@ -37,6 +37,8 @@ pub struct Caller {
     pub only_looks: bool,
     /// Whether the client shows remarks about a successful request to people.
     pub wants_remarks: bool,
+    /// Whether it is one of LedgerMQ's own clients: see [`wire::WORKER_HEADER`].
+    pub is_own: bool,
 }
 
 /// How a request names its user.
@@ -65,6 +67,12 @@ impl Caller {
     /// [`Fault::ClientIdRequired`] when it is empty.
     pub fn client_id(&self) -> Result<&str, Fault> {
         Some(&*self.client_id).filter(|id| !id.is_empty()).ok_or(Fault::ClientIdRequired)
+    }
+
+    /// Whether it uses HTTP, or is one of LedgerMQ's own clients. Such a *worker* sends no settings, so its receives tell what it reads.
+    /// It need not keep to the limits of RocketMQ.
+    pub fn is_worker(&self) -> bool {
+        self.is_own || self.language == ClientLanguage::Http
     }
 
     /// The deadline for the cluster's response, early enough for the response to reach the client in time.
@@ -106,6 +114,10 @@ pub enum ClientLanguage {
     Rust,
     /// Node.js, which calls itself `HTTP`.
     Node,
+    /// One of LedgerMQ's own clients.
+    Own,
+    /// Any other program that uses the routes for messages over HTTP.
+    Http,
     /// All others.
     #[default]
     Other,
@@ -132,6 +144,8 @@ impl ClientLanguage {
             ClientLanguage::Python => "python",
             ClientLanguage::Rust => "rust",
             ClientLanguage::Node => "node",
+            ClientLanguage::Own => "ledgermq",
+            ClientLanguage::Http => "http",
             ClientLanguage::Other => "other",
         }
     }

@@ -17,6 +17,8 @@ pub const GATEWAY_REPORT_PAUSE: Duration = Duration::from_millis(20);
 pub const SESSIONS_MAX: usize = 100_000;
 /// A session has one place, and one more for each such amount of its topics and filters.
 pub const SESSION_PLACE_BYTES: usize = 4 << 10;
+/// Pairs of a consumer group and a topic for which one worker is listed.
+pub const WORKER_READS_MAX: usize = 1_024;
 /// Locked queues that a node knows.
 pub const QUEUE_LOCKS_MAX: usize = 1 << 20;
 /// A client that is silent for this time is removed.
@@ -46,12 +48,13 @@ pub const LIGHT_QUEUES_MAX: usize = 256;
 pub const LIGHT_QUEUES_AT_ONCE: usize = 8;
 /// Lease of a message that the server renews for its consumer.
 pub const AUTO_RENEW_LEASE: Duration = Duration::from_secs(60);
-/// Shortest lease that a receive may ask for.
+/// Shortest lease that an official client may ask for.
 pub const INVISIBLE_MIN: Duration = Duration::from_secs(10);
 /// The clocks of producers and nodes are expected to differ by less than this, in milliseconds.
 pub const CLOCKS_APART_MS: u64 = 60_000;
 /// Longest lease.
-pub const INVISIBLE_MAX: Duration = Duration::from_secs(12 * 3600);
+pub const INVISIBLE_MAX: Duration = wire::limits::LEASE_MAX;
+const _: () = assert!(wire::limits::REASON_BYTES_MAX == machine::limits::REASON_BYTES_MAX);
 /// Time to lease messages and respond after a receive's wait has ended.
 pub const RECEIVE_GRACE: Duration = Duration::from_secs(3);
 /// Time limit for one broker group's response while other groups may have messages of the topic.

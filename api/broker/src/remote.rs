@@ -181,7 +181,7 @@ pub async fn clients_of(broker: &Broker, group: &str, deadline: Instant) -> Vec<
     let mut found = BTreeMap::new();
     for report in clients(broker, group, false, deadline).await.into_iter().flat_map(|(_, reports)| reports) {
         // A client connects to every node, but some nodes may not have its settings.
-        let known = found.entry(report.client_id.clone()).or_insert_with(|| report.clone());
+        let known = found.entry(report.key()).or_insert_with(|| report.clone());
         if known.filters.len() < report.filters.len() {
             *known = report;
         }

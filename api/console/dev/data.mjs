@@ -24,6 +24,7 @@ export function groups() {
     name, id: i + 1, fifo: i % 2 === 1, max_attempts: 16, start_from: "START_FROM_FIRST", start_unix_ms: 0, created_unix_ms: start + i * 7_200_000,
     retry: i === 2 ? { levels_ms: [], exponential: { initial_ms: 1_000, max_ms: 600_000, multiplier_percent: 200 } } : { levels_ms: [1_000, 5_000, 10_000, 30_000], exponential: null },
     paused: name === "mailer", in_flight_max: i === 4 ? 100 : 0, max_per_s: name === "mailer" ? 50 : 0,
+    max_rate: name === "mailer" ? { count: 50, period_s: 1 } : null,
   }));
 }
 
@@ -106,7 +107,7 @@ export function deadLetters(query) {
   const limit = Math.min(Number(query.get("limit") || 1_000), 1_000);
   const letters = Array.from({ length: Math.max(0, Math.min(limit, 2_500 - first)) }, (_, n) => {
     const i = first + n;
-    return { queue: i % 4, offset: i, message_id: `0DEAD${String(i).padStart(27, "0")}`, topic: "orders", topic_queue: i % 4, topic_offset: 1_000 + i, attempts: 16, dead_lettered_unix_ms: Date.now() - i * 60_000, resent_offset: null, resent_unix_ms: 0, tag: "created", keys: [`order-${i}`], body: base64(`{"order": ${i}}`), gzip: false };
+    return { queue: i % 4, offset: i, message_id: `0DEAD${String(i).padStart(27, "0")}`, topic: "orders", topic_queue: i % 4, topic_offset: 1_000 + i, attempts: 16, failures: [], dead_lettered_unix_ms: Date.now() - i * 60_000, resent_offset: null, resent_unix_ms: 0, tag: "created", keys: [`order-${i}`], body: base64(`{"order": ${i}}`), gzip: false };
   });
   return { dead_letters: letters, cursor: first + letters.length < 2_500 ? String(first + letters.length) : "" };
 }

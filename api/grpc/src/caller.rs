@@ -10,7 +10,7 @@ use raft::spans::SpanContext;
 use tonic::Request;
 use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
-use wire::{LOOK_HEADER, READ_HEADER, REMARKS_HEADER};
+use wire::{LOOK_HEADER, READ_HEADER, REMARKS_HEADER, WORKER_HEADER};
 
 // To parse these names for each call would take longer than to find them.
 static CLIENT_ID: HeaderName = HeaderName::from_static("x-mq-client-id");
@@ -23,6 +23,7 @@ static REMARKS: HeaderName = HeaderName::from_static(REMARKS_HEADER);
 static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 static TRACE: HeaderName = HeaderName::from_static("traceparent");
 static VERSION: HeaderName = HeaderName::from_static("x-mq-client-version");
+static WORKER: HeaderName = HeaderName::from_static(WORKER_HEADER);
 
 /// Splits a request into its caller and its body. A request from another protocol of this process has its caller as an extension.
 pub fn split<T>(request: Request<T>) -> (Caller, T) {
@@ -34,9 +35,13 @@ pub fn split<T>(request: Request<T>) -> (Caller, T) {
 pub fn of_headers(headers: &HeaderMap, peer: Option<Peer>) -> Caller {
     let header = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
     let text = |name| header(name).unwrap_or_default().to_owned();
+    let is_own = header(&WORKER).is_some();
     Caller {
         client_id: text(&CLIENT_ID),
-        language: header(&LANGUAGE).map(ClientLanguage::parse).unwrap_or_default(),
+        language: match header(&LANGUAGE).map(ClientLanguage::parse).unwrap_or_default() {
+            ClientLanguage::Other if is_own => ClientLanguage::Own,
+            language => language,
+        },
         version: text(&VERSION),
         namespace: text(&NAMESPACE),
         credentials: header(&AUTHORIZATION).map_or(Credentials::Missing, |claim| Credentials::Claimed {
@@ -49,6 +54,7 @@ pub fn of_headers(headers: &HeaderMap, peer: Option<Peer>) -> Caller {
         reads_replica: header(&READ).is_some_and(|value| value.eq_ignore_ascii_case("replica")),
         only_looks: header(&LOOK).is_some(),
         wants_remarks: header(&REMARKS).is_some(),
+        is_own,
     }
 }
 

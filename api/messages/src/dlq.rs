@@ -19,7 +19,7 @@ use wire::table::table;
 
 use super::dlq_export::ExportArgs;
 use super::dlq_handle::{Action, handle};
-use super::{body, times};
+use super::{body, failures, times};
 
 /// Characters of a body that a table shows.
 const BODY_CHARS_SHOWN: usize = 40;
@@ -248,6 +248,9 @@ fn print_letters(group: &str, letters: &[admin::DeadLetter], common: &CommonArgs
         }
         let rows: Vec<_> = letters.iter().map(row).collect();
         let mut text = table(["MESSAGE", "FROM", "ATTEMPTS", "FAILED", "HANDLED", "BODY"], &rows);
+        for letter in letters.iter().filter(|letter| !letter.failures.is_empty()) {
+            text += &format!("\n{}{}\n", one_line(&letter.message_id), failures::lines(&letter.failures));
+        }
         if let Some(open) = letters.iter().find(|letter| handling(letter).is_none()) {
             let (id, flags) = (word(&open.message_id), common.target.flags());
             text += &format!(
@@ -286,7 +289,7 @@ pub(super) fn facts(letter: &admin::DeadLetter) -> Map<String, Value> {
         "message_group": (!letter.message_group.is_empty()).then_some(&letter.message_group),
         "properties": properties.collect::<BTreeMap<_, _>>(),
         "priority": letter.priority, "lite_topic": letter.lite_topic, "trace_context": letter.trace_context,
-        "dead_letter_queue": letter.queue,
+        "failures": failures::values(&letter.failures), "dead_letter_queue": letter.queue,
         "dead_letter_offset": letter.offset, "resent_offset": letter.resent_offset,
         "resent_unix_ms": letter.resent_offset.map(|_| letter.resent_unix_ms),
         "state": handled.map_or("open", Action::done), "handled_unix_ms": handled.map(|_| letter.resent_unix_ms),

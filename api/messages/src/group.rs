@@ -14,9 +14,9 @@ use super::definitions::existing;
 use super::group_view::{GroupView, describe, list};
 use super::limits::ATTEMPTS_DEFAULT;
 use super::offsets::{DeleteSubscriptionArgs, OffsetsArgs, ResetOffsetArgs};
-use super::settings::{Retry, number};
+use super::settings::Retry;
 use super::subscribe::SubscribeArgs;
-use super::{acts, times, work_queues};
+use super::{acts, rate, times, work_queues};
 
 /// `ledgermq group ...`
 #[derive(Debug, Subcommand)]
@@ -26,7 +26,8 @@ pub enum GroupCommand {
   ledgermq group create billing
   ledgermq group create ledger --fifo --from first --max-attempts 5
   ledgermq group create mail --retry exponential:1s,10m,x2 --in-flight-max 1000
-  ledgermq group create sms --max-per-second 50")]
+  ledgermq group create sms --max-per-second 50
+  ledgermq group create reports --max-rate 100/m")]
     Create {
         /// Name of the consumer group: at most 120 letters, digits, `-`, `_`, `%` and `|`
         name: String,
@@ -47,8 +48,11 @@ pub enum GroupCommand {
         #[arg(long, default_value_t = 0, value_name = "N")]
         in_flight_max: u64,
         /// Maximum deliveries per second, over all consumers and nodes, or `none`
-        #[arg(long, value_name = "N", value_parser = number::<u32>)]
+        #[arg(long, value_name = "N", value_parser = rate::parse_per_second)]
         max_per_second: Option<u32>,
+        /// The same with any period, such as 100/m, 500/h or 3/10s, or `none`. Each broker group spaces its share evenly
+        #[arg(long, value_name = "N/TIME", value_parser = rate::parse, conflicts_with = "max_per_second")]
+        max_rate: Option<admin::DeliveryRate>,
         /// Deliver each retry alone, so that a message that crashes its consumer uses up only its own attempts
         #[arg(long)]
         isolate_retries: bool,
@@ -98,8 +102,11 @@ pub enum GroupCommand {
         #[arg(long, value_name = "N")]
         in_flight_max: Option<u64>,
         /// Maximum deliveries per second, over all consumers and nodes, or `none`
-        #[arg(long, value_name = "N", value_parser = number::<u32>)]
+        #[arg(long, value_name = "N", value_parser = rate::parse_per_second)]
         max_per_second: Option<u32>,
+        /// The same with any period, such as 100/m, 500/h or 3/10s, or `none`. Each broker group spaces its share evenly
+        #[arg(long, value_name = "N/TIME", value_parser = rate::parse, conflicts_with = "max_per_second")]
+        max_rate: Option<admin::DeliveryRate>,
         /// Deliver each retry alone, so that a message that crashes its consumer uses up only its own attempts
         #[arg(long, value_name = "true|false", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
         isolate_retries: Option<bool>,
@@ -200,11 +207,15 @@ impl GroupCommand {
                 retry,
                 in_flight_max,
                 max_per_second,
+                max_rate,
                 isolate_retries,
                 if_not_exists,
                 common,
             } => {
                 let (start_from, start_unix_ms) = from.wire();
+                // An older node then creates the consumer group with the nearest rate that it knows, and not without one.
+                let max_per_s = max_rate.map(|rate| rate.count.div_ceil(rate.period_s));
+                let (_, max_rate) = rate::fields(max_rate);
                 let request = admin::CreateGroupRequest {
                     name,
                     fifo,
@@ -214,19 +225,22 @@ impl GroupCommand {
                     if_not_exists,
                     retry: Some(retry.wire()),
                     in_flight_max,
-                    max_per_s: max_per_second.unwrap_or(0),
+                    max_per_s: max_per_second.or(max_per_s).unwrap_or(0),
+                    max_rate,
                     isolate_retries,
                 };
                 let broker = common.target.connect().await?;
                 if request.max_per_s > 0 {
-                    work_queues::require(&broker, "--max-per-second").await?;
+                    let option = if max_per_second.is_some() { "--max-per-second" } else { "--max-rate" };
+                    work_queues::require(&broker, option).await?;
                 }
                 let call = broker.headers.request(request.clone(), ADMIN_TIMEOUT);
                 let group = broker.answer(broker.admin().create_group(call).await)?.group;
-                if if_not_exists {
+                let has_old_rate = group.as_ref().is_some_and(|it| it.max_per_s > 0 && it.max_rate.is_none());
+                if if_not_exists && !(has_old_rate && max_rate.is_some()) {
                     existing::compare_group(&request, group.as_ref());
                 } else {
-                    confirm_isolation(isolate_retries, group.as_ref())?;
+                    confirm_settings(isolate_retries, max_rate, group.as_ref())?;
                 }
                 let view = GroupView::of(group);
                 common.output.print(&view, || view.sentence());
@@ -238,6 +252,7 @@ impl GroupCommand {
                 retry,
                 in_flight_max,
                 max_per_second,
+                max_rate,
                 isolate_retries,
                 pause,
                 resume,
@@ -245,6 +260,7 @@ impl GroupCommand {
             } => {
                 let paused = (pause || resume).then_some(pause);
                 let retry = retry.map(Retry::wire);
+                let (max_per_s, max_rate) = rate::fields(max_rate);
                 update(
                     admin::UpdateGroupRequest {
                         name,
@@ -252,7 +268,8 @@ impl GroupCommand {
                         retry,
                         paused,
                         in_flight_max,
-                        max_per_s: max_per_second,
+                        max_per_s: max_per_second.or(max_per_s),
+                        max_rate,
                         isolate_retries,
                     },
                     &common,
@@ -292,18 +309,18 @@ fn paused(name: String, paused: bool) -> admin::UpdateGroupRequest {
 async fn update(request: admin::UpdateGroupRequest, common: &CommonArgs) -> Result<(), Failure> {
     let name = request.name.clone();
     if request == (admin::UpdateGroupRequest { name: name.clone(), ..Default::default() }) {
-        let advice = "give --max-attempts, --retry, --in-flight-max, --max-per-second, --isolate-retries, --pause or --resume";
+        let advice = "give --max-attempts, --retry, --in-flight-max, --max-per-second, --max-rate, --isolate-retries, --pause or --resume";
         return Err(Failure::Usage("nothing to change".to_owned()).advise(advice));
     }
     let (is_paused, isolates) = (request.paused == Some(true), request.isolate_retries == Some(true));
-    let broker = common.target.connect().await?;
+    let (broker, max_rate) = (common.target.connect().await?, request.max_rate);
     if request.max_per_s.is_some() {
         work_queues::require(&broker, "--max-per-second").await?;
     }
     let request = broker.headers.request(request, ADMIN_TIMEOUT);
     let answer = broker.answer(broker.admin().update_group(request).await);
     let group = answer.map_err(|error| Failure::group_error(error, &name))?.group;
-    confirm_isolation(isolates, group.as_ref())?;
+    confirm_settings(isolates, max_rate, group.as_ref())?;
     let view = GroupView::of(group);
     common.output.print(&view, || match is_paused {
         true => {
@@ -315,15 +332,20 @@ async fn update(request: admin::UpdateGroupRequest, common: &CommonArgs) -> Resu
     Ok(())
 }
 
-/// An older node ignores the setting, and reports success.
-fn confirm_isolation(is_asked: bool, group: Option<&admin::Group>) -> Result<(), Failure> {
-    match is_asked && !group.is_some_and(|group| group.isolate_retries) {
-        true => Err(Failure::Failed(
-            "the node is too old for --isolate-retries, and has left that setting out".to_owned(),
-        )
-        .advise(
-            "upgrade all nodes, run `ledgermq cluster feature-level --raise`, then `ledgermq group update`",
-        )),
-        false => Ok(()),
-    }
+/// An older node ignores these settings, and reports success.
+fn confirm_settings(
+    isolates: bool,
+    max_rate: Option<admin::DeliveryRate>,
+    group: Option<&admin::Group>,
+) -> Result<(), Failure> {
+    let option = if isolates && !group.is_some_and(|group| group.isolate_retries) {
+        "--isolate-retries"
+    } else if max_rate.is_some() && group.and_then(|group| group.max_rate) != max_rate {
+        "--max-rate"
+    } else {
+        return Ok(());
+    };
+    Err(Failure::Failed(format!("the node is too old for {option}, and has left that setting out")).advise(
+        "upgrade all nodes, run `ledgermq cluster feature-level --raise`, then `ledgermq group update`",
+    ))
 }

@@ -12,6 +12,7 @@ use wire::moment::print_unix_ms;
 use wire::table::table;
 
 use super::offsets::{queue_table, queue_values};
+use super::rate;
 use super::settings::group_settings;
 
 /// A consumer group as the commands print it.
@@ -26,6 +27,8 @@ pub struct GroupView {
     /// Over all topics.
     #[serde(skip)]
     lag: u64,
+    #[serde(skip)]
+    rate: Option<admin::DeliveryRate>,
     /// FIFO topics whose messages this group gets without order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     without_order: Vec<String>,
@@ -36,7 +39,7 @@ pub struct GroupView {
 impl GroupView {
     pub fn of(group: Option<admin::Group>) -> GroupView {
         let group = group.unwrap_or_default();
-        let settings = group_settings(&group);
+        let (settings, rate) = (group_settings(&group), rate::of(&group));
         let from = match group.start_from() {
             admin::StartFrom::Time => print_unix_ms(group.start_unix_ms),
             admin::StartFrom::Last => "last".to_owned(),
@@ -50,6 +53,7 @@ impl GroupView {
             from,
             created_unix_ms: group.created_unix_ms,
             lag: 0,
+            rate,
             without_order: Vec::new(),
             settings,
         }
@@ -83,16 +87,12 @@ impl GroupView {
         }
     }
 
-    fn rate(&self) -> Option<u64> {
-        self.settings.get("max_per_second").and_then(Value::as_u64)
-    }
-
     pub fn sentence(&self) -> String {
         let fifo = if self.fifo { ", in order" } else { "" };
         let set = |name: &str| self.settings.get(name).filter(|value| !value.is_null());
         let retry = set("retry").and_then(Value::as_str).unwrap_or_default();
         let bound = set("in_flight_max").map_or(String::new(), |max| format!(", at most {max} in flight"));
-        let rate = self.rate().map_or(String::new(), |rate| format!(", at most {rate} a second"));
+        let rate = self.rate.map_or(String::new(), |rate| format!(", at most {}", rate::words(rate)));
         let alone = if set("isolate_retries") == Some(&json!(true)) { ", each retry alone" } else { "" };
         let paused = if set("paused") == Some(&json!(true)) { ", PAUSED" } else { "" };
         format!(
@@ -139,7 +139,7 @@ pub async fn list(common: &CommonArgs) -> Result<(), Failure> {
                     .to_owned(),
                 view.order(),
                 view.max_attempts.to_string(),
-                view.rate().map_or("-".to_owned(), |rate| format!("{rate}/s")),
+                view.rate.map_or("-".to_owned(), rate::print),
                 view.from.clone(),
                 print_unix_ms(view.created_unix_ms),
             ]

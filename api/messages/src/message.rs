@@ -14,7 +14,7 @@ use wire::table::table;
 
 use super::list::ListArgs;
 use super::recall::RecallArgs;
-use super::{body, times};
+use super::{body, failures, times};
 
 /// `ledgermq message ...`
 #[derive(Debug, Subcommand)]
@@ -194,7 +194,7 @@ fn traced_value(traced: &admin::TracedMessage) -> Value {
         json!({
             "unix_ms": event.unix_ms, "what": event.what, "group": event.group, "attempt": known(event.attempt),
             "client": (!event.client.is_empty()).then_some(&event.client),
-            "until_unix_ms": event.until_unix_ms,
+            "until_unix_ms": event.until_unix_ms, "reason": event.reason,
         })
     };
     json!({
@@ -253,6 +253,9 @@ fn traced_text(traced: &admin::TracedMessage) -> String {
         }
         if let Some(until) = event.until_unix_ms {
             what += &format!(", until {}", print_unix_ms(until));
+        }
+        if let Some(reason) = &event.reason {
+            what += &format!(", failed: {}", one_line(reason));
         }
         rows.push(row(event.unix_ms, &event.what.replace('_', " "), &what));
     }
@@ -313,6 +316,7 @@ impl WhyArgs {
             "message": answer.message.as_ref().map(value),
             "attempt": answer.attempt, "client": answer.client, "unix_ms": answer.unix_ms,
             "behind_offset": answer.behind_offset, "behind_id": answer.behind_id,
+            "failures": failures::values(&answer.failures),
         });
         self.common.output.print(&explained, || {
             let place = answer
@@ -320,6 +324,7 @@ impl WhyArgs {
                 .as_ref()
                 .map_or(String::new(), |message| format!("\n  topic {}, {}", message.topic, place(message)));
             let mut text = format!("{}: {}{place}", answer.reason, one_line(&answer.sentence));
+            text += &failures::lines(&answer.failures);
             if answer.reason == "dead_lettered" {
                 let (group, id, flags) = (word(&self.group), word(&self.id), self.common.target.flags());
                 text += &format!(

@@ -296,6 +296,7 @@ pub fn group_settings(group: &admin::Group) -> Map<String, Value> {
     let bound = (group.in_flight_max > 0).then_some(group.in_flight_max);
     settings.insert("in_flight_max".to_owned(), json!(bound));
     settings.insert("max_per_second".to_owned(), json!((group.max_per_s > 0).then_some(group.max_per_s)));
+    settings.insert("max_rate".to_owned(), json!(crate::rate::of(group).map(crate::rate::print)));
     settings.insert("isolate_retries".to_owned(), json!(group.isolate_retries));
     settings
 }

@@ -191,6 +191,12 @@ fn nothing_is_deleted_without_a_confirmation() {
         &site.export(),
         &["[topics.a]\ntype = \"fifo\"\nqueues = 3\n\n", "max_per_second = 9", "[users.admin]"],
     );
+    site.apply("[groups.g]\nmax_rate = '100/min'", " --yes").code(0);
+    assert!(site.export().contains("max_rate = \"100/m\"") && !site.export().contains("max_per_second"));
+    let both = site.apply("[groups.g]\nmax_rate = '1/s'\nmax_per_second = 1", " --dry-run").code(2);
+    assert_has(&both.err, &["give only one of them"]);
+    site.apply("[groups.g]", " --yes").code(0);
+    assert!(!site.export().contains("max_rate"));
 }
 
 #[test]

@@ -117,3 +117,20 @@ fn every_command_prints_all_of_a_compressed_body() {
     node.fails(0, "ledgermq receive rest --pull -o raw > raw", &["is printed as it is stored"]);
     node.fails(0, "ledgermq receive rest --pull --out stored", &["--out writes it as it is stored"]);
 }
+
+#[test]
+fn a_worker_forges_no_line() {
+    let node = Node::start();
+    node.write("failure", [json!({ "topic": "t", "retry": false, "reason": FORGING })]);
+    let group = format!("http://127.0.0.1:{}/api/v1/groups/g", node.port + 1);
+    node.run(&format!(
+        r#"ledgermq send t --body x; curl -fsS {group}/receive -d '{{"topic": "t"}}' > job
+           jq --slurpfile job job '.receipt = $job[0].messages[0].receipt' failure | curl -fsS {group}/give-back -d @-"#
+    ));
+    for line in ["dlq list g", "message why $ID --group g", "message trace $ID"] {
+        let out = node.run(&format!("ID=$(jq -r '.messages[0].message_id' job); ledgermq {line}"));
+        let is_beside = out.lines().any(|line| line.contains("attempt 1") && line.contains(SPELLED));
+        assert!(is_beside && !out.contains("\nFORGED") && !out.contains('\x1b'), "{line}: {out}");
+    }
+    assert_eq!(node.json("ledgermq dlq export g")["failures"][0]["reason"], FORGING);
+}

@@ -212,6 +212,12 @@ fn a_rate_slows_deliveries(node: &Node) {
     node.fails(1, "group update mail --max-per-second 2000000", "at most 1000000");
     assert_eq!(node.json("group describe mail")["max_per_second"], 20);
     assert_eq!(node.json("group update mail --max-per-second none")["max_per_second"], Value::Null);
+    assert!(node.run("group update mail --max-rate 100/min").contains("at most 100 a minute"));
+    assert!(node.run("group list").contains("100/m"));
+    let slow = node.json("group describe mail");
+    assert_eq!((&slow["max_rate"], &slow["max_per_second"]), (&json!("100/m"), &json!(2)));
+    node.fails(2, "group update mail --max-per-second 0.5", "--max-rate 30/m");
+    assert_eq!(node.json("group update mail --max-rate none")["max_rate"], Value::Null);
     assert!(node.run("group update --isolate-retries mail").contains("each retry alone"));
     assert_eq!(node.json("group update mail --isolate-retries=false")["isolate_retries"], false);
 }

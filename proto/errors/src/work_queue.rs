@@ -23,4 +23,6 @@ declare! {
     timer_key_invalid(most) "a timer key needs 1 to {most} bytes, and its message cannot go to a light queue"
     purge_refused(name) "topic {name} is a copy or of the type lite, so it cannot be purged: delete the topic instead"
     delivery_rate_high(most, rate) "the delivery rate can be at most {most} messages a second, not {rate}"
+    delivery_period(most, period) "the period of a delivery rate must be 1 to {most} seconds, not {period}"
+    delivery_rates_differ() "max_rate and the rate in a second are two forms of one setting: give only one of them"
 }

@@ -19,6 +19,7 @@ use crate::command::{Command, CommandError, Commands};
 use crate::deliveries::acknowledged_window::AcknowledgedWindow;
 use crate::deliveries::cursor::{Cursor, CursorKey};
 use crate::deliveries::dead_letter::DeadLetters;
+use crate::deliveries::failures::Failures;
 use crate::deliveries::journal::Journal;
 use crate::deliveries::rate::Rates;
 use crate::deliveries::subscription::DeletedSubscriptions;
@@ -70,6 +71,7 @@ pub struct Machine<T> {
     pub(crate) compacted: BTreeSet<TopicId>,
     /// Dead letters that the current frame has created or changed.
     pub(crate) dead_letters: DeadLetters,
+    pub(crate) failures: Failures,
     /// The backlogs of the topics with a maximum that got a message in the current frame.
     pub(crate) backlogs: BTreeMap<TopicId, u64>,
     pub(crate) rates: Rates,
@@ -118,6 +120,7 @@ impl<T: TableStore> Machine<T> {
             pinned: PinnedRecords::default(),
             floor: LogPosition::default(),
             dead_letters: DeadLetters::default(),
+            failures: Failures::default(),
             changed_cursors: BTreeSet::new(),
             effects: Effects::default(),
             last_count: 0,
@@ -218,10 +221,12 @@ impl<T: TableStore> Machine<T> {
             }
             Command::Receive(receive) => self.receive(&receive),
             Command::Acknowledge(leases) => Ok(self.acknowledge(&leases)),
-            Command::ChangeLease { lease, invisible_ms, kind, is_exact } => {
-                Ok(self.change_lease(&lease, invisible_ms, kind, is_exact))
+            Command::ChangeLease { lease, invisible_ms, kind, is_exact, reason } => {
+                self.change_lease(&lease, invisible_ms, kind, is_exact, reason)
             }
-            Command::DeadLetter { lease, dead_letters, late } => self.dead_letter(&lease, dead_letters, late),
+            Command::DeadLetter { lease, dead_letters, late, reason } => {
+                self.dead_letter(&lease, dead_letters, late, reason)
+            }
             Command::Abandon(message) => self.abandon(&message),
             Command::NoteResent(copy) => self.note_resent(&copy),
             Command::Resend { queue, offsets } => self.resend(queue, &offsets),
@@ -295,6 +300,7 @@ impl<T: TableStore> Machine<T> {
         self.pinned.end_frame(batch);
         self.packs.end_frame();
         std::mem::take(&mut self.dead_letters).into_values().for_each(|row| row.put(batch));
+        std::mem::take(&mut self.failures).into_iter().for_each(|(key, row)| row.put(key, batch));
         for key in std::mem::take(&mut self.changed_cursors) {
             if let Some(cursor) = self.cursors.get_mut(&key) {
                 cursor.put_rows(key, batch);

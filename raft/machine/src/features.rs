@@ -100,6 +100,10 @@ impl FeatureLevel {
     pub const ENDED_SESSIONS: FeatureLevel = FeatureLevel(12);
     /// A consumer group can get each retry alone ([`crate::settings::GroupSettings::isolate_retries`]).
     pub const ISOLATED_RETRIES: FeatureLevel = FeatureLevel(12);
+    /// A failed attempt has its reason ([`crate::command::encode_failure`], [`crate::query::Query::Failures`]).
+    pub const FAILURE_REASONS: FeatureLevel = FeatureLevel(12);
+    /// A delivery rate can have a longer period than a second ([`crate::settings::GroupSettings::max_rate`]).
+    pub const RATE_PERIODS: FeatureLevel = FeatureLevel(12);
     /// A topic remembers all changes of its number of queues for which a send can be repeated ([`crate::catalog::Growth`]).
     pub const ALL_GROWTHS: FeatureLevel = FeatureLevel(12);
     /// The type of an empty topic can change to or from lite ([`crate::command::Command::FenceType`]).

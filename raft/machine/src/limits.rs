@@ -119,6 +119,8 @@ pub const RETRY_LEVELS_MAX: usize = 64;
 pub const RETRY_PAUSE_MS_MAX: u64 = 12 * 60 * 60 * 1000;
 /// Highest delivery rate of a consumer group, in messages a second.
 pub const DELIVERIES_PER_S_MAX: u32 = 1_000_000;
+/// Longest period of a delivery rate, in seconds.
+pub const RATE_PERIOD_S_MAX: u32 = 24 * 60 * 60;
 /// A consumer group with a delivery rate can save up this much log time, and use it at once.
 pub const RATE_BURST_MS: u64 = 100;
 /// Dead letters that one command sends again.
@@ -210,6 +212,12 @@ pub const JOURNAL_WINDOW_MS: u64 = 24 * 60 * 60 * 1000;
 pub const JOURNAL_LOOK_RUNS_MAX: usize = 1 << 22;
 /// Events of one message that a query returns.
 pub const JOURNAL_EVENTS_MAX: usize = 1000;
+/// Failures that a message keeps for each consumer group: the newest ones.
+pub const FAILURES_MAX: usize = 20;
+/// The reason of a failure.
+pub const REASON_BYTES_MAX: usize = 1024;
+/// An answer with failures ends with the message that reaches this size. As JSON it can be six times as large.
+pub const FAILURES_ANSWER_BYTES_MAX: usize = 256 << 10;
 
 // SQL filters: text from clients (see `filter`).
 

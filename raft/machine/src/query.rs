@@ -24,7 +24,9 @@ use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, TopicId};
 use crate::request::{MessageLocation, Published, QueueState};
 use crate::tier::{PackObject, TierGroup};
 
-pub use deliveries::{Delivery, DeliveryEventKind, DeliveryState, JournalEvent, JournalFound};
+pub use deliveries::{
+    Delivery, DeliveryEventKind, DeliveryState, Failure, FailuresOf, JournalEvent, JournalFound,
+};
 pub use newest::{NewestFound, NewestPlace, NewestWanted};
 pub use pull::{Pull, Pulled, PulledPlaces};
 pub use search::{By, Found, FoundPlace, Mark, Search, Wait};
@@ -218,6 +220,8 @@ pub enum Query {
         /// Only events since this time, in milliseconds since 1970.
         since_ms: u64,
     },
+    /// The failures of messages. Needs [`crate::features::FeatureLevel::FAILURE_REASONS`].
+    Failures(Vec<FailuresOf>),
     /// The state of a message for a consumer group.
     Delivery {
         /// The consumer group.
@@ -313,6 +317,8 @@ pub enum Answer {
     Frame(Option<FrameFacts>),
     /// To [`Query::Journal`].
     Journal(JournalFound),
+    /// To [`Query::Failures`], for its first messages: as many as fit into an answer. The oldest failure of each comes first.
+    Failures(Vec<Vec<Failure>>),
     /// To [`Query::Delivery`].
     Delivery(DeliveryState),
     /// To [`Query::Unsettled`], one for each consumer group; `None` if the queues here are not fenced for the spread

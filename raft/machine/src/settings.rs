@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 use errors::ErrorText;
 use serde::{Deserialize, Serialize};
 
-use crate::limits::{DEDUP_WINDOW_MS, RETRY_LEVELS_MAX, RETRY_PAUSE_MS_MAX};
+use crate::limits::{
+    DEDUP_WINDOW_MS, DELIVERIES_PER_S_MAX, RATE_PERIOD_S_MAX, RETRY_LEVELS_MAX, RETRY_PAUSE_MS_MAX,
+};
 
 /// The pauses of the 18 retry levels, in milliseconds: 1 s, 5 s, 10 s, 30 s, 1 to 10 minutes, 20 and 30 minutes, 1 and
 /// 2 hours.
@@ -241,6 +243,47 @@ impl RetryPolicy {
     }
 }
 
+/// A delivery rate: `count` deliveries in `period_s` seconds, evenly spaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rate {
+    /// The number of deliveries.
+    pub count: u32,
+    /// The time, in seconds.
+    pub period_s: u32,
+}
+
+impl Rate {
+    /// The deliveries in a second, rounded up: for programs and feature levels that know no other period.
+    pub fn per_s(self) -> u32 {
+        self.count.div_ceil(self.period_s.max(1))
+    }
+
+    /// Checks the limits.
+    ///
+    /// # Errors
+    /// The reason, for people.
+    pub fn check(self) -> Result<(), ErrorText> {
+        if !(1..=RATE_PERIOD_S_MAX).contains(&self.period_s) {
+            return Err(errors::delivery_period(RATE_PERIOD_S_MAX, self.period_s));
+        }
+        match self.per_s() {
+            rate if rate > DELIVERIES_PER_S_MAX => {
+                Err(errors::delivery_rate_high(DELIVERIES_PER_S_MAX, rate))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The values of [`GroupSettings::max_per_s`] and [`GroupSettings::max_rate`] for a rate. At most one is set.
+    pub fn fields(rate: Option<Rate>) -> (Option<u32>, Option<Rate>) {
+        match rate {
+            None | Some(Rate { count: 0, .. }) => (None, None),
+            Some(Rate { count, period_s: 1 }) => (Some(count), None),
+            Some(_) => (None, rate),
+        }
+    }
+}
+
 /// Settings of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -261,6 +304,10 @@ pub struct GroupSettings {
     /// Maximum deliveries in a second, over the whole cluster. Needs [`crate::features::FeatureLevel::WORK_QUEUES`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_per_s: Option<u32>,
+    /// Instead of that, a rate with a longer period. Needs [`crate::features::FeatureLevel::RATE_PERIODS`]. [`GroupSettings::rate`]
+    /// reads both.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_rate: Option<Rate>,
     /// Whether each retry is delivered alone ([`crate::request::Isolation`]). Needs
     /// [`crate::features::FeatureLevel::ISOLATED_RETRIES`].
     #[serde(skip_serializing_if = "is_default")]
@@ -275,6 +322,17 @@ impl GroupSettings {
     /// Whether nothing is set.
     pub fn is_empty(&self) -> bool {
         is_default(self)
+    }
+
+    /// The delivery rate, over the whole cluster.
+    pub fn rate(&self) -> Option<Rate> {
+        let per_s = self.max_per_s.map(|count| Rate { count, period_s: 1 });
+        self.max_rate.or(per_s).filter(|rate| rate.count > 0)
+    }
+
+    /// Sets or removes the delivery rate.
+    pub fn set_rate(&mut self, rate: Option<Rate>) {
+        (self.max_per_s, self.max_rate) = Rate::fields(rate);
     }
 }
 
@@ -300,6 +358,9 @@ pub struct GroupChange {
     /// Maximum deliveries in a second; 0 for no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_per_s: Option<u32>,
+    /// Instead of that, see [`GroupSettings::max_rate`]. Each of the two replaces a rate of either kind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_rate: Option<Rate>,
     /// See [`GroupSettings::isolate_retries`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub isolate_retries: Option<bool>,
@@ -311,7 +372,9 @@ impl GroupSettings {
         self.retry = change.retry.unwrap_or_else(|| std::mem::take(&mut self.retry));
         self.paused = change.paused.unwrap_or(self.paused);
         set(&mut self.in_flight_max, change.in_flight_max);
-        set(&mut self.max_per_s, change.max_per_s);
+        if let Some(rate) = change.max_rate.or(change.max_per_s.map(|count| Rate { count, period_s: 1 })) {
+            self.set_rate(Some(rate));
+        }
         self.isolate_retries = change.isolate_retries.unwrap_or(self.isolate_retries);
         match change.pop {
             Some((topic, true)) => _ = self.pop_topics.insert(topic),

@@ -319,6 +319,10 @@ fn answer_at_once(group: &Group, catalog: &Catalog, question: Query) -> Result<A
             let found = journal.find(queue, offset, consumer, since_ms);
             found.map(Answer::Journal).map_err(failed)
         }
+        Query::Failures(messages) => {
+            let found = group.replica().broker().failures(&messages);
+            found.map(Answer::Failures).map_err(failed)
+        }
         Query::Delivery { consumer, queue, offset, order_hash } => {
             let replica = group.replica();
             Ok(Answer::Delivery(replica.broker().delivery(

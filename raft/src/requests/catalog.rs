@@ -130,6 +130,9 @@ impl<'a> Topics<'a> {
             if consumer.settings.max_per_s.is_some() {
                 self.router.needs(FeatureLevel::WORK_QUEUES)?;
             }
+            if consumer.settings.max_rate.is_some() {
+                self.router.needs(FeatureLevel::RATE_PERIODS)?;
+            }
             if consumer.settings.isolate_retries {
                 self.router.needs(FeatureLevel::ISOLATED_RETRIES)?;
             }
@@ -158,6 +161,9 @@ impl<'a> Topics<'a> {
             }
             if change.max_per_s.is_some() {
                 self.router.needs(FeatureLevel::WORK_QUEUES)?;
+            }
+            if change.max_rate.is_some() {
+                self.router.needs(FeatureLevel::RATE_PERIODS)?;
             }
             if change.isolate_retries.is_some() {
                 self.router.needs(FeatureLevel::ISOLATED_RETRIES)?;

@@ -1,7 +1,8 @@
 //! The delivery history of a message, and its state for a consumer group.
 
+use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
-use machine::query::{DeliveryState, JournalFound, Query};
+use machine::query::{DeliveryState, Failure, FailuresOf, JournalFound, Query};
 use tokio::time::Instant;
 
 use crate::requests::Search;
@@ -24,6 +25,25 @@ impl<'a> Search<'a> {
         Box::pin(async move {
             let question = Query::Journal { queue, offset, consumer, since_ms };
             self.requests.ask(group, question, deadline).await
+        })
+    }
+
+    /// The failures of the first of these messages: as many as fit into one answer, and at least one.
+    ///
+    /// # Errors
+    /// [`RequestError::NoLeader`] if the broker group had no leader until the deadline.
+    #[inline(never)]
+    pub fn failures(
+        self,
+        group: RaftGroupId,
+        messages: Vec<FailuresOf>,
+        deadline: Instant,
+    ) -> Reply<'a, Vec<Vec<Failure>>> {
+        Box::pin(async move {
+            if messages.is_empty() || !self.router.knows(FeatureLevel::FAILURE_REASONS) {
+                return Ok(vec![Vec::new(); messages.len()]);
+            }
+            self.requests.ask(group, Query::Failures(messages), deadline).await
         })
     }
 

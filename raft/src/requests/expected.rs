@@ -3,7 +3,7 @@
 use machine::handover::{DeadLetterCount, DelayedPage, QueueOwed, Taken};
 use machine::names::{ConsumerGroupId, TopicId};
 use machine::query::{
-    Answer, CursorPlace, DeliveryState, Found, FrameFacts, JournalFound, KnownMessage, MessagePlace,
+    Answer, CursorPlace, DeliveryState, Failure, Found, FrameFacts, JournalFound, KnownMessage, MessagePlace,
     NewestFound, PulledPlaces, Query, QueuePlace, TimersFound, TransactionPlace, UnackedCount,
 };
 use machine::request::RequestError;
@@ -44,6 +44,7 @@ contents! {
     Newest(NewestFound) else "expected the newest messages, got {other:?}",
     Frame(Option<FrameFacts>) else "expected a frame, got {other:?}",
     Journal(JournalFound) else "expected the delivery journal, got {other:?}",
+    Failures(Vec<Vec<Failure>>) else "expected failures, got another answer",
     Delivery(DeliveryState) else "expected a delivery state, got {other:?}",
     Unsettled(Option<Vec<UnackedCount>>) else "expected counts, got {other:?}",
     Known(Option<Vec<Option<KnownMessage>>>) else "expected message ids, got {other:?}",
@@ -69,6 +70,7 @@ pub(super) fn expected<T: Expected>(
         (Query::Records(offsets), Answer::Records(places)) => {
             (1..=offsets.len()).contains(&places.len()) && places.iter().flatten().count() == records
         }
+        (Query::Failures(messages), Answer::Failures(found)) => (1..=messages.len()).contains(&found.len()),
         (_, Answer::Pulled(found)) => found.places.len() == records,
         (_, Answer::Found(found)) => found.places.len() == records,
         (_, Answer::Newest(found)) => found.places.len() == records,

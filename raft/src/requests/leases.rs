@@ -58,38 +58,28 @@ impl<'a> Messages<'a> {
     /// [`machine::request::Rejection::InvalidReceipt`].
     #[inline(never)]
     pub fn change_lease(self, receipt: Receipt, invisible_ms: u64, deadline: Instant) -> Reply<'a, Receipt> {
-        Box::pin(self.submit_change(
-            receipt,
-            self.change(&receipt, invisible_ms, ChangeKind::Answers),
-            deadline,
-        ))
+        self.change_lease_as(receipt, invisible_ms, ChangeKind::Answers, "", deadline)
     }
 
-    /// As [`Messages::change_lease`], for a client that is known to be still at work on the message.
+    /// As [`Messages::change_lease`], with the meaning of the change, and the reason if the attempt has failed. A postponed delivery
+    /// counts as an attempt below [`FeatureLevel::RETRIES`], and the reason is dropped below [`FeatureLevel::FAILURE_REASONS`].
     ///
     /// # Errors
     /// [`machine::request::Rejection::InvalidReceipt`].
     #[inline(never)]
-    pub fn extend(self, receipt: Receipt, invisible_ms: u64, deadline: Instant) -> Reply<'a, Receipt> {
-        Box::pin(self.submit_change(
-            receipt,
-            self.change(&receipt, invisible_ms, ChangeKind::Extends),
-            deadline,
-        ))
-    }
-
-    /// As [`Messages::change_lease`], but the delivery does not count as an attempt. Below the feature level
-    /// [`machine::features::FeatureLevel::RETRIES`] it does.
-    ///
-    /// # Errors
-    /// [`machine::request::Rejection::InvalidReceipt`].
-    #[inline(never)]
-    pub fn postpone(self, receipt: Receipt, invisible_ms: u64, deadline: Instant) -> Reply<'a, Receipt> {
-        Box::pin(self.submit_change(
-            receipt,
-            self.change(&receipt, invisible_ms, ChangeKind::Postpones),
-            deadline,
-        ))
+    pub fn change_lease_as(
+        self,
+        receipt: Receipt,
+        invisible_ms: u64,
+        kind: ChangeKind,
+        reason: &str,
+        deadline: Instant,
+    ) -> Reply<'a, Receipt> {
+        let command = match self.router.knows(FeatureLevel::FAILURE_REASONS) {
+            true => command::encode_failure(&receipt, invisible_ms, kind, reason),
+            false => self.change(&receipt, invisible_ms, kind),
+        };
+        Box::pin(self.submit_change(receipt, command, deadline))
     }
 
     /// The receipt of a message's last lease, for clients that name a message by its offset.
@@ -146,6 +136,23 @@ impl<'a> Messages<'a> {
         })
     }
 
+    /// Moves a message to the dead letters while its lease lasts. The reason is dropped below [`FeatureLevel::FAILURE_REASONS`].
+    ///
+    /// # Errors
+    /// [`machine::request::Rejection::InvalidReceipt`].
+    #[inline(never)]
+    pub fn never_retry(
+        self,
+        receipt: Receipt,
+        dead_letters: QueueKey,
+        reason: &str,
+        deadline: Instant,
+    ) -> Reply<'a, ()> {
+        let reason = if self.router.knows(FeatureLevel::FAILURE_REASONS) { reason } else { "" };
+        let command = command::encode_last_failure(&receipt, dead_letters, reason);
+        Box::pin(self.router.submit_done(receipt.group, command, deadline))
+    }
+
     /// Moves a message to the dead letters of a consumer group whose clients read by offset. Returns `false` below the
     /// feature level [`machine::features::FeatureLevel::ABANDONED`]: then the caller stores a copy there.
     ///
@@ -174,7 +181,7 @@ impl<'a> Messages<'a> {
     }
 
     /// Releases leased messages that their client did not get, so that others can receive them at once. The deliveries
-    /// count as attempts only where they do for [`Messages::postpone`].
+    /// count as attempts only below [`FeatureLevel::RETRIES`].
     ///
     /// # Errors
     /// If a broker group had no leader until the deadline.

@@ -25,7 +25,7 @@ impl<'a> Messages<'a> {
     #[inline(never)]
     pub fn interval_ns(self, consumer: &'a ConsumerGroup, topic: &'a Topic) -> BoxFuture<'a, u64> {
         Box::pin(async move {
-            let Some(rate) = consumer.settings.max_per_s.filter(|rate| *rate > 0) else { return 0 };
+            let Some(rate) = consumer.settings.rate() else { return 0 };
             let catalog = self.router.catalog.latest();
             let mut groups: BTreeSet<RaftGroupId> = topic.queues.iter().copied().collect();
             if groups.len() < catalog.groups.len() {
@@ -38,7 +38,7 @@ impl<'a> Messages<'a> {
                     Ok(Err(_)) | Err(_) => groups.extend(&catalog.groups),
                 }
             }
-            (groups.len() as u64 * 1_000_000_000).div_ceil(u64::from(rate))
+            (groups.len() as u64 * u64::from(rate.period_s) * 1_000_000_000).div_ceil(u64::from(rate.count))
         })
     }
 

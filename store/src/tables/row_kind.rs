@@ -64,6 +64,8 @@ pub enum RowKind {
     Rate = 0x6c,
     /// The newest lease of a deleted subscription: see [`crate::tables::consumers::deleted_subscription`].
     DeletedSubscription = 0x6d,
+    /// Why the attempts of a message have failed: see [`crate::tables::consumers::failures`].
+    Failures = 0x6e,
     /// The ends of a topic's queues when its message groups were spread over more of them: see [`crate::tables::queues::spread`].
     Spread = 0x70,
     /// Whether a consumer group has acknowledged the messages before that: see [`crate::tables::queues::spread`].
@@ -131,6 +133,7 @@ impl RowKind {
             RowKind::KeyedTimer => "keyed timer",
             RowKind::Rate => "delivery rate",
             RowKind::DeletedSubscription => "deleted subscription",
+            RowKind::Failures => "failures",
             RowKind::Spread => "spread",
             RowKind::Cleared => "cleared",
             RowKind::TypeFence => "type fence",

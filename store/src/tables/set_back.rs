@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 
 use super::consumers::acknowledged::AcknowledgedRow;
 use super::consumers::dead_letter::DeadLetterRow;
+use super::consumers::failures::{FailuresKey, FailuresRow};
 use super::packs::PackRow;
 use super::queues::compaction::{self, KeyChange};
 use super::queues::consume_queue::{Block, QueueNumbers, QueueRow};
@@ -181,6 +182,14 @@ fn lower_single_rows(tables: &impl TableStore, to_ms: u64) -> Result<(), TableEr
         let was_resent = row.resent.as_mut().is_some_and(|resent| lower(&mut resent.resent_ms, to_ms));
         if lower(&mut row.dead_lettered_ms, to_ms) || was_resent {
             row.put(batch);
+        }
+        Some(())
+    })?;
+    each(tables, RowKind::Failures, |key, value, batch| {
+        let mut row = FailuresRow::read(value)?;
+        if row.failures.iter().any(|failure| failure.at_ms > to_ms) {
+            row.failures.iter_mut().for_each(|failure| failure.at_ms = failure.at_ms.min(to_ms));
+            row.put(FailuresKey::read(key)?, batch);
         }
         Some(())
     })?;

@@ -16,6 +16,7 @@ use store::record::{BodyEncoding, MessageRecord};
 use tokio::time::Instant;
 use wire::properties::is_reserved;
 
+use super::failures;
 use crate::limits::DEAD_LETTERS_BYTES_MAX;
 
 /// The topic of a consumer group's dead letters. It outlives a group that was deleted below feature level 9.
@@ -57,16 +58,19 @@ pub async fn list(
         };
         looked += page.len();
         from = last.offset.0 + 1;
-        for letter in page {
-            if let Some(wire) = asked_for(&request, &catalog, &letter) {
-                bytes += wire.body.len();
-                letters.push(wire);
-                if letters.len() == limit {
-                    from = letter.offset.0 + 1;
-                    break;
-                }
-            }
+        let asked = page.iter().filter_map(|letter| asked_for(&request, &catalog, letter));
+        let mut found: Vec<_> = asked.take(limit - letters.len()).collect();
+        let count = found.len();
+        if !request.places_only {
+            let room = DEAD_LETTERS_BYTES_MAX - bytes;
+            bytes +=
+                failures::add_to_letters(broker, (*group, wanted.queue), &mut found, room, deadline).await?;
         }
+        if let Some(last) = found.last().filter(|_| found.len() < count || letters.len() + count == limit) {
+            from = last.offset + 1;
+        }
+        bytes += found.iter().map(|letter| letter.body.len()).sum::<usize>();
+        letters.extend(found);
     }
     let cursor = match (queue as usize) < topic.queues.len() {
         true => format!("{queue}:{from}"),

@@ -1,6 +1,7 @@
 //! Searches for messages, deliveries, dead letters, delayed messages and open transactions.
 
 pub mod dead_letters;
+mod failures;
 pub mod find;
 pub mod newest;
 pub mod timers;

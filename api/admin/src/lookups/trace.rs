@@ -1,6 +1,7 @@
 //! Traces a message: when it was sent, stored and committed, and its deliveries to each consumer group.
 
 use broker::{Broker, Caller, Fault};
+use machine::access::{Action, Target};
 use machine::catalog::{Catalog, Topic};
 use machine::names::ConsumerGroupId;
 use machine::query::{DeliveryEventKind, FrameFacts, JournalEvent};
@@ -8,6 +9,7 @@ use proto::admin::{DeliveryEvent, LogEntry, TraceMessageRequest, TraceMessageRes
 use raft::node::FoundMessage;
 use tokio::time::Instant;
 
+use super::failures;
 use super::find::{copies, wire_message};
 
 pub async fn trace(
@@ -19,7 +21,11 @@ pub async fn trace(
     let (found, mut cut) = copies(broker, caller, &request.id, &request.topic, deadline).await?;
     let mut messages = Vec::with_capacity(found.len());
     for (topic, message) in found {
-        let (traced, events_cut) = trace_copy(broker, &topic, &message, deadline).await?;
+        let (mut traced, events_cut) = trace_copy(broker, &topic, &message, deadline).await?;
+        // A worker's text can tell more about its consumer group than the readers of the topic may know.
+        for event in traced.events.iter_mut().filter(|event| event.reason.is_some()) {
+            event.reason.take_if(|_| !broker.access.may(caller, Action::Get, Target::group(&event.group)));
+        }
         cut |= events_cut;
         messages.push(traced);
     }
@@ -49,7 +55,9 @@ async fn trace_copy(
     let at = (place.queue, place.number);
     let journal = broker.node.search().deliveries(found.group, at, None, place.stored_ms, deadline).await?;
     let catalog = broker.node.catalog();
-    traced.events = journal.events.iter().map(|event| wire_event(broker, &catalog, event)).collect();
+    let reasons = failures::of_events(broker, found, &journal.events, deadline).await?;
+    let events = journal.events.iter().zip(reasons);
+    traced.events = events.map(|(event, reason)| wire_event(broker, &catalog, event, reason)).collect();
     traced.events_since_unix_ms = journal.since_ms.map(|ms| ms as i64);
     Ok((traced, journal.cut))
 }
@@ -86,7 +94,12 @@ fn log_entry(frame: FrameFacts) -> LogEntry {
     }
 }
 
-fn wire_event(broker: &Broker, catalog: &Catalog, event: &JournalEvent) -> DeliveryEvent {
+fn wire_event(
+    broker: &Broker,
+    catalog: &Catalog,
+    event: &JournalEvent,
+    reason: Option<String>,
+) -> DeliveryEvent {
     let what = match event.what {
         DeliveryEventKind::Leased => "leased",
         DeliveryEventKind::Settled => "settled",
@@ -103,6 +116,7 @@ fn wire_event(broker: &Broker, catalog: &Catalog, event: &JournalEvent) -> Deliv
         attempt: u32::from(event.attempt),
         client: client_name(broker, event.client),
         until_unix_ms: holds.then_some(event.until_ms as i64),
+        reason,
     }
 }
 

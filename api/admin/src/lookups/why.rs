@@ -10,12 +10,16 @@ use machine::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
 use machine::hash::hash64;
 use machine::names::QueueKey;
 use machine::query::{By, Delivery, DeliveryEventKind, DeliveryState, JournalFound, Wait};
+use machine::request::Handling;
+use machine::settings::Rate;
 use proto::admin::{ExplainDeliveryRequest, ExplainDeliveryResponse};
 use raft::node::{FoundMessage, MessageQuery};
 use store::record::MessageRecord;
 use tokio::time::Instant;
 use wire::localized::LocalizedText;
+use wire::values::Millis;
 
+use super::failures;
 use super::find::{copies, wire_message};
 use super::trace::client_name;
 use crate::group::known;
@@ -28,14 +32,16 @@ pub async fn explain(
 ) -> Result<ExplainDeliveryResponse, Fault> {
     let catalog = broker.node.catalog();
     let group = known(catalog.consumers.get(&request.group), &request.group)?.clone();
-    let (found, cut) = copies(broker, caller, &request.id, &request.topic, deadline).await?;
+    let (mut found, cut) = copies(broker, caller, &request.id, &request.topic, deadline).await?;
+    let letter = failures::restore_original(broker, caller, (&request, &group), &mut found, deadline).await?;
     let dead_letters = format!("{DEAD_LETTERS}{}", group.name);
     let buried = found.iter().any(|(topic, _)| topic.name == dead_letters);
     let Some((topic, message)) = found.into_iter().next() else { return Ok(not_found(&request, cut)) };
     let clients = remote::clients_of(broker, &group.name, deadline).await;
     let case = Case { broker, group, topic, message, clients, deadline };
     let mut answer = case.explain().await?;
-    if buried && answer.reason == "passed_over" {
+    let is_dead = letter.as_ref().is_some_and(|letter| letter.handling != Some(Handling::Retried));
+    if buried && answer.reason == "passed_over" || is_dead && answer.reason != "dead_lettered" {
         // The delivery journal does not reach back that far.
         let name = &case.group.name;
         let sentence = LocalizedText::new(
@@ -45,6 +51,8 @@ pub async fn explain(
         answer = reason("dead_lettered", sentence.with("group", name).with("dead_letters", dead_letters));
     }
     answer.message = wire_message(&case.topic, &case.message);
+    answer.failures =
+        failures::of_message(broker, (&case.message, &case.group), letter.as_ref(), deadline).await?;
     Ok(answer)
 }
 
@@ -270,6 +278,14 @@ impl Case<'_> {
             return reason("behind_spread", sentence.with("group", name).with("topic", &self.topic.name));
         }
         let before = self.message.place.number.saturating_sub(state.place.state.next);
+        if let Some(Rate { count, period_s: period_s @ 2.. }) = settings.rate() {
+            let sentence = LocalizedText::new(
+                "ready_at_rate_in_period",
+                "It is ready, but {group} gets at most {rate} messages in {period}. Messages before it in its queue: {before}.",
+            );
+            let sentence = sentence.with("rate", count).with("period", Millis(u64::from(period_s) * 1000));
+            return reason("ready", sentence.with("group", name).with("before", before));
+        }
         if let Some(rate) = settings.max_per_s {
             let sentence = LocalizedText::new(
                 "ready_at_rate",

@@ -157,7 +157,9 @@ fn info(
 
 /// Whether all clients of a consumer group have the same topics and filters. Otherwise some messages reach only some of them.
 fn agree(clients: &[ClientReport]) -> bool {
-    let distinct: BTreeSet<_> = clients.iter().map(|client| &client.filters).collect();
+    // A worker is listed only for the topics that it has read lately.
+    let distinct: BTreeSet<_> =
+        clients.iter().filter(|client| !client.is_worker).map(|client| &client.filters).collect();
     distinct.len() <= 1
 }
 
@@ -173,6 +175,7 @@ mod tests {
             version: String::new(),
             address: String::new(),
             is_direct: false,
+            is_worker: false,
             kind: 0,
             group: "g".into(),
             topics: Vec::new(),

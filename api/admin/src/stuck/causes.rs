@@ -9,6 +9,7 @@ use proto::admin::{Stuck, TierFault};
 use raft::limits::STUCK_LEASE;
 use wire::localized::LocalizedText;
 use wire::shell::word;
+use wire::values::Millis;
 
 use crate::limits::{LAG_LONG, LAG_RECENT, READER_AWAY, SLOW_LAG_MIN, TRANSACTION_LONG};
 
@@ -58,7 +59,9 @@ pub(super) struct Subscriber<'a> {
 /// The delivery rate of a consumer group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rate {
-    pub per_s: u32,
+    /// So many deliveries in `period_s` seconds.
+    pub count: u32,
+    pub period_s: u32,
     /// Maximum number of broker groups that share it. All waiting messages may be in one of them.
     pub shares: u64,
     /// The waiting messages of the consumer group, in all topics.
@@ -68,8 +71,8 @@ pub(super) struct Rate {
 impl Rate {
     /// Whether the waiting messages came faster than it allows. If not, faster consumers would have kept up.
     fn is_exceeded(self, since_ms: u64, now_ms: u64) -> bool {
-        self.ready.saturating_mul(self.shares)
-            >= u64::from(self.per_s) * (now_ms.saturating_sub(since_ms) / 1000)
+        self.ready.saturating_mul(self.shares * u64::from(self.period_s))
+            >= u64::from(self.count) * (now_ms.saturating_sub(since_ms) / 1000)
     }
 }
 
@@ -121,16 +124,24 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
         ));
         stuck("object_store", &text.with("reason", fault), "ledgermq tier status".to_owned())
     } else if let Some(rate) = rate.filter(|rate| rate.is_exceeded(lag.oldest_ms.unwrap_or(now_ms), now_ms)) {
-        if !is_slow(lag, queues) {
+        // At a slow rate a few messages can be days of work.
+        if rate.period_s == 1 && !is_slow(lag, queues) {
             return None;
         }
-        let text = about(LocalizedText::new(
-            "stuck_rate",
-            "Messages arrive faster than the delivery rate of {group} allows, {rate} a second. Waiting messages of {topic}: \
-             {messages}, the oldest from {since_unix_ms}.",
-        ));
-        let next = format!("ledgermq group update {} --max-per-second N", word(group));
-        Stuck { urgent: false, ..stuck("rate_limit", &text.with("rate", rate.per_s), next) }
+        let (text, option) = match rate.period_s {
+            1 => (LocalizedText::new(
+                "stuck_rate",
+                "Messages arrive faster than the delivery rate of {group} allows, {rate} a second. Waiting messages of {topic}: \
+                 {messages}, the oldest from {since_unix_ms}.",
+            ), "--max-per-second N"),
+            period_s => (LocalizedText::new(
+                "stuck_rate_in_period",
+                "Messages arrive faster than the delivery rate of {group} allows, {rate} in {period}. Waiting messages of {topic}: \
+                 {messages}, the oldest from {since_unix_ms}.",
+            ).with("period", Millis(u64::from(period_s) * 1000)), "--max-rate N/m"),
+        };
+        let next = format!("ledgermq group update {} {option}", word(group));
+        Stuck { urgent: false, ..stuck("rate_limit", &about(text).with("rate", rate.count), next) }
     } else {
         let grown = lag.grown.filter(|_| is_slow(lag, queues))?;
         let text = LocalizedText::new(
@@ -380,7 +391,8 @@ mod tests {
     fn consumers_are_not_blamed_for_their_rate() {
         // 18,000 messages in 30 minutes are 10 a second.
         let reason = |per_s, grown| {
-            let (lag, rate) = (&lag(18_000, grown), Some(Rate { per_s, shares: 1, ready: 18_000 }));
+            let (lag, rate) =
+                (&lag(18_000, grown), Some(Rate { count: per_s, period_s: 1, shares: 1, ready: 18_000 }));
             let subscriber =
                 Subscriber { lag, is_paused: false, rate, queues: 2, idle_ms: 0, store_fault: None };
             waiting(subscriber, Patience::of(0), NOW_MS).map(|found| (found.reason, found.urgent))

@@ -119,7 +119,12 @@ async fn find(
         let subscriber = Subscriber {
             lag,
             is_paused: settings.paused,
-            rate: settings.max_per_s.map(|per_s| Rate { per_s, shares, ready }),
+            rate: settings.rate().map(|rate| Rate {
+                count: rate.count,
+                period_s: rate.period_s,
+                shares,
+                ready,
+            }),
             queues: catalog.topics.get(&lag.topic)?.queues.len(),
             idle_ms: idle.as_ref().map_or(0, |idle| idle.ms(&lag.group, &lag.topic)),
             store_fault: faults.uploads.get(&lag.topic).map(String::as_str),

@@ -9,7 +9,8 @@ use crate::delivery::undelivered::Unanswered;
 use crate::limits::{GROUP_DOUBT_TIMEOUT, GROUP_TRY_TIMEOUT};
 
 /// Leases messages from the first of `receives` that has some. Tries them in order, then waits for all of them until
-/// `wait_until`. Returns an empty list if no message arrived.
+/// `wait_until`. Returns an empty list if no message arrived. `is_short`: the wait may not outlast an election. Then the list is empty
+/// only if every broker group has answered.
 ///
 /// # Errors
 /// When no broker group answers. A group without a leader does not block the messages of the others.
@@ -18,12 +19,13 @@ pub async fn receive(
     unanswered: &mut Unanswered,
     receives: &[Receive],
     (wait_until, deadline): (Instant, Instant),
+    is_short: bool,
 ) -> Result<Vec<Delivered>, RequestError> {
     if let [only] = receives {
         return lease(node, unanswered, only, (wait_until, deadline)).await;
     }
     let until = (wait_until, deadline);
-    let found = receive_unless(node, unanswered, receives, until, std::future::pending()).await?;
+    let found = receive_unless(node, unanswered, receives, until, is_short, std::future::pending()).await?;
     Ok(found.unwrap_or_default())
 }
 
@@ -37,6 +39,7 @@ pub async fn receive_unless(
     unanswered: &mut Unanswered,
     receives: &[Receive],
     (wait_until, deadline): (Instant, Instant),
+    is_short: bool,
     changed: impl Future<Output = ()>,
 ) -> Result<Option<Vec<Delivered>>, RequestError> {
     tokio::pin!(changed);
@@ -62,7 +65,7 @@ pub async fn receive_unless(
                     tokio::time::sleep_until(wait_until).await;
                     Ok(None)
                 }
-                _ => first_ready(node, receives, (wait_until, deadline)).await,
+                _ => first_ready(node, receives, (wait_until, deadline), is_short).await,
             }
         };
         let ready = tokio::select! {
@@ -116,11 +119,12 @@ fn note_silence(node: &Node, unanswered: &mut Unanswered, receive: &Receive) {
 }
 
 /// The index of the first receive that has messages, or `None` if none has some by `wait_until`. An election at the end of a poll
-/// is no error: this fails only if no group has a leader that answers by `deadline`.
+/// is no error: this fails only if no group has a leader that answers by `deadline`, or with `needs_all` if one has none.
 async fn first_ready(
     node: &Node,
     receives: &[Receive],
     (wait_until, deadline): (Instant, Instant),
+    needs_all: bool,
 ) -> Result<Option<usize>, RequestError> {
     let wait =
         |(at, receive)| async move { (at, node.messages().wait_ready(receive, wait_until, deadline).await) };
@@ -129,6 +133,7 @@ async fn first_ready(
     while let Some((at, ready)) = waits.next().await {
         match ready {
             Ok(true) => return Ok(Some(at)),
+            Ok(false) if needs_all => {}
             // The wait is over. Groups without a leader would take until the deadline.
             Ok(false) => return Ok(None),
             Err(error) => failure = Some(error),

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::catalog::Catalog;
-use machine::request::{Receipt, Rejection};
+use machine::names::QueueKey;
+use machine::request::{ChangeKind, Receipt, Rejection};
 use machine::settings::RetryPolicy;
 use raft::spans::within;
+use tokio::time::Instant;
+use wire::values::Millis;
 
 use super::offsets::Queue;
 use super::{Client, Consumer};
@@ -26,6 +29,7 @@ pub struct Leased<'a> {
 }
 
 /// The new time of a lease.
+#[derive(Default)]
 pub struct LeaseChange {
     /// The lease ends after this time, from now.
     pub duration: Duration,
@@ -37,6 +41,8 @@ pub struct LeaseChange {
     pub gives_back: bool,
     /// Whether the consumer is known to be still at work on the message.
     pub extends: bool,
+    /// Why the attempt has failed; may be empty.
+    pub reason: String,
 }
 
 impl LeaseChange {
@@ -62,6 +68,7 @@ impl Consumer<'_> {
                 return Err(Fault::BadRequest(why));
             }
         }
+        self.note_worker(None);
         let catalog = self.catalog().await?;
         let call = self.trace("ack", messages);
         let read = self.handles(&catalog);
@@ -89,12 +96,19 @@ impl Consumer<'_> {
         let (node, deadline) = (&self.client.broker.node, self.client.caller.deadline());
         let work = async {
             if change.duration > INVISIBLE_MAX {
-                let why = errors::text!(
-                    "the invisible duration must be between 0 and {} s",
-                    INVISIBLE_MAX.as_secs()
-                );
+                let why = match self.client.caller.is_worker() {
+                    true => errors::text!(
+                        "a lease or a delay must be between 0 and {}",
+                        Millis(INVISIBLE_MAX.as_millis() as u64)
+                    ),
+                    false => errors::text!(
+                        "the invisible duration must be between 0 and {} s",
+                        INVISIBLE_MAX.as_secs()
+                    ),
+                };
                 return Err(Fault::IllegalInvisibleTime(why));
             }
+            self.note_worker(None);
             let catalog = self.catalog().await?;
             let handle = self.handles(&catalog)(message.handle)?;
             let default = RetryPolicy::default();
@@ -104,11 +118,15 @@ impl Consumer<'_> {
             // No retry follows, so a pause would only delay the dead letter.
             let has_failed = is_last && change.gives_back && !change.postpones;
             let lease_ms = if has_failed { 0 } else { change.lease_ms(retry, handle.attempt) };
-            let receipt = match change.postpones {
-                true => node.messages().postpone(handle.receipt, lease_ms, deadline).await?,
-                false if change.extends => node.messages().extend(handle.receipt, lease_ms, deadline).await?,
-                false => node.messages().change_lease(handle.receipt, lease_ms, deadline).await?,
+            let kind = match change.postpones {
+                true => ChangeKind::Postpones,
+                false if change.extends => ChangeKind::Extends,
+                false => ChangeKind::Answers,
             };
+            let receipt = node
+                .messages()
+                .change_lease_as(handle.receipt, lease_ms, kind, &change.reason, deadline)
+                .await?;
             Ok(Handle { receipt, ..handle })
         };
         self.trace("change_lease", &[message]).around(work).await
@@ -121,12 +139,37 @@ impl Consumer<'_> {
     pub async fn dead_letter(&self, message: Leased<'_>) -> Result<(), Fault> {
         let (node, deadline) = (&self.client.broker.node, self.client.caller.deadline());
         let work = async {
-            let group = resolve::known_consumer(node, &self.group, deadline).await?;
-            let receipt = self.handles(&*self.catalog().await?)(message.handle)?.receipt;
-            let queues = resolve::dead_letter_queues(node, &group, &[receipt.group], deadline).await?;
-            Ok(node.messages().dead_letter(receipt, queues[0], deadline).await?)
+            let (receipt, queue) = self.way_to_dead_letters(message, deadline).await?;
+            Ok(node.messages().dead_letter(receipt, queue, deadline).await?)
         };
         self.trace("dead_letter", &[message]).around(work).await
+    }
+
+    /// As [`Consumer::dead_letter`], with the reason of the failure, and only while the lease lasts.
+    ///
+    /// # Errors
+    /// If the lease has ended, or its topic or consumer group was deleted.
+    pub async fn never_retry(&self, message: Leased<'_>, reason: &str) -> Result<(), Fault> {
+        let (node, deadline) = (&self.client.broker.node, self.client.caller.deadline());
+        self.note_worker(None);
+        let work = async {
+            let (receipt, queue) = self.way_to_dead_letters(message, deadline).await?;
+            Ok(node.messages().never_retry(receipt, queue, reason, deadline).await?)
+        };
+        self.trace("dead_letter", &[message]).around(work).await
+    }
+
+    /// The receipt of a message, and the queue of dead letters in its broker group.
+    async fn way_to_dead_letters(
+        &self,
+        message: Leased<'_>,
+        deadline: Instant,
+    ) -> Result<(Receipt, QueueKey), Fault> {
+        let node = &self.client.broker.node;
+        let group = resolve::known_consumer(node, &self.group, deadline).await?;
+        let receipt = self.handles(&*self.catalog().await?)(message.handle)?.receipt;
+        let queues = resolve::dead_letter_queues(node, &group, &[receipt.group], deadline).await?;
+        Ok((receipt, queues[0]))
     }
 
     /// The handle of a message's last lease, for a client that names the message by its offset. It got the message at `got_ms`.
@@ -216,8 +259,7 @@ mod tests {
             duration: Duration::from_millis(ms),
             follows_policy,
             gives_back: true,
-            extends: false,
-            postpones: false,
+            ..LeaseChange::default()
         };
         let levels = RetryPolicy::default();
         assert_eq!([1, 3].map(|attempt| change(5, true).lease_ms(&levels, attempt)), [1_000, 10_000]);

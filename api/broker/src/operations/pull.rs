@@ -149,7 +149,7 @@ async fn within_rate(
     until: (Instant, Instant),
 ) -> Result<Pulled, RequestError> {
     let (catalog, messages, count) = (broker.node.catalog(), broker.node.messages(), pulled.records.len());
-    let limited = consumer_in(&catalog, group).filter(|it| it.settings.max_per_s.is_some() && count > 0);
+    let limited = consumer_in(&catalog, group).filter(|it| it.settings.rate().is_some() && count > 0);
     let Some(consumer) = limited else { return Ok(pulled) };
     let interval_ns = messages.interval_ns(consumer, topic).await;
     let allowed = messages

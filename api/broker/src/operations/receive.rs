@@ -10,6 +10,7 @@ use machine::hash::hash64;
 use machine::request::{Delivered, Isolation, Receive, RequestError, TopicRules};
 use store::record::{MessageRecord, RecordView};
 use tokio::time::{Instant, timeout};
+use wire::limits::WORKER_LEASE_MIN;
 use wire::values::Millis;
 
 use super::{Client, Consumer};
@@ -172,20 +173,27 @@ impl Consumer<'_> {
     async fn poll(&self, request: ReceiveRequest, spans: Option<Deliveries>) -> Result<Received, Fault> {
         let (Client { broker, caller, .. }, client_id) = (&self.client, &*self.client.id);
         let is_strict = request.rules == Rules::Proxy;
+        // Scripts for released versions may rely on the shortest poll when they ask for less.
+        let is_exact =
+            !is_strict || caller.is_own || caller.is_worker() && request.wait == Some(Duration::ZERO);
         let bounds = PollBounds {
-            min: Duration::from_millis(if is_strict { broker.options.limits.long_poll_min_ms } else { 0 }),
+            min: Duration::from_millis(if is_exact { 0 } else { broker.options.limits.long_poll_min_ms }),
             max: Duration::from_millis(broker.options.limits.long_poll_max_ms),
         };
 
         let Polling { wait, deadline } = polling(request.wait, caller.timeout, bounds)?;
+        let is_short =
+            caller.is_worker() && wait < Duration::from_millis(broker.options.limits.long_poll_min_ms);
         let start = Instant::now();
         let (wait_until, deadline) = (start + wait, start + deadline);
-        let invisible = invisible(&request)?;
+        let invisible = invisible(&request, caller.is_worker())?;
         let tags = filter::parse(&request.filter)?;
         let _room = broker.usage.reserve(caller.peer(), LimitedResource::LongPolls, 1)?;
         let most = broker.usage.messages_unread(caller.peer())?;
         self.client.seen();
-        let (topic, consumer) = match self.subscribe(deadline).await? {
+        let subscribed = self.subscribe(deadline).await?;
+        self.note_worker(Some(&request.filter));
+        let (topic, consumer) = match subscribed {
             (topic, Some(consumer)) if !resolve::is_planned(&topic) => (topic, consumer),
             _ => {
                 let created = resolve::created_topic(broker, &self.topic, wait_until);
@@ -229,7 +237,7 @@ impl Consumer<'_> {
                     let whose = (client_id, &topic, &consumer);
                     receive_lite(broker, &mut unanswered, whose, &receives, until).await
                 }
-                _ => groups::receive(&broker.node, &mut unanswered, &receives, until).await,
+                _ => groups::receive(&broker.node, &mut unanswered, &receives, until, is_short).await,
             }
         };
         let delivered = tokio::select! {
@@ -292,14 +300,18 @@ fn polled_queue(request: &ReceiveRequest, topic: &Topic, fifo: bool) -> Option<u
     request.queue.filter(|number| is_single && (*number as usize) < topic.queues.len())
 }
 
-fn invisible(request: &ReceiveRequest) -> Result<Duration, Fault> {
+fn invisible(request: &ReceiveRequest, is_worker: bool) -> Result<Duration, Fault> {
     let Some(asked) = request.lease else { return Ok(AUTO_RENEW_LEASE) };
-    let shortest = if request.rules == Rules::Proxy { INVISIBLE_MIN } else { Duration::from_millis(1) };
+    let (name, shortest) = match request.rules {
+        Rules::Proxy if is_worker => ("lease", WORKER_LEASE_MIN),
+        Rules::Proxy => ("invisible duration", INVISIBLE_MIN),
+        Rules::Broker | Rules::Exported => ("invisible duration", Duration::from_millis(1)),
+    };
     if (shortest..=INVISIBLE_MAX).contains(&asked) {
         return Ok(asked);
     }
     Err(Fault::IllegalInvisibleTime(errors::text!(
-        "the invisible duration is {}; it must be between {} and {}",
+        "the {name} is {}; it must be between {} and {}",
         Millis(asked.as_millis() as u64),
         Millis(shortest.as_millis() as u64),
         Millis(INVISIBLE_MAX.as_millis() as u64)
@@ -337,7 +349,7 @@ async fn receives(
         lone_retries: false,
         isolation: wanted.isolation,
     };
-    let interval_ns = match consumer.settings.max_per_s {
+    let interval_ns = match consumer.settings.rate() {
         None => 0,
         Some(_) => broker.node.messages().interval_ns(consumer, topic).await,
     };
@@ -392,7 +404,7 @@ async fn receive_lite(
         let subscription = broker.clients.lite.of(client_id, topic.id, consumer.id);
         let receives = of_lite_topics(topic, receives, &subscription);
         if let Some(found) =
-            groups::receive_unless(&broker.node, unanswered, &receives, until, changed).await?
+            groups::receive_unless(&broker.node, unanswered, &receives, until, false, changed).await?
         {
             return Ok(found);
         }
@@ -445,12 +457,12 @@ mod tests {
     fn a_lease_lasts_10_seconds_to_12_hours_unless_the_server_renews_it() {
         let with =
             |seconds| ReceiveRequest { lease: Some(Duration::from_secs(seconds)), ..asking(-1, false) };
-        assert_eq!(invisible(&with(10)), Ok(Duration::from_secs(10)));
-        assert_eq!(invisible(&with(43_200)), Ok(Duration::from_secs(43_200)));
+        assert_eq!(invisible(&with(10), false), Ok(Duration::from_secs(10)));
+        assert_eq!(invisible(&with(43_200), false), Ok(Duration::from_secs(43_200)));
         for bad in [with(9), with(43_201), asking(-1, false)] {
-            assert!(matches!(invisible(&bad), Err(Fault::IllegalInvisibleTime(_))));
+            assert!(matches!(invisible(&bad, false), Err(Fault::IllegalInvisibleTime(_))));
         }
-        assert_eq!(invisible(&asking(-1, true)), Ok(Duration::from_secs(60)));
+        assert_eq!(invisible(&asking(-1, true), false), Ok(Duration::from_secs(60)));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::{Client, Consumer};
 use crate::access::permission::{self, RequiredPermission};
-use crate::delivery::filter;
+use crate::delivery::filter::{self, Expression};
 use crate::limits::RELEASE_TIMEOUT;
 use crate::session::command::Done;
 use crate::session::lite::Change;
@@ -75,6 +75,19 @@ fn permissions(role: &ClientRole) -> Vec<RequiredPermission<'_>> {
 }
 
 impl Consumer<'_> {
+    /// Lists a worker as a client of the consumer group, if it receives with this `filter`. Other requests keep it listed.
+    pub(super) fn note_worker(&self, filter: Option<&Expression>) {
+        let Client { broker, caller, id } = &self.client;
+        if caller.is_worker() {
+            broker.clients.sessions.reads(
+                (&**id, caller.language),
+                (&self.group, &self.topic),
+                filter,
+                Instant::now(),
+            );
+        }
+    }
+
     /// Changes the lite topics that the client reads, on all nodes. `start` applies to those that its group has not read yet.
     ///
     /// # Errors

@@ -5,6 +5,7 @@ pub mod clients;
 pub mod command;
 pub mod lite;
 mod pending;
+mod reads;
 pub mod registry;
 pub mod report;
 mod transaction_checks;

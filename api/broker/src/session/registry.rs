@@ -10,11 +10,12 @@ use tokio::time::Instant;
 
 use crate::Fault;
 use crate::access::known_user::KnownUser;
-use crate::caller::ClientFacts;
+use crate::caller::{ClientFacts, ClientLanguage};
 use crate::connections::usage::{LimitedResource, Reservation, ResourceUsage};
 use crate::delivery::filter::Expression;
 use crate::limits::{SESSION_EXPIRY, SESSION_LOST_EXPIRY, SESSION_PLACE_BYTES, SESSIONS_MAX};
 use crate::session::command::ToClient;
+use crate::session::reads::Reads;
 use crate::session::report::{ClientReport, ClientType};
 
 /// The role of a client, from its settings. A client may change its role.
@@ -34,12 +35,12 @@ pub struct ClientRole {
 }
 
 impl ClientRole {
-    /// The places of a session with this role.
-    fn places(&self) -> usize {
+    /// The places of a session with this role and these reads.
+    fn places(&self, reads: &Reads) -> usize {
         let filters = self.filters.iter().flat_map(|(topic, filter)| [topic, &filter.text]);
         let bytes: usize =
             self.topics.iter().chain(filters).map(|text| size_of::<String>() + text.len()).sum();
-        1 + bytes / SESSION_PLACE_BYTES
+        1 + (bytes + reads.bytes()) / SESSION_PLACE_BYTES
     }
 }
 
@@ -50,6 +51,7 @@ pub type CommandSender = mpsc::Sender<ToClient>;
 struct Session {
     facts: ClientFacts,
     role: ClientRole,
+    reads: Reads,
     /// Counts for the address of its first request.
     places: Reservation,
     /// Open telemetry streams, the newest last.
@@ -67,6 +69,47 @@ impl Session {
         let silent = now.saturating_duration_since(self.seen);
         let lost = self.streamed && self.streams.is_empty();
         silent >= SESSION_EXPIRY || (lost && silent >= SESSION_LOST_EXPIRY)
+    }
+
+    fn kind(&self) -> ClientType {
+        match self.role.kind {
+            ClientType::Unspecified if !self.reads.is_empty() => ClientType::SimpleConsumer,
+            kind => kind,
+        }
+    }
+
+    /// Returns whether there is room.
+    fn resize(&mut self) -> bool {
+        self.places.resize(self.role.places(&self.reads))
+    }
+
+    /// One report for its role, and one for each other consumer group that it reads as a worker. `wanted`: by the consumer group.
+    fn reports(&self, client_id: &str, wanted: impl Fn(&str) -> bool) -> Vec<ClientReport> {
+        let filter =
+            |(topic, filter): (&String, &Expression)| (topic.clone(), (filter.kind(), filter.text.clone()));
+        let report = |group: &String, kind: ClientType| ClientReport {
+            client_id: client_id.to_owned(),
+            language: self.facts.language.name().to_owned(),
+            version: self.facts.version.clone(),
+            address: self.facts.address.clone(),
+            is_direct: self.facts.is_direct,
+            kind: kind as i32,
+            group: group.clone(),
+            ..ClientReport::default()
+        };
+        let ClientRole { kind, group, topics, filters, .. } = &self.role;
+        let own = (*kind == self.kind() && wanted(group)).then(|| ClientReport {
+            topics: topics.clone(),
+            filters: filters.iter().map(filter).collect(),
+            ..report(group, *kind)
+        });
+        let others = self.reads.groups().filter(|(other, _)| *other != group && wanted(other));
+        let others = others.map(|(other, read)| {
+            let filters: BTreeMap<_, _> = read.map(filter).collect();
+            let topics = filters.keys().cloned().collect();
+            ClientReport { topics, filters, is_worker: true, ..report(other, ClientType::SimpleConsumer) }
+        });
+        own.into_iter().chain(others).collect()
     }
 }
 
@@ -105,6 +148,7 @@ impl Registry {
         let session = Session {
             facts,
             role: ClientRole::default(),
+            reads: Reads::default(),
             places,
             streams: Vec::new(),
             streamed: false,
@@ -112,6 +156,28 @@ impl Registry {
             is_gone: false,
         };
         sessions.insert(client_id.to_owned(), session);
+    }
+
+    /// Records a request of a worker about a topic. `filter`: that of a receive; other requests only keep it listed. Without room it is
+    /// served, but not listed for this topic.
+    pub(crate) fn reads(
+        &self,
+        (client_id, language): (&str, ClientLanguage),
+        (group, topic): (&str, &str),
+        filter: Option<&Expression>,
+        now: Instant,
+    ) {
+        let mut sessions = self.lock();
+        let Some(session) = sessions.get_mut(client_id).filter(|session| !session.is_gone) else { return };
+        // Another program may have taken over the id: that of an HTTP worker is often only its address.
+        (session.seen, session.facts.language) = (now, language);
+        let known = session.reads.refresh(group, topic, now);
+        if let Some(filter) = filter.filter(|filter| known != Some(*filter))
+            && !(session.reads.insert(group, topic, (filter.clone(), now)) && session.resize())
+        {
+            session.reads.remove(group, topic);
+            session.resize();
+        }
     }
 
     /// Records an open telemetry stream; `commands` sends to it.
@@ -166,7 +232,7 @@ impl Registry {
     /// [`RequestError::Overloaded`] if its topics and filters have no room; the role is then unchanged.
     pub(crate) fn set_role(&self, client_id: &str, role: ClientRole) -> Result<(), Fault> {
         if let Some(session) = self.lock().get_mut(client_id) {
-            if !session.places.resize(role.places()) {
+            if !session.places.resize(role.places(&session.reads)) {
                 return Err(RequestError::Overloaded(LimitedResource::Sessions.exhausted()).into());
             }
             session.role = role;
@@ -182,7 +248,7 @@ impl Registry {
     /// The number of clients by type. Types without clients are left out.
     pub fn counts(&self) -> Vec<(ClientType, u64)> {
         let mut counts: BTreeMap<ClientType, u64> = BTreeMap::new();
-        present(&self.lock()).for_each(|(_, it)| *counts.entry(it.role.kind).or_default() += 1);
+        present(&self.lock()).for_each(|(_, it)| *counts.entry(it.kind()).or_default() += 1);
         counts.into_iter().collect()
     }
 
@@ -194,6 +260,11 @@ impl Registry {
     /// Removes the clients that have been silent for too long, and returns their ids.
     pub(crate) fn expire(&self, now: Instant) -> Vec<String> {
         let mut sessions = self.lock();
+        for session in sessions.values_mut() {
+            if session.reads.expire(now) {
+                session.resize();
+            }
+        }
         let over = sessions.iter_mut().filter(|(_, session)| !session.is_gone && session.is_over(now));
         let gone = over.map(|(client_id, session)| {
             session.is_gone = true;
@@ -214,30 +285,16 @@ impl Registry {
     /// The clients of a consumer group on this node, for other nodes; an empty `group` means all groups. `producers`: include
     /// clients without a consumer group.
     pub fn reports_of(&self, group: &str, producers: bool) -> Vec<ClientReport> {
-        let sessions = self.lock();
-        let of_it = present(&sessions).filter(|(_, session)| match group {
-            "" => producers || !session.role.group.is_empty(),
-            group => session.role.group == group,
-        });
-        let filter =
-            |(topic, filter): (&String, &Expression)| (topic.clone(), (filter.kind(), filter.text.clone()));
-        let reports = of_it.map(|(client_id, session)| ClientReport {
-            client_id: client_id.clone(),
-            language: session.facts.language.name().to_owned(),
-            version: session.facts.version.clone(),
-            address: session.facts.address.clone(),
-            is_direct: session.facts.is_direct,
-            kind: session.role.kind as i32,
-            group: session.role.group.clone(),
-            topics: session.role.topics.clone(),
-            filters: session.role.filters.iter().map(filter).collect(),
-        });
-        reports.collect()
+        let wanted = |other: &str| match group {
+            "" => producers || !other.is_empty(),
+            group => other == group,
+        };
+        present(&self.lock()).flat_map(|(client_id, session)| session.reports(client_id, wanted)).collect()
     }
 
     /// The number of clients whose type matches.
     pub fn count(&self, of_it: impl Fn(ClientType) -> bool) -> usize {
-        present(&self.lock()).filter(|(_, session)| of_it(session.role.kind)).count()
+        present(&self.lock()).filter(|(_, session)| of_it(session.kind())).count()
     }
 
     /// The number of clients.
@@ -343,6 +400,31 @@ mod tests {
         assert_eq!(ids, ["a", "b"]);
         assert_eq!(registry.kind("a"), Some(ClientType::PushConsumer));
         assert!(registry.remove("a") && !registry.remove("a"));
+    }
+
+    #[tokio::test]
+    async fn a_worker_is_listed_for_what_it_has_read_lately_within_a_limit() {
+        let (registry, start, all) = (registry(), Instant::now(), Expression::default());
+        let after = |seconds| start + Duration::from_secs(seconds);
+        let groups = || Vec::from_iter(registry.reports_of("", true).into_iter().map(|it| it.group));
+        registry.seen("a", start, ClientFacts::default);
+        for group in ["g", "h"] {
+            registry.reads(("a", ClientLanguage::Http), (group, "t"), Some(&all), start);
+        }
+        for group in ["h", "never received"] {
+            registry.reads(("a", ClientLanguage::Http), (group, "t"), None, after(60));
+        }
+        assert_eq!(groups(), ["g", "h"]);
+        assert_eq!(registry.counts(), [(ClientType::SimpleConsumer, 1)]);
+        registry.expire(after(120));
+        assert_eq!(groups(), ["h"]);
+        for topic in 0..crate::limits::WORKER_READS_MAX {
+            registry.reads(("a", ClientLanguage::Http), ("h", &topic.to_string()), Some(&all), after(120));
+        }
+        assert_eq!(registry.reports_of("h", false)[0].topics.len(), crate::limits::WORKER_READS_MAX);
+        assert!(registry.usage.held(LimitedResource::Sessions) > 1);
+        assert_eq!(registry.expire(after(240)), ["a"]);
+        assert_eq!(registry.usage.held(LimitedResource::Sessions), 0);
     }
 
     #[tokio::test]

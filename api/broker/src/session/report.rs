@@ -20,6 +20,9 @@ pub struct ClientReport {
     /// Whether it connects from another machine without a gateway. Older versions do not report that.
     #[serde(default)]
     pub is_direct: bool,
+    /// Whether it is known from its receives: see [`crate::Caller::is_worker`]. It has a report for each consumer group.
+    #[serde(default)]
+    pub is_worker: bool,
     /// The number of its [`ClientType`].
     pub kind: i32,
     /// Its consumer group's name in the catalog.
@@ -31,6 +34,11 @@ pub struct ClientReport {
 }
 
 impl ClientReport {
+    /// Equal for the reports of one client from different nodes. Some of those may lack its settings, and so its consumer group.
+    pub fn key(&self) -> (String, String) {
+        (self.client_id.clone(), if self.is_worker { self.group.clone() } else { String::new() })
+    }
+
     /// Its type.
     pub fn client_type(&self) -> ClientType {
         ClientType::numbered(self.kind)

@@ -113,6 +113,23 @@ test("a work queue is created, repaired, consumed with curl, and purged", async 
     await dialog.getByLabel("Delivery rate").fill("50");
     await confirm("Save");
     await expect(fact(page, "Delivery rate")).toHaveText("50 per second");
+    await open(`groups/${group}?do=change`);
+    await dialog.getByLabel("Period").selectOption("60");
+    await confirm("Save");
+    await expect(fact(page, "Delivery rate")).toHaveText("50 per minute");
+  });
+
+  await test.step("a worker is a client, and its reason stands beside the attempt", async () => {
+    const [failing, failers, reason] = [await makeTopic(cluster, {}), unique("failers"), "<b>no route</b>"];
+    const id = await send(cluster, failing, { body: "job" });
+    const { messages } = await cluster.api("POST", `/groups/${failers}/receive`, { topic: failing });
+    await cluster.api("POST", `/groups/${failers}/give-back`, { topic: failing, receipt: messages[0].receipt, retry: false, reason });
+    await open(`groups/${failers}?tab=clients`);
+    await expect(page.getByText("http@127.0.0.1")).toBeVisible();
+    await open(`dead-letters/${failers}`);
+    await expect(letter(id)).toContainText(reason);
+    await letter(id).getByRole("link", { name: id }).click();
+    await expect(page.getByRole("list", { name: "Failed attempts" })).toContainText(reason);
   });
 
   await test.step("the topic is purged", async () => {

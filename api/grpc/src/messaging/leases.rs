@@ -16,6 +16,7 @@ use proto::v2::{
 };
 
 use super::consumer;
+use super::told::{Meaning, Told};
 use crate::convert::status::{ToStatus, of_entries, ok};
 use crate::convert::time;
 use crate::limits::ECHOED_BYTES_MAX;
@@ -51,19 +52,30 @@ pub async fn change(
     broker: &Broker,
     caller: &Caller,
     request: ChangeInvisibleDurationRequest,
+    told: Result<Told, Fault>,
 ) -> Result<ChangeInvisibleDurationResponse, Fault> {
     let changed = async {
         let consumer = consumer(broker, caller, &request.topic, &request.group)?;
-        let kind = consumer.client().kind();
+        let (kind, Told { meaning, reason }) = (consumer.client().kind(), told?);
+        let (extends, postpones) = (meaning == Some(Meaning::Extend), request.suspend());
+        if extends && (postpones || !reason.is_empty()) {
+            return Err(Fault::BadRequest(
+                "an extension of a lease can have neither suspend nor a reason".into(),
+            ));
+        }
         let change = LeaseChange {
-            // The broker refuses a malformed duration as one that is out of range.
-            duration: time::duration(&request.invisible_duration.unwrap_or_default())
-                .unwrap_or(Duration::MAX),
-            follows_policy: ignores_retry_policy(caller.language, kind),
-            postpones: request.suspend(),
+            duration: match meaning {
+                Some(Meaning::Retry) => Duration::ZERO,
+                // The broker refuses a malformed duration as one that is out of range.
+                _ => time::duration(&request.invisible_duration.unwrap_or_default()).unwrap_or(Duration::MAX),
+            },
+            follows_policy: meaning
+                .map_or(ignores_retry_policy(caller.language, kind), |it| it == Meaning::Retry),
+            postpones,
             // The broker renews the leases of a push consumer, so that never extends one.
-            gives_back: kind == ClientType::PushConsumer,
-            extends: false,
+            gives_back: meaning.map_or(kind == ClientType::PushConsumer, |_| !extends),
+            extends,
+            reason,
         };
         let message = Leased { handle: &request.receipt_handle, message_id: &request.message_id };
         consumer.change_lease(message, change).await
@@ -80,14 +92,19 @@ fn ignores_retry_policy(language: ClientLanguage, kind: ClientType) -> bool {
     language == ClientLanguage::Node && kind == ClientType::PushConsumer
 }
 
-/// `ForwardMessageToDeadLetterQueue`, of FIFO push consumers.
+/// `ForwardMessageToDeadLetterQueue`, of FIFO push consumers, and of workers that want no retry.
 pub async fn dead_letter(
     broker: &Broker,
     caller: &Caller,
     request: ForwardMessageToDeadLetterQueueRequest,
+    told: Result<Told, Fault>,
 ) -> Result<ForwardMessageToDeadLetterQueueResponse, Fault> {
     let message = Leased { handle: &request.receipt_handle, message_id: &request.message_id };
-    match consumer(broker, caller, &request.topic, &request.group)?.dead_letter(message).await {
+    let (consumer, reason) = (consumer(broker, caller, &request.topic, &request.group)?, told?.reason);
+    if caller.is_worker() || !reason.is_empty() {
+        return consumer.never_retry(message, &reason).await.map(|()| Default::default());
+    }
+    match consumer.dead_letter(message).await {
         // Clients repeat this call until they get OK, and nothing is left to do for such a message.
         Err(Fault::Request(RequestError::Rejected(
             InvalidReceipt | ConsumerNotFound { .. } | TopicNotFound { .. },

@@ -13,6 +13,7 @@ mod routes;
 pub mod send_message;
 mod sessions;
 mod telemetry;
+mod told;
 mod waiting;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use proto::v2::messaging_service_server::MessagingService;
 use proto::v2::{self, Resource};
 use tonic::{Request, Response, Status, Streaming};
 
+use self::told::Told;
 use crate::caller::split;
 use crate::convert::name::{full_name, named};
 use crate::convert::status::{ToStatus, ok};
@@ -57,7 +59,7 @@ fn consumer<'a>(
 /// Implements the service. The error of a unary method becomes the status of an empty response; a response without a status is OK.
 macro_rules! service {
     (
-        unary { $($method:ident($request:ident) -> $response:ident = $call:path;)* }
+        unary { $($method:ident($request:ident $(, $told:ident = $read:path)?) -> $response:ident = $call:path;)* }
         streams { $($streaming:ident($inbound:ty) -> $stream:ident<$frame:ident>;)* }
     ) => {
         #[tonic::async_trait]
@@ -69,8 +71,9 @@ macro_rules! service {
             }
 
             $(async fn $method(&self, request: Request<v2::$request>) -> Answer<v2::$response> {
+                $(let $told = $read(request.metadata());)?
                 let (caller, request) = split(request);
-                let answered = $call(&self.0, &caller, request).await;
+                let answered = $call(&self.0, &caller, request $(, $told)?).await;
                 let refusal = answered.as_ref().err().map(|fault| fault.status(caller.language));
                 let mut response = answered.unwrap_or_default();
                 response.status.get_or_insert_with(|| refusal.unwrap_or_else(ok));
@@ -92,8 +95,9 @@ service! {
         query_route(QueryRouteRequest) -> QueryRouteResponse = routes::route;
         query_assignment(QueryAssignmentRequest) -> QueryAssignmentResponse = routes::assign;
         ack_message(AckMessageRequest) -> AckMessageResponse = leases::acknowledge;
-        change_invisible_duration(ChangeInvisibleDurationRequest) -> ChangeInvisibleDurationResponse = leases::change;
-        forward_message_to_dead_letter_queue(ForwardMessageToDeadLetterQueueRequest)
+        change_invisible_duration(ChangeInvisibleDurationRequest, told = Told::of)
+            -> ChangeInvisibleDurationResponse = leases::change;
+        forward_message_to_dead_letter_queue(ForwardMessageToDeadLetterQueueRequest, told = Told::of)
             -> ForwardMessageToDeadLetterQueueResponse = leases::dead_letter;
         end_transaction(EndTransactionRequest) -> EndTransactionResponse = waiting::end_transaction;
         recall_message(RecallMessageRequest) -> RecallMessageResponse = waiting::recall;

@@ -74,6 +74,7 @@ pub fn group(name: &str, group: &Group) -> Vec<String> {
     let problems = broken! {
         !(1..=ATTEMPTS_MAX).contains(&attempts) => errors::attempts_count(ATTEMPTS_MAX, attempts),
         rate > DELIVERIES_PER_S_MAX => errors::delivery_rate_high(DELIVERIES_PER_S_MAX, rate),
+        rate > 0 && group.max_rate.is_some() => errors::delivery_rates_differ(),
     };
     let policy = group.retry.clone().map(|policy| match policy.exponential {
         Some(admin::ExponentialRetry { initial_ms, max_ms, multiplier_percent }) => {
@@ -199,6 +200,7 @@ fn level(work: &Work) -> FeatureLevel {
         }
         _ => (false, false),
     };
+    let has_period = matches!(work, Work::CreateGroup(after) | Work::UpdateGroup { after, .. } if after.max_rate.is_some());
     let needs = [
         (change.mentions_compaction(), FeatureLevel::COMPACTION),
         (matches!(work, Work::Subscribe(_)), FeatureLevel::PULL_SUBSCRIPTIONS),
@@ -206,6 +208,7 @@ fn level(work: &Work) -> FeatureLevel {
         (change.read_only.is_some(), FeatureLevel::READ_ONLY),
         (limits_rate || change != change.before_work_queues(), FeatureLevel::WORK_QUEUES),
         (isolates, FeatureLevel::ISOLATED_RETRIES),
+        (has_period, FeatureLevel::RATE_PERIODS),
         (changes_lite(work), FeatureLevel::TYPE_FENCES),
     ];
     needs.into_iter().filter_map(|(is_needed, level)| is_needed.then_some(level)).max().unwrap_or_default()

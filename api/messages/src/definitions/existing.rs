@@ -25,6 +25,7 @@ pub fn compare_group(asked: &admin::CreateGroupRequest, found: Option<&admin::Gr
         retry,
         in_flight_max,
         max_per_s,
+        max_rate,
         isolate_retries,
         if_not_exists: _,
     } = asked.clone();
@@ -36,6 +37,7 @@ pub fn compare_group(asked: &admin::CreateGroupRequest, found: Option<&admin::Gr
         retry,
         in_flight_max,
         max_per_s,
+        max_rate,
         isolate_retries,
         ..found.clone()
     };

@@ -194,6 +194,7 @@ mod tests {
             paused: true,
             in_flight_max: 7,
             max_per_s: 8,
+            max_rate: None,
             isolate_retries: true,
         };
         let rule = admin::AccessRule {
@@ -209,9 +210,11 @@ mod tests {
             created_unix_ms: 1,
             rules: vec![rule],
         };
+        let max_rate = Some(admin::DeliveryRate { count: 100, period_s: 60 });
+        let slow = Group::of(admin::Group { max_per_s: 2, max_rate, ..group.clone() });
         Definitions {
             topics: [("shop%orders|1".to_owned(), Topic::of(topic))].into(),
-            groups: [("billing".to_owned(), Group::of(group))].into(),
+            groups: [("billing".to_owned(), Group::of(group)), ("slow".to_owned(), slow)].into(),
             users: [("first.last".to_owned(), User::of(user).unwrap())].into(),
             ..Definitions::default()
         }

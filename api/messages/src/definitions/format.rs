@@ -22,6 +22,7 @@ use crate::group::From as Start;
 use crate::limits::{
     ATTEMPTS_DEFAULT, DEFINITIONS_COMMAS_MAX, DEFINITIONS_ENTRIES_MAX, DEFINITIONS_PIECE_BYTES,
 };
+use crate::rate;
 use crate::settings::{self, Keep, Retry};
 use crate::topic::TopicKind;
 
@@ -180,6 +181,7 @@ texts! {
     DurationOrZeroText(u64): "1h", settings::duration_or_zero_ms;
     BrokerGroupText(u32): "g1", settings::broker_group;
     RetryText(Retry): "1s,5s,10s", str::parse;
+    RateText(admin::DeliveryRate): "100/m", rate::parse;
     StartText(Start): "first", start;
     ActionText(Action): "publish", action;
     NameText(String): "NAME", name;
@@ -289,19 +291,26 @@ pub struct GroupEntry {
     retry: Option<RetryText>,
     in_flight_max: Option<u64>,
     max_per_second: Option<NonZeroU32>,
+    max_rate: Option<RateText>,
     isolate_retries: Option<bool>,
     paused: Option<bool>,
 }
 
 impl GroupEntry {
     pub fn group(self) -> Group {
+        let (max_per_second, max_rate) = match (self.max_per_second, self.max_rate.map(|it| it.0)) {
+            (None, max_rate) => rate::fields(max_rate),
+            // With both, the check reports a problem.
+            (Some(count), max_rate) => (Some(count.get()), max_rate),
+        };
         Group {
             fifo: self.fifo.unwrap_or(false),
             from: self.from.map_or(Start::First, |it| it.0),
             max_attempts: self.max_attempts.unwrap_or(ATTEMPTS_DEFAULT),
             retry: Some(self.retry.map_or(Retry::Levels, |it| it.0).wire()),
             in_flight_max: self.in_flight_max.unwrap_or(0),
-            max_per_second: self.max_per_second.map_or(0, NonZeroU32::get),
+            max_per_second: max_per_second.unwrap_or(0),
+            max_rate,
             isolate_retries: self.isolate_retries.unwrap_or(false),
             paused: self.paused,
         }

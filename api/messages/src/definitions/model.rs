@@ -14,6 +14,7 @@ use wire::moment::print_unix_ms;
 
 use super::secrets::SecretSource;
 use crate::group::From as Start;
+use crate::rate;
 use crate::settings::{retry, topic_settings};
 
 /// Settings by their keys, as a file has them. A setting without a value is absent.
@@ -96,6 +97,8 @@ pub struct Group {
     pub in_flight_max: u64,
     /// 0: unlimited.
     pub max_per_second: u32,
+    /// Instead of that, a rate with a longer period.
+    pub max_rate: Option<admin::DeliveryRate>,
     pub isolate_retries: bool,
     /// A switch: without a value it stays as it is.
     pub paused: Option<bool>,
@@ -104,6 +107,7 @@ pub struct Group {
 impl Group {
     pub fn of(group: admin::Group) -> Group {
         let start = group.start_from();
+        let (max_per_s, max_rate) = rate::fields(rate::of(&group));
         let admin::Group {
             fifo,
             max_attempts,
@@ -111,7 +115,8 @@ impl Group {
             retry,
             paused,
             in_flight_max,
-            max_per_s,
+            max_per_s: _,
+            max_rate: _,
             isolate_retries,
             start_from: _,
             name: _,
@@ -131,7 +136,8 @@ impl Group {
             max_attempts,
             retry,
             in_flight_max,
-            max_per_second: max_per_s,
+            max_per_second: max_per_s.unwrap_or(0),
+            max_rate,
             isolate_retries,
             paused,
         }
@@ -150,6 +156,7 @@ impl Group {
             retry: policy,
             in_flight_max,
             max_per_second,
+            max_rate,
             isolate_retries,
             paused,
         } = self;
@@ -161,7 +168,7 @@ impl Group {
         with_values(json!({
             "fifo": fifo, "from": from, "max_attempts": max_attempts, "retry": retry(policy.as_ref()),
             "in_flight_max": in_flight_max, "max_per_second": max_per_second, "paused": paused,
-            "isolate_retries": isolate_retries,
+            "isolate_retries": isolate_retries, "max_rate": max_rate.map(rate::print),
         }))
     }
 }

@@ -192,6 +192,7 @@ async fn create_group(broker: &Broker, name: String, group: &Group) -> Result<()
         retry: group.retry.clone(),
         in_flight_max: group.in_flight_max,
         max_per_s: group.max_per_second,
+        max_rate: group.max_rate,
         isolate_retries: group.isolate_retries,
     };
     let created = Group::of(ask!(broker.create_group(request))?.group.unwrap_or_default());
@@ -204,13 +205,15 @@ async fn create_group(broker: &Broker, name: String, group: &Group) -> Result<()
 }
 
 async fn update_group(broker: &Broker, name: String, before: &Group, after: &Group) -> Result<(), Failure> {
+    let changes_rate = (before.max_per_second, before.max_rate) != (after.max_per_second, after.max_rate);
     let request = admin::UpdateGroupRequest {
         name,
         max_attempts: Some(after.max_attempts),
         retry: after.retry.clone(),
         paused: after.paused.filter(|_| before.paused != after.paused),
         in_flight_max: Some(after.in_flight_max),
-        max_per_s: (before.max_per_second != after.max_per_second).then_some(after.max_per_second),
+        max_per_s: changes_rate.then_some(after.max_per_second),
+        max_rate: after.max_rate.filter(|_| changes_rate),
         isolate_retries: (before.isolate_retries != after.isolate_retries).then_some(after.isolate_retries),
     };
     let found = Group::of(ask!(broker.update_group(request))?.group.unwrap_or_default());

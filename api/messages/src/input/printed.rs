@@ -17,6 +17,7 @@ const DESCRIBING: &[&str] = &[
     "dead_letter_offset",
     "dead_letter_queue",
     "dead_lettered_unix_ms",
+    "failures",
     "given_up",
     "given_up_unix_ms",
     "handled_unix_ms",

@@ -115,7 +115,7 @@ pub async fn examine(broker: &Broker) -> Result<Vec<Finding>, Failure> {
     let clients = broker.headers.request(admin::ListClientsRequest::default(), ADMIN_TIMEOUT);
     match broker.admin().list_clients(clients).await {
         Err(status) if status.code() == tonic::Code::Unimplemented => {}
-        answer => findings.extend(failover::finding(&status, &broker.answer(answer)?.clients)),
+        answer => findings.extend(failover::findings(&status, &broker.answer(answer)?.clients)),
     }
     let served = status.nodes.iter().filter(|node| node.alive).map(|node| async move {
         certificate::finding(&format!("{} ({})", node.name, node.id), &node.grpc).await

@@ -90,7 +90,8 @@ async fn join(
     // Before the consumer group is created: it would stay if this client is refused.
     if !handler.members.has(name) && handler.group(name).await.members.is_empty() {
         let others = clients_of(broker, name, deadline).await;
-        if let Some(other) = others.first() {
+        // Workers stay listed after their end, and cannot say that they leave. Their next receive is refused instead.
+        if let Some(other) = others.iter().find(|other| !other.is_worker) {
             return Err(Refusal::Error(
                 Code::NoPermission,
                 format!(

@@ -68,7 +68,8 @@ pub async fn commit(handler: &Handler, caller: &Caller, fields: &Fields) -> Resu
 /// Refuses clients that read for a consumer group with gRPC consumers. Those that send heartbeats are refused there; this finds
 /// the others.
 pub fn check_protocol(handler: &Handler, group: &str) -> Result<(), Refusal> {
-    if handler.members.has(group) || handler.broker.clients.sessions.reports_of(group, false).is_empty() {
+    let sessions = &handler.broker.clients.sessions;
+    if handler.members.has(group) || sessions.reports_of(group, false).iter().all(|it| it.is_worker) {
         return Ok(());
     }
     let why = format!("consumer group {group} has consumers of RocketMQ 5: use another consumer group");

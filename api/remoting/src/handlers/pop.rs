@@ -143,13 +143,7 @@ pub async fn acknowledge(handler: &Handler, caller: &Caller, fields: &Fields) ->
 pub async fn change_lease(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
     let consumer = offsets::consumer(handler, caller, fields)?;
     let (handle, lease_ms) = (handle(&consumer, fields).await?, number(fields, "invisibleTime")?);
-    let change = LeaseChange {
-        duration: Duration::from_millis(lease_ms),
-        follows_policy: false,
-        postpones: false,
-        gives_back: false,
-        extends: false,
-    };
+    let change = LeaseChange { duration: Duration::from_millis(lease_ms), ..LeaseChange::default() };
     consumer.change_lease(Leased { handle: &handle, message_id: "" }, change).await?;
     Ok(leased(clock::now_ms(), lease_ms))
 }

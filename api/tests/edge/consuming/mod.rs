@@ -14,3 +14,4 @@ mod retries;
 mod stuck;
 mod subscriptions;
 mod waiting;
+mod workers;

@@ -12,7 +12,7 @@ use super::encode::{
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
     RELOCATE_HEADER_BYTES, ReceiveCommand, Verdict, abandon, acknowledge_runs, batch, commit, compact,
-    drop_timers, lite, mirror, resent, short_publish, spread, tier, type_fence, waiting, work_queue,
+    drop_timers, failure, lite, mirror, resent, short_publish, spread, tier, type_fence, waiting, work_queue,
 };
 use crate::catalog::StartFrom;
 use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
@@ -185,11 +185,13 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
                 _ => return None,
             },
             is_exact: kind == Kind::ExactChange,
+            reason: if kind == Kind::ExactChange { failure::reason(&mut reader)? } else { String::new() },
         },
         Kind::DeadLetter | Kind::LateDeadLetter => Command::DeadLetter {
             lease: lease(&mut reader)?,
             dead_letters: queue(&mut reader)?,
             late: kind == Kind::LateDeadLetter,
+            reason: if kind == Kind::DeadLetter { failure::reason(&mut reader)? } else { String::new() },
         },
         Kind::Abandon => abandon::payload(&mut reader)?,
         Kind::NoteResent => resent::payload(&mut reader)?,

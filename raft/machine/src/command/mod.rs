@@ -13,6 +13,7 @@ mod decode;
 mod drop_timers;
 mod encode;
 mod error;
+mod failure;
 mod frame;
 mod handover;
 mod kind;
@@ -44,6 +45,7 @@ pub use encode::{
     encode_subscribe, encode_trim, publish_bytes,
 };
 pub use error::CommandError;
+pub use failure::{encode_failure, encode_last_failure};
 pub use frame::FrameBuilder;
 pub use handover::{Due, TakeOver, encode_mirror_no_cursor, encode_mirror_start, encode_take_over};
 pub(crate) use kind::Kind;
@@ -241,6 +243,8 @@ pub enum Command {
         kind: crate::request::ChangeKind,
         /// Whether only an equal change counts as a repeat of it: see [`encode_exact_change`].
         is_exact: bool,
+        /// Why the attempt has failed; may be empty.
+        reason: String,
     },
     /// Moves a leased message to the dead letters.
     DeadLetter {
@@ -250,6 +254,8 @@ pub enum Command {
         dead_letters: QueueKey,
         /// Whether to move it even if the lease has ended.
         late: bool,
+        /// Why the attempt has failed; may be empty.
+        reason: String,
     },
     /// Moves a message to the dead letters that no client has leased.
     Abandon(Abandoned),

@@ -37,6 +37,7 @@ impl<T: TableStore> Machine<T> {
         lease: &LeaseRef,
         dead_letters: QueueKey,
         late: bool,
+        reason: String,
     ) -> Result<Outcome, MachineFailure> {
         let invalid = Ok(Outcome::Rejected(Rejection::InvalidReceipt));
         if let Some(rejected) = self.topic_is_gone(dead_letters.topic) {
@@ -67,7 +68,8 @@ impl<T: TableStore> Machine<T> {
         self.free(key.consumer);
         self.wake(key.queue);
         if let Some((entry, _)) = entry {
-            self.add_dead_letter(key, offset, (entry, slot.attempt), dead_letters);
+            self.note_failure(key, offset, slot.attempt, reason)?;
+            self.add_dead_letter(key, offset, (entry, slot.attempt), dead_letters)?;
         }
         Ok(Outcome::Done)
     }
@@ -88,7 +90,7 @@ impl<T: TableStore> Machine<T> {
             return Ok(Outcome::Rejected(Rejection::Invalid("the message was deleted".into())));
         };
         let key = CursorKey { consumer, queue };
-        let at = self.add_dead_letter(key, offset.0, (entry, attempts), dead_letters);
+        let at = self.add_dead_letter(key, offset.0, (entry, attempts), dead_letters)?;
         self.dedup.put(dead_letters, MessageLocation::Queued(QueueOffset(at)), id, window);
         Ok(Outcome::Done)
     }
@@ -101,7 +103,7 @@ impl<T: TableStore> Machine<T> {
         offset: u64,
         (entry, attempts): (Entry, u16),
         dead_letters: QueueKey,
-    ) -> u64 {
+    ) -> Result<u64, MachineFailure> {
         self.journal.note(JournalEventKind::DeadLettered, key, offset, (attempts, 0, 0));
         let at = self.append_pinned(dead_letters, entry);
         let row = DeadLetterRow {
@@ -117,7 +119,8 @@ impl<T: TableStore> Machine<T> {
         self.dead_letters.insert((dead_letters, at), row);
         let (from, to) = ((key.queue, offset), (dead_letters, at));
         self.effects.dead_lettered.push(DeadLettered { consumer: key.consumer, from, to });
-        at
+        self.pass_on_failures((key, offset), to)?;
+        Ok(at)
     }
 
     /// Sends dead letters again, to the end of their original queues. Each one is sent only once, even if the command

@@ -3,6 +3,7 @@
 use store::tables::TableStore;
 
 use super::cursor::{Cursor, CursorKey};
+use super::isolation::is_unanswered;
 use super::receive;
 use crate::Machine;
 use crate::catalog::StartFrom;
@@ -61,7 +62,7 @@ impl Cursor {
                 client: slot.client,
                 attempt: slot.attempt,
                 until_ms: slot.until_ms,
-                changed: slot.revision > 0,
+                changed: !is_unanswered(&slot),
                 renewed: slot.renew_until_ms > 0,
                 repeatable: receive::is_repeatable(&slot, now_ms),
             },

@@ -6,12 +6,12 @@ use store::tables::consumers::journal::JournalEventKind;
 
 use super::acknowledge::LeaseStatus;
 use super::cursor::CursorKey;
-use crate::Machine;
 use crate::command::LeaseRef;
 use crate::hash::hash64;
 use crate::limits::RENEWAL_MS_MAX;
 use crate::outcome::Outcome;
 use crate::request::{ChangeKind, Rejection};
+use crate::{Machine, MachineFailure};
 
 /// The revision after a change: a hash of the change, so the lease itself tells which request has changed it. Its lowest two bits have
 /// the kind of the change. Never 0, and low enough for a later change that counts up.
@@ -34,7 +34,8 @@ impl<T: TableStore> Machine<T> {
         invisible_ms: u64,
         kind: ChangeKind,
         is_exact: bool,
-    ) -> Outcome {
+        reason: String,
+    ) -> Result<Outcome, MachineFailure> {
         let revision = match is_exact {
             true => exact_revision(lease.revision, invisible_ms, kind),
             false => lease.revision.saturating_add(1),
@@ -42,7 +43,7 @@ impl<T: TableStore> Machine<T> {
         let log_time_ms = self.progress.log_time_ms();
         let key = lease.cursor();
         let invalid = Outcome::Rejected(Rejection::InvalidReceipt);
-        let Some(cursor) = self.cursors.get_mut(&key) else { return invalid };
+        let Some(cursor) = self.cursors.get_mut(&key) else { return Ok(invalid) };
         let is_first = cursor.status_of(lease, log_time_ms) == LeaseStatus::Leased;
         if !is_first {
             let slot = cursor.unacked.get(lease.offset.0);
@@ -51,9 +52,10 @@ impl<T: TableStore> Machine<T> {
             });
             // An exact repeat is done again: a worker that extends with one receipt twice relies on the second answer.
             if !is_repeat || !is_exact {
-                return if is_repeat { Outcome::Changed { revision } } else { invalid };
+                return Ok(if is_repeat { Outcome::Changed { revision } } else { invalid });
             }
         }
+        let attempt = cursor.unacked.at(lease.offset.0).attempt;
         cursor.change(lease.offset.0, |slot| {
             slot.revision = revision;
             slot.until_ms = log_time_ms.saturating_add(invisible_ms);
@@ -67,7 +69,10 @@ impl<T: TableStore> Machine<T> {
         self.changed_cursors.insert(key);
         self.free(key.consumer);
         self.wake(key.queue);
-        Outcome::Changed { revision }
+        if is_first {
+            self.note_failure(key, lease.offset.0, attempt, reason)?;
+        }
+        Ok(Outcome::Changed { revision })
     }
 
     /// Ends all leases of a client now.

@@ -5,6 +5,7 @@ pub(crate) mod acknowledged_window;
 pub(crate) mod cursor;
 pub(crate) mod dead_letter;
 pub(crate) mod delivery;
+pub(crate) mod failures;
 pub(crate) mod fifo;
 pub(crate) mod flow;
 pub(crate) mod isolation;

@@ -61,7 +61,7 @@ impl<T: TableStore> Machine<T> {
         let erased: Vec<_> = retried.take_while(|(retried, _)| *retried < erased_below).collect();
         for (retried, slot) in erased {
             if let Some((entry, _)) = self.queues.entry(self.progress.tables(), queue, retried)? {
-                self.add_dead_letter(key, retried, (entry, slot.attempt), dead_letters);
+                self.add_dead_letter(key, retried, (entry, slot.attempt), dead_letters)?;
             }
         }
         let outcome = self.set_offset(consumer, queue, OffsetTarget::Offset(offset))?;

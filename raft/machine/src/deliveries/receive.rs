@@ -197,7 +197,7 @@ impl<T: TableStore> Machine<T> {
             }
         }
         for (offset, exhausted) in exhausted {
-            self.add_dead_letter(key, offset, exhausted, dead_letters);
+            self.add_dead_letter(key, offset, exhausted, dead_letters)?;
         }
         Ok(())
     }

@@ -89,12 +89,21 @@ impl<T: TableStore> MetaMachine<T> {
                 continue;
             };
             let Some(before) = mirror.followed.groups.insert(name.clone(), new.clone()) else { continue };
-            let GroupSettings { retry, paused, in_flight_max, max_per_s, isolate_retries, pop_topics: _ } =
-                &mut group.settings;
+            let mut rate = group.settings.rate();
+            follow(&mut rate, &before.settings.rate(), &new.settings.rate());
+            group.settings.set_rate(rate);
+            let GroupSettings {
+                retry,
+                paused,
+                in_flight_max,
+                isolate_retries,
+                max_per_s: _,
+                max_rate: _,
+                pop_topics: _,
+            } = &mut group.settings;
             follow(retry, &before.settings.retry, &new.settings.retry);
             follow(paused, &before.settings.paused, &new.settings.paused);
             follow(in_flight_max, &before.settings.in_flight_max, &new.settings.in_flight_max);
-            follow(max_per_s, &before.settings.max_per_s, &new.settings.max_per_s);
             follow(isolate_retries, &before.settings.isolate_retries, &new.settings.isolate_retries);
             follow(&mut group.max_attempts, &before.max_attempts, &new.max_attempts);
             follow(&mut group.start, &before.start, &new.start);

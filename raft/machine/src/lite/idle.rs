@@ -118,6 +118,7 @@ impl<T: TableStore> Machine<T> {
             RetainedRow::delete(numbers, offset, batch);
             self.pinned.remove(entry.position, PinOwner::Retained { queue: numbers, offset });
         }
+        self.trim_failures(queue, u64::MAX)?;
         // Pins of its records are removed when the leader tries to relocate them.
         self.queues.remove(self.progress.durability.tables(), queue, &mut self.progress.batch)?;
         self.lite.remove(queue.topic, name_hash, &mut self.progress.batch);

@@ -93,6 +93,8 @@ impl<T: TableStore> Machine<T> {
         for offset in gone.intersection(&unacked) {
             self.retain_unacked(queue, *offset)?;
         }
+        let removed = gone.range(range.clone()).filter(|offset| !unacked.contains(*offset));
+        self.delete_failures(queue, &removed.copied().collect())?;
         let before: usize = blocks.iter().map(|block| block.messages_from(first).count()).sum();
         let merged = self.merge(queue, &blocks, &gone);
         let after: usize = merged.iter().map(|block| block.entries.len()).sum();

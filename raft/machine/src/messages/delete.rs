@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use store::tables::consumers::cursor::CursorRow;
 use store::tables::consumers::dead_letter::DeadLetterRow;
+use store::tables::consumers::failures::FailuresRow;
 use store::tables::consumers::lease::delete_rows;
 use store::tables::queues::compaction::KeyedMessage;
 use store::tables::queues::deleted::Deleted;
@@ -70,6 +71,8 @@ impl<T: TableStore> Machine<T> {
         self.queues.delete_topic(topic, self.progress.batch());
         self.dead_letters.retain(|(queue, _), _| queue.topic != topic);
         DeadLetterRow::delete_topic(topic.0, self.progress.batch());
+        self.failures.retain(|key, _| key.queue.0 != topic.0);
+        FailuresRow::delete_topic(topic.0, self.progress.batch());
         self.delete_keys(topic);
         if self.is_compacted(topic)? {
             self.compacted.remove(&topic);

@@ -38,6 +38,10 @@ impl<T: TableStore> Machine<T> {
             self.free(key.consumer);
         }
         self.release_retained(queue, ..);
+        if first == before {
+            // Then the trim does nothing, but retained messages may have gone.
+            self.trim_failures(queue, first)?;
+        }
         self.trim(queue, first)?;
         Ok(Outcome::Purged { messages: queued + retained, delayed: self.timers.count_in(queue) })
     }

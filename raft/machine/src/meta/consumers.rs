@@ -7,7 +7,7 @@ use crate::catalog::{ConsumerGroup, DEAD_LETTERS_PREFIX, Mapping, Topic, TopicTy
 use crate::meta::machine::MetaMachine;
 use crate::names::{ConsumerGroupId, TopicId};
 use crate::request::{NewConsumerGroup, Rejection};
-use crate::settings::{GroupChange, GroupSettings, TopicSettings};
+use crate::settings::{GroupChange, GroupSettings, Rate, TopicSettings};
 
 impl<T: TableStore> MetaMachine<T> {
     pub(crate) fn update_consumer(
@@ -124,11 +124,6 @@ fn check_consumer(max_attempts: u16, settings: &GroupSettings) -> Result<(), Rej
             "the consumer group pops too many topics: set some of them to PULL".into(),
         ));
     }
-    if let Some(rate) = settings.max_per_s.filter(|rate| *rate > crate::limits::DELIVERIES_PER_S_MAX) {
-        return Err(Rejection::Invalid(errors::delivery_rate_high(
-            crate::limits::DELIVERIES_PER_S_MAX,
-            rate,
-        )));
-    }
+    settings.rate().map_or(Ok(()), Rate::check).map_err(Rejection::Invalid)?;
     settings.retry.check().map_err(Rejection::Invalid)
 }

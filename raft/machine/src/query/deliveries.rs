@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::QueuePlace;
-use crate::names::ConsumerGroupId;
+use crate::names::{ConsumerGroupId, QueueKey};
 
 /// The state of a message for a consumer group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub enum Delivery {
         attempt: u16,
         /// The end of the lease, in milliseconds since 1970.
         until_ms: u64,
-        /// Whether the client changed the end of the lease.
+        /// Whether the client changed the end of the lease, other than by an extension.
         changed: bool,
         /// Whether the leader renews the lease while the client is online.
         renewed: bool,
@@ -119,4 +119,26 @@ pub struct JournalFound {
     pub since_ms: Option<u64>,
     /// Whether a limit ended the scan early.
     pub cut: bool,
+}
+
+/// A message whose failures are wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailuresOf {
+    /// Its queue.
+    pub queue: QueueKey,
+    /// Its offset.
+    pub offset: u64,
+    /// The consumer group in which it has failed. `None`: it is a dead letter, and those that made it one are wanted.
+    pub consumer: Option<ConsumerGroupId>,
+}
+
+/// A failed attempt for which the worker gave a reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// The number of the attempt.
+    pub attempt: u16,
+    /// Log time, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// The worker's text. It can have any character.
+    pub reason: String,
 }

@@ -5,9 +5,9 @@ use machine::catalog::StartFrom;
 use machine::command::{
     Abandoned, Commit, CompactCommand, LetterAction, OffsetTarget, Outdated, Verdict, encode_abandon,
     encode_acknowledge, encode_acknowledge_and_publish, encode_allow_deliveries, encode_change_lease,
-    encode_commit, encode_compact, encode_dead_letter, encode_delete_consumer, encode_delete_subscription,
-    encode_delete_topic, encode_end_transaction, encode_exact_change, encode_expire_lite,
-    encode_handle_dead_letters, encode_late_dead_letter, encode_note_checks, encode_postpone, encode_publish,
+    encode_commit, encode_compact, encode_delete_consumer, encode_delete_subscription, encode_delete_topic,
+    encode_end_transaction, encode_expire_lite, encode_failure, encode_handle_dead_letters,
+    encode_last_failure, encode_late_dead_letter, encode_note_checks, encode_postpone, encode_publish,
     encode_publish_all, encode_purge, encode_recall, encode_receive, encode_receive_with_verdicts,
     encode_release_client, encode_release_due, encode_renew_leases, encode_resend, encode_set_back,
     encode_set_offset, encode_short_publish_in, encode_shorten_leases, encode_subscribe, encode_trim,
@@ -31,6 +31,7 @@ pub fn queue(words: &Words) -> QueueKey {
 pub fn command(line: &str) -> Bytes {
     let words = Words::of(line.split_whitespace());
     let consumer = ConsumerGroupId(words.number("c", 1) as u32);
+    let reason = words.text("reason").unwrap_or_default();
     match words.plain[0].as_str() {
         "publish" => encode_publish(&publish(&words)),
         "batch" => encode_publish_all(&inner_messages(&words, queue(&words))),
@@ -95,12 +96,12 @@ pub fn command(line: &str) -> Bytes {
                 "postpone" => machine::request::ChangeKind::Postpones,
                 _ => machine::request::ChangeKind::Extends,
             };
-            encode_exact_change(&receipts(&words)[0], words.time_ms("invisible", 0), kind)
+            encode_failure(&receipts(&words)[0], words.time_ms("invisible", 0), kind, reason)
         }
         "change" => encode_change_lease(&receipts(&words)[0], words.time_ms("invisible", 0)),
         "postpone" => encode_postpone(&receipts(&words)[0], words.time_ms("invisible", 0)),
         "bury-late" => encode_late_dead_letter(&receipts(&words)[0], dead_letters(&words)),
-        "bury" => encode_dead_letter(&receipts(&words)[0], dead_letters(&words)),
+        "bury" => encode_last_failure(&receipts(&words)[0], dead_letters(&words), reason),
         "abandon" => encode_abandon(&Abandoned {
             consumer,
             queue: queue(&words),

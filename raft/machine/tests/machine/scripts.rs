@@ -12,6 +12,7 @@ use machine::command::{encode_drop_timers, encode_raise_floor};
 use machine::hash::{hash64, hash128};
 use machine::names::{ConsumerGroupId, QueueKey, TopicId};
 use machine::outcome::Outcome;
+use machine::query::FailuresOf;
 use machine::request::{Handling, MessageLocation, Published, Receive, ResendResult};
 use machine::{AppliedFrame, StateMachine};
 use store::tables::{MemoryTables, RowKind};
@@ -241,6 +242,17 @@ impl Script {
                 let state = self.rig.machine.queue_state(queue(&words), Some(consumer));
                 let (messages, lag, unread) = (state.messages(), state.lag(), state.unread());
                 let _ = writeln!(answers, "messages={messages} lag={lag} unread={unread}");
+            }
+            // `c=0`: those that made the message a dead letter.
+            "failures" => {
+                let consumer = Some(ConsumerGroupId(words.number("c", 1) as u32)).filter(|it| it.0 > 0);
+                let of = FailuresOf { queue: queue(&words), offset: words.number("offset", 0), consumer };
+                let found = self.rig.machine.failures(&[of]).unwrap().remove(0);
+                let each =
+                    found.iter().map(|it| format!("{} at {}: {}", it.attempt, seconds(it.at_ms), it.reason));
+                let (each, rows) =
+                    (each.collect::<Vec<_>>().join(", "), rows(&self.tables, RowKind::Failures));
+                let _ = writeln!(answers, "[{each}] rows={rows}");
             }
             "journal" => self.journal(&words, answers),
             "unfinished" => {

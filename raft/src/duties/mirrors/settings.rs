@@ -8,7 +8,7 @@ use machine::features::FeatureLevel;
 use machine::handover::{Cause, Followed, FollowedGroup, FollowedTopic, LeftBehind};
 use machine::mirror::{Mirror, Original};
 use machine::request::{NewConsumerGroup, RequestError};
-use machine::settings::TopicSettings;
+use machine::settings::{Rate, TopicSettings};
 use tokio::time::Instant;
 
 use super::source::{Retentions, SourceFacts};
@@ -20,6 +20,11 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Removes the settings that the nodes of this cluster may not know. [`differences`] reports those of topics.
 pub(super) fn within_level(facts: &mut SourceFacts, level: FeatureLevel) {
+    if level < FeatureLevel::RATE_PERIODS {
+        for settings in facts.groups.iter_mut().map(|group| &mut group.settings) {
+            settings.max_per_s = settings.max_rate.take().map(Rate::per_s).or(settings.max_per_s);
+        }
+    }
     if level < FeatureLevel::WORK_QUEUES {
         facts.topics.iter_mut().for_each(|topic| topic.settings = topic.settings.before_work_queues());
         facts.groups.iter_mut().for_each(|group| group.settings.max_per_s = None);

@@ -4,6 +4,7 @@ pub mod acknowledged;
 pub mod cursor;
 pub mod dead_letter;
 pub mod deleted_subscription;
+pub mod failures;
 pub mod journal;
 pub mod lease;
 pub mod lite;

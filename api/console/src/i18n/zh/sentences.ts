@@ -37,6 +37,8 @@ const sentences: Readonly<Record<string, string>> = {
   log_time_ran_ahead: "其日志时间比系统时钟快 {span}：延时消息会提前投递，重试不会到来",
   set_log_time: "请用 `ledgermq cluster log-time` 比较各时间。系统时钟有误时请校正；若系统时钟正确，请执行 `ledgermq cluster log-time --set`",
   clients_without_gateway: "其他机器上的客户端未经网关连接（{count} 个，例如 {address}）：节点所在机器失联时，它们的发送会失败或停顿一分钟",
+  workers_over_http: "其他机器上的工作进程通过 HTTP 调用节点（{count} 个，例如 {address}）：节点所在机器失联时，没有超时和备用节点的工作进程会停顿",
+  give_workers_nodes: "请为每个工作进程设置超时，并配置多个节点或一个检查 `/readyz` 的负载均衡器。然后让它像 LedgerMQ 自己的客户端一样发送请求头 `x-ledgermq-worker: 1`",
   run_a_gateway: "请在每个应用旁运行 `ledgermq gateway`，并让其客户端连接该网关",
   wall_clocks_differ: "节点 {high} 的系统时钟比节点 {low} 快 {span}：请先校正各机器的时钟",
   log_time_node_silent: "节点 {id}（{name}）没有应答，它会带回旧的时间：请启动它，或用 `ledgermq cluster remove-node {node}` 将其移除",
@@ -108,6 +110,7 @@ const sentences: Readonly<Record<string, string>> = {
   stuck_no_consumer: "{group} 没有消费者读取 {topic}。有 {messages} 条消息在等待，最早的一条存储于 {since_unix_ms}。",
   stuck_no_consumer_growing: "{group} 没有消费者读取 {topic}。有 {messages} 条消息在等待，最早的一条存储于 {since_unix_ms}；最近 {minutes} 分钟内增加了 {grown} 条。",
   stuck_slow: "{group} 的消费速度跟不上 {topic} 的生产速度。有 {messages} 条消息在等待，最早的一条存储于 {since_unix_ms}；最近 {minutes} 分钟内增加了 {grown} 条。",
+  stuck_rate_in_period: "{group} 每 {period} 最多收到 {rate} 条消息，而消息到达得更快。{topic} 有 {messages} 条消息在等待，最早的一条存储于 {since_unix_ms}。",
   stuck_rate: "{group} 每秒最多收到 {rate} 条消息，而消息到达得更快。{topic} 有 {messages} 条消息在等待，最早的一条存储于 {since_unix_ms}。",
   stuck_unreadable: "{topic} 的消费者可能在等待无法从对象存储读取的旧消息：{reason}。",
   stuck_object_store: "对象存储故障，{group} 可能须等待 {topic} 的旧消息：{reason}。有 {messages} 条消息在等待，最早的一条存储于 {since_unix_ms}。",
@@ -150,6 +153,7 @@ const sentences: Readonly<Record<string, string>> = {
   not_subscribed: "{group} 没有已知的客户端订阅 Lite 主题 {lite_topic}。",
   behind_spread: "要等 {group} 处理完消息组重新分布之前发送的消息：`ledgermq topic describe {topic}`。",
   ready_again: "第 {attempt} 次投递后于 {since_unix_ms} 退回，将交给下一个来取的客户端。",
+  ready_at_rate_in_period: "已就绪，但 {group} 每 {period} 最多收到 {rate} 条消息。其队列中排在前面的消息：{before} 条。",
   ready_at_rate: "已就绪，但 {group} 每秒最多收到 {rate} 条消息。其队列中排在前面的消息：{before} 条。",
   ready: "已就绪：下一次接收即可取得。其队列中排在前面的消息：{before} 条。",
   leased: "客户端 {client} 已取得（第 {attempt} 次），租约至 {until_unix_ms}；尚未确认。",
@@ -336,6 +340,8 @@ const sentences: Readonly<Record<string, string>> = {
   timer_missing: "主题 {topic} 中没有定时 Key 为 {key} 的延时消息：它已到期、已取消，或从未发送",
   timer_key_invalid: "定时 Key 的长度须为 1 到 {most} 字节，且其消息不能发往轻量队列",
   purge_refused: "主题 {name} 是镜像副本或轻量类型，无法清空：请改为删除该主题",
+  delivery_period: "投递速率的周期须为 1 到 {most} 秒，不能是 {period} 秒",
+  delivery_rates_differ: "max_rate 和每秒速率是同一设置的两种写法：请只提供其中一个",
   delivery_rate_high: "投递速率最高为每秒 {most} 条消息，不能是 {rate} 条",
 };
 

@@ -6,10 +6,13 @@ import { useText } from "../../i18n";
 import { absolute, Time } from "../../time";
 import { Badge, Body, Button, Dialog, Empty, Foreign, Link, Table, TopicLink, type Column, type Selection } from "../../ui";
 import { Keys } from "../messages/Results";
+import { Failures } from "../parts/Failures";
 import { previewOf } from "../parts/preview";
 import { PreviewText } from "../parts/PreviewText";
 
 export const placeKey = (letter: { queue: number; offset: number }): string => `${letter.queue}/${letter.offset}`;
+
+const lastReason = (letter: DeadLetter): string => letter.failures.at(-1)?.reason ?? "";
 
 /** One page of dead letters. */
 export function Letters(props: {
@@ -32,6 +35,7 @@ export function Letters(props: {
     ...(props.withState ? [{ key: "state", title: t.state, cell: (l: DeadLetter) => <State letter={l} />, value: (l: DeadLetter) => l.resent_unix_ms, text: () => "" }] : []),
     { key: "topic", title: t.topic, cell: (l) => <Origin letter={l} />, value: (l) => l.topic },
     { key: "attempts", title: t.attempts, cell: (l) => number(l.attempts), value: (l) => l.attempts, text: () => "", end: true },
+    ...(props.letters.some(lastReason) ? [{ key: "reason", title: t.lastReason, cell: (l: DeadLetter) => <Foreign text={lastReason(l)} max={160} />, value: lastReason }] : []),
     { key: "tag", title: t.tagKeys, cell: (l) => <Keys keys={l.tag ? [l.tag, ...l.keys] : l.keys} />, text: (l) => [l.tag, ...l.keys].join(" ") },
     {
       key: "actions",
@@ -60,6 +64,7 @@ export function Letters(props: {
       {opened && (
         <Dialog title={t.body} wide onClose={() => open(null)}>
           <p class="mono">{opened.message_id}</p>
+          <Failures failures={opened.failures} />
           <Body base64={opened.body} gzip={opened.gzip} name={opened.message_id} />
         </Dialog>
       )}

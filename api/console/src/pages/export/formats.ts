@@ -55,6 +55,7 @@ function cellsOf(message: Exported): Record<string, Cell> {
   const isCut = text === null ? message.body.length * 2 > CELL_CHARACTERS : text.length > CELL_CHARACTERS;
   return {
     ...Object.fromEntries(facts),
+    ...(message.failures && { failures: message.failures.length > 0 ? JSON.stringify(message.failures) : null }),
     tag: message.tag,
     keys: message.keys.join(" "),
     message_group: message.message_group,

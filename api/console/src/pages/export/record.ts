@@ -1,5 +1,5 @@
 // A message as it is written to a file. The fields are those of `ledgermq dlq export`, which `ledgermq send --from-file` reads.
-import type { DeadLetter, FoundMessage } from "../../api/types";
+import type { DeadLetter, FailedAttempt, FoundMessage } from "../../api/types";
 import { limits } from "../../session";
 import { decodeBase64, unpack } from "../../ui";
 
@@ -7,6 +7,8 @@ import { decodeBase64, unpack } from "../../ui";
 export interface Exported {
   /** Its id, place and times. A send uses only the due time, the priority, the lite topic and the trace context. */
   facts: Record<string, string | number | boolean | null>;
+  /** Only a dead letter has them. */
+  failures?: readonly FailedAttempt[];
   tag: string;
   keys: readonly string[];
   message_group: string | null;
@@ -49,7 +51,7 @@ export async function ofDeadLetter(letter: DeadLetter): Promise<Exported> {
     trace_context: letter.trace_context ?? null,
     handled_unix_ms: state === "open" ? null : letter.resent_unix_ms,
   };
-  return { facts, ...(await contentOf(letter)), body_truncated: false };
+  return { facts, failures: letter.failures, ...(await contentOf(letter)), body_truncated: false };
 }
 
 /** The parts that the producer chose. A body is unpacked only if its client compressed it: an application may send a gzip file. */

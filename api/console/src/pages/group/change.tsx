@@ -6,6 +6,7 @@ import { useText } from "../../i18n";
 import { limits } from "../../session";
 import { Dialog, Form, NumberField, toast } from "../../ui";
 import { attemptsWrong, limitWrong } from "../groups/numbers";
+import { rateDraft, RateFields, rateOf } from "../groups/RateFields";
 import { retryDraft, retryErrors, retryOf } from "../groups/retry";
 import { RetryFields } from "../groups/RetryFields";
 
@@ -17,18 +18,18 @@ export function ChangeGroup(props: { group: Group; onClose: () => void; onDone: 
   const [before] = useState(props.group);
   const [attempts, setAttempts] = useState<number | null>(before.max_attempts);
   const [inFlight, setInFlight] = useState<number | null>(before.in_flight_max || null);
-  const [rate, setRate] = useState<number | null>(before.max_per_s || null);
+  const [rate, setRate] = useState(rateDraft(before));
   const [retry, setRetry] = useState(() => retryDraft(before.retry));
   const [tried, setTried] = useState(false);
   const wrongRetry = retryErrors(retry, tt.retry);
 
   const submit = async () => {
     setTried(true);
-    if (attemptsWrong(attempts) || limitWrong(inFlight) || limitWrong(rate) || Object.values(wrongRetry).some(Boolean)) return false;
+    if (attemptsWrong(attempts) || limitWrong(inFlight) || limitWrong(rate.count) || Object.values(wrongRetry).some(Boolean)) return false;
     const change: UpdateGroupRequest = {};
     if (attempts !== null && attempts !== before.max_attempts) change.max_attempts = attempts;
     if ((inFlight ?? 0) !== before.in_flight_max) change.in_flight_max = inFlight ?? 0;
-    if ((rate ?? 0) !== before.max_per_s) change.max_per_s = rate ?? 0;
+    if (JSON.stringify(rateOf(rate)) !== JSON.stringify(rateOf(rateDraft(before)))) change.max_rate = rateOf(rate);
     const policy = retryOf(retry);
     if (policy && JSON.stringify(policy) !== JSON.stringify(retryOf(retryDraft(before.retry)))) change.retry = policy;
     if (Object.keys(change).length === 0) throw new Error(t.group.nothingChanged);
@@ -59,8 +60,8 @@ export function ChangeGroup(props: { group: Group; onClose: () => void; onDone: 
             hint={tt.inFlightHint}
             error={tried && limitWrong(inFlight) ? tt.limitWrong : ""}
           />
-          <NumberField label={tt.rateLabel} min={0} value={rate} onChange={setRate} hint={tt.rateHint} error={tried && limitWrong(rate) ? tt.limitWrong : ""} />
         </div>
+        <RateFields draft={rate} onChange={setRate} error={tried && limitWrong(rate.count) ? tt.limitWrong : ""} />
         <RetryFields draft={retry} onChange={setRetry} errors={tried ? wrongRetry : null} modes={["levels", "exponential"]} />
       </Form>
     </Dialog>

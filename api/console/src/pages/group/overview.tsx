@@ -21,7 +21,7 @@ export function GroupOverview(props: { group: Group; lags: Loaded<ListLagsRespon
   const { group } = props;
   const [doing, act] = useQueryState("do");
   // A pause and a delivery rate are causes.
-  const deps = [group.name, group.paused, group.max_per_s];
+  const deps = [group.name, group.paused, group.max_rate?.count, group.max_rate?.period_s];
   const stuck = useLoad((signal) => observe.stuck({ group: group.name, limit: STUCK_LIMIT }, signal), deps, STUCK_EVERY_MS);
   const change = <Button need="operate" onClick={() => act("change")}>{t.change}</Button>;
   return (
@@ -107,7 +107,7 @@ function Settings(props: { group: Group }): VNode {
         [g.order, group.fifo ? t.groups.fifo : t.groups.unordered],
         [g.attempts, number(group.max_attempts)],
         [g.inFlightMax, group.in_flight_max > 0 ? number(group.in_flight_max) : g.noBound],
-        [t.groups.rateLabel, group.max_per_s > 0 ? t.topics.settings.perSecond(number(group.max_per_s)) : g.noBound],
+        [t.groups.rateLabel, group.max_rate ? t.groups.rate(number(group.max_rate.count), t.groups.per(group.max_rate.period_s)) : g.noBound],
         [g.start, group.start_from === "START_FROM_TIME" ? <Time ms={group.start_unix_ms} /> : start],
         [g.created, <Time ms={group.created_unix_ms} />],
         [g.id, String(group.id)],

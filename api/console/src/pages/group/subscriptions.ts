@@ -32,6 +32,8 @@ export function consistencyOf(clients: readonly Client[]): Consistency {
     const found = new Map<string, Faction>();
     for (const client of told) {
       const subscription = client.subscriptions.find((s) => s.topic === topic) ?? null;
+      // Workers of one consumer group may read different topics.
+      if (!subscription && client.worker) continue;
       const key = subscription ? meaning(subscription) : "";
       const faction = found.get(key);
       if (faction) faction.clients.push(client.client_id);

@@ -8,6 +8,7 @@ import { defaults, limits } from "../../session";
 import { CheckField, Dialog, Form, NumberField, SelectField, TextField, TimeField, toast } from "../../ui";
 import { isName } from "../parts/names";
 import { attemptsWrong, limitWrong } from "./numbers";
+import { rateDraft, RateFields, rateOf } from "./RateFields";
 import { retryDraft, retryErrors, retryOf } from "./retry";
 import { RetryFields } from "./RetryFields";
 
@@ -21,7 +22,7 @@ export function CreateGroup(props: { onClose: () => void }): VNode {
   const [fifo, setFifo] = useState(false);
   const [attempts, setAttempts] = useState<number | null>(null);
   const [inFlight, setInFlight] = useState<number | null>(null);
-  const [rate, setRate] = useState<number | null>(null);
+  const [rate, setRate] = useState(rateDraft(null));
   const [start, setStart] = useState<StartFrom>(() => STARTS.find((start) => start === defaults().start_from) ?? "START_FROM_FIRST");
   const [time, setTime] = useState<number | null>(null);
   const [retry, setRetry] = useState(retryDraft(null));
@@ -32,7 +33,7 @@ export function CreateGroup(props: { onClose: () => void }): VNode {
     name: !name ? t.ui.fillIn : isName(name, most.group_name_bytes) ? "" : tt.nameWrong(most.group_name_bytes),
     attempts: attempts !== null && attemptsWrong(attempts) ? tt.attemptsWrong(most.attempts) : "",
     inFlight: limitWrong(inFlight) ? tt.limitWrong : "",
-    rate: limitWrong(rate) ? tt.limitWrong : "",
+    rate: limitWrong(rate.count) ? tt.limitWrong : "",
     time: start === "START_FROM_TIME" && time === null ? t.ui.fillIn : "",
   };
   const wrongRetry = retryErrors(retry, tt.retry);
@@ -49,7 +50,7 @@ export function CreateGroup(props: { onClose: () => void }): VNode {
       if_not_exists: ifNotExists,
       retry: retryOf(retry),
       in_flight_max: inFlight ?? 0,
-      max_per_s: rate ?? 0,
+      max_rate: rateOf(rate),
     });
     toast.done(tt.created(name));
     return true;
@@ -82,8 +83,8 @@ export function CreateGroup(props: { onClose: () => void }): VNode {
             error={tried ? wrong.attempts : ""}
           />
           <NumberField label={tt.inFlightLabel} min={1} value={inFlight} onChange={setInFlight} hint={tt.inFlightHint} error={tried ? wrong.inFlight : ""} />
-          <NumberField label={tt.rateLabel} min={1} value={rate} onChange={setRate} hint={tt.rateHint} error={tried ? wrong.rate : ""} />
         </div>
+        <RateFields draft={rate} onChange={setRate} error={tried ? wrong.rate : ""} />
         <RetryFields draft={retry} onChange={setRetry} errors={tried ? wrongRetry : null} modes={["default", "levels", "exponential"]} />
         <CheckField label={tt.ifNotExists} hint={tt.ifNotExistsHint} value={ifNotExists} onChange={setIfNotExists} />
       </Form>

@@ -5,6 +5,7 @@ import { useText } from "../../i18n";
 import { useNodeName } from "../../session";
 import { Time, useClock } from "../../time";
 import { Button, Foreign, GroupLink, Icon, type Tone } from "../../ui";
+import { REASON_MAX } from "../parts/Failures";
 
 /** The history of one copy of a message: how it was stored, and then its deliveries to each consumer group. */
 export function Story(props: { traced: TracedMessage; alone: boolean }): VNode | null {
@@ -107,10 +108,12 @@ function Event(props: { event: DeliveryEvent; last: boolean }): VNode {
   const until = event.until_unix_ms ?? 0;
   const over = useClock((now) => until > 0 && until < now);
   const titles: Record<string, string> = t.events;
+  const what = event.reason && event.what === "changed" ? "given_back" : event.what;
   return (
-    <Moment ms={event.unix_ms} title={titles[event.what] ?? event.what} tone={TONES[event.what] ?? "neutral"}>
+    <Moment ms={event.unix_ms} title={titles[what] ?? what} tone={TONES[what] ?? "neutral"}>
       {event.client && <>{t.client} <Foreign text={event.client} max={120} /> </>}
       {event.attempt > 0 && <span class="muted">· {t.attempt(event.attempt)} </span>}
+      {event.reason && <span>· <Foreign text={event.reason} max={REASON_MAX} /> </span>}
       {until > 0 && <span>· {over && last ? t.ranOut : t.until} <Time ms={until} show={last ? "both" : "absolute"} /></span>}
     </Moment>
   );

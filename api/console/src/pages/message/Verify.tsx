@@ -18,7 +18,11 @@ export function Verify(props: { id: string; message: FoundMessage; group: string
       <h3>{t.verify}</h3>
       <p class="muted">{t.verifyLead}</p>
       <Await of={clients}>
-        {(list) => (list.length === 0 ? <p>{t.verifyNobody(props.group)}</p> : <VerifyForm key={props.group} {...props} clients={list} />)}
+        {(list) => {
+          const asked = list.filter((client) => !client.worker);
+          if (asked.length > 0) return <VerifyForm key={props.group} {...props} clients={asked} />;
+          return <p>{list.length === 0 ? t.verifyNobody(props.group) : t.verifyWorkers}</p>;
+        }}
       </Await>
     </section>
   );

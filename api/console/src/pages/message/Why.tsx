@@ -8,6 +8,7 @@ import { useSay } from "../../said";
 import { setQuery, useQueryState } from "../../router";
 import { Time } from "../../time";
 import { Await, Badge, Button, Card, Empty, Facts, Foreign, Form } from "../../ui";
+import { Failures } from "../parts/Failures";
 import { GroupField } from "../parts/names";
 import { ADVICE, TONES, Advice } from "./Advice";
 import { Verify } from "./Verify";
@@ -84,6 +85,7 @@ function Reason(props: { answer: ExplainDeliveryResponse; message: FoundMessage;
       </h3>
       <p class="prose"><Foreign text={say(answer.localized, answer.sentence)} max={2_000} /></p>
       <ReasonFacts answer={answer} />
+      <Failures failures={answer.failures} />
       {known && <Advice answer={answer} message={message} group={group} />}
       <p><Button size="small" onClick={props.onAgain} busy={props.busy}>{t.askAgain}</Button></p>
     </div>

@@ -47,7 +47,7 @@ export function ClientTable(props: {
       name={props.name}
       rows={props.clients}
       columns={columns}
-      rowKey={(c) => c.client_id}
+      rowKey={(c) => `${c.client_id} ${c.group}`}
       sort="client"
       filter={props.clients.length > 10}
       cards

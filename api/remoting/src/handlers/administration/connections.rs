@@ -47,6 +47,8 @@ impl Connection {
     fn of_newer(report: &ClientReport) -> Connection {
         let language = match report.language.as_str() {
             "node" => "NODE_JS".to_owned(),
+            // The tools know a fixed list of languages.
+            "ledgermq" => "OTHER".to_owned(),
             other => other.to_uppercase(),
         };
         Connection {

@@ -196,6 +196,7 @@ async fn apply(call: &Call<'_>, asked: GroupConfig) -> Result<(), Refusal> {
             paused,
             in_flight_max: None,
             max_per_s: None,
+            max_rate: None,
             isolate_retries: None,
         };
         service.update_group(call.request(change)).await?;

@@ -1,11 +1,13 @@
 //! The routes of producers and consumers.
 
 mod batches;
+mod failures;
 mod giving_back;
 mod limits;
 mod permissions;
 mod refusals;
 mod steps;
+mod workers;
 mod working;
 
 use std::sync::Arc;
@@ -35,7 +37,10 @@ impl Scene {
     }
 
     async fn start_with(change: impl FnOnce(&mut EdgeOptions)) -> Scene {
-        let server = Server::start_with(1, change).await;
+        Scene::at(Server::start_with(1, change).await).await
+    }
+
+    async fn at(server: Server) -> Scene {
         for topic in ["jobs", "results"] {
             server.topic(topic, TopicType::Mixed, 1).await;
         }

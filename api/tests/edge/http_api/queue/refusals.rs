@@ -45,7 +45,7 @@ const BODIES: &[(&str, &str, &str)] = &[
     (RECEIVE, "{}", "missing field `topic`"),
     (RECEIVE, r#"{"topic": "jobs", "max": 0}"#, "at least 1"),
     (RECEIVE, r#"{"topic": "jobs", "lease": 30}"#, "with its unit"),
-    (RECEIVE, r#"{"topic": "jobs", "lease": "1s"}"#, "between 10s and 12h"),
+    (RECEIVE, r#"{"topic": "jobs", "lease": "999ms"}"#, "the lease is 999ms; it must be between 1s and 12h"),
     (RECEIVE, r#"{"topic": "jobs", "attempt_id": ""}"#, "attempt_id is empty"),
     (RECEIVE, r#"{"topic": "jobs", "tags": "a", "sql": "a = 1"}"#, "either tags or sql"),
     (RECEIVE, r#"{"topic": "chats"}"#, "gRPC client"),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::HeaderMap;
+use broker::caller::ClientLanguage;
 use broker::connections::Peer;
 use broker::connections::usage::{AddressUsage, LimitedResource, Reservation};
 use broker::{Broker, Caller, Fault};
@@ -59,7 +60,7 @@ impl Call {
         let peer = connection.join(&broker)?;
         let _request = broker.usage.reserve(Some(&peer), LimitedResource::Requests, 1)?;
         let room = RequestRoom::new(&broker, &peer.holder, headers)?;
-        let Caller { trace, .. } = grpc::caller::of_headers(headers, None);
+        let Caller { trace, is_own, .. } = grpc::caller::of_headers(headers, None);
         let client_id = headers.get(CLIENT_ID).and_then(|id| str::from_utf8(id.as_bytes()).ok());
         let client_id = client_id.unwrap_or_default().to_owned();
         let shares_id = client_id.is_empty();
@@ -71,7 +72,9 @@ impl Call {
         // The time limit of a receive follows from its wait.
         let timeout = (route != Route::Receive).then_some(QUEUE_CALL_TIMEOUT);
         let holder = peer.holder.clone();
-        let caller = Caller { client_id, trace, timeout, peer: Some(peer), ..caller(&asking) };
+        let language = if is_own { ClientLanguage::Own } else { ClientLanguage::Http };
+        let caller =
+            Caller { client_id, language, is_own, trace, timeout, peer: Some(peer), ..caller(&asking) };
         Ok(Call { broker, caller, shares_id, holder, room, _request })
     }
 

@@ -5,10 +5,11 @@ use std::time::Duration;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use broker::operations::leases::{LeaseChange, Leased};
+use machine::features::FeatureLevel;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::call::Call;
+use super::call::{Call, invalid};
 use super::duration::WithUnit;
 use crate::api::error::{ApiError, answer_each};
 
@@ -38,6 +39,8 @@ pub struct GiveBack {
     delay: Option<WithUnit>,
     #[serde(default)]
     postpone: bool,
+    retry: Option<bool>,
+    reason: Option<String>,
 }
 
 /// The result for one receipt.
@@ -62,13 +65,7 @@ pub async fn acknowledge(call: &Call, group: &str, request: Acknowledge) -> Resu
 /// `POST /groups/{group}/extend`
 pub async fn extend(call: &Call, group: &str, request: Extend) -> Result<Response, ApiError> {
     let consumer = call.broker.consumer(&call.caller, request.topic.into(), group.into())?;
-    let change = LeaseChange {
-        duration: request.lease.0,
-        follows_policy: false,
-        postpones: false,
-        gives_back: false,
-        extends: true,
-    };
+    let change = LeaseChange { duration: request.lease.0, extends: true, ..LeaseChange::default() };
     let handle = consumer.change_lease(leased(&request.receipt), change).await?;
     Ok(Json(json!({ "receipt": handle.encode() })).into_response())
 }
@@ -76,15 +73,33 @@ pub async fn extend(call: &Call, group: &str, request: Extend) -> Result<Respons
 /// `POST /groups/{group}/give-back`. No client library applies the retry policy for these consumers, so the broker does.
 pub async fn give_back(call: &Call, group: &str, request: GiveBack) -> Result<Response, ApiError> {
     let consumer = call.broker.consumer(&call.caller, request.topic.into(), group.into())?;
-    let change = LeaseChange {
-        duration: request.delay.map_or(Duration::ZERO, |delay| delay.0),
-        follows_policy: request.delay.is_none(),
-        postpones: request.postpone,
-        gives_back: true,
-        extends: false,
-    };
-    consumer.change_lease(leased(&request.receipt), change).await?;
-    Ok(Json(json!({})).into_response())
+    let (message, reason) = (leased(&request.receipt), request.reason.unwrap_or_default());
+    let level = call.broker.node.catalog().feature_level;
+    let is_dropped = !reason.is_empty() && level < FeatureLevel::FAILURE_REASONS;
+    if request.retry == Some(false) {
+        if request.delay.is_some() || request.postpone {
+            return Err(invalid("with \"retry\": false no delivery follows: leave out delay and postpone"));
+        }
+        consumer.never_retry(message, &reason).await?;
+    } else {
+        let change = LeaseChange {
+            duration: request.delay.map_or(Duration::ZERO, |delay| delay.0),
+            follows_policy: request.delay.is_none(),
+            postpones: request.postpone,
+            gives_back: true,
+            extends: false,
+            reason,
+        };
+        consumer.change_lease(message, change).await?;
+    }
+    let mut answer = json!({});
+    if is_dropped {
+        let needed = FeatureLevel::FAILURE_REASONS;
+        answer["warning"] = json!(format!(
+            "the reason is not stored: that needs feature level {needed}, and the cluster is at {level}"
+        ));
+    }
+    Ok(Json(answer).into_response())
 }
 
 /// Only traces use the message id, and they find the delivery by the receipt.

@@ -136,8 +136,8 @@ fn receive() -> Value {
     let fields = json!({
         "topic": text("The topic."),
         "max": { "type": "integer", "minimum": 1, "maximum": u32::MAX, "default": 1, "description": max },
-        "lease": duration("The time of the leases: 10s to 12h. Default: 30s."),
-        "wait": duration("How long to wait for a message, within the node's limits for long polls. Default: the longest."),
+        "lease": duration("The time of the leases: 1s to 12h. Default: 30s."),
+        "wait": duration("How long to wait for a message: 0s for not at all, or within the node's limits for long polls. Default: the longest."),
         "tags": text("Only messages with one of these tags, separated by ||."),
         "sql": text("Only messages whose properties match this SQL92 filter."),
         "attempt_id": text("A receive that repeats it gets the same messages again."),
@@ -218,13 +218,18 @@ fn give_back() -> Value {
         "receipt": text("Names the lease."),
         "delay": duration("The time until the next delivery: at most 12h. Default: the pause of the retry policy."),
         "postpone": { "type": "boolean", "description": "The next delivery counts as the same attempt." },
+        "retry": { "type": "boolean", "description": "With false the message becomes a dead letter at once. Default: true." },
+        "reason": text("Why the attempt has failed, for people. The first 1024 bytes are kept."),
     });
-    let summary = "Ends a lease without an acknowledgement, so that the message is delivered again.";
+    let summary = "Ends a lease without an acknowledgement, so that the message is delivered again, or becomes a dead letter.";
     operation(
         "GiveBackMessage",
         summary,
         GROUP,
         object(&["topic", "receipt"], fields),
-        object(&[], json!({})),
+        object(
+            &[],
+            json!({ "warning": text("Says that the feature level is too low to store the reason. Otherwise absent.") }),
+        ),
     )
 }

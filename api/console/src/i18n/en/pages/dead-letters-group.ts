@@ -25,6 +25,7 @@ const deadLettersGroup = {
   topic: "From",
   place: (queue: number, offset: number) => `${queue} / ${number(offset)}`,
   attempts: "Attempts",
+  lastReason: "Last reason",
   tagKeys: "Tag, keys",
   body: "Body",
   actions: "Actions",

@@ -116,6 +116,8 @@ const message = {
   verify: "Test it with a consumer",
   verifyLead: "A connected consumer consumes the message now and reports the result. This leases and acknowledges nothing, but the consumer really processes the message.",
   verifyNobody: (group: string) => `No client of ${group} is connected. Start one, then load the page again.`,
+  verifyWorkers: "The clients of this consumer group use HTTP or a LedgerMQ client. They cannot be asked to do this.",
+  failures: "Failed attempts",
   verifyNow: "Consume it now",
   verifyWell: "Consumed successfully",
   verifyFailed: "Not consumed",

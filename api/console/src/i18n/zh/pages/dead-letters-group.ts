@@ -26,6 +26,7 @@ const deadLettersGroup: Like<typeof en> = {
   topic: "来源",
   place: (queue: number, offset: number) => `${queue} / ${number(offset)}`,
   attempts: "投递次数",
+  lastReason: "最后的原因",
   tagKeys: "Tag、Key",
   body: "消息体",
   actions: "操作",

@@ -117,6 +117,8 @@ const message: Like<typeof en> = {
   verify: "让消费者试消费",
   verifyLead: "由一个已连接的消费者立即消费此消息并返回结果。不会产生租约或确认，但消费者会真正执行其业务逻辑。",
   verifyNobody: (group: string) => `${group} 没有已连接的客户端。请启动一个，然后刷新页面。`,
+  verifyWorkers: "该消费者组的客户端使用 HTTP 或 LedgerMQ 客户端，无法要求它们这样做。",
+  failures: "失败的尝试",
   verifyNow: "立即消费",
   verifyWell: "消费成功",
   verifyFailed: "未成功消费",
