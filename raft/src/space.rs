@@ -74,6 +74,12 @@ impl DiskStatus {
     pub fn used_percent(&self) -> u8 {
         used_percent(DiskSpace { total: self.total_bytes, free: self.free_bytes })
     }
+
+    /// Whether it can take another replica. A large disk warns long before it lacks room.
+    pub(crate) fn has_room(&self) -> bool {
+        let has_spare = self.free_bytes >= DiskMarks::default().spare_bytes;
+        self.level == DiskLevel::Normal || (self.level == DiskLevel::Warn && has_spare)
+    }
 }
 
 fn used_percent(space: DiskSpace) -> u8 {
@@ -87,7 +93,7 @@ impl DiskMarks {
     fn level(&self, space: DiskSpace, before: DiskLevel) -> DiskLevel {
         let used_percent = used_percent(space);
         let has_spare = self.spare_bytes > 0 && space.free >= self.spare_bytes;
-        if !self.bounds || has_spare {
+        if !self.bounds {
             return DiskLevel::Normal;
         }
         let marks = [
@@ -97,9 +103,19 @@ impl DiskMarks {
         ];
         let passed = marks.into_iter().find(|(mark, level)| {
             let slack = if before >= *level { SLACK_PERCENT } else { 0 };
-            used_percent >= mark.saturating_sub(slack)
+            // A large disk uses up its spare bytes only after it has passed all marks, so the warning must not wait for that.
+            used_percent >= mark.saturating_sub(slack) && (*level == DiskLevel::Warn || !has_spare)
         });
         passed.map_or(DiskLevel::Normal, |(_, level)| level)
+    }
+
+    /// As [`DiskMarks::level`], for a disk that fills by segments. One segment can take a small disk past all marks.
+    fn level_by_segments(&self, space: DiskSpace, before: DiskLevel, segment_bytes: u64) -> DiskLevel {
+        let next = DiskSpace { free: space.free.saturating_sub(segment_bytes), ..space };
+        match self.level(space, before) {
+            DiskLevel::Normal if self.level(next, DiskLevel::Normal) > DiskLevel::Warn => DiskLevel::Warn,
+            level => level,
+        }
     }
 }
 
@@ -159,7 +175,12 @@ impl Space {
 
     /// Checks this node's disk. Blocks on it. `lacks_room`: a log could not reserve its next segment. That is the
     /// only sign of a file system's quota.
-    pub(crate) fn look(&self, marks: &DiskMarks, lacks_room: bool) -> io::Result<DiskStatus> {
+    pub(crate) fn look(
+        &self,
+        marks: &DiskMarks,
+        segment_bytes: u64,
+        lacks_room: bool,
+    ) -> io::Result<DiskStatus> {
         let mut space = self.disk.space(&self.data)?;
         if lacks_room {
             space.free = 0;
@@ -169,7 +190,7 @@ impl Space {
             space = DiskSpace { total: marks.quota_bytes, free: left.min(space.free) };
         }
         let before = self.own().level;
-        let level = marks.level(space, before);
+        let level = marks.level_by_segments(space, before, segment_bytes);
         let status = DiskStatus {
             total_bytes: space.total,
             free_bytes: space.free,
@@ -243,7 +264,19 @@ mod tests {
     fn a_disk_with_enough_to_spare_is_not_full() {
         let marks = DiskMarks { spare_bytes: 50, ..DiskMarks::default() };
         let level = |free| marks.level(DiskSpace { total: 1000, free }, DiskLevel::Refuse).name();
-        assert_eq!((level(50), level(49)), ("normal", "refuse"));
+        assert_eq!((level(50), level(49)), ("warn", "refuse"));
+    }
+
+    #[test]
+    fn a_disk_of_any_size_warns_before_it_refuses() {
+        const SEGMENT: u64 = 1 << 30;
+        let marks = DiskMarks::default();
+        for total in (8..400).chain([2_000, 40_000]).map(|quarters| quarters * SEGMENT / 4) {
+            let spaces = (0..=total / SEGMENT).map(|used| DiskSpace { total, free: total - used * SEGMENT });
+            let mut levels = spaces.map(|space| marks.level_by_segments(space, DiskLevel::Normal, SEGMENT));
+            let first = levels.find(|level| *level != DiskLevel::Normal);
+            assert_eq!(first, Some(DiskLevel::Warn), "{total} bytes");
+        }
     }
 
     #[test]
@@ -260,8 +293,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let space = Space::new(Arc::new(store::disk::RealDisk), dir.path());
         let marks = DiskMarks { spare_bytes: 1, ..DiskMarks::default() };
-        assert_eq!(space.look(&marks, true).expect("a look").level, DiskLevel::Refuse);
-        assert_eq!(space.look(&DiskMarks::never(), true).expect("a look").level, DiskLevel::Normal);
+        assert_eq!(space.look(&marks, 0, true).expect("a look").level, DiskLevel::Refuse);
+        assert_eq!(space.look(&DiskMarks::never(), 0, true).expect("a look").level, DiskLevel::Normal);
     }
 
     #[test]

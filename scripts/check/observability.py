@@ -150,6 +150,8 @@ class Cluster(local.Cluster):
         super().__init__(binary, directory, base_port, SLOW, protection=protected)
         # One of the faults is a full disk.
         self.environment.update(self.QUICK, LEDGERMQ_DISK__BOUNDS="true", LEDGERMQ_TIER__PLACE=f"file://{directory}-objects")
+        # A disk of any size warns at 75 %, and that of the machine may be fuller.
+        self.environment["LEDGERMQ_DISK__QUOTA_BYTES"] = "16GiB"
         os.makedirs(f"{directory}-objects")
         self.loads = []
 

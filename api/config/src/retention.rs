@@ -39,7 +39,7 @@ pub struct DiskSection {
     pub when_full: String,
     /// Used disk space, in percent, on any node, from which the cluster rejects new messages. Consumers continue.
     pub refuse_percent: u8,
-    /// A disk with at least this much free space is never full, whatever the percentages are. 0: only the percentages count.
+    /// A disk with at least this much free space is never full, but still warns at `warn_percent`. 0: only the percentages count.
     pub spare_bytes: ByteCount,
     /// Disk space for the data directory, if the node must not use the whole disk. 0: the whole disk.
     pub quota_bytes: ByteCount,

@@ -57,7 +57,11 @@ pub(crate) fn located(node: &NodeView) -> Located<'_> {
 
 /// Whether a node can take another replica. A disk that fills up is worse than two replicas in a zone.
 fn has_room(node: &NodeView) -> bool {
-    is_sound(node) && node.disk.as_ref().is_none_or(|disk| disk.level == "normal")
+    // The default of `disk.spare_bytes`. A large disk warns long before it lacks room.
+    const SPARE_BYTES: u64 = 8 << 30;
+    let disk = node.disk.as_ref();
+    is_sound(node)
+        && disk.is_none_or(|it| it.level == "normal" || (it.level == "warn" && it.free_bytes >= SPARE_BYTES))
 }
 
 /// The change that a group needs. `held`: the number of replicas of each node, for groups with a placement.

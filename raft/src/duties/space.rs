@@ -26,7 +26,8 @@ pub(super) async fn look_at_disk(duties: &Arc<Duties>) -> DiskLevel {
         // Every log is asked, because that makes it try again.
         let lacking = looking.router.groups.open().filter(|group| group.store.log().lacks_room()).count();
         let before = looking.requests.space.own().level;
-        let status = looking.requests.space.look(&looking.tuning.disk, lacking > 0)?;
+        let tuning = &looking.tuning;
+        let status = looking.requests.space.look(&tuning.disk, tuning.segment_bytes, lacking > 0)?;
         log_change(before, status);
         if let Some(tier) = looking.requests.tier.as_ref().filter(|_| status.level >= DiskLevel::Clean) {
             // What it has can be read again.

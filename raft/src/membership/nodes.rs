@@ -21,7 +21,6 @@ use crate::routing::cluster::located;
 use crate::routing::on_leader::{AttemptError, Wait};
 use crate::routing::route::{Leader, invalid};
 use crate::routing::submit::done;
-use crate::space::DiskLevel;
 
 /// Timeout of one step of a removal.
 const STEP_WITHIN: Duration = Duration::from_secs(4);
@@ -227,9 +226,7 @@ impl Membership {
         chosen: &[Vec<NodeId>],
     ) -> Result<Vec<NodeId>, RequestError> {
         let catalog = self.router.catalog.latest();
-        let fills = |id: NodeId| {
-            status.disks.iter().any(|(node, disk)| *node == id && disk.level != DiskLevel::Normal)
-        };
+        let fills = |id: NodeId| status.disks.iter().any(|(node, disk)| *node == id && !disk.has_room());
         let placed = |id: NodeId| {
             let before = catalog.placements.values().filter(|placement| placement.contains(&id)).count();
             before + chosen.iter().filter(|nodes| nodes.contains(&id)).count()
