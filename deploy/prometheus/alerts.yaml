@@ -227,6 +227,17 @@ groups:
             Start its consumers. If they run, `ledgermq group describe` shows their subscriptions. Delete a consumer group that
             nobody needs.
           runbook_url: docs/operations.md#alert-LagWithoutConsumer
+      - alert: RequestsRefused
+        expr: >-
+          max by (cluster, reason, topic, consumer_group) (ledgermq_holds{effect="refuses", reason!~"disk_full|no_leader"}) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.cluster }} refuses requests: {{ $labels.reason }} {{ $labels.topic }}"
+          description: >-
+            `ledgermq stuck` has the cause, the consumer group and the next command.
+          runbook_url: docs/operations.md#alert-RequestsRefused
       - alert: MessageGroupBlocked
         expr: sum by (cluster, topic, consumer_group) (ledgermq_consumer_blocked_message_groups) > 0
         for: 1m

@@ -194,6 +194,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: ledgermq_holds{cluster="c", node_id="n1", effect="refuses", reason="backlog_full", topic="t", consumer_group="g"}
+        values: "_x5 1x10"
+      - series: ledgermq_holds{cluster="c", node_id="n1", effect="refuses", reason="topic_quota", topic="burst"}
+        values: "_x7 1 stale"
+      - series: ledgermq_holds{cluster="c", node_id="n1", effect="holds_back", reason="rate_limit", topic="t", consumer_group="slow"}
+        values: "1x15"
+    promql_expr_test:
+      - expr: sum by (reason, topic) (ALERTS{alertname="RequestsRefused", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{reason="backlog_full", topic="t"}', value: 1 }
+
+  - interval: 1m
+    input_series:
       - series: ledgermq_series_merged{cluster="c", node_id="n1"}
         values: "0x3 7x30"
       - series: up{job="ledgermq", instance="n3:8082"}

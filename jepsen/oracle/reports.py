@@ -202,7 +202,10 @@ def _stuck(world: World, **subjects: str) -> list[Any]:
 
 
 def _stuck_queues(world: World, group: Group, topic: Topic) -> None:
-    reasons = {cause["reason"] for cause in _stuck(world, group=group.name, topic=topic.name)} - {"dead_letters", "transaction_open"}
+    # A refusal is listed for a minute, and so is a receive during a pause, also if the consumer group has no messages.
+    listed = _stuck(world, group=group.name, topic=topic.name)
+    causes = [cause for cause in listed if cause.get("effect") != "refuses" and (cause["messages"] or cause["reason"] != "group_paused")]
+    reasons = {cause["reason"] for cause in causes} - {"dead_letters", "transaction_open"}
     subject = f"{group.name} in {topic.name}"
     expect(group.lag(topic)[-1] or not reasons, "stuck", f"{subject} has no messages, but is listed with {reasons}")
     is_unread = any(group.is_counted(topic, entry) and not group.progress[entry].lease for entry in group.having(topic, State.READY))

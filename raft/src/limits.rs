@@ -174,6 +174,12 @@ pub const LAG_ROWS_READ_MAX: usize = 1024;
 pub const LAG_KNOWN_MAX: usize = 64 * 1024;
 /// Maximum topics whose messages are counted and whose bytes are estimated.
 pub const USAGE_TOPICS_MAX: usize = 16 * 1024;
+/// Dead letters that one count of jobs reads. After that it reads only [`DEAD_COUNTED_MIN`] of each queue.
+pub const DEAD_COUNTED_MAX: u64 = 64 * 1024;
+/// The newest dead letters that it reads in any case in a queue: other consumer groups must not hide them.
+pub const DEAD_COUNTED_MIN: u64 = 64;
+/// Maximum limits that one report names as reached. The others are counted.
+pub const LIMITS_REACHED_MAX: usize = 4096;
 /// Queues of a topic that are sampled for its bytes, in each broker group.
 pub const USAGE_QUEUES_SAMPLED: usize = 8;
 /// Blocks that are read for that in each of these queues.

@@ -54,7 +54,7 @@ common=$staging/common
 mkdir -p "$common/deploy"
 cp LICENSE SECURITY.md CHANGELOG.md scripts/release/README.md "$common/"
 cp -r docs "$common/"
-cp -r deploy/{docker,grafana,helm,k8s,prometheus,systemd} "$common/deploy/"
+cp -r deploy/{docker,grafana,helm,k8s,keda,prometheus,systemd} "$common/deploy/"
 # Links to what only the repository has.
 commit=$(git rev-parse HEAD 2>/dev/null || echo main)
 find "$common/docs" -name '*.md' -exec sed -Ei "s#\]\((\.\./)+(api|interop|jepsen)/#]($REPOSITORY/tree/$commit/\2/#g" {} +

@@ -6,19 +6,21 @@ use doctor::rebalance::{Plan, leaders, replicas};
 use doctor::{Level, certificate};
 use futures::future::join_all;
 use proto::admin::{
-    ClusterStatusResponse, DoctorResponse, Finding, LeaderMove, LeftAlone, ListClientsRequest, NodeLeads,
-    PlanRebalanceRequest, PlanRebalanceResponse, ReplicaMove,
+    ClusterStatusResponse, DoctorResponse, Finding, LeaderMove, LeftAlone, ListClientsRequest,
+    ListUsageRequest, NodeLeads, PlanRebalanceRequest, PlanRebalanceResponse, ReplicaMove,
 };
 use tokio::time::Instant;
 
-use super::{clients, cluster, group, lags, log_time, mirrors, stuck, tier, topic};
+use super::{clients, cluster, group, lags, log_time, mirrors, stuck, tier, topic, usage};
 
 /// Runs all checks that need no access to a data directory, like `ledgermq cluster doctor` without `--data`.
 pub(super) async fn examine(broker: &Broker, caller: &Caller, deadline: Instant) -> DoctorResponse {
-    let (status, lags, stuck, tier, times, mirrors, listed) = tokio::join!(
+    let all_topics = ListUsageRequest::default();
+    let (status, lags, stuck, usage, tier, times, mirrors, listed) = tokio::join!(
         cluster::status(broker),
         lags::all(broker, deadline, |_| true),
         stuck::all(broker, deadline),
+        usage::list(broker, caller, &all_topics, deadline),
         tier::get(broker, deadline),
         log_time::get(broker, deadline),
         mirrors::all(broker, deadline),
@@ -28,7 +30,13 @@ pub(super) async fn examine(broker: &Broker, caller: &Caller, deadline: Instant)
     findings.extend(doctor::consumers::findings(&lags));
     findings.extend(doctor::stuck::findings(&stuck));
     let topics = topic::listed(broker, caller, &broker.node.catalog(), false);
-    findings.extend(doctor::kept::findings(&topics, &group::list(broker, caller).groups, &lags, &stuck));
+    findings.extend(doctor::kept::findings(
+        &topics,
+        &group::list(broker, caller).groups,
+        &lags,
+        &usage.jobs,
+        &stuck,
+    ));
     findings.extend(doctor::tier::findings(&tier));
     findings.extend(mirrors.into_iter().filter_map(doctor::mirrors::finding));
     findings.extend(doctor::log_time::findings(&times));

@@ -11,6 +11,7 @@ pub mod ended;
 mod give_up;
 mod group;
 mod history;
+mod jobs;
 mod lags;
 pub mod limits;
 mod log_time;

@@ -29,6 +29,8 @@ pub const STUCK_LISTED_DEFAULT: usize = 10;
 pub const STUCK_LISTED_MAX: usize = 1_000;
 /// Messages may wait this long for a consumer.
 pub const LAG_LONG: Duration = Duration::from_secs(5 * 60);
+/// A limit of a consumer group may hold back its messages for this long. A burst at a limit ends sooner.
+pub const HOLD_LONG: Duration = Duration::from_secs(5);
 /// A consumer group is read by nobody after this time without a receive. Consumers without messages repeat it every 20 s.
 pub const READER_AWAY: Duration = Duration::from_secs(2 * 60);
 /// A lag without a consumer grows if a message arrived within this time.
@@ -37,6 +39,9 @@ pub const LAG_RECENT: Duration = Duration::from_secs(10 * 60);
 pub const SLOW_LAG_MIN: u64 = 1_000;
 /// A transaction may be open for this long. The broker first asks its producer after some seconds.
 pub const TRANSACTION_LONG: Duration = Duration::from_secs(2 * 60);
+
+/// Time to count the jobs for an autoscaler. KEDA waits three seconds, and should get the error.
+pub const JOBS_WAIT_MAX: Duration = Duration::from_millis(2_500);
 
 // Mirrors of other clusters, which read this one.
 

@@ -15,7 +15,7 @@ use wire::old_names;
 
 use crate::limits::ADMIN_TIMEOUT;
 use crate::{
-    acts, clients, cluster, copy, digest, doctor, give_up, group, history, lags, log_time, lookups,
+    acts, clients, cluster, copy, digest, doctor, give_up, group, history, jobs, lags, log_time, lookups,
     mirror_inventory, mirror_source, mirrors, offsets, salvaged, stuck, subscriptions, test_messages, tier,
     topic, traffic, usage, users,
 };
@@ -217,6 +217,8 @@ methods! {
         => Ok(usage::list(broker, caller, &it, deadline).await);
     list_lags(ListLagsRequest) -> ListLagsResponse: FILTERED
         => Ok(lags::list(broker, caller, it, deadline).await);
+    count_jobs(CountJobsRequest) -> CountJobsResponse: [group(&it.group, &[Get]), topic(&it.topic, &[Get])]
+        => jobs::count(broker, &it, deadline).await;
     list_stuck(ListStuckRequest) -> ListStuckResponse: FILTERED
         => stuck::list(broker, caller, &it, deadline).await;
     list_clients(ListClientsRequest) -> ListClientsResponse: FILTERED

@@ -1,25 +1,28 @@
-//! The messages, bytes and rates of topics, summed over all nodes.
+//! The messages, bytes, jobs and rates of topics, summed over all nodes.
 
 use broker::{Broker, Caller, remote};
 use machine::access::{Action, Target};
-use proto::admin::{ListUsageRequest, ListUsageResponse, TopicUsage};
+use machine::catalog::Topic;
+use proto::admin::{ListUsageRequest, ListUsageResponse, TopicJobs, TopicUsage};
 use tokio::time::Instant;
 
-/// Lists the topics that the caller may list, by name.
+/// Lists the topics that the caller may list, by name. A topic that the request names also counts if the caller may describe it.
 pub(super) async fn list(
     broker: &Broker,
     caller: &Caller,
     request: &ListUsageRequest,
     deadline: Instant,
 ) -> ListUsageResponse {
-    let totals = remote::usage(broker, deadline).await;
+    let usage = remote::usage(broker, deadline).await;
     let catalog = broker.node.catalog();
-    let listed = catalog.topics.values().filter(|topic| {
-        (request.topic.is_empty() || request.topic == topic.name)
-            && broker.access.may(caller, Action::List, Target::topic(&topic.name))
-    });
-    let topics = listed.filter_map(|topic| {
-        let total = totals.get(&topic.id)?;
+    let may = |action, topic: &Topic| broker.access.may(caller, action, Target::topic(&topic.name));
+    let is_listed = |topic: &&Topic| match request.topic.as_str() {
+        "" => may(Action::List, topic),
+        name => name == topic.name && (may(Action::List, topic) || may(Action::Get, topic)),
+    };
+    let listed: Vec<&Topic> = catalog.topics.values().filter(is_listed).collect();
+    let topics = listed.iter().filter_map(|topic| {
+        let total = usage.totals(topic)?;
         Some(TopicUsage {
             topic: topic.name.clone(),
             messages: total.messages,
@@ -29,5 +32,19 @@ pub(super) async fn list(
             messages_out_per_s: total.messages_out,
         })
     });
-    ListUsageResponse { topics: topics.collect() }
+    let jobs = listed.iter().filter_map(|topic| {
+        let jobs = usage.jobs(topic)?;
+        Some(TopicJobs {
+            topic: topic.name.clone(),
+            waiting: jobs.waiting,
+            running: jobs.running,
+            delayed: jobs.delayed,
+            dead: jobs.dead,
+            dead_incomplete: jobs.dead_is_cut,
+            consumer_groups: jobs.subscribers,
+            backlog: topic.settings.max_backlog.map(|_| jobs.backlog),
+        })
+    });
+    let silent_groups = usage.silent_groups.iter().map(ToString::to_string).collect();
+    ListUsageResponse { topics: topics.collect(), silent_groups, jobs: jobs.collect() }
 }

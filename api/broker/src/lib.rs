@@ -12,6 +12,7 @@ mod creating;
 pub mod delivery;
 mod fault;
 pub mod handles;
+pub mod holds;
 pub mod limits;
 pub mod message;
 pub mod meters;

@@ -64,6 +64,16 @@ pub const READERS_MAX: usize = 1 << 16;
 pub const SUBSCRIPTIONS_REPORTED_MAX: usize = 1 << 16;
 /// How long a node remembers a reader after its last receive.
 pub const READERS_KEPT: Duration = Duration::from_secs(10 * 60);
+/// A refusal is reported for this long, so that a scrape or an operator finds it between two tries of a client.
+pub const REFUSAL_KEPT: Duration = Duration::from_secs(60);
+/// Maximum refusals that are remembered with their topic and consumer group. Further ones count only by their cause.
+pub const REFUSALS_MAX: usize = 1_024;
+/// A refusal waits this long for the lags of other nodes, to name the consumer group that causes it.
+pub const CULPRIT_WAIT: Duration = Duration::from_millis(500);
+/// Further refusals use the same lags for this long.
+pub const CULPRIT_KEPT: Duration = Duration::from_secs(2);
+/// Maximum consumer groups that a refusal names.
+pub const CULPRITS_NAMED_MAX: usize = 3;
 /// Interval between measurements of the lag that no scrape asks for. The growth of a lag needs them.
 pub const LAG_MEASURED_EVERY: Duration = Duration::from_secs(60);
 /// Tags in one filter.

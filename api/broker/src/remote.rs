@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use machine::names::{ConsumerGroupId, NodeId, TopicId};
-use raft::node::{ClockReport, MirrorReports};
+use machine::names::{ConsumerGroupId, NodeId, RaftGroupId, TopicId};
+use raft::node::{ClockReport, JobReport, MirrorReports};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -21,7 +21,7 @@ use crate::meters::traffic::Sample;
 use crate::reports::lags::{ClusterLags, NodeLags, own_lags};
 use crate::reports::stuck::{StuckReport, own_stuck};
 use crate::reports::tier::{TierReport, own_tier};
-use crate::reports::usage::{self, TopicTotals};
+use crate::reports::usage::{self, ClusterUsage, NodeUsage, TopicTotals};
 use crate::session::command::execute;
 use crate::session::lite::LiteSubscription;
 use crate::session::report::ClientReport;
@@ -70,7 +70,9 @@ enum Question {
         of: Subject,
         since_unix_ms: u64,
     },
+    /// Of released versions.
     Usage,
+    NodeUsage,
     Mirrors,
     Tier,
     Clocks,
@@ -106,6 +108,7 @@ enum Answer {
     Traffic(NodeRates),
     History(Vec<HistorySample>),
     Usage(Vec<(TopicId, TopicTotals)>),
+    NodeUsage(NodeUsage),
     Mirrors(MirrorReports),
     Tier(TierReport),
     Clocks(ClockReport),
@@ -153,7 +156,8 @@ async fn answer(broker: &Broker, question: Question) -> Answer {
         Question::Stuck => Answer::Stuck(own_stuck(broker).await),
         Question::Traffic { since_unix_ms } => Answer::Traffic(own_traffic(broker, since_unix_ms)),
         Question::History { of, since_unix_ms } => Answer::History(broker.history.samples(of, since_unix_ms)),
-        Question::Usage => Answer::Usage(usage::own(broker).await.into_iter().collect()),
+        Question::Usage => Answer::Usage(usage::own(broker).await.topics),
+        Question::NodeUsage => Answer::NodeUsage(usage::own(broker).await),
         Question::Mirrors => Answer::Mirrors(broker.node.mirrors().reports()),
         Question::Tier => Answer::Tier(own_tier(broker)),
         Question::Clocks => Answer::Clocks(broker.node.cluster().clocks()),
@@ -219,11 +223,15 @@ async fn lags_at(broker: &Broker, node: NodeId, deadline: Instant) -> Option<Nod
     if let Answer::NodeLags(lags) = ask(broker, node, Question::NodeLags, deadline).await? {
         return Some(lags);
     }
-    // An older version does not name its broker groups.
     let lags = ask(broker, node, Question::Lags, deadline).await.and_then(content!(Lags))?;
+    Some(NodeLags { groups: led_by(broker, node), lags, is_cut: false })
+}
+
+/// The Raft groups that a node leads, for an older version that does not name them in its answer.
+fn led_by(broker: &Broker, node: NodeId) -> Vec<RaftGroupId> {
     let mut groups = broker.node.groups();
     groups.retain(|group| broker.node.leader_of(*group) == Some(node));
-    Some(NodeLags { groups, lags, is_cut: false })
+    groups
 }
 
 /// What holds up messages, as each node that answers knows it. Nodes of older versions do not answer.
@@ -248,14 +256,19 @@ pub async fn history(
     histories.await.into_iter().map(|(_, samples)| samples).collect()
 }
 
-/// The messages and rates of all topics, summed over the nodes that answer.
-pub async fn usage(broker: &Broker, deadline: Instant) -> BTreeMap<TopicId, TopicTotals> {
-    let answers = ask_all(broker, deadline, Question::Usage, content!(Usage));
-    let mut sums: BTreeMap<TopicId, TopicTotals> = BTreeMap::new();
-    for (topic, total) in answers.await.into_iter().flat_map(|(_, totals)| totals) {
-        sums.entry(topic).or_default().add(&total);
+/// The messages, jobs and rates of all topics, summed over the nodes that answer.
+pub async fn usage(broker: &Broker, deadline: Instant) -> ClusterUsage {
+    let until = deadline.min(Instant::now() + EDGE_ANSWER_WAIT);
+    let answers = join_all(broker.live_nodes().iter().map(|node| usage_at(broker, node.id, until))).await;
+    ClusterUsage::of(answers.into_iter().flatten().collect(), broker.node.groups())
+}
+
+async fn usage_at(broker: &Broker, node: NodeId, deadline: Instant) -> Option<NodeUsage> {
+    if let Answer::NodeUsage(usage) = ask(broker, node, Question::NodeUsage, deadline).await? {
+        return Some(usage);
     }
-    sums
+    let topics = ask(broker, node, Question::Usage, deadline).await.and_then(content!(Usage))?;
+    Some(NodeUsage { groups: led_by(broker, node), topics, jobs: JobReport::default() })
 }
 
 /// The state of the mirrors on each node. Nodes that do not answer are left out.

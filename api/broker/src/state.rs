@@ -17,6 +17,7 @@ use crate::connections::usage::ResourceUsage;
 use crate::creating::Creating;
 use crate::delivery::commits::Commits;
 use crate::delivery::readers::Readers;
+use crate::holds::{Culprits, Refusals};
 use crate::limits::{LAG_MEASURED_EVERY, SEARCHES_MAX, SESSION_SWEEP_INTERVAL};
 use crate::meters::counts::MessageCounts;
 use crate::meters::history::History;
@@ -49,6 +50,10 @@ pub struct Broker {
     pub commits: Commits,
     /// The send quotas.
     pub(crate) quotas: Quotas,
+    /// The requests that this node has refused lately.
+    pub(crate) refusals: Refusals,
+    /// Finds the consumer groups that cause refusals.
+    pub(crate) culprits: Culprits,
     /// The rates of messages.
     pub traffic: Traffic,
     /// The counts of messages by topic, for the metrics.
@@ -88,6 +93,8 @@ impl Broker {
             closing: CancellationToken::new(),
             stopping: CancellationToken::new(),
             quotas: Quotas::default(),
+            refusals: Refusals::default(),
+            culprits: Culprits::default(),
             traffic: Traffic::new(Instant::now(), raft::clock::now_ms()),
             counts: MessageCounts::default(),
             history: History::new(Instant::now()),
@@ -137,6 +144,7 @@ async fn sweep(broker: Arc<Broker>) {
             measured = Instant::now();
             broker.node.reports().lags().await;
         }
+        broker.refusals.sweep(&broker.usage, unix_ms);
         broker.readers.expire(Instant::now());
         broker.clients.expire(Instant::now());
     }

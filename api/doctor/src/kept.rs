@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::admin::{Group, Lag, ListStuckResponse, Stuck, Topic};
+use proto::admin::{Group, Lag, ListStuckResponse, Stuck, Topic, TopicJobs};
 use wire::localized::LocalizedText;
 use wire::moment::now_unix_ms;
 use wire::shell::word;
@@ -19,7 +19,13 @@ const LAGS_COMPLETE_BELOW: usize = 16_000;
 const FINDINGS_MAX: usize = 10;
 
 /// Runs all checks. There are no findings without such a topic.
-pub fn findings(topics: &[Topic], groups: &[Group], lags: &[Lag], stuck: &ListStuckResponse) -> Vec<Finding> {
+pub fn findings(
+    topics: &[Topic],
+    groups: &[Group],
+    lags: &[Lag],
+    jobs: &[TopicJobs],
+    stuck: &ListStuckResponse,
+) -> Vec<Finding> {
     let kept: BTreeMap<&str, Option<u64>> = topics
         .iter()
         .filter_map(|topic| Some((topic.name.as_str(), topic.settings.as_ref()?)))
@@ -29,7 +35,11 @@ pub fn findings(topics: &[Topic], groups: &[Group], lags: &[Lag], stuck: &ListSt
     if kept.is_empty() {
         return Vec::new();
     }
-    let near = kept.iter().filter_map(|(topic, most)| near_backlog(topic, (*most)?, lags));
+    let near = kept.iter().filter_map(|(topic, most)| {
+        let most = (*most)?;
+        near_backlog(topic, most, lags)
+            .or_else(|| near_without_lag(jobs.iter().find(|it| it.topic == *topic)?, most))
+    });
     let mut findings: Vec<Finding> = near.take(FINDINGS_MAX).collect();
     let holds = |it: &&Stuck| it.reason == "no_consumer" && kept.contains_key(it.topic.as_str());
     findings.extend(stuck.stuck.iter().filter(holds).take(FINDINGS_MAX).map(unread));
@@ -43,8 +53,9 @@ pub fn findings(topics: &[Topic], groups: &[Group], lags: &[Lag], stuck: &ListSt
             .filter(|it| !it.in_use && it.created_unix_ms <= old_ms && !readers.contains(it.name.as_str()));
         findings.extend(unused.take(FINDINGS_MAX).map(never_read));
     }
-    // The check for stuck messages reports silent broker groups.
-    if findings.is_empty() && stuck.silent_groups.is_empty() {
+    // The check for stuck messages reports silent broker groups, and one whose share of a backlog is full.
+    let is_full = stuck.stuck.iter().any(|it| it.reason == "backlog_full");
+    if findings.is_empty() && stuck.silent_groups.is_empty() && !is_full {
         let fine = LocalizedText::new(
             "kept_fine",
             "no consumer group is unused, or near the maximum backlog, in a topic that keeps unacknowledged messages",
@@ -54,11 +65,31 @@ pub fn findings(topics: &[Topic], groups: &[Group], lags: &[Lag], stuck: &ListSt
     findings
 }
 
+fn is_near(messages: u64, most: u64) -> bool {
+    u128::from(messages) * 100 >= u128::from(most) * NEAR_PERCENT
+}
+
+/// A backlog also has delayed messages, open transactions, and all messages of a topic without a subscriber.
+fn near_without_lag(jobs: &TopicJobs, most: u64) -> Option<Finding> {
+    let messages = jobs.backlog.filter(|messages| is_near(*messages, most))?;
+    let found = LocalizedText::new(
+        "kept_backlog_topic",
+        "its backlog has {messages} messages, with {waiting} waiting and {delayed} delayed; sends are refused at {most}",
+    );
+    let advice = LocalizedText::new(
+        "kept_start_consumers",
+        "start its consumers, or raise the limit with `ledgermq topic update {topic} --max-backlog N`",
+    );
+    let found = found.with("messages", messages).with("waiting", jobs.waiting).with("delayed", jobs.delayed);
+    let (place, advice) = (format!("topic {}", jobs.topic), advice.with("topic", word(&jobs.topic)));
+    Some(Finding::new(Level::Warn, "kept", place, found.with("most", most), advice))
+}
+
 fn near_backlog(topic: &str, most: u64, lags: &[Lag]) -> Option<Finding> {
     // `Lag::messages` also counts acknowledged messages after the first unacked one.
     let unacked = |lag: &Lag| lag.ready + lag.in_flight;
     let slowest = lags.iter().filter(|lag| lag.topic == topic).max_by_key(|lag| unacked(lag))?;
-    if u128::from(unacked(slowest)) * 100 < u128::from(most) * NEAR_PERCENT {
+    if !is_near(unacked(slowest), most) {
         return None;
     }
     let found = LocalizedText::new(
@@ -120,7 +151,8 @@ mod tests {
     }
 
     fn warnings(groups: &[Group], lags: &[Lag], stuck: &ListStuckResponse) -> Vec<String> {
-        let found = findings(&topics(), groups, lags, stuck).into_iter().filter(|it| it.level == Level::Warn);
+        let found =
+            findings(&topics(), groups, lags, &[], stuck).into_iter().filter(|it| it.level == Level::Warn);
         found.map(|it| format!("{}: {}", it.place, it.found)).collect()
     }
 
@@ -132,7 +164,7 @@ mod tests {
             warnings(&[], &[lag("fast", "jobs", 2), lag("slow", "jobs", 79)], &calm),
             ["topic jobs: slow has 80 unacknowledged messages; sends are refused at 100"]
         );
-        assert!(findings(&topics()[1..], &[], &[], &calm).is_empty(), "there is nothing to check");
+        assert!(findings(&topics()[1..], &[], &[], &[], &calm).is_empty(), "there is nothing to check");
     }
 
     #[test]
@@ -159,6 +191,6 @@ mod tests {
         assert!(found.len() == 1 && found[0].starts_with("consumer group forgotten: "), "{found:?}");
         assert_eq!(warnings(&[Group { in_use: true, ..groups[1].clone() }], &lags, &calm), [""; 0]);
         let silent = ListStuckResponse { silent_groups: vec!["g2".into()], ..calm };
-        assert!(findings(&topics(), &groups, &lags, &silent).is_empty());
+        assert!(findings(&topics(), &groups, &lags, &[], &silent).is_empty());
     }
 }

@@ -6,6 +6,7 @@ use client::access::{Broker, ClientError};
 use proto::admin;
 use serde::Serialize;
 
+use crate::jobs::Jobs;
 use crate::limits::{FIGURES_TIMEOUT, TOPICS_COUNTED_MAX};
 
 /// A number that is not known, as table text.
@@ -20,12 +21,14 @@ pub struct TopicFigures {
     /// Averages of the last ten seconds that the nodes have completed.
     pub messages_in_per_s: Option<f64>,
     pub messages_out_per_s: Option<f64>,
+    pub jobs: Option<Jobs>,
 }
 
 /// The figures of all broker groups.
 #[derive(Debug)]
 pub struct Figures {
     usage: HashMap<String, admin::TopicUsage>,
+    jobs: HashMap<String, Jobs>,
     pub lags: Vec<admin::Lag>,
 }
 
@@ -41,15 +44,19 @@ impl Figures {
                 false => Err(format!("no answer from {}", answer.silent_groups.join(", "))),
             }
         };
-        // The usage does not name the broker groups that it lacks. The lags do, and come from the same count. So the usage is
-        // complete if the lags are, before it and after it.
+        // The usage of an older node does not name the broker groups that it lacks. The lags do, and come from the same count. So
+        // the usage is complete if the lags are, before it and after it.
         let asked = async {
             lags(1).await?;
             let request = broker.headers.request(admin::ListUsageRequest::default(), FIGURES_TIMEOUT);
             let usage = broker.answer(broker.admin().list_usage(request).await);
-            let usage = usage.map_err(|error| error.to_string())?.topics;
-            let usage = usage.into_iter().map(|topic| (topic.topic.clone(), topic)).collect();
-            Ok(Figures { usage, lags: lags(0).await? })
+            let usage = usage.map_err(|error| error.to_string())?;
+            if !usage.silent_groups.is_empty() {
+                return Err(format!("no answer from {}", usage.silent_groups.join(", ")));
+            }
+            let jobs = usage.jobs.iter().map(|jobs| (jobs.topic.clone(), Jobs::of(jobs))).collect();
+            let usage = usage.topics.into_iter().map(|topic| (topic.topic.clone(), topic)).collect();
+            Ok(Figures { usage, jobs, lags: lags(0).await? })
         };
         tokio::time::timeout(FIGURES_TIMEOUT, asked).await.unwrap_or_else(|_| Err(late(broker)))
     }
@@ -63,6 +70,7 @@ impl Figures {
             bytes: usage.map(|usage| usage.bytes),
             messages_in_per_s: usage.map(|usage| usage.messages_in_per_s),
             messages_out_per_s: usage.map(|usage| usage.messages_out_per_s),
+            jobs: self.jobs.get(topic).copied(),
         }
     }
 }

@@ -26,6 +26,9 @@ pub struct GroupView {
     /// Over all topics.
     #[serde(skip)]
     lag: u64,
+    /// Why `lag` lacks some of its topics.
+    #[serde(skip)]
+    partial: Option<&'static str>,
     /// FIFO topics whose messages this group gets without order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     without_order: Vec<String>,
@@ -50,28 +53,35 @@ impl GroupView {
             from,
             created_unix_ms: group.created_unix_ms,
             lag: 0,
+            partial: None,
             without_order: Vec::new(),
             settings,
         }
     }
 
     /// Sets `lag` and `without_order` from the topics that the group reads.
-    fn read(&mut self, lags: &[admin::Lag]) {
-        let own: Vec<&admin::Lag> = lags.iter().filter(|lag| lag.group == self.name).collect();
+    fn read(&mut self, found: &admin::ListLagsResponse) {
+        let own: Vec<&admin::Lag> = found.lags.iter().filter(|lag| lag.group == self.name).collect();
+        if found.partial_groups.contains(&self.name) {
+            self.partial = Some("this user may not list all its topics");
+        } else if found.incomplete && own.is_empty() {
+            self.partial = Some("too many subscriptions");
+        }
         self.lag = own.iter().map(|lag| lag.messages).sum();
         let lacking = own.iter().filter(|lag| lag.without_order);
         self.without_order = lacking.map(|lag| lag.topic.clone()).collect();
     }
 
-    /// The group as JSON. Its lag is null if it lacks the answers of `silent_groups`.
+    /// The group as JSON. Its lag is null if it lacks topics, or the answers of `silent_groups`.
     fn with_lag(&self, silent_groups: &[String]) -> Value {
         let mut value = json!(self);
-        value["lag"] = json!(silent_groups.is_empty().then_some(self.lag));
+        value["lag"] = json!((silent_groups.is_empty() && self.partial.is_none()).then_some(self.lag));
         value
     }
 
     fn lag_text(&self, silent_groups: &[String]) -> String {
-        silence(silent_groups).map_or_else(|| self.lag.to_string(), |why| format!("unknown ({why})"))
+        let why = silence(silent_groups).or(self.partial.map(str::to_owned));
+        why.map_or_else(|| self.lag.to_string(), |why| format!("unknown ({why})"))
     }
 
     /// Whether the group keeps the order of message groups, as table text.
@@ -113,20 +123,20 @@ pub async fn list(common: &CommonArgs) -> Result<(), Failure> {
         let request = broker.headers.request(admin::ListLagsRequest::default(), ADMIN_TIMEOUT);
         Ok(broker.answer(broker.admin().list_lags(request).await)?)
     };
-    let (admin::ListLagsResponse { lags, silent_groups, incomplete, .. }, known) =
-        ask_until_known(ask, |found: &admin::ListLagsResponse| {
-            silence(&found.silent_groups).filter(|_| !answer.groups.is_empty())
-        })
-        .await?;
-    if incomplete {
+    let (found, known) = ask_until_known(ask, |found: &admin::ListLagsResponse| {
+        silence(&found.silent_groups).filter(|_| !answer.groups.is_empty())
+    })
+    .await?;
+    let silent_groups = &found.silent_groups;
+    if found.incomplete {
         note(
             "warning: some lags are too low, because there are too many subscriptions: see `ledgermq group describe NAME`",
         );
     }
     let mut views: Vec<GroupView> =
         answer.groups.into_iter().map(|group| GroupView::of(Some(group))).collect();
-    views.iter_mut().for_each(|view| view.read(&lags));
-    let values: Vec<Value> = views.iter().map(|view| view.with_lag(&silent_groups)).collect();
+    views.iter_mut().for_each(|view| view.read(&found));
+    let values: Vec<Value> = views.iter().map(|view| view.with_lag(silent_groups)).collect();
     common.output.print(&json!({ "groups": values, "silent_groups": silent_groups }), || {
         if views.is_empty() {
             return "no consumer groups: create one with `ledgermq group create g`".to_owned();
@@ -134,7 +144,7 @@ pub async fn list(common: &CommonArgs) -> Result<(), Failure> {
         let row = |view: &GroupView| {
             [
                 view.name.clone(),
-                view.lag_text(&silent_groups),
+                view.lag_text(silent_groups),
                 if view.settings.get("paused") == Some(&json!(true)) { "paused" } else { "active" }
                     .to_owned(),
                 view.order(),

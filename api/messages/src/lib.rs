@@ -18,6 +18,7 @@ pub mod group;
 mod group_view;
 mod import_state;
 mod input;
+mod jobs;
 mod late_repeats;
 mod limits;
 pub mod list;

@@ -310,6 +310,7 @@ impl WhyArgs {
             .map_err(|error| Failure::group_in_topic_error(error, &self.group, &self.topic))?;
         let explained = json!({
             "id": self.id, "reason": answer.reason, "sentence": answer.sentence,
+            "cause": (!answer.cause.is_empty()).then_some(&answer.cause),
             "message": answer.message.as_ref().map(value),
             "attempt": answer.attempt, "client": answer.client, "unix_ms": answer.unix_ms,
             "behind_offset": answer.behind_offset, "behind_id": answer.behind_id,

@@ -24,9 +24,10 @@ const RECEIVES_WITHIN_MS: u64 = 10_000;
   ledgermq stuck --group billing --longer-than 1m
   ledgermq stuck --limit 100 -o json
 
-It reports messages without a consumer, slow consumers, messages that consumers do not finish and the message groups behind
-them, new dead letters, open transactions and overdue delayed messages. Busy consumers are not reported. If messages
-arrive faster than `group update --max-per-second` allows, it names that rate instead of slow consumers.
+It reports why the nodes refuse requests or hold back messages: for example a full backlog or disk, a quota, a pause, a delivery
+rate or a limit of messages in flight. It also reports messages without a consumer, slow consumers, messages that consumers do not
+finish and the message groups behind them, new dead letters, open transactions and overdue delayed messages. Busy consumers are
+not reported.
 
 Then it lists the largest lags, how much they have grown in the last minutes, and whether a consumer receives.
 
@@ -38,7 +39,7 @@ pub struct StuckArgs {
     /// Only messages of this topic
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TOPIC")]
     topic: String,
-    /// Report what has lasted longer than this [default: between 2m and 15m, by cause]
+    /// Report what has lasted longer than this [default: at most 15m, by cause]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     longer_than: Option<Duration>,
     /// Maximum number of lines for each kind of cause, worst first, and for the lags
@@ -74,6 +75,8 @@ impl StuckArgs {
             "left_out": found.left_out,
             "silent_groups": found.silent_groups,
             "readers_unknown": found.readers_unknown,
+            "holds_known": found.holds_known,
+            "filtered": found.filtered,
             "timers": found.timers,
             "lags": found.lags.iter().map(lag_entry).collect::<Vec<_>>(),
         });
@@ -94,6 +97,7 @@ fn entry(stuck: &admin::Stuck) -> Value {
     let known = |text: &String| (!text.is_empty()).then(|| text.clone());
     json!({
         "reason": stuck.reason,
+        "effect": known(&stuck.effect),
         "cause": stuck.cause,
         "next": stuck.next,
         "urgent": stuck.urgent,
@@ -132,7 +136,14 @@ fn text(found: &admin::ListStuckResponse) -> String {
         }
     }
     if found.stuck.is_empty() && unknown(found).is_none() {
-        text += "nothing is stuck\n";
+        text += match (found.holds_known, found.filtered) {
+            (true, false) => "nothing is stuck\n",
+            (true, true) => "nothing is stuck in the topics and consumer groups that this user may list\n",
+            (false, _) => "nothing is stuck, as far as that is known\n",
+        };
+    }
+    if !found.holds_known && unknown(found).is_none() {
+        text += "incomplete: a node has not reported which requests it refuses; older versions do not\n";
     }
     if found.left_out > 0 {
         text += &format!("left out: {} more; see them with a higher --limit\n", found.left_out);
@@ -180,7 +191,8 @@ mod tests {
 
     #[test]
     fn nothing_is_an_answer_and_what_is_missing_is_named() {
-        let nothing = admin::ListStuckResponse::default();
+        assert!(text(&admin::ListStuckResponse::default()).contains("\nincomplete: a node"));
+        let nothing = admin::ListStuckResponse { holds_known: true, ..Default::default() };
         assert_eq!(text(&nothing), "nothing is stuck\n");
         let silent = admin::ListStuckResponse { silent_groups: vec!["g2".into()], ..nothing };
         assert!(text(&silent).starts_with("incomplete: g2") && unknown(&silent).is_some());
@@ -204,9 +216,9 @@ mod tests {
             stuck: vec![stuck],
             left_out: 3,
             silent_groups: vec!["g2".into()],
-            readers_unknown: false,
             timers: Some(7),
             lags: vec![lag, busy],
+            ..Default::default()
         };
         let lines: Vec<String> = text(&found).lines().map(str::to_owned).collect();
         assert_eq!(

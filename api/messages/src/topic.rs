@@ -19,6 +19,7 @@ use wire::table::table;
 
 use super::definitions::existing;
 use super::figures::{self, Figures, TopicFigures};
+use super::jobs::Jobs;
 use super::settings::{TopicSettingsArgs, listed, topic_settings};
 use super::topic_export::ExportArgs;
 use super::topic_get::GetArgs;
@@ -71,7 +72,7 @@ average of ten seconds. While a broker group does not answer, the numbers are `?
         #[command(flatten)]
         common: CommonArgs,
     },
-    /// Show a topic and its queues
+    /// Show a topic, its waiting, running, delayed and dead jobs, and its queues
     #[command(after_help = "Example:
   ledgermq topic describe orders")]
     Describe {
@@ -428,6 +429,7 @@ async fn describe(name: String, common: &CommonArgs) -> Result<(), Failure> {
         .answer(broker.admin().describe_topic(request).await)
         .map_err(|error| Failure::topic_error(error, &name))?;
     let view = TopicView::of(answer.topic);
+    let jobs = Jobs::ask(&broker, &name).await;
     let queues: Vec<_> = answer
         .queues
         .iter()
@@ -447,7 +449,7 @@ async fn describe(name: String, common: &CommonArgs) -> Result<(), Failure> {
     let value = json!({
         "name": view.name, "id": view.id, "type": view.r#type, "created_unix_ms": view.created_unix_ms,
         "settings": view.settings, "queues": queues, "ordered_queues": view.ordered_queues,
-        "spreading": view.spreading, "behind_spread": behind,
+        "spreading": view.spreading, "behind_spread": behind, "jobs": jobs.as_ref().ok(),
     });
     common.output.print(&value, || {
         let rows: Vec<_> = answer
@@ -472,7 +474,8 @@ async fn describe(name: String, common: &CommonArgs) -> Result<(), Failure> {
         });
         let behind = behind.collect::<String>();
         let queues = table(["QUEUE", "GROUP", "LEADER", "FIRST", "NEXT", "MESSAGES"], &rows);
-        format!("{}{behind}{}\n{queues}", view.sentence(), view.next_step(common))
+        let jobs = jobs.as_ref().map_or_else(|why| format!("jobs: unknown ({why})"), |jobs| jobs.sentence());
+        format!("{}\n{jobs}{behind}{}\n{queues}", view.sentence(), view.next_step(common))
     });
     Ok(())
 }

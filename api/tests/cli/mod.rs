@@ -6,6 +6,7 @@ mod definitions;
 mod dev;
 mod exports;
 mod flow;
+mod gauges;
 mod interrupted;
 mod keeping;
 mod local;

@@ -181,6 +181,7 @@ fn messages(walk: &mut Walk) {
     assert!(walk.expect(&about("POST", "verify"), &as_admin(), &verify, 404).body.contains("absent"));
 
     walk.case("GET /groups/{group=billing}/offsets?topic=orders", &NOTHING, "\"queue\":1");
+    walk.case("GET /groups/{group=billing}/jobs?topic=orders", &NOTHING, "unfinished");
     walk.repeated("GET /lags", &NOTHING, "billing");
     let reset = json!({ "topic": "orders", "to": "START_FROM_FIRST" });
     walk.case("POST /groups/{group=billing}/reset", &reset, "\"queue\":1");

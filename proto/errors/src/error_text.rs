@@ -72,6 +72,13 @@ impl ErrorText {
         }
     }
 
+    /// Adds a sentence to the text. The code and its values stay, because programs rely on them.
+    #[must_use]
+    pub fn followed_by(self, sentence: &str) -> ErrorText {
+        let origin = self.code().map_or(Origin::Undeclared, |code| Origin::Declared(Box::new(code)));
+        ErrorText { text: format!("{}. {sentence}", self.text), origin }
+    }
+
     /// Applies `redact` to the text and to each value: the values must not show what the text hides.
     #[must_use]
     pub fn redacted(mut self, redact: impl Fn(String) -> String) -> ErrorText {

@@ -17,6 +17,8 @@ declare! {
     transaction_committed() "the transaction was committed before"
     transaction_rolled_back() "the transaction was rolled back before"
     transaction_expired() "the transaction was given up: nobody ended it in time"
+    transactions_full(most) "this broker group has {most} open transactions, which is the maximum"
+    type_changing() "the type of the topic is changing: send the message again in a moment"
     spreading_now() "the message groups of the topic are being spread over more queues: try again"
     queues_fewer(name, before, wanted) "topic {name} has {before} queues; it can get more, not fewer ({wanted})"
     queues_count(most, queues) "a topic has 1 to {most} queues, not {queues}"

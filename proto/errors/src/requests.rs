@@ -44,6 +44,10 @@ declare! {
     lite_alone() "a lite topic cannot be used with a message group, delivery time or transaction"
     lite_name(most) "a lite topic's name has 1 to {most} letters, digits, '_' or '-'"
     topic_read_only(name) "topic {name} is read-only: `ledgermq topic update --read-only=false` lets it accept messages again"
+    topic_is_copy(name, mirror) "topic {name} is a copy of another cluster's, and mirror {mirror} writes it: send to the source, or run \
+        `ledgermq mirror promote {mirror} --topic {name}` first"
+    group_read_otherwise(group, protocol) "consumer group {group} has consumers of {protocol}, which read without leases: stop them, or \
+        use another consumer group"
     topic_takes(topic, wants, is) "topic {topic} accepts {wants} messages; this one is {is}"
     quota_messages(topic, most) "topic {topic} allows {most} messages per second: try again later"
     quota_bytes(topic, most) "topic {topic} allows {most} bytes per second: try again later"

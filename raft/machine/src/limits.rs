@@ -121,6 +121,8 @@ pub const RETRY_PAUSE_MS_MAX: u64 = 12 * 60 * 60 * 1000;
 pub const DELIVERIES_PER_S_MAX: u32 = 1_000_000;
 /// A consumer group with a delivery rate can save up this much log time, and use it at once.
 pub const RATE_BURST_MS: u64 = 100;
+/// Consumers that take each delivery as soon as their rate allows it count as held back for this much longer. Decides no outcome.
+pub const RATE_HOLD_MS: u64 = 2_000;
 /// Dead letters that one command sends again.
 pub const RESEND_MAX: usize = 1024;
 /// In a priority topic, a message that has waited longer than this, in log time, can overtake higher priorities.

@@ -12,7 +12,7 @@
 //! row. For a consumer group without progress it is always the same row, so the result is remembered. A walk reads at
 //! most [`LAG_ROWS_READ_MAX`] rows.
 //!
-//! The same walk finds what holds up messages: see [`crate::reports::stuck`].
+//! The same walk finds what holds up messages: see [`crate::reports::stuck`] and [`crate::reports::jobs`].
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,6 +34,7 @@ use crate::limits::{
 };
 use crate::reports::Reports;
 use crate::reports::growth::EarlierLags;
+use crate::reports::jobs::{Census, JobReport, Reached, Reading};
 use crate::reports::stuck::{Stuck, StuckMessage, StuckSearch};
 use crate::reports::usage::{self, SizeSamples, TopicUsage};
 use crate::requests::Requests;
@@ -81,6 +82,12 @@ pub struct LagReport {
     pub grown_over: Duration,
     /// What holds up messages.
     pub stuck: Stuck,
+    /// The jobs of topics.
+    pub jobs: JobReport,
+    /// The limits that are reached, once for each broker group: at most [`crate::limits::LIMITS_REACHED_MAX`].
+    pub reached: Vec<Reached>,
+    /// Number of further ones.
+    pub more_reached: u64,
 }
 
 impl Lag {
@@ -213,12 +220,14 @@ struct Walk {
 }
 
 impl Walk {
-    fn take(&mut self, group: &Group, lag: &CursorLag) {
+    /// Returns when the oldest unacked message was stored.
+    fn take(&mut self, group: &Group, lag: &CursorLag) -> Option<u64> {
         let oldest_ms = match (lag.oldest, lag.oldest_ms) {
             (Some(offset), None) => self.stored_ms(group, lag, offset),
             (_, known) => known,
         };
         self.sum(lag.consumer, lag.queue.topic).add(lag, oldest_ms);
+        oldest_ms
     }
 
     fn count(&mut self, found: &StuckMessage) {
@@ -271,14 +280,16 @@ fn walk(router: &Router, known: Known) -> (LagReport, Known) {
     let begun = std::time::Instant::now();
     let mut walk = Walk { known, ..Walk::default() };
     let catalog = router.catalog.latest();
-    let mut stuck = StuckSearch::new(clock::now_ms(), &catalog);
+    let now_ms = clock::now_ms();
+    let mut stuck = StuckSearch::new(now_ms, &catalog);
     let led = router.groups.values().filter(|group| group.id != RaftGroupId::META && group.serves(router.id));
     walk.found.subscriptions = std::mem::take(&mut walk.known.subscriptions);
     let retries = catalog.consumers.values().filter_map(|it| Some((it.id, it.retries_in(&catalog)?.id)));
     let subscriptions: Subscriptions =
         walk.found.subscriptions.values().flatten().copied().chain(retries).collect();
-    let starts: HashMap<_, _> = catalog.consumers.values().map(|it| (it.id, it.first_start())).collect();
+    let consumers: HashMap<_, _> = catalog.consumers.values().map(|it| (it.id, it)).collect();
     let topics: HashMap<_, _> = catalog.topics.values().map(|topic| (topic.id, topic)).collect();
+    let mut census = Census::new(&catalog, &topics, &subscriptions, now_ms);
     for group in led {
         // A leader without a quorum may have a successor, so its broker group counts as silent. It names only waiting messages.
         if !router.hears_leader(group) {
@@ -287,11 +298,22 @@ fn walk(router: &Router, known: Known) -> (LagReport, Known) {
         }
         let counted =
             subscriptions.iter().take_while(|_| !router.is_stopping()).try_for_each(|(consumer, topic)| {
-                let Some((start, topic)) = starts.get(consumer).zip(topics.get(topic)) else { return Ok(()) };
+                let Some((consumer, topic)) = consumers.get(consumer).zip(topics.get(topic)) else {
+                    return Ok(());
+                };
                 let queues: Vec<QueueKey> = topic.queues_of(group.id).collect();
-                each_lag(group, &catalog, (*consumer, *start), Some(topic), &queues, |lag| {
-                    walk.take(group, lag)
-                })
+                let mut reading = Reading::default();
+                each_lag(
+                    group,
+                    &catalog,
+                    (consumer.id, consumer.first_start()),
+                    Some(topic),
+                    &queues,
+                    |lag| {
+                        reading.add(group, lag, walk.take(group, lag), now_ms);
+                    },
+                )
+                .map(|()| census.reader(group, consumer, topic.id, &reading))
             });
         // Otherwise its lag is unknown. A read error is reported elsewhere, by tasks that need the row.
         if counted.is_ok() && !router.is_stopping() {
@@ -308,8 +330,12 @@ fn walk(router: &Router, known: Known) -> (LagReport, Known) {
         stuck.dead_letters(group);
         stuck.waiting(group);
         let stops = || router.is_stopping();
-        usage::add(group, &walk.known.sizes, &mut walk.found.sizes, &mut walk.report.topics, stops);
+        let stored = |topic, messages| census.stored(topic, messages);
+        usage::add(group, &walk.known.sizes, &mut walk.found.sizes, &mut walk.report.topics, stops, stored);
+        census.end_group(group);
     }
+    (walk.report.jobs, walk.report.reached, walk.report.more_reached) =
+        census.done(|id| consumers.contains_key(&id));
     walk.report.stuck = stuck.done(router);
     walk.report.took = begun.elapsed();
     (walk.report, walk.found)

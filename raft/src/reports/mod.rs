@@ -1,8 +1,11 @@
 //! Reports about a node and the cluster: status, metrics, lag, digests, and copies of replicas.
 
 pub(crate) mod backup;
+pub(crate) mod cause;
+mod dead_jobs;
 pub(crate) mod digest;
 pub(crate) mod growth;
+pub(crate) mod jobs;
 pub(crate) mod lag;
 pub(crate) mod metrics;
 pub(crate) mod status;

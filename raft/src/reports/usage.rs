@@ -96,13 +96,14 @@ impl Content {
     }
 }
 
-/// Adds the topics of a broker group to the sums. May block on the disk.
+/// Adds the topics of a broker group to the sums, and passes the number of messages in each to `stored`. May block on the disk.
 pub(crate) fn add(
     group: &Group,
     known: &SizeSamples,
     found: &mut SizeSamples,
     topics: &mut BTreeMap<TopicId, TopicUsage>,
     stops: impl Fn() -> bool,
+    mut stored: impl FnMut(TopicId, u64),
 ) {
     let mut contents: BTreeMap<TopicId, Content> = BTreeMap::new();
     let mut after = None;
@@ -118,6 +119,7 @@ pub(crate) fn add(
         std::thread::yield_now();
     }
     for (topic, content) in contents {
+        stored(topic, content.messages);
         if !topics.contains_key(&topic) && topics.len() >= USAGE_TOPICS_MAX {
             static SAID: Once = Once::new();
             SAID.call_once(|| {

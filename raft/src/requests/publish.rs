@@ -129,12 +129,7 @@ impl<'a> Messages<'a> {
     pub fn check_no_copy(&self, topic: &Topic) -> Result<(), RequestError> {
         let catalog = self.router.catalog.latest();
         let Some(mirror) = catalog.mirror_of(topic) else { return Ok(()) };
-        let (name, mirror) = (&topic.name, &mirror.link.name);
-        let why = format!(
-            "topic {name} is a copy of another cluster's, and mirror {mirror} writes it: send to the source, or run \
-             `ledgermq mirror promote {mirror} --topic {name}` first"
-        );
-        Err(Rejection::Invalid(why.into()).into())
+        Err(invalid(errors::topic_is_copy(&topic.name, &mirror.link.name)))
     }
 
     /// The command for each message.

@@ -11,7 +11,7 @@ use machine::hash::hash64;
 use machine::names::QueueKey;
 use machine::query::{By, Delivery, DeliveryEventKind, DeliveryState, JournalFound, Wait};
 use proto::admin::{ExplainDeliveryRequest, ExplainDeliveryResponse};
-use raft::node::{FoundMessage, MessageQuery};
+use raft::node::{Cause, FoundMessage, MessageQuery};
 use store::record::MessageRecord;
 use tokio::time::Instant;
 use wire::localized::LocalizedText;
@@ -42,7 +42,10 @@ pub async fn explain(
             "dead_lettered",
             "{group} acknowledged none of its attempts: it is now in {dead_letters}.",
         );
-        answer = reason("dead_lettered", sentence.with("group", name).with("dead_letters", dead_letters));
+        answer = caused(Cause::DeadLetters, sentence.with("group", name).with("dead_letters", dead_letters));
+    }
+    if answer.cause == Cause::RateLimit.code() && !case.is_at_rate().await {
+        answer.cause.clear();
     }
     answer.message = wire_message(&case.topic, &case.message);
     Ok(answer)
@@ -83,6 +86,11 @@ fn reason(reason: &str, sentence: LocalizedText) -> ExplainDeliveryResponse {
     }
 }
 
+/// The answer for a message that something holds up. `stuck` lists the same cause.
+fn caused(cause: Cause, sentence: LocalizedText) -> ExplainDeliveryResponse {
+    ExplainDeliveryResponse { cause: cause.code().to_owned(), ..reason(cause.code_of_message(), sentence) }
+}
+
 /// A message, and the consumer group that did not get it.
 struct Case<'a> {
     broker: &'a Broker,
@@ -111,7 +119,7 @@ impl Case<'_> {
                      {next_unix_ms}.",
                 );
                 let sentence = sentence.with("checks", checks).at("next_unix_ms", next_check_ms as i64);
-                return Ok(reason("in_transaction", sentence));
+                return Ok(caused(Cause::TransactionOpen, sentence));
             }
             Some(Wait::GivenUp { checks }) => {
                 let sentence = LocalizedText::new(
@@ -139,6 +147,13 @@ impl Case<'_> {
         }
     }
 
+    /// Whether the consumer group uses up its delivery rate. Otherwise the rate holds up nothing.
+    async fn is_at_rate(&self) -> bool {
+        let reports = remote::stuck(self.broker, self.deadline).await;
+        let mut holds = reports.iter().filter_map(|report| report.holds.as_ref()).flatten();
+        holds.any(|hold| hold.cause == Cause::RateLimit && hold.group == self.group.name)
+    }
+
     /// Explains a message before the consumer group's cursor: it was acknowledged or skipped.
     async fn explain_past(&self, state: &DeliveryState) -> Result<ExplainDeliveryResponse, Fault> {
         let place = &self.message.place;
@@ -156,22 +171,23 @@ impl Case<'_> {
                 matches!(event.what, DeliveryEventKind::Settled | DeliveryEventKind::DeadLettered)
             });
         if let Some(ended) = ended {
-            let (code, sentence) = match ended.what {
+            let (cause, sentence) = match ended.what {
                 DeliveryEventKind::DeadLettered => (
-                    "dead_lettered",
+                    Some(Cause::DeadLetters),
                     LocalizedText::new(
                         "dead_lettered_at",
                         "{group} acknowledged none of its attempts: it was moved to %DLQ%{group} at {at_unix_ms}.",
                     ),
                 ),
-                _ => (
-                    "acknowledged",
-                    LocalizedText::new("acknowledged", "{group} acknowledged it at {at_unix_ms}."),
-                ),
+                _ => (None, LocalizedText::new("acknowledged", "{group} acknowledged it at {at_unix_ms}.")),
             };
             let sentence = sentence.with("group", name).at("at_unix_ms", ended.at_ms as i64);
             let unix_ms = Some(ended.at_ms as i64);
-            return Ok(ExplainDeliveryResponse { unix_ms, ..reason(code, sentence) });
+            let answer = match cause {
+                Some(cause) => caused(cause, sentence),
+                None => reason("acknowledged", sentence),
+            };
+            return Ok(ExplainDeliveryResponse { unix_ms, ..answer });
         }
         if state.delivery == Delivery::Gone {
             let sentence = LocalizedText::new(
@@ -231,7 +247,7 @@ impl Case<'_> {
                 "group_paused",
                 "Consumer group {group} is paused: resume it with `ledgermq group resume {group}`.",
             );
-            return reason("group_paused", sentence.with("group", name));
+            return caused(Cause::GroupPaused, sentence.with("group", name));
         }
         let in_flight = state.in_flight;
         let is_fresh = matches!(state.delivery, Delivery::Ahead { .. } | Delivery::NotReadYet);
@@ -242,14 +258,14 @@ impl Case<'_> {
                  are unacknowledged.",
             );
             let sentence = sentence.with("group", name).with("in_flight", in_flight);
-            return reason("in_flight_limit", sentence.with("unsettled", state.unsettled));
+            return caused(Cause::InFlightLimit, sentence.with("unsettled", state.unsettled));
         }
         if self.clients.is_empty() {
             let sentence = LocalizedText::new(
                 "consumer_offline",
                 "No client of {group} is connected, so it waits for the next receive.",
             );
-            return reason("consumer_offline", sentence.with("group", name));
+            return caused(Cause::NoConsumer, sentence.with("group", name));
         }
         let record = MessageRecord::decode(&self.message.record).ok();
         if let Some(lite) = record.and_then(|record| record.lite_topic)
@@ -267,7 +283,7 @@ impl Case<'_> {
                 "It waits until {group} has acknowledged the messages from before the last spread over more queues: \
                  `ledgermq topic describe {topic}`.",
             );
-            return reason("behind_spread", sentence.with("group", name).with("topic", &self.topic.name));
+            return caused(Cause::BehindSpread, sentence.with("group", name).with("topic", &self.topic.name));
         }
         let before = self.message.place.number.saturating_sub(state.place.state.next);
         if let Some(rate) = settings.max_per_s {
@@ -275,7 +291,10 @@ impl Case<'_> {
                 "ready_at_rate",
                 "It is ready, but {group} gets at most {rate} messages a second. Messages before it in its queue: {before}.",
             );
-            return reason("ready", sentence.with("group", name).with("rate", rate).with("before", before));
+            return caused(
+                Cause::RateLimit,
+                sentence.with("group", name).with("rate", rate).with("before", before),
+            );
         }
         let sentence = match state.delivery {
             Delivery::Returned { attempt, since_ms, .. } => LocalizedText::new(
@@ -354,7 +373,7 @@ impl Case<'_> {
                  Check why that message is not acknowledged.",
             ),
         };
-        let answer = reason("behind_predecessor", sentence.with("queue", queue).with("offset", offset));
+        let answer = caused(Cause::MessageGroupBlocked, sentence.with("queue", queue).with("offset", offset));
         Ok(ExplainDeliveryResponse { behind_offset: Some(offset), behind_id: id, ..answer })
     }
 

@@ -7,10 +7,11 @@ use broker::reports::stuck::{DeadLetters, HeldMessage, Overdue, Subscribed, Tran
 use machine::limits::RECEIVE_SCAN_MAX;
 use proto::admin::{Stuck, TierFault};
 use raft::limits::STUCK_LEASE;
+use raft::node::Cause;
 use wire::localized::LocalizedText;
 use wire::shell::word;
 
-use crate::limits::{LAG_LONG, LAG_RECENT, READER_AWAY, SLOW_LAG_MIN, TRANSACTION_LONG};
+use crate::limits::{HOLD_LONG, LAG_LONG, LAG_RECENT, READER_AWAY, SLOW_LAG_MIN, TRANSACTION_LONG};
 
 /// How long something may last before it is reported, in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +24,10 @@ pub(super) struct Patience {
     pub lease_ms: u64,
     /// An open transaction.
     pub transaction_ms: u64,
+    /// A limit that holds back messages.
+    pub hold_ms: u64,
+    /// Refusals.
+    pub refusal_ms: u64,
 }
 
 impl Patience {
@@ -37,6 +42,8 @@ impl Patience {
             reader_ms: or_default(READER_AWAY),
             lease_ms: or_default(STUCK_LEASE),
             transaction_ms: or_default(TRANSACTION_LONG),
+            hold_ms: or_default(HOLD_LONG),
+            refusal_ms: longer_than_ms,
         }
     }
 }
@@ -95,7 +102,7 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
         ));
         Stuck {
             urgent: false,
-            ..stuck("group_paused", &text, format!("ledgermq group resume {}", word(group)))
+            ..stuck(Cause::GroupPaused, &text, format!("ledgermq group resume {}", word(group)))
         }
     } else if idle_ms >= patience.reader_ms {
         let grows = lag.newest_ms.is_some_and(|ms| ms.saturating_add(LAG_RECENT.as_millis() as u64) > now_ms);
@@ -112,14 +119,14 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
                 "No consumer of {group} reads {topic}. Waiting messages: {messages}, the oldest from {since_unix_ms}.",
             )),
         };
-        Stuck { urgent: grows, ..stuck("no_consumer", &text, describe) }
+        Stuck { urgent: grows, ..stuck(Cause::NoConsumer, &text, describe) }
     } else if let Some(fault) = store_fault {
         let text = about(LocalizedText::new(
             "stuck_object_store",
             "The object store fails, so {group} may have to wait for tiered messages of {topic}: {reason}. Waiting messages: \
              {messages}, the oldest from {since_unix_ms}.",
         ));
-        stuck("object_store", &text.with("reason", fault), "ledgermq tier status".to_owned())
+        stuck(Cause::ObjectStore, &text.with("reason", fault), "ledgermq tier status".to_owned())
     } else if let Some(rate) = rate.filter(|rate| rate.is_exceeded(lag.oldest_ms.unwrap_or(now_ms), now_ms)) {
         if !is_slow(lag, queues) {
             return None;
@@ -130,7 +137,7 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
              {messages}, the oldest from {since_unix_ms}.",
         ));
         let next = format!("ledgermq group update {} --max-per-second N", word(group));
-        Stuck { urgent: false, ..stuck("rate_limit", &text.with("rate", rate.per_s), next) }
+        Stuck { urgent: false, ..stuck(Cause::RateLimit, &text.with("rate", rate.per_s), next) }
     } else {
         let grown = lag.grown.filter(|_| is_slow(lag, queues))?;
         let text = LocalizedText::new(
@@ -139,7 +146,7 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
              from {since_unix_ms}. Their number grew by {grown} in {minutes} min.",
         );
         let text = about(text).with("grown", grown).with("minutes", lag.grown_over_ms / 60_000);
-        stuck("slow_consumers", &text, describe)
+        stuck(Cause::SlowConsumers, &text, describe)
     };
     Some(Stuck {
         group: group.clone(),
@@ -207,7 +214,7 @@ pub(super) fn held(message: &HeldMessage, client: &str) -> Stuck {
         "" => format!("ledgermq message query {} --queue {queue} --offset {offset} --limit 1", word(topic)),
         id => format!("ledgermq message trace {} --topic {}", word(id), word(topic)),
     };
-    let reason = if blocks { "message_group_blocked" } else { "message_unfinished" };
+    let reason = if blocks { Cause::MessageGroupBlocked } else { Cause::MessageUnfinished };
     Stuck {
         group: group.clone(),
         topic: topic.clone(),
@@ -237,7 +244,7 @@ pub(super) fn subscriptions(one: &Subscribed, other: &Subscribed, lags: &[LagTot
         topic: topic.clone(),
         messages: lags.iter().filter(|lag| lag.group == *group).map(|lag| lag.ready).sum(),
         client: other.client.clone(),
-        ..stuck("subscriptions_differ", &text, format!("ledgermq group describe {}", word(group)))
+        ..stuck(Cause::SubscriptionsDiffer, &text, format!("ledgermq group describe {}", word(group)))
     })
 }
 
@@ -253,7 +260,7 @@ pub(super) fn dead_letters(letters: &DeadLetters) -> Stuck {
         topic: letters.topic.clone(),
         messages: letters.messages,
         since_unix_ms: letters.since_ms as i64,
-        ..stuck("dead_letters", &text, format!("ledgermq dlq list {}", word(&letters.group)))
+        ..stuck(Cause::DeadLetters, &text, format!("ledgermq dlq list {}", word(&letters.group)))
     }
 }
 
@@ -287,7 +294,7 @@ pub(super) fn transactions(
         topic: open.topic.clone(),
         messages: open.messages,
         since_unix_ms: open.since_ms as i64,
-        ..stuck("transaction_open", &text, "ledgermq transaction list".to_owned())
+        ..stuck(Cause::TransactionOpen, &text, "ledgermq transaction list".to_owned())
     })
 }
 
@@ -301,7 +308,7 @@ pub(super) fn unreadable(topic: &str, fault: &TierFault) -> Stuck {
     Stuck {
         topic: topic.to_owned(),
         since_unix_ms: fault.since_unix_ms,
-        ..stuck("object_store", &text, "ledgermq tier check".to_owned())
+        ..stuck(Cause::ObjectStore, &text, "ledgermq tier check".to_owned())
     }
 }
 
@@ -317,7 +324,7 @@ pub(super) fn overdue(timers: &Overdue) -> Stuck {
         topic: timers.topic.clone(),
         messages: timers.messages,
         since_unix_ms: timers.since_ms as i64,
-        ..stuck("timers_overdue", &text, "ledgermq cluster status".to_owned())
+        ..stuck(Cause::TimersOverdue, &text, "ledgermq cluster status".to_owned())
     }
 }
 
@@ -326,9 +333,10 @@ fn counted(messages: u64, is_cut: bool) -> String {
     format!("{messages}{}", if is_cut { "+" } else { "" })
 }
 
-fn stuck(reason: &str, text: &LocalizedText, next: String) -> Stuck {
-    let (reason, cause, said) = (reason.to_owned(), text.to_string(), Some(text.wire()));
-    Stuck { reason, cause, said, next, urgent: true, ..Stuck::default() }
+pub(super) fn stuck(of: Cause, text: &LocalizedText, next: String) -> Stuck {
+    let (reason, effect) = (of.code().to_owned(), of.effect().name().to_owned());
+    let (cause, said) = (text.to_string(), Some(text.wire()));
+    Stuck { reason, effect, cause, said, next, urgent: true, ..Stuck::default() }
 }
 
 #[cfg(test)]

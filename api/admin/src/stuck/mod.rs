@@ -4,6 +4,7 @@
 //! the consumer groups that read through it. So a call reads no tables, however many consumer groups there are.
 
 mod causes;
+mod holds;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -20,6 +21,7 @@ use machine::request::Rejection;
 use proto::admin::{Lag, ListStuckRequest, ListStuckResponse, Stuck, TierFault};
 use raft::clock;
 use raft::limits::STUCK_ATTEMPTS;
+use raft::node::{Cause, Effect};
 use tokio::time::Instant;
 
 use crate::limits::{STUCK_LISTED_DEFAULT, STUCK_LISTED_MAX};
@@ -58,7 +60,9 @@ pub(super) async fn list(
     let sees_all = may_list(Target::topic(""));
     let is_whole = group.is_empty() && topic.is_empty();
     let mut answer = find(broker, request, wanted, sees_all && is_whole, deadline).await;
-    answer.timers = answer.timers.filter(|_| sees_all);
+    answer.timers = answer.timers.filter(|_| sees_all && answer.silent_groups.is_empty());
+    // No name has a `*`, so only a rule for all consumer groups allows this one.
+    answer.filtered = (topic.is_empty() && !sees_all) || (group.is_empty() && !may_list(Target::group("*")));
     Ok(answer)
 }
 
@@ -82,9 +86,13 @@ async fn find(
         store_faults(broker, deadline)
     );
     let (catalog, now_ms) = (broker.node.catalog(), clock::now_ms());
+    let is_full =
+        reports.iter().filter_map(|it| it.holds.as_ref()).flatten().any(|it| it.cause == Cause::DiskFull);
+    let fills_disk = if is_full { broker.most_unacked().await } else { None };
     let patience = Patience::of(request.longer_than_ms);
     // A node that does not answer may serve consumers.
-    let idle = Idle::of(&reports).filter(|_| reports.len() >= broker.live_nodes().len());
+    let all_answered = reports.len() >= broker.live_nodes().len();
+    let idle = Idle::of(&reports).filter(|_| all_answered);
     let limit = match request.limit as usize {
         0 => STUCK_LISTED_DEFAULT,
         limit => limit.min(STUCK_LISTED_MAX),
@@ -126,7 +134,8 @@ async fn find(
         };
         causes::waiting(subscriber, patience, now_ms)
     });
-    found.add(waiting.collect());
+    let holds = holds::causes(&reports, &lags, fills_disk.as_ref(), &wanted, patience, now_ms);
+    by_reason(waiting.collect(), holds).into_values().for_each(|causes| found.add(causes));
     let largest = behind.iter().take(limit).map(|&lag| Lag {
         idle_ms: idle.as_ref().map(|idle| idle.ms(&lag.group, &lag.topic)),
         ..lags::wire(&catalog, lag.clone())
@@ -167,7 +176,24 @@ async fn find(
         readers_unknown: idle.is_none() && behind.iter().any(|lag| lag.ready > 0),
         timers: Some(reports.iter().map(|report| report.timers).sum()),
         lags: largest,
+        holds_known: all_answered && reports.iter().all(|report| report.holds.is_some()),
+        filtered: false,
     }
+}
+
+/// Both lists by reason, without a cause twice. Consumers that a limit holds back are not slow.
+fn by_reason(mut waiting: Vec<Stuck>, holds: Vec<Stuck>) -> BTreeMap<String, Vec<Stuck>> {
+    let held = holds.iter().filter(|it| it.effect == Effect::HoldsBack.name());
+    let held: BTreeSet<(&String, &String)> = held.map(|it| (&it.group, &it.topic)).collect();
+    waiting.retain(|it| it.reason != Cause::SlowConsumers.code() || !held.contains(&(&it.group, &it.topic)));
+    let mut seen = BTreeSet::new();
+    let mut by_reason: BTreeMap<String, Vec<Stuck>> = BTreeMap::new();
+    for cause in waiting.into_iter().chain(holds) {
+        if seen.insert((cause.reason.clone(), cause.group.clone(), cause.topic.clone())) {
+            by_reason.entry(cause.reason.clone()).or_default().push(cause);
+        }
+    }
+    by_reason
 }
 
 /// The problems of the object store, by tiered topic with old messages there.

@@ -20,7 +20,7 @@ pub const HISTORY_INTERVAL_MS: u64 = 10_000;
 pub struct Rates {
     /// Messages accepted from producers.
     pub messages_in: f64,
-    /// Bytes of their bodies.
+    /// Bytes of their records.
     pub bytes_in: f64,
     /// Messages delivered to consumers.
     pub messages_out: f64,
@@ -104,7 +104,7 @@ impl Traffic {
         }
     }
 
-    /// Counts messages accepted from producers, and the bytes of their bodies.
+    /// Counts messages accepted from producers, and the bytes of their records.
     pub(crate) fn took(&self, messages: usize, bytes: usize) {
         self.taken.fetch_add(messages as u64, Ordering::Relaxed);
         self.taken_bytes.fetch_add(bytes as u64, Ordering::Relaxed);

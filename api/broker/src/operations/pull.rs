@@ -55,6 +55,11 @@ impl Consumer<'_> {
         queue: &Queue<'_>,
         request: PullRequest,
     ) -> Result<(Pulled, Reservation), Fault> {
+        let pulled = self.read(queue, request).await;
+        pulled.inspect_err(|fault| self.client.broker.note_refused_read(&self.topic, &self.group, fault))
+    }
+
+    async fn read(&self, queue: &Queue<'_>, request: PullRequest) -> Result<(Pulled, Reservation), Fault> {
         let (Client { broker, caller, .. }, topic) = (&self.client, self.topic_of(queue));
         let group = (!caller.only_looks).then_some(&*self.group);
         // Nothing is leased, so frequent pulls cost little: there is no shortest wait.

@@ -166,7 +166,8 @@ impl Consumer<'_> {
         let about = About { operation: "receive", topic, group: Some(group), ..About::default() };
         let call = calls::open(broker, caller, &about, None);
         let spans = Deliveries::begin(broker, topic, group, &call);
-        call.around(pin!(self.poll(request, spans))).await
+        let received = call.around(pin!(self.poll(request, spans))).await;
+        received.inspect_err(|fault| broker.note_refused_read(topic, group, fault))
     }
 
     async fn poll(&self, request: ReceiveRequest, spans: Option<Deliveries>) -> Result<Received, Fault> {
@@ -197,10 +198,7 @@ impl Consumer<'_> {
         if is_strict
             && let Some(protocol) = broker.clients.protocols.all().iter().find(|it| it.reads(&consumer.name))
         {
-            let (group, protocol) = (&consumer.name, protocol.name());
-            return Err(Fault::Forbidden(errors::text!(
-                "consumer group {group} has consumers of {protocol}, which read without leases: stop them, or use another consumer group"
-            )));
+            return Err(Fault::Forbidden(errors::group_read_otherwise(&consumer.name, protocol.name())));
         }
         let _reading = broker.readers.begin(consumer.id, topic.id);
 

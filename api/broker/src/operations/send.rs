@@ -110,7 +110,16 @@ impl Producer<'_> {
             messages.iter().filter_map(|it| Some((calls::context(&it.record)?, &*it.record.message_id)));
         let call = calls::open(broker, caller, &about, brought);
         // Pinned here, because `within` would move a future of some kilobytes.
-        let sent = within(call.trace_scope(), pin!(self.check_and_store(messages, queues))).await;
+        let mut sent = within(call.trace_scope(), pin!(self.check_and_store(messages, queues))).await;
+        let faults: Vec<(&mut Fault, usize)> = match &mut sent {
+            Ok(results) => {
+                results.iter_mut().filter_map(|it| Some((it.outcome.as_mut().err()?, 1))).collect()
+            }
+            Err(fault) => vec![(fault, count)],
+        };
+        if !faults.is_empty() {
+            Box::pin(broker.note_refused_send(caller, &self.topic, faults)).await;
+        }
         match &sent {
             Ok(results) => call.ended(results.iter().map(|result| result.outcome.as_ref().err())),
             Err(fault) => {
@@ -175,8 +184,7 @@ impl Producer<'_> {
             level: catalog.feature_level,
         };
         let records = messages.iter().map(|message| &message.record);
-        let facts: Vec<_> =
-            records.map(|it| (it.message_id.clone(), MessageKind::of(it), it.body.len())).collect();
+        let facts: Vec<_> = records.map(|it| (it.message_id.clone(), MessageKind::of(it))).collect();
         let earlier = earlier_queue::candidates(topic, &messages);
         let mut publishes: Vec<Publish> = messages.into_iter().map(|it| publish(it, topic, node)).collect();
         if !earlier.is_empty() && receipts.is_empty() {
@@ -195,13 +203,13 @@ impl Producer<'_> {
         // The rates count every accepted message. The totals count a repeated one once.
         let (mut sent, mut new, mut accepted, mut accepted_bytes) =
             (Vec::with_capacity(facts.len()), Batch::default(), 0, 0);
-        for (((message_id, kind, bytes), publish), result) in facts.into_iter().zip(&publishes).zip(results) {
+        for (((message_id, kind), publish), result) in facts.into_iter().zip(&publishes).zip(results) {
             if result.as_ref().is_ok_and(|published| !published.duplicate) {
                 new.add(kind, publish.record.len() as u64);
             }
             let outcome = result.map_err(Fault::from).and_then(|published| Accepted::of(publish, &published));
             match outcome {
-                Ok(_) => (accepted, accepted_bytes) = (accepted + 1, accepted_bytes + bytes),
+                Ok(_) => (accepted, accepted_bytes) = (accepted + 1, accepted_bytes + publish.record.len()),
                 Err(_) => broker.count_refused(1),
             }
             sent.push(SendResult { message_id, outcome });

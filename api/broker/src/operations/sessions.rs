@@ -90,7 +90,9 @@ impl Consumer<'_> {
         names.iter().try_for_each(|name| check::message::lite_topic(name))?;
         self.client.seen();
         let client = (&**id, self.client.caller.source());
-        let subscription = broker.clients.lite.change(client, topic.id, group.id, change, start)?;
+        let subscription = broker.clients.lite.change(client, topic.id, group.id, change, start);
+        let subscription =
+            subscription.inspect_err(|fault| broker.note_refused_read(&topic.name, &group.name, fault))?;
         remote::share_lite(broker, id, (topic.id, group.id), subscription, deadline).await;
         Ok(())
     }

@@ -72,9 +72,8 @@ pub struct ClusterLags {
 
 impl ClusterLags {
     /// Adds up the answers of nodes. `groups`: all Raft groups.
-    pub(crate) fn of(nodes: Vec<NodeLags>, mut groups: Vec<RaftGroupId>) -> ClusterLags {
-        let counts = |group: &RaftGroupId| nodes.iter().filter(|node| node.groups.contains(group)).count();
-        groups.retain(|group| *group != RaftGroupId::META && counts(group) != 1);
+    pub(crate) fn of(nodes: Vec<NodeLags>, groups: Vec<RaftGroupId>) -> ClusterLags {
+        let groups = silent(groups, &nodes.iter().flat_map(|node| &node.groups).collect::<Vec<_>>());
         let is_cut = nodes.iter().any(|node| node.is_cut);
         let mut sums: BTreeMap<(String, String), LagTotals> = BTreeMap::new();
         for lag in nodes.into_iter().flat_map(|node| node.lags) {
@@ -83,6 +82,14 @@ impl ClusterLags {
         }
         ClusterLags { lags: sums.into_values().collect(), silent_groups: groups, is_cut }
     }
+}
+
+/// The broker groups among `groups` that the nodes have not `counted` exactly once.
+pub(super) fn silent(mut groups: Vec<RaftGroupId>, counted: &[&RaftGroupId]) -> Vec<RaftGroupId> {
+    groups.retain(|group| {
+        *group != RaftGroupId::META && counted.iter().filter(|it| **it == group).count() != 1
+    });
+    groups
 }
 
 /// The lags in the broker groups that this node leads.

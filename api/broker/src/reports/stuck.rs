@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::Broker;
+use crate::holds::{Hold, own_holds};
 use crate::limits::SUBSCRIPTIONS_REPORTED_MAX;
 
 /// The answer of one node. Consumer groups and topics have their names in the catalog, times are in milliseconds since 1970.
@@ -25,7 +26,7 @@ pub struct StuckReport {
     pub producers: BTreeMap<String, u64>,
     /// Messages that consumers do not finish. Some of them may be in order: see [`StuckMessage::is_stuck`].
     pub messages: Vec<HeldMessage>,
-    /// Number of stuck messages that `messages` does not list.
+    /// Number of stuck messages and of holds that the report does not list.
     pub more_messages: u64,
     /// New dead letters.
     pub dead_letters: Vec<DeadLetters>,
@@ -38,6 +39,9 @@ pub struct StuckReport {
     /// See [`crate::protocol::Protocol::subscribed`]. Older versions do not report them.
     #[serde(default)]
     pub subscribed: Vec<Subscribed>,
+    /// Why the node refuses or holds back requests. Older versions do not report that.
+    #[serde(default)]
+    pub holds: Option<Vec<Hold>>,
 }
 
 /// The subscriptions of a client.
@@ -190,12 +194,13 @@ pub(crate) async fn own_stuck(broker: &Broker) -> StuckReport {
         readers_known_ms: broker.readers.known_for(now).as_millis() as u64,
         producers: broker.clients.sessions.producers_by_topic(),
         messages: stuck.messages.iter().filter_map(|found| held_message(&names, found)).collect(),
-        more_messages: stuck.more_messages,
+        more_messages: stuck.more_messages + report.more_reached,
         dead_letters: dead_letters.collect(),
         transactions: transactions.collect(),
         overdue: overdue.collect(),
         timers: stuck.timers,
         subscribed: subscribed(broker),
+        holds: Some(own_holds(broker, &report)),
     }
 }
 

@@ -4,6 +4,7 @@ use wire::moment::print_unix_ms;
 
 use super::sample::{Cluster, GroupRow, Sample};
 use crate::figures::{UNKNOWN, count, rate, size};
+use crate::jobs::Jobs;
 
 /// Names are not shortened below this width as long as a column can be left out.
 const NAME_WIDTH_MIN: usize = 14;
@@ -95,16 +96,22 @@ fn shortened(text: &str, width: usize) -> String {
 fn topics(sample: &Sample) -> Table {
     let rows = sample.topics.iter().map(|topic| {
         let figures = &topic.figures;
+        let [waiting, running, delayed, dead] = Jobs::cells(figures.jobs);
         vec![
             topic.name.clone(),
             rate(figures.messages_in_per_s),
             rate(figures.messages_out_per_s),
+            waiting,
+            running,
+            delayed,
+            dead,
             count(figures.messages),
             size(figures.bytes),
             topic.marks.join(","),
         ]
     });
-    let titles = &["TOPIC", "IN/S", "OUT/S", "MESSAGES", "SIZE", "MARKS"];
+    let titles =
+        &["TOPIC", "IN/S", "OUT/S", "WAITING", "RUNNING", "DELAYED", "DEAD", "MESSAGES", "SIZE", "MARKS"];
     Table { titles, names: 1, rows: rows.collect() }
 }
 
@@ -214,6 +221,7 @@ mod tests {
             bytes: Some(1 << 30),
             messages_in_per_s: Some(12_345.0),
             messages_out_per_s: Some(0.0),
+            jobs: Some(Jobs { waiting: 4_444, ..Jobs::default() }),
         };
         let topic = |number| TopicRow {
             name: format!("{}-{number}", "x".repeat(120)),
@@ -246,8 +254,7 @@ mod tests {
     #[test]
     fn long_names_and_many_topics_do_not_hide_the_lag() {
         let text = lines(&sample(), Window { width: 80, height: 24 }).join("\n");
-        for part in ["xx~xx", "x-0  12345", "7654321", "1.0GiB", "tiered", "and 84 more", "987654", "paused"]
-        {
+        for part in ["xx~xx", "x-0  12345", "7654321", "1.0GiB", "4444", "and 84 more", "987654", "paused"] {
             assert!(text.contains(part), "{part}:\n{text}");
         }
         assert!(!lines(&sample(), Window::UNLIMITED).concat().contains('~'));
@@ -259,6 +266,9 @@ mod tests {
         sample.forget("no answer from g1".to_owned());
         let text = lines(&sample, Window::UNLIMITED).join("\n");
         assert!(text.contains("UNKNOWN: no answer from g1") && text.contains("billing"), "{text}");
-        assert!(["12345", "7654321", "GiB", "987654"].iter().all(|number| !text.contains(number)), "{text}");
+        assert!(
+            ["12345", "7654321", "4444", "GiB", "987654"].iter().all(|number| !text.contains(number)),
+            "{text}"
+        );
     }
 }

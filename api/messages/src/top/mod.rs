@@ -35,6 +35,9 @@ with -o json one line for each report.
 IN/S and OUT/S are the messages that were sent and delivered per second, as averages of ten seconds. The cluster's rates in the
 heading cover about two seconds. LAG is the number of unacknowledged messages, and OLDEST the age of the oldest of them.
 
+WAITING are the messages that wait for a topic's slowest consumer group, or all its messages if it has none. RUNNING are leased,
+DELAYED wait for their time or for a retry, and DEAD are the open dead letters from the topic.
+
 A number that is not known is `?`, or null in JSON: for example while a broker group has no leader. If its node fails, the command
 continues at another node. With --once it exits with 1 if the numbers are unknown.")]
 pub struct TopArgs {

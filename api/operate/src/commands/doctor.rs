@@ -134,7 +134,9 @@ async fn kept_findings(
     let topics = broker.answer(broker.admin().list_topics(topics).await)?.topics;
     let groups = broker.headers.request(admin::ListGroupsRequest {}, ADMIN_TIMEOUT);
     let groups = broker.answer(broker.admin().list_groups(groups).await)?.groups;
-    Ok(kept::findings(&topics, &groups, lags, stuck))
+    let usage = broker.headers.request(admin::ListUsageRequest::default(), ADMIN_TIMEOUT);
+    let jobs = broker.answer(broker.admin().list_usage(usage).await)?.jobs;
+    Ok(kept::findings(&topics, &groups, lags, &jobs, stuck))
 }
 
 /// The status of the cluster.

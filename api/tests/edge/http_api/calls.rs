@@ -348,7 +348,7 @@ async fn clients_lags_and_rates_are_those_of_the_whole_cluster() {
     })
     .await;
     assert_eq!((&lag["lags"][0]["topic"], &lag["total"]["messages"]), (&json!("orders"), &json!(8)));
-    assert_eq!(port.get("/lags?topic=none").await["total"]["messages"], 0);
+    assert!(port.get("/lags?topic=none").await["total"].is_null());
     let usage = port.get("/usage?topic=orders").await;
     assert_eq!(usage["topics"][0]["messages"], 8, "{usage}");
 

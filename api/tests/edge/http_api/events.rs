@@ -67,7 +67,7 @@ async fn what_the_cluster_is_and_does_is_told() {
     assert_eq!(first["cluster"]["cluster"], "test");
     assert_eq!(first["cluster"]["groups"][0]["name"], "meta");
     assert!(first["traffic"]["nodes"][0]["now"]["messages_in_per_s"].is_number());
-    assert!(first["lags"]["total"]["messages"].is_number() && first["doctor"]["worst"].is_string());
+    assert!(first["lags"]["lags"].is_array() && first["doctor"]["worst"].is_string());
 
     let before = first["cluster"]["groups"][1]["committed"].as_u64();
     server.topic("orders", machine::catalog::TopicType::Normal, 1).await;

@@ -88,7 +88,8 @@ async fn a_retry_counts_in_the_lag_before_it_is_due_and_before_it_is_read() {
     assert_eq!(described.queues.iter().map(|queue| queue.lag).sum::<u64>(), 2, "{described:?}");
     let deadline = test_deadline();
     loop {
-        let total = admin.list_lags(ListLagsRequest::default()).await.unwrap().into_inner().total.unwrap();
+        let total =
+            admin.list_lags(ListLagsRequest::default()).await.unwrap().into_inner().total.unwrap_or_default();
         if (total.messages, total.ready) == (2, 1) {
             break;
         }

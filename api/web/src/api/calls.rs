@@ -108,6 +108,7 @@ pub const CALLS: &[Call] = calls! {
     Delete "/groups/{name}" => "DeleteGroup" delete_group;
     Post "/groups/{group}/reset" => "ResetOffset" reset_offset;
     Get "/groups/{group}/offsets" => "GroupOffsets" group_offsets;
+    Get "/groups/{group}/jobs" => "CountJobs" count_jobs;
     Post "/groups/{group}/subscribe" => "SubscribeGroup" subscribe_group;
     Post "/groups/{group}/look" => "PlanLook" plan_look;
     Get "/subscriptions" => "ListSubscriptions" list_subscriptions;

@@ -6,9 +6,11 @@ use std::time::Duration;
 use broker::Broker;
 use broker::connections::disconnects::{DISCONNECT_REASONS, DisconnectReason};
 use broker::connections::usage::{LIMITED_RESOURCES, LimitedResource};
+use broker::holds::{Hold, own_holds};
 use broker::session::report::ClientType;
 use machine::names::{ConsumerGroupId, TopicId};
 use raft::measure::{Counted, Distribution};
+use raft::node::LagReport;
 use tokio::time::Instant;
 
 use super::page::Page;
@@ -22,6 +24,7 @@ pub(super) struct EdgeScrape {
     pub sends_us: Distribution,
     /// How long a consumer group has not read a topic, in ascending order; `None` if there are too many to know.
     pub readers: Option<Vec<((ConsumerGroupId, TopicId), Duration)>>,
+    pub holds: Vec<Hold>,
     held: [(LimitedResource, usize); LIMITED_RESOURCES.len()],
     refused: [(LimitedResource, u64); LIMITED_RESOURCES.len()],
     cuts: [(DisconnectReason, u64); DISCONNECT_REASONS.len()],
@@ -31,7 +34,7 @@ pub(super) struct EdgeScrape {
 }
 
 impl EdgeScrape {
-    pub(super) fn of(edge: &Broker) -> EdgeScrape {
+    pub(super) fn of(edge: &Broker, report: &LagReport) -> EdgeScrape {
         let (incoming, outgoing, sends_us) = edge.counts.read();
         let mut readers = edge.readers.idle(Instant::now());
         readers.iter_mut().for_each(|readers| readers.sort_unstable());
@@ -40,6 +43,7 @@ impl EdgeScrape {
             outgoing,
             sends_us,
             readers,
+            holds: own_holds(edge, report),
             held: LIMITED_RESOURCES.map(|what| (what, edge.usage.held(what))),
             refused: LIMITED_RESOURCES.map(|what| (what, edge.usage.refused(what))),
             cuts: DISCONNECT_REASONS.map(|why| (why, edge.cuts.get(why))),

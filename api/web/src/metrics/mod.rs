@@ -9,6 +9,7 @@ mod compaction;
 mod consumers;
 mod edge;
 mod groups;
+mod jobs;
 mod messages;
 mod mirrors;
 mod names;
@@ -117,7 +118,7 @@ impl Exporter {
         }
         let scrape = Scrape {
             node: self.node.clone(),
-            edge: edge.map(|edge| edge::EdgeScrape::of(&edge)),
+            edge: edge.map(|edge| edge::EdgeScrape::of(&edge, &measures.lag)),
             started_s: self.started_s,
             folded: Default::default(),
             measures,

@@ -13,7 +13,7 @@ use raft::node::{Node, NodeMetrics};
 use super::edge::EdgeScrape;
 use super::names::{Bounded, Names, Sum};
 use super::page::Page;
-use super::{compaction, consumers, edge, groups, messages, mirrors, process, tier, waiting};
+use super::{compaction, consumers, edge, groups, jobs, messages, mirrors, process, tier, waiting};
 
 /// Microseconds in a second.
 pub(super) const MICROSECONDS: f64 = 1_000_000.0;
@@ -58,6 +58,7 @@ impl Collector for Scrape {
         let mut page = Page::new(encoder);
         messages::write(&mut page, self)?;
         consumers::write(&mut page, self)?;
+        jobs::write(&mut page, self)?;
         compaction::write(&mut page, self)?;
         waiting::write(&mut page, self)?;
         mirrors::write(&mut page, self)?;

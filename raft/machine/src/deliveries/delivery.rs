@@ -6,7 +6,6 @@ use super::cursor::{Cursor, CursorKey};
 use super::receive;
 use crate::Machine;
 use crate::catalog::StartFrom;
-use crate::limits::{PARKED_MAX, UNACKED_MAX};
 use crate::names::{ConsumerGroupId, QueueKey};
 use crate::query::{Delivery, DeliveryState};
 
@@ -35,13 +34,12 @@ impl<T: TableStore> Machine<T> {
         let is_unread = matches!(delivery, Delivery::Ahead { .. } | Delivery::NotReadYet);
         let limit = self.spreads.fence(CursorKey { consumer, queue });
         let unacked = cursor.map_or(0, |cursor| cursor.unacked.len());
-        let parked = cursor.map_or(0, |cursor| cursor.parked);
         DeliveryState {
             place,
             now_ms,
             unsettled: unacked as u64,
             in_flight: self.in_flight(consumer, now_ms),
-            is_full: unacked >= UNACKED_MAX || parked >= PARKED_MAX,
+            is_full: cursor.is_some_and(Cursor::is_at_limit),
             delivery,
             behind_spread: is_unread && order_hash != 0 && offset >= limit,
             is_before_start: self.copied_start(consumer, queue, StartFrom::Last).map(|start| offset < start),

@@ -31,7 +31,7 @@ impl AttemptLimit {
     }
 }
 
-fn is_unanswered(slot: &UnackedMessage) -> bool {
+pub(super) fn is_unanswered(slot: &UnackedMessage) -> bool {
     slot.revision == 0 || was_changed_by(slot.revision, ChangeKind::Extends)
 }
 

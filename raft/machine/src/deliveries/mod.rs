@@ -25,3 +25,4 @@ pub(crate) mod subscription;
 mod unacked;
 pub(crate) mod unacked_cursors;
 pub(crate) mod unfinished;
+pub(crate) mod work;

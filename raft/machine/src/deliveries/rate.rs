@@ -9,7 +9,7 @@ use store::tables::consumers::rate::RateRow;
 use store::tables::{Batch, RowKind, TableStore};
 
 use crate::broker::each_row;
-use crate::limits::RATE_BURST_MS;
+use crate::limits::{RATE_BURST_MS, RATE_HOLD_MS};
 use crate::names::ConsumerGroupId;
 use crate::outcome::Outcome;
 use crate::{Machine, MachineFailure};
@@ -19,6 +19,8 @@ const NS_PER_MS: u64 = 1_000_000;
 /// The rows of [`RateRow`].
 pub(crate) struct Rates {
     used_until_ns: BTreeMap<ConsumerGroupId, u64>,
+    /// See [`Machine::is_at_rate`]. In memory only: no command reads it.
+    held_until_ms: BTreeMap<ConsumerGroupId, u64>,
 }
 
 impl Rates {
@@ -29,11 +31,12 @@ impl Rates {
             used_until_ns.insert(ConsumerGroupId(row.consumer), row.used_until_ns);
             Some(())
         })?;
-        Ok(Rates { used_until_ns })
+        Ok(Rates { used_until_ns, held_until_ms: BTreeMap::new() })
     }
 
     /// Deletes the row of a deleted consumer group.
     pub(crate) fn forget(&mut self, consumer: ConsumerGroupId, batch: &mut Batch) {
+        self.held_until_ms.remove(&consumer);
         if self.used_until_ns.remove(&consumer).is_some() {
             RateRow::delete(consumer.0, batch);
         }
@@ -56,12 +59,25 @@ impl<T: TableStore> Machine<T> {
         (self.room_in_rate(consumer, interval_ns, now_ms) == 0).then(|| next_ns().div_ceil(NS_PER_MS))
     }
 
+    /// Whether the last delivery to a consumer group has used up its rate, which still holds it back at `now_ms`.
+    pub fn is_at_rate(&self, consumer: ConsumerGroupId, now_ms: u64) -> bool {
+        self.rates.held_until_ms.get(&consumer).is_some_and(|until_ms| now_ms < *until_ms)
+    }
+
     /// Uses the time of `count` deliveries that the rate allows.
     pub(crate) fn use_rate(&mut self, consumer: ConsumerGroupId, interval_ns: u64, count: u64) {
-        if interval_ns != 0 && count != 0 {
-            let used_until_ns = self.unused_ns(consumer, interval_ns, 0).0 + count * interval_ns;
-            self.rates.used_until_ns.insert(consumer, used_until_ns);
+        if interval_ns == 0 {
+            self.rates.held_until_ms.remove(&consumer);
+        } else if count != 0 {
+            let from_ns = self.unused_ns(consumer, interval_ns, 0).0;
+            let used_until_ns = from_ns + count * interval_ns;
+            // Consumers that are slower than their rate leave some of its time unused.
+            let is_prompt = self.rates.used_until_ns.insert(consumer, used_until_ns) == Some(from_ns);
             RateRow { consumer: consumer.0, used_until_ns }.put(self.progress.batch());
+            if let Some(next_ms) = self.next_in_rate_ms(consumer, interval_ns, 0) {
+                let longer_ms = if is_prompt { RATE_HOLD_MS } else { 0 };
+                self.rates.held_until_ms.insert(consumer, next_ms.saturating_add(longer_ms));
+            }
         }
     }
 

@@ -21,7 +21,6 @@ use crate::outcome::Outcome;
 use crate::request::Rejection;
 use crate::{Machine, MachineFailure};
 
-const CLOSED: &str = "the type of the topic is changing: send the message again in a moment";
 const OTHER_TYPE: &str =
     "the type of the topic has changed to or from lite, so it does not take this message";
 const OUTDATED: &str = "the type of the topic was changed meanwhile: try again";
@@ -89,7 +88,7 @@ impl<T: TableStore> Machine<T> {
 
     fn pass_fence(&self, topic: TopicId, is_lite: bool) -> Result<(), Rejection> {
         match self.type_fences.by_topic.get(&topic).filter(|_| !self.accepts_all) {
-            Some(fence) if fence.is_closed => Err(Rejection::Full(CLOSED.into())),
+            Some(fence) if fence.is_closed => Err(Rejection::Full(errors::type_changing())),
             Some(fence) if fence.is_lite != is_lite => Err(Rejection::Invalid(OTHER_TYPE.into())),
             _ => Ok(()),
         }

@@ -12,14 +12,37 @@ use crate::command::{LeaseRef, NewMessage};
 use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 use crate::request::Rejection;
 
+/// The backlog of a topic in one broker group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Backlog {
+    /// The number that the maximum limits.
+    pub messages: u64,
+    /// Whether a consumer group has a cursor in the topic.
+    pub is_read: bool,
+    /// The consumer group with the most unacknowledged messages. `None` also if the backlog has only delayed and half messages.
+    pub slowest: Option<ConsumerGroupId>,
+}
+
 impl<T: TableStore> Machine<T> {
+    /// The backlog of a topic, as the next send finds it.
+    pub fn backlog(&self, topic: TopicId) -> Backlog {
+        let (stored, lags) = self.lags(topic);
+        let waiting = self.waiting_in(topic);
+        let slowest = lags.into_iter().max_by_key(|(_, lag)| *lag);
+        Backlog {
+            messages: slowest.map_or(stored, |(_, lag)| lag) + waiting,
+            is_read: slowest.is_some(),
+            slowest: slowest.filter(|(_, lag)| *lag > 0 || waiting == 0).map(|(consumer, _)| consumer),
+        }
+    }
+
     /// Whether the topic of a message has room for `more` messages.
     pub(super) fn check_backlog(&mut self, message: &NewMessage<'_>, more: u64) -> Result<(), Rejection> {
         let (topic, max) = (message.queue.topic, message.options.backlog_max);
         if max == 0 || more == 0 || self.accepts_all {
             return Ok(());
         }
-        let backlog = self.backlogs.get(&topic).copied().unwrap_or_else(|| self.backlog(topic));
+        let backlog = self.backlogs.get(&topic).copied().unwrap_or_else(|| self.backlog(topic).messages);
         self.backlogs.insert(topic, backlog);
         if backlog + more <= max { Ok(()) } else { Err(Rejection::Full(errors::backlog_full(max))) }
     }
@@ -51,11 +74,6 @@ impl<T: TableStore> Machine<T> {
         if let Some(backlog) = self.backlogs.get_mut(&topic) {
             *backlog += 1;
         }
-    }
-
-    fn backlog(&self, topic: TopicId) -> u64 {
-        let (stored, lags) = self.lags(topic);
-        lags.into_values().max().unwrap_or(stored) + self.waiting_in(topic)
     }
 
     /// The number of messages in the queues of a topic, and the lag of each of its readers.

@@ -1,7 +1,7 @@
 //! Messages in their queues: storage, deduplication, indexes, retention.
 
 mod acknowledging;
-mod backlog;
+pub(crate) mod backlog;
 mod batch;
 mod business_keys;
 pub(crate) mod compaction;

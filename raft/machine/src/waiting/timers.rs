@@ -268,6 +268,11 @@ impl<T: TableStore> Machine<T> {
             .map_or(Ok(TimersFound { places, total, cut_at_ms, next, of_topic }), |error| Err(error.into()))
     }
 
+    /// Number of delayed messages in each queue that has some.
+    pub fn timer_counts(&self) -> &BTreeMap<QueueKey, u64> {
+        &self.timers.counts
+    }
+
     /// Number of delayed messages, without those of deleted topics.
     pub fn timer_count(&self) -> u64 {
         self.timers

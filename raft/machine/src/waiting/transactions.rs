@@ -106,8 +106,7 @@ impl<T: TableStore> Machine<T> {
         business_key: Option<BusinessKey>,
     ) -> Result<(), Rejection> {
         if self.halves.rows.len() >= HALVES_MAX {
-            let why = format!("this broker group has {HALVES_MAX} open transactions, which is the maximum");
-            return Err(Rejection::Full(why.into()));
+            return Err(Rejection::Full(errors::transactions_full(HALVES_MAX)));
         }
         let stored_ms = self.progress.log_time_ms();
         let next_check_ms = stored_ms.saturating_add(check_after_ms);

@@ -178,6 +178,11 @@ pub fn trying() -> Vec<Case> {
             admin::HistoryRequest { topic: topic.clone(), group: "workers".into(), since_unix_ms: 0 },
             &[&[GET_TOPIC], &[GET_GROUP]],
         ),
+        case(
+            path!(own "CountJobs"),
+            admin::CountJobsRequest { topic: topic.clone(), group: "workers".into() },
+            &[&[GET_TOPIC], &[GET_GROUP]],
+        ),
         // These methods return only items that the caller may list.
         case(path!(own "ListUsage"), admin::ListUsageRequest::default(), &[]),
         case(path!(own "ListLags"), admin::ListLagsRequest::default(), &[]),

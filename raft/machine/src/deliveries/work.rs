@@ -1,0 +1,52 @@
+//! The leases of a cursor by their state, and the limits at which it stands. For reports: this only reads the machine.
+
+use store::tables::TableStore;
+
+use super::cursor::{Cursor, CursorKey};
+use super::isolation::is_unanswered;
+use crate::Machine;
+use crate::limits::{PARKED_MAX, UNACKED_MAX};
+use crate::names::{ConsumerGroupId, QueueKey};
+
+/// The work of a consumer group in one queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CursorWork {
+    /// Leases that their clients have not answered.
+    pub running: u64,
+    /// Messages in the pause before a retry. A protocol that cannot tell an extension from a failure has its extensions here, too.
+    pub retrying: u64,
+    /// Leases that have ended since the last frame. The lag still counts them as in flight.
+    pub ended: u64,
+    /// The cursor has as many unacknowledged messages as it can.
+    pub is_at_limit: bool,
+    /// A FIFO consumer group has read up to the fence of a spread, and more messages follow.
+    pub is_at_fence: bool,
+}
+
+impl<T: TableStore> Machine<T> {
+    /// The work of a consumer group in a queue at the log time `now_ms`.
+    pub fn work(&self, consumer: ConsumerGroupId, queue: QueueKey, now_ms: u64) -> CursorWork {
+        let key = CursorKey { consumer, queue };
+        let Some(cursor) = self.cursors.get(&key) else { return CursorWork::default() };
+        let log_time_ms = self.progress.log_time_ms();
+        let now_ms = now_ms.max(log_time_ms);
+        let in_flight = cursor.deadlines.count_after(now_ms);
+        let leases = cursor.deadlines.ending_after(now_ms);
+        let running = leases.filter(|offset| is_unanswered(&cursor.unacked.at(*offset))).count() as u64;
+        let fence = self.spreads.fence(key);
+        CursorWork {
+            running,
+            retrying: in_flight - running,
+            ended: cursor.deadlines.count_after(log_time_ms) - in_flight,
+            is_at_limit: cursor.is_at_limit(),
+            is_at_fence: fence <= cursor.next && fence < self.queues.bounds(queue).1,
+        }
+    }
+}
+
+impl Cursor {
+    /// Whether it must acknowledge messages before it can read further ones.
+    pub(super) fn is_at_limit(&self) -> bool {
+        self.unacked.len() >= UNACKED_MAX || self.parked >= PARKED_MAX
+    }
+}
