@@ -24,7 +24,7 @@ const WORDS = {
 };
 /** Nested messages that a node always sets. proto3 cannot say that. */
 const ALWAYS_SET = [
-  "DescribeGroupResponse.group", "DescribeTopicResponse.topic", "GroupResponse.group", "ListLagsResponse.total", "MirrorResponse.mirror",
+  "DescribeGroupResponse.group", "DescribeTopicResponse.topic", "GroupResponse.group", "MirrorResponse.mirror",
   "TopicResponse.topic", "UserResponse.user",
 ];
 

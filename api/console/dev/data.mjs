@@ -48,6 +48,7 @@ export function stuck() {
     ],
     left_out: 4,
     silent_groups: ["g3"],
+    holds_known: true,
     timers: 31,
     lags: lags().lags.map((lag, i) => ({ ...lag, idle_ms: [0, null, 240_000, 400][i % 4] })),
   };
@@ -59,7 +60,7 @@ export function lags(query = new URLSearchParams()) {
   const found = all.filter((l) => wanted("group", l.group) && wanted("topic", l.topic)).sort((a, b) => b.messages - a.messages);
   const add = (key) => found.reduce((n, l) => n + l[key], 0);
   const total = { group: "", topic: "", messages: add("messages"), in_flight: add("in_flight"), ready: add("ready"), oldest_unix_ms: null, grown: null, grown_over_ms: 0 };
-  return { lags: found.slice(0, Number(query.get?.("limit")) || found.length), total, silent_groups: [] };
+  return { lags: found.slice(0, Number(query.get?.("limit")) || found.length), total, silent_groups: [], partial_groups: [] };
 }
 
 export function clientsOf(query) {
@@ -198,7 +199,9 @@ export function history(query) {
 
 export function usage(query) {
   const used = topics().map(({ name }, i) => ({ topic: name, messages: 1_200_000 * (i + 1), bytes: 1.3e9 * (i + 1), newest_unix_ms: Date.now() - i * 40_000, messages_in_per_s: 400 / (i + 1), messages_out_per_s: 390 / (i + 1) }));
-  return { topics: used.filter(({ topic }) => topic !== "mail" && (!query.get("topic") || topic === query.get("topic"))) };
+  const asked = used.filter(({ topic }) => !query.get("topic") || topic === query.get("topic"));
+  const jobs = asked.map(({ topic }, i) => ({ topic, waiting: 12 * i, running: 3, delayed: 40, dead: 2, dead_incomplete: false, consumer_groups: 1, backlog: null }));
+  return { topics: asked.filter(({ topic }) => topic !== "mail"), jobs, silent_groups: [] };
 }
 
 export const limits = {

@@ -209,3 +209,14 @@ test("what came from a topic that is gone cannot go back, and a group without an
   await open(page, cluster, never);
   await expect(page.getByText("There are no dead letters.")).toBeVisible();
 });
+
+test("the page of a dead letter offers a retry first", async ({ page, cluster }) => {
+  const { group, ids } = await make(cluster, 1);
+  await page.goto(`${cluster.http()}/console/messages/${ids[0]}?topic=${encodeURIComponent(`%DLQ%${group}`)}`);
+  const actions = page.getByRole("button", { name: /^(Retry|Send again)$/ });
+  await expect(actions).toHaveText(["Retry", "Send again"]);
+  await actions.first().click();
+  await page.getByRole("dialog", { name: "Retry 1 dead letter" }).getByRole("button", { name: "Retry" }).click();
+  await expect(outcome(page)).toHaveText("1 retried");
+  expect(await retried(cluster, group)).toEqual(ids);
+});

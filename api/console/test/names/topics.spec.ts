@@ -137,6 +137,12 @@ test("topics are listed with their messages, size and last message", async ({ pa
   await expect(cell(name, "Last message")).toHaveText(/ago$|^just now$/);
   await expect(cell(empty, "Messages")).toHaveText("0");
   await expect(cell(empty, "Last message")).toHaveText("–");
+
+  await expect(cell(name, "Waiting")).toHaveText("3");
+  await page.goto(`${cluster.http()}/console/topics/${name}`);
+  await expect(fact(page, "Waiting")).toHaveText(/^3\s*no consumer group subscribes$/, { timeout: 30_000 });
+  for (const state of ["Running", "Delayed", "Dead"]) await expect(fact(page, state)).toContainText(/^0/);
+  await expect(fact(page, "Lag")).toContainText(/^–/);
 });
 
 test("the list has topics that were created and deleted since it was opened", async ({ page, cluster }) => {

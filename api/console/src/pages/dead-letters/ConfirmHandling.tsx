@@ -1,7 +1,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { useLoad } from "../../api/load";
-import type { DeadLetter } from "../../api/types";
+import type { DeadLetter, DeadLetterPlace } from "../../api/types";
 import { useText } from "../../i18n";
 import { CheckField, Confirm, errorText } from "../../ui";
 import { countAll, type Filter, type Handling } from "./handle";
@@ -15,9 +15,9 @@ export interface Asked {
 /** Asks before dead letters are handled. Other consumer groups get them only if the user chooses that here. */
 export function ConfirmHandling(props: {
   group: string;
-  asked: Asked;
+  asked: Pick<Asked, "handling"> & { letters: readonly DeadLetterPlace[] | "all" };
   filter: Filter;
-  onConfirm: (handling: Handling) => void;
+  onConfirm: (handling: Handling) => void | Promise<void>;
   onClose: () => void;
 }): VNode {
   const t = useText().deadLettersGroup;

@@ -7,7 +7,7 @@ import { Confirm, toast } from "../../ui";
 import { Ended } from "../parts/Ended";
 
 /** Deletes a consumer group. The user must type its name. */
-export function DeleteGroup(props: { data: DescribeGroupResponse; lag: number; onClose: () => void }): VNode {
+export function DeleteGroup(props: { data: DescribeGroupResponse; lag: number | undefined; onClose: () => void }): VNode {
   const t = useText().group;
   const { name } = props.data.group;
   const clients = props.data.clients.length;
@@ -17,7 +17,7 @@ export function DeleteGroup(props: { data: DescribeGroupResponse; lag: number; o
   };
   return (
     <Confirm title={t.deleteTitle(name)} name={name} action={t.remove} onConfirm={remove} onDone={() => navigate(href("groups"))} onClose={props.onClose}>
-      <p>{t.deleteLag(props.lag)}</p>
+      <p>{props.lag === undefined ? t.deleteProgress : t.deleteLag(props.lag)}</p>
       {clients > 0 && <p><strong>{t.deleteClients(clients)}</strong></p>}
       <p>{t.deleteLetters}</p>
       <Ended act={{ kind: "KIND_DELETE_GROUP", group: name }} />

@@ -44,18 +44,19 @@ export function GroupOverview(props: { group: Group; lags: Loaded<ListLagsRespon
   );
 }
 
-function Figures(props: { total: Lag }): VNode {
+function Figures(props: { total: Lag | null | undefined }): VNode {
   const t = useText().group;
   const { total } = props;
+  const shown = (n: number | undefined) => (n === undefined ? "–" : compact(n));
   return (
     <Stats label={t.overview}>
-      <Stat label={t.lag} value={compact(total.messages)} hint={t.lagHint} />
-      <Stat label={t.inFlight} value={compact(total.in_flight)} hint={t.inFlightHint} />
-      <Stat label={t.ready} value={compact(total.ready)} hint={t.readyHint} />
+      <Stat label={t.lag} value={shown(total?.messages)} hint={t.lagHint} />
+      <Stat label={t.inFlight} value={shown(total?.in_flight)} hint={t.inFlightHint} />
+      <Stat label={t.ready} value={shown(total?.ready)} hint={t.readyHint} />
       <Stat
         label={t.oldest}
-        value={total.oldest_unix_ms ? <Time ms={total.oldest_unix_ms} show="relative" /> : t.noOldest}
-        hint={total.oldest_unix_ms ? <Time ms={total.oldest_unix_ms} show="absolute" /> : t.oldestHint}
+        value={total?.oldest_unix_ms ? <Time ms={total.oldest_unix_ms} show="relative" /> : total ? t.noOldest : "–"}
+        hint={total?.oldest_unix_ms ? <Time ms={total.oldest_unix_ms} show="absolute" /> : t.oldestHint}
       />
     </Stats>
   );

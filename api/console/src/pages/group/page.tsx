@@ -45,7 +45,7 @@ export default function GroupPage(props: PageProps): VNode {
     <Page title={name} crumbs={[{ title: t.groups.title, to: "groups" }]} actions={actions}>
       {data?.group.paused && <Notice tone="warn" title={t.group.paused}><p>{t.group.pausedHint}</p></Notice>}
       <Await of={loaded}>{(described) => <Parts data={described} lags={lags} clients={clients} poll={loaded.poll} reload={() => { loaded.reload(); lags.reload(); }} />}</Await>
-      {data && doing === "delete" && <DeleteGroup data={data} lag={lags.data?.total.messages ?? 0} onClose={() => act("")} />}
+      {data && doing === "delete" && <DeleteGroup data={data} lag={lags.data?.total?.messages} onClose={() => act("")} />}
       {data && doing === "pause" && <Pause name={name} onClose={() => act("")} onDone={loaded.reload} />}
     </Page>
   );

@@ -48,6 +48,7 @@ function GroupTable(props: { groups: Group[]; create: VNode }): VNode {
   const clients = useLoad((signal) => observe.clients({}, signal), [], CLIENTS_MS);
   const rows = useMemo<Row[]>(() => {
     const sums = lagsBy("group", lags.data && !lacksGroups(lags.data) ? lags.data.lags : []);
+    for (const partial of lags.data?.partial_groups ?? []) sums.delete(partial);
     const counts = clients.data ? countByGroup(clients.data.clients) : null;
     return props.groups.map((group) => ({ group, lag: sums.get(group.name), clients: counts ? (counts.get(group.name) ?? 0) : null }));
   }, [props.groups, lags.data, clients.data]);

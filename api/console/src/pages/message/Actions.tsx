@@ -4,8 +4,9 @@ import { messages, timers } from "../../api/calls";
 import type { FoundMessage, Timer } from "../../api/types";
 import { useText } from "../../i18n";
 import { Button, Confirm, Link, toast } from "../../ui";
+import { RetryLetter } from "./RetryLetter";
 
-/** The actions on a message: send it again, or recall it while it waits. */
+/** The actions on a message: retry it if it is a dead letter, send it again, or recall it while it waits. */
 export function Actions(props: { message: FoundMessage; onChanged: () => void }): VNode {
   const t = useText().message;
   const { message: m } = props;
@@ -27,6 +28,7 @@ export function Actions(props: { message: FoundMessage; onChanged: () => void })
           {t.resentAs} <Link to="messages/:id" params={{ id: sent }} query={{ topic: m.original_topic }} class="mono">{sent}</Link>
         </p>
       )}
+      <RetryLetter message={m} onChanged={props.onChanged} />
       {m.due_unix_ms ? <Button need="operate" kind="danger" onClick={() => ask("recall")}>{t.recall}</Button> : null}
       <Button need="operate" onClick={() => ask("resend")}>{t.resend}</Button>
       {asked === "resend" && (

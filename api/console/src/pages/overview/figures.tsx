@@ -8,7 +8,7 @@ import { useText } from "../../i18n";
 import { useNodeName } from "../../session";
 import { sum } from "../../traffic";
 import { Stat, Stats, type Tone } from "../../ui";
-import { lacksGroups } from "../parts/KnownLags";
+import { isKnown } from "../parts/Causes";
 
 const UNKNOWN = "–";
 const CLIENTS_EVERY_MS = 15_000;
@@ -55,7 +55,7 @@ function Rate(props: { of: number }): VNode {
 function LagFigure(): VNode {
   const t = useText().overview;
   const lags = useLatest(useLags(), (signal) => observe.lags({}, signal)).data;
-  const total = lacksGroups(lags) ? undefined : lags?.total;
+  const total = lags?.total;
   return (
     <Stat
       label={t.lag}
@@ -69,7 +69,7 @@ function LagFigure(): VNode {
 function StuckFigure(): VNode {
   const t = useText().overview;
   const { data: found, error } = useLoad((signal) => observe.stuck({}, signal), [], STUCK_EVERY_MS);
-  if (!found || error || found.silent_groups.length > 0 || found.readers_unknown) return <Stat label={t.stuck} value={UNKNOWN} to="stuck" />;
+  if (!found || error || !isKnown(found)) return <Stat label={t.stuck} value={UNKNOWN} to="stuck" />;
   const causes = found.stuck.length + found.left_out;
   const urgent = found.stuck.some((cause) => cause.urgent);
   return <Stat label={t.stuck} value={number(causes)} tone={urgent ? "warn" : "ok"} hint={t.stuckHint(causes)} to="stuck" />;

@@ -11,7 +11,7 @@ export const STUCK_EVERY_MS = 10_000;
 export const STUCK_LIMIT = 100;
 
 /** Whether all nodes have reported, so that the list lacks no cause. */
-export const isKnown = (found: ListStuckResponse): boolean => found.silent_groups.length === 0 && !found.readers_unknown;
+export const isKnown = (found: ListStuckResponse): boolean => found.silent_groups.length === 0 && !found.readers_unknown && found.holds_known;
 
 interface Props {
   /** The consumer group whose page this is. Its name is left out, and links lead to parts of that page. */
@@ -27,6 +27,7 @@ export function Causes(props: Props & { found: ListStuckResponse }): VNode {
     <>
       {silent.length > 0 && <Notice tone="warn" title={t.silent(silent.join(", "))}><p>{t.silentHint}</p></Notice>}
       {readersUnknown && <Notice tone="warn" title={t.readersUnknown} />}
+      {!props.found.holds_known && silent.length === 0 && <Notice tone="warn" title={t.holdsUnknown} />}
       {isKnown(props.found) || stuck.length > 0 ? <CauseTable {...props} rows={stuck} /> : <Empty title={t.unknown} />}
       {leftOut > 0 && <p class="muted">{t.leftOut(leftOut)} <code>ledgermq stuck --limit 1000</code></p>}
     </>
@@ -103,7 +104,8 @@ function Target(props: { stuck: Stuck; isOnGroupPage: boolean }): VNode {
   if (id) return <Link to="messages/:id" params={{ id }} query={{ topic, group }}>{t.message}</Link>;
   if (reason === "dead_letters") return <Link to="dead-letters/:group" params={{ group }}>{t.deadLetters}</Link>;
   if (reason === "transaction_open") return <Link to="transactions">{t.transactions}</Link>;
-  if (reason === "timers_overdue") return <Link to="cluster">{t.cluster}</Link>;
+  if (["timers_overdue", "disk_full", "no_leader"].includes(reason) || !(group || topic)) return <Link to="cluster">{t.cluster}</Link>;
+  if (!group) return <Link to="topics/:name" params={{ name: topic }}>{t.topic}</Link>;
   if (!props.isOnGroupPage) return <Link to="groups/:name" params={{ name: group }}>{t.group}</Link>;
   if (reason === "rate_limit") return <Link to="groups/:name" params={{ name: group }} query={{ do: "change" }}>{t.limits}</Link>;
   if (reason === "object_store") return <Link to="old-messages">{t.oldMessages}</Link>;

@@ -8,18 +8,18 @@ import { useQueryState } from "../../router";
 import { defaults } from "../../session";
 import { Time } from "../../time";
 import { Button, Card, Facts, Link, Stat, Stats } from "../../ui";
-import { lacksGroups } from "../parts/KnownLags";
 import { HistoryCard } from "../parts/History";
 import { acknowledgedKeptMs, draftOf, kindOf, OF_COMPACTION, plainSettings, textsOf, type Setting } from "../topics/settings";
 import { TypeBadges } from "../topics/TypeBadges";
 import { ChangeTopic } from "./change";
+import { Jobs } from "./Jobs";
 import { hasMessageGroups, isCounted, messagesIn } from "./parts";
 import type { QueueRates } from "./rates";
 import { SpreadCard } from "./spread";
 import { NewestValue } from "./value";
 
 const LAGS_MS = 5_000;
-const USAGE_MS = 10_000;
+const USAGE_MS = 5_000;
 const DELETES_KEPT_MS = 24 * 3_600_000;
 
 /** The state and settings of a topic, with buttons to change it. */
@@ -60,20 +60,24 @@ function Figures(props: { data: DescribeTopicResponse; rates: QueueRates }): VNo
   const t = useText().topic;
   const { topic, queues } = props.data;
   const lags = useLoad((signal) => observe.lags({ topic: topic.name }, signal), [topic.name], LAGS_MS);
-  const usage = useLoad(async (signal) => (await observe.usage({ topic: topic.name }, signal)).topics[0] ?? null, [topic.name], USAGE_MS).data;
+  const used = useLoad((signal) => observe.usage({ topic: topic.name }, signal), [topic.name], USAGE_MS);
+  const usage = used.data?.topics[0];
   // Messages of lite topics are in none of these queues.
   const counted = isCounted(topic.type);
   const messages = counted ? messagesIn(queues) : usage?.messages;
   const coming = (counted ? props.rates.total : null) ?? usage?.messages_in_per_s;
   const shown = (n: number | null | undefined, format: (n: number) => string) => (n === null || n === undefined ? "–" : format(n));
   return (
-    <Stats label={t.overview}>
-      <Stat label={t.messages} value={shown(messages, compact)} hint={t.messagesHint} />
-      <Stat label={t.size} value={messages === 0 ? bytes(0) : shown(usage?.bytes, bytes)} hint={t.sizeHint} />
-      <Stat label={t.rateIn} value={shown(coming, rate)} hint={usage ? t.rateOut(rate(usage.messages_out_per_s)) : t.rateInHint} />
-      <Stat label={t.newest} value={<Time ms={usage?.newest_unix_ms} show="relative" />} hint={<Time ms={usage?.newest_unix_ms} show="absolute" />} />
-      <Stat label={t.lag} value={lags.data && !lacksGroups(lags.data) ? compact(lags.data.total.messages) : "–"} hint={lags.data ? t.lagHint(lags.data.lags.length) : ""} />
-    </Stats>
+    <>
+      <Stats label={t.overview}>
+        <Stat label={t.messages} value={shown(messages, compact)} hint={t.messagesHint} />
+        <Stat label={t.size} value={messages === 0 ? bytes(0) : shown(usage?.bytes, bytes)} hint={t.sizeHint} />
+        <Stat label={t.rateIn} value={shown(coming, rate)} hint={usage ? t.rateOut(rate(usage.messages_out_per_s)) : t.rateInHint} />
+        <Stat label={t.newest} value={<Time ms={usage?.newest_unix_ms} show="relative" />} hint={<Time ms={usage?.newest_unix_ms} show="absolute" />} />
+        <Stat label={t.lag} value={shown(lags.data?.total?.messages, compact)} hint={lags.data ? t.lagHint(lags.data.lags.length) : ""} />
+      </Stats>
+      <Jobs jobs={used.error ? undefined : used.data?.jobs[0]} />
+    </>
   );
 }
 

@@ -41,6 +41,7 @@ interface Row {
   lag: LagSum | undefined;
   /** null: unknown. */
   usage: TopicUsage | null;
+  waiting: number | undefined;
 }
 
 // A topic without messages and traffic is not among the answered ones.
@@ -54,9 +55,11 @@ function TopicTable(props: { topics: Topic[]; all: boolean; setAll: (all: boolea
   const rows = useMemo<Row[]>(() => {
     const sums = lagsBy("topic", lags.data && !lacksGroups(lags.data) ? lags.data.lags : []);
     const used = usage.data && new Map(usage.data.topics.map((one) => [one.topic, one]));
+    const waiting = new Map(usage.data?.jobs.map((jobs) => [jobs.topic, jobs.waiting]));
+    const otherwise = usage.data?.silent_groups.length ? null : NOTHING;
     return props.topics.map((topic) => {
       const { name } = topic;
-      return { topic, isCopy: copies.has(name), lag: sums.get(name), usage: used && (used.get(name) ?? NOTHING) };
+      return { topic, isCopy: copies.has(name), lag: sums.get(name), usage: used && (used.get(name) ?? otherwise), waiting: waiting.get(name) };
     });
   }, [props.topics, copies, lags.data, usage.data]);
   const figure = (key: string, title: string, of: (used: TopicUsage) => number, show: (n: number) => string): Column<Row> => ({
@@ -76,13 +79,14 @@ function TopicTable(props: { topics: Topic[]; all: boolean; setAll: (all: boolea
     figure("size", t.size, (used) => used.bytes, bytes),
     figure("rate", t.rate, (used) => used.messages_in_per_s, rate),
     { key: "lag", title: t.lag, cell: ({ lag }) => (lag ? number(lag.messages) : "–"), value: ({ lag }) => lag?.messages, text: () => "", end: true },
+    { key: "waiting", title: t.waiting, cell: ({ waiting }) => (waiting === undefined ? "–" : number(waiting)), value: ({ waiting }) => waiting, text: () => "", end: true },
     { key: "newest", title: t.newest, cell: ({ usage: used }) => <Time ms={used?.newest_unix_ms} show="relative" />, value: ({ usage: used }) => used?.newest_unix_ms, text: () => "" },
     { key: "readers", title: t.readers, cell: ({ lag }) => <Readers names={lag?.names ?? []} />, value: ({ lag }) => lag?.names.length ?? 0, text: ({ lag }) => lag?.names.join(" ") ?? "" },
   ];
   return (
     <>
       {lags.error || lacksGroups(lags.data) ? <p class="muted" role="status">{t.lagsFailed}</p> : null}
-      {usage.error ? <p class="muted" role="status">{t.usageFailed}</p> : null}
+      {usage.error || usage.data?.silent_groups.length ? <p class="muted" role="status">{t.usageFailed}</p> : null}
       <Table
         caption={t.title}
         rows={rows}

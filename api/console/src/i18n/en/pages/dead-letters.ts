@@ -1,6 +1,6 @@
 const deadLetters = {
   title: "Dead letters",
-  lead: "Messages that a consumer group did not acknowledge within its attempts. They are kept even if the consumer group is deleted.",
+  lead: "Messages that a consumer group did not acknowledge within its attempts. Deleting the consumer group deletes them. Retention does, too, unless they come from a topic that keeps unacknowledged messages and have no retention of their own.",
   reload: "Load again",
   groups: "Consumer groups",
   group: "Consumer group",

@@ -50,6 +50,7 @@ const group = {
   deleteTitle: (name: string) => `Delete consumer group ${name}`,
   deleteLag: (n: number) => `It has ${plural(n, "unacked message", "unacked messages")}. Its progress is deleted too; the messages stay in their topics. This cannot be undone.`,
   deleteClients: (n: number) => `${plural(n, "client is", "clients are")} connected to it now.`,
+  deleteProgress: "Its progress is deleted too; the messages stay in their topics. This cannot be undone.",
   deleteLetters: "Its retries and dead letters are deleted too.",
   deleted: (name: string) => `Consumer group ${name} was deleted.`,
   queue: "Queue",

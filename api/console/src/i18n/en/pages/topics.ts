@@ -16,6 +16,7 @@ const topics = {
   rate: "Rate in",
   newest: "Last message",
   lag: "Lag",
+  waiting: "Waiting",
   readers: "Read by",
   nobody: "none",
   more: (n: number) => `and ${number(n)} more`,

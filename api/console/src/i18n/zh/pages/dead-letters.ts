@@ -3,7 +3,7 @@ import type { Like } from "../../like";
 
 const deadLetters: Like<typeof en> = {
   title: "死信",
-  lead: "消费者组多次收到但未确认的消息。即使消费者组被删除，死信仍会保留。",
+  lead: "消费者组多次收到但未确认的消息。删除消费者组会同时删除其死信。保留策略也会删除死信，除非它们来自保留未确认消息的主题，且未单独设置保留策略。",
   reload: "重新加载",
   groups: "消费者组",
   group: "消费者组",

@@ -51,6 +51,7 @@ const group: Like<typeof en> = {
   deleteTitle: (name: string) => `删除消费者组 ${name}`,
   deleteLag: (n: number) => `它有 ${number(n)} 条未完成的消息。消费位点将一并删除，消息仍留在主题中。此操作无法撤销。`,
   deleteClients: (n: number) => `当前有 ${number(n)} 个客户端与它连接。`,
+  deleteProgress: "消费位点将一并删除，消息仍留在主题中。此操作无法撤销。",
   deleteLetters: "它的重试消息和死信也会被删除。",
   deleted: (name: string) => `已删除消费者组 ${name}。`,
   queue: "队列",

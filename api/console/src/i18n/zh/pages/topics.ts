@@ -17,6 +17,7 @@ const topics: Like<typeof en> = {
   rate: "流入速率",
   newest: "最近消息",
   lag: "积压",
+  waiting: "等待中",
   readers: "消费者组",
   nobody: "无",
   more: (n: number) => `等另外 ${number(n)} 个`,
