@@ -7,11 +7,12 @@ use broker::reports::stuck::{DeadLetters, HeldMessage, Overdue, Subscribed, Tran
 use machine::limits::RECEIVE_SCAN_MAX;
 use proto::admin::{Stuck, TierFault};
 use raft::limits::STUCK_LEASE;
+use raft::node::Cause;
 use wire::localized::LocalizedText;
 use wire::shell::word;
 use wire::values::Millis;
 
-use crate::limits::{LAG_LONG, LAG_RECENT, READER_AWAY, SLOW_LAG_MIN, TRANSACTION_LONG};
+use crate::limits::{HOLD_LONG, LAG_LONG, LAG_RECENT, READER_AWAY, SLOW_LAG_MIN, TRANSACTION_LONG};
 
 /// How long something may last before it is reported, in milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +25,10 @@ pub(super) struct Patience {
     pub lease_ms: u64,
     /// An open transaction.
     pub transaction_ms: u64,
+    /// A limit that holds back messages.
+    pub hold_ms: u64,
+    /// Refusals.
+    pub refusal_ms: u64,
 }
 
 impl Patience {
@@ -38,6 +43,8 @@ impl Patience {
             reader_ms: or_default(READER_AWAY),
             lease_ms: or_default(STUCK_LEASE),
             transaction_ms: or_default(TRANSACTION_LONG),
+            hold_ms: or_default(HOLD_LONG),
+            refusal_ms: longer_than_ms,
         }
     }
 }
@@ -98,7 +105,7 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
         ));
         Stuck {
             urgent: false,
-            ..stuck("group_paused", &text, format!("ledgermq group resume {}", word(group)))
+            ..stuck(Cause::GroupPaused, &text, format!("ledgermq group resume {}", word(group)))
         }
     } else if idle_ms >= patience.reader_ms {
         let grows = lag.newest_ms.is_some_and(|ms| ms.saturating_add(LAG_RECENT.as_millis() as u64) > now_ms);
@@ -115,14 +122,14 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
                 "No consumer of {group} reads {topic}. Waiting messages: {messages}, the oldest from {since_unix_ms}.",
             )),
         };
-        Stuck { urgent: grows, ..stuck("no_consumer", &text, describe) }
+        Stuck { urgent: grows, ..stuck(Cause::NoConsumer, &text, describe) }
     } else if let Some(fault) = store_fault {
         let text = about(LocalizedText::new(
             "stuck_object_store",
             "The object store fails, so {group} may have to wait for tiered messages of {topic}: {reason}. Waiting messages: \
              {messages}, the oldest from {since_unix_ms}.",
         ));
-        stuck("object_store", &text.with("reason", fault), "ledgermq tier status".to_owned())
+        stuck(Cause::ObjectStore, &text.with("reason", fault), "ledgermq tier status".to_owned())
     } else if let Some(rate) = rate.filter(|rate| rate.is_exceeded(lag.oldest_ms.unwrap_or(now_ms), now_ms)) {
         // At a slow rate a few messages can be days of work.
         if rate.period_s == 1 && !is_slow(lag, queues) {
@@ -141,7 +148,7 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
             ).with("period", Millis(u64::from(period_s) * 1000)), "--max-rate N/m"),
         };
         let next = format!("ledgermq group update {} {option}", word(group));
-        Stuck { urgent: false, ..stuck("rate_limit", &about(text).with("rate", rate.count), next) }
+        Stuck { urgent: false, ..stuck(Cause::RateLimit, &about(text).with("rate", rate.count), next) }
     } else {
         let grown = lag.grown.filter(|_| is_slow(lag, queues))?;
         let text = LocalizedText::new(
@@ -150,7 +157,7 @@ pub(super) fn waiting(subscriber: Subscriber<'_>, patience: Patience, now_ms: u6
              from {since_unix_ms}. Their number grew by {grown} in {minutes} min.",
         );
         let text = about(text).with("grown", grown).with("minutes", lag.grown_over_ms / 60_000);
-        stuck("slow_consumers", &text, describe)
+        stuck(Cause::SlowConsumers, &text, describe)
     };
     Some(Stuck {
         group: group.clone(),
@@ -218,7 +225,7 @@ pub(super) fn held(message: &HeldMessage, client: &str) -> Stuck {
         "" => format!("ledgermq message query {} --queue {queue} --offset {offset} --limit 1", word(topic)),
         id => format!("ledgermq message trace {} --topic {}", word(id), word(topic)),
     };
-    let reason = if blocks { "message_group_blocked" } else { "message_unfinished" };
+    let reason = if blocks { Cause::MessageGroupBlocked } else { Cause::MessageUnfinished };
     Stuck {
         group: group.clone(),
         topic: topic.clone(),
@@ -248,7 +255,7 @@ pub(super) fn subscriptions(one: &Subscribed, other: &Subscribed, lags: &[LagTot
         topic: topic.clone(),
         messages: lags.iter().filter(|lag| lag.group == *group).map(|lag| lag.ready).sum(),
         client: other.client.clone(),
-        ..stuck("subscriptions_differ", &text, format!("ledgermq group describe {}", word(group)))
+        ..stuck(Cause::SubscriptionsDiffer, &text, format!("ledgermq group describe {}", word(group)))
     })
 }
 
@@ -264,7 +271,7 @@ pub(super) fn dead_letters(letters: &DeadLetters) -> Stuck {
         topic: letters.topic.clone(),
         messages: letters.messages,
         since_unix_ms: letters.since_ms as i64,
-        ..stuck("dead_letters", &text, format!("ledgermq dlq list {}", word(&letters.group)))
+        ..stuck(Cause::DeadLetters, &text, format!("ledgermq dlq list {}", word(&letters.group)))
     }
 }
 
@@ -298,7 +305,7 @@ pub(super) fn transactions(
         topic: open.topic.clone(),
         messages: open.messages,
         since_unix_ms: open.since_ms as i64,
-        ..stuck("transaction_open", &text, "ledgermq transaction list".to_owned())
+        ..stuck(Cause::TransactionOpen, &text, "ledgermq transaction list".to_owned())
     })
 }
 
@@ -312,7 +319,7 @@ pub(super) fn unreadable(topic: &str, fault: &TierFault) -> Stuck {
     Stuck {
         topic: topic.to_owned(),
         since_unix_ms: fault.since_unix_ms,
-        ..stuck("object_store", &text, "ledgermq tier check".to_owned())
+        ..stuck(Cause::ObjectStore, &text, "ledgermq tier check".to_owned())
     }
 }
 
@@ -328,7 +335,7 @@ pub(super) fn overdue(timers: &Overdue) -> Stuck {
         topic: timers.topic.clone(),
         messages: timers.messages,
         since_unix_ms: timers.since_ms as i64,
-        ..stuck("timers_overdue", &text, "ledgermq cluster status".to_owned())
+        ..stuck(Cause::TimersOverdue, &text, "ledgermq cluster status".to_owned())
     }
 }
 
@@ -337,9 +344,10 @@ fn counted(messages: u64, is_cut: bool) -> String {
     format!("{messages}{}", if is_cut { "+" } else { "" })
 }
 
-fn stuck(reason: &str, text: &LocalizedText, next: String) -> Stuck {
-    let (reason, cause, said) = (reason.to_owned(), text.to_string(), Some(text.wire()));
-    Stuck { reason, cause, said, next, urgent: true, ..Stuck::default() }
+pub(super) fn stuck(of: Cause, text: &LocalizedText, next: String) -> Stuck {
+    let (reason, effect) = (of.code().to_owned(), of.effect().name().to_owned());
+    let (cause, said) = (text.to_string(), Some(text.wire()));
+    Stuck { reason, effect, cause, said, next, urgent: true, ..Stuck::default() }
 }
 
 #[cfg(test)]
