@@ -5,4 +5,5 @@ mod cluster;
 mod edge;
 mod gateway;
 mod hostile;
+mod library;
 mod protected;

@@ -40,7 +40,7 @@ def declared() -> dict[str, dict[str, str | None]]:
 
     crates = {
         str(Path(package["manifest_path"]).parent.relative_to(ROOT)): {
-            used["name"]: inside(used.get("path"))
+            used["rename"] or used["name"]: inside(used.get("path"))
             for used in package["dependencies"]
             if used["kind"] != "dev" and not (inside(used.get("path")) or "").startswith("store/rocksdb-units")
         }

@@ -1,4 +1,4 @@
-//! Connections to brokers, the headers of all calls, and routes of topics.
+//! Connections to brokers, the headers of all calls, and their errors.
 
 use std::any::Any;
 use std::error::Error as _;
@@ -15,7 +15,7 @@ use thiserror::Error;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
-use wire::{REMARKS_HEADER, old_names};
+use wire::{REMARKS_HEADER, WORKER_HEADER, old_names};
 
 use super::ANSWER_BYTES_MAX;
 use super::credentials::Credentials;
@@ -90,7 +90,7 @@ impl FromStr for HostPort {
 }
 
 /// Why a client call failed.
-#[derive(Debug, Error)]
+#[derive(Clone, Debug, Error)]
 pub enum ClientError {
     /// No process listens on the endpoint.
     #[error("nothing listens on {endpoint}: {}", START)]
@@ -251,6 +251,20 @@ impl ClientError {
         };
         is_unknown || self.is_connection() || self.is_transient()
     }
+
+    /// Whether the call may have had its effect in spite of this failure. As in HTTP, codes from 50000 on are failures of the broker.
+    pub(crate) fn leaves_doubt(&self) -> bool {
+        use tonic::Code::{InvalidArgument, NotFound, PermissionDenied, Unauthenticated, Unimplemented};
+        match self {
+            ClientError::Refused { code, .. } => *code as i32 >= Code::InternalError as i32,
+            ClientError::NothingListens { .. } | ClientError::Credentials(_) => false,
+            ClientError::Status(status) => {
+                ![InvalidArgument, NotFound, PermissionDenied, Unauthenticated, Unimplemented]
+                    .contains(&status.code())
+            }
+            ClientError::Unreachable { .. } | ClientError::OutOfTime { .. } => true,
+        }
+    }
 }
 
 fn new_client_id() -> String {
@@ -305,6 +319,21 @@ impl Headers {
         let mut map = self.map.clone();
         map.insert("x-mq-client-id", client_id.parse().expect("plain ASCII"));
         Headers { map, client_id, tls: self.tls.clone() }
+    }
+
+    /// Headers of a new client of the library. Brokers narrow their codes for the official client for Rust, which it is not.
+    pub(crate) fn of_library(&self) -> Headers {
+        let mut headers = self.of_another();
+        headers.map.insert("x-mq-language", MetadataValue::from_static("LEDGERMQ"));
+        headers.map.insert(WORKER_HEADER, MetadataValue::from_static("1"));
+        headers
+    }
+
+    /// Headers of a new consumer. A client that asks for remarks counts as the command line, whose retries are not isolated.
+    pub(crate) fn of_consumer(&self) -> Headers {
+        let mut headers = self.of_another();
+        headers.map.remove(REMARKS_HEADER);
+        headers
     }
 
     /// The same headers, with these TLS settings.
@@ -422,36 +451,6 @@ impl Broker {
         old_names::fill(&mut answer);
         Ok(answer)
     }
-
-    /// The brokers that serve a topic, this one first.
-    pub async fn route(&self, topic: &str, timeout: Duration) -> Result<Route, ClientError> {
-        let message = v2::QueryRouteRequest {
-            topic: Some(resource(topic)),
-            endpoints: Some(self.endpoint.endpoints()),
-        };
-        let result = self.messaging().query_route(self.headers.request(message, timeout)).await;
-        let answer = self.answer(result)?;
-        let remark = remark(answer.status.as_ref());
-        ClientError::of_answer(answer.status)?;
-        let mut brokers = vec![self.clone()];
-        for queue in answer.message_queues {
-            let endpoint = queue.broker.and_then(|broker| HostPort::of(&broker.endpoints?));
-            let known = |endpoint: &HostPort| brokers.iter().any(|broker| broker.endpoint == *endpoint);
-            if let Some(endpoint) = endpoint.filter(|endpoint| !known(endpoint)) {
-                brokers.push(Broker::lazy(endpoint, self.headers.clone()));
-            }
-        }
-        Ok(Route { brokers, remark })
-    }
-}
-
-/// The brokers that serve a topic.
-#[derive(Clone, Debug)]
-pub struct Route {
-    /// The brokers. The first one is the broker that answered.
-    pub brokers: Vec<Broker>,
-    /// The broker's remark about the topic, for people.
-    pub remark: Option<String>,
 }
 
 /// The broker's remark for people in a successful answer.

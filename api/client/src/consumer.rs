@@ -4,8 +4,12 @@ use std::time::Duration;
 
 use proto::v2;
 use proto::v2::receive_message_response::Content;
+use tonic::Request;
+use tonic::metadata::MetadataValue;
+use wire::{CHANGE_EXTEND, CHANGE_HEADER, CHANGE_RETRY, CHANGE_RETRY_AFTER, REASON_HEADER};
 
 use super::access::{Broker, ClientError, duration, remark, resource};
+use super::limits::RELEASED_RETRY_PAUSE;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The deadline of a call is later than the end of its long poll by this much. A broker without a leader answers four seconds
@@ -23,6 +27,27 @@ pub struct Poll {
     pub wait: Duration,
     /// Duration of the leases: other consumers do not get the messages meanwhile.
     pub invisible: Duration,
+}
+
+/// Names a poll and its repeats. The default is a new one.
+#[derive(Clone, Copy, Debug)]
+pub struct AttemptId(u128);
+
+impl Default for AttemptId {
+    fn default() -> AttemptId {
+        AttemptId(rand::random())
+    }
+}
+
+/// A change of a lease.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Change<'a> {
+    /// The consumer is still at work, and needs this time from now.
+    Extend(Duration),
+    /// The attempt has failed. Without a pause the retry policy decides.
+    Fail { reason: &'a str, pause: Option<Duration> },
+    /// The delivery does not count as an attempt.
+    GiveBack,
 }
 
 /// Receives from one broker for one consumer group.
@@ -70,6 +95,12 @@ impl Consumer {
         Ok(Consumer { broker, group, topic, filter: filter.clone(), queue, remark })
     }
 
+    /// A consumer that reads all queues, without asking for them.
+    pub(crate) fn of(broker: Broker, group: &str, topic: &str, filter: v2::FilterExpression) -> Consumer {
+        let queue = v2::MessageQueue { topic: Some(resource(topic)), id: -1, ..Default::default() };
+        Consumer { broker, group: resource(group), topic: resource(topic), filter, queue, remark: None }
+    }
+
     /// The same consumer at another broker. It can acknowledge what this one has received.
     pub fn at(&self, broker: &Broker) -> Consumer {
         Consumer { broker: broker.clone(), ..self.clone() }
@@ -96,6 +127,11 @@ impl Consumer {
 
     /// One long poll. An empty result is a success.
     pub async fn receive(&self, poll: &Poll) -> Result<Vec<v2::Message>, ClientError> {
+        self.receive_as(poll, AttemptId::default()).await
+    }
+
+    /// A poll that repeats an `attempt` gets the messages that the attempt has leased.
+    pub async fn receive_as(&self, poll: &Poll, attempt: AttemptId) -> Result<Vec<v2::Message>, ClientError> {
         let message = v2::ReceiveMessageRequest {
             group: Some(self.group.clone()),
             message_queue: Some(self.queue.clone()),
@@ -104,7 +140,7 @@ impl Consumer {
             invisible_duration: Some(duration(poll.invisible)),
             auto_renew: false,
             long_polling_timeout: Some(duration(poll.wait)),
-            attempt_id: Some(format!("{:032x}", rand::random::<u128>())),
+            attempt_id: Some(format!("{:032x}", attempt.0)),
         };
         let request = self.broker.headers.request(message, poll.wait.max(POLL_WAIT_MIN) + POLL_MARGIN);
         let failed = |status| ClientError::of_call(&self.broker.endpoint, status);
@@ -135,10 +171,17 @@ impl Consumer {
                     ..Default::default()
                 }
             });
+        self.acknowledge_entries(entries.collect()).await
+    }
+
+    pub(crate) async fn acknowledge_entries(
+        &self,
+        entries: Vec<v2::AckMessageEntry>,
+    ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
         let message = v2::AckMessageRequest {
             group: Some(self.group.clone()),
             topic: Some(self.topic.clone()),
-            entries: entries.collect(),
+            entries,
         };
         let result =
             self.broker.messaging().ack_message(self.broker.headers.request(message, CALL_TIMEOUT)).await;
@@ -152,17 +195,60 @@ impl Consumer {
     /// Nacks a message, for immediate redelivery. `counts`: whether this delivery counts as an attempt.
     pub async fn put_back(&self, message: &v2::Message, counts: bool) -> Result<(), ClientError> {
         let system = message.system_properties.clone().unwrap_or_default();
+        let change =
+            if counts { Change::Fail { reason: "", pause: Some(Duration::ZERO) } } else { Change::GiveBack };
+        self.change(&system.message_id, system.receipt_handle(), change).await.map(drop)
+    }
+
+    /// Changes a lease. Returns the receipt that is valid from now on.
+    pub(crate) async fn change(
+        &self,
+        id: &str,
+        receipt: &str,
+        change: Change<'_>,
+    ) -> Result<String, ClientError> {
+        let (time, kind, reason) = match change {
+            Change::Extend(lease) => (lease, Some(CHANGE_EXTEND), ""),
+            Change::Fail { reason, pause: None } => (RELEASED_RETRY_PAUSE, Some(CHANGE_RETRY), reason),
+            Change::Fail { reason, pause: Some(pause) } => (pause, Some(CHANGE_RETRY_AFTER), reason),
+            Change::GiveBack => (Duration::ZERO, None, ""),
+        };
         let message = v2::ChangeInvisibleDurationRequest {
             group: Some(self.group.clone()),
             topic: Some(self.topic.clone()),
-            receipt_handle: system.receipt_handle.unwrap_or_default(),
-            message_id: system.message_id,
-            invisible_duration: Some(duration(Duration::ZERO)),
-            suspend: Some(!counts),
+            receipt_handle: receipt.to_owned(),
+            message_id: id.to_owned(),
+            invisible_duration: Some(duration(time)),
+            suspend: Some(matches!(change, Change::GiveBack)),
             ..Default::default()
         };
-        let request = self.broker.headers.request(message, CALL_TIMEOUT);
+        let mut request = self.with_reason(message, reason);
+        if let Some(kind) = kind {
+            request.metadata_mut().insert(CHANGE_HEADER, MetadataValue::from_static(kind));
+        }
         let answer = self.broker.answer(self.broker.messaging().change_invisible_duration(request).await)?;
-        ClientError::of_answer(answer.status)
+        ClientError::of_answer(answer.status).map(|()| answer.receipt_handle)
+    }
+
+    /// Makes a message a dead letter.
+    pub(crate) async fn dead_letter(&self, id: &str, receipt: &str, reason: &str) -> Result<(), ClientError> {
+        let message = v2::ForwardMessageToDeadLetterQueueRequest {
+            group: Some(self.group.clone()),
+            topic: Some(self.topic.clone()),
+            receipt_handle: receipt.to_owned(),
+            message_id: id.to_owned(),
+            ..Default::default()
+        };
+        let request = self.with_reason(message, reason);
+        let answer = self.broker.messaging().forward_message_to_dead_letter_queue(request).await;
+        ClientError::of_answer(self.broker.answer(answer)?.status)
+    }
+
+    fn with_reason<T>(&self, message: T, reason: &str) -> Request<T> {
+        let mut request = self.broker.headers.request(message, CALL_TIMEOUT);
+        if !reason.is_empty() {
+            request.metadata_mut().insert_bin(REASON_HEADER, MetadataValue::from_bytes(reason.as_bytes()));
+        }
+        request
     }
 }

@@ -1,6 +1,6 @@
 //! Sends messages. A send is retried with the same message ids until its outcome is known.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::v2;
@@ -9,19 +9,14 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use wire::properties::ACKNOWLEDGE;
 use wire::{EXPORTED_HEADER, QUEUES_HEADER, REPEATS_HEADER};
 
-use super::access::{Broker, ClientError, Route};
+use super::access::{Broker, ClientError};
+use super::limits::{ATTEMPT_TIMEOUT, BUSY_BACKOFF_MAX};
+use super::router::{Router, Tries};
 
-/// Timeout of one attempt.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Shortest and longest wait between attempts.
-const BACKOFF_MIN: Duration = Duration::from_millis(10);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
-
-/// Sends to the brokers of one topic.
+/// Sends to one topic.
 #[derive(Debug)]
 pub struct Producer {
-    brokers: Vec<Broker>,
-    next: AtomicUsize,
+    router: Arc<Router>,
     /// See [`Producer::repeating_within`].
     window: Duration,
 }
@@ -60,23 +55,26 @@ pub struct Unsent {
 }
 
 impl Producer {
+    pub(crate) fn new(router: Arc<Router>) -> Producer {
+        Producer { router, window: Duration::MAX }
+    }
+
     /// Asks `broker` for the topic's route.
     pub async fn open(broker: &Broker, topic: &str, timeout: Duration) -> Result<Producer, ClientError> {
-        let began = Instant::now();
-        let mut backoff = BACKOFF_MIN;
-        loop {
-            match broker.route(topic, ATTEMPT_TIMEOUT).await {
-                Ok(Route { brokers, .. }) => {
-                    return Ok(Producer { brokers, next: AtomicUsize::new(0), window: Duration::MAX });
-                }
-                // Without a connection, the user wants to know at once.
-                Err(error) if error.is_passing() && !error.is_connection() && began.elapsed() < timeout => {
-                    tracing::debug!(endpoint = %broker.endpoint, %error, "no route yet: retrying");
-                    wait(&mut backoff).await;
-                }
-                Err(error) => return Err(error),
+        Producer::through(Router::of_command(broker, &[], topic), timeout).await
+    }
+
+    /// As [`Producer::open`], for a command that makes other calls about the topic, too.
+    pub async fn through(router: Arc<Router>, timeout: Duration) -> Result<Producer, ClientError> {
+        let mut tries = Tries::within(timeout);
+        while let Err(error) = router.learn(ATTEMPT_TIMEOUT).await {
+            // Without a connection, the user wants to know at once.
+            if error.is_connection() || tries.after(error.clone()).await.is_err() {
+                return Err(error);
             }
+            tracing::debug!(%error, "no route yet: retrying");
         }
+        Ok(Producer::new(router))
     }
 
     /// Fails instead of repeating a send with an unknown outcome too late: the broker recognizes a repeat only for `window`.
@@ -85,14 +83,10 @@ impl Producer {
         Producer { window, ..self }
     }
 
-    /// The brokers that serve the topic.
+    /// A new connection to each broker that serves the topic.
     pub fn into_brokers(self) -> Vec<Broker> {
-        self.brokers
-    }
-
-    /// The brokers that serve the topic.
-    pub fn brokers(&self) -> &[Broker] {
-        &self.brokers
+        let connect = |name| Broker::lazy(name, self.router.cluster.headers.clone());
+        self.router.names().into_iter().map(connect).collect()
     }
 
     /// Sends messages in one call. Returns a result for each message. After a lost connection, or if the broker is busy or does
@@ -115,24 +109,31 @@ impl Producer {
         content: Content,
         timeout: Duration,
     ) -> Result<Vec<Sent>, Unsent> {
+        self.deliver(&messages.iter().collect::<Vec<_>>(), content, timeout).await
+    }
+
+    pub(crate) async fn deliver(
+        &self,
+        messages: &[&v2::Message],
+        content: Content,
+        timeout: Duration,
+    ) -> Result<Vec<Sent>, Unsent> {
         let mut stored: Vec<Option<Sent>> = messages.iter().map(|_| None).collect();
-        let (mut deadline, mut backoff) = (Instant::now() + timeout, BACKOFF_MIN);
+        let mut tries = Tries::within(timeout);
         // For each message, the start of the first attempt that may have stored it.
         let mut doubts: Vec<Option<Instant>> = vec![None; messages.len()];
         let is_step = messages.iter().any(|message| message.user_properties.contains_key(ACKNOWLEDGE));
         let mut most = messages.len();
         loop {
-            let turn = self.next.fetch_add(1, Ordering::Relaxed);
-            let broker = &self.brokers[turn % self.brokers.len()];
             let open: Vec<usize> =
                 (0..messages.len()).filter(|at| stored[*at].is_none()).take(most).collect();
             let tried = open.len();
             let began = Instant::now();
-            let results =
-                attempt(broker, open.iter().map(|at| messages[*at].clone()).collect(), content).await;
+            let part: Vec<v2::Message> = open.iter().map(|at| messages[*at].clone()).collect();
+            let results = self.attempt(part, content).await;
             let mut first = None;
             let results = results.unwrap_or_else(|error| {
-                for at in open.iter().filter(|_| may_be_stored(&error)) {
+                for at in open.iter().filter(|_| error.leaves_doubt()) {
                     doubts[*at].get_or_insert(began);
                 }
                 first = Some(error);
@@ -144,10 +145,11 @@ impl Producer {
                         let in_doubt_for = doubts[at].map_or(Duration::ZERO, |since| since.elapsed());
                         let is_repeat = sent.is_repeat && doubts[at].is_none();
                         stored[at] = Some(Sent { in_doubt_for, is_repeat, ..sent });
-                        (doubts[at], deadline) = (None, Instant::now() + timeout);
+                        doubts[at] = None;
+                        tries.progress();
                     }
                     Err(error) => {
-                        if may_be_stored(&error) {
+                        if error.leaves_doubt() {
                             doubts[at].get_or_insert(began);
                         }
                         first.get_or_insert(error);
@@ -171,20 +173,34 @@ impl Producer {
             if !error.is_passing() {
                 return Err(Unsent { error, stored, is_unknown });
             }
-            tracing::debug!(endpoint = %broker.endpoint, %error, "send failed: retrying");
-            let is_too_late =
-                in_doubt_for.is_some_and(|time| time + backoff + ATTEMPT_TIMEOUT >= self.window);
-            if is_too_late || Instant::now() + backoff >= deadline {
+            tracing::debug!(%error, "send failed: retrying");
+            if in_doubt_for.is_some_and(|time| time + BUSY_BACKOFF_MAX + ATTEMPT_TIMEOUT >= self.window) {
                 let error = ClientError::OutOfTime { after: timeout.min(self.window), last: Box::new(error) };
                 return Err(Unsent { error, stored, is_unknown });
             }
-            wait(&mut backoff).await;
+            if let Err(error) = tries.after(error).await {
+                return Err(Unsent { error, stored, is_unknown });
+            }
         }
+    }
+
+    /// One call at the best node.
+    async fn attempt(
+        &self,
+        messages: Vec<v2::Message>,
+        content: Content,
+    ) -> Result<Vec<Result<Sent, ClientError>>, ClientError> {
+        let link = self.router.link()?;
+        let results = link.run(call(link.broker(), messages, content)).await?;
+        if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
+            link.blame(error);
+        }
+        Ok(results)
     }
 }
 
 /// One call. Returns a result for each message.
-async fn attempt(
+async fn call(
     broker: &Broker,
     messages: Vec<v2::Message>,
     content: Content,
@@ -218,20 +234,6 @@ async fn attempt(
     Ok((0..).zip(answer.entries).map(result).collect())
 }
 
-/// Whether a message may be stored in spite of this failure. As in HTTP, codes from 50000 on are failures of the broker.
-fn may_be_stored(error: &ClientError) -> bool {
-    match error {
-        ClientError::Refused { code, .. } => *code as i32 >= v2::Code::InternalError as i32,
-        ClientError::NothingListens { .. } => false,
-        _ => true,
-    }
-}
-
 fn header<'a>(headers: &'a MetadataMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
-}
-
-async fn wait(backoff: &mut Duration) {
-    tokio::time::sleep(*backoff).await;
-    *backoff = (*backoff * 2).min(BACKOFF_MAX);
 }

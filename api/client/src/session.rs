@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::access::{Broker, duration, resource};
+use super::access::{Broker, ClientError, duration, resource};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -102,33 +102,9 @@ impl Session {
     /// Sends the client's settings, waits a short time for the answer, and keeps the session alive. It never fails: all other
     /// calls work without a session.
     pub async fn begin(broker: Broker, role: Role) -> Session {
-        let (to_broker, commands) = mpsc::channel(4);
-        let hello = v2::TelemetryCommand {
-            command: Some(v2::telemetry_command::Command::Settings(role.settings(&broker))),
-            ..Default::default()
-        };
-        to_broker.try_send(hello).expect("an empty channel takes a command");
-        let mut request = broker.headers.request(ReceiverStream::new(commands), CALL_TIMEOUT);
-        // The stream must last as long as the session, so it has no deadline.
-        request.metadata_mut().remove("grpc-timeout");
-        let mut client = broker.messaging();
-        let opened = tokio::time::timeout(CALL_TIMEOUT, async {
-            let mut answers = client.telemetry(request).await?.into_inner();
-            let settings = answers.message().await?;
-            Ok::<_, tonic::Status>((answers, settings))
-        });
-        let answers = match opened.await {
-            Ok(Ok((answers, _))) => Some(answers),
-            Ok(Err(status)) => {
-                tracing::debug!(endpoint = %broker.endpoint, %status, "telemetry stream failed");
-                None
-            }
-            Err(_) => {
-                tracing::debug!(endpoint = %broker.endpoint, "telemetry stream timed out");
-                None
-            }
-        };
-        let task = tokio::spawn(keep_alive(broker.clone(), role.clone(), to_broker, answers));
+        let opened = open(&broker, &role).await;
+        let stream = opened.inspect_err(|error| tracing::debug!(%error, "telemetry stream failed")).ok();
+        let task = tokio::spawn(keep_alive(broker.clone(), role.clone(), stream));
         Session { broker, role, task }
     }
 
@@ -149,32 +125,61 @@ impl Drop for Session {
     }
 }
 
-async fn keep_alive(
-    broker: Broker,
-    role: Role,
+/// The telemetry stream of a client.
+pub(crate) struct Telemetry {
+    /// The stream ends when this is dropped.
     _to_broker: mpsc::Sender<v2::TelemetryCommand>,
-    mut answers: Option<tonic::Streaming<v2::TelemetryCommand>>,
-) {
-    let mut beat = tokio::time::interval(HEARTBEAT_INTERVAL);
+    commands: tonic::Streaming<v2::TelemetryCommand>,
+}
+
+/// Sends the client's settings, and waits a short time for the answer.
+pub(crate) async fn open(broker: &Broker, role: &Role) -> Result<Telemetry, ClientError> {
+    let (to_broker, to_send) = mpsc::channel(4);
+    let hello = v2::TelemetryCommand {
+        command: Some(v2::telemetry_command::Command::Settings(role.settings(broker))),
+        ..Default::default()
+    };
+    to_broker.try_send(hello).expect("an empty channel takes a command");
+    let mut request = broker.headers.request(ReceiverStream::new(to_send), CALL_TIMEOUT);
+    // The stream must last as long as the session, so it has no deadline.
+    request.metadata_mut().remove("grpc-timeout");
+    let mut client = broker.messaging();
+    let opened = tokio::time::timeout(CALL_TIMEOUT, async {
+        let mut commands = client.telemetry(request).await?.into_inner();
+        let settings = commands.message().await?;
+        Ok::<_, tonic::Status>((commands, settings))
+    });
+    let opened =
+        opened.await.unwrap_or_else(|_| Err(tonic::Status::unavailable("no answer to the settings")));
+    let (commands, settings) = opened.map_err(|status| ClientError::of_call(&broker.endpoint, status))?;
+    settings.and_then(|it| it.status).map_or(Ok(()), |status| ClientError::of_answer(Some(status)))?;
+    Ok(Telemetry { _to_broker: to_broker, commands })
+}
+
+impl Telemetry {
+    /// The next command of the broker. `None` when the stream has ended.
+    pub async fn next(&mut self) -> Option<v2::TelemetryCommand> {
+        self.commands.message().await.ok().flatten()
+    }
+}
+
+/// Sends heartbeats until it is dropped.
+pub(crate) async fn beat(broker: &Broker, role: &Role) {
+    let mut ticks = tokio::time::interval(HEARTBEAT_INTERVAL);
     loop {
-        tokio::select! {
-            _ = beat.tick() => {
-                let message =
-                    v2::HeartbeatRequest { group: role.group(), client_type: role.client_type() };
-                let request = broker.headers.request(message, CALL_TIMEOUT);
-                if let Err(status) = broker.messaging().heartbeat(request).await {
-                    tracing::debug!(endpoint = %broker.endpoint, %status, "heartbeat failed");
-                }
-            }
-            command = next(&mut answers) => if command.is_none() { answers = None },
+        ticks.tick().await;
+        let message = v2::HeartbeatRequest { group: role.group(), client_type: role.client_type() };
+        if let Err(status) = broker.messaging().heartbeat(broker.headers.request(message, CALL_TIMEOUT)).await
+        {
+            tracing::debug!(endpoint = %broker.endpoint, %status, "heartbeat failed");
         }
     }
 }
 
-/// The next command of the broker. Without a stream it waits forever.
-async fn next(answers: &mut Option<tonic::Streaming<v2::TelemetryCommand>>) -> Option<v2::TelemetryCommand> {
-    match answers {
-        Some(answers) => answers.message().await.ok().flatten(),
-        None => std::future::pending().await,
-    }
+async fn keep_alive(broker: Broker, role: Role, stream: Option<Telemetry>) {
+    let read = async {
+        let Some(mut stream) = stream else { return };
+        while stream.next().await.is_some() {}
+    };
+    tokio::join!(read, beat(&broker, &role));
 }

@@ -1,8 +1,8 @@
 //! `ledgermq gateway`: runs beside an application, and leads the connections of its clients to nodes that answer.
 //!
 //! A machine that loses its power closes no connection, and the official clients wait on such a connection for minutes. Only
-//! something on their side can end it. `find` looks for the nodes, `watch` asks each of them several times a second, and `nodes`
-//! has the results. `api/choice` decides which of them can serve. `link` connects a client to a node, and tells the node which
+//! something on their side can end it. `find` looks for the nodes, and the watch of `api/client` decides which of them can serve.
+//! `link` connects a client to a node, and tells the node which
 //! address its routes must name. `relay` then passes bytes on, and `older` the frames of RocketMQ 4. The gateway stores nothing,
 //! and adds no rights to those of a client.
 
@@ -10,7 +10,6 @@ mod find;
 pub mod limits;
 mod link;
 mod listen;
-mod nodes;
 mod older;
 mod protection;
 mod relay;
@@ -23,12 +22,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::access::HostPort;
+use client::watch::{Nodes, Watcher};
 use thiserror::Error;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use link::Protocol;
 use listen::{Clients, Port};
-use nodes::{Nodes, Protocol};
 pub use protection::Protection;
 use protection::SharedProtection;
 
@@ -96,13 +96,15 @@ impl Gateway {
                 Err(error) => tracing::warn!(%error, "cannot listen for RocketMQ clients before 4.5.1"),
             }
         }
-        let nodes = Arc::new(Nodes::new(options.silence * limits::BUSY_SILENCES));
+        let is_exposed = !options.bind.ip().to_canonical().is_loopback();
+        let nodes = Arc::new(Nodes::new(Watcher::Gateway, options.silence, move |event| {
+            watch::log(event, is_exposed)
+        }));
         let protection = SharedProtection::new(options.protection);
         let clients = Arc::new(Clients::new(nodes.clone(), protection.clone()));
         let listeners = ports.into_iter().map(|port| port.serve(clients.clone())).collect();
         let mut finding = JoinSet::new();
-        let is_exposed = !options.bind.ip().to_canonical().is_loopback();
-        finding.spawn(find::run(nodes, options.nodes, protection.clone(), options.silence, is_exposed));
+        finding.spawn(find::run(nodes, options.nodes, protection.clone()));
         Ok(Gateway { clients, protection, listeners, _finding: finding })
     }
 

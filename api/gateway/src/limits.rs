@@ -34,38 +34,10 @@ pub const FILES_LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Minimum time between two equal warnings.
 pub const WARN_EVERY: Duration = Duration::from_secs(10);
 
-// Watching nodes.
-
-/// Shortest silence after which a machine can count as lost.
-pub const SILENCE_MIN: Duration = Duration::from_millis(100);
-/// Longest such silence.
-pub const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// A node is asked this many times within that silence.
-pub const ASKS_PER_SILENCE: u32 = 4;
-/// A node may be silent this many times as long if its machine answers: it may only be busy. It may be unready for that time, too.
-pub const BUSY_SILENCES: u32 = 5;
-/// A node may be silent for this time if no other node answers.
-pub const ALONE_SILENCE: Duration = Duration::from_secs(15);
-/// Time for a report of a node that still sends to its clients. Then it is asked over a new connection.
-pub const REPORT_WAIT: Duration = Duration::from_secs(20);
-/// Time for one attempt to open a connection. The next attempt may take another way.
-pub const CONNECT_WAIT: Duration = SILENCE_MAX;
-/// Pause before a node that does not answer is asked again.
-pub const WATCH_RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// The same for a server that does not understand a gateway.
-pub const STRANGER_RETRY_PAUSE: Duration = Duration::from_secs(2);
-
-const _: () = assert!(SILENCE_MAX.as_secs() * (BUSY_SILENCES as u64) < ALONE_SILENCE.as_secs());
-const _: () = assert!(ALONE_SILENCE.as_secs() < REPORT_WAIT.as_secs());
-
 // Finding nodes.
 
-/// Addresses that are watched.
-pub const ADDRESSES_MAX: usize = 256;
 /// Interval between checks whether all nodes are known.
 pub const FIND_EVERY: Duration = Duration::from_millis(250);
-/// Interval between lookups of a name.
-pub const LOOKUP_EVERY: Duration = Duration::from_secs(2);
 /// Interval between requests for the list of nodes, while a live node is not known.
 pub const LEARN_EVERY: Duration = Duration::from_secs(2);
 /// The same while a listed node does not answer: it may have been removed.

@@ -2,16 +2,28 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::time::Duration;
 
+use client::access::HostPort;
 use client::tls::{ByteStream, ClientTls};
-use greeting::{Dialled, Greeting, Purpose, Report};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
+use client::watch::{Choice, Nodes, Service, greet};
+use greeting::{Dialled, Greeting, Purpose};
 use tokio::time::{sleep, timeout};
 
 use crate::limits;
-use crate::nodes::{Choice, Nodes, Protocol};
+
+/// The protocol of a client.
+#[derive(Clone, Debug)]
+pub enum Protocol {
+    /// That of RocketMQ 5.
+    Grpc,
+    /// That of RocketMQ 4. Its requests do not say which address the client has dialled.
+    Older {
+        /// The gateway's port that routes name.
+        broker_port: u16,
+        /// The whole address for routes, if it is configured.
+        advertise: Option<HostPort>,
+    },
+}
 
 /// An open connection to a node, for one client.
 pub struct Link {
@@ -43,11 +55,12 @@ impl Linker<'_> {
     /// # Errors
     /// [`NoNode`].
     pub async fn link(&self) -> Result<Link, NoNode> {
+        let service = if matches!(self.protocol, Protocol::Grpc) { Service::Grpc } else { Service::Older };
         let mut failure = None;
         let trying = async {
             let mut tried = Vec::new();
             loop {
-                let Some(choice) = self.nodes.choose(self.protocol, &tried) else {
+                let Some(choice) = self.nodes.choose(service, &tried) else {
                     tried.clear();
                     sleep(limits::NODE_RETRY_PAUSE).await;
                     continue;
@@ -97,51 +110,8 @@ impl Linker<'_> {
     }
 }
 
-/// Opens a connection to a node, and waits for its first report.
-///
-/// # Errors
-/// The connection failed, or another server answers.
-pub async fn greet(address: SocketAddr, greeting: Greeting) -> io::Result<(TcpStream, Report)> {
-    let mut stream = until_answered(|| TcpStream::connect(address)).await?;
-    stream.set_nodelay(true)?;
-    // A reset at the end: otherwise the kernel would deliver old requests to a lost node when it returns.
-    rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO))?;
-    stream.write_all(&greeting.encode()).await?;
-    let report = Report::read(&mut stream).await?;
-    Ok((stream, report))
-}
-
-/// Begins a new attempt whenever one gets no answer. The kernel would repeat the old one ever more rarely, and a NAT, such as a service
-/// of Kubernetes, would keep leading it to a machine that is gone.
-async fn until_answered<F: Future>(attempt: impl Fn() -> F) -> F::Output {
-    loop {
-        if let Ok(answer) = timeout(limits::CONNECT_WAIT, attempt()).await {
-            return answer;
-        }
-    }
-}
-
 /// An address for a greeting. A listener for IPv6 shows its IPv4 clients in a form that they cannot dial.
 pub fn dialled(address: SocketAddr) -> Dialled {
     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
     Dialled::new(&address.to_string()).expect("the address of a socket has a port")
-}
-
-#[cfg(test)]
-mod tests {
-    use std::cell::Cell;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn an_attempt_without_an_answer_is_replaced() {
-        let attempts = Cell::new(0);
-        let attempt = || async {
-            if attempts.replace(attempts.get() + 1) == 0 {
-                std::future::pending::<()>().await;
-            }
-            attempts.get()
-        };
-        assert_eq!(until_answered(attempt).await, 2);
-    }
 }

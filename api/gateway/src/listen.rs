@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use client::watch::Nodes;
 use greeting::Dialled;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::link::{Linker, NoNode, dialled};
-use crate::nodes::{Nodes, Protocol};
+use crate::link::{Linker, NoNode, Protocol, dialled};
 use crate::protection::SharedProtection;
 use crate::room::{Resource, Room, Rooms};
 use crate::{ListenError, limits, older, relay};

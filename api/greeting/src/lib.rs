@@ -18,6 +18,8 @@ const MAGIC: [u8; 4] = [FIRST_BYTE, b'L', b'G', 1];
 const MAGIC_OF_DETAILS: [u8; 4] = [FIRST_BYTE, b'L', b'G', 2];
 /// The host in a greeting that asks for [`Details`]. Older gateways name an IP address.
 const HOST_FOR_DETAILS: &str = "details";
+/// The same from the client library. Its watch is no sign that clients come through a gateway.
+const HOST_OF_CLIENT: &str = "client";
 /// The number of nodes that [`Details`] list.
 pub const MEMBERS_LISTED: usize = 16;
 /// Asks for the next report, on a connection for [`Purpose::Watch`].
@@ -71,9 +73,20 @@ impl Greeting {
         Greeting { purpose: Purpose::Watch, dialled: Dialled(format!("{HOST_FOR_DETAILS}:{port}")) }
     }
 
-    /// Whether the gateway can read [`Details`].
+    /// The same from the client library. Older nodes answer it without [`Details`].
+    pub fn of_client_watch(port: u16) -> Greeting {
+        Greeting { purpose: Purpose::Watch, dialled: Dialled(format!("{HOST_OF_CLIENT}:{port}")) }
+    }
+
+    /// Whether this is the watch of a gateway.
+    pub fn is_gateway_watch(&self) -> bool {
+        self.purpose == Purpose::Watch && *self != Greeting::of_client_watch(self.dialled.port())
+    }
+
+    /// Whether the sender can read [`Details`].
     pub fn asks_for_details(&self) -> bool {
-        *self == Greeting::of_watch(self.dialled.port())
+        let port = self.dialled.port();
+        *self == Greeting::of_watch(port) || *self == Greeting::of_client_watch(port)
     }
 
     /// Its bytes.
@@ -268,6 +281,11 @@ mod tests {
         assert_eq!(Report::read(&mut &bytes[..]).await.unwrap(), report);
 
         assert_eq!(Greeting::of_watch(81).encode(), b"\xf5LG\x01\x00\x0adetails:81");
+        let watches = [Greeting::of_watch(81), Greeting::of_client_watch(81)];
+        assert_eq!(
+            watches.map(|it| (it.asks_for_details(), it.is_gateway_watch())),
+            [(true, true), (true, false)]
+        );
         let details = Details {
             serves_grpc: true,
             has_access_control: false,

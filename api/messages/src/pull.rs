@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use client::access::{Broker, ClientError};
 use client::puller::{Begin, Puller};
+use client::router::Router;
 use proto::{admin, v2};
 use terminal::exit::Failure;
 use terminal::target::ADMIN_TIMEOUT;
@@ -141,11 +142,12 @@ impl Reader<'_> {
         (max, wait): (u64, Duration),
         mut print: impl FnMut(&v2::Message) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let brokers = match self.puller.reads_replica() {
-            true => vec![broker],
+        let nodes = match self.puller.reads_replica() {
+            true => Nodes::One(Arc::new(broker)),
             false => {
-                let route = broker.route(self.topic, ADMIN_TIMEOUT).await;
-                route.map_err(|error| Failure::topic_error(error, self.topic))?.brokers
+                let router = Router::of_command(&broker, &[], self.topic);
+                router.learn(ADMIN_TIMEOUT).await.map_err(|error| Failure::topic_error(error, self.topic))?;
+                Nodes::All(router)
             }
         };
         let (found, mut arrived) = mpsc::channel(PRINT_QUEUE_MAX);
@@ -154,9 +156,9 @@ impl Reader<'_> {
         let count = queues.len().min(WORKERS_MAX);
         for worker in 0..count {
             let own = queues.iter().skip(worker).step_by(count).copied().collect();
-            let (puller, brokers) = (self.puller.clone(), brokers.clone());
+            let (puller, nodes) = (self.puller.clone(), nodes.clone());
             let (outage, failing) = (outage.clone(), failing.clone());
-            let worker = Worker { puller, brokers, turn: 0, wait, outage, number: worker, failing };
+            let worker = Worker { puller, nodes, wait, outage, number: worker, failing };
             workers.spawn(worker.run(own, found.clone()));
         }
         drop(found);
@@ -184,11 +186,17 @@ type Found = Result<v2::Message, ClientError>;
 /// The last errors of the workers that have had no answer since, by their number.
 type Failing = Mutex<BTreeMap<usize, ClientError>>;
 
+/// The nodes that a reader may ask.
+#[derive(Clone)]
+enum Nodes {
+    One(Arc<Broker>),
+    All(Arc<Router>),
+}
+
 /// Pulls from some of the queues, one after the other.
 struct Worker {
     puller: Puller,
-    brokers: Vec<Broker>,
-    turn: usize,
+    nodes: Nodes,
     wait: Duration,
     outage: Arc<Outage>,
     number: usize,
@@ -196,7 +204,7 @@ struct Worker {
 }
 
 impl Worker {
-    async fn run(mut self, mut queues: Vec<(i32, Begin)>, found: mpsc::Sender<Found>) {
+    async fn run(self, mut queues: Vec<(i32, Begin)>, found: mpsc::Sender<Found>) {
         let longest = if queues.len() == 1 { PULL_WAIT_MAX } else { ROUND_WAIT };
         let mut failing_since = None;
         loop {
@@ -218,7 +226,6 @@ impl Worker {
                         }
                         self.outage.lasts(since, &error);
                         self.failing.lock().await.insert(self.number, error);
-                        self.turn += 1;
                         tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
                     }
                 }
@@ -234,10 +241,16 @@ impl Worker {
         wait: Duration,
         found: &mpsc::Sender<Found>,
     ) -> Result<bool, ClientError> {
-        let broker = &self.brokers[self.turn % self.brokers.len()];
-        let offset = self.puller.offset(broker, queue, *at).await?;
-        *at = Begin::Offset(offset);
-        let answer = self.puller.pull(broker, queue, offset, BATCH_MAX, wait).await?;
+        let start = &mut *at;
+        let pull = |broker: Arc<Broker>| async move {
+            let offset = self.puller.offset(&broker, queue, *start).await?;
+            *start = Begin::Offset(offset);
+            self.puller.pull(&broker, queue, offset, BATCH_MAX, wait).await
+        };
+        let answer = match &self.nodes {
+            Nodes::One(broker) => pull(broker.clone()).await?,
+            Nodes::All(router) => router.attempt(pull).await?,
+        };
         *at = Begin::Offset(answer.next_offset);
         for message in answer.messages {
             if found.send(Ok(message)).await.is_err() {

@@ -1,13 +1,14 @@
 //! Reads the messages that a topic stores, without a consumer group: those in its queues, and the delayed ones.
 
-use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::access::{Broker, ClientError};
 use client::puller::{PullAnswer, Puller};
+use client::router::Router;
 use client::session::tag_filter;
 use proto::{admin, v2};
 use store::record::{MessageRecord, RecordVersion};
@@ -27,9 +28,7 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
 /// A topic, and the brokers that serve it.
 pub struct StoredTopic<'a> {
     pub name: &'a str,
-    brokers: Vec<Broker>,
-    /// The index of the broker that has answered last.
-    turn: Cell<usize>,
+    pub router: Arc<Router>,
     /// The consumer group that pulls name. Access control needs one that the user may read.
     group: Option<&'a str>,
     /// How long a failing call is repeated.
@@ -75,26 +74,8 @@ impl<'a> StoredTopic<'a> {
         timeout: Duration,
     ) -> Result<StoredTopic<'a>, Failure> {
         let first = target.connect().await?;
-        let endpoints = target.choice()?.endpoints;
-        let others: Vec<Broker> =
-            endpoints.addresses().iter().map(|it| Broker::lazy(it.clone(), first.headers.clone())).collect();
-        let mut topic = StoredTopic { name, brokers: vec![first], turn: Cell::new(0), group, timeout };
-        topic.add_brokers(&others);
-        Ok(topic)
-    }
-
-    /// The broker that has answered last.
-    pub fn broker(&self) -> &Broker {
-        &self.brokers[self.turn.get()]
-    }
-
-    /// Adds the brokers that are not known yet.
-    pub fn add_brokers(&mut self, more: &[Broker]) {
-        for broker in more {
-            if self.brokers.iter().all(|known| known.endpoint != broker.endpoint) {
-                self.brokers.push(broker.clone());
-            }
-        }
+        let router = Router::of_command(&first, target.choice()?.endpoints.addresses(), name);
+        Ok(StoredTopic { name, router, group, timeout })
     }
 
     /// Whether the queues have lost a message that an earlier run of the command has seen, as after the recovery of a broker
@@ -290,16 +271,13 @@ impl<'a> StoredTopic<'a> {
         &self,
         call: impl AsyncFn(&Broker) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let (deadline, first) = (Instant::now() + self.timeout, self.turn.get());
+        let (deadline, call) = (Instant::now() + self.timeout, &call);
         loop {
-            match call(self.broker()).await {
+            match self.router.attempt(|broker| async move { call(&broker).await }).await {
                 Err(error) if error.is_passing() && Instant::now() < deadline => {}
                 result => return result,
             }
-            self.turn.set((self.turn.get() + 1) % self.brokers.len());
-            if self.turn.get() == first {
-                tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
-            }
+            tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
         }
     }
 }

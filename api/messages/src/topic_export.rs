@@ -60,15 +60,14 @@ impl ExportArgs {
     pub async fn run(self) -> Result<(), Failure> {
         self.out.as_deref().map_or(Ok(()), refuse_existing)?;
         let name = &self.name;
-        let mut topic =
+        let topic =
             StoredTopic::connect(name, &self.common.target, self.group.as_deref(), self.timeout).await?;
         let found = topic.describe().await?;
         if found.topic.r#type() == admin::TopicType::Lite {
             return Err(Failure::Failed(format!("topic {name} has lite topics, which cannot be exported"))
                 .advise(format!("read each with `ledgermq receive {name} --group G --lite NAME -o json`")));
         }
-        let route = topic.broker().route(name, ADMIN_TIMEOUT).await?;
-        topic.add_brokers(&route.brokers);
+        topic.router.learn(ADMIN_TIMEOUT).await?;
         topic.check_readable(&found).await?;
         if let Some(path) = &self.out {
             return self.export_to(&topic, &found, path).await;

@@ -93,13 +93,12 @@ impl ImportArgs {
 
     async fn begin(&self) -> Result<Import<'_>, Failure> {
         let (name, input) = (&self.name, Input::open(&self.from_file, false, &self.input, Purpose::Import)?);
-        let mut topic =
+        let topic =
             StoredTopic::connect(name, &self.common.target, self.group.as_deref(), self.timeout).await?;
         let found = topic.find().await?;
         self.check(&input, found.as_ref())?;
-        let producer = Producer::open(topic.broker(), name, self.timeout).await;
+        let producer = Producer::through(topic.router.clone(), self.timeout).await;
         let producer = producer.map_err(|error| Failure::topic_error(error, name))?;
-        topic.add_brokers(producer.brokers());
 
         // /dev/stdin can be a regular file, too.
         let has_name = input.survey.is_some()
@@ -306,7 +305,8 @@ impl Import<'_> {
             warn_of_doubles(&all, self.window);
             for sent in all.iter().filter(|_| is_half) {
                 let commit = v2::TransactionResolution::Commit;
-                end_transaction(self.topic.broker(), name, &sent.entry, commit, timeout).await?;
+                end_transaction(self.topic.router.link()?.broker(), name, &sent.entry, commit, timeout)
+                    .await?;
             }
             self.state.repeats += self.count_repeats(&facts, &all, is_half).await?;
         }

@@ -18,12 +18,15 @@ const NODE_FILTER: &str = "info,openraft=error,rustls=error";
 /// Puts these options behind `--output` in the help.
 const AFTER_OUTPUT: usize = 900;
 
+/// The crate that filters call `client`.
+const CLIENT: &str = "ledgermq_client";
+
 /// Names in filters that mean several crates: scripts of users contain filters such as `--log raft=debug`.
 const NAMES: [(&str, &[&str]); 3] = [
     (
         "api",
         &[
-            "ledgermq", "admin", "bench", "client", "config", "doctor", "broker", "grpc", "port", "gateway",
+            "ledgermq", "admin", "bench", CLIENT, "config", "doctor", "broker", "grpc", "port", "gateway",
             "messages", "objects", "remoting", "operate", "terminal", "web", "wire",
         ],
     ),
@@ -41,6 +44,9 @@ fn with_all_crates(filter: &str) -> String {
             Some((_, crates)) if level.is_empty() => crates.join(","),
             Some((_, crates)) => {
                 crates.iter().map(|it| format!("{it}={level}")).collect::<Vec<_>>().join(",")
+            }
+            None if name == "client" || name.starts_with("client::") => {
+                directive.replacen("client", CLIENT, 1)
             }
             None => directive.to_owned(),
         }
@@ -142,6 +148,10 @@ mod tests {
         assert_eq!(with_all_crates("raft=debug,info"), "raft=debug,machine=debug,replication=debug,info");
         assert!(with_all_crates("warn,api=trace").contains(",broker=trace,"));
         assert_eq!(with_all_crates("edge::session=debug"), with_all_crates("edge=debug"));
+        assert_eq!(
+            with_all_crates("client=debug,client::producer"),
+            "ledgermq_client=debug,ledgermq_client::producer"
+        );
         assert_eq!(with_all_crates("edge=debug"), "broker=debug,grpc=debug,port=debug");
         assert_eq!(with_all_crates("openraft=error,raft::node=debug"), "openraft=error,raft::node=debug");
     }

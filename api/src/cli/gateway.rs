@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use clap::Args;
 use client::access::HostPort;
+use client::settings::Identity;
+use client::watch::{WATCH_SILENCE_MAX as SILENCE_MAX, WATCH_SILENCE_MIN as SILENCE_MIN};
 use config::remoting::RemotingSection;
-use gateway::limits::{FILES_LOOK_EVERY, SILENCE_MAX, SILENCE_MIN};
+use gateway::limits::FILES_LOOK_EVERY;
 use gateway::{Gateway, GatewayOptions, OlderPorts, Protection};
 use terminal::exit::Failure;
 use terminal::signals::Signals;
@@ -57,11 +59,11 @@ fn silence(text: &str) -> Result<Duration, String> {
     }
 }
 
-fn protection(credentials: &CredentialArgs) -> Result<Protection, Failure> {
+fn protection(credentials: &Identity) -> Result<Protection, Failure> {
     Ok(Protection { headers: credentials.headers()?, tls: credentials.tls_without_certificate()? })
 }
 
-async fn contents(credentials: &CredentialArgs) -> Vec<Option<Vec<u8>>> {
+async fn contents(credentials: &Identity) -> Vec<Option<Vec<u8>>> {
     // A pipe can be read only once.
     let files = credentials.files().filter(|file| file.is_file());
     let read =
@@ -72,7 +74,7 @@ async fn contents(credentials: &CredentialArgs) -> Vec<Option<Vec<u8>>> {
 /// Gives the gateway the files that change. A restart for a new authority would fail the sends of its application.
 async fn follow_files(
     gateway: &Gateway,
-    credentials: &CredentialArgs,
+    credentials: &Identity,
     mut read: Vec<Option<Vec<u8>>>,
 ) -> Infallible {
     loop {
@@ -94,10 +96,11 @@ async fn follow_files(
 
 impl GatewayArgs {
     pub async fn run(self) -> Result<(), Failure> {
-        let read = contents(&self.credentials).await;
+        let credentials = self.credentials.identity();
+        let read = contents(&credentials).await;
         let options = GatewayOptions {
             older: self.older_ports()?,
-            protection: protection(&self.credentials)?,
+            protection: protection(&credentials)?,
             nodes: self.nodes,
             bind: self.bind,
             silence: self.silence,
@@ -119,7 +122,7 @@ impl GatewayArgs {
         }
         let signal = tokio::select! {
             signal = signals.next() => signal,
-            never = follow_files(&gateway, &self.credentials, read) => match never {},
+            never = follow_files(&gateway, &credentials, read) => match never {},
         };
         tracing::info!(signal, "stopping: waiting for clients to close their connections");
         tokio::select! {

@@ -1,8 +1,10 @@
 //! Makes the commands that a command prints reach the same cluster.
 
+use client::settings::ENDPOINT_VARIABLE;
+
 use crate::exit::Failure;
-use crate::profile::file::ProfileFile;
-use crate::target::{Choice, DEFAULT_ENDPOINT, ENDPOINT_VARIABLE, TargetArgs};
+use crate::profile::file;
+use crate::target::{Choice, DEFAULT_ENDPOINT, TargetArgs};
 
 /// The commands that connect to a cluster, and that advice can name.
 pub const CLUSTER_COMMANDS: [&str; 14] = [
@@ -68,7 +70,7 @@ impl TargetArgs {
 
     /// Whether a profile is named, or is the default.
     fn has_profiles(&self) -> bool {
-        self.given.profile.is_some() || ProfileFile::of_user().is_ok_and(|file| file.default_name().is_some())
+        self.given.profile.is_some() || file::of_user().is_ok_and(|file| file.default_name().is_some())
     }
 }
 

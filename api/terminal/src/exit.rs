@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use client::access::ClientError;
+use client::settings::Unusable;
 use proto::v2::Code;
 use serde_json::{Value, json};
 use thiserror::Error;
@@ -191,6 +192,23 @@ impl From<ClientError> for Failure {
         match error.advice().and_then(|advice| Some((text.strip_suffix(advice)?, advice))) {
             Some((sentence, advice)) => kind(sentence.trim_end_matches([':', ' ']).to_owned()).advise(advice),
             None => kind(text),
+        }
+    }
+}
+
+impl From<Unusable> for Failure {
+    fn from(Unusable { sentence, next, is_name }: Unusable) -> Self {
+        let failure = if is_name { Failure::Failed(sentence) } else { Failure::Usage(sentence) };
+        next.into_iter().fold(failure, Failure::advise)
+    }
+}
+
+impl From<client::Error> for Failure {
+    fn from(error: client::Error) -> Self {
+        match error.cause_in_call() {
+            Some(cause) => cause.clone().into(),
+            None if error.kind() == client::ErrorKind::Config => Failure::Usage(error.to_string()),
+            None => Failure::Failed(error.to_string()),
         }
     }
 }

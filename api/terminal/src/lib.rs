@@ -6,10 +6,8 @@
 )]
 
 mod advice;
-mod choice;
 pub mod exit;
 mod identity;
-mod limits;
 pub mod mistakes;
 pub mod output;
 pub mod profile;

@@ -1,4 +1,4 @@
-//! The cluster that a command connects to. `choice.rs` decides between flags, variables and profiles.
+//! The cluster that a command connects to. `client::settings` decides between flags, variables and profiles.
 
 use std::time::Duration;
 
@@ -6,22 +6,21 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use client::access::{Broker, HostPort};
 use client::endpoints::Endpoints;
+pub use client::settings::{Choice, ChosenBy, DEFAULT_ENDPOINT};
+use client::settings::{
+    ENDPOINT_VARIABLE, Identity, Options, PROFILE_VARIABLE, choose, variables_of_process,
+};
+use client::{Builder, Client};
 
+use crate::CONNECTION;
 pub use crate::advice::CLUSTER_COMMANDS;
-pub use crate::choice::{Choice, ChosenBy};
 use crate::exit::Failure;
 pub use crate::identity::CredentialArgs;
 use crate::output::note;
-use crate::profile::file::ProfileFile;
-use crate::{CONNECTION, choice};
+use crate::profile::file;
 
 /// Timeout of an admin call. It is longer than any election.
 pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The broker of a command without an address and a profile.
-pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:8081";
-pub(crate) const ENDPOINT_VARIABLE: &str = "LEDGERMQ_ENDPOINT";
-pub(crate) const PROFILE_VARIABLE: &str = "LEDGERMQ_PROFILE";
 
 /// `--endpoint`, `--profile`
 #[derive(Clone, Debug, Args)]
@@ -44,13 +43,13 @@ pub(crate) struct ConnectionOptions {
 
 impl ConnectionOptions {
     /// Only the options that are on the command line.
-    fn typed(&self, matches: &ArgMatches) -> ConnectionOptions {
+    fn typed(&self, matches: &ArgMatches) -> Options {
         let is_typed = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
-        let all = self.credentials.clone();
-        ConnectionOptions {
+        let all = self.credentials.identity();
+        Options {
             endpoint: self.endpoint.clone().filter(|_| is_typed("endpoint")),
             profile: self.profile.clone().filter(|_| is_typed("profile")),
-            credentials: CredentialArgs {
+            credentials: Identity {
                 access_key: all.access_key.filter(|_| is_typed("access_key")),
                 secret_key_file: all.secret_key_file.filter(|_| is_typed("secret_key_file")),
                 tls: is_typed("tls"),
@@ -68,9 +67,9 @@ impl ConnectionOptions {
 #[derive(Clone, Debug)]
 pub struct TargetArgs {
     /// From flags and variables. The default address is left out, because a profile precedes it.
-    pub(crate) given: Box<ConnectionOptions>,
+    pub(crate) given: Box<Options>,
     /// From flags alone.
-    pub(crate) typed: Box<ConnectionOptions>,
+    pub(crate) typed: Box<Options>,
 }
 
 impl TargetArgs {
@@ -96,7 +95,7 @@ impl TargetArgs {
 
     /// The addresses and credentials that flags, variables and profiles result in.
     pub fn choice(&self) -> Result<Choice, Failure> {
-        choice::choose(self, &choice::variables_of_process(), ProfileFile::of_user)
+        Ok(choose(&self.given, &self.typed, &variables_of_process(), file::of_user)?)
     }
 
     /// Whether a flag or a variable has an address.
@@ -124,6 +123,12 @@ impl TargetArgs {
         Ok(endpoints.connect(credentials.headers()?).await?)
     }
 
+    /// Connects the client library to the cluster.
+    pub async fn client(&self) -> Result<Client, Failure> {
+        let Choice { endpoints, credentials, .. } = self.choice()?;
+        Ok(Builder::of(endpoints, credentials.headers()?).connect().await?)
+    }
+
     /// The only address, for a command that acts on one certain node. `what` names the command.
     pub fn single(&self, what: &str) -> Result<HostPort, Failure> {
         let endpoints = self.choice()?.endpoints;
@@ -148,7 +153,9 @@ impl FromArgMatches for TargetArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<TargetArgs, clap::Error> {
         let mut given = ConnectionOptions::from_arg_matches(matches)?;
         given.endpoint.take_if(|_| matches.value_source("endpoint") == Some(ValueSource::DefaultValue));
-        Ok(TargetArgs { typed: Box::new(given.typed(matches)), given: Box::new(given) })
+        let (typed, credentials) = (Box::new(given.typed(matches)), given.credentials.identity());
+        let given = Box::new(Options { endpoint: given.endpoint, profile: given.profile, credentials });
+        Ok(TargetArgs { given, typed })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -189,3 +196,6 @@ impl Args for OptionalTargetArgs {
         OptionalTargetArgs::augment_args(command)
     }
 }
+
+#[cfg(test)]
+mod tests;

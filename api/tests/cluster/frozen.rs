@@ -75,6 +75,8 @@ fn the_poll_of_a_lost_node_leases_no_message() {
         || local.log_of(leader).matches(&format!("connection to a peer lost node={follower}")).count();
     let before = losses();
     signal("STOP");
+    // The command would move to another node, and get the message there. The frozen node cannot pass the end of its poll on.
+    drop(polling);
     until("the loss of the follower", &|| losses() > before);
     let sent = at_leader(&["send", "orders", "--body", "second"]);
     let received = at_leader(&["receive", "orders", "-g", "g", "--wait", "15s", "-o", "json"]);

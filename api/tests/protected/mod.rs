@@ -2,6 +2,7 @@
 //! errors for a wrong port or wrong TLS settings.
 
 mod commands;
+mod library;
 mod mirrors;
 mod mistakes;
 mod proxy;

@@ -28,6 +28,8 @@ pub const REMARKS_HEADER: &str = "x-ledgermq-remarks";
 pub const QUEUES_HEADER: &str = "x-ledgermq-queues";
 /// Header of the same response: the indexes of the messages that the broker took for repeats: see [`ranges`].
 pub const REPEATS_HEADER: &str = "x-ledgermq-repeats";
+/// Header of the response to a route: the feature level of the cluster. Older nodes send none.
+pub const LEVEL_HEADER: &str = "x-ledgermq-level";
 /// Header of a send with exported messages. They may have everything that a producer of RocketMQ 4 can send, except reserved
 /// properties.
 pub const EXPORTED_HEADER: &str = "x-ledgermq-exported";

@@ -64,7 +64,7 @@ impl Gateways {
     /// Reads a greeting, and answers it. `serves_grpc`: the port of the connection is for gRPC clients.
     pub async fn greet(&self, stream: &mut TcpStream, serves_grpc: bool) -> io::Result<Greeting> {
         let greeting = Greeting::read(stream).await?;
-        self.has_any.fetch_or(greeting.purpose == Purpose::Watch, Ordering::Relaxed);
+        self.has_any.fetch_or(greeting.is_gateway_watch(), Ordering::Relaxed);
         self.report(stream, &greeting, serves_grpc).await?;
         Ok(greeting)
     }

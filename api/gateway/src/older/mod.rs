@@ -10,6 +10,7 @@ use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
+use client::watch::Node;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
@@ -17,7 +18,6 @@ use tokio::time::{Instant, sleep};
 use crate::limits;
 use crate::link::{Link, Linker};
 use crate::listen::Broken;
-use crate::nodes::Node;
 use crate::relay::write;
 use crate::room::{Resource, Room};
 use frames::Frames;

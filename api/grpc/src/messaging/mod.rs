@@ -68,6 +68,11 @@ macro_rules! service {
                 Ok(send_message::send_by_rules(&self.0, &caller, request, rules).await)
             }
 
+            async fn query_route(&self, request: Request<v2::QueryRouteRequest>) -> Answer<v2::QueryRouteResponse> {
+                let (caller, request) = split(request);
+                Ok(routes::answer_route(&self.0, &caller, request).await)
+            }
+
             $(async fn $method(&self, request: Request<v2::$request>) -> Answer<v2::$response> {
                 let (caller, request) = split(request);
                 let answered = $call(&self.0, &caller, request).await;
@@ -89,7 +94,6 @@ macro_rules! service {
 
 service! {
     unary {
-        query_route(QueryRouteRequest) -> QueryRouteResponse = routes::route;
         query_assignment(QueryAssignmentRequest) -> QueryAssignmentResponse = routes::assign;
         ack_message(AckMessageRequest) -> AckMessageResponse = leases::acknowledge;
         change_invisible_duration(ChangeInvisibleDurationRequest) -> ChangeInvisibleDurationResponse = leases::change;

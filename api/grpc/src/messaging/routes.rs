@@ -4,14 +4,31 @@ use broker::operations::receive::reads_by_queue;
 use broker::session::report::ClientType;
 use broker::{Broker, Caller, Fault};
 use proto::v2::{QueryAssignmentRequest, QueryAssignmentResponse, QueryRouteRequest, QueryRouteResponse};
+use tonic::Response;
+use wire::LEVEL_HEADER;
 
 use super::{consumer, remark};
 use crate::convert::name::named;
 use crate::convert::route::{assignments, message_queues};
+use crate::convert::status::ToStatus;
 use crate::dialled::nodes_for;
 
-/// `QueryRoute`: the nodes that serve a topic.
-pub async fn route(
+/// `QueryRoute`: the nodes that serve a topic. LedgerMQ's own client also learns the feature level.
+pub async fn answer_route(
+    broker: &Broker,
+    caller: &Caller,
+    request: QueryRouteRequest,
+) -> Response<QueryRouteResponse> {
+    let mut response = Response::new(route(broker, caller, request).await.unwrap_or_else(|fault| {
+        QueryRouteResponse { status: Some(fault.status(caller.language)), ..Default::default() }
+    }));
+    if caller.wants_remarks {
+        response.metadata_mut().insert(LEVEL_HEADER, broker.node.catalog().feature_level.0.into());
+    }
+    response
+}
+
+async fn route(
     broker: &Broker,
     caller: &Caller,
     request: QueryRouteRequest,
@@ -19,7 +36,16 @@ pub async fn route(
     let topic = broker.route(caller, &named(&request.topic, caller)).await?;
     caller.client_id()?;
     let nodes = nodes_for(broker, caller, request.endpoints.as_ref());
-    let message_queues = message_queues(&topic, &request.topic.unwrap_or_default(), &nodes);
+    let mut message_queues = message_queues(&topic, &request.topic.unwrap_or_default(), &nodes);
+    // In the protocol, only a master has the id 0. Official clients would use no other node, so they see only masters.
+    if caller.wants_remarks {
+        let leaders: Vec<_> =
+            topic.groups().into_iter().filter_map(|group| broker.node.leader_of(group)).collect();
+        for listed in message_queues.iter_mut().filter_map(|queue| queue.broker.as_mut()) {
+            let leads = nodes.iter().any(|node| node.name == listed.name && leaders.contains(&node.id));
+            listed.id = i32::from(!leads);
+        }
+    }
     Ok(QueryRouteResponse { status: Some(remark::about_topic(caller, &topic)), message_queues })
 }
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::access::{Broker, ClientError};
-use client::consumer::{Consumer, POLL_MARGIN, POLL_WAIT_MIN, Poll};
+use client::consumer::{AttemptId, Consumer, POLL_MARGIN, POLL_WAIT_MIN, Poll};
+use client::router::Router;
 use client::session::{Role, Session};
 use proto::v2;
 use terminal::exit::Failure;
@@ -32,6 +33,8 @@ struct Progress {
     has_printed: bool,
     /// Messages without an acknowledgement. At its end the command releases them for other consumers.
     leased: Vec<Leased>,
+    /// It stays until a poll has an answer: the repeat gets the messages that a lost answer had.
+    attempt: AttemptId,
 }
 
 /// A message that is not acknowledged.
@@ -45,10 +48,9 @@ struct Leased {
 impl ReceiveArgs {
     /// Receives as a member of the consumer group.
     pub(super) async fn consume(&self, broker: Broker, filter: v2::FilterExpression) -> Result<(), Failure> {
-        let route = broker.route(&self.topic, POLL_WAIT_MAX).await;
-        let route = route.map_err(|error| Failure::topic_error(error, &self.topic))?;
-        self.tell(route.remark);
-        let brokers = route.brokers;
+        let router = Router::of_command(&broker, &[], &self.topic);
+        let remark = router.learn(POLL_WAIT_MAX).await;
+        self.tell(remark.map_err(|error| Failure::topic_error(error, &self.topic))?);
         let role = Role::SimpleConsumer {
             group: self.group.clone(),
             topic: self.topic.clone(),
@@ -58,11 +60,11 @@ impl ReceiveArgs {
         let session = Session::begin(broker, role).await;
         let mut progress = Progress::default();
         let result = tokio::select! {
-            result = self.receive(&brokers, &filter, &mut progress) => result,
+            result = self.receive(&router, &filter, &mut progress) => result,
             _ = signals.next() => Ok(()),
         };
         tokio::select! {
-            () = give_back(progress.leased, &brokers) => {}
+            () = give_back(progress.leased, &router) => {}
             // Many messages take long if their broker does not answer.
             name = signals.next() => note(&format!(
                 "warning: interrupted by {name}: some messages stay leased, and are redelivered later"
@@ -88,25 +90,24 @@ impl ReceiveArgs {
         }
     }
 
-    /// Polls the brokers in turn until there are enough messages, or none for `--wait`.
+    /// Polls until there are enough messages, or none for `--wait`.
     async fn receive(
         &self,
-        brokers: &[Broker],
+        router: &Arc<Router>,
         filter: &v2::FilterExpression,
         progress: &mut Progress,
     ) -> Result<(), Stop> {
-        let mut turn = 0;
+        let mut has_polled = false;
         let mut quiet_since = Instant::now();
         let (mut lost, outage): (Option<(Instant, ClientError)>, _) = (None, Outage::default());
         while progress.received < self.most() {
             let left = self.patience().saturating_sub(quiet_since.elapsed());
-            if left.is_zero() && turn > 0 {
+            if left.is_zero() && has_polled {
                 break;
             }
-            let broker = &brokers[turn % brokers.len()];
-            turn += 1;
+            has_polled = true;
             let max = BATCH_MAX.min(usize::try_from(self.most() - progress.received).unwrap_or(BATCH_MAX));
-            match self.poll((broker, brokers), filter, (max, left), progress).await {
+            match self.poll(router, filter, (max, left), progress).await {
                 // The rest of the wait was too short for an answer. A lasting failure is still the last that is known.
                 Ok(None) => lost = lost.filter(|(since, _)| since.elapsed() >= POLL_WAIT_MIN),
                 Ok(Some(messages)) => {
@@ -115,12 +116,12 @@ impl ReceiveArgs {
                     if messages > 0 {
                         progress.received += messages;
                         quiet_since = Instant::now();
-                        // This broker has messages: ask it again.
-                        turn -= 1;
+                        // Even without a wait, ask until there are no more.
+                        has_polled = false;
                     }
                 }
                 Err(Stop::Broker(error)) if error.is_passing() && !left.is_zero() => {
-                    tracing::debug!(endpoint = %broker.endpoint, %error, "receive failed: trying again");
+                    tracing::debug!(%error, "receive failed: trying again");
                     let since = lost.as_ref().map_or_else(Instant::now, |(since, _)| *since);
                     outage.lasts(since, &error);
                     // A broker that ends says why. After that nothing listens.
@@ -150,24 +151,28 @@ impl ReceiveArgs {
     /// Those that it does not acknowledge are added to `progress`.
     async fn poll(
         &self,
-        (broker, brokers): (&Broker, &[Broker]),
+        router: &Arc<Router>,
         filter: &v2::FilterExpression,
         (max, left): (usize, Duration),
         progress: &mut Progress,
     ) -> Result<Option<u64>, Stop> {
-        let mut consumer = Consumer::open(broker.clone(), &self.group, &self.topic, filter).await?;
+        let link = router.link()?;
+        let mut consumer =
+            link.run(Consumer::open(link.broker().clone(), &self.group, &self.topic, filter)).await?;
         self.tell(consumer.remark.take());
         let consumer = Arc::new(consumer);
         if !self.lite.is_empty() {
-            consumer.subscribe_lite(&self.lite).await?;
+            link.run(consumer.subscribe_lite(&self.lite)).await?;
         }
         let poll = Poll { max, wait: left.min(POLL_WAIT_MAX), invisible: self.invisible };
         // A broker waits longer than requested if that is too short for it. Otherwise a late answer says why there are no messages.
         let is_short = left + PAUSE_AFTER_FAILURE < POLL_WAIT_MIN;
         let patience = left + if is_short { PAUSE_AFTER_FAILURE } else { POLL_MARGIN };
-        let received = tokio::time::timeout(patience, consumer.receive(&poll)).await;
+        let received = link.run(consumer.receive_as(&poll, progress.attempt));
+        let received = tokio::time::timeout(patience, received).await;
         let Ok(received) = received else { return Ok(None) };
         let messages = received?;
+        progress.attempt = AttemptId::default();
         progress.has_printed |= !messages.is_empty();
         let acknowledges = !(self.no_ack || self.nack || self.receipts);
         let (written, printed) = match acknowledges {
@@ -186,7 +191,7 @@ impl ReceiveArgs {
             progress.leased.extend(others.iter().map(lease));
         }
         if !written.is_empty() {
-            for result in self.acknowledge(&consumer, brokers, written).await? {
+            for result in self.acknowledge(&consumer, router, written).await? {
                 if let Err(error) = result {
                     note(&format!(
                         "warning: a message was not acknowledged and will be redelivered: {error}"
@@ -197,18 +202,19 @@ impl ReceiveArgs {
         printed.map(|()| Some(messages.len() as u64))
     }
 
-    /// Acknowledges messages. After a failure it tries again until the lease expires, at all brokers in turn: the one that
+    /// Acknowledges messages. After a failure it tries again until the lease expires, at other brokers: the one that
     /// delivered the messages may be gone.
     async fn acknowledge(
         &self,
         consumer: &Consumer,
-        brokers: &[Broker],
+        router: &Arc<Router>,
         messages: &[v2::Message],
     ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
         let deadline = Instant::now() + self.invisible;
-        let (mut consumer, mut others) = (consumer.clone(), brokers.iter().cycle());
         loop {
-            let result = consumer.acknowledge(messages).await;
+            let link = router.link()?;
+            let result = link.run(consumer.at(link.broker()).acknowledge(messages)).await;
+            result.iter().flatten().filter_map(|one| one.as_ref().err()).for_each(|error| link.blame(error));
             let is_passing = match &result {
                 Ok(each) => each.iter().any(|one| one.as_ref().is_err_and(|error| error.is_passing())),
                 Err(error) => error.is_passing(),
@@ -217,29 +223,23 @@ impl ReceiveArgs {
                 return result;
             }
             tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
-            if let Some(broker) = others.next() {
-                consumer = consumer.at(broker);
-            }
         }
     }
 }
 
 /// Ends the leases of messages, so that they are delivered again at once. If their broker is gone, another one does it. If no
 /// broker does it, the rest stays leased: each attempt can take seconds, and one SIGTERM must end the command.
-async fn give_back(leased: Vec<Leased>, brokers: &[Broker]) {
+async fn give_back(leased: Vec<Leased>, router: &Arc<Router>) {
     let (begun, mut left) = (Instant::now(), leased.len());
-    let mut instead: Option<&Broker> = None;
-    for Leased { consumer, message, counts } in leased {
-        let mut result = match instead {
-            Some(broker) => consumer.at(broker).put_back(&message, counts).await,
-            None => consumer.put_back(&message, counts).await,
-        };
-        for broker in brokers {
+    for Leased { consumer, message, counts } in &leased {
+        let put_back =
+            |broker: Arc<Broker>| async move { consumer.at(&broker).put_back(message, *counts).await };
+        let mut result = router.attempt(put_back).await;
+        for _ in router.names() {
             if !result.as_ref().is_err_and(ClientError::is_connection) {
                 break;
             }
-            instead = Some(broker);
-            result = consumer.at(broker).put_back(&message, counts).await;
+            result = router.attempt(put_back).await;
         }
         if let Err(error) = result {
             let is_late = error.is_passing() && begun.elapsed() >= GIVE_BACK_WITHIN;

@@ -160,8 +160,7 @@ impl<'a> Watcher<'a> {
             && let Some(topic) = names.topics.first()
         {
             let route = broker.route(&topic.name, FIGURES_TIMEOUT).await;
-            let brokers = route.map_or_else(|_| vec![broker.clone()], |route| route.brokers);
-            self.nodes = brokers.into_iter().map(|broker| broker.endpoint).collect();
+            self.nodes = route.map_or_else(|_| vec![broker.endpoint.clone()], |route| route.nodes);
         }
         Ok(())
     }

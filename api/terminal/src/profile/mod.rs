@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use client::endpoints::Endpoints;
+use client::settings::{Identity, Profile, ProfileFile, SECRET_VARIABLE, profile_name};
 use serde_json::{Value, json};
 use wire::table::table;
 
-use self::file::{Profile, ProfileFile};
 use crate::CONNECTION;
 use crate::exit::Failure;
-use crate::identity::{CredentialArgs, SECRET_VARIABLE};
+use crate::identity::CredentialArgs;
 use crate::output::{OutputArgs, note};
 use crate::target::{Choice, ChosenBy, DEFAULT_ENDPOINT, TargetArgs};
 
@@ -79,7 +79,7 @@ The default applies to all terminals and scripts of this user. For one terminal,
 #[command(mut_args(|argument| argument.env(None::<&str>)))]
 pub struct CreateArgs {
     /// The name of the new profile
-    #[arg(value_parser = file::name)]
+    #[arg(value_parser = profile_name)]
     name: String,
     /// Make it the default profile
     #[arg(long = "use")]
@@ -98,7 +98,7 @@ pub struct CreateArgs {
 
 /// The names of the user's profiles, sorted.
 pub fn names() -> Result<Vec<String>, Failure> {
-    Ok(ProfileFile::of_user()?.content.profiles.keys().cloned().collect())
+    Ok(file::of_user()?.content.profiles.keys().cloned().collect())
 }
 
 impl ProfileCommand {
@@ -117,7 +117,7 @@ impl ProfileCommand {
 impl CreateArgs {
     fn run(self) -> Result<(), Failure> {
         let (name, profile) = (&self.name, self.profile()?);
-        let (path, is_replaced, is_default) = ProfileFile::change(|file| {
+        let (path, is_replaced, is_default) = file::change(|file| {
             let is_replaced = file.content.profiles.insert(name.clone(), profile.clone()).is_some();
             if is_replaced && !self.replace {
                 return Err(Failure::Failed(format!("profile {name} exists already"))
@@ -139,7 +139,7 @@ impl CreateArgs {
                 path.display()
             )
         });
-        if profile.access_key.is_some() && !self.credentials.has_proof_file() {
+        if profile.access_key.is_some() && !self.credentials.identity().has_proof_file() {
             note(&format!(
                 "note: the profile has no --secret-key-file, so commands need the secret in {SECRET_VARIABLE}"
             ));
@@ -152,7 +152,7 @@ impl CreateArgs {
 
     /// The profile, if its settings and its files are usable.
     fn profile(&self) -> Result<Profile, Failure> {
-        let given = &self.credentials;
+        let given = self.credentials.identity();
         let profile = Profile {
             endpoint: self.addresses.to_string(),
             access_key: given.access_key.clone(),
@@ -190,13 +190,13 @@ fn lasting(file: Option<&Path>) -> Result<Option<PathBuf>, Failure> {
 }
 
 fn list(output: OutputArgs) -> Result<(), Failure> {
-    let file = ProfileFile::of_user()?;
+    let file = file::of_user()?;
     let (mut values, mut rows) = (Vec::new(), Vec::new());
     for name in file.content.profiles.keys() {
         let (endpoints, credentials) = match file.connection(name) {
             Ok(connection) => connection,
-            Err(failure) => {
-                note(&format!("warning: {}", failure.itself()));
+            Err(unusable) => {
+                note(&format!("warning: {}", unusable.sentence));
                 continue;
             }
         };
@@ -221,7 +221,7 @@ fn list(output: OutputArgs) -> Result<(), Failure> {
 }
 
 fn show(name: Option<String>, output: OutputArgs) -> Result<(), Failure> {
-    let file = ProfileFile::of_user()?;
+    let file = file::of_user()?;
     let (name, endpoints, credentials) = match name {
         Some(name) => {
             let (endpoints, credentials) = file.connection(&name)?;
@@ -250,12 +250,7 @@ fn show(name: Option<String>, output: OutputArgs) -> Result<(), Failure> {
 }
 
 /// The settings as JSON. They contain no secret.
-fn described(
-    file: &ProfileFile,
-    name: Option<&str>,
-    endpoints: &Endpoints,
-    credentials: &CredentialArgs,
-) -> Value {
+fn described(file: &ProfileFile, name: Option<&str>, endpoints: &Endpoints, credentials: &Identity) -> Value {
     let path = |file: &Option<PathBuf>| file.as_ref().map(|file| file.display().to_string());
     json!({
         "name": name,
@@ -271,7 +266,7 @@ fn described(
     })
 }
 
-fn has_tls(credentials: &CredentialArgs) -> bool {
+fn has_tls(credentials: &Identity) -> bool {
     credentials.tls || credentials.tls_ca.is_some()
 }
 
@@ -280,7 +275,7 @@ fn yes_or_no(is_so: bool) -> String {
 }
 
 fn make_default(name: Option<String>, output: OutputArgs) -> Result<(), Failure> {
-    let text = ProfileFile::change(|file| {
+    let text = file::change(|file| {
         file.content.default.clone_from(&name);
         Ok(match &name {
             Some(name) => format!("the default profile is {name} ({})", file.connection(name)?.0),
@@ -311,7 +306,7 @@ fn warn_if_overridden() {
 }
 
 fn delete(name: &str, output: OutputArgs) -> Result<(), Failure> {
-    let was_default = ProfileFile::change(|file| {
+    let was_default = file::change(|file| {
         file.get(name)?;
         file.content.profiles.remove(name);
         Ok(file.content.default.take_if(|default| default.as_str() == name).is_some())

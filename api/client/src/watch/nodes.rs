@@ -1,4 +1,4 @@
-//! The nodes as the gateway sees them, and their clients. It carries out the decisions of [`gateway_choice`].
+//! The nodes as the watch sees them, and their clients. It carries out the decisions of [`gateway_choice`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -6,25 +6,26 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use client::access::HostPort;
 use gateway_choice::{Decision, Leave, Rank, Seen, Verdict, decide};
 use greeting::Report;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The protocol of a client.
-#[derive(Clone, Debug)]
-pub enum Protocol {
-    /// That of RocketMQ 5.
+use super::{Event, Watcher};
+use crate::access::HostPort;
+use crate::limits::BUSY_SILENCES;
+
+/// The port of a node that a client needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Service {
+    /// That for gRPC.
     Grpc,
-    /// That of RocketMQ 4. Its requests do not say which address the client has dialled.
-    Older {
-        /// The gateway's port that routes name.
-        broker_port: u16,
-        /// The whole address for routes, if it is configured.
-        advertise: Option<HostPort>,
-    },
+    /// That of the broker for RocketMQ 4.
+    Older,
 }
+
+/// The last known addresses of each name.
+pub(super) type Names = BTreeMap<HostPort, Vec<SocketAddr>>;
 
 /// An address that may lead to a node.
 #[derive(Debug)]
@@ -43,7 +44,7 @@ struct State {
     seen: Seen,
     /// From the last decision.
     leave: Option<Leave>,
-    /// When it last sent something, to the gateway or to a client.
+    /// When it last sent something, to the watch or to a client.
     heard: Instant,
     /// Ends the connections that it has now.
     cut: CancellationToken,
@@ -116,76 +117,93 @@ pub struct Naming {
 }
 
 /// All known addresses.
-#[derive(Debug)]
 pub struct Nodes {
     known: Mutex<Known>,
+    pub(super) watcher: Watcher,
+    /// The silence after which a machine counts as lost.
+    pub(super) silence: Duration,
     /// See [`decide`].
     patience: Duration,
+    /// It may ask a [`Node`], but not these `Nodes`: they can be locked.
+    observer: Box<dyn Fn(Event<'_>) + Send + Sync>,
 }
 
 #[derive(Debug, Default)]
 struct Known {
     nodes: BTreeMap<SocketAddr, Arc<Node>>,
+    names: Names,
     /// The cluster that clients get; 0 until a node has reported an id.
     cluster: u64,
 }
 
 /// A node that may get clients.
-struct Candidate {
-    node: Arc<Node>,
+pub struct Candidate {
+    /// The node.
+    pub node: Arc<Node>,
     report: Report,
-    rank: Rank,
+    /// How well it can serve.
+    pub rank: Rank,
+    /// Whether its clients are being sent away.
+    pub is_left: bool,
     /// See [`Seen::given`].
     given: Option<usize>,
 }
 
+impl Candidate {
+    fn chosen(self, port: u16) -> Choice {
+        let Candidate { node, report, .. } = self;
+        node.clients.fetch_add(1, Ordering::Relaxed);
+        let (mut address, cut) = (node.address, node.state().cut.clone());
+        address.set_port(port);
+        Choice { node, address, run: report.run, cut }
+    }
+}
+
 impl Known {
     /// Decides, and moves the clients that must leave their nodes.
-    fn decide(&mut self, patience: Duration) -> Vec<Candidate> {
+    fn decide(&mut self, all: &Nodes) -> Vec<Candidate> {
         let seen: Vec<Seen> = self.nodes.values().map(|node| node.state().seen).collect();
-        let Decision { cluster, verdicts } = decide(self.cluster, &seen, Instant::now(), patience);
+        let Decision { cluster, verdicts } = decide(self.cluster, &seen, Instant::now(), all.patience);
         if ![0, cluster].contains(&std::mem::replace(&mut self.cluster, cluster)) {
-            let clients_moved: usize = self.nodes.values().map(|node| node.cut()).sum();
-            tracing::warn!(
-                clients_moved,
-                "--nodes leads to another cluster now: all clients change to it, and their earlier messages stay in the first one"
-            );
+            all.tell(Event::OtherCluster { clients: self.nodes.values().map(|node| node.cut()).sum() });
         }
         let mut candidates = Vec::new();
         for ((node, seen), Verdict { rank, leave, past }) in self.nodes.values().zip(seen).zip(verdicts) {
             node.state().seen.past = past;
             let is_new = std::mem::replace(&mut node.state().leave, leave) != leave;
             if let Some(leave) = leave {
-                send_away(node, leave, is_new);
+                let clients = node.cut();
+                let is_told = if is_foreign(Some(leave)) { is_new } else { clients > 0 };
+                if is_told {
+                    all.tell(Event::Left { node, leave, clients });
+                }
             }
             if let Some((rank, report)) = rank.zip(seen.last) {
-                candidates.push(Candidate { node: node.clone(), report, rank, given: seen.given });
+                let is_left = leave.is_some();
+                candidates.push(Candidate { node: node.clone(), report, rank, is_left, given: seen.given });
             }
         }
         candidates
     }
 }
 
-/// `is_new`: whether the last decision had another reason, or none.
-fn send_away(node: &Node, leave: Leave, is_new: bool) {
-    let clients = node.cut();
-    let (is_told, text) = match leave {
-        Leave::Foreign => (is_new, "node of another cluster: it gets no clients"),
-        Leave::Replaced => {
-            (is_new, "node of a cluster that `cluster recover` has replaced: it gets no clients")
-        }
-        Leave::Isolated => (clients > 0, "node is cut off from its cluster: moving its clients"),
-        Leave::Outdone => (clients > 0, "node is not ready, or does not reach a leader: moving its clients"),
-    };
-    if is_told {
-        tracing::warn!(node = %node.name(), address = %node.address, clients, "{text}");
-    }
+fn is_foreign(leave: Option<Leave>) -> bool {
+    matches!(leave, Some(Leave::Foreign | Leave::Replaced))
 }
 
 impl Nodes {
-    /// No address is known yet. `patience`: see [`decide`].
-    pub fn new(patience: Duration) -> Nodes {
-        Nodes { known: Mutex::default(), patience }
+    /// No address is known yet. After `silence` a machine counts as lost.
+    pub fn new(
+        watcher: Watcher,
+        silence: Duration,
+        observer: impl Fn(Event<'_>) + Send + Sync + 'static,
+    ) -> Nodes {
+        let patience = silence * BUSY_SILENCES;
+        Nodes { known: Mutex::default(), watcher, silence, patience, observer: Box::new(observer) }
+    }
+
+    pub(super) fn tell(&self, event: Event<'_>) {
+        (self.observer)(event);
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -193,7 +211,7 @@ impl Nodes {
     }
 
     fn candidates(&self) -> Vec<Candidate> {
-        self.known().decide(self.patience)
+        self.known().decide(self)
     }
 
     /// Adds an address, which does not answer yet.
@@ -206,8 +224,10 @@ impl Nodes {
     }
 
     /// Names all addresses in one step, so that no decision sees a part of the change. `naming`: `None` if no name has the address.
-    pub fn rename(&self, naming: impl Fn(SocketAddr, &HostPort) -> Option<Naming>) {
-        for node in self.known().nodes.values() {
+    pub(super) fn rename(&self, names: &Names, naming: impl Fn(SocketAddr, &HostPort) -> Option<Naming>) {
+        let mut known = self.known();
+        known.names.clone_from(names);
+        for node in known.nodes.values() {
             let mut state = node.state();
             match naming(node.address, &state.name) {
                 Some(Naming { name, given }) => (state.name, state.seen.given) = (name, given),
@@ -223,8 +243,8 @@ impl Nodes {
             let seen = &mut node.state().seen;
             (seen.last, seen.answers, seen.is_late) = (report.or(seen.last), report.is_some(), false);
         }
-        known.decide(self.patience);
-        matches!(node.state().leave, Some(Leave::Foreign | Leave::Replaced))
+        known.decide(self);
+        is_foreign(node.state().leave)
     }
 
     /// Removes an address that does not answer and has no clients. Returns whether it is gone.
@@ -258,13 +278,13 @@ impl Nodes {
 
     /// The best node for a client, except those that were `tried`. Of equal nodes, the one with the fewest clients. A node with
     /// several addresses counts once, under the first name in `--nodes`.
-    pub fn choose(&self, protocol: &Protocol, tried: &[SocketAddr]) -> Option<Choice> {
+    pub fn choose(&self, service: Service, tried: &[SocketAddr]) -> Option<Choice> {
         // Locked until the client counts, so that no decision in between misses it.
         let mut known = self.known();
-        let candidates = known.decide(self.patience).into_iter().filter_map(|candidate| {
-            let port = match protocol {
-                Protocol::Grpc => candidate.report.serves_grpc().then_some(candidate.node.address.port())?,
-                Protocol::Older { .. } => candidate.report.broker_port,
+        let candidates = known.decide(self).into_iter().filter_map(|candidate| {
+            let port = match service {
+                Service::Grpc => candidate.report.serves_grpc().then_some(candidate.node.address.port())?,
+                Service::Older => candidate.report.broker_port,
             };
             (port != 0 && !tried.contains(&candidate.node.address)).then_some((candidate, port))
         });
@@ -272,13 +292,38 @@ impl Nodes {
         candidates.sort_by_key(|(candidate, _)| (candidate.rank, candidate.given.unwrap_or(usize::MAX)));
         let candidates = candidates.into_iter().filter(|(candidate, _)| runs.insert(candidate.report.run));
         // By chance among equals: otherwise all gateways with one client would choose the same node.
-        let (Candidate { node, report, .. }, port) = candidates.min_by_key(|(candidate, _)| {
+        let (best, port) = candidates.min_by_key(|(candidate, _)| {
             (candidate.rank, candidate.node.clients.load(Ordering::Relaxed), rand::random::<u32>())
         })?;
-        node.clients.fetch_add(1, Ordering::Relaxed);
-        let (mut address, cut) = (node.address, node.state().cut.clone());
-        address.set_port(port);
-        Some(Choice { node, address, run: report.run, cut })
+        Some(best.chosen(port))
+    }
+
+    /// The node for gRPC with the lowest key. The key learns whether one of the `preferred` names has the node's address.
+    pub fn choose_by<K: Ord>(
+        &self,
+        preferred: &[HostPort],
+        key: impl Fn(&Candidate, bool) -> K,
+    ) -> Option<Choice> {
+        let mut known = self.known();
+        let candidates = known.decide(self).into_iter().filter(|candidate| candidate.report.serves_grpc());
+        let is_preferred = |address| {
+            preferred.iter().filter_map(|name| known.names.get(name)).flatten().any(|it| *it == address)
+        };
+        let best = candidates.min_by_key(|candidate| key(candidate, is_preferred(candidate.node.address)))?;
+        let port = best.node.address.port();
+        Some(best.chosen(port))
+    }
+
+    /// Whether the watch knows the cluster by a report of one of its nodes.
+    pub fn knows_cluster(&self) -> bool {
+        self.known().cluster != 0
+    }
+
+    /// Whether a node of another cluster answers at an address of this name.
+    pub fn leads_elsewhere(&self, name: &HostPort) -> bool {
+        let known = self.known();
+        let mut nodes = known.names.get(name).into_iter().flatten().filter_map(|it| known.nodes.get(it));
+        nodes.any(|node| is_foreign(node.state().leave))
     }
 }
 
@@ -298,6 +343,11 @@ pub mod tests {
         details: None,
     };
 
+    /// Nodes that no other one outdoes, however slowly a test runs.
+    pub fn watched(silence: Duration) -> Arc<Nodes> {
+        Arc::new(Nodes { patience: Duration::MAX, ..Nodes::new(Watcher::Gateway, silence, |_| {}) })
+    }
+
     /// Adds an address from `--nodes` that is ready.
     pub fn given(nodes: &Nodes, address: SocketAddr) -> Arc<Node> {
         let node = nodes.add(address, "mq:1".parse().unwrap());
@@ -306,21 +356,21 @@ pub mod tests {
         node
     }
 
-    fn three() -> (Nodes, [Arc<Node>; 3]) {
-        let nodes = Nodes::new(Duration::MAX);
+    fn three() -> (Arc<Nodes>, [Arc<Node>; 3]) {
+        let nodes = watched(Duration::ZERO);
         let all = [1, 2, 3].map(|port| given(&nodes, ([127, 0, 0, 1], port).into()));
         (nodes, all)
     }
 
     fn chosen(nodes: &Nodes) -> Option<u16> {
-        nodes.choose(&Protocol::Grpc, &[]).map(|choice| choice.address.port())
+        nodes.choose(Service::Grpc, &[]).map(|choice| choice.address.port())
     }
 
     #[test]
     fn clients_are_spread_over_the_best_nodes() {
         let (nodes, [first, second, third]) = three();
         assert_eq!(nodes.coverage(), (3, 3));
-        let choices: Vec<Choice> = (0..6).filter_map(|_| nodes.choose(&Protocol::Grpc, &[])).collect();
+        let choices: Vec<Choice> = (0..6).filter_map(|_| nodes.choose(Service::Grpc, &[])).collect();
         first.set_late();
         nodes.set_report(&second, Some(Report { health: Health::Isolated, ..READY }));
         let cut = choices.iter().filter(|choice| choice.cut.is_cancelled());
@@ -329,16 +379,16 @@ pub mod tests {
         nodes.set_report(&third, None);
         assert_eq!(chosen(&nodes), Some(2));
         assert!(!nodes.has_other(&second) && nodes.has_other(&first));
-        assert!(nodes.choose(&Protocol::Older { broker_port: 1, advertise: None }, &[]).is_none());
+        assert!(nodes.choose(Service::Older, &[]).is_none());
     }
 
     #[test]
     fn the_second_address_of_a_node_gets_clients_only_while_the_first_does_not_answer() {
-        let nodes = Nodes::new(Duration::MAX);
+        let nodes = watched(Duration::ZERO);
         let [second, first] = [1, 2].map(|port| given(&nodes, ([127, 0, 0, 1], port).into()));
         second.state().seen.given = Some(1);
         nodes.set_report(&second, first.report());
-        let choices: Vec<Choice> = (0..2).filter_map(|_| nodes.choose(&Protocol::Grpc, &[])).collect();
+        let choices: Vec<Choice> = (0..2).filter_map(|_| nodes.choose(Service::Grpc, &[])).collect();
         assert_eq!(choices.iter().map(|choice| choice.address.port()).collect::<Vec<_>>(), [2, 2]);
         nodes.set_report(&first, None);
         assert_eq!(chosen(&nodes), Some(1));
@@ -347,8 +397,8 @@ pub mod tests {
     #[test]
     fn clients_follow_the_given_names_to_a_restored_cluster_and_never_return() {
         let (nodes, _old) = three();
-        let connected = nodes.choose(&Protocol::Grpc, &[]).unwrap();
-        nodes.rename(|_, _| None);
+        let connected = nodes.choose(Service::Grpc, &[]).unwrap();
+        nodes.rename(&Names::new(), |_, _| None);
         assert!(chosen(&nodes).is_some(), "the names lead nowhere for a moment");
         let restored = nodes.add(([127, 0, 0, 1], 4).into(), "mq:1".parse().unwrap());
         restored.state().seen.given = Some(0);

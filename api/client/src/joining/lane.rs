@@ -1,0 +1,90 @@
+//! A queue of items, and the count of the tasks that make calls of them.
+
+use std::collections::VecDeque;
+use std::sync::Mutex;
+
+use crate::limits::{CALLS_EAGER, CALLS_MAX};
+use crate::locked;
+
+/// While it has an item, at least one task takes from it. The owner bounds the number of items.
+pub struct Lane<T> {
+    state: Mutex<State<T>>,
+    /// The items of a full call. `None` for a lane with an order, which has one call at a time.
+    full: Option<usize>,
+}
+
+struct State<T> {
+    waiting: VecDeque<T>,
+    tasks: usize,
+}
+
+impl<T> Lane<T> {
+    pub fn in_order() -> Lane<T> {
+        Lane { state: Mutex::new(State { waiting: VecDeque::new(), tasks: 0 }), full: None }
+    }
+
+    pub fn in_any_order(full: usize) -> Lane<T> {
+        Lane { full: Some(full), ..Lane::in_order() }
+    }
+
+    fn tasks_for(&self, waiting: usize) -> usize {
+        match self.full {
+            _ if waiting == 0 => 0,
+            None => 1,
+            Some(full) if waiting < full => CALLS_EAGER,
+            Some(_) => CALLS_MAX,
+        }
+    }
+
+    /// Returns whether the caller must start a task, which calls [`Lane::take`] until that gives nothing.
+    pub fn push(&self, item: T) -> bool {
+        let mut state = locked(&self.state);
+        state.waiting.push_back(item);
+        let starts = state.tasks < self.tasks_for(state.waiting.len());
+        state.tasks += usize::from(starts);
+        starts
+    }
+
+    /// The first items: as many as `fitting` says, and at least one.
+    pub fn take(&self, fitting: impl FnOnce(&VecDeque<T>) -> usize) -> Option<Vec<T>> {
+        let mut state = locked(&self.state);
+        if state.tasks > self.tasks_for(state.waiting.len()) {
+            state.tasks -= 1;
+            return None;
+        }
+        let count = fitting(&state.waiting).clamp(1, state.waiting.len());
+        Some(state.waiting.drain(..count).collect())
+    }
+
+    /// Takes out the items that must not be sent any more.
+    pub fn remove(&self, is_over: impl FnMut(&T) -> bool) -> VecDeque<T> {
+        let waiting = &mut locked(&self.state).waiting;
+        let (over, others) = waiting.drain(..).partition(is_over);
+        *waiting = others;
+        over
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lone_item_starts_a_task_and_further_ones_wait_until_a_call_is_full() {
+        let lane = Lane::in_any_order(5);
+        assert_eq!([1, 2, 3, 4, 5].map(|item| lane.push(item)), [true, true, false, false, true]);
+        assert_eq!(lane.take(|_| 4), Some(vec![1, 2, 3, 4]));
+        assert_eq!(lane.take(|_| 4), None, "the third task is only for full calls");
+        assert_eq!(lane.take(|_| 0), Some(vec![5]));
+        assert_eq!([lane.take(|_| 4), lane.take(|_| 4)], [None, None]);
+        assert!(lane.push(6));
+    }
+
+    #[test]
+    fn a_lane_with_an_order_has_one_task() {
+        let lane = Lane::in_order();
+        assert_eq!((0..10_000).filter(|item| lane.push(*item)).count(), 1);
+        assert_eq!(lane.remove(|item| *item > 1).len(), 9_998);
+        assert_eq!([lane.take(|_| 9), lane.take(|_| 9)], [Some(vec![0, 1]), None]);
+    }
+}

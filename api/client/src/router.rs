@@ -1,0 +1,262 @@
+//! Leads the calls about one topic to a node, and to another one when that fails.
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use proto::v2;
+use tokio::time::{Instant, sleep};
+use wire::LEVEL_HEADER;
+
+use crate::access::{Broker, ClientError, HostPort, remark, resource};
+use crate::cluster::{Cluster, Open, Place};
+use crate::error::Error;
+use crate::limits::{
+    ATTEMPT_TIMEOUT, AVOID_BUSY, AVOID_FAILED, BACKOFF_MAX, BACKOFF_MIN, BUSY_BACKOFF_MAX, LEARNED_MAX,
+    ROUTE_FRESH,
+};
+use crate::locked;
+
+/// The nodes that serve a topic.
+#[derive(Clone, Debug, Default)]
+pub struct Route {
+    /// The live nodes.
+    pub nodes: Vec<HostPort>,
+    /// Those that lead a broker group of the topic. An older node names all.
+    pub leaders: Vec<HostPort>,
+    /// The feature level of the cluster. An older node names none.
+    pub level: Option<u32>,
+    /// The broker's remark about the topic, for people.
+    pub remark: Option<String>,
+}
+
+impl Broker {
+    /// The nodes that serve a topic, this one first.
+    pub async fn route(&self, topic: &str, timeout: Duration) -> Result<Route, ClientError> {
+        let message = v2::QueryRouteRequest {
+            topic: Some(resource(topic)),
+            endpoints: Some(self.endpoint.endpoints()),
+        };
+        let result = self.messaging().query_route(self.headers.request(message, timeout)).await;
+        let level =
+            result.as_ref().ok().and_then(|it| it.metadata().get(LEVEL_HEADER)?.to_str().ok()?.parse().ok());
+        let answer = self.answer(result)?;
+        let (nodes, remark) = (vec![self.endpoint.clone()], remark(answer.status.as_ref()));
+        ClientError::of_answer(answer.status)?;
+        let mut route = Route { nodes, leaders: Vec::new(), level, remark };
+        for broker in answer.message_queues.into_iter().filter_map(|queue| queue.broker) {
+            let Some(name) = broker.endpoints.as_ref().and_then(HostPort::of) else { continue };
+            if broker.id == 0 && !route.leaders.contains(&name) {
+                route.leaders.push(name.clone());
+            }
+            if !route.nodes.contains(&name) {
+                route.nodes.push(name);
+            }
+        }
+        Ok(route)
+    }
+}
+
+/// The way to the nodes for one topic.
+pub struct Router {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) topic: String,
+    state: Mutex<State>,
+}
+
+impl fmt::Debug for Router {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Router").field("topic", &self.topic).finish_non_exhaustive()
+    }
+}
+
+#[derive(Default)]
+struct State {
+    route: Route,
+    /// When to read the route again. `None` until there is one.
+    stale_at: Option<Instant>,
+    /// The places that have failed, the latest last, and until when calls avoid them.
+    avoided: Vec<(Place, Instant)>,
+}
+
+impl Router {
+    pub(crate) fn new(cluster: Arc<Cluster>, topic: &str) -> Arc<Router> {
+        Arc::new(Router { cluster, topic: topic.to_owned(), state: Mutex::default() })
+    }
+
+    /// The router of a command. It stays with `first` while that serves. `others`: further addresses of the cluster.
+    pub fn of_command(first: &Broker, others: &[HostPort], topic: &str) -> Arc<Router> {
+        Router::new(Arc::new(Cluster::of_command(first, others)), topic)
+    }
+
+    /// The names of all known nodes.
+    pub fn names(&self) -> Vec<HostPort> {
+        self.cluster.names()
+    }
+
+    /// The feature level in the last route.
+    pub(crate) fn level(&self) -> Option<u32> {
+        locked(&self.state).route.level
+    }
+
+    /// Reads the route once, and returns its remark. From then on calls keep the route fresh.
+    pub async fn learn(&self, timeout: Duration) -> Result<Option<String>, ClientError> {
+        let link = self.best()?;
+        let route = link.run(link.broker().route(&self.topic, timeout)).await?;
+        self.cluster.learn(route.nodes.iter());
+        let mut state = locked(&self.state);
+        (state.route, state.stale_at) = (route, Some(Instant::now() + ROUTE_FRESH));
+        Ok(state.route.remark.clone())
+    }
+
+    /// Reads the route unless there is one, so that the other nodes are known before the first one fails.
+    pub(crate) async fn prepare(&self, timeout: Duration) -> Result<(), Error> {
+        let mut tries = Tries::within(timeout);
+        while !self.has_route() {
+            if let Err(error) = self.learn(ATTEMPT_TIMEOUT).await {
+                tries.after(error).await.map_err(|error| Error::of(error, false))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn has_route(&self) -> bool {
+        locked(&self.state).stale_at.is_some()
+    }
+
+    fn best(&self) -> Result<Link<'_>, ClientError> {
+        let state = locked(&self.state);
+        let avoided =
+            |place: &Place| state.avoided.iter().find(|(it, _)| it == place).map(|(_, until)| *until);
+        Ok(Link { open: self.cluster.open(&state.route.leaders, avoided)?, router: self })
+    }
+
+    /// The connection for the next call.
+    pub fn link(self: &Arc<Self>) -> Result<Link<'_>, ClientError> {
+        let now = Instant::now();
+        let is_stale = locked(&self.state).stale_at.as_mut().filter(|at| **at <= now).is_some_and(|at| {
+            *at = now + ROUTE_FRESH;
+            true
+        });
+        if is_stale {
+            let router = self.clone();
+            // A call that needs the node reports the failure.
+            tokio::spawn(async move { drop(router.learn(ATTEMPT_TIMEOUT).await) });
+        }
+        self.best()
+    }
+
+    /// Makes a call once, at the best node.
+    pub async fn attempt<T, F>(
+        self: &Arc<Self>,
+        call: impl FnOnce(Arc<Broker>) -> F,
+    ) -> Result<T, ClientError>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        let link = self.link()?;
+        link.run(call(link.open.broker.clone())).await
+    }
+
+    /// Repeats a call until it has an answer, or for `timeout`. The broker must recognize a repeat of it (rule R7).
+    pub(crate) async fn repeat<T, F>(
+        self: &Arc<Self>,
+        timeout: Duration,
+        mut call: impl FnMut(Arc<Broker>) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        let (mut tries, mut is_unknown) = (Tries::within(timeout), false);
+        self.prepare(timeout).await?;
+        loop {
+            let error = match self.attempt(&mut call).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            is_unknown |= error.leaves_doubt();
+            tracing::debug!(topic = self.topic, %error, "call failed");
+            tries.after(error).await.map_err(|error| Error::of(error, is_unknown))?;
+        }
+    }
+}
+
+/// The connection to one node, for one or a few calls.
+pub struct Link<'a> {
+    router: &'a Router,
+    open: Open,
+}
+
+impl Link<'_> {
+    /// The node.
+    pub fn broker(&self) -> &Broker {
+        &self.open.broker
+    }
+
+    /// Awaits a call to this node, unless the watch gives the node up first.
+    pub async fn run<T>(&self, call: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
+        let result = match &self.open.choice {
+            None => call.await,
+            Some(choice) => match choice.cut.run_until_cancelled(call).await {
+                Some(result) => result.inspect(|_| choice.node.heard()),
+                None => Err(ClientError::Unreachable {
+                    endpoint: self.broker().endpoint.clone(),
+                    reason: "it is silent, or cut off from its cluster".to_owned(),
+                }),
+            },
+        };
+        result.inspect_err(|error| self.blame(error))
+    }
+
+    /// Leads the next calls to other nodes, if those may not have this failure.
+    pub fn blame(&self, error: &ClientError) {
+        if !error.is_passing() {
+            return;
+        }
+        if error.is_connection() {
+            self.router.cluster.forget(&self.open);
+        }
+        let until = Instant::now() + if error.is_connection() { AVOID_FAILED } else { AVOID_BUSY };
+        let avoided = &mut locked(&self.router.state).avoided;
+        avoided.retain(|(place, _)| *place != self.open.place);
+        if avoided.len() >= LEARNED_MAX {
+            avoided.remove(0);
+        }
+        avoided.push((self.open.place.clone(), until));
+    }
+}
+
+/// The time and the pauses of a call that is repeated.
+pub(crate) struct Tries {
+    timeout: Duration,
+    deadline: Instant,
+    backoff: Duration,
+}
+
+impl Tries {
+    pub fn within(timeout: Duration) -> Tries {
+        Tries { timeout, deadline: Instant::now() + timeout, backoff: BACKOFF_MIN }
+    }
+
+    /// A part of the call has succeeded, so its time begins again.
+    pub fn progress(&mut self) {
+        self.deadline = Instant::now() + self.timeout;
+    }
+
+    /// Pauses before the next attempt.
+    ///
+    /// # Errors
+    /// If no attempt can succeed, or the time is over.
+    pub async fn after(&mut self, error: ClientError) -> Result<(), ClientError> {
+        if !error.is_passing() {
+            return Err(error);
+        }
+        let pause = self.backoff.min(if error.is_transient() { BUSY_BACKOFF_MAX } else { BACKOFF_MAX });
+        if Instant::now() + pause >= self.deadline {
+            return Err(ClientError::OutOfTime { after: self.timeout, last: Box::new(error) });
+        }
+        sleep(pause).await;
+        self.backoff = pause * 2;
+        Ok(())
+    }
+}

@@ -1,0 +1,180 @@
+//! The life of one job in a worker: its turn, its handler, the extensions of its lease, and its end.
+
+use std::any::Any;
+use std::sync::{Arc, OnceLock};
+
+use futures::future::BoxFuture;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::limits::{CANCEL_WAIT, EXTENSIONS_PER_LEASE, LOOP_PAUSE, SEND_REPEATED_WITHIN};
+use crate::{Error, ErrorKind, Failure, Job, Message, Outcome};
+
+type Handled = Result<Vec<Message>, Failure>;
+pub type Handler = Arc<dyn Fn(Job) -> BoxFuture<'static, Handled> + Send + Sync>;
+pub type Observer = Box<dyn Fn(&Job, &Outcome) + Send + Sync>;
+
+/// The state that the jobs of a worker share.
+pub struct Crew {
+    pub handler: Handler,
+    pub observer: Observer,
+    /// No further handler starts.
+    pub stopping: CancellationToken,
+    /// The time for running handlers is over.
+    pub cancelling: CancellationToken,
+    /// The refusal of a step that has stopped the worker.
+    pub refusal: OnceLock<Error>,
+}
+
+pub struct Attended {
+    pub outcome: Outcome,
+    pub has_started: bool,
+}
+
+impl Crew {
+    /// `turn` gets a value when the earlier job of the message group is done, and `done` is the same for the next one.
+    pub async fn attend(
+        self: Arc<Self>,
+        job: Job,
+        turn: Option<oneshot::Receiver<()>>,
+        done: oneshot::Sender<()>,
+    ) -> Attended {
+        let has_started = match turn {
+            Some(turn) => {
+                matches!(keeping(&job, self.stopping.run_until_cancelled(turn)).await, Some(Ok(())))
+            }
+            None => true,
+        } && !self.stopping.is_cancelled()
+            && !job.is_lease_lost();
+        let handled = if has_started { keeping(&job, self.handle(&job)).await } else { None };
+        // The handler may have ended the job itself. Or it has seen the loss of the lease, and has left the work undone.
+        let outcome = match (job.outcome(), handled) {
+            (Some(outcome), _) => outcome,
+            (None, None) => fail(&job, Failure::give_back()).await,
+            (None, Some(Ok(results))) if results.is_empty() => {
+                outcome_of(job.ack().await, Outcome::Done(Vec::new()))
+            }
+            (None, Some(Ok(results))) => self.step(&job, results).await,
+            (None, Some(Err(failure))) => fail(&job, failure).await,
+        };
+        match &outcome {
+            Outcome::Done(_) => done.send(()).unwrap_or_default(),
+            Outcome::Failed(failure) => {
+                tracing::info!(id = job.id(), attempt = job.attempt(), %failure, "job has failed")
+            }
+            Outcome::GivenBack => {}
+            Outcome::LeaseLost => {
+                tracing::warn!(id = job.id(), "the lease of a job has ended before the job")
+            }
+            Outcome::Unknown(error) => {
+                tracing::warn!(id = job.id(), %error, "cannot end a job: it may come again")
+            }
+        }
+        (self.observer)(&job, &outcome);
+        Attended { outcome, has_started }
+    }
+
+    /// Runs the handler in a task of its own, which a panic ends alone. `None` if it was cancelled.
+    async fn handle(&self, job: &Job) -> Option<Handled> {
+        let (mut task, handler, job) = (JoinSet::new(), self.handler.clone(), job.clone());
+        task.spawn(async move { handler(job).await });
+        let ended = match self.cancelling.run_until_cancelled(task.join_next()).await {
+            Some(ended) => ended,
+            None => {
+                task.abort_all();
+                timeout(CANCEL_WAIT, task.join_next()).await.ok()?
+            }
+        };
+        match ended? {
+            Ok(handled) => Some(handled),
+            Err(error) => {
+                Some(Err(Failure::retry(format!("panicked: {}", text_of(&*error.try_into_panic().ok()?)))))
+            }
+        }
+    }
+
+    /// Ends a job whose step no repeat can mend.
+    async fn refused(&self, job: &Job, error: &Error) -> Outcome {
+        match error.kind() {
+            ErrorKind::LeaseLost => Outcome::LeaseLost,
+            // Every job would fail in this way, and all of them would become dead letters.
+            ErrorKind::NotFound | ErrorKind::Denied | ErrorKind::Unsupported => {
+                self.refusal.get_or_init(|| error.clone());
+                self.stopping.cancel();
+                fail(job, Failure::give_back()).await
+            }
+            _ => fail(job, Failure::retry(format!("cannot store the results: {error}"))).await,
+        }
+    }
+
+    /// Repeats the step for as long as the lease can be kept: a full topic of results must not use up the attempts of the jobs.
+    async fn step(&self, job: &Job, results: Vec<Message>) -> Outcome {
+        let patience = job.timeout().min(SEND_REPEATED_WITHIN);
+        let (mut kept_at, mut is_unknown) = (Instant::now(), false);
+        loop {
+            let error =
+                match job.step(results.clone(), patience.min(job.lease() / EXTENSIONS_PER_LEASE)).await {
+                    Ok(sent) => return Outcome::Done(sent),
+                    Err(error) => error,
+                };
+            is_unknown |= error.is_outcome_unknown();
+            if !error.is_passing() {
+                return match self.refused(job, &error).await {
+                    Outcome::LeaseLost if is_unknown => Outcome::Unknown(error.unknown_if(true)),
+                    outcome => outcome,
+                };
+            }
+            // An extension replaces the receipt. So it also proves that no earlier attempt has happened, or ever will.
+            if job.extend(job.lease()).await.is_ok() {
+                (kept_at, is_unknown) = (Instant::now(), false);
+            }
+            match is_unknown {
+                true if self.cancelling.is_cancelled() || kept_at.elapsed() >= patience => {
+                    return Outcome::Unknown(error.unknown_if(true));
+                }
+                false if job.is_lease_lost() => return Outcome::LeaseLost,
+                false if self.cancelling.is_cancelled() => return fail(job, Failure::give_back()).await,
+                _ => sleep(LOOP_PAUSE).await,
+            }
+        }
+    }
+}
+
+/// Extends the lease while `work` runs. An extension that is under way at its end is repeated by the next call for the job.
+async fn keeping<T>(job: &Job, work: impl Future<Output = T>) -> T {
+    let extending = async {
+        loop {
+            job.until_due().await;
+            if let Err(error) = job.extend(job.lease()).await {
+                tracing::debug!(id = job.id(), %error, "cannot extend a lease");
+                sleep(LOOP_PAUSE).await;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        value = work => value,
+        never = extending => never,
+    }
+}
+
+async fn fail(job: &Job, failure: Failure) -> Outcome {
+    outcome_of(job.fail(failure.clone()).await, failure.into_outcome())
+}
+
+fn outcome_of(answer: Result<(), Error>, wanted: Outcome) -> Outcome {
+    match answer {
+        Ok(()) => wanted,
+        Err(error) if error.kind() == ErrorKind::LeaseLost && !error.is_outcome_unknown() => {
+            Outcome::LeaseLost
+        }
+        Err(error) => Outcome::Unknown(error),
+    }
+}
+
+fn text_of(panic: &(dyn Any + Send)) -> &str {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a message")
+}

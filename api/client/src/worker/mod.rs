@@ -1,0 +1,310 @@
+//! The worker: its settings, and the loop that leases as many jobs as it can start.
+
+mod attend;
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Fuse, FusedFuture};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use self::attend::{Attended, Crew, Handler, Observer};
+use crate::leasing::Attempt;
+use crate::limits::{GRACE, LAST_POLL_WAIT, LOOP_PAUSE, TIME_MAX, WORKER_POLL_WAIT};
+use crate::{Consumer, Error, ErrorKind, Failure, Job, Message, Outcome};
+
+/// The value of a handler that has succeeded: nothing, or messages for one topic. The broker stores those in one step with the
+/// acknowledgement, so a job gets its results exactly once.
+pub trait Results: Send + 'static {
+    /// The messages.
+    fn into_messages(self) -> Vec<Message>;
+}
+
+impl Results for () {
+    fn into_messages(self) -> Vec<Message> {
+        Vec::new()
+    }
+}
+
+impl Results for Message {
+    fn into_messages(self) -> Vec<Message> {
+        vec![self]
+    }
+}
+
+impl Results for Option<Message> {
+    fn into_messages(self) -> Vec<Message> {
+        self.into_iter().collect()
+    }
+}
+
+impl Results for Vec<Message> {
+    fn into_messages(self) -> Vec<Message> {
+        self
+    }
+}
+
+/// The deliveries of a worker, by their [`Outcome`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// Acknowledged.
+    pub done: u64,
+    /// Failed, with or without a retry.
+    pub failed: u64,
+    /// Given back without an attempt.
+    pub given_back: u64,
+    /// Their lease ended first.
+    pub lost: u64,
+    /// Without an answer of the broker.
+    pub unknown: u64,
+}
+
+/// Waits for SIGINT or SIGTERM. For [`Worker::shutdown`]. From its first poll on, these signals no longer end the process.
+///
+/// # Panics
+/// If the system refuses a handler for them.
+pub async fn shutdown_signal() {
+    let [mut interrupt, mut terminate] = [SignalKind::interrupt(), SignalKind::terminate()]
+        .map(|kind| signal(kind).expect("a handler for a signal"));
+    tokio::select! {
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
+    }
+}
+
+/// Runs a handler for each job of a consumer group.
+///
+/// ```no_run
+/// use ledgermq_client::{Client, Failure, Message, shutdown_signal};
+///
+/// # async fn bill(client: Client) -> Result<(), ledgermq_client::Error> {
+/// let worker = client.worker("billing", "orders").concurrency(16).shutdown(shutdown_signal());
+/// worker
+///     .run(|job| async move {
+///         let order = job.text().map_err(Failure::never_retry)?;
+///         Ok(Message::new("invoices", format!("invoice for {order}")))
+///     })
+///     .await?;
+/// # Ok(()) }
+/// ```
+#[must_use = "a worker does nothing until it is run"]
+pub struct Worker {
+    consumer: Consumer,
+    concurrency: usize,
+    grace: Duration,
+    shutdown: BoxFuture<'static, ()>,
+    max_jobs: u64,
+    idle: Option<Duration>,
+    observer: Observer,
+}
+
+impl fmt::Debug for Worker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Worker").field("consumer", &self.consumer).finish_non_exhaustive()
+    }
+}
+
+impl Worker {
+    pub(crate) fn of(consumer: Consumer) -> Worker {
+        let (shutdown, observer) = (std::future::pending().boxed(), Box::new(|_: &Job, _: &Outcome| {}));
+        Worker { consumer, concurrency: 1, grace: GRACE, shutdown, max_jobs: u64::MAX, idle: None, observer }
+    }
+
+    /// The number of jobs at the same time. The worker never leases more, so it keeps no job from other workers. Default: 1.
+    pub fn concurrency(self, concurrency: usize) -> Worker {
+        Worker { concurrency, ..self }
+    }
+
+    /// How long the jobs of a dead worker wait: from 1 s to 12 h. A living worker extends a lease after each third. Default: 30 s.
+    pub fn lease(self, lease: Duration) -> Worker {
+        Worker { consumer: self.consumer.lease(lease), ..self }
+    }
+
+    /// See [`Consumer::tags`].
+    pub fn tags(self, tags: &str) -> Worker {
+        Worker { consumer: self.consumer.tags(tags), ..self }
+    }
+
+    /// See [`Consumer::sql`].
+    pub fn sql(self, condition: &str) -> Worker {
+        Worker { consumer: self.consumer.sql(condition), ..self }
+    }
+
+    /// Shuts down when this future ends, such as [`shutdown_signal`]. The worker then starts no further job, gives unstarted ones
+    /// back without an attempt, and waits for its handlers.
+    pub fn shutdown(self, when: impl Future<Output = ()> + Send + 'static) -> Worker {
+        Worker { shutdown: when.boxed(), ..self }
+    }
+
+    /// The time for running handlers after a shutdown. Then their futures are dropped, and their jobs are given back without an
+    /// attempt. Default: 30 s.
+    pub fn grace(self, grace: Duration) -> Worker {
+        Worker { grace: grace.min(TIME_MAX), ..self }
+    }
+
+    /// Ends after it has started and finished this many jobs.
+    pub fn max_jobs(self, max_jobs: u64) -> Worker {
+        Worker { max_jobs, ..self }
+    }
+
+    /// Ends when no job has run or come for this time. With zero it ends as soon as the broker has no job to deliver. Delayed jobs
+    /// and later retries may still wait then.
+    pub fn until_idle(self, idle: Duration) -> Worker {
+        Worker { idle: Some(idle), ..self }
+    }
+
+    /// Calls a function with the end of each delivery, for counts and logs.
+    pub fn on_outcome(self, observer: impl Fn(&Job, &Outcome) + Send + Sync + 'static) -> Worker {
+        Worker { observer: Box::new(observer), ..self }
+    }
+
+    /// Runs `handler` for each job, in a task of its own, until the worker shuts down.
+    ///
+    /// `Ok` acknowledges the job, together with its [`Results`]. A [`Failure`] or a panic uses an attempt. If the
+    /// [lease is lost](Job::lease_lost), the handler runs on, and its value is dropped. Jobs of one message group that arrive together
+    /// run one after the other; after a failure the rest are given back.
+    ///
+    /// The worker outlives outages of any length. A handler that blocks its thread can keep it from extending leases.
+    ///
+    /// # Errors
+    /// Only for a refusal that no repeat can mend, and that is not the fault of one job: a missing permission, a missing topic, or a
+    /// cluster that is too old for steps. The worker shuts down first. Invalid results fail only their job.
+    pub fn run<H, F, R>(self, handler: H) -> impl Future<Output = Result<Summary, Error>> + Send + 'static
+    where
+        H: Fn(Job) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<R, Failure>> + Send + 'static,
+        R: Results,
+    {
+        self.work(Arc::new(move |job| handler(job).map(|result| result.map(R::into_messages)).boxed()))
+            .boxed()
+    }
+
+    async fn work(self, handler: Handler) -> Result<Summary, Error> {
+        let Worker { consumer, concurrency, grace, mut shutdown, max_jobs, idle, observer } = self;
+        if concurrency == 0 {
+            return Err(Error::new(ErrorKind::Invalid, "the concurrency of a worker must be at least 1"));
+        }
+        let (stopping, cancelling) = (CancellationToken::new(), CancellationToken::new());
+        let crew = Arc::new(Crew {
+            handler,
+            observer,
+            stopping: stopping.clone(),
+            cancelling: cancelling.clone(),
+            refusal: OnceLock::new(),
+        });
+        let mut shift = Shift {
+            crew,
+            running: JoinSet::new(),
+            taken: 0,
+            summary: Summary::default(),
+            busy_at: Instant::now(),
+        };
+        let mut poll: Fuse<BoxFuture<'_, Result<Vec<Job>, Error>>> = Fuse::terminated();
+        // `was_quiet`: no job has run since the receive began, so it has also seen the results and retries of all earlier ones.
+        let (mut attempt, mut was_quiet) = (Attempt::new(), false);
+        let result = loop {
+            if poll.is_terminated() {
+                if stopping.is_cancelled() || (&mut shutdown).now_or_never().is_some() {
+                    break Ok(());
+                }
+                let left = usize::try_from(max_jobs.saturating_sub(shift.taken)).unwrap_or(usize::MAX);
+                let free = concurrency.saturating_sub(shift.running.len()).min(left);
+                was_quiet = shift.running.is_empty();
+                let wait = match idle.filter(|_| was_quiet) {
+                    Some(idle) => idle.saturating_sub(shift.busy_at.elapsed()).min(WORKER_POLL_WAIT),
+                    None => WORKER_POLL_WAIT,
+                };
+                if free > 0 {
+                    poll = consumer.poll(attempt, free, wait).boxed().fuse();
+                } else if was_quiet {
+                    break Ok(());
+                }
+            }
+            tokio::select! {
+                biased;
+                () = &mut shutdown => break Ok(()),
+                () = stopping.cancelled() => break Ok(()),
+                polled = &mut poll, if !poll.is_terminated() => match polled {
+                    Ok(jobs) if jobs.is_empty() && was_quiet && idle.is_some_and(|it| shift.busy_at.elapsed() >= it) => break Ok(()),
+                    Ok(jobs) => {
+                        attempt = Attempt::new();
+                        shift.start(jobs);
+                    }
+                    Err(error) if error.is_passing() || error.kind() == ErrorKind::Broker => {
+                        let source = &consumer.source;
+                        tracing::warn!(group = source.group, topic = source.topic.router.topic, %error, "cannot receive: trying again");
+                        attempt = attempt.again();
+                        sleep(LOOP_PAUSE).await;
+                    }
+                    Err(error) => break Err(error),
+                },
+                Some(ended) = shift.running.join_next() => shift.count(ended),
+            }
+            // All free places go into the next receive.
+            while let Some(ended) = shift.running.try_join_next() {
+                shift.count(ended);
+            }
+        };
+        stopping.cancel();
+        let mut timer = JoinSet::new();
+        timer.spawn(sleep(grace).map(move |()| cancelling.cancel()));
+        if !poll.is_terminated()
+            && let Ok(Ok(jobs)) = timeout(LAST_POLL_WAIT, poll).await
+        {
+            shift.start(jobs);
+        }
+        // The broker is not told that the client ends: it would cut the pauses of the failed jobs short.
+        while let Some(ended) = shift.running.join_next().await {
+            shift.count(ended);
+        }
+        result.and(shift.crew.refusal.get().cloned().map_or(Ok(shift.summary), Err))
+    }
+}
+
+/// The jobs of a running worker.
+struct Shift {
+    crew: Arc<Crew>,
+    /// A task for each leased job.
+    running: JoinSet<Attended>,
+    /// The jobs that have started, or wait for their turn.
+    taken: u64,
+    summary: Summary,
+    /// When the last job ended.
+    busy_at: Instant,
+}
+
+impl Shift {
+    fn start(&mut self, jobs: Vec<Job>) {
+        let mut last_of_group = HashMap::new();
+        for job in jobs {
+            let (done, is_done) = oneshot::channel();
+            let turn = job.message_group().and_then(|group| last_of_group.insert(group.to_owned(), is_done));
+            self.taken += 1;
+            self.running.spawn(self.crew.clone().attend(job, turn, done));
+        }
+    }
+
+    fn count(&mut self, ended: Result<Attended, JoinError>) {
+        let Attended { outcome, has_started } = match ended.map_err(JoinError::try_into_panic) {
+            Ok(attended) => attended,
+            // Only the user's `on_outcome` can panic here.
+            Err(Ok(panic)) => std::panic::resume_unwind(panic),
+            Err(Err(_)) => Attended { outcome: Outcome::Unknown(Error::stopped()), has_started: true },
+        };
+        (self.taken, self.busy_at) = (self.taken - u64::from(!has_started), Instant::now());
+        *match outcome {
+            Outcome::Done(_) => &mut self.summary.done,
+            Outcome::Failed(_) => &mut self.summary.failed,
+            Outcome::GivenBack => &mut self.summary.given_back,
+            Outcome::LeaseLost => &mut self.summary.lost,
+            Outcome::Unknown(_) => &mut self.summary.unknown,
+        } += 1;
+    }
+}
