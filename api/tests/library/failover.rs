@@ -10,7 +10,7 @@ use client::{Client, Message};
 use testkit::{Machines, PATIENCE, until, until_more};
 use tokio::runtime::Runtime;
 
-use super::{bodies, connect, run, soon, stored};
+use super::{bodies, calls, connect, run, soon, stored};
 
 const GROUPS: u64 = 3;
 /// Sends that are under way at the same time.
@@ -101,13 +101,6 @@ fn sends_follow_the_leader() {
     let (machines, runtime) = (Machines::founded(), Runtime::new().unwrap());
     run(&machines, "topic create orders");
     let client = runtime.block_on(connect(&machines, 1));
-    let calls = |machine| {
-        let metrics = machines.probe(machine, "/metrics");
-        metrics
-            .lines()
-            .find_map(|line| line.strip_prefix("ledgermq_send_seconds_count ")?.parse().ok())
-            .unwrap_or(0u64)
-    };
     for leader in [2, 3] {
         until("the route names the leader", || {
             machines.lead("g1", leader);
@@ -118,10 +111,10 @@ fn sends_follow_the_leader() {
             });
             route.leaders == [machines.address(leader, 0).parse().unwrap()] && route.level >= Some(12)
         });
-        let before = calls(leader);
+        let before = calls(&machines, leader);
         until("the leader gets the sends", || {
             runtime.block_on(client.send(Message::new("orders", "x"))).unwrap();
-            calls(leader) > before + 3
+            calls(&machines, leader) > before + 3
         });
     }
 }

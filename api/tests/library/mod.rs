@@ -23,6 +23,13 @@ fn run(machines: &Machines, line: &str) -> Value {
     machines.cli(1, &line.split(' ').chain(["-o", "json"]).collect::<Vec<_>>()).code(0).json()
 }
 
+/// The number of calls with sends that a node has got.
+fn calls(machines: &Machines, machine: usize) -> usize {
+    let metrics = machines.probe(machine, "/metrics");
+    let line = metrics.lines().find(|line| line.starts_with("ledgermq_send_seconds_count")).expect(&metrics);
+    line.rsplit(' ').next().unwrap().parse().unwrap()
+}
+
 async fn connect(machines: &Machines, machine: usize) -> Client {
     Client::builder().endpoints(&machines.address(machine, 0)).timeout(PATIENCE).connect().await.unwrap()
 }

@@ -6,7 +6,7 @@ use client::{Client, ErrorKind, Message, Resolution, Start};
 use futures::future::join_all;
 use testkit::{PATIENCE, Process, command};
 
-use super::{HOUR, bodies, connect, node, run, soon, stored};
+use super::{HOUR, bodies, calls, connect, node, run, soon, stored};
 
 #[tokio::test]
 async fn concurrent_sends_share_calls_and_a_wrong_one_fails_alone() {
@@ -29,9 +29,8 @@ async fn concurrent_sends_share_calls_and_a_wrong_one_fails_alone() {
         failed.map(|(number, error)| (number, error.kind(), error.is_outcome_unknown())).collect();
     assert_eq!(failed, [300, 600, 900].map(|number| (number, ErrorKind::Invalid, false)));
 
-    let metrics = machines.probe(1, "/metrics");
-    let calls = metrics.lines().find_map(|line| line.strip_prefix("ledgermq_send_seconds_count "));
-    assert!(calls.unwrap().parse::<usize>().unwrap() < COUNT / 10, "{calls:?}");
+    let calls = calls(&machines, 1);
+    assert!(calls < COUNT / 10, "{calls}");
 
     let all = stored(&client, "orders").await;
     for group in 0..7 {
