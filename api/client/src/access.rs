@@ -254,14 +254,21 @@ impl ClientError {
 
     /// Whether the call may have had its effect in spite of this failure. As in HTTP, codes from 50000 on are failures of the broker.
     pub(crate) fn leaves_doubt(&self) -> bool {
-        use tonic::Code::{InvalidArgument, NotFound, PermissionDenied, Unauthenticated, Unimplemented};
+        use tonic::Code::{
+            FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated, Unimplemented,
+        };
         match self {
             ClientError::Refused { code, .. } => *code as i32 >= Code::InternalError as i32,
             ClientError::NothingListens { .. } | ClientError::Credentials(_) => false,
-            ClientError::Status(status) => {
-                ![InvalidArgument, NotFound, PermissionDenied, Unauthenticated, Unimplemented]
-                    .contains(&status.code())
-            }
+            ClientError::Status(status) => ![
+                FailedPrecondition,
+                InvalidArgument,
+                NotFound,
+                PermissionDenied,
+                Unauthenticated,
+                Unimplemented,
+            ]
+            .contains(&status.code()),
             ClientError::Unreachable { .. } | ClientError::OutOfTime { .. } => true,
         }
     }

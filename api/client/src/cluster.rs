@@ -59,6 +59,8 @@ pub struct Cluster {
     to_watch: watch::Sender<Vec<HostPort>>,
     /// The token is cancelled when the watch gives the node up.
     links: Mutex<HashMap<Place, (Arc<Broker>, CancellationToken)>>,
+    /// A command's own connection, for the first name. It moves to the other addresses of `--endpoint` by itself, so it must stay.
+    first: Option<Arc<Broker>>,
     _watching: JoinSet<()>,
 }
 
@@ -66,10 +68,10 @@ impl Cluster {
     /// The cluster of a command that is connected to `first`.
     pub fn of_command(first: &Broker, others: &[HostPort]) -> Cluster {
         let nodes = Nodes::new(Watcher::Client, WATCH_SILENCE, |event| log(&event, false));
-        let cluster = Cluster::new(first, others, nodes, COMMAND_WATCHES_AFTER);
-        let link = (Arc::new(first.clone()), CancellationToken::new());
-        locked(&cluster.links).insert(Place::Named(first.endpoint.clone()), link);
-        cluster
+        Cluster {
+            first: Some(Arc::new(first.clone())),
+            ..Cluster::new(first, others, nodes, COMMAND_WATCHES_AFTER)
+        }
     }
 
     /// The cluster of the library. Returns when the watch has begun to work, or cannot work.
@@ -106,6 +108,7 @@ impl Cluster {
             learned: Mutex::default(),
             to_watch,
             links: Mutex::default(),
+            first: None,
             _watching: watching,
         }
     }
@@ -164,6 +167,9 @@ impl Cluster {
             ClientError::Unreachable { endpoint: self.given[0].clone(), reason }
         })?;
         let place = Place::Named(name.clone());
+        if let Some(broker) = self.first.clone().filter(|first| first.endpoint == name) {
+            return Ok(Open { place, broker, choice: None });
+        }
         let connect = || Broker::lazy_with_pings(name, self.headers.clone(), SILENCE_MAX);
         Ok(Open { broker: self.link(&place, CancellationToken::new(), connect), place, choice: None })
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use proto::admin;
 
 use crate::cluster::Cluster;
-use crate::joining::Topic;
+use crate::joining::{Caller, Topic};
 use crate::limits::{ATTEMPT_TIMEOUT, TOPICS_MAX};
 use crate::router::Router;
 use crate::{Builder, Consumer, Error, ErrorKind, Message, ReaderBuilder, Sending, Sent, Worker, locked};
@@ -80,7 +80,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`ErrorKind`] and [`Error::is_outcome_unknown`]. An invalid message fails alone. After any other failure, the messages of
-    /// the same message group that wait in the queue fail with [`ErrorKind::EarlierFailed`].
+    /// the same message group whose sends have begun fail with [`ErrorKind::EarlierFailed`].
     pub async fn send(&self, message: Message) -> Result<Sent, Error> {
         self.enqueue(message).await.await
     }
@@ -89,16 +89,21 @@ impl Client {
     ///
     /// It waits only while 32 MiB of the topic's messages have no answer.
     pub async fn enqueue(&self, message: Message) -> Sending {
-        let topic = self.topic(&message.topic);
-        topic.enqueue(message).await
+        let caller = Caller::of(self.topic(&message.topic));
+        caller.enqueue(message).await
     }
 
     /// Sends messages, and returns their results in order. Each message succeeds or fails by itself, as in [`Client::send`].
     pub async fn send_all(&self, messages: impl IntoIterator<Item = Message>) -> Vec<Result<Sent, Error>> {
-        let mut sendings = Vec::new();
+        let (mut sendings, mut callers) = (Vec::new(), HashMap::new());
         for message in messages {
-            sendings.push(self.enqueue(message).await);
+            if !callers.contains_key(&message.topic) {
+                callers.insert(message.topic.clone(), Caller::of(self.topic(&message.topic)));
+            }
+            let caller = &callers[&message.topic];
+            sendings.push(caller.enqueue(message).await);
         }
+        drop(callers);
         let mut results = Vec::with_capacity(sendings.len());
         for sending in sendings {
             results.push(sending.await);

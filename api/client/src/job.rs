@@ -127,6 +127,8 @@ struct Leased {
     receipt: tokio::sync::Mutex<Receipt>,
     state: Mutex<State>,
     changed: Notify,
+    /// The failure of a call that may have ended the job. A later extension shows that it has not.
+    doubt: Mutex<Option<Error>>,
 }
 
 struct Receipt {
@@ -186,6 +188,7 @@ impl Job {
             receipt,
             state: Mutex::new(state),
             changed: Notify::new(),
+            doubt: Mutex::new(None),
         }))
     }
 
@@ -306,6 +309,7 @@ impl Job {
             }
         };
         *receipt = Receipt { text, extending: None };
+        *locked(&self.0.doubt) = None;
         self.update(State::held(began, lease));
         Ok(())
     }
@@ -334,6 +338,9 @@ impl Job {
     }
 
     fn ended<T>(&self, answer: Result<T, Error>, outcome: impl FnOnce(&T) -> Outcome) -> Result<T, Error> {
+        if let Some(error) = answer.as_ref().err().filter(|error| error.is_outcome_unknown()) {
+            *locked(&self.0.doubt) = Some(error.clone());
+        }
         match &answer {
             Ok(answer) => self.update(State::Ended(outcome(answer))),
             Err(error) if error.kind() == ErrorKind::LeaseLost => self.update(State::Lost),
@@ -362,7 +369,7 @@ impl Job {
     pub(crate) fn outcome(&self) -> Option<Outcome> {
         match self.state() {
             State::Held { .. } => None,
-            State::Lost => Some(Outcome::LeaseLost),
+            State::Lost => Some(locked(&self.0.doubt).clone().map_or(Outcome::LeaseLost, Outcome::Unknown)),
             State::Ended(outcome) => Some(outcome),
         }
     }

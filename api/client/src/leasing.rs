@@ -104,7 +104,7 @@ impl Consumer {
     /// Jobs that arrive for a dropped future come again when their leases end, and have used an attempt.
     ///
     /// # Errors
-    /// See [`ErrorKind`](crate::ErrorKind). An empty result always means that the broker had no job.
+    /// See [`ErrorKind`](crate::ErrorKind). A node that stops can give an empty result although jobs wait.
     pub async fn receive(&self, max: usize, wait: Duration) -> Result<Vec<Job>, Error> {
         let until = Instant::now() + wait.min(TIME_MAX);
         if max == 0 {

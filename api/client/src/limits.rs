@@ -100,6 +100,8 @@ pub const CALLS_MAX: usize = 8;
 pub const QUEUED_BYTES_MAX: usize = 32 << 20;
 /// A message counts this much more than its bytes.
 pub const QUEUED_OVERHEAD_BYTES: usize = 1 << 10;
+/// Message groups of a topic whose failure is remembered for the sends that wait for room. With more, all of those sends fail.
+pub const BROKEN_GROUPS_MAX: usize = 65_536;
 /// Largest message, with its properties. The broker has lower limits for its parts.
 pub const MESSAGE_BYTES_MAX: usize = wire::limits::BODY_BYTES_MAX + (64 << 10);
 /// Unanswered acknowledgements of one consumer. Further ones wait.

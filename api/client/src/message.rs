@@ -161,7 +161,7 @@ impl Message {
 pub struct Sent {
     /// Its id.
     pub id: String,
-    /// Its queue. `None` from older nodes, and in a step with more than 256 results.
+    /// Its queue. `None` from older nodes, in a step with more than 256 results, and if another message of its call was refused.
     pub queue: Option<u32>,
     /// Its offset in the queue. `None` for a delayed message, for that of a transaction, and for a very late repeat.
     pub offset: Option<u64>,

@@ -174,7 +174,8 @@ impl Router {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
-            is_unknown |= error.leaves_doubt();
+            // A node that is short of memory can refuse an answer, too. But these answers are small, or those of reads.
+            is_unknown |= error.leaves_doubt() && !error.is_transient();
             tracing::debug!(topic = self.topic, %error, "call failed");
             tries.after(error).await.map_err(|error| Error::of(error, is_unknown))?;
         }

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use client::{Client, ErrorKind, Message, Resolution, Start};
 use futures::future::join_all;
-use testkit::{PATIENCE, Process, command};
+use testkit::{PATIENCE, Printing, Process, command};
 
 use super::{HOUR, bodies, calls, connect, node, run, soon, stored};
 
@@ -130,18 +130,25 @@ async fn timers_and_transactions_decide_what_a_reader_gets() {
     assert_eq!(run(&machines, "timer list events")["timers"], serde_json::json!([]));
 }
 
-/// No watch gets through a gateway.
+/// No watch gets through a gateway, and a route names only the gateway that it came through.
 #[tokio::test]
-async fn a_client_works_through_a_gateway() {
-    let machines = node(&[]);
-    let (nodes, own) = (machines.address(1, 0), machines.address(2, 0));
-    let gateway = command(&["gateway", "--grpc-only", "--nodes", &nodes, "--bind", &own]);
-    let gateway = Process::logged(gateway, machines.path("gateway.log"));
-    gateway.until_logged("node answers");
-    gateway.until_logged("listening");
-    let client = connect(&machines, 2).await;
+async fn the_library_and_a_command_move_from_one_gateway_to_another() {
+    let machines = node(&["topic create orders"]);
+    let [first, _second] = [2, 3].map(|machine| {
+        let (nodes, own) = (machines.address(1, 0), machines.address(machine, 0));
+        let gateway = command(&["gateway", "--grpc-only", "--nodes", &nodes, "--bind", &own]);
+        let gateway = Process::logged(gateway, machines.path(&format!("gateway{machine}.log")));
+        gateway.until_logged("node answers");
+        gateway.until_logged("listening");
+        gateway
+    });
+    let both = format!("{},{}", machines.address(2, 0), machines.address(3, 0));
+    let following =
+        Printing::start(&["receive", "orders", "-g", "g", "--follow", "-o", "json", "--endpoint", &both]);
+    let client = Client::builder().endpoints(&both).timeout(PATIENCE).connect().await.unwrap();
     client.send(Message::new("orders", "one")).await.unwrap();
-    let jobs = client.consumer("g", "orders").receive(8, PATIENCE).await.unwrap();
-    assert_eq!(bodies(jobs.iter().map(|job| &**job)), ["one"]);
-    jobs[0].ack().await.unwrap();
+    assert!(following.line().contains("\"one\""));
+    first.kill();
+    client.send(Message::new("orders", "two")).await.unwrap();
+    while !following.line().contains("\"two\"") {}
 }

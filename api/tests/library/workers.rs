@@ -127,11 +127,15 @@ async fn the_jobs_of_a_message_group_run_in_order_also_after_a_failure() {
 
 #[tokio::test]
 async fn a_refusal_that_every_job_would_get_stops_the_worker_and_costs_no_attempt() {
-    let machines = node(&["topic create jobs", "topic create results --read-only"]);
+    let machines =
+        node(&["topic create jobs", "topic create results --read-only", "topic create ordered --type fifo"]);
     let client = connect(&machines, 1).await;
     client.send(Message::new("jobs", "one")).await.unwrap();
-    let worker = client.worker("g", "jobs").run(|_| async { Ok(Message::new("results", "refused")) });
-    assert_eq!(soon(worker).await.unwrap_err().kind(), ErrorKind::Denied);
+    for (topic, kind) in [("results", ErrorKind::Denied), ("ordered", ErrorKind::Invalid)] {
+        let worker =
+            client.worker("g", "jobs").run(move |_| async move { Ok(Message::new(topic, "refused")) });
+        assert_eq!(soon(worker).await.unwrap_err().kind(), kind);
+    }
     assert_eq!(client.consumer("g", "jobs").receive(1, PATIENCE).await.unwrap()[0].attempt(), 1);
     let filtered = client.worker("g", "jobs").sql("not a condition (").run(|_| async { Ok(()) });
     assert_eq!(soon(filtered).await.unwrap_err().kind(), ErrorKind::Invalid);

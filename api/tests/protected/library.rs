@@ -35,6 +35,14 @@ async fn the_library_proves_its_user_as_the_command_line_does() {
     );
     assert!(refused.iter().all(|it| !it.is_outcome_unknown() && !it.to_string().contains("--access-key")));
 
+    // Only some of these fit into the queue.
+    let large =
+        stranger.send_all((0..12).map(|_| Message::new("jobs", vec![0; 4 << 20]).message_group("a"))).await;
+    assert!(
+        large[1..].iter().all(|it| it.as_ref().unwrap_err().kind() == ErrorKind::EarlierFailed),
+        "{large:?}"
+    );
+
     for (builder, kind) in [
         (plain.clone().tls_ca(file("users.pem")), ErrorKind::Unavailable),
         (trusting.clone().tls_server_name("another.example.com"), ErrorKind::Unavailable),

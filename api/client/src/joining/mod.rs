@@ -3,10 +3,11 @@
 //! Nothing waits for a timer. An item leaves at once while few calls run, and otherwise with all others that came meanwhile.
 
 mod acks;
+mod gaps;
 mod lane;
 mod sends;
 mod topic;
 
 pub(crate) use self::acks::Acks;
 pub use self::topic::Sending;
-pub(crate) use self::topic::Topic;
+pub(crate) use self::topic::{Caller, Topic};

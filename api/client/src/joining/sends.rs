@@ -42,7 +42,7 @@ impl Queued {
         Queued { message, bytes, answer, since: Instant::now(), doubt: None, _room: room }
     }
 
-    fn group(&self) -> Option<&str> {
+    pub fn group(&self) -> Option<&str> {
         let system = self.message.system_properties.as_ref()?;
         system.lite_topic.as_deref().or(system.message_group.as_deref())
     }
@@ -61,7 +61,7 @@ impl Queued {
         self.doubt.map_or(own, |doubt| own.min(doubt + SEND_REPEATED_WITHIN))
     }
 
-    fn fail(self, error: &Error) {
+    pub fn fail(self, error: &Error) {
         let _ = self.answer.send(Err(error.clone().unknown_if(self.doubt.is_some())));
     }
 }
@@ -101,7 +101,7 @@ impl Sends {
             let Some((error, mut open)) = self.send(topic, part).await else { continue };
             if !matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Unsupported) {
                 parts.push(open);
-                self.give_up(&mut parts, &error, topic.timeout);
+                self.give_up(&mut parts, &error, topic);
             } else if open.len() > 1 {
                 // The broker refuses a whole call for one wrong message, and does not name it.
                 let later = open.split_off(open.len() / 2);
@@ -142,7 +142,8 @@ impl Sends {
     }
 
     /// Fails the messages that have no chance left, and those behind them in their message groups. The last part has had the error.
-    fn give_up(&self, parts: &mut [Vec<Queued>], error: &Error, timeout: Duration) {
+    fn give_up(&self, parts: &mut [Vec<Queued>], error: &Error, topic: &Topic) {
+        let timeout = topic.timeout;
         let (soon, progress) = (Instant::now() + BACKOFF_MIN, *locked(&self.progress));
         let is_over = |queued: &mut Queued| !error.is_passing() || queued.deadline(timeout) <= soon;
         let mut failed: Vec<Queued> =
@@ -151,17 +152,19 @@ impl Sends {
             failed.extend(self.lane.remove(|queued| queued.since.max(progress) + timeout <= soon));
         }
         let broken: HashSet<&str> = failed.iter().filter_map(Queued::group).collect();
+        let cause = error.clone().unknown_if(false);
+        let earlier = Error::new(
+            ErrorKind::EarlierFailed,
+            format!("an earlier message of the message group has failed: {cause}"),
+        );
+        // First, so that a send either finds the note or is found in the queue.
+        broken.iter().for_each(|group| locked(&topic.gaps).note(group, &earlier));
         let follows = |queued: &Queued| queued.group().is_some_and(|group| broken.contains(group));
         // All of them leave the queue before any gets its result: a caller may send its message again at once.
         let mut behind = self.lane.remove(follows);
         for part in parts {
             behind.extend(part.extract_if(.., |queued| follows(queued)));
         }
-        let cause = error.clone().unknown_if(false);
-        let earlier = Error::new(
-            ErrorKind::EarlierFailed,
-            format!("an earlier message of the message group has failed: {cause}"),
-        );
         failed.into_iter().for_each(|queued| queued.fail(error));
         behind.into_iter().for_each(|queued| queued.fail(&earlier));
     }

@@ -12,11 +12,12 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::coop::{consume_budget, unconstrained};
 use wire::properties::TIMER_KEY;
 
+use super::gaps::Gaps;
 use super::sends::{Queued, Sends};
 use crate::limits::{QUEUED_BYTES_MAX, QUEUED_OVERHEAD_BYTES, SEND_REPEATED_WITHIN};
 use crate::producer::{self, Content, Producer};
 use crate::router::Router;
-use crate::{Error, ErrorKind, Message, Sent, work_queues};
+use crate::{Error, ErrorKind, Message, Sent, locked, work_queues};
 
 /// The result of a message that is in the queue of its topic. The message is sent even if this is dropped.
 #[derive(Debug)]
@@ -46,7 +47,50 @@ pub struct Topic {
     /// Sends that wait for room pass it in the order of their arrival, and later ones must not overtake them.
     gate: Mutex<()>,
     at_gate: AtomicUsize,
+    pub(super) gaps: std::sync::Mutex<Gaps>,
     has_work_queues: AtomicBool,
+}
+
+/// Has begun to send, and may have messages that are not in the queue yet.
+pub struct Caller {
+    topic: Arc<Topic>,
+    began: u64,
+}
+
+impl Caller {
+    pub fn of(topic: Arc<Topic>) -> Caller {
+        let began = locked(&topic.gaps).enter();
+        Caller { topic, began }
+    }
+
+    pub async fn enqueue(&self, message: Message) -> Sending {
+        let (answer, sending) = oneshot::channel();
+        match message.into_wire(false) {
+            Err(error) => drop(answer.send(Err(error))),
+            Ok(message) => {
+                let bytes = message.encoded_len();
+                let push = |room| self.push(Queued::new(message, bytes, answer, room));
+                // The runtime must not defer the first poll: that is when the message takes its place.
+                unconstrained(self.topic.with_room((bytes + QUEUED_OVERHEAD_BYTES) as u32, push)).await;
+            }
+        }
+        consume_budget().await;
+        Sending(sending)
+    }
+
+    fn push(&self, queued: Queued) {
+        let gaps = locked(&self.topic.gaps);
+        match queued.group().and_then(|group| gaps.before(group, self.began)) {
+            Some(error) => queued.fail(error),
+            None => self.topic.push(queued),
+        }
+    }
+}
+
+impl Drop for Caller {
+    fn drop(&mut self) {
+        locked(&self.topic.gaps).leave();
+    }
 }
 
 /// Counts a send while it waits for room, also if its future is dropped.
@@ -69,23 +113,9 @@ impl Topic {
             room: Arc::new(Semaphore::new(QUEUED_BYTES_MAX)),
             gate: Mutex::new(()),
             at_gate: AtomicUsize::new(0),
+            gaps: Default::default(),
             has_work_queues: AtomicBool::new(false),
         }
-    }
-
-    pub async fn enqueue(self: Arc<Self>, message: Message) -> Sending {
-        let (answer, sending) = oneshot::channel();
-        match message.into_wire(false) {
-            Err(error) => drop(answer.send(Err(error))),
-            Ok(message) => {
-                let bytes = message.encoded_len();
-                let push = |room| self.push(Queued::new(message, bytes, answer, room));
-                // The runtime must not defer the first poll: that is when the message takes its place.
-                unconstrained(self.with_room((bytes + QUEUED_OVERHEAD_BYTES) as u32, push)).await;
-            }
-        }
-        consume_budget().await;
-        Sending(sending)
     }
 
     async fn with_room(&self, bytes: u32, push: impl FnOnce(OwnedSemaphorePermit)) {

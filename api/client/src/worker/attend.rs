@@ -4,6 +4,7 @@ use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
+use proto::v2::Code;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -100,7 +101,7 @@ impl Crew {
         match error.kind() {
             ErrorKind::LeaseLost => Outcome::LeaseLost,
             // Every job would fail in this way, and all of them would become dead letters.
-            ErrorKind::NotFound | ErrorKind::Denied | ErrorKind::Unsupported => {
+            _ if concerns_every_job(error) => {
                 self.refusal.get_or_init(|| error.clone());
                 self.stopping.cancel();
                 fail(job, Failure::give_back()).await
@@ -142,6 +143,17 @@ impl Crew {
     }
 }
 
+/// Parts of the broker's texts for topics in different broker groups, and for the copy of a mirror. They have no codes of their own.
+const TOPIC_REFUSALS: [&str; 2] = ["only messages of its own broker group", "is a copy of another cluster's"];
+
+/// Whether the cause of a refused step is the topic of the results, or the user, and not these messages.
+fn concerns_every_job(error: &Error) -> bool {
+    let codes = [Code::IllegalTopic, Code::MessagePropertyConflictWithType].map(|code| Some(code as i32));
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Denied | ErrorKind::Unsupported)
+        || codes.contains(&error.code())
+        || TOPIC_REFUSALS.iter().any(|part| error.to_string().contains(part))
+}
+
 /// Extends the lease while `work` runs. An extension that is under way at its end is repeated by the next call for the job.
 async fn keeping<T>(job: &Job, work: impl Future<Output = T>) -> T {
     let extending = async {
@@ -177,4 +189,16 @@ fn outcome_of(answer: Result<(), Error>, wanted: Outcome) -> Outcome {
 fn text_of(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a message")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topics_in_different_broker_groups_concern_every_job() {
+        let invalid = |text: String| concerns_every_job(&Error::new(ErrorKind::Invalid, text));
+        assert!(invalid(errors::topics_apart("jobs", "results", "g1").to_string()));
+        assert!(!invalid(errors::body_empty().to_string()));
+    }
 }

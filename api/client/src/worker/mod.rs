@@ -174,7 +174,7 @@ impl Worker {
     /// The worker outlives outages of any length. A handler that blocks its thread can keep it from extending leases.
     ///
     /// # Errors
-    /// Only for a refusal that no repeat can mend, and that is not the fault of one job: a missing permission, a missing topic, or a
+    /// Only for a refusal that no repeat can mend, and that is not the fault of one job: a missing permission, a topic that cannot take results, or a
     /// cluster that is too old for steps. The worker shuts down first. Invalid results fail only their job.
     pub fn run<H, F, R>(self, handler: H) -> impl Future<Output = Result<Summary, Error>> + Send + 'static
     where
@@ -208,7 +208,7 @@ impl Worker {
         };
         let mut poll: Fuse<BoxFuture<'_, Result<Vec<Job>, Error>>> = Fuse::terminated();
         // `was_quiet`: no job has run since the receive began, so it has also seen the results and retries of all earlier ones.
-        let (mut attempt, mut was_quiet) = (Attempt::new(), false);
+        let (mut attempt, mut was_quiet, mut seemed_idle) = (Attempt::new(), false, false);
         let result = loop {
             if poll.is_terminated() {
                 if stopping.is_cancelled() || (&mut shutdown).now_or_never().is_some() {
@@ -232,15 +232,21 @@ impl Worker {
                 () = &mut shutdown => break Ok(()),
                 () = stopping.cancelled() => break Ok(()),
                 polled = &mut poll, if !poll.is_terminated() => match polled {
-                    Ok(jobs) if jobs.is_empty() && was_quiet && idle.is_some_and(|it| shift.busy_at.elapsed() >= it) => break Ok(()),
+                    Ok(jobs) if jobs.is_empty() && was_quiet && idle.is_some_and(|it| shift.busy_at.elapsed() >= it) => {
+                        // A node that stops gives an empty answer, too. After a moment it takes no further call.
+                        if std::mem::replace(&mut seemed_idle, true) {
+                            break Ok(());
+                        }
+                        sleep(LOOP_PAUSE).await;
+                    }
                     Ok(jobs) => {
-                        attempt = Attempt::new();
+                        (attempt, seemed_idle) = (Attempt::new(), false);
                         shift.start(jobs);
                     }
                     Err(error) if error.is_passing() || error.kind() == ErrorKind::Broker => {
                         let source = &consumer.source;
                         tracing::warn!(group = source.group, topic = source.topic.router.topic, %error, "cannot receive: trying again");
-                        attempt = attempt.again();
+                        (attempt, seemed_idle) = (attempt.again(), false);
                         sleep(LOOP_PAUSE).await;
                     }
                     Err(error) => break Err(error),
