@@ -198,4 +198,101 @@ impl Args for OptionalTargetArgs {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use std::path::{Path, PathBuf};
+
+    use clap::{Args, Command, FromArgMatches};
+
+    use client::settings::{PROFILE_VARIABLE, ProfileFile, VARIABLES, choose};
+
+    use super::{Choice, TargetArgs};
+
+    const FILE: &str = r#"
+            default = "dev"
+            profiles.dev = { endpoint = "d:1", access_key = "ann", secret_key_file = "/dev.secret" }
+            profiles.prod = { endpoint = "p:1,p:2", access_key = "ops", secret_key_file = "prod.secret", tls = true }
+            profiles.vault = { endpoint = "v:1", access_key = "ops" }
+        "#;
+
+    fn parsed(line: &str) -> TargetArgs {
+        let command = TargetArgs::augment_args(Command::new("x")).mut_args(|arg| arg.env(None::<&str>));
+        let matches =
+            command.args_override_self(true).get_matches_from(format!("x {line}").split_whitespace());
+        TargetArgs::from_arg_matches(&matches).unwrap()
+    }
+
+    /// `variables` are written as flags, too. The result: the addresses, the user, the file of the secret, and TLS.
+    fn chosen(flags: &str, variables: &str) -> Result<String, String> {
+        let target =
+            TargetArgs { given: parsed(&format!("{variables} {flags}")).given, typed: parsed(flags).typed };
+        let is_set = |name: &&str| {
+            let flag = name.replace("LEDGERMQ_", "--").replace('_', "-").to_lowercase();
+            variables.split(' ').any(|word| word == flag)
+        };
+        let set: Vec<&str> = VARIABLES.into_iter().filter(is_set).collect();
+        let file = ProfileFile::parse(PathBuf::from("/home/profiles.toml"), FILE).unwrap();
+        let Choice { endpoints, credentials, .. } = choose(&target.given, &target.typed, &set, || Ok(&file))
+            .map_err(|failure| failure.to_string())?;
+        let secret = credentials.secret_key_file.as_deref().unwrap_or(Path::new("-")).display();
+        let tls = if credentials.tls { " tls" } else { "" };
+        Ok(format!("{endpoints} {} {secret}{tls}", credentials.access_key.as_deref().unwrap_or("-")))
+    }
+
+    const STAGING: &str = "--endpoint s:1 --access-key sam --secret-key-file /s";
+
+    #[test]
+    fn a_flag_precedes_a_variable_and_a_variable_the_default_profile() {
+        for (flags, variables, expected) in [
+            ("", "", "d:1 ann /dev.secret"),
+            ("", "--profile prod", "p:1,p:2 ops /home/prod.secret tls"),
+            ("--profile dev", "--profile prod", "d:1 ann /dev.secret"),
+            ("", STAGING, "s:1 sam /s"),
+            ("--profile prod", STAGING, "p:1,p:2 ops /home/prod.secret tls"),
+            ("", "--access-key bob --secret-key-file /b", "d:1 bob /b"),
+            ("--secret-key-file /new", "--secret-key-file /b", "d:1 ann /new"),
+            ("--profile prod --endpoint p:2", "", "p:2 ops /home/prod.secret tls"),
+            ("--endpoint p:2", "--profile prod", "p:2 ops /home/prod.secret tls"),
+        ] {
+            assert_eq!(chosen(flags, variables).as_deref(), Ok(expected), "{flags}; variables {variables}");
+        }
+    }
+
+    #[test]
+    fn credentials_stay_with_their_cluster_and_their_user() {
+        for (flags, variables, expected) in [
+            ("--endpoint x:1", "", "x:1 - -"),
+            ("", "--endpoint x:1", "x:1 - -"),
+            ("--endpoint p:1,x:1", "--profile prod", "p:1,x:1 - -"),
+            ("--profile prod --access-key bob", "", "p:1,p:2 bob - tls"),
+            ("--profile prod", "--secret-key-file /s", "p:1,p:2 ops /home/prod.secret tls"),
+            ("--profile vault", "--secret-key-file /v", "v:1 ops /v"),
+            ("--profile vault", STAGING, "v:1 ops -"),
+            ("--profile vault --access-key bob", "--access-key sam --secret-key-file /s", "v:1 bob -"),
+        ] {
+            assert_eq!(chosen(flags, variables).as_deref(), Ok(expected), "{flags}; variables {variables}");
+        }
+    }
+
+    #[test]
+    fn two_clusters_at_once_are_refused() {
+        for (flags, variables, expected) in [
+            ("--profile prod --endpoint p:1,x:1", "", "x:1 is not an address of profile prod"),
+            ("", "--profile prod --endpoint s:1", "LEDGERMQ_PROFILE and LEDGERMQ_ENDPOINT are both set"),
+            ("", "--profile prod --access-key sam", "LEDGERMQ_PROFILE and LEDGERMQ_ACCESS_KEY are both set"),
+            ("", "--profile=", "LEDGERMQ_PROFILE is empty"),
+            ("--profile prod --access-key=", "", "--access-key has no value"),
+            ("--profile prd", "", "has no profile prd"),
+        ] {
+            let refused = chosen(flags, variables).unwrap_err();
+            assert!(refused.contains(expected), "{flags}; variables {variables}: {refused}");
+        }
+    }
+
+    #[test]
+    fn all_variables_of_the_options_are_known() {
+        let command = TargetArgs::augment_args(Command::new("x"));
+        for variable in command.get_arguments().filter_map(|argument| argument.get_env()?.to_str()) {
+            assert!(variable == PROFILE_VARIABLE || VARIABLES.contains(&variable), "{variable}");
+        }
+    }
+}
