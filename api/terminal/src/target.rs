@@ -1,4 +1,4 @@
-//! The cluster that a command connects to. `choice.rs` decides between flags, variables and profiles.
+//! The cluster that a command connects to. `client::settings` decides between flags, variables and profiles.
 
 use std::time::Duration;
 
@@ -6,22 +6,21 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use client::access::{Broker, HostPort};
 use client::endpoints::Endpoints;
+pub use client::settings::{Choice, ChosenBy, DEFAULT_ENDPOINT};
+use client::settings::{
+    ENDPOINT_VARIABLE, Identity, Options, PROFILE_VARIABLE, choose, variables_of_process,
+};
+use client::{Builder, Client};
 
+use crate::CONNECTION;
 pub use crate::advice::CLUSTER_COMMANDS;
-pub use crate::choice::{Choice, ChosenBy};
 use crate::exit::Failure;
 pub use crate::identity::CredentialArgs;
 use crate::output::note;
-use crate::profile::file::ProfileFile;
-use crate::{CONNECTION, choice};
+use crate::profile::file;
 
 /// Timeout of an admin call. It is longer than any election.
 pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The broker of a command without an address and a profile.
-pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:8081";
-pub(crate) const ENDPOINT_VARIABLE: &str = "LEDGERMQ_ENDPOINT";
-pub(crate) const PROFILE_VARIABLE: &str = "LEDGERMQ_PROFILE";
 
 /// `--endpoint`, `--profile`
 #[derive(Clone, Debug, Args)]
@@ -44,13 +43,13 @@ pub(crate) struct ConnectionOptions {
 
 impl ConnectionOptions {
     /// Only the options that are on the command line.
-    fn typed(&self, matches: &ArgMatches) -> ConnectionOptions {
+    fn typed(&self, matches: &ArgMatches) -> Options {
         let is_typed = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
-        let all = self.credentials.clone();
-        ConnectionOptions {
+        let all = self.credentials.identity();
+        Options {
             endpoint: self.endpoint.clone().filter(|_| is_typed("endpoint")),
             profile: self.profile.clone().filter(|_| is_typed("profile")),
-            credentials: CredentialArgs {
+            credentials: Identity {
                 access_key: all.access_key.filter(|_| is_typed("access_key")),
                 secret_key_file: all.secret_key_file.filter(|_| is_typed("secret_key_file")),
                 tls: is_typed("tls"),
@@ -68,9 +67,9 @@ impl ConnectionOptions {
 #[derive(Clone, Debug)]
 pub struct TargetArgs {
     /// From flags and variables. The default address is left out, because a profile precedes it.
-    pub(crate) given: Box<ConnectionOptions>,
+    pub(crate) given: Box<Options>,
     /// From flags alone.
-    pub(crate) typed: Box<ConnectionOptions>,
+    pub(crate) typed: Box<Options>,
 }
 
 impl TargetArgs {
@@ -96,7 +95,7 @@ impl TargetArgs {
 
     /// The addresses and credentials that flags, variables and profiles result in.
     pub fn choice(&self) -> Result<Choice, Failure> {
-        choice::choose(self, &choice::variables_of_process(), ProfileFile::of_user)
+        Ok(choose(&self.given, &self.typed, &variables_of_process(), file::of_user)?)
     }
 
     /// Whether a flag or a variable has an address.
@@ -124,6 +123,12 @@ impl TargetArgs {
         Ok(endpoints.connect(credentials.headers()?).await?)
     }
 
+    /// Connects the client library to the cluster.
+    pub async fn client(&self) -> Result<Client, Failure> {
+        let Choice { endpoints, credentials, .. } = self.choice()?;
+        Ok(Builder::of(endpoints, credentials.headers()?).connect().await?)
+    }
+
     /// The only address, for a command that acts on one certain node. `what` names the command.
     pub fn single(&self, what: &str) -> Result<HostPort, Failure> {
         let endpoints = self.choice()?.endpoints;
@@ -148,7 +153,9 @@ impl FromArgMatches for TargetArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<TargetArgs, clap::Error> {
         let mut given = ConnectionOptions::from_arg_matches(matches)?;
         given.endpoint.take_if(|_| matches.value_source("endpoint") == Some(ValueSource::DefaultValue));
-        Ok(TargetArgs { typed: Box::new(given.typed(matches)), given: Box::new(given) })
+        let (typed, credentials) = (Box::new(given.typed(matches)), given.credentials.identity());
+        let given = Box::new(Options { endpoint: given.endpoint, profile: given.profile, credentials });
+        Ok(TargetArgs { given, typed })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -187,5 +194,105 @@ impl Args for OptionalTargetArgs {
 
     fn augment_args_for_update(command: Command) -> Command {
         OptionalTargetArgs::augment_args(command)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::{Path, PathBuf};
+
+    use clap::{Args, Command, FromArgMatches};
+
+    use client::settings::{PROFILE_VARIABLE, ProfileFile, VARIABLES, choose};
+
+    use super::{Choice, TargetArgs};
+
+    const FILE: &str = r#"
+            default = "dev"
+            profiles.dev = { endpoint = "d:1", access_key = "ann", secret_key_file = "/dev.secret" }
+            profiles.prod = { endpoint = "p:1,p:2", access_key = "ops", secret_key_file = "prod.secret", tls = true }
+            profiles.vault = { endpoint = "v:1", access_key = "ops" }
+        "#;
+
+    fn parsed(line: &str) -> TargetArgs {
+        let command = TargetArgs::augment_args(Command::new("x")).mut_args(|arg| arg.env(None::<&str>));
+        let matches =
+            command.args_override_self(true).get_matches_from(format!("x {line}").split_whitespace());
+        TargetArgs::from_arg_matches(&matches).unwrap()
+    }
+
+    /// `variables` are written as flags, too. The result: the addresses, the user, the file of the secret, and TLS.
+    fn chosen(flags: &str, variables: &str) -> Result<String, String> {
+        let target =
+            TargetArgs { given: parsed(&format!("{variables} {flags}")).given, typed: parsed(flags).typed };
+        let is_set = |name: &&str| {
+            let flag = name.replace("LEDGERMQ_", "--").replace('_', "-").to_lowercase();
+            variables.split(' ').any(|word| word == flag)
+        };
+        let set: Vec<&str> = VARIABLES.into_iter().filter(is_set).collect();
+        let file = ProfileFile::parse(PathBuf::from("/home/profiles.toml"), FILE).unwrap();
+        let Choice { endpoints, credentials, .. } = choose(&target.given, &target.typed, &set, || Ok(&file))
+            .map_err(|failure| failure.to_string())?;
+        let secret = credentials.secret_key_file.as_deref().unwrap_or(Path::new("-")).display();
+        let tls = if credentials.tls { " tls" } else { "" };
+        Ok(format!("{endpoints} {} {secret}{tls}", credentials.access_key.as_deref().unwrap_or("-")))
+    }
+
+    const STAGING: &str = "--endpoint s:1 --access-key sam --secret-key-file /s";
+
+    #[test]
+    fn a_flag_precedes_a_variable_and_a_variable_the_default_profile() {
+        for (flags, variables, expected) in [
+            ("", "", "d:1 ann /dev.secret"),
+            ("", "--profile prod", "p:1,p:2 ops /home/prod.secret tls"),
+            ("--profile dev", "--profile prod", "d:1 ann /dev.secret"),
+            ("", STAGING, "s:1 sam /s"),
+            ("--profile prod", STAGING, "p:1,p:2 ops /home/prod.secret tls"),
+            ("", "--access-key bob --secret-key-file /b", "d:1 bob /b"),
+            ("--secret-key-file /new", "--secret-key-file /b", "d:1 ann /new"),
+            ("--profile prod --endpoint p:2", "", "p:2 ops /home/prod.secret tls"),
+            ("--endpoint p:2", "--profile prod", "p:2 ops /home/prod.secret tls"),
+        ] {
+            assert_eq!(chosen(flags, variables).as_deref(), Ok(expected), "{flags}; variables {variables}");
+        }
+    }
+
+    #[test]
+    fn credentials_stay_with_their_cluster_and_their_user() {
+        for (flags, variables, expected) in [
+            ("--endpoint x:1", "", "x:1 - -"),
+            ("", "--endpoint x:1", "x:1 - -"),
+            ("--endpoint p:1,x:1", "--profile prod", "p:1,x:1 - -"),
+            ("--profile prod --access-key bob", "", "p:1,p:2 bob - tls"),
+            ("--profile prod", "--secret-key-file /s", "p:1,p:2 ops /home/prod.secret tls"),
+            ("--profile vault", "--secret-key-file /v", "v:1 ops /v"),
+            ("--profile vault", STAGING, "v:1 ops -"),
+            ("--profile vault --access-key bob", "--access-key sam --secret-key-file /s", "v:1 bob -"),
+        ] {
+            assert_eq!(chosen(flags, variables).as_deref(), Ok(expected), "{flags}; variables {variables}");
+        }
+    }
+
+    #[test]
+    fn two_clusters_at_once_are_refused() {
+        for (flags, variables, expected) in [
+            ("--profile prod --endpoint p:1,x:1", "", "x:1 is not an address of profile prod"),
+            ("", "--profile prod --endpoint s:1", "LEDGERMQ_PROFILE and LEDGERMQ_ENDPOINT are both set"),
+            ("", "--profile prod --access-key sam", "LEDGERMQ_PROFILE and LEDGERMQ_ACCESS_KEY are both set"),
+            ("", "--profile=", "LEDGERMQ_PROFILE is empty"),
+            ("--profile prod --access-key=", "", "--access-key has no value"),
+            ("--profile prd", "", "has no profile prd"),
+        ] {
+            let refused = chosen(flags, variables).unwrap_err();
+            assert!(refused.contains(expected), "{flags}; variables {variables}: {refused}");
+        }
+    }
+
+    #[test]
+    fn all_variables_of_the_options_are_known() {
+        let command = TargetArgs::augment_args(Command::new("x"));
+        for variable in command.get_arguments().filter_map(|argument| argument.get_env()?.to_str()) {
+            assert!(variable == PROFILE_VARIABLE || VARIABLES.contains(&variable), "{variable}");
+        }
     }
 }
