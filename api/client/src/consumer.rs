@@ -6,16 +6,16 @@ use proto::v2;
 use proto::v2::receive_message_response::Content;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
-use wire::{CHANGE_EXTEND, CHANGE_HEADER, CHANGE_RETRY, CHANGE_RETRY_AFTER, REASON_HEADER};
+use wire::{CHANGE_EXTEND, CHANGE_HEADER, CHANGE_RETRY, CHANGE_RETRY_AFTER, REASON_HEADER, WORKER_HEADER};
 
 use super::access::{Broker, ClientError, duration, remark, resource};
-use super::limits::RELEASED_RETRY_PAUSE;
+use super::limits::{RELEASED_LEASE_MIN, RELEASED_RETRY_PAUSE};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The deadline of a call is later than the end of its long poll by this much. A broker without a leader answers four seconds
 /// after that end.
 pub const POLL_MARGIN: Duration = Duration::from_secs(6);
-/// Brokers wait at least this long in a poll, and reject an earlier deadline.
+/// Brokers wait at least this long in a poll, and reject an earlier deadline. Only newer nodes wait less, for a worker.
 pub const POLL_WAIT_MIN: Duration = Duration::from_secs(5);
 
 /// Parameters of a long poll.
@@ -142,7 +142,11 @@ impl Consumer {
             long_polling_timeout: Some(duration(poll.wait)),
             attempt_id: Some(format!("{:032x}", attempt.0)),
         };
-        let request = self.broker.headers.request(message, poll.wait.max(POLL_WAIT_MIN) + POLL_MARGIN);
+        let mut request = self.broker.headers.request(message, poll.wait.max(POLL_WAIT_MIN) + POLL_MARGIN);
+        // Only where it is needed: a node lists a worker as a client for minutes after its end.
+        if poll.wait < POLL_WAIT_MIN || poll.invisible < RELEASED_LEASE_MIN {
+            request.metadata_mut().insert(WORKER_HEADER, MetadataValue::from_static("1"));
+        }
         let failed = |status| ClientError::of_call(&self.broker.endpoint, status);
         let mut answers =
             self.broker.messaging().receive_message(request).await.map_err(failed)?.into_inner();

@@ -12,15 +12,18 @@ use terminal::exit::Failure;
 use terminal::output::note;
 use terminal::signals::Signals;
 use tokio::time::Instant;
+use tonic::Status;
 
 use super::{ReceiveArgs, Stop};
 use crate::outage::Outage;
 
 /// Maximum messages in one call.
 const BATCH_MAX: usize = 32;
-/// Brokers wait for messages for 5 s to 20 s before they answer a poll.
+/// Brokers wait for messages for up to 20 s before they answer a poll.
 const POLL_WAIT_MAX: Duration = Duration::from_secs(20);
-/// Pause between a failure and the next attempt, and how late an answer may arrive.
+/// How late the answer to a short poll may arrive. Older nodes wait for 5 s, whatever the poll asks for.
+const SHORT_POLL_MARGIN: Duration = Duration::from_secs(2);
+/// Pause between a failure and the next attempt.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
 /// After this time, the first failure ends the attempts to give messages back.
 const GIVE_BACK_WITHIN: Duration = Duration::from_secs(5);
@@ -82,7 +85,7 @@ impl ReceiveArgs {
     }
 
     /// Prints the broker's remark about the topic or the consumer group, once.
-    fn tell(&self, remark: Option<String>) {
+    pub(super) fn tell(&self, remark: Option<String>) {
         if let Some(remark) = remark
             && self.told.set(()).is_ok()
         {
@@ -165,12 +168,20 @@ impl ReceiveArgs {
             link.run(consumer.subscribe_lite(&self.lite)).await?;
         }
         let poll = Poll { max, wait: left.min(POLL_WAIT_MAX), invisible: self.invisible };
-        // A broker waits longer than requested if that is too short for it. Otherwise a late answer says why there are no messages.
-        let is_short = left + PAUSE_AFTER_FAILURE < POLL_WAIT_MIN;
-        let patience = left + if is_short { PAUSE_AFTER_FAILURE } else { POLL_MARGIN };
+        // An older node waits longer than requested if that is too short for it. Otherwise a late answer says why there are no messages.
+        // Scripts use `--wait 0s` to test for an empty queue, so it needs that answer.
+        let needs_answer = self.patience().is_zero();
+        let is_short = !needs_answer && left + PAUSE_AFTER_FAILURE < POLL_WAIT_MIN;
+        let patience = left + if is_short { SHORT_POLL_MARGIN } else { POLL_MARGIN };
         let received = link.run(consumer.receive_as(&poll, progress.attempt));
         let received = tokio::time::timeout(patience, received).await;
-        let Ok(received) = received else { return Ok(None) };
+        let received = match received {
+            Ok(received) => received,
+            Err(_) if needs_answer => {
+                Err(ClientError::Status(Box::new(Status::deadline_exceeded("a receive"))))
+            }
+            Err(_) => return Ok(None),
+        };
         let messages = received?;
         progress.attempt = AttemptId::default();
         progress.has_printed |= !messages.is_empty();
