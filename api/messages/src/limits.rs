@@ -34,6 +34,17 @@ pub const IMPORT_STATE_BYTES_MAX: u64 = if cfg!(test) { 1 << 10 } else { 16 << 2
 /// Maximum dead letters to retry, resend or discard in one call.
 pub const DEAD_LETTERS_AT_ONCE: usize = 500;
 
+/// Maximum commands that `receive --exec` runs at the same time.
+pub const EXEC_CONCURRENCY_MAX: i64 = 1_024;
+/// Maximum open files of a job: the pipes and handles of its command and its guard.
+pub const EXEC_FILES_PER_JOB: u64 = 10;
+/// Open files that the worker keeps for its connections.
+pub const EXEC_OWN_FILES: u64 = 128;
+/// Maximum bytes that it reads from a command at once.
+pub const EXEC_CHUNK_BYTES: usize = 64 << 10;
+/// Maximum time to give jobs back after a second signal.
+pub const EXEC_GIVE_BACK_WITHIN: Duration = Duration::from_secs(5);
+
 /// Maximum time for the sizes, rates and lags of `topic list` and `top`. A node waits two seconds for a silent peer.
 pub const FIGURES_TIMEOUT: Duration = Duration::from_secs(3);
 /// A node counts the messages of at most this number of topics. In a longer list a missing topic may not be empty.

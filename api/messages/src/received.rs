@@ -11,8 +11,16 @@ use super::body;
 
 /// The message as JSON.
 pub fn value(message: &v2::Message) -> Value {
+    let mut value = fields(message);
+    let fields: &mut Map<String, Value> = value.as_object_mut().expect("made as an object");
+    body::put(&message.body, is_compressed(message), fields);
+    value
+}
+
+/// The message as JSON, without its body.
+pub fn fields(message: &v2::Message) -> Value {
     let system = message.system_properties.clone().unwrap_or_default();
-    let mut value = json!({
+    json!({
         "topic": message.topic.as_ref().map(|topic| topic.name.clone()),
         "message_id": system.message_id,
         "tag": system.tag,
@@ -25,10 +33,7 @@ pub fn value(message: &v2::Message) -> Value {
         "attempt": system.delivery_attempt,
         "born_unix_ms": system.born_timestamp.map(unix_ms),
         "stored_unix_ms": system.store_timestamp.map(unix_ms),
-    });
-    let fields: &mut Map<String, Value> = value.as_object_mut().expect("made as an object");
-    body::put(&message.body, is_compressed(message), fields);
-    value
+    })
 }
 
 /// Whether the producer's client has compressed the body.

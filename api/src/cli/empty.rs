@@ -58,6 +58,7 @@ const MEANINGS: &[(Meaning, &str, &[&str])] = &[
     // Without these, a rule would hold for every address, a job would run twice, or something would not be copied or stored.
     (Meaning::Refused, "acl", &["--source"]),
     (Meaning::Refused, "send", &["--acknowledge", "--timer-key"]),
+    (Meaning::Refused, "receive", &["--exec", "--send-to"]),
     (Meaning::Refused, "mirror", &["--topics", "--groups", "--from-user"]),
     (Meaning::Refused, "", &["--key-column", "--tag-column", "--message-group-column", "--delay-column"]),
     (Meaning::Refused, "", &["--property-column", "--body-column"]),

@@ -135,6 +135,16 @@ pub fn try_raw_line(bytes: &[u8]) -> std::io::Result<()> {
     out.flush()
 }
 
+/// Prints bytes as they are, also to a terminal.
+///
+/// # Errors
+/// Standard output cannot be written.
+pub fn try_bytes(bytes: &[u8]) -> std::io::Result<()> {
+    let mut out = standard_output()?;
+    out.write_all(bytes)?;
+    out.flush()
+}
+
 /// Standard output, if it is open for writing. The standard library would report a write to any other descriptor as done.
 fn standard_output() -> std::io::Result<StdoutLock<'static>> {
     static IS_WRITABLE: LazyLock<bool> = LazyLock::new(|| {

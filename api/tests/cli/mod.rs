@@ -4,6 +4,7 @@ mod absent;
 mod access;
 mod definitions;
 mod dev;
+mod exec;
 mod exports;
 mod flow;
 mod interrupted;

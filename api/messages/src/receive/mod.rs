@@ -1,5 +1,6 @@
 //! `ledgermq receive`
 
+mod exec;
 mod group;
 mod handover;
 mod look;
@@ -23,11 +24,14 @@ use terminal::target::TargetArgs;
 use terminal::{OUTPUT, Running};
 use wire::values::parse_duration;
 
+use self::exec::ExecArgs;
 use self::look::Look;
 use crate::pull::PullArgs;
 
 /// How long `--follow` waits for a message: 136 years.
 pub const FOREVER: Duration = Duration::from_secs(u32::MAX as u64);
+/// The default of `--wait`.
+const WAIT: Duration = Duration::from_secs(20);
 
 /// The output formats of all commands, and one for pipes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -54,6 +58,8 @@ enum ReceiveFormat {
   ledgermq receive orders --pull --queue 3 --offset 1200 --max 10
   ledgermq receive orders --pull --from 2h --from-replica --max 1000 -o json
   ledgermq receive orders --group big --sql \"amount > 100 AND city IN ('Paris', 'Rome')\"
+  ledgermq receive jobs --group mailers --exec ./send-mail --concurrency 8
+  ledgermq receive orders --group billing --exec 'jq .amount' --send-to amounts --wait 0s
 
 With --group, the command prints each message, and acknowledges only those that were written. With --broadcast or --pull it reads
 every message from --from on, and other consumers still get them all. It ends after --max messages, or when none arrives within
@@ -61,6 +67,12 @@ every message from --from on, and other consumers still get them all. It ends af
 
 With --follow it does not end: it prints messages as they come, until Ctrl-C. Alone, it shows new messages without a consumer
 group. With --group it also acknowledges them.
+
+With --exec it is a worker: it runs the command for each message, and extends the lease meanwhile. The command gets the body on
+standard input, and the other fields in variables such as LEDGERMQ_JOB_ID and LEDGERMQ_JOB_ATTEMPT. Exit status 0 acknowledges the
+message. 65 makes it a dead letter at once. 126 and 127 mean that the command cannot start, and end the worker. After any other status
+the message is retried, with the end of standard error as the reason. A worker runs until Ctrl-C or SIGTERM, unless --max or --wait is
+given, and then exits with 0.
 
 A missing consumer group is created, and starts with the oldest message. To get only new messages, create it before with
 `ledgermq group create G --from last`.
@@ -85,12 +97,12 @@ pub struct ReceiveArgs {
     /// Print messages as they come, until Ctrl-C
     #[arg(long, short = 'f', conflicts_with = "wait")]
     follow: bool,
-    /// Maximum number of messages to receive [default: 1; with --follow: no limit]
+    /// Maximum number of messages to receive [default: 1; with --follow or --exec: no limit]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     max: Option<u64>,
-    /// How long to wait for a message
-    #[arg(long, default_value = "20s", value_name = "DURATION", value_parser = parse_duration)]
-    wait: Duration,
+    /// How long to wait for a message; 0s: end as soon as there is none [default: 20s; with --exec: no limit]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    wait: Option<Duration>,
     /// Only messages with one of these tags
     #[arg(long, default_value = "*", value_name = "TAG||TAG")]
     tag: String,
@@ -114,8 +126,8 @@ pub struct ReceiveArgs {
     /// Write the raw message bodies to this file, one after the other. The first body replaces what the file contains
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Lease: how long other consumers do not get a message, unless it is acknowledged
-    #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = parse_duration)]
+    /// Lease: how long other consumers do not get a message, unless it is acknowledged. 1s to 12h
+    #[arg(long, visible_alias = "lease", default_value = "30s", value_name = "DURATION", value_parser = parse_duration)]
     invisible: Duration,
     #[arg(skip)]
     written: OnceLock<File>,
@@ -127,6 +139,8 @@ pub struct ReceiveArgs {
     warned: OnceLock<()>,
     #[arg(skip)]
     left_compressed: OnceLock<()>,
+    #[command(flatten)]
+    worker: ExecArgs,
     #[command(flatten)]
     target: TargetArgs,
     /// Output format
@@ -159,6 +173,9 @@ impl ReceiveArgs {
 
     async fn execute(self) -> Result<(), Failure> {
         let filter = self.filter()?;
+        if let Some(command) = self.job_command()? {
+            return self.work(command).await;
+        }
         let without_group = self.pulls.is_asked() || self.follow && self.group.is_empty();
         if without_group && (self.nack || self.receipts || !self.lite.is_empty()) {
             return Err(Failure::Usage(
@@ -240,11 +257,11 @@ impl ReceiveArgs {
 
     /// How long to wait for a message.
     fn patience(&self) -> Duration {
-        if self.follow { FOREVER } else { self.wait }
+        if self.follow { FOREVER } else { self.wait.unwrap_or(WAIT) }
     }
 
     fn nothing(&self) -> Failure {
-        Failure::Nothing(format!("no message arrived within {} s", self.wait.as_secs_f32()))
+        Failure::Nothing(format!("no message arrived within {} s", self.patience().as_secs_f32()))
     }
 
     /// The filter from the arguments. Invalid SQL is reported with its position, before a broker is asked.

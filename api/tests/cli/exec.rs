@@ -1,0 +1,248 @@
+//! `receive --exec`, the worker of the shell, at one node. Each part has its own topic and consumer group of the same name.
+
+use std::fs;
+use std::os::unix::process::CommandExt;
+
+use serde_json::{Value, json};
+use testkit::{Process, free_base_port, ledgermq, until, until_ok};
+use wire::hex::hex;
+
+use super::shell::Node;
+
+/// A command that notes its start with the id of a process in its background, and waits for the file `go-BODY`.
+const HOLDS: &str = "job=$(cat); sleep 600 >/dev/null 2>&1 & echo $! > started-$job; \
+    until [ -e go-$job ]; do sleep 0.1; done; printf $job";
+
+impl Node {
+    /// Creates a queue whose jobs are the words of `jobs`.
+    fn queue(&self, name: &str, attempts: u32, jobs: &str) {
+        self.run(&format!(
+            "ledgermq topic create {name} --queues 1; ledgermq group create {name} --max-attempts {attempts} --retry 100ms
+             for job in {jobs}; do echo $job; done | ledgermq send {name} --lines"
+        ));
+    }
+
+    /// Starts a worker in a process group of its own, as a terminal does.
+    fn worker(&self, name: &str, options: &str) -> Process {
+        let mut shell =
+            self.shell(&format!("exec ledgermq receive {name} -g {name} --exec '{HOLDS}' {options}"));
+        shell.process_group(0);
+        Process::logged(shell, self.scratch.path().join(format!("{name}.log")))
+    }
+
+    /// Waits until [`HOLDS`] runs for a job. Returns the id of its process in the background.
+    fn started(&self, job: &str) -> u32 {
+        let file = self.scratch.path().join(format!("started-{job}"));
+        until_ok(|| fs::read_to_string(&file).unwrap_or_default().trim().parse())
+    }
+
+    /// Receives and acknowledges the next jobs, and returns their attempts.
+    fn attempts(&self, name: &str, jobs: u32) -> Vec<Value> {
+        let printed = self.run(&format!("ledgermq receive {name} -g {name} --max {jobs} --wait 60s -o json"));
+        lines(&printed).iter().map(|job| job["attempt"].clone()).collect()
+    }
+}
+
+fn lines(text: &str) -> Vec<Value> {
+    text.lines().map(|line| serde_json::from_str(line).expect("a line of JSON")).collect()
+}
+
+fn until_ended(process: u32) {
+    // The state follows the name, which is in brackets. Z: it has ended, and its parent has not asked yet.
+    let stat = format!("/proc/{process}/stat");
+    until("the end of a job's process", || {
+        !fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z"))
+    });
+}
+
+#[test]
+fn a_command_does_jobs() {
+    let node = Node::start();
+    bytes_and_texts_arrive_unchanged(&node);
+    the_exit_status_decides(&node);
+    lines_are_results_and_no_output_is_none(&node);
+    a_fault_of_the_worker_uses_no_attempt(&node);
+    a_plain_receive_has_short_leases_and_needs_no_wait(&node);
+}
+
+fn a_plain_receive_has_short_leases_and_needs_no_wait(node: &Node) {
+    node.queue("brief", 2, "job");
+    node.run("ledgermq receive brief -g brief --wait 60s --receipts --lease 1s");
+    assert_eq!(node.attempts("brief", 1), [2]);
+    node.fails(3, "ledgermq receive brief -g brief --wait 0s", &["no message arrived within 0 s"]);
+}
+
+fn bytes_and_texts_arrive_unchanged(node: &Node) {
+    // Larger than the buffers of both pipes.
+    let body: Vec<u8> = (0..=255).cycle().take(300_000).chain(*b"\n\n").collect();
+    let text = "$(touch forged); `touch forged` '\"\n *";
+    let properties = json!({ "city": text, "zero": "a\0b", "PATH=x y": "odd" });
+    let job = json!({ "topic": "old", "message_id": text, "keys": ["k1", "k2"], "tag": "t", "properties": properties,
+        "body_hex": hex(&body) });
+    node.write("job", [job]);
+    node.run(
+        r#"ledgermq topic import bytes --from-file job
+           LEDGERMQ_JOB_PROPERTY_stale=1 ledgermq receive bytes -g bytes --max 1 --send-to copies --exec 'env -0 > variables; cat'
+           ledgermq receive copies -g copies --wait 60s --out copy"#,
+    );
+    let read = |name: &str| fs::read(node.scratch.path().join(name));
+    assert!(read("copy").unwrap() == body && read("forged").is_err());
+    let variables = String::from_utf8_lossy(&read("variables").unwrap()).into_owned();
+    let variable =
+        |name: &str| variables.split('\0').find_map(|one| one.strip_prefix(&format!("LEDGERMQ_JOB_{name}=")));
+    for (name, expected) in [
+        ("ID", Some(text)),
+        ("TOPIC", Some("bytes")),
+        ("ATTEMPT", Some("1")),
+        ("TAG", Some("t")),
+        ("KEY", Some("k1")),
+        ("MESSAGE_GROUP", Some("")),
+        ("PROPERTY_city", Some(text)),
+        ("PROPERTY_zero", Some(r"a\u0000b")),
+        ("PROPERTY_PATH", None),
+        ("PROPERTY_stale", None),
+    ] {
+        assert_eq!(variable(name), expected, "{name}");
+    }
+    let all: Value = serde_json::from_str(variable("JSON").unwrap()).unwrap();
+    assert_eq!((&all["properties"], &all["keys"]), (&properties, &json!(["k1", "k2"])));
+    let empty = node.ends(0, "ledgermq receive bytes -g bytes --wait 0s --exec 'echo again'");
+    assert!(empty.out.is_empty() && empty.err.contains("0 jobs done"), "{empty:?}");
+}
+
+fn the_exit_status_decides(node: &Node) {
+    node.queue("statuses", 2, "good hopeless flaky");
+    let command = r#"case $(cat)$LEDGERMQ_JOB_ATTEMPT in
+        hopeless*) echo no such user >&2; exit 65;;
+        flaky1) seq 5000 >&2; exit 3;;
+        *) echo not JSON;;
+    esac"#;
+    let worked =
+        node.ends(0, &format!("ledgermq receive statuses -g statuses --max 4 -o json --exec '{command}'"));
+    let reports = lines(&worked.out);
+    let of = |outcome: &str| reports.iter().filter(|job| job["outcome"] == outcome).collect::<Vec<_>>();
+    assert_eq!(
+        of("done").iter().map(|job| job["attempt"].clone()).collect::<Vec<_>>(),
+        [1, 2],
+        "{reports:?}"
+    );
+    assert_eq!(of("never_retry")[0]["reason"], "exit status 65: no such user");
+    let reason = of("failed")[0]["reason"].as_str().unwrap();
+    assert!(reason.starts_with("exit status 3: ") && reason.ends_with("4999\n5000"), "{reason}");
+    assert!(reason.len() <= 1024 && worked.err.contains("not JSON\n") && worked.err.contains("1\n2\n3\n"));
+    let dead = node.json("ledgermq dlq list statuses")["dead_letters"].clone();
+    assert_eq!((&dead[0]["body"], &dead[1]), (&json!("hopeless"), &Value::Null), "{dead}");
+
+    for (name, options, words) in [
+        ("slow", "--timeout 100ms --exec 'sleep 600'", "killed after the timeout of 0.1 s"),
+        ("crashing", "--exec 'kill -9 $$'", "killed by signal 9"),
+        ("endless", "--send-to none --exec yes", "larger than 4 MiB"),
+        ("many", "--send-to none --lines --exec 'seq 5000'", "more than 4096 lines"),
+    ] {
+        node.fails(
+            0,
+            &format!("ledgermq receive statuses -g {name} --max 1 {options}"),
+            &[words, "1 failed"],
+        );
+    }
+}
+
+fn lines_are_results_and_no_output_is_none(node: &Node) {
+    node.queue("counts", 1, "2 0 1");
+    // The job is not done before its process in the background is.
+    let work = "ledgermq receive counts -g counts --wait 0s --send-to numbers --lines --exec 'n=$(cat); (sleep 0.1; seq $n) &'";
+    node.fails(0, work, &["3 jobs done"]);
+    let mut numbers = node.bodies("numbers");
+    numbers.sort();
+    assert_eq!(numbers, ["1", "1", "2"]);
+}
+
+fn a_fault_of_the_worker_uses_no_attempt(node: &Node) {
+    node.queue("kept", 1, "a b c");
+    let work = "ledgermq receive kept -g kept --concurrency 2";
+    node.fails(1, &format!("{work} --exec ./missing"), &["cannot start", "not found"]);
+    node.fails(1, &format!("touch plain; {work} --exec ./plain"), &["cannot start", "not executable"]);
+    node.fails(2, &format!("{work} --exec 'touch ran\nif true'"), &["not a valid shell command"]);
+    assert!(!node.scratch.path().join("ran").exists());
+    node.fails(1, &format!("{work} --exec 'echo x' > /dev/full"), &["cannot write to standard output"]);
+    assert_eq!(node.run(&format!("set -o pipefail; {work} --exec yes | head -1")), "y\n");
+    node.run("ledgermq topic create closed; ledgermq topic update closed --read-only");
+    node.fails(1, &format!("{work} --exec cat --send-to closed"), &["closed"]);
+    node.fails(
+        2,
+        "ulimit -n 256; ledgermq receive kept -g kept --exec cat --concurrency 100",
+        &["open files"],
+    );
+    assert_eq!(node.attempts("kept", 3), [1, 1, 1]);
+    node.fails(0, "ledgermq receive misspelled -g kept --exec cat --wait 0s", &["does not exist"]);
+}
+
+#[test]
+fn a_worker_ends_without_losing_a_job_or_leaving_a_process() {
+    let node = Node::start();
+    ctrl_c_lets_running_commands_finish(&node);
+    for (name, options, signals, code) in
+        [("twice", "", &["TERM", "INT"][..], Some(1)), ("grace", "--grace 100ms", &["TERM"][..], Some(0))]
+    {
+        node.queue(name, 1, name);
+        let mut worker = node.worker(name, options);
+        let process = node.started(name);
+        for signal in signals {
+            worker.signal(signal);
+            worker.until_logged("waiting for running commands");
+        }
+        assert_eq!(worker.exit_code(), code, "{name}");
+        until_ended(process);
+        assert_eq!(node.attempts(name, 1), [1], "{name}");
+    }
+
+    node.queue("killed", 2, "killed");
+    let worker = node.worker("killed", "--lease 3s");
+    let process = node.started("killed");
+    worker.kill();
+    until_ended(process);
+    assert_eq!(node.attempts("killed", 1), [2]);
+}
+
+fn ctrl_c_lets_running_commands_finish(node: &Node) {
+    node.queue("held", 1, "one two three");
+    let mut worker = node.worker("held", "--concurrency 2 --lease 12s --grace 10m --send-to finished");
+    let processes = [node.started("one"), node.started("two")];
+    // A terminal signals the whole process group.
+    node.run(&format!("kill -INT -- -{}", worker.child.id()));
+    worker.until_logged("waiting for running commands");
+    // This waits for longer than the lease. The two running jobs must not come again.
+    assert_eq!(node.run("ledgermq receive held -g held --max 3 --wait 13s -o raw"), "three\n");
+    node.run("touch go-one go-two");
+    assert_eq!(worker.exit_code(), Some(0));
+    let mut finished = node.bodies("finished");
+    finished.sort();
+    assert_eq!(finished, ["one", "two"]);
+    processes.into_iter().for_each(until_ended);
+}
+
+#[test]
+fn options_that_do_not_combine_are_refused_before_a_connection() {
+    let unused = free_base_port(1);
+    for (options, words) in [
+        ("-g g --concurrency 2 --nack", "--concurrency is an option of the worker"),
+        ("-g g --send-to results", "add --exec"),
+        ("--follow --exec cat", "needs a consumer group"),
+        ("--pull --exec cat", "needs a consumer group"),
+        ("-g g --exec cat --no-ack", "--no-ack does not combine"),
+        ("-g g --exec cat --receipts", "--receipts does not combine"),
+        ("-g g --exec cat --out file", "--out does not combine"),
+        ("-g g --exec cat -o raw", "-o raw does not combine"),
+        ("-g g --exec cat --lite a", "lite topics"),
+        ("-g g --exec cat --lines", "add --send-to"),
+        ("-g g --exec cat --timeout 0s", "would fail every job"),
+        ("-g g --exec cat --send-to a/b", "--send-to: "),
+        ("-g g --exec=", "--exec has no value"),
+        ("-g g --exec=\t", "--exec has no value"),
+        ("-g g --exec cat --send-to=", "--send-to has no value"),
+    ] {
+        let line = format!("receive t --endpoint 127.0.0.1:{unused} {options}");
+        let refused = ledgermq(&line.split(' ').collect::<Vec<_>>()).code(2);
+        assert!(refused.err.contains(words), "{options}: {refused:?}");
+    }
+}
