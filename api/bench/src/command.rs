@@ -19,7 +19,7 @@ use crate::http::NodeUrl;
 use crate::meter::Meter;
 use crate::report::Report;
 use crate::window::Window;
-use crate::{Kind, Load, ceiling, e2e, echo, http, receive, remoting, send};
+use crate::{Kind, Load, ceiling, e2e, echo, http, library, receive, remoting, send};
 
 /// Default number of concurrent calls: sends, and receives.
 const SENDS_IN_FLIGHT: usize = 256;
@@ -48,13 +48,14 @@ pub enum BenchCommand {
   ledgermq bench send --size 1024 --batch 32 --in-flight 64 --seconds 30 -o json
   ledgermq bench send --rate 1000 --message-groups 100
   ledgermq bench send --lite-topics 1000000 --batch 32 --messages 1000000
+  ledgermq bench send --library --in-flight 2048
   ledgermq bench send --remoting --endpoint 127.0.0.1:9876
   ledgermq bench send --batch 32 --in-flight 64 --http http://127.0.0.1:8082")]
     Send {
         #[command(flatten)]
         load: LoadArgs,
         /// Send messages in transactions, and leave these open
-        #[arg(long, conflicts_with_all = ["delay", "message_groups", "lite_topics"])]
+        #[arg(long, conflicts_with_all = ["delay", "message_groups", "lite_topics", "library"])]
         transaction: bool,
         /// Commit the transactions
         #[arg(long, requires = "transaction")]
@@ -64,11 +65,11 @@ pub enum BenchCommand {
             value_parser = clap::value_parser!(u32).range(1..))]
         lite_topics: Option<u32>,
         /// Speak the protocol of RocketMQ 4. The endpoint is then a name server, or with --direct a broker
-        #[arg(long, conflicts_with_all = ["transaction", "lite_topics", "delay", "message_groups"])]
+        #[arg(long, conflicts_with_all = ["transaction", "lite_topics", "delay", "message_groups", "library"])]
         remoting: bool,
         /// Send over the HTTP ports of these nodes, with a connection for each concurrent call. The topic is created at the endpoint
         #[arg(long, value_name = "URL", value_delimiter = ',',
-            conflicts_with_all = ["transaction", "lite_topics", "delay", "message_groups", "remoting", "connections"])]
+            conflicts_with_all = ["transaction", "lite_topics", "delay", "message_groups", "remoting", "connections", "library"])]
         http: Vec<NodeUrl>,
     },
     /// Measure receiving and acknowledging
@@ -77,16 +78,16 @@ pub enum BenchCommand {
   ledgermq bench receive --lease 1h --messages 100000
 
 It ends when the topic has no messages left, or the time is up. Latency is the time of a receive call that returned messages,
-plus their acknowledgement.")]
+plus their acknowledgement. With --library it is only the time of the acknowledgement.")]
     Receive {
         #[command(flatten)]
         load: LoadArgs,
         /// Lease the messages for this long, instead of acknowledging them
-        #[arg(long, alias = "hold", value_name = "DURATION", value_parser = parse_duration)]
+        #[arg(long, alias = "hold", value_name = "DURATION", value_parser = parse_duration, conflicts_with = "library")]
         lease: Option<Duration>,
         /// Receive over the HTTP ports of these nodes, with a connection for each concurrent call. The consumer group is created at
         /// the endpoint
-        #[arg(long, value_name = "URL", value_delimiter = ',', conflicts_with = "connections")]
+        #[arg(long, value_name = "URL", value_delimiter = ',', conflicts_with_all = ["connections", "library"])]
         http: Vec<NodeUrl>,
     },
     /// Measure sending and receiving together
@@ -135,6 +136,10 @@ pub struct LoadArgs {
     target: TargetArgs,
     #[command(flatten)]
     shape: ShapeArgs,
+    /// Use the Rust client, which joins sends and acknowledgements into few calls. --in-flight is then the number of concurrent
+    /// sends, and the concurrency of its worker [default: 256]
+    #[arg(long, conflicts_with_all = ["batch", "connections", "direct"])]
+    library: bool,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -282,6 +287,10 @@ impl BenchCommand {
                 let bar = spinner("sending");
                 let result = match remoting {
                     true => remoting::run(&load, |meter| show(&bar, meter, &load)).await,
+                    false if args.library => {
+                        library::send(args.target.client().await?, &load, |meter| show(&bar, meter, &load))
+                            .await
+                    }
                     false if !nodes.is_empty() => {
                         http::send(&load, &nodes, |meter| show(&bar, meter, &load)).await
                     }
@@ -290,13 +299,18 @@ impl BenchCommand {
                 finish(&bar, result, &load, args.output)
             }
             BenchCommand::Receive { load: args, lease, http: nodes } => {
-                let mut load = args.shape.load(entry(&args.target, &nodes).await?, POLLS_IN_FLIGHT);
+                let in_flight = if args.library { SENDS_IN_FLIGHT } else { POLLS_IN_FLIGHT };
+                let mut load = args.shape.load(entry(&args.target, &nodes).await?, in_flight);
                 load.lease = lease;
                 if args.shape.batch == 1 {
                     load.batch = receive::BATCH_MAX;
                 }
                 let bar = spinner("receiving");
                 let result = match nodes.is_empty() {
+                    true if args.library => {
+                        library::receive(args.target.client().await?, &load, |meter| show(&bar, meter, &load))
+                            .await
+                    }
                     true => receive::run(&load, |meter| show(&bar, meter, &load)).await,
                     false => http::receive(&load, &nodes, |meter| show(&bar, meter, &load)).await,
                 };
@@ -312,7 +326,11 @@ impl BenchCommand {
                 }
                 let window = window_of(window, load.batch)?;
                 let bar = spinner("sending and receiving");
-                let result = e2e::run(&load, &window, |meter| show(&bar, meter, &load)).await;
+                let show = |meter: &Meter| show(&bar, meter, &load);
+                let result = match args.library {
+                    true => library::e2e(args.target.client().await?, &load, window, show).await,
+                    false => e2e::run(&load, &window, show).await,
+                };
                 finish(&bar, result, &load, args.output)
             }
             BenchCommand::Ceiling { data, target, shape, output } => {

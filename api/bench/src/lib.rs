@@ -9,11 +9,11 @@
 
 pub mod ceiling;
 pub mod command;
-pub mod connection;
 pub mod disk;
 pub mod e2e;
 pub mod echo;
 pub mod http;
+mod library;
 pub mod limits;
 pub mod meter;
 pub mod pace;

@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 
 use super::Load;
 use super::meter::Meter;
+use super::window::Window;
 
 /// Shorter than the steps of the runtime's timers, which are 1 ms.
 const TICK_MIN: Duration = Duration::from_micros(50);
@@ -53,6 +54,18 @@ impl Pace {
                 (!meter.is_over()).then_some((number as f64 * interval_ns) as u64)
             }
         }
+    }
+
+    /// Waits for room in the window, then for the next start. In this order the wait for room is no latency, unless it delays
+    /// a planned start.
+    pub async fn next_within(&self, window: &Window, messages: u64, meter: &Meter) -> Option<u64> {
+        window.reserve(messages).await;
+        let intended_ns = self.next(meter).await;
+        if intended_ns.is_none() {
+            // The next worker that waits for room must notice the end, too.
+            window.release(messages);
+        }
+        intended_ns
     }
 }
 

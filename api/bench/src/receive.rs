@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::access::{ClientError, duration, resource};
 use client::consumer::{Consumer, POLL_MARGIN, POLL_WAIT_MIN};
+use client::encoded::{Caller, Connection};
 use client::session::{Role, tag_filter};
 use prost::Message;
 use proto::framing::encoded;
@@ -13,7 +14,6 @@ use proto::v2;
 use tokio::task::JoinSet;
 
 use super::Load;
-use super::connection::{Caller, Connection};
 use super::meter::Meter;
 use super::report::Report;
 use super::send::{check, finish};

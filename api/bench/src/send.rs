@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::access::{ClientError, resource};
+use client::encoded::{Caller, Connection};
 use client::session::Role;
 use proto::framing::encoded;
 use proto::v2::{self, Code};
 use tokio::task::JoinSet;
 use wire::message_id::MessageIds;
 
-use super::connection::{Caller, Connection};
 use super::meter::Meter;
 use super::pace::Pace;
 use super::report::Report;
@@ -125,7 +125,7 @@ struct Worker {
 impl Worker {
     async fn work(mut self) {
         let mut name = self.number as u64 * self.batch;
-        while let Some(intended_ns) = self.next_start().await {
+        while let Some(intended_ns) = self.pace.next_within(&self.window, self.batch, &self.meter).await {
             let stamp = self.run.map(|run| Stamp { run, at_ns: intended_ns });
             let request = self.template.request(&self.ids, name, self.names, stamp);
             name += self.in_flight * self.batch;
@@ -143,18 +143,6 @@ impl Worker {
                 }
             }
         }
-    }
-
-    /// Waits for room in the window, then for the next start. In this order the wait for room is no latency, unless it delays
-    /// a planned start.
-    async fn next_start(&mut self) -> Option<u64> {
-        self.window.reserve(self.batch).await;
-        let intended_ns = self.pace.next(&self.meter).await;
-        if intended_ns.is_none() {
-            // The next worker that waits for room must notice the end, too.
-            self.window.release(self.batch);
-        }
-        intended_ns
     }
 
     /// Sends like an official client: after a failure it tries the next broker, with a pause if the broker asks for one.

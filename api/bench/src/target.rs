@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use client::access::{Broker, ClientError};
+use client::encoded::Connection;
 use client::producer::Producer;
 use client::session::{Role, Session};
 use proto::admin;
 
-use super::connection::Connection;
 use super::{Kind, Load};
 
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -38,7 +38,7 @@ impl Stamp {
         Some(Stamp { run: word(0)?, at_ns: word(8)? })
     }
 
-    fn write(self, body: &mut [u8]) {
+    pub(crate) fn write(self, body: &mut [u8]) {
         body[..8].copy_from_slice(&self.run.to_le_bytes());
         body[8..STAMP_BYTES].copy_from_slice(&self.at_ns.to_le_bytes());
     }
@@ -128,7 +128,7 @@ fn id_mark(index: usize) -> String {
     format!("<message id {index:021}>")
 }
 
-fn name_mark(index: usize) -> String {
+pub(crate) fn name_mark(index: usize) -> String {
     format!("g-{index:010}")
 }
 

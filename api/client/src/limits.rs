@@ -23,6 +23,15 @@ pub const LEARNED_KEPT: Duration = Duration::from_secs(10 * 60);
 /// Connections that a client keeps for further calls.
 pub const LINKS_MAX: usize = 64;
 
+// Encoded calls.
+
+/// Calls on a new connection before its broker has sent its own limit.
+pub const FIRST_CALLS_MAX: usize = 100;
+/// HTTP/2 flow control windows: received bytes that wait on one call, and on one connection.
+pub const STREAM_WINDOW_BYTES: u32 = 16 << 20;
+/// See [`STREAM_WINDOW_BYTES`].
+pub const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
+
 // Watching nodes.
 
 /// Shortest silence after which a machine can count as lost.

@@ -377,6 +377,11 @@ fn the_bench_drives_a_broker() {
     ledgermq(&[&["bench"], &rest[..]].concat()).code(3);
     let lite = run(&["send", "--lite-topics", "10", "--messages", "20", "--in-flight", "4"]);
     assert_eq!(lite["errors"], 0, "{lite}");
+    let joined =
+        |mode| run(&[mode, "--library", "--topic", "joined", "--message-groups", "50", "--messages", "300"]);
+    for report in ["send", "receive", "e2e"].map(joined) {
+        assert!(report["errors"] == 0 && report["messages"].as_u64().unwrap() >= 300, "{report}");
+    }
     // The ports of the name server and of the broker for RocketMQ 4.
     for (above, option) in [(3, "--batch=1"), (3, "--batch=4"), (6, "--direct")] {
         let older = format!("127.0.0.1:{}", port + above);

@@ -8,8 +8,6 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::ANSWER_BYTES_MAX;
-use client::access::{Broker, ClientError};
 use h2::client::{Builder, ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use http_body::{Body, Frame};
@@ -23,6 +21,8 @@ use tonic::Status;
 use tonic::codegen::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Version, header};
 use tonic::metadata::GRPC_CONTENT_TYPE;
 
+use super::ANSWER_BYTES_MAX;
+use super::access::{Broker, ClientError};
 use super::limits::{CONNECTION_WINDOW_BYTES, FIRST_CALLS_MAX, STREAM_WINDOW_BYTES};
 
 /// A connection to a broker. It opens at the first call, and again after it was lost. Clones share it.
@@ -222,22 +222,23 @@ impl Body for Answer {
 
 #[cfg(test)]
 mod tests {
-    use client::access::Headers;
     use h2::server::SendResponse;
     use proto::framing::encoded;
+    use proto::v2::{self, AckMessageRequest, AckMessageResponse};
     use tokio::net::{TcpListener, TcpStream};
     use tonic::codegen::http::Response;
 
-    use super::super::wire::{ACK_PATH, LeanAck, LeanAcked, LeanStatus};
     use super::*;
+    use crate::access::Headers;
 
+    const ACK_PATH: &str = "/apache.rocketmq.v2.MessagingService/AckMessage";
     const PATIENCE: Duration = Duration::from_secs(30);
     const CODE: i32 = 7;
 
     /// Answers a call. Without the status after the message the answer is incomplete.
     fn answer(mut respond: SendResponse<Bytes>, has_status: bool) {
-        let status = LeanStatus { code: CODE, ..Default::default() };
-        let answer = LeanAcked { status: Some(status), entries: Vec::new() };
+        let status = v2::Status { code: CODE, ..Default::default() };
+        let answer = AckMessageResponse { status: Some(status), entries: Vec::new() };
         let mut body = respond.send_response(Response::new(()), false).unwrap();
         body.send_data(encoded(&answer).into(), !has_status).unwrap();
         if has_status {
@@ -281,7 +282,10 @@ mod tests {
     #[tokio::test]
     async fn an_answer_without_a_status_is_an_error() {
         let mut caller = caller(PATIENCE, |respond| answer(respond, false)).await;
-        let error = caller.unary::<LeanAcked>(encoded(&LeanAck::default()).into()).await.unwrap_err();
+        let error = caller
+            .unary::<AckMessageResponse>(encoded(&AckMessageRequest::default()).into())
+            .await
+            .unwrap_err();
         assert!(error.to_string().contains("without a status"), "{error}");
     }
 
@@ -293,7 +297,8 @@ mod tests {
         };
         let mut caller = caller(Duration::from_millis(200), only_headers).await;
         let first = async {
-            let mut answers = caller.stream::<LeanAcked>(encoded(&LeanAck::default()).into()).await?;
+            let mut answers =
+                caller.stream::<AckMessageResponse>(encoded(&AckMessageRequest::default()).into()).await?;
             answers.next().await.unwrap().map_err(|status| caller.failure(status))
         };
         let error = tokio::time::timeout(PATIENCE, first).await.unwrap().unwrap_err();
@@ -314,7 +319,8 @@ mod tests {
         let broker = Broker::lazy(endpoint, Headers::new(None).unwrap());
         let mut caller = Caller::new(&Connection::new(broker), ACK_PATH, PATIENCE);
         for _ in 0..5 {
-            let acked: LeanAcked = caller.unary(encoded(&LeanAck::default()).into()).await.unwrap();
+            let acked: AckMessageResponse =
+                caller.unary(encoded(&AckMessageRequest::default()).into()).await.unwrap();
             assert_eq!(acked.status.map(|status| status.code), Some(CODE));
         }
     }
@@ -327,7 +333,10 @@ mod tests {
         let endpoint = socket.local_addr().unwrap().to_string().parse().unwrap();
         let broker = Broker::lazy(endpoint, Headers::new(None).unwrap());
         let mut caller = Caller::new(&Connection::new(broker), ACK_PATH, PATIENCE);
-        let error = caller.unary::<LeanAcked>(encoded(&LeanAck::default()).into()).await.unwrap_err();
+        let error = caller
+            .unary::<AckMessageResponse>(encoded(&AckMessageRequest::default()).into())
+            .await
+            .unwrap_err();
         assert!(matches!(error, ClientError::NothingListens { .. }), "{error}");
     }
 }
