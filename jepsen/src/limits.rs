@@ -20,6 +20,12 @@ pub const POLL_WAIT_MIN: Duration = Duration::from_secs(5);
 pub const POLL_MARGIN: Duration = Duration::from_secs(4);
 /// The shortest lease that brokers accept.
 pub const LEASE_MIN: Duration = Duration::from_secs(10);
+/// How long the client library repeats a call. No fault lasts this long, so no send of the library may fail.
+pub const LIBRARY_PATIENCE: Duration = Duration::from_secs(300);
+/// The library's producers pause while this many jobs wait. On a slow machine the workers would otherwise not finish in time.
+pub const LIBRARY_BACKLOG_MAX: usize = 60;
+/// Maximum broken promises of the client library in a report.
+pub const LIBRARY_DEFECTS_MAX: usize = 10;
 /// Maximum size of an answer.
 pub const ANSWER_BYTES_MAX: usize = 64 << 20;
 

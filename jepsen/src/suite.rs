@@ -20,7 +20,7 @@ use crate::workload::{AnyWorkload, Work, Workload};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Tier {
-    /// Twelve runs of 20 s, most with one fault, and a shorter one with the operator: for every push
+    /// Twelve runs of 20 s, most with one fault, and shorter ones with the operator and the client library: for every push
     Push,
     /// Every workload under every fault, alone and in pairs: an hour or more
     Long,
@@ -74,6 +74,8 @@ impl Entry {
 const PUSH_SECONDS: u64 = 20;
 /// The length of the operator's run in the push tier, in seconds. Its required actions may take longer.
 const PUSH_OPERATOR_SECONDS: u64 = 10;
+/// The length of the client library's run in the push tier, in seconds.
+const PUSH_LIBRARY_SECONDS: u64 = 10;
 /// The length of a run of the long tier, in seconds.
 const LONG_SECONDS: u64 = 30;
 /// The number of pairs of faults in the long tier.
@@ -114,7 +116,7 @@ fn push(seed: u64) -> Vec<Entry> {
         seconds: if nemesis == Operator { PUSH_OPERATOR_SECONDS } else { PUSH_SECONDS },
         seed: seed.wrapping_add(number as u64),
     };
-    let last = Entry {
+    let of_work_queues = Entry {
         work: work_queues(),
         nemeses: vec![Kill, Pause, Partition],
         overlap: false,
@@ -122,7 +124,14 @@ fn push(seed: u64) -> Vec<Entry> {
         seconds: PUSH_SECONDS,
         seed: seed.wrapping_add(pairs.len() as u64),
     };
-    pairs.into_iter().enumerate().map(entry).chain([last]).collect()
+    let of_library = Entry {
+        work: AnyWorkload::Library.into(),
+        nemeses: vec![Nemesis::PowerFailure],
+        seconds: PUSH_LIBRARY_SECONDS,
+        seed: of_work_queues.seed.wrapping_add(1),
+        ..of_work_queues.clone()
+    };
+    pairs.into_iter().enumerate().map(entry).chain([of_work_queues, of_library]).collect()
 }
 
 /// The workloads of work queues. They share a run, which can have any fault.
@@ -140,7 +149,8 @@ fn long(nodes: usize, seed: u64) -> Vec<Entry> {
     let entries = troubles.into_iter().flat_map(|nemeses| {
         let name: Vec<String> = nemeses.iter().map(|nemesis| nemesis.name()).collect();
         let works = dealt(&nemeses, nodes, &mut choices(seed, &name.join("+")));
-        works.into_iter().chain([work_queues()]).map(move |work| entry(work, nemeses.clone(), seed))
+        let works = works.into_iter().chain([work_queues(), AnyWorkload::Library.into()]);
+        works.map(move |work| entry(work, nemeses.clone(), seed))
     });
     let mut entries: Vec<Entry> = entries.collect();
     entries.sort_by_key(|entry| choices(seed, &entry.name()).random::<u64>());
@@ -297,9 +307,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_push_tier_is_thirteen_short_runs_with_every_workload() {
+    fn the_push_tier_is_fourteen_short_runs_with_every_workload() {
         let entries = entries(Tier::Push, 3, 1);
-        assert_eq!(entries.len(), 13);
+        assert_eq!(entries.len(), 14);
         let kinds: HashSet<&AnyWorkload> = entries.iter().flat_map(|entry| entry.work.all()).collect();
         assert_eq!(kinds.len(), AnyWorkload::value_variants().len(), "{kinds:?}");
         assert!(entries.iter().all(|entry| !entry.overlap && entry.seconds <= PUSH_SECONDS));
@@ -347,8 +357,13 @@ mod tests {
 
     #[test]
     fn the_long_tier_has_work_queues_under_every_fault_with_one_and_two_broker_groups() {
+        assert_under_every_fault(&work_queues());
+        assert_under_every_fault(&AnyWorkload::Library.into());
+    }
+
+    fn assert_under_every_fault(work: &Work) {
         let mut entries = entries(Tier::Long, 3, 1);
-        entries.retain(|entry| entry.work == work_queues());
+        entries.retain(|entry| entry.work == *work);
         for nemesis in Nemesis::all().iter().filter(|nemesis| nemesis.unfit_for(3).is_none()) {
             assert!(entries.iter().any(|entry| entry.nemeses == [*nemesis]), "{nemesis:?}");
         }

@@ -6,11 +6,13 @@ mod planted;
 mod print;
 mod run;
 mod suite;
+mod worker;
 
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Parser, Subcommand, ValueEnum};
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::LocalSet;
 
@@ -51,6 +53,9 @@ enum Command {
     Planted(planted::PlantedArgs),
     /// Check a history file
     Check(check::CheckArgs),
+    /// The worker of the scenarios in interop/workers
+    #[command(hide = true)]
+    Worker(worker::WorkerArgs),
 }
 
 /// Runs the program.
@@ -59,7 +64,14 @@ pub fn main() -> ExitCode {
     let filter = tracing_subscriber::EnvFilter::try_from_env("JEPSEN_LOG")
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("jepsen=warn"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
-    match on_this_thread(cli.command.run()) {
+    let ended = match cli.command {
+        // A worker handles signals itself, and has the runtime of an application.
+        Command::Worker(_) => {
+            Runtime::new().map_err(Into::into).and_then(|it| it.block_on(cli.command.run()))
+        }
+        _ => on_this_thread(cli.command.run()),
+    };
+    match ended {
         Ok(code) => code,
         Err(error) => {
             eprintln!("jepsen: {error:#}");
@@ -100,6 +112,7 @@ impl Command {
             Command::Planted(arguments) => arguments.run(),
             Command::Availability(arguments) => arguments.run().await,
             Command::Check(arguments) => arguments.run(),
+            Command::Worker(arguments) => arguments.run().await,
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::limits::{
     DELIVERIES_MIN, OPERATIONS_DURING_FAULT_MIN, OPERATIONS_PER_SECOND_MIN, SENDS_PER_SECOND_MIN,
 };
 use crate::nemesis::{Nemesis, Script, Troubles, kind_of};
-use crate::workload::{Needs, PROMOTION, Workload};
+use crate::workload::{AnyWorkload, Needs, PROMOTION, Workload, library};
 
 /// The coverage goals of the faults and workloads.
 pub fn of(options: &RunOptions, operations: &[Operation], troubles: &Troubles) -> Vec<Coverage> {
@@ -57,6 +57,9 @@ pub fn of(options: &RunOptions, operations: &[Operation], troubles: &Troubles) -
     }
     if options.work.has(Workload::Mirror) {
         coverage.push(of_step(PROMOTION, operations));
+    }
+    if options.work.all().contains(&AnyWorkload::Library) {
+        coverage.push(of_step(library::FINISHED, operations));
     }
     if options.work.has(Workload::Transactions) {
         coverage.push(of_expired(operations));

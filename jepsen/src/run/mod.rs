@@ -2,6 +2,7 @@
 
 mod coverage;
 mod final_reads;
+mod library;
 mod offline;
 mod options;
 mod outcome;
@@ -167,6 +168,7 @@ async fn on_cluster(
     offline::read(binary, brokers, &mut reads).await;
 
     let operations = arena.recorder.take(|message| reads.queue_of(message));
+    reads.defects.extend(library::defects(&operations, &reads.lines));
     let mut outcome = Judgement { header, troubles, reads, needs, operations, deaths };
     bar.set_message("checking");
     let path = options.directory.join(HISTORY_NAME);
@@ -215,6 +217,9 @@ async fn prepare(brokers: &Brokers, work: &Work, needs: &Needs) -> Result<(), Ad
     let mut client = brokers.client("jepsen-setup");
     if work.all().contains(&AnyWorkload::Pipeline) {
         create_pipeline_topics(&mut client).await?;
+    }
+    if work.all().contains(&AnyWorkload::Library) {
+        crate::workload::library::create_topics(&mut client).await?;
     }
     for topic in &needs.topics {
         client.create_topic(topic).await?;

@@ -10,7 +10,7 @@ use clap::builder::PossibleValue;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-use super::{Arena, Needs, Workload, pipeline, timer_keys};
+use super::{Arena, Needs, Workload, library, pipeline, timer_keys};
 
 /// Any kind of workload. New kinds are added here, because programs match all variants of [`Workload`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -21,6 +21,8 @@ pub enum AnyWorkload {
     Pipeline,
     /// Delayed messages that are replaced, moved and cancelled by their timer keys.
     TimerKeys,
+    /// Joined sends and workers of the Rust client library.
+    Library,
     /// One of the basic kinds.
     #[serde(untagged)]
     Basic(Workload),
@@ -38,6 +40,7 @@ impl AnyWorkload {
         match self {
             AnyWorkload::Pipeline => "pipeline",
             AnyWorkload::TimerKeys => "timer-keys",
+            AnyWorkload::Library => "library",
             AnyWorkload::Basic(basic) => basic.name(),
         }
     }
@@ -47,6 +50,7 @@ impl AnyWorkload {
         match self {
             AnyWorkload::Pipeline => pipeline::needs(),
             AnyWorkload::TimerKeys => timer_keys::needs(),
+            AnyWorkload::Library => library::needs(),
             AnyWorkload::Basic(basic) => basic.needs(),
         }
     }
@@ -56,6 +60,7 @@ impl AnyWorkload {
         match self {
             AnyWorkload::Pipeline => pipeline::start(arena, tasks),
             AnyWorkload::TimerKeys => timer_keys::start(arena, tasks),
+            AnyWorkload::Library => library::start(arena, tasks),
             AnyWorkload::Basic(basic) => basic.start(arena, tasks),
         }
     }
@@ -65,7 +70,7 @@ impl AnyWorkload {
         match self {
             AnyWorkload::Pipeline => Some(checkers::check_pipelines(&Evidence::new(history))),
             AnyWorkload::TimerKeys => Some(checkers::check_timer_keys(&Evidence::new(history))),
-            AnyWorkload::Basic(_) => None,
+            AnyWorkload::Library | AnyWorkload::Basic(_) => None,
         }
     }
 }
@@ -74,7 +79,7 @@ impl ValueEnum for AnyWorkload {
     fn value_variants<'a>() -> &'a [AnyWorkload] {
         static ALL: LazyLock<Vec<AnyWorkload>> = LazyLock::new(|| {
             let basic = Workload::ALL.into_iter().map(AnyWorkload::Basic);
-            basic.chain([AnyWorkload::Pipeline, AnyWorkload::TimerKeys]).collect()
+            basic.chain([AnyWorkload::Pipeline, AnyWorkload::TimerKeys, AnyWorkload::Library]).collect()
         });
         ALL.as_slice()
     }
@@ -86,6 +91,9 @@ impl ValueEnum for AnyWorkload {
             }
             AnyWorkload::TimerKeys => {
                 "Delayed messages that are replaced, moved and cancelled by their timer keys"
+            }
+            AnyWorkload::Library => {
+                "Joined sends of message groups, and workers with steps, of the Rust client library"
             }
             AnyWorkload::Basic(basic) => return basic.to_possible_value(),
         };

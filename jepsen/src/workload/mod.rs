@@ -6,6 +6,7 @@ mod deduplication;
 mod delay;
 mod fifo;
 mod leases;
+pub(crate) mod library;
 mod membership;
 mod mirror;
 mod pipeline;
