@@ -201,6 +201,24 @@ async fn a_renamed_field_has_its_old_name_too() {
     assert_eq!(deprecated.collect::<BTreeSet<String>>(), old_names);
 }
 
+#[test]
+fn each_number_and_each_raw_body_has_a_format_for_generated_clients() {
+    let document = web::api::openapi::document();
+    let mut left = vec![document];
+    while let Some(value) = left.pop() {
+        let kind = if value["type"].is_array() { &value["type"][0] } else { &value["type"] };
+        assert!(kind != "integer" && kind != "number" || value["format"].is_string(), "{value}");
+        if let Some(raw) = value.get("application/octet-stream") {
+            assert_eq!(raw["schema"]["format"], "binary");
+        }
+        left.extend(value.as_array().into_iter().flatten());
+        left.extend(value.as_object().into_iter().flat_map(|object| object.values()));
+    }
+    let schemas = &document["components"]["schemas"];
+    assert_eq!(schemas["LeasedMessage"]["properties"]["born_unix_ms"]["format"], "int64");
+    assert_eq!(schemas["ReplicaDigest"]["properties"]["checksum"]["format"], "uint64");
+}
+
 #[tokio::test]
 async fn a_body_is_given_byte_by_byte() {
     let (server, port) = started().await;

@@ -1,5 +1,7 @@
 //! The OpenAPI 3.1 document of the HTTP API, generated from the calls and from `admin.proto` with its comments.
 
+mod generators;
+
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -35,7 +37,7 @@ fn made() -> Value {
     }
     let mut described = schemas.0;
     described.extend(schemas_by_hand());
-    json!({
+    let mut document = json!({
         "openapi": "3.1.0",
         "info": {
             "title": "LedgerMQ",
@@ -59,7 +61,9 @@ fn made() -> Value {
                 },
             },
         },
-    })
+    });
+    generators::complete(&mut document);
+    document
 }
 
 fn operation(call: &Call, schemas: &mut Schemas) -> Value {
@@ -200,7 +204,11 @@ impl Schemas {
         match kind {
             Kind::Bool => json!({ "type": "boolean" }),
             Kind::Uint32 | Kind::Fixed32 => json!({ "type": "integer", "minimum": 0, "maximum": u32::MAX }),
-            Kind::Uint64 | Kind::Fixed64 => json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX }),
+            Kind::Uint64 => json!({ "type": "integer", "minimum": 0, "maximum": u64::MAX }),
+            // A checksum uses all 64 bits.
+            Kind::Fixed64 => {
+                json!({ "type": "integer", "format": "uint64", "minimum": 0, "maximum": u64::MAX })
+            }
             Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => {
                 json!({ "type": "integer", "minimum": i32::MIN, "maximum": i32::MAX })
             }

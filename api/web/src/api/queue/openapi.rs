@@ -42,6 +42,12 @@ fn object(required: &[&str], properties: Value) -> Value {
     json!({ "type": "object", "required": required, "properties": properties, "additionalProperties": false })
 }
 
+/// Gives a schema its name in generated clients.
+fn titled(title: &str, mut schema: Value) -> Value {
+    schema["title"] = title.into();
+    schema
+}
+
 fn text(description: &str) -> Value {
     json!({ "type": "string", "description": description })
 }
@@ -121,13 +127,18 @@ fn send_batch() -> Value {
     fields["body_base64"] = base64("The body, if it is not text.");
     fields["keys"] = texts("The keys of the message.");
     fields["properties"] = properties();
-    let messages =
-        json!({ "type": "array", "minItems": 1, "maxItems": SEND_BATCH_MAX, "items": object(&[], fields) });
+    let messages = json!({ "type": "array", "minItems": 1, "maxItems": SEND_BATCH_MAX, "items": titled("MessageToSend", object(&[], fields)) });
     let request = object(&["messages"], json!({ "messages": messages, "acknowledge": texts(ACKNOWLEDGE) }));
     let mut entry = stored();
     entry["error"] = error();
     let summary = "Sends messages, and returns a result for each. If one of them is invalid, none is stored.";
-    operation("SendBatch", summary, TOPIC, request, results(object(&["message_id"], entry)))
+    operation(
+        "SendBatch",
+        summary,
+        TOPIC,
+        request,
+        results(titled("SendResult", object(&["message_id"], entry))),
+    )
 }
 
 fn receive() -> Value {
@@ -181,7 +192,7 @@ fn delivered() -> Value {
         "keys",
         "properties",
     ];
-    object(&always, fields)
+    titled("LeasedMessage", object(&always, fields))
 }
 
 fn acknowledge() -> Value {
@@ -193,7 +204,7 @@ fn acknowledge() -> Value {
     );
     let entry = object(&["acknowledged"], json!({ "acknowledged": { "type": "boolean" }, "error": error() }));
     let summary = "Acknowledges messages, and returns a result for each receipt.";
-    operation("AcknowledgeMessages", summary, GROUP, request, results(entry))
+    operation("AcknowledgeMessages", summary, GROUP, request, results(titled("AcknowledgeResult", entry)))
 }
 
 fn extend() -> Value {
