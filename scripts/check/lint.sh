@@ -5,6 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 scripts/check/lint/scripts.sh
+scripts/check/lint/typescript.sh
 
 # Each test that SECURITY.md names must exist.
 grep -o '`[a-z0-9_]*`' SECURITY.md | tr -d '`' | sort -u | { grep '_.*_.*_' || true; } | while read -r test; do

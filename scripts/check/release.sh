@@ -55,7 +55,7 @@ verify() {
 
 cd "$scratch/dist"
 verify || wrong "the unchanged release does not verify"
-for file in ledgermq*; do
+for file in ledgermq* ledgermq-*.whl ledgermq-*.tgz; do
   grep -q " $file\$" SHA256SUMS || wrong "$file has no checksum"
 done
 tarball=$(echo ledgermq-*-linux-"$(uname -m)".tar.gz)

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Creates a release from built binaries: a tarball, a Debian package and a bill of materials for each, checksums and a signature.
+# Creates a release from built binaries: a tarball, a Debian package and a bill of materials for each, the packages for Python and
+# TypeScript, checksums and a signature.
 #
 #   scripts/release/release.sh --binary FILE [--binary FILE] [--out DIR] [--this-system]
 #
@@ -85,6 +86,12 @@ for number in "${!binaries[@]}"; do
   # The script of the console contains further libraries.
   python3 -B scripts/release/bill-of-console.py "$staging/source/api/ledgermq.json" > "$out/$name.cdx.json"
   files+=("$name.tar.gz" "$package" "$name.cdx.json")
+done
+
+packages=$(python3 -B scripts/release/packages.py "$out")
+for package in $packages; do
+  echo "client: $package"
+  files+=("$package")
 done
 
 (cd "$out" && sha256sum "${files[@]}" > SHA256SUMS)

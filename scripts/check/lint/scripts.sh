@@ -27,7 +27,8 @@ files '*.py' | xargs "$tools/bin/ruff" check --no-cache --quiet --target-version
 # Directories have modules of the same name. A script imports its neighbours first, then those that it adds to its path.
 sources=$(files '*.py' | grep --invert-match '/test_[^/]*$')
 for directory in $(xargs dirname <<<"$sources" | sort -u); do
-  grep "^$directory/[^/]*$" <<<"$sources" | MYPYPATH=$directory:interop:interop/kubernetes:scripts:scripts/check xargs "$tools/bin/mypy" \
+  path=$directory:interop:interop/kubernetes:scripts:scripts/check:api/clients/python
+  grep "^$directory/[^/]*$" <<<"$sources" | MYPYPATH=$path xargs "$tools/bin/mypy" \
     --cache-dir "$tools/cache/$directory" --strict --allow-untyped-calls --follow-imports silent --ignore-missing-imports \
     --no-namespace-packages --no-error-summary
 done

@@ -1,0 +1,11 @@
+"""Client and worker for the work queues of LedgerMQ, over its HTTP API."""
+
+from ._client import Client
+from ._errors import Error, ErrorKind, Failure
+from ._messages import Duration, Job, Message, Sent
+from ._worker import Handler, Outcome, Summary, Worker, shutdown_signal
+
+__all__ = [
+    "Client", "Duration", "Error", "ErrorKind", "Failure", "Handler", "Job", "Message", "Outcome", "Sent", "Summary", "Worker",
+    "shutdown_signal",
+]

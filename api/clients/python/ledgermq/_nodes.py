@@ -1,0 +1,141 @@
+"""Repeats a call at one node after the other. Every call of this package is safe to repeat: its ids are in its body."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import random
+import ssl
+from collections.abc import Callable, Mapping, Sequence
+from time import monotonic, sleep
+from urllib.parse import quote
+
+from . import _limits as limits
+from ._errors import Error, ErrorKind
+from ._messages import Json
+from ._node import Node, NotSent, Silent
+
+_KINDS: dict[str, ErrorKind] = {
+    "INVALID_RECEIPT_HANDLE": "lease_lost", "UNAUTHENTICATED": "denied", "PERMISSION_DENIED": "denied", "NOT_FOUND": "not_found",
+    "RESOURCE_EXHAUSTED": "busy", "UNAVAILABLE": "unavailable", "DEADLINE_EXCEEDED": "unavailable", "UNIMPLEMENTED": "unsupported",
+    "INTERNAL": "broker",
+}
+
+
+class Refusal(Error):
+    """An error that a node has answered."""
+
+    def __init__(self, details: Json, results: Sequence[Json] = ()) -> None:
+        code: str = details.get("reason") or details["code"]
+        kind = _KINDS.get(code) or _KINDS.get(details["code"], "invalid")
+        super().__init__(kind, details["message"], details["code"] in ("DEADLINE_EXCEEDED", "INTERNAL"), code)
+        self.sentence: str | None = details.get("localized", {}).get("code")
+        self.results = results
+        # Whether another try of the call may have done what `results` or this error deny.
+        self.has_unknown_try = False
+
+    def __reduce__(self) -> tuple[type[Error], tuple[object, ...]]:
+        return Error, (self.kind, self.message, self.outcome_unknown, self.code)
+
+
+def route(kind: str, name: str, verb: str) -> str:
+    return f"/{kind}/{quote(name, safe='')}/{verb}"
+
+
+class Nodes:
+    """The nodes of a cluster. Calls stay with one node until it fails."""
+
+    def __init__(self, nodes: Sequence[Node], headers: Mapping[str, str], timeout: float) -> None:
+        self.timeout = timeout
+        self._nodes, self._headers = nodes, headers
+        self._current = nodes[0]
+
+    def call(self, path: str, request: Json, *, timeout: float | None = None, wait: float = 0, client_id: str | None = None,
+             goes_on: Callable[[], bool] = lambda: True) -> Json:
+        """Returns the answer, or raises the last error. `wait` is the time that the node may take by design. `timeout` ends the call
+        at once, and `goes_on` only between two tries."""
+        body = json.dumps(request).encode()
+        headers = {**self._headers, "x-mq-client-id": client_id} if client_id else self._headers
+        deadline = monotonic() + wait + (self.timeout if timeout is None else timeout)
+        patience, pause, is_unknown = limits.PATIENCE, limits.PAUSE_MIN, False
+        # The entries of a batch that a try has stored, by their place. A later refusal does not undo them.
+        stored: dict[int, Json] = {}
+        tried: set[Node] = set()
+        distrusted: set[Node] = set()
+        answered: Error | None = None
+        while True:
+            node = self._current
+            tried.add(node)
+            try:
+                return self._try(node, f"/api/v1{path}", body, headers, wait, patience, deadline)
+            except (NotSent, OSError, http.client.HTTPException) as problem:
+                cause = problem.__cause__ if isinstance(problem, NotSent) else problem
+                if isinstance(cause, (Silent, TimeoutError)):
+                    node.avoid()
+                    patience *= 2
+                if isinstance(cause, ssl.SSLCertVerificationError):
+                    distrusted.add(node)
+                kind: ErrorKind = "config" if len(distrusted) == len(self._nodes) else "unavailable"
+                is_unknown |= not isinstance(problem, NotSent)
+                # "The backlog is full" helps more than "the last node is down".
+                error = answered or Error(kind, f"{node.url}: {_described(cause, node)}")
+                if isinstance(error, Refusal):
+                    error.has_unknown_try |= not isinstance(problem, NotSent)
+            except Error as refusal:
+                error = answered = refusal
+                if isinstance(refusal, Refusal):
+                    refusal.has_unknown_try = is_unknown
+                    is_unknown |= any("error" in entry and Refusal(entry["error"]).outcome_unknown for entry in refusal.results)
+                    refusal.results = [stored.get(place, entry) for place, entry in enumerate(refusal.results)]
+                    stored |= {place: entry for place, entry in enumerate(refusal.results) if "error" not in entry}
+                is_unknown |= refusal.outcome_unknown
+            error.outcome_unknown = is_unknown or bool(stored)
+            if not error.is_transient:
+                raise error
+            if self._leave(node) in tried:
+                sleep(max(0, min(pause * random.uniform(0.5, 1), deadline - monotonic())))
+                pause = min(2 * pause, limits.PAUSE_MAX)
+            if monotonic() + limits.PAUSE_MIN >= deadline or not goes_on():
+                raise error
+
+    def close(self) -> None:
+        for node in self._nodes:
+            node.close()
+
+    def _try(self, node: Node, path: str, body: bytes, headers: Mapping[str, str], wait: float, patience: float, deadline: float) -> Json:
+        began = monotonic()
+
+        def watch() -> None:
+            now = monotonic()
+            if now >= deadline or now - began > wait + limits.REQUEST_MAX + patience:
+                raise OSError("no answer in time")
+            if len(self._nodes) > 1 and now - began >= wait + limits.QUIET:
+                node.probe(min(patience, deadline - now))
+
+        status, content = node.post(path, body, headers, max(limits.PAUSE_MIN, min(patience, deadline - began)), watch)
+        try:
+            answer = json.loads(content)
+            if status == 200 and isinstance(answer, dict):
+                return answer
+            refusal = Refusal(answer["error"], answer.get("results", ()))
+        except (ValueError, LookupError, TypeError, AttributeError):
+            # A proxy has answered, or another program.
+            kind: ErrorKind = "unavailable" if status >= 500 or status in (408, 429) else "invalid" if status in (413, 431) else "config"
+            said = content[:200].decode(errors="replace").strip()
+            raise Error(kind, f"{node.url} answers with status {status}, and not as LedgerMQ's API: {said}", status >= 500) from None
+        raise refusal
+
+    def _leave(self, failed: Node) -> Node:
+        """Chooses the next node, unless another call has done that."""
+        if self._current is failed:
+            after, now = self._nodes.index(failed) + 1, monotonic()
+            self._current = min([*self._nodes[after:], *self._nodes[:after]], key=lambda node: max(node.avoided_until, now))
+        return self._current
+
+
+def _described(cause: BaseException | None, node: Node) -> str:
+    if isinstance(cause, ConnectionResetError) and node.url.startswith("http:"):
+        return "the connection was closed: the node has stopped, or accepts only https://"
+    if isinstance(cause, http.client.BadStatusLine):
+        return "the connection ended without an HTTP answer"
+    return str(cause) or type(cause).__name__

@@ -1,0 +1,34 @@
+import { type SecureContext } from 'node:tls';
+export interface Tls {
+    context: SecureContext;
+    serverName: string | undefined;
+}
+export interface Answer {
+    status: number;
+    content: string;
+}
+/** A request without an answer. */
+export interface Miss {
+    cause: 'silent' | 'late' | 'closed' | 'distrusted' | 'unreachable';
+    text: string;
+    /** False if the node cannot have got the request. */
+    wasSent: boolean;
+}
+/** Is called while a request waits. A result ends the request. */
+export type Watch = () => Promise<Omit<Miss, 'wasSent'> | undefined>;
+export declare const SILENT: {
+    readonly cause: 'silent';
+    readonly text: 'the node is silent';
+};
+export declare class Node {
+    #private;
+    readonly url: string;
+    constructor(url: string, tls: Tls | undefined);
+    get avoidedUntil(): number;
+    /** `patience` is the time for opening a connection. */
+    request(path: string, body: string | undefined, headers: Record<string, string>, patience: number, watch: Watch): Promise<Answer | Miss>;
+    /** Whether the node shows that it lives. Requests that wait at the same time share one probe. */
+    lives(patience: number): Promise<boolean>;
+    /** Closes the idle connections. */
+    close(): void;
+}

@@ -1,0 +1,123 @@
+// One node: its connections, and one request that notices when the node falls silent.
+import http from 'node:http';
+import https from 'node:https';
+import { isIP } from 'node:net';
+import { checkServerIdentity, TLSSocket } from 'node:tls';
+import { ClientError } from './errors.js';
+import { Latch } from './latch.js';
+import * as limits from './limits.js';
+export const SILENT = { cause: 'silent', text: 'the node is silent' };
+export class Node {
+    url;
+    #target;
+    #agent;
+    #heard = -Infinity;
+    #missed = -Infinity;
+    #probe;
+    constructor(url, tls) {
+        this.url = url;
+        const target = URL.canParse(url) ? new URL(url) : undefined;
+        if (target?.username || target?.password)
+            throw new ClientError('config', 'a URL cannot have a user: give an access key and a secret key');
+        if (!target || !['http:', 'https:'].includes(target.protocol) || target.search || target.hash) {
+            throw new ClientError('config', `'${url}' is not the URL of a node, such as http://127.0.0.1:8082`);
+        }
+        if (tls && target.protocol === 'http:')
+            throw new ClientError('config', `${url} has no TLS, but other settings ask for it: write https://`);
+        this.#target = target;
+        const pool = { keepAlive: true, timeout: limits.IDLE_MAX, maxFreeSockets: limits.IDLE_CONNECTIONS_MAX };
+        const name = tls?.serverName;
+        const named = name === undefined
+            ? {}
+            : {
+                servername: isIP(name) ? '' : name,
+                checkServerIdentity: (_, certificate) => checkServerIdentity(name, certificate),
+            };
+        this.#agent = tls ? new https.Agent({ ...pool, ...named, secureContext: tls.context }) : new http.Agent(pool);
+    }
+    get avoidedUntil() {
+        return this.#missed + limits.AVOID;
+    }
+    /** `patience` is the time for opening a connection. */
+    async request(path, body, headers, patience, watch) {
+        const began = performance.now();
+        const ended = new Latch();
+        const state = { isOpen: false };
+        const end = (result) => {
+            state.result ??= result;
+            ended.set();
+        };
+        const request = (this.#target.protocol === 'https:' ? https : http).request(this.#target, {
+            path: this.#target.pathname.replace(/\/+$/, '') + path,
+            method: body === undefined ? 'GET' : 'POST',
+            headers,
+            agent: this.#agent,
+        });
+        const fail = (error) => {
+            const isDistrusted = request.socket instanceof TLSSocket && Boolean(request.socket.authorizationError);
+            const isClosed = state.isOpen || error.code === 'ECONNRESET';
+            const mayWantTls = error.code === 'ECONNRESET' && this.#target.protocol === 'http:';
+            end({
+                cause: isDistrusted ? 'distrusted' : isClosed ? 'closed' : 'unreachable',
+                text: mayWantTls
+                    ? 'the connection was closed: the node has stopped, or accepts only https://'
+                    : error.message || String(error.code),
+                wasSent: state.isOpen,
+            });
+        };
+        request.on('error', fail);
+        request.once('socket', (socket) => {
+            if (request.reusedSocket)
+                state.isOpen = true;
+            else
+                socket.once(socket instanceof TLSSocket ? 'secureConnect' : 'connect', () => (state.isOpen = true));
+        });
+        request.once('response', (response) => {
+            const pieces = [];
+            response.on('error', fail);
+            response.on('data', (piece) => pieces.push(piece));
+            response.once('end', () => end({ status: response.statusCode ?? 0, content: Buffer.concat(pieces).toString() }));
+        });
+        request.end(body);
+        while (!state.result) {
+            if (await ended.wait(limits.QUIET))
+                continue;
+            // Timers run before sockets. After a handler has blocked the event loop, the answer may be there already.
+            await new Promise(setImmediate);
+            if (state.result)
+                break;
+            if (state.isOpen)
+                void watch().then((miss) => miss && end({ ...miss, wasSent: true }));
+            else if (performance.now() - began >= patience)
+                end({ ...SILENT, wasSent: false });
+        }
+        if ('status' in state.result) {
+            this.#heard = performance.now();
+            this.#missed = -Infinity;
+        }
+        else {
+            request.destroy();
+            // The other connections to this node have mostly met the same fate.
+            this.close();
+            if (state.result.cause === 'silent')
+                this.#missed = performance.now();
+        }
+        return state.result;
+    }
+    /** Whether the node shows that it lives. Requests that wait at the same time share one probe. */
+    async lives(patience) {
+        const asked = performance.now();
+        if (this.#heard > asked - limits.QUIET)
+            return true;
+        this.#probe ??= this.request('/livez', undefined, {}, patience, async () => performance.now() - asked >= patience ? SILENT : undefined)
+            // A node at its limit of connections closes new ones, and still answers the waiting requests.
+            .then((result) => 'status' in result || result.cause === 'closed')
+            .finally(() => (this.#probe = undefined));
+        return this.#probe;
+    }
+    /** Closes the idle connections. */
+    close() {
+        for (const socket of Object.values(this.#agent.freeSockets).flat())
+            socket?.destroy();
+    }
+}

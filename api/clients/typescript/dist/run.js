@@ -1,0 +1,203 @@
+// One run of a worker. A loop receives, and each job has a task that attends to its lease.
+import { randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
+import { inspect } from 'node:util';
+import { durationText } from './duration.js';
+import { ClientError, Failure } from './errors.js';
+import { Latch } from './latch.js';
+import { Lease } from './lease.js';
+import * as limits from './limits.js';
+import { Message } from './messages.js';
+import { route } from './wire.js';
+const COUNTS = { done: 'done', failed: 'failed', given_back: 'givenBack', lease_lost: 'lost', unknown: 'unknown' };
+export class Run {
+    #settings;
+    #handler;
+    #places = new Set();
+    #summary = { done: 0, failed: 0, givenBack: 0, lost: 0, unknown: 0 };
+    #source;
+    /** Is set and replaced when a place becomes free, and at the shutdown. */
+    #changed = new Latch();
+    #hasStopped = false;
+    #refusal;
+    #jobsLeft;
+    #active = performance.now();
+    constructor(settings, handler) {
+        this.#settings = settings;
+        this.#handler = handler;
+        this.#jobsLeft = settings.maxJobs;
+        const clientId = `${hostname()
+            .replace(/[^!-~]/g, '?')
+            .slice(0, 64)}@${process.pid}@${randomUUID().slice(0, 8)}`;
+        this.#source = { ...settings, clientId, graceEnded: new Latch(), stop: (refusal) => this.#stop(refusal) };
+    }
+    async toEnd() {
+        const { shutdown } = this.#settings;
+        const stop = () => this.#stop();
+        if (shutdown?.aborted)
+            stop();
+        shutdown?.addEventListener('abort', stop);
+        try {
+            await this.#receiveAll();
+        }
+        finally {
+            shutdown?.removeEventListener('abort', stop);
+            stop();
+            await this.#drain();
+        }
+        if (this.#refusal)
+            throw this.#refusal;
+        return this.#summary;
+    }
+    #stop(refusal) {
+        this.#refusal ??= refusal;
+        this.#hasStopped = true;
+        this.#notify();
+    }
+    async #receiveAll() {
+        const { concurrency, untilIdle } = this.#settings;
+        // Only an answer ends an attempt: its repeat gets the jobs of an answer that was lost.
+        let attempt;
+        let wasEmpty = false;
+        while (!this.#hasStopped) {
+            const room = Math.min(concurrency - this.#places.size, this.#jobsLeft, limits.RECEIVE_MAX);
+            if (room === 0) {
+                if (this.#places.size === 0)
+                    return;
+                await this.#changed.wait();
+                continue;
+            }
+            const idleLeft = this.#places.size > 0 ? Infinity : this.#active + untilIdle - performance.now();
+            const wait = Math.max(0, Math.min(limits.POLL, idleLeft));
+            attempt ??= { id: randomUUID(), asked: performance.now() };
+            const delivered = await this.#receive(room, wait, attempt.id);
+            if (!delivered)
+                continue;
+            // One empty answer proves nothing: a node that stops ends its receives in this way.
+            if (delivered.length === 0 && idleLeft <= wait && wasEmpty)
+                return;
+            wasEmpty = delivered.length === 0 && idleLeft < Infinity;
+            this.#start(delivered, attempt.asked);
+            attempt = undefined;
+        }
+    }
+    /** Undefined: it must be repeated. */
+    async #receive(room, wait, attempt) {
+        const { nodes, group, topic, lease, clientId, log } = this.#source;
+        const { tags, sql } = this.#settings;
+        const request = { topic, max: room, lease: durationText(lease), wait: durationText(wait), attempt_id: attempt, tags, sql };
+        const options = { timeout: limits.REQUEST_MAX, wait, clientId, goesOn: () => !this.#hasStopped };
+        const answer = await nodes.call(route('groups', group, 'receive'), request, options);
+        if (!(answer instanceof ClientError))
+            return answer.messages;
+        if (answer.code === 'ILLEGAL_INVISIBLE_TIME' && lease < limits.OLDER_LEASE_MIN) {
+            this.#source = { ...this.#source, lease: limits.OLDER_LEASE_MIN };
+        }
+        else if (!answer.isTransient) {
+            throw answer;
+        }
+        log(`cannot receive from ${topic} yet: ${answer.message}`);
+        return undefined;
+    }
+    #start(delivered, asked) {
+        const last = new Map();
+        for (const each of delivered) {
+            const place = { lease: new Lease(this.#source, each, asked), hasTurn: new Latch(), isBlocked: false, hasEnded: new Latch() };
+            const before = last.get(each.message_group);
+            if (before)
+                before.follower = place;
+            else
+                place.hasTurn.set();
+            if (each.message_group)
+                last.set(each.message_group, place);
+            this.#places.add(place);
+            this.#jobsLeft--;
+            void this.#attend(place);
+        }
+    }
+    async #attend(place) {
+        const { job } = place.lease;
+        const { log, onOutcome } = this.#settings;
+        let kind = 'unknown';
+        try {
+            const outcome = await this.#finish(place);
+            kind = outcome.kind;
+            if (outcome.kind === 'lease_lost')
+                log(`job ${job.id} may run again: its lease is lost`);
+            if (outcome.kind === 'unknown')
+                log(`job ${job.id} may run again: ${outcome.error.message}`);
+            await onOutcome?.(job, outcome);
+        }
+        catch (error) {
+            log(`after job ${job.id}: ${String(error)}`);
+        }
+        finally {
+            if (place.follower) {
+                place.follower.isBlocked = kind !== 'done';
+                place.follower.hasTurn.set();
+            }
+            this.#summary[COUNTS[kind]]++;
+            this.#places.delete(place);
+            this.#active = performance.now();
+            this.#notify();
+        }
+    }
+    async #finish(place) {
+        const { lease } = place;
+        await lease.keepUntil(place.hasTurn);
+        if (place.isBlocked || this.#hasStopped || lease.job.isLeaseLost) {
+            this.#jobsLeft++;
+            return lease.giveBack();
+        }
+        void this.#handle(place);
+        await lease.keepUntil(place.hasEnded);
+        if (place.result instanceof Failure)
+            return lease.fail(place.result);
+        if (place.result)
+            return lease.acknowledge(place.result);
+        const outcome = await lease.giveBack();
+        lease.lose();
+        return outcome;
+    }
+    async #handle(place) {
+        const { job } = place.lease;
+        try {
+            place.result = this.#resultsOf(await this.#handler(job));
+        }
+        catch (error) {
+            place.result = error instanceof Failure ? error : Failure.retry(error instanceof Error ? error : inspect(error));
+            const details = error instanceof Failure ? error.reason : inspect(error);
+            this.#settings.log(`attempt ${job.attempt} of job ${job.id} has failed: ${details}`);
+        }
+        finally {
+            place.hasEnded.set();
+        }
+    }
+    /** Another value stops the worker: to drop it could lose a result, and to fail the job would repeat the work of every job. */
+    #resultsOf(returned) {
+        if (returned instanceof Failure)
+            throw returned;
+        const results = [returned ?? []].flat();
+        if (results.every((result) => result instanceof Message))
+            return results;
+        this.#stop(new ClientError('config', 'a handler must return nothing, a Message or an array of them'));
+        return Failure.giveBack();
+    }
+    async #drain() {
+        // Jobs that wait for their turn go back at once.
+        for (const place of this.#places)
+            place.hasTurn.set();
+        const ends = performance.now() + this.#settings.grace;
+        while (this.#places.size > 0 && performance.now() < ends)
+            await this.#changed.wait(ends - performance.now());
+        this.#source.graceEnded.set();
+        for (const place of this.#places)
+            place.hasEnded.set();
+        while (this.#places.size > 0)
+            await this.#changed.wait();
+    }
+    #notify() {
+        this.#changed.set();
+        this.#changed = new Latch();
+    }
+}

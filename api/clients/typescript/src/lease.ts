@@ -1,0 +1,162 @@
+// The lease of one job: extends it, and ends it. Its calls never overlap, because each extension replaces the receipt.
+
+import { durationText, milliseconds } from './duration.js';
+import { ClientError, Failure } from './errors.js';
+import type { Latch } from './latch.js';
+import * as limits from './limits.js';
+import type { Job, Message, Outcome } from './messages.js';
+import type { Nodes } from './nodes.js';
+import { type Delivered, jobOf, messageJson, Refusal, route, type Stored, sentOf } from './wire.js';
+
+/** The facts that the leases of one run of a worker share. */
+export interface Source {
+  readonly nodes: Nodes;
+  readonly group: string;
+  readonly topic: string;
+  readonly clientId: string;
+  readonly lease: number;
+  readonly graceEnded: Latch;
+  /** Shuts the worker down, and makes its run reject with the error. */
+  readonly stop: (refusal: ClientError) => void;
+  readonly log: (text: string) => void;
+}
+
+export class Lease {
+  readonly job: Job;
+  readonly #source: Source;
+  readonly #lost = new AbortController();
+  #receipt: string;
+  #due = 0;
+  #ends = 0;
+
+  /** The lease began between the time `asked` and now. */
+  constructor(source: Source, delivered: Delivered, asked: number) {
+    this.job = jobOf(delivered, this.#lost.signal);
+    this.#source = source;
+    this.#receipt = delivered.receipt;
+    this.#began(asked);
+  }
+
+  async keepUntil(latch: Latch): Promise<void> {
+    while (!(await latch.wait(this.job.isLeaseLost ? Infinity : this.#due - performance.now()))) {
+      if (!this.job.isLeaseLost) await this.#extend();
+    }
+  }
+
+  /** Stores the results in the same step. While their topic is full, the job waits with its lease, and uses no attempt. */
+  async acknowledge(results: readonly Message[]): Promise<Outcome> {
+    if (this.job.isLeaseLost) return this.lose();
+    const { nodes, group, topic, graceEnded, log } = this.#source;
+    const target = results[0]?.topic;
+    if (results.some((result) => result.topic !== target)) return this.fail(Failure.retry('the results of a job must have one topic'));
+    const messages = results.map(messageJson);
+    let isUnknown = false;
+    for (;;) {
+      const receipts = [this.#receipt];
+      const answer =
+        target === undefined
+          ? await this.#post<{ results: Stored[] }>(route('groups', group, 'acknowledge'), { topic, receipts }, nodes.timeout, true)
+          : await this.#post<{ results: Stored[] }>(
+              route('topics', target, 'send-batch'),
+              { messages, acknowledge: receipts },
+              nodes.timeout,
+              true,
+            );
+      if (!(answer instanceof ClientError)) return { kind: 'done', sent: target === undefined ? [] : answer.results.map(sentOf) };
+      answer.outcomeUnknown ||= isUnknown;
+      if (this.job.isLeaseLost || graceEnded.isSet || !answer.isTransient) return this.#giveUp(answer);
+      log(`job ${this.job.id} cannot be finished yet: ${answer.message}`);
+      // An extension proves that no try was stored. Without one, a last try finds out.
+      isUnknown = !(await this.#extend()) && answer.outcomeUnknown;
+    }
+  }
+
+  async #giveUp(error: ClientError): Promise<Outcome> {
+    const hitsAll = hitsEveryJob(error);
+    if (hitsAll)
+      this.#source.stop(
+        new ClientError(error.kind, `cannot finish job ${this.job.id}: ${error.message}`, error.outcomeUnknown, error.code),
+      );
+    if (error.outcomeUnknown) return { kind: 'unknown', error };
+    if (error.kind === 'lease_lost') return this.lose();
+    return hitsAll || error.isTransient ? this.giveBack() : this.fail(Failure.retry(`cannot store the results: ${error.message}`));
+  }
+
+  async fail(failure: Failure): Promise<Outcome> {
+    if (!failure.usesAttempt) return this.giveBack();
+    const plain = { delay: failure.after && durationText(Math.min(milliseconds(failure.after), limits.LEASE_MAX)) };
+    // The way through UTF-8 mends a character that was cut in two.
+    const reason = Buffer.from(failure.reason.slice(0, limits.REASON_CHARS_MAX)).toString();
+    const failed = { kind: 'failed', failure } as const;
+    const outcome = await this.#end({ ...(failure.isFinal ? { retry: false } : plain), reason }, failed);
+    // Older nodes know neither field.
+    return outcome.kind === 'unknown' && outcome.error.message.includes('unknown field') ? this.#end(plain, failed) : outcome;
+  }
+
+  /** Uses no attempt. */
+  giveBack(): Promise<Outcome> {
+    return this.#end({ postpone: true, delay: '0s' }, { kind: 'given_back' });
+  }
+
+  /** Tells the handler that the worker no longer has the job. */
+  lose(): Outcome {
+    this.#lost.abort(new ClientError('lease_lost', `the lease of job ${this.job.id} has ended`));
+    return { kind: 'lease_lost' };
+  }
+
+  async #end(fields: object, outcome: Outcome): Promise<Outcome> {
+    if (this.job.isLeaseLost) return this.lose();
+    const answer = await this.#change('give-back', fields, Math.min(this.#rest(), this.#source.nodes.timeout));
+    if (!(answer instanceof ClientError)) return outcome;
+    if (answer.kind !== 'lease_lost') return { kind: 'unknown', error: answer };
+    // After an unanswered try, the job may have been delivered again because of that try.
+    return answer.outcomeUnknown ? outcome : this.lose();
+  }
+
+  /** After a failure the valid receipt is not known, so the lease counts as lost. */
+  async #extend(): Promise<boolean> {
+    const asked = performance.now();
+    const answer = await this.#change<{ receipt: string }>('extend', { lease: durationText(this.#source.lease) }, this.#rest());
+    if (answer instanceof ClientError) {
+      this.#source.log(`the lease of job ${this.job.id} cannot be extended: ${answer.message}`);
+      this.lose();
+      return false;
+    }
+    this.#receipt = answer.receipt;
+    this.#began(asked);
+    return true;
+  }
+
+  #began(asked: number): void {
+    this.#due = asked + this.#source.lease / 3;
+    this.#ends = performance.now() + this.#source.lease;
+  }
+
+  #rest(): number {
+    return Math.max(this.#ends - performance.now(), limits.LEASE_CALL_MIN);
+  }
+
+  #change<T extends object>(verb: string, fields: object, timeout: number): Promise<T | ClientError> {
+    const { group, topic } = this.#source;
+    return this.#post<T>(route('groups', group, verb), { topic, receipt: this.#receipt, ...fields }, timeout, false);
+  }
+
+  /** Repeats stop soon after the grace, and with `untilDue` when the next extension is due. */
+  #post<T extends object>(path: string, request: object, timeout: number, untilDue: boolean): Promise<T | ClientError> {
+    const { nodes, clientId, graceEnded } = this.#source;
+    const began = performance.now();
+    const goesOn = (): boolean => {
+      if (untilDue && !this.job.isLeaseLost && performance.now() >= this.#due) return false;
+      return !graceEnded.isSet || performance.now() < began + limits.LEASE_CALL_MIN;
+    };
+    return nodes.call<T>(path, request, { timeout, clientId, goesOn });
+  }
+}
+
+/** Whether the setup is wrong, and not one result. To fail each job for that would turn the whole queue into dead letters. */
+function hitsEveryJob(error: ClientError): boolean {
+  if (['config', 'not_found', 'denied', 'unsupported'].includes(error.kind)) return true;
+  if (error.code === 'ILLEGAL_TOPIC' || error.code === 'MESSAGE_PROPERTY_CONFLICT_WITH_TYPE') return true;
+  const sentence = error instanceof Refusal ? error.sentence : undefined;
+  return sentence === 'topics_apart' || sentence === 'needs_level' || error.message.includes('is a copy of another');
+}

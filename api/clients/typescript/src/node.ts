@@ -1,0 +1,154 @@
+// One node: its connections, and one request that notices when the node falls silent.
+
+import http from 'node:http';
+import https from 'node:https';
+import { isIP } from 'node:net';
+import { checkServerIdentity, type SecureContext, TLSSocket } from 'node:tls';
+
+import { ClientError } from './errors.js';
+import { Latch } from './latch.js';
+import * as limits from './limits.js';
+
+export interface Tls {
+  context: SecureContext;
+  serverName: string | undefined;
+}
+
+export interface Answer {
+  status: number;
+  content: string;
+}
+
+/** A request without an answer. */
+export interface Miss {
+  cause: 'silent' | 'late' | 'closed' | 'distrusted' | 'unreachable';
+  text: string;
+  /** False if the node cannot have got the request. */
+  wasSent: boolean;
+}
+
+/** Is called while a request waits. A result ends the request. */
+export type Watch = () => Promise<Omit<Miss, 'wasSent'> | undefined>;
+
+export const SILENT = { cause: 'silent', text: 'the node is silent' } as const;
+
+export class Node {
+  readonly #target: URL;
+  readonly #agent: http.Agent;
+  #heard = -Infinity;
+  #missed = -Infinity;
+  #probe: Promise<boolean> | undefined;
+
+  constructor(
+    readonly url: string,
+    tls: Tls | undefined,
+  ) {
+    const target = URL.canParse(url) ? new URL(url) : undefined;
+    if (target?.username || target?.password)
+      throw new ClientError('config', 'a URL cannot have a user: give an access key and a secret key');
+    if (!target || !['http:', 'https:'].includes(target.protocol) || target.search || target.hash) {
+      throw new ClientError('config', `'${url}' is not the URL of a node, such as http://127.0.0.1:8082`);
+    }
+    if (tls && target.protocol === 'http:')
+      throw new ClientError('config', `${url} has no TLS, but other settings ask for it: write https://`);
+    this.#target = target;
+    const pool = { keepAlive: true, timeout: limits.IDLE_MAX, maxFreeSockets: limits.IDLE_CONNECTIONS_MAX };
+    const name = tls?.serverName;
+    const named: https.AgentOptions =
+      name === undefined
+        ? {}
+        : {
+            servername: isIP(name) ? '' : name,
+            checkServerIdentity: (_, certificate) => checkServerIdentity(name, certificate),
+          };
+    this.#agent = tls ? new https.Agent({ ...pool, ...named, secureContext: tls.context }) : new http.Agent(pool);
+  }
+
+  get avoidedUntil(): number {
+    return this.#missed + limits.AVOID;
+  }
+
+  /** `patience` is the time for opening a connection. */
+  async request(
+    path: string,
+    body: string | undefined,
+    headers: Record<string, string>,
+    patience: number,
+    watch: Watch,
+  ): Promise<Answer | Miss> {
+    const began = performance.now();
+    const ended = new Latch();
+    const state: { isOpen: boolean; result?: Answer | Miss } = { isOpen: false };
+    const end = (result: Answer | Miss): void => {
+      state.result ??= result;
+      ended.set();
+    };
+    const request = (this.#target.protocol === 'https:' ? https : http).request(this.#target, {
+      path: this.#target.pathname.replace(/\/+$/, '') + path,
+      method: body === undefined ? 'GET' : 'POST',
+      headers,
+      agent: this.#agent,
+    });
+    const fail = (error: NodeJS.ErrnoException): void => {
+      const isDistrusted = request.socket instanceof TLSSocket && Boolean(request.socket.authorizationError);
+      const isClosed = state.isOpen || error.code === 'ECONNRESET';
+      const mayWantTls = error.code === 'ECONNRESET' && this.#target.protocol === 'http:';
+      end({
+        cause: isDistrusted ? 'distrusted' : isClosed ? 'closed' : 'unreachable',
+        text: mayWantTls
+          ? 'the connection was closed: the node has stopped, or accepts only https://'
+          : error.message || String(error.code),
+        wasSent: state.isOpen,
+      });
+    };
+    request.on('error', fail);
+    request.once('socket', (socket) => {
+      if (request.reusedSocket) state.isOpen = true;
+      else socket.once(socket instanceof TLSSocket ? 'secureConnect' : 'connect', () => (state.isOpen = true));
+    });
+    request.once('response', (response) => {
+      const pieces: Buffer[] = [];
+      response.on('error', fail);
+      response.on('data', (piece: Buffer) => pieces.push(piece));
+      response.once('end', () => end({ status: response.statusCode ?? 0, content: Buffer.concat(pieces).toString() }));
+    });
+    request.end(body);
+
+    while (!state.result) {
+      if (await ended.wait(limits.QUIET)) continue;
+      // Timers run before sockets. After a handler has blocked the event loop, the answer may be there already.
+      await new Promise(setImmediate);
+      if (state.result) break;
+      if (state.isOpen) void watch().then((miss) => miss && end({ ...miss, wasSent: true }));
+      else if (performance.now() - began >= patience) end({ ...SILENT, wasSent: false });
+    }
+    if ('status' in state.result) {
+      this.#heard = performance.now();
+      this.#missed = -Infinity;
+    } else {
+      request.destroy();
+      // The other connections to this node have mostly met the same fate.
+      this.close();
+      if (state.result.cause === 'silent') this.#missed = performance.now();
+    }
+    return state.result;
+  }
+
+  /** Whether the node shows that it lives. Requests that wait at the same time share one probe. */
+  async lives(patience: number): Promise<boolean> {
+    const asked = performance.now();
+    if (this.#heard > asked - limits.QUIET) return true;
+    this.#probe ??= this.request('/livez', undefined, {}, patience, async () =>
+      performance.now() - asked >= patience ? SILENT : undefined,
+    )
+      // A node at its limit of connections closes new ones, and still answers the waiting requests.
+      .then((result) => 'status' in result || result.cause === 'closed')
+      .finally(() => (this.#probe = undefined));
+    return this.#probe;
+  }
+
+  /** Closes the idle connections. */
+  close(): void {
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
+  }
+}

@@ -1,0 +1,126 @@
+// Repeats a call at one node after the other. Every call of this package is safe to repeat: its ids are in its body.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { ClientError } from './errors.js';
+import * as limits from './limits.js';
+import { type Answer, type Node, SILENT, type Watch } from './node.js';
+import { type Entry, type ErrorDetails, Refusal } from './wire.js';
+
+export interface CallOptions {
+  /** Ends the call at once. */
+  timeout?: number;
+  /** The time that the node may take by design. */
+  wait?: number;
+  clientId?: string;
+  /** Ends the call between two tries. */
+  goesOn?: () => boolean;
+}
+
+/** The nodes of a cluster. Calls stay with one node until it fails. */
+export class Nodes {
+  readonly #nodes: readonly Node[];
+  readonly #headers: Record<string, string>;
+  #current: Node;
+
+  constructor(
+    nodes: readonly Node[],
+    headers: Record<string, string>,
+    readonly timeout: number,
+  ) {
+    if (!nodes[0]) throw new ClientError('config', 'the list of nodes is empty');
+    this.#nodes = nodes;
+    this.#headers = headers;
+    this.#current = nodes[0];
+  }
+
+  /** The answer, or the last error. */
+  async call<T extends object>(path: string, request: object, options: CallOptions = {}): Promise<T | ClientError> {
+    const { timeout = this.timeout, wait = 0, clientId, goesOn = () => true } = options;
+    const body = JSON.stringify(request);
+    const headers = clientId ? { ...this.#headers, 'x-mq-client-id': clientId } : this.#headers;
+    const deadline = performance.now() + wait + timeout;
+    const tried = new Set<Node>();
+    const distrusted = new Set<Node>();
+    let patience = limits.PATIENCE;
+    let pause = limits.PAUSE_MIN;
+    let isUnknown = false;
+    // The entries of a batch that a try has stored, by their place. A later refusal does not undo them.
+    const stored = new Map<number, Entry>();
+    let answered: ClientError | undefined;
+    for (;;) {
+      const node = this.#current;
+      tried.add(node);
+      const toOpen = Math.min(patience, deadline - performance.now());
+      const result = await node.request(`/api/v1${path}`, body, headers, toOpen, this.#watch(node, wait, patience, deadline));
+      let error: ClientError;
+      if ('status' in result) {
+        const read = readAnswer<T>(node, result);
+        if (!(read instanceof ClientError)) return read;
+        error = answered = read;
+        if (read instanceof Refusal) {
+          read.hasUnknownTry = isUnknown;
+          isUnknown ||= read.results.some((entry) => 'error' in entry && new Refusal(entry.error).outcomeUnknown);
+          read.results = read.results.map((entry, place) => stored.get(place) ?? entry);
+          for (const [place, entry] of read.results.entries()) if (!('error' in entry)) stored.set(place, entry);
+        }
+        isUnknown ||= read.outcomeUnknown;
+      } else {
+        if (result.cause === 'silent') patience *= 2;
+        if (result.cause === 'distrusted') distrusted.add(node);
+        isUnknown ||= result.wasSent;
+        // "The backlog is full" helps more than "the last node is down".
+        error =
+          answered ?? new ClientError(distrusted.size === this.#nodes.length ? 'config' : 'unavailable', `${node.url}: ${result.text}`);
+        if (error instanceof Refusal) error.hasUnknownTry ||= result.wasSent;
+      }
+      error.outcomeUnknown = isUnknown || stored.size > 0;
+      if (!error.isTransient) return error;
+      if (tried.has(this.#leave(node))) {
+        await sleep(Math.max(0, Math.min((pause * (1 + Math.random())) / 2, deadline - performance.now())));
+        pause = Math.min(2 * pause, limits.PAUSE_MAX);
+      }
+      if (performance.now() + limits.PAUSE_MIN >= deadline || !goesOn()) return error;
+    }
+  }
+
+  close(): void {
+    for (const node of this.#nodes) node.close();
+  }
+
+  #watch(node: Node, wait: number, patience: number, deadline: number): Watch {
+    const began = performance.now();
+    return async () => {
+      const now = performance.now();
+      if (now >= deadline || now - began > wait + limits.REQUEST_MAX + patience) return { cause: 'late', text: 'no answer in time' };
+      const isDoubted = this.#nodes.length > 1 && now - began >= wait + limits.QUIET / 2;
+      return isDoubted && !(await node.lives(patience)) ? SILENT : undefined;
+    };
+  }
+
+  /** Chooses the next node, unless another call has done that. */
+  #leave(failed: Node): Node {
+    if (this.#current === failed) {
+      const after = this.#nodes.indexOf(failed) + 1;
+      const now = performance.now();
+      const free = (node: Node): number => Math.max(node.avoidedUntil, now);
+      const inTurn = [...this.#nodes.slice(after), ...this.#nodes.slice(0, after)];
+      this.#current = inTurn.reduce((best, node) => (free(node) < free(best) ? node : best));
+    }
+    return this.#current;
+  }
+}
+
+function readAnswer<T>(node: Node, { status, content }: Answer): T | ClientError {
+  let answer: (T & { error?: ErrorDetails; results?: Entry[] }) | undefined;
+  try {
+    answer = JSON.parse(content);
+  } catch {
+    // A proxy has answered, or another program.
+  }
+  if (status === 200 && answer && typeof answer === 'object') return answer;
+  if (typeof answer?.error?.code === 'string') return new Refusal(answer.error, answer.results);
+  const kind = status >= 500 || [408, 429].includes(status) ? 'unavailable' : [413, 431].includes(status) ? 'invalid' : 'config';
+  const text = `${node.url} answers with status ${status}, and not as LedgerMQ's API: ${content.slice(0, 200).trim()}`;
+  return new ClientError(kind, text, status >= 500);
+}

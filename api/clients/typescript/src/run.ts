@@ -1,0 +1,216 @@
+// One run of a worker. A loop receives, and each job has a task that attends to its lease.
+
+import { randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
+import { inspect } from 'node:util';
+
+import { durationText } from './duration.js';
+import { ClientError, Failure } from './errors.js';
+import { Latch } from './latch.js';
+import { Lease, type Source } from './lease.js';
+import * as limits from './limits.js';
+import { Message, type Outcome } from './messages.js';
+import { type Delivered, route } from './wire.js';
+import type { Handler, Summary, WorkerOptions } from './worker.js';
+
+export interface Settings
+  extends Pick<WorkerOptions, 'tags' | 'sql' | 'shutdown' | 'onOutcome'>,
+    Omit<Source, 'clientId' | 'graceEnded' | 'stop'> {
+  concurrency: number;
+  maxJobs: number;
+  grace: number;
+  untilIdle: number;
+}
+
+/** A leased job. */
+interface Place {
+  readonly lease: Lease;
+  /** The next job of its message group in the same receive. */
+  follower?: Place;
+  readonly hasTurn: Latch;
+  isBlocked: boolean;
+  readonly hasEnded: Latch;
+  /** Missing until the handler has ended. */
+  result?: readonly Message[] | Failure;
+}
+
+const COUNTS = { done: 'done', failed: 'failed', given_back: 'givenBack', lease_lost: 'lost', unknown: 'unknown' } as const;
+
+export class Run {
+  readonly #settings: Settings;
+  readonly #handler: Handler;
+  readonly #places = new Set<Place>();
+  readonly #summary: Summary = { done: 0, failed: 0, givenBack: 0, lost: 0, unknown: 0 };
+  #source: Source;
+  /** Is set and replaced when a place becomes free, and at the shutdown. */
+  #changed = new Latch();
+  #hasStopped = false;
+  #refusal: ClientError | undefined;
+  #jobsLeft: number;
+  #active = performance.now();
+
+  constructor(settings: Settings, handler: Handler) {
+    this.#settings = settings;
+    this.#handler = handler;
+    this.#jobsLeft = settings.maxJobs;
+    const clientId = `${hostname()
+      .replace(/[^!-~]/g, '?')
+      .slice(0, 64)}@${process.pid}@${randomUUID().slice(0, 8)}`;
+    this.#source = { ...settings, clientId, graceEnded: new Latch(), stop: (refusal) => this.#stop(refusal) };
+  }
+
+  async toEnd(): Promise<Summary> {
+    const { shutdown } = this.#settings;
+    const stop = (): void => this.#stop();
+    if (shutdown?.aborted) stop();
+    shutdown?.addEventListener('abort', stop);
+    try {
+      await this.#receiveAll();
+    } finally {
+      shutdown?.removeEventListener('abort', stop);
+      stop();
+      await this.#drain();
+    }
+    if (this.#refusal) throw this.#refusal;
+    return this.#summary;
+  }
+
+  #stop(refusal?: ClientError): void {
+    this.#refusal ??= refusal;
+    this.#hasStopped = true;
+    this.#notify();
+  }
+
+  async #receiveAll(): Promise<void> {
+    const { concurrency, untilIdle } = this.#settings;
+    // Only an answer ends an attempt: its repeat gets the jobs of an answer that was lost.
+    let attempt: { id: string; asked: number } | undefined;
+    let wasEmpty = false;
+    while (!this.#hasStopped) {
+      const room = Math.min(concurrency - this.#places.size, this.#jobsLeft, limits.RECEIVE_MAX);
+      if (room === 0) {
+        if (this.#places.size === 0) return;
+        await this.#changed.wait();
+        continue;
+      }
+      const idleLeft = this.#places.size > 0 ? Infinity : this.#active + untilIdle - performance.now();
+      const wait = Math.max(0, Math.min(limits.POLL, idleLeft));
+      attempt ??= { id: randomUUID(), asked: performance.now() };
+      const delivered = await this.#receive(room, wait, attempt.id);
+      if (!delivered) continue;
+      // One empty answer proves nothing: a node that stops ends its receives in this way.
+      if (delivered.length === 0 && idleLeft <= wait && wasEmpty) return;
+      wasEmpty = delivered.length === 0 && idleLeft < Infinity;
+      this.#start(delivered, attempt.asked);
+      attempt = undefined;
+    }
+  }
+
+  /** Undefined: it must be repeated. */
+  async #receive(room: number, wait: number, attempt: string): Promise<Delivered[] | undefined> {
+    const { nodes, group, topic, lease, clientId, log } = this.#source;
+    const { tags, sql } = this.#settings;
+    const request = { topic, max: room, lease: durationText(lease), wait: durationText(wait), attempt_id: attempt, tags, sql };
+    const options = { timeout: limits.REQUEST_MAX, wait, clientId, goesOn: () => !this.#hasStopped };
+    const answer = await nodes.call<{ messages: Delivered[] }>(route('groups', group, 'receive'), request, options);
+    if (!(answer instanceof ClientError)) return answer.messages;
+    if (answer.code === 'ILLEGAL_INVISIBLE_TIME' && lease < limits.OLDER_LEASE_MIN) {
+      this.#source = { ...this.#source, lease: limits.OLDER_LEASE_MIN };
+    } else if (!answer.isTransient) {
+      throw answer;
+    }
+    log(`cannot receive from ${topic} yet: ${answer.message}`);
+    return undefined;
+  }
+
+  #start(delivered: readonly Delivered[], asked: number): void {
+    const last = new Map<string | undefined, Place>();
+    for (const each of delivered) {
+      const place: Place = { lease: new Lease(this.#source, each, asked), hasTurn: new Latch(), isBlocked: false, hasEnded: new Latch() };
+      const before = last.get(each.message_group);
+      if (before) before.follower = place;
+      else place.hasTurn.set();
+      if (each.message_group) last.set(each.message_group, place);
+      this.#places.add(place);
+      this.#jobsLeft--;
+      void this.#attend(place);
+    }
+  }
+
+  async #attend(place: Place): Promise<void> {
+    const { job } = place.lease;
+    const { log, onOutcome } = this.#settings;
+    let kind: Outcome['kind'] = 'unknown';
+    try {
+      const outcome = await this.#finish(place);
+      kind = outcome.kind;
+      if (outcome.kind === 'lease_lost') log(`job ${job.id} may run again: its lease is lost`);
+      if (outcome.kind === 'unknown') log(`job ${job.id} may run again: ${outcome.error.message}`);
+      await onOutcome?.(job, outcome);
+    } catch (error) {
+      log(`after job ${job.id}: ${String(error)}`);
+    } finally {
+      if (place.follower) {
+        place.follower.isBlocked = kind !== 'done';
+        place.follower.hasTurn.set();
+      }
+      this.#summary[COUNTS[kind]]++;
+      this.#places.delete(place);
+      this.#active = performance.now();
+      this.#notify();
+    }
+  }
+
+  async #finish(place: Place): Promise<Outcome> {
+    const { lease } = place;
+    await lease.keepUntil(place.hasTurn);
+    if (place.isBlocked || this.#hasStopped || lease.job.isLeaseLost) {
+      this.#jobsLeft++;
+      return lease.giveBack();
+    }
+    void this.#handle(place);
+    await lease.keepUntil(place.hasEnded);
+    if (place.result instanceof Failure) return lease.fail(place.result);
+    if (place.result) return lease.acknowledge(place.result);
+    const outcome = await lease.giveBack();
+    lease.lose();
+    return outcome;
+  }
+
+  async #handle(place: Place): Promise<void> {
+    const { job } = place.lease;
+    try {
+      place.result = this.#resultsOf(await this.#handler(job));
+    } catch (error) {
+      place.result = error instanceof Failure ? error : Failure.retry(error instanceof Error ? error : inspect(error));
+      const details = error instanceof Failure ? error.reason : inspect(error);
+      this.#settings.log(`attempt ${job.attempt} of job ${job.id} has failed: ${details}`);
+    } finally {
+      place.hasEnded.set();
+    }
+  }
+
+  /** Another value stops the worker: to drop it could lose a result, and to fail the job would repeat the work of every job. */
+  #resultsOf(returned: unknown): readonly Message[] | Failure {
+    if (returned instanceof Failure) throw returned;
+    const results: unknown[] = [returned ?? []].flat();
+    if (results.every((result) => result instanceof Message)) return results;
+    this.#stop(new ClientError('config', 'a handler must return nothing, a Message or an array of them'));
+    return Failure.giveBack();
+  }
+
+  async #drain(): Promise<void> {
+    // Jobs that wait for their turn go back at once.
+    for (const place of this.#places) place.hasTurn.set();
+    const ends = performance.now() + this.#settings.grace;
+    while (this.#places.size > 0 && performance.now() < ends) await this.#changed.wait(ends - performance.now());
+    this.#source.graceEnded.set();
+    for (const place of this.#places) place.hasEnded.set();
+    while (this.#places.size > 0) await this.#changed.wait();
+  }
+
+  #notify(): void {
+    this.#changed.set();
+    this.#changed = new Latch();
+  }
+}

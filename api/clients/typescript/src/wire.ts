@@ -1,0 +1,117 @@
+// The JSON of the HTTP API.
+
+import { durationText, milliseconds } from './duration.js';
+import { ClientError, type ErrorKind } from './errors.js';
+import { type Job, type Message, type Sent, unixMs } from './messages.js';
+
+export interface ErrorDetails {
+  code: string;
+  reason?: string;
+  message: string;
+  localized?: { code: string };
+}
+
+export interface Stored {
+  message_id: string;
+  queue: number;
+  offset: number | null;
+  repeat?: boolean;
+}
+
+export type Entry = Stored | { error: ErrorDetails };
+
+export interface Delivered {
+  message_id: string;
+  receipt: string;
+  attempt: number;
+  topic: string;
+  queue: number;
+  offset: number;
+  stored_unix_ms: number;
+  tag?: string;
+  message_group?: string;
+  keys: string[];
+  properties: Record<string, string>;
+  body?: string;
+  body_base64?: string;
+  compressed?: boolean;
+}
+
+export type MessageJson = { body_base64: string } & Record<string, unknown>;
+
+const KINDS: Record<string, ErrorKind> = {
+  INVALID_RECEIPT_HANDLE: 'lease_lost',
+  UNAUTHENTICATED: 'denied',
+  PERMISSION_DENIED: 'denied',
+  NOT_FOUND: 'not_found',
+  RESOURCE_EXHAUSTED: 'busy',
+  UNAVAILABLE: 'unavailable',
+  DEADLINE_EXCEEDED: 'unavailable',
+  UNIMPLEMENTED: 'unsupported',
+  INTERNAL: 'broker',
+};
+
+/** An error that a node has answered. */
+export class Refusal extends ClientError {
+  readonly sentence: string | undefined;
+  /** Whether another try of the call may have done what `results` deny. */
+  hasUnknownTry = false;
+
+  constructor(
+    details: ErrorDetails,
+    public results: readonly Entry[] = [],
+  ) {
+    const code = details.reason ?? details.code;
+    super(KINDS[code] ?? KINDS[details.code] ?? 'invalid', details.message, ['DEADLINE_EXCEEDED', 'INTERNAL'].includes(details.code), code);
+    this.sentence = details.localized?.code;
+  }
+}
+
+export function route(kind: 'topics' | 'groups', name: string, verb: string): string {
+  return `/${kind}/${encodeURIComponent(name)}/${verb}`;
+}
+
+export function messageJson({ id, body, options }: Message): MessageJson {
+  return {
+    body_base64: Buffer.from(body).toString('base64'),
+    message_id: id,
+    tag: options.tag,
+    keys: options.keys,
+    properties: options.properties,
+    message_group: options.messageGroup,
+    priority: options.priority,
+    lite_topic: options.liteTopic,
+    timer_key: options.timerKey,
+    delay: options.delay && durationText(milliseconds(options.delay)),
+    at: options.deliverAt && String(unixMs(options.deliverAt)),
+  };
+}
+
+export function sentOf(stored: Stored): Sent {
+  return { id: stored.message_id, queue: stored.queue, offset: stored.offset, isRepeat: stored.repeat ?? false };
+}
+
+export function jobOf(delivered: Delivered, leaseLost: AbortSignal): Job {
+  const body = delivered.body === undefined ? Buffer.from(delivered.body_base64 ?? '', 'base64') : Buffer.from(delivered.body);
+  return {
+    id: delivered.message_id,
+    topic: delivered.topic,
+    body,
+    get text() {
+      return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(body);
+    },
+    attempt: delivered.attempt,
+    tag: delivered.tag,
+    keys: delivered.keys,
+    properties: delivered.properties,
+    messageGroup: delivered.message_group,
+    queue: delivered.queue,
+    offset: delivered.offset,
+    storedAt: new Date(delivered.stored_unix_ms),
+    isCompressed: delivered.compressed ?? false,
+    leaseLost,
+    get isLeaseLost() {
+      return leaseLost.aborted;
+    },
+  };
+}
