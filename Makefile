@@ -128,6 +128,12 @@ interop-ecosystem: build interop-checks ## Test other people's clients and frame
 interop-differential: build ## Compare the answers to requests of RocketMQ 4 with those of Apache RocketMQ (ARGS="--seed 2")
 	@python3 -B interop/differential/compare.py --binary $(LEDGERMQ) $(ARGS)
 
+interop-workers: build ## Test the workers for Rust, Python, TypeScript and the shell, while leaders and workers are killed (ARGS="--worker python")
+	@python3 -B interop/workers/run.py --binary $(LEDGERMQ) $(ARGS)
+
+interop-generated: build ## Generate clients for Go and Python from the OpenAPI file, and run them
+	@python3 -B interop/generated/run.py --binary $(LEDGERMQ) $(ARGS)
+
 interop-tools: ## Only download and build the official clients
 	@python3 -B interop/run.py --prepare-only $(ARGS)
 
@@ -174,7 +180,7 @@ console: ## Build the console's files from api/console/src (needs Node.js; build
 	@scripts/install/console-tools.sh
 	@cd api/console && npm run --silent check && npm run --silent build
 
-package: install ## Create an optimized binary for this processor in dist/, as a tarball and a Debian package
+package: install ## Create an optimized binary for this processor in dist/, as a tarball and a Debian package, and the client packages
 	@binary=$$(scripts/release/build.sh --untrained); scripts/release/release.sh --binary "$$binary" $(ARGS)
 
 # On x86_64 a release also has a cross-compiled binary for arm64, which must pass scripts/check/arm64.sh. `ARM64=` leaves it out.

@@ -50,6 +50,7 @@ EVERY_COMMIT = [
     tools("clients4", "python3 -B interop/rocketmq4.py --quick --prepare-only", 1),
     tools("machines", "python3 -B interop/machines/measure.py --prepare-only", 1),
     tools("readme", "python3 -B scripts/check/readme.py --prepare-only", 1),
+    tools("workers", "python3 -B interop/workers/run.py --prepare-only", 1),
     # Cargo lets one command compile at a time. The simulation goes first, so that it runs while Clippy has the build directory.
     compute("simulation", "make --no-print-directory proof-simulation", 20),
     compute("lint", "scripts/check/lint.sh", 15),
@@ -62,6 +63,7 @@ EVERY_COMMIT = [
     isolated("clients", script("interop/run.py", "--quick"), 6, "clients-tools", after=("console",)),
     isolated("released", f"scripts/check/released.sh {BROKER}", 5, "released-tools"),
     isolated("readme", script("scripts/check/readme.py"), 2, "readme-tools"),
+    isolated("workers", script("interop/workers/run.py"), 2, "workers-tools"),
     isolated("machines", script("interop/machines/measure.py", "--rounds 1"), 2, "machines-tools"),
     isolated("clients4", script("interop/rocketmq4.py", "--quick"), 1, "clients4-tools"),
 ]
@@ -72,6 +74,10 @@ BEFORE_RELEASE = [
     online("image", f"scripts/check/image.sh --binary {BROKER}", 5, "deploy/docker/", "scripts/release/image.sh"),
     online("package", f"scripts/check/release.sh {BROKER}", 6, "scripts/release/", "scripts/check/release.sh"),
     online("fixtures", script("scripts/check/fixtures.py"), 2, "docs/testing.md", "scripts/check/fixtures.py"),
+    online("from-git", "python3 -B interop/workers/from_git.py", 2, "package.json", "api/clients/python/pyproject.toml",
+           "api/clients/typescript/package.json", "interop/workers/from_git.py"),
+    online("generated", script("interop/generated/run.py"), 3, "api/web/src/api/openapi", "api/web/src/api/queue/openapi.rs",
+           "api/web/src/api/calls.rs", "proto/proto/ledgermq/", "interop/generated/"),
     online("backup", script("scripts/check/backup.py", '--tools "$CARGO_TARGET_DIR/backup-tools"'), 10, "api/objects/",
            "scripts/check/backup.py"),
     online("observability", script("scripts/check/observability.py"), 7, "deploy/prometheus/", "deploy/grafana/", "api/web/src/metrics/"),

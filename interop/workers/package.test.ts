@@ -1,0 +1,160 @@
+// Tests the installed package for TypeScript with the cluster of run.py. test_package.py has the same cases.
+
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer } from 'node:net';
+import { test } from 'node:test';
+import { Client, ClientError, Failure, type Job, Message, type Outcome } from 'ledgermq';
+
+const GROUP = 'typescript-package';
+const URLS = String(process.env.LEDGERMQ_URL).split(',');
+const USER = { accessKey: process.env.LEDGERMQ_ACCESS_KEY, secretKey: process.env.LEDGERMQ_SECRET_KEY, tlsCa: process.env.LEDGERMQ_TLS_CA };
+const NOTHING = { done: 0, failed: 0, givenBack: 0, lost: 0, unknown: 0 };
+const client = Client.fromEnv({ timeout: '2m' });
+
+/** Leads to a node. Once it is silent, requests still arrive, and answers do not. */
+async function openRelay(): Promise<{ url: string; isSilent: boolean }> {
+  const server = createServer((near) => {
+    const far = connect(Number(new URL(URLS[0]).port), '127.0.0.1');
+    near.pipe(far, { end: false });
+    far.on('data', (data) => relay.isSilent || near.write(data));
+    for (const socket of [near, far]) socket.unref().on('error', () => socket.destroy());
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const relay = { url: `https://127.0.0.1:${(server.unref().address() as AddressInfo).port}`, isSilent: false };
+  return relay;
+}
+
+async function drain(topic: string): Promise<Job[]> {
+  const jobs: Job[] = [];
+  await client.worker(GROUP, topic, { untilIdle: '0s' }).run((job) => void jobs.push(job));
+  return jobs;
+}
+
+test('a message arrives unchanged and once', async () => {
+  const body = Buffer.from(Uint8Array.from({ length: 1 << 20 }, (_, place) => place));
+  const message = new Message('typescript-whole', body, { tag: 't', keys: ['k'], properties: { größe: '1' }, messageGroup: 'g' });
+  assert.deepEqual([(await client.send(message)).isRepeat, (await client.send(message)).isRepeat], [false, true]);
+  const [job, ...more] = await drain('typescript-whole');
+  assert.deepEqual([job.id, job.tag, job.keys, job.properties, job.messageGroup, more], [message.id, 't', ['k'], { größe: '1' }, 'g', []]);
+  assert.ok(body.equals(job.body));
+});
+
+test('an invalid message fails alone', async () => {
+  const messages = Array.from({ length: 300 }, (_, number) => new Message('typescript-many', number === 7 ? '' : `${number}`));
+  const results = await client.sendAll(messages);
+  assert.deepEqual(results.flatMap((each, place) => (each instanceof ClientError ? [place, each.kind] : [])), [7, 'invalid']);
+  assert.equal(new Set(results.flatMap((each) => (each instanceof ClientError ? [] : `${each.queue}/${each.offset}`))).size, 299);
+});
+
+test('more sends than connections all arrive', async () => {
+  const sent = await Promise.all(Array.from({ length: 100 }, () => client.send(new Message('typescript-crowd', 'x'))));
+  assert.equal(new Set(sent.map((each) => `${each.queue}/${each.offset}`)).size, 100);
+});
+
+test('sends for a full topic end after one timeout', async () => {
+  const messages = Array.from({ length: 300 }, () => new Message('typescript-tight', 'x'));
+  const errors = (await new Client(URLS, { ...USER, timeout: '2s' }).sendAll(messages)) as ClientError[];
+  assert.ok(errors[255].isTransient);
+  assert.deepEqual(new Set(errors.slice(256).map((each) => `${each.kind} ${each.outcomeUnknown}`)), new Set(['earlier_failed false']));
+});
+
+test('timers are replaced, cancelled and moved', async () => {
+  const topic = 'typescript-timers';
+  for (const [body, timerKey] of [['old', 'a'], ['new', 'a'], ['paid', 'b']]) {
+    assert.equal((await client.send(new Message(topic, body, { delay: '1h', timerKey }))).offset, null);
+  }
+  assert.deepEqual([await client.cancelTimer(topic, 'b'), await client.cancelTimer(topic, 'b')], [true, false]);
+  assert.deepEqual(await drain(topic), []);
+  assert.ok(await client.moveTimer(topic, 'a', new Date(Date.now() + 1_000)));
+  const texts: string[] = [];
+  await client.worker(GROUP, topic, { maxJobs: 1 }).run((job) => void texts.push(job.text));
+  assert.deepEqual(texts, ['new']);
+  await assert.rejects(client.cancelTimer('typescript-missing', 'a'), { kind: 'not_found', outcomeUnknown: false });
+});
+
+test('errors say whether the outcome is unknown', async () => {
+  const message = new Message('typescript-errors', 'x');
+  const relay = await openRelay();
+  const closed = new Client(process.env.CLOSED_URL, { ...USER, timeout: '500ms' });
+  await assert.rejects(closed.send(message), { kind: 'unavailable', outcomeUnknown: false });
+  await assert.rejects(new Client(URLS).send(message), { kind: 'config', outcomeUnknown: false });
+  const stranger = new Client(URLS, { ...USER, secretKey: 'not the right secret' });
+  await assert.rejects(stranger.worker(GROUP, 'typescript-errors').run(console.log), { kind: 'denied', outcomeUnknown: false });
+  const hasty = new Client(relay.url, { ...USER, timeout: '2s' });
+  while ((await hasty.sendAll([message]))[0] instanceof ClientError);
+  relay.isSilent = true;
+  await assert.rejects(hasty.send(message), { kind: 'unavailable', outcomeUnknown: true });
+});
+
+test('a step whose answer is lost is stored once', async () => {
+  const relay = await openRelay();
+  await client.send(new Message('typescript-lost', 'x'));
+  const summary = await new Client([relay.url, ...URLS], USER).worker(GROUP, 'typescript-lost', { lease: '2m', maxJobs: 1 }).run(() => {
+    relay.isSilent = true;
+    return ['a', 'b'].map((name) => new Message('typescript-lost-results', name));
+  });
+  assert.deepEqual(summary, { ...NOTHING, done: 1 });
+  assert.deepEqual((await drain('typescript-lost-results')).map((job) => job.text).sort(), ['a', 'b']);
+});
+
+test('a worker leases only what it can start', async () => {
+  await client.sendAll([...'12345'].map((body) => new Message('typescript-places', body)));
+  const rest: Job[] = [];
+  await client.worker(GROUP, 'typescript-places', { maxJobs: 1 }).run(async () => void rest.push(...(await drain('typescript-places'))));
+  assert.deepEqual(rest.map((job) => job.attempt), [1, 1, 1, 1]);
+});
+
+test('a job that outlasts the grace goes back without an attempt', async () => {
+  const shutdown = new AbortController();
+  let hasNoticed = false;
+  await client.send(new Message('typescript-grace', 'x'));
+  const summary = await client.worker(GROUP, 'typescript-grace', { shutdown: shutdown.signal, grace: '100ms' }).run(async (job) => {
+    shutdown.abort();
+    await once(job.leaseLost, 'abort');
+    hasNoticed = true;
+  });
+  assert.deepEqual(summary, { ...NOTHING, givenBack: 1 });
+  assert.deepEqual((await drain('typescript-grace')).map((job) => job.attempt), [1]);
+  assert.ok(hasNoticed);
+});
+
+test('a wrong result fails the job', async () => {
+  const returns = [[new Message('typescript-a', 'x'), new Message('typescript-b', 'x')], new Message('typescript-a', '')];
+  for (const [number, reason] of [/one topic/, /cannot store/].entries()) {
+    const outcomes: Outcome[] = [];
+    const topic = `typescript-wrong${number}`;
+    await client.send(new Message(topic, 'x'));
+    await client.worker(GROUP, topic, { maxJobs: 1, onOutcome: (_, it) => outcomes.push(it) }).run(() => returns[number]);
+    assert.ok(outcomes[0].kind === 'failed');
+    assert.match(outcomes[0].failure.reason, reason);
+  }
+});
+
+test('a refusal for all jobs ends the worker and uses no attempt', async () => {
+  await client.send(new Message('typescript-setup', 'x'));
+  await assert.rejects(client.worker(GROUP, 'typescript-setup').run(() => new Message('no such name', 'x')), { kind: 'invalid' });
+  await assert.rejects(client.worker(GROUP, 'typescript-setup').run(() => 'text' as never), { kind: 'config' });
+  assert.deepEqual((await drain('typescript-setup')).map((job) => job.attempt), [1]);
+});
+
+test('a failure can choose its pause, or use no attempt', async () => {
+  await client.send(new Message('typescript-pause', 'x'));
+  const failures = [Failure.giveBack(), Failure.retry('later', { after: '0s' })];
+  const attempts: number[] = [];
+  const summary = await client.worker(GROUP, 'typescript-pause', { maxJobs: 3 }).run((job) => {
+    attempts.push(job.attempt);
+    if (failures.length > 0) throw failures.pop();
+  });
+  assert.deepEqual([summary, attempts], [{ ...NOTHING, done: 1, failed: 1, givenBack: 1 }, [1, 2, 2]]);
+});
+
+test('a job waits for room for its result without an attempt', async () => {
+  await client.sendAll([new Message('typescript-full', 'first'), new Message('typescript-waits', 'x')]);
+  let madeRoom: Promise<Job[]> | undefined;
+  // The worker logs when it stops its repeats to extend the lease.
+  const log = () => void (madeRoom ??= drain('typescript-full'));
+  const worker = client.worker(GROUP, 'typescript-waits', { lease: '9s', maxJobs: 1, log });
+  assert.deepEqual(await worker.run(() => new Message('typescript-full', 'second')), { ...NOTHING, done: 1 });
+  assert.equal((await madeRoom)?.[0].text, 'first');
+});

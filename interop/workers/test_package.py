@@ -1,0 +1,166 @@
+"""Tests the installed package for Python with the cluster of run.py. package.test.ts has the same cases."""
+
+import contextlib
+import logging
+import os
+import socket
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta, timezone
+
+from ledgermq import Client, Error, Failure, Message, Sent, Summary
+
+GROUP = "python-package"
+URLS = os.environ["LEDGERMQ_URL"].split(",")
+USER = {"access_key": os.environ["LEDGERMQ_ACCESS_KEY"], "secret_key": os.environ["LEDGERMQ_SECRET_KEY"],
+        "tls_ca": os.environ["LEDGERMQ_TLS_CA"]}
+client = Client.from_env(timeout=120)
+logging.disable()
+
+
+class Relay:
+    """Leads to a node. Once it is silent, requests still arrive, and answers do not."""
+
+    def __init__(self):
+        self.is_silent = False
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.url = f"https://127.0.0.1:{self.listener.getsockname()[1]}"
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            near, far = self.listener.accept()[0], socket.create_connection(("127.0.0.1", int(URLS[0].rpartition(":")[2])))
+            for way in ((near, far, False), (far, near, True)):
+                threading.Thread(target=self.copy, args=way, daemon=True).start()
+
+    def copy(self, source, target, has_answers):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 16):
+                if not (has_answers and self.is_silent):
+                    target.sendall(data)
+
+
+def drain(topic):
+    jobs = []
+    client.worker(GROUP, topic, until_idle=0).run(jobs.append)
+    return jobs
+
+
+class Package(unittest.TestCase):
+    def refusal(self, call, *arguments):
+        with self.assertRaises(Error) as raised:
+            call(*arguments)
+        return raised.exception.kind, raised.exception.outcome_unknown
+
+    def test_a_message_arrives_unchanged_and_once(self):
+        body = bytes(range(256)) * 4096
+        message = Message("python-whole", body, tag="t", keys=["k"], properties={"größe": "1"}, message_group="g")
+        self.assertEqual([client.send(message).is_repeat for _ in range(2)], [False, True])
+        [job] = drain("python-whole")
+        self.assertEqual((job.id, job.tag, job.keys, job.properties, job.message_group), (message.id, "t", ["k"], {"größe": "1"}, "g"))
+        self.assertTrue(job.body == body)
+
+    def test_an_invalid_message_fails_alone(self):
+        results = client.send_all(Message("python-many", "" if number == 7 else str(number)) for number in range(300))
+        self.assertEqual([(place, each.kind) for place, each in enumerate(results) if isinstance(each, Error)], [(7, "invalid")])
+        self.assertEqual(len({(each.queue, each.offset) for each in results if isinstance(each, Sent)}), 299)
+
+    def test_sends_for_a_full_topic_end_after_one_timeout(self):
+        results = Client(URLS, timeout=2, **USER).send_all(Message("python-tight", "x") for _ in range(300))
+        self.assertTrue(results[255].is_transient)
+        self.assertEqual({(each.kind, each.outcome_unknown) for each in results[256:]}, {("earlier_failed", False)})
+
+    def test_timers_are_replaced_cancelled_and_moved(self):
+        for body, key in (("old", "a"), ("new", "a"), ("paid", "b")):
+            self.assertIsNone(client.send(Message("python-timers", body, delay=timedelta(hours=1), timer_key=key)).offset)
+        self.assertEqual([client.cancel_timer("python-timers", "b") for _ in range(2)], [True, False])
+        self.assertEqual(drain("python-timers"), [])
+        self.assertTrue(client.move_timer("python-timers", "a", datetime.now(timezone.utc) + timedelta(seconds=1)))
+        jobs = []
+        client.worker(GROUP, "python-timers", max_jobs=1).run(jobs.append)
+        self.assertEqual([job.text for job in jobs], ["new"])
+        self.assertEqual(self.refusal(client.cancel_timer, "python-missing", "a"), ("not_found", False))
+
+    def test_errors_say_whether_the_outcome_is_unknown(self):
+        message, relay = Message("python-errors", "x"), Relay()
+        self.assertEqual(self.refusal(Client(os.environ["CLOSED_URL"], timeout=0.5, **USER).send, message), ("unavailable", False))
+        self.assertEqual(self.refusal(Client(URLS).send, message), ("config", False))
+        stranger = Client(URLS, **{**USER, "secret_key": "not the right secret"})
+        self.assertEqual(self.refusal(stranger.worker(GROUP, "python-errors").run, print), ("denied", False))
+        hasty = Client(relay.url, timeout=2, **USER)
+        while isinstance(hasty.send_all([message])[0], Error):
+            pass
+        relay.is_silent = True
+        self.assertEqual(self.refusal(hasty.send, message), ("unavailable", True))
+
+    def test_a_step_whose_answer_is_lost_is_stored_once(self):
+        relay = Relay()
+
+        def handle(job):
+            relay.is_silent = True
+            return [Message("python-lost-results", name) for name in "ab"]
+
+        client.send(Message("python-lost", "x"))
+        summary = Client([relay.url, *URLS], **USER).worker(GROUP, "python-lost", lease=120, max_jobs=1).run(handle)
+        self.assertEqual(summary, Summary(done=1))
+        self.assertEqual(sorted(job.text for job in drain("python-lost-results")), ["a", "b"])
+
+    def test_a_worker_leases_only_what_it_can_start(self):
+        client.send_all(Message("python-places", str(number)) for number in range(5))
+        rest = []
+        client.worker(GROUP, "python-places", max_jobs=1).run(lambda job: rest.extend(drain("python-places")))
+        self.assertEqual([job.attempt for job in rest], [1] * 4)
+
+    def test_a_job_that_outlasts_the_grace_goes_back_without_an_attempt(self):
+        shutdown, has_noticed = threading.Event(), threading.Event()
+
+        def handle(job):
+            shutdown.set()
+            job.lease_lost.wait()
+            has_noticed.set()
+
+        client.send(Message("python-grace", "x"))
+        self.assertEqual(client.worker(GROUP, "python-grace", shutdown=shutdown, grace=0.1).run(handle), Summary(given_back=1))
+        has_noticed.wait()
+        self.assertEqual([job.attempt for job in drain("python-grace")], [1])
+
+    def test_a_wrong_result_fails_the_job(self):
+        returns = [[Message("python-a", "x"), Message("python-b", "x")], Message("python-a", "")]
+        for number, returned in enumerate(returns):
+            outcomes, topic = [], f"python-wrong{number}"
+            client.send(Message(topic, "x"))
+            client.worker(GROUP, topic, max_jobs=1, on_outcome=lambda _, it, to=outcomes: to.append(it)).run(lambda _, it=returned: it)
+            self.assertRegex(outcomes[0].failure.reason, ["one topic", "cannot store"][number])
+
+    def test_a_refusal_for_all_jobs_ends_the_worker_and_uses_no_attempt(self):
+        client.send(Message("python-setup", "x"))
+        self.assertEqual(self.refusal(client.worker(GROUP, "python-setup").run, lambda _: Message("no such name", "x")), ("invalid", False))
+        self.assertEqual(self.refusal(client.worker(GROUP, "python-setup").run, lambda _: "text"), ("config", False))
+        self.assertEqual([job.attempt for job in drain("python-setup")], [1])
+
+    def test_a_failure_can_choose_its_pause_or_use_no_attempt(self):
+        failures, attempts = [Failure.give_back(), Failure.retry("later", after=0)], []
+
+        def handle(job):
+            attempts.append(job.attempt)
+            if failures:
+                raise failures.pop()
+
+        client.send(Message("python-pause", "x"))
+        self.assertEqual(client.worker(GROUP, "python-pause", max_jobs=3).run(handle), Summary(done=1, failed=1, given_back=1))
+        self.assertEqual(attempts, [1, 2, 2])
+
+    def test_a_job_waits_for_room_for_its_result_without_an_attempt(self):
+        client.send_all([Message("python-full", "first"), Message("python-waits", "x")])
+        logging.disable(logging.NOTSET)
+        self.addCleanup(logging.disable)
+        # The worker logs when it stops its repeats to extend the lease.
+        making_room, has_waited = logging.Handler(), threading.Event()
+        making_room.emit = lambda _: has_waited.set()
+        made_room = ThreadPoolExecutor().submit(lambda: has_waited.wait(120) and drain("python-full"))
+        logging.getLogger("ledgermq").addHandler(making_room)
+        self.addCleanup(logging.getLogger("ledgermq").removeHandler, making_room)
+        worker = client.worker(GROUP, "python-waits", lease=9, max_jobs=1)
+        self.assertEqual(worker.run(lambda _: Message("python-full", "second")), Summary(done=1))
+        self.assertEqual(made_room.result()[0].text, "first")
