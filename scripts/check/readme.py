@@ -4,7 +4,7 @@
     scripts/check/readme.py --binary FILE [--only DOCUMENT]
     scripts/check/readme.py --prepare-only
 
-Each document gets an empty directory, in which its `sh` and `python` blocks run in order. A word after `sh` says how:
+Each document gets an empty directory, in which its `sh`, `python` and `ts` blocks run in order. A word after `sh` says how:
 
     sh skip       not at all: the block installs or compiles something, or needs Docker
     sh forever    in a terminal of its own, until Ctrl-C
@@ -35,9 +35,10 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.append(str(ROOT / "interop"))
 import builds
 import clients  # noqa: E402 pylint: disable=wrong-import-position
+import own_packages
 
 DOCUMENTS = ("README.md", "docs/start.md", "docs/work-queues.md", "docs/pipes.md", "docs/profiles.md", "docs/definitions.md",
-             "docs/testing.md")
+             "docs/testing.md", "api/clients/python/README.md", "api/clients/typescript/README.md")
 # With these variables, commands would log differently, or write to the developer's own profiles.
 HIDDEN_VARIABLES = ("RUST_LOG", "XDG_CONFIG_HOME")
 PROGRAMS = "docs/clients.md"
@@ -244,6 +245,7 @@ def prepare(documents: list[str]) -> None:
     """Does all that needs the network or a compiler."""
     builds.install("for the commands of the documents", curl="curl", jq="jq")
     clients.prepare_python()
+    own_packages.prepare()
     if PROGRAMS in documents:
         for language in CLIENTS.values():
             clients.prepare(language)
@@ -252,12 +254,18 @@ def prepare(documents: list[str]) -> None:
 
 
 def check_document(reader: Reader, document: str) -> None:
-    """Runs the commands and the Python programs of a document, in order."""
+    """Runs the commands and the programs of a document, in order."""
     for block in blocks(document):
         if block.language == "sh":
             reader.read_block(block)
         elif block.language == "python":
-            reader.run(block, [str(clients.PYTHON), "-c", block.text])
+            reader.run(block, [str(clients.PYTHON), "-c", block.text], PYTHONPATH=own_packages.SITE)
+        elif block.language == "ts":
+            try:
+                [compiled] = own_packages.compiled({"program.ts": block.text}, reader.directory / f"program{reader.outputs}")
+            except subprocess.CalledProcessError:
+                raise Wrong(f"{block.place}: it does not compile") from None
+            reader.run(block, ["node", str(compiled)])
 
 
 def check_programs(reader: Reader) -> None:
