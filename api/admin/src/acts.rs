@@ -1,14 +1,12 @@
-//! Counts the messages that acts would end. [`machine::rules::acts`] decides which those are.
+//! The preview of acts: the messages that they would end, as [`broker::ended`] counts them.
 
 use broker::access::permission::{self, RequiredPermission};
+use broker::ended::Counter;
 use broker::{Broker, Caller, Fault};
 use machine::access::Action::{Create, Delete, Get, List, Subscribe, Update};
 use machine::access::Target;
-use machine::catalog::{Catalog, ConsumerGroup, DEAD_LETTERS_PREFIX, StartFrom, Topic};
-use machine::names::ConsumerGroupId;
-use machine::request::QueueState;
-use machine::rules::acts::{Act, Ending, Facts, Part, SubscriptionChange};
-use machine::rules::keeping::{self, Subscriptions};
+use machine::catalog::StartFrom;
+use machine::rules::acts::{Act, EndedKind, Ending, Part, SubscriptionChange};
 use machine::rules::names;
 use machine::settings::TopicSettings;
 use proto::admin::act::Kind;
@@ -16,7 +14,7 @@ use proto::admin::{self, EndedMessages, PreviewActsRequest, PreviewActsResponse,
 use tokio::time::Instant;
 
 use super::convert::start_from;
-use super::offsets::{offset_of, target};
+use super::offsets::target;
 use super::settings::topic_settings;
 use super::subscriptions::soon;
 use crate::limits::PREVIEWED_ACTS_MAX;
@@ -39,7 +37,7 @@ pub(super) async fn preview(
     }
     let catalog = broker.node.catalog();
     let counter = Counter { broker, catalog: &catalog, deadline: soon(deadline) };
-    let mut facts = facts(&counter).await?;
+    let mut facts = counter.facts().await?;
     let mut ended = Vec::new();
     for (index, asked) in (0..).zip(&request.acts) {
         let settings = topic_settings(asked.settings.clone())?;
@@ -50,7 +48,7 @@ pub(super) async fn preview(
                 ended.push(EndedMessages {
                     act: index,
                     messages,
-                    ..counter.describe(caller, asked, &ending)
+                    ..describe(&counter, caller, asked, &ending)
                 });
             }
         }
@@ -60,21 +58,12 @@ pub(super) async fn preview(
     Ok(PreviewActsResponse { ended })
 }
 
-/// The facts before the first act.
-pub(super) async fn facts(Counter { broker, catalog, deadline }: &Counter<'_>) -> Result<Facts, Fault> {
-    let subscriptions = match keeping::applies(catalog) {
-        true => broker.node.offsets().subscriptions(catalog, *deadline).await?,
-        false => Subscriptions::new(),
-    };
-    Ok(Facts { catalog: Catalog::clone(catalog), subscriptions })
-}
-
-pub(super) fn kind_of(Ending { topic, part }: &Ending) -> ended_messages::Kind {
-    match part {
-        Part::Delayed => ended_messages::Kind::Delayed,
-        _ if topic.name.starts_with(DEAD_LETTERS_PREFIX) => ended_messages::Kind::DeadLetters,
-        _ if names::owner(&topic.name).is_some() => ended_messages::Kind::Retries,
-        _ => ended_messages::Kind::Unacknowledged,
+fn kind_of(ending: &Ending) -> ended_messages::Kind {
+    match ending.kind() {
+        EndedKind::Unacknowledged => ended_messages::Kind::Unacknowledged,
+        EndedKind::Delayed => ended_messages::Kind::Delayed,
+        EndedKind::Retries => ended_messages::Kind::Retries,
+        EndedKind::DeadLetters => ended_messages::Kind::DeadLetters,
     }
 }
 
@@ -100,112 +89,26 @@ fn act<'a>(asked: &'a admin::Act, settings: &'a TopicSettings) -> Result<Act<'a>
     })
 }
 
-/// Asks the leaders for the numbers.
-pub(super) struct Counter<'a> {
-    pub(super) broker: &'a Broker,
-    /// Before the first act.
-    pub(super) catalog: &'a Catalog,
-    pub(super) deadline: Instant,
-}
-
-impl Counter<'_> {
-    pub(super) async fn count(&self, Ending { topic, part }: &Ending) -> Result<u64, Fault> {
-        let (mirrors, mut count) = (self.broker.node.mirrors(), 0);
-        match part {
-            // An earlier act of the preview creates this reader, so nothing is kept for it yet.
-            Part::OfReader(id) | Part::Skipped { reader: Some(id), .. } if self.group(*id).is_none() => {}
-            Part::Unacknowledged(readers) => count = self.unacknowledged(topic, readers).await?,
-            Part::OfReader(reader) => count = self.unacknowledged(topic, &[*reader]).await?,
-            Part::Skipped { reader, queue, to } => {
-                for (number, state) in (0..).zip(self.states(topic, *reader).await?) {
-                    if queue.is_none_or(|queue| queue == number) {
-                        let to = offset_of(self.broker, (topic, number), state, *to, self.deadline).await?;
-                        count += unacknowledged_below(state, to);
-                    }
-                }
-            }
-            Part::DeadLetters => return self.open_letters(topic).await,
-            Part::Delayed => {
-                for group in topic.groups() {
-                    let found = mirrors.owed(group, topic.queues_of(group).collect(), self.deadline);
-                    count += found.await?.iter().map(|queue| queue.delayed).sum::<u64>();
-                }
-            }
-        }
-        // The lag of a reader includes the dead letters that are handled.
-        if count > 0 && topic.name.starts_with(DEAD_LETTERS_PREFIX) {
-            count = count.min(self.open_letters(topic).await?);
-        }
-        Ok(count)
-    }
-
-    async fn open_letters(&self, topic: &Topic) -> Result<u64, Fault> {
-        let (mirrors, mut count) = (self.broker.node.mirrors(), 0);
-        for group in topic.groups() {
-            let found = mirrors.dead_letters(group, topic.queues_of(group).collect(), self.deadline);
-            count += found.await?.iter().map(|letters| letters.count).sum::<u64>();
-        }
-        Ok(count)
-    }
-
-    /// In each queue the slowest reader counts. Without readers, all messages do.
-    async fn unacknowledged(&self, topic: &Topic, readers: &[ConsumerGroupId]) -> Result<u64, Fault> {
-        if readers.is_empty() {
-            return Ok(self.states(topic, None).await?.iter().map(QueueState::messages).sum());
-        }
-        let mut most = vec![0; topic.queues.len()];
-        for reader in readers {
-            for (state, most) in self.states(topic, Some(*reader)).await?.iter().zip(&mut most) {
-                *most = state.lag().max(*most);
-            }
-        }
-        Ok(most.iter().sum())
-    }
-
-    /// The state of each queue. Without a reader it is at the first message.
-    async fn states(&self, topic: &Topic, reader: Option<ConsumerGroupId>) -> Result<Vec<QueueState>, Fault> {
-        let offsets = self.broker.node.offsets();
-        let places = match reader.and_then(|id| self.group(id)) {
-            Some(group) => offsets.lags(topic, group, self.deadline).await?,
-            None => offsets.cursors(topic, None, self.deadline).await?,
-        };
-        Ok(places.into_iter().map(|place| place.state).collect())
-    }
-
-    fn group(&self, id: ConsumerGroupId) -> Option<&ConsumerGroup> {
-        self.catalog.consumers.values().find(|group| group.id == id)
-    }
-
-    /// The kind and the names of an ending.
-    fn describe(&self, caller: &Caller, asked: &admin::Act, ending: &Ending) -> EndedMessages {
-        let Ending { topic, part } = ending;
-        let owner = names::owner(&topic.name);
-        let reader = match part {
-            Part::OfReader(id) | Part::Skipped { reader: Some(id), .. } => self.group(*id),
-            _ => None,
-        };
-        let shown = |name: &str, target: Target<'_>| {
-            let is_asked =
-                [asked.topic.as_str(), asked.group.as_str()].contains(&name) || topic.name == asked.topic;
-            let may_see =
-                is_asked || [List, Get].iter().any(|it| self.broker.access.may(caller, *it, target));
-            if may_see { name } else { "?" }.to_owned()
-        };
-        let group = owner.or(reader.map(|group| group.name.as_str()));
-        EndedMessages {
-            kind: kind_of(ending) as i32,
-            at_least: matches!(part, Part::Unacknowledged(readers) if readers.len() > 1),
-            topic: shown(&topic.name, Target::topic(&topic.name)),
-            group: group.map(|name| shown(name, Target::group(name))).unwrap_or_default(),
-            ..EndedMessages::default()
-        }
-    }
-}
-
-/// The unacknowledged messages below an offset. Among the messages that were read, it is an upper limit.
-fn unacknowledged_below(state: QueueState, offset: u64) -> u64 {
-    match offset >= state.next {
-        true => state.unsettled + offset.saturating_sub(state.next.max(state.first)),
-        false => state.unsettled.min(offset.saturating_sub(state.settled)),
+/// The kind and the names of an ending.
+fn describe(counter: &Counter<'_>, caller: &Caller, asked: &admin::Act, ending: &Ending) -> EndedMessages {
+    let Ending { topic, part } = ending;
+    let owner = names::owner(&topic.name);
+    let reader = match part {
+        Part::OfReader(id) | Part::Skipped { reader: Some(id), .. } => counter.group(*id),
+        _ => None,
+    };
+    let shown = |name: &str, target: Target<'_>| {
+        let is_asked =
+            [asked.topic.as_str(), asked.group.as_str()].contains(&name) || topic.name == asked.topic;
+        let may_see = is_asked || [List, Get].iter().any(|it| counter.broker.access.may(caller, *it, target));
+        if may_see { name } else { "?" }.to_owned()
+    };
+    let group = owner.or(reader.map(|group| group.name.as_str()));
+    EndedMessages {
+        kind: kind_of(ending) as i32,
+        at_least: matches!(part, Part::Unacknowledged(readers) if readers.len() > 1),
+        topic: shown(&topic.name, Target::topic(&topic.name)),
+        group: group.map(|name| shown(name, Target::group(name))).unwrap_or_default(),
+        ..EndedMessages::default()
     }
 }

@@ -82,7 +82,7 @@ pub(super) async fn delete(
     deadline: Instant,
 ) -> Result<DeleteGroupResponse, Fault> {
     let delete = broker.node.topics().delete_group(&request.name, deadline);
-    crate::ended::logged(broker, Act::DeleteGroup(&request.name), deadline, delete).await?;
+    broker::ended::logged(broker, Act::DeleteGroup(&request.name), deadline, delete).await?;
     Ok(DeleteGroupResponse {})
 }
 

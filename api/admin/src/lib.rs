@@ -7,7 +7,6 @@ mod convert;
 mod copy;
 mod digest;
 mod doctor;
-pub mod ended;
 mod give_up;
 mod group;
 mod history;

@@ -1,11 +1,11 @@
 //! Shows and resets the offsets of consumer groups.
 
-use broker::operations::offsets::within;
+use broker::operations::offsets::{offset_of, within};
 use broker::{Broker, Fault};
 use machine::catalog::{ConsumerGroup, StartFrom, Topic};
 use machine::command::OffsetTarget;
 use machine::query::QueuePlace;
-use machine::request::{QueueState, Rejection};
+use machine::request::Rejection;
 use machine::rules::acts::{Act, SubscriptionChange};
 use proto::admin::{
     GroupOffsetsRequest, GroupOffsetsResponse, GroupQueueStatus, ResetOffsetRequest, ResetOffsetResponse,
@@ -45,14 +45,14 @@ pub(super) async fn reset_offset(
                 let queue = queue.ok_or_else(nowhere)?;
                 let end = broker.node.offsets().cursor(&topic, queue, None, deadline).await?.state.end;
                 within(offset, queue, end)?;
-                broker.node.offsets().move_to(group.id, &topic, queue, target, deadline).await?;
+                broker.node.offsets().move_to(&group, &topic, queue, target, deadline).await?;
                 Ok(())
             }
         }
     };
     let change = SubscriptionChange::Reset(request.queue, target);
     let act = Act::Subscription { group: &group.name, topic: &topic.name, change };
-    crate::ended::logged(broker, act, deadline, reset).await?;
+    broker::ended::logged(broker, act, deadline, reset).await?;
     let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
     Ok(ResetOffsetResponse { queues: queue_statuses(&topic, &places).collect(), warning })
 }
@@ -97,27 +97,6 @@ async fn preview(
     Ok(ResetOffsetResponse { queues: queue_statuses(topic, &places).collect(), warning: None })
 }
 
-/// The offset that a reset would set in a queue with this state.
-pub(super) async fn offset_of(
-    broker: &Broker,
-    (topic, number): (&Topic, u32),
-    state: QueueState,
-    target: OffsetTarget,
-    deadline: Instant,
-) -> Result<u64, Fault> {
-    Ok(match target {
-        OffsetTarget::Start(StartFrom::First) => state.first,
-        OffsetTarget::Start(StartFrom::Last) => state.end,
-        OffsetTarget::Start(StartFrom::Time(time_ms)) => {
-            broker.node.offsets().offset_at(topic, number, time_ms, deadline).await?
-        }
-        OffsetTarget::Offset(offset) => {
-            within(offset, number, state.end)?;
-            offset.max(state.first)
-        }
-    })
-}
-
 /// Resets one queue, or all queues of a topic.
 async fn move_all(
     broker: &Broker,
@@ -129,9 +108,9 @@ async fn move_all(
 ) -> Result<(), Fault> {
     match queue {
         Some(queue) => {
-            broker.node.offsets().move_to(group.id, topic, queue, OffsetTarget::Start(to), deadline).await?;
+            broker.node.offsets().move_to(group, topic, queue, OffsetTarget::Start(to), deadline).await?;
         }
-        None => broker.node.offsets().reset(group.id, topic, to, deadline).await?,
+        None => broker.node.offsets().reset(group, topic, to, deadline).await?,
     }
     Ok(())
 }

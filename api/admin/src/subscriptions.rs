@@ -34,7 +34,7 @@ pub(super) async fn subscribe(
         change: SubscriptionChange::Create(from),
     };
     let subscribe = broker.node.offsets().subscribe(&group, &topic, from, deadline);
-    let created = crate::ended::logged(broker, act, deadline, subscribe).await?;
+    let created = broker::ended::logged(broker, act, deadline, subscribe).await?;
     let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
     Ok(SubscribeGroupResponse { created, queues: queue_statuses(&topic, &places).collect() })
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use broker::ended::logged;
 use broker::limits::QUEUES_MAX;
 use broker::{Broker, Caller, Fault, check};
 use machine::access::{Action, Target};
@@ -19,7 +20,6 @@ use tokio::time::Instant;
 
 use super::convert::{topic_type, wire_topic};
 use super::settings::topic_settings;
-use crate::ended::logged;
 use crate::limits::{CLUSTER_ID_WAIT_MAX, SPREAD_WITHIN};
 
 pub(super) async fn create(

@@ -10,6 +10,7 @@ pub mod check;
 pub mod connections;
 mod creating;
 pub mod delivery;
+pub mod ended;
 mod fault;
 pub mod handles;
 pub mod limits;

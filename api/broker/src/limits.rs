@@ -60,6 +60,8 @@ pub const GROUP_TRY_TIMEOUT: Duration = Duration::from_millis(500);
 pub const GROUP_DOUBT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pairs of a consumer group and a topic whose readers a node remembers. With more pairs it cannot tell who reads.
 pub const READERS_MAX: usize = 1 << 16;
+/// Maximum time to count the kept messages that an act ends. After it the log says that their number is unknown.
+pub const ENDED_COUNT_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Subscriptions of clients without leases that a node reports, to find those that differ within a consumer group.
 pub const SUBSCRIPTIONS_REPORTED_MAX: usize = 1 << 16;
 /// How long a node remembers a reader after its last receive.

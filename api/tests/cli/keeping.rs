@@ -4,7 +4,7 @@ use serde_json::json;
 use testkit::{BROKER, until};
 
 use super::shell::Node;
-use crate::edge::rocketmq4::client::Older;
+use crate::edge::rocketmq4::client::{Older, code};
 
 const QUEUES: &str =
     "[topics.jobs]\nkeep = 'unacknowledged'\n[topics.news]\n[groups.mail]\nmax_attempts = 1\n[groups.feed]\n";
@@ -217,15 +217,72 @@ fn a_first_subscription_with_a_later_start_counts_the_backlog() {
 }
 
 #[test]
-fn the_readers_of_dead_letters_end_only_open_ones() {
+fn a_reader_ends_dead_letters_only_after_an_operator_has_chosen_that() {
+    let node = Node::logged_with(&[
+        ("LEDGERMQ_RETENTION__MAX_AGE_MS", "1000"),
+        ("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "200"),
+    ]);
+    node.run(&apply(QUEUES, ""));
+    node.run("ledgermq send jobs --body job; ledgermq receive jobs -g mail --wait 60s --nack");
+    node.run("ledgermq receive %DLQ%mail -g alert --wait 60s; ledgermq send newest --body newest");
+    // Retention looks at the newest topic last.
+    until("the retention", || node.stored("newest") == 0);
+    assert_eq!(node.stored("%DLQ%mail"), 1);
+    assert_eq!(node.ends(0, "ledgermq group reset-offset alert %DLQ%mail --from last --yes").err, "");
+
+    let follow = "ledgermq topic update %DLQ%mail --keep unacknowledged";
+    node.fails(0, follow, &["ends the keeping of 1 open dead letter of consumer group mail"]);
+}
+
+#[test]
+fn a_reset_gives_a_retried_message_back_to_the_dead_letters() {
     let node = node_with_a_dead_letter();
-    node.run("ledgermq dlq discard mail --all --yes; ledgermq send jobs --body job; ledgermq receive jobs -g mail --wait 60s --nack");
-    until("the second dead letter", || node.json("ledgermq dlq list mail")["dead_letters"] != json!([]));
-    node.run("ledgermq group create repair; ledgermq group subscribe repair %DLQ%mail");
-    let letter = "1 open dead letter of consumer group mail";
-    node.fails(2, "ledgermq group reset-offset repair %DLQ%mail --from last", &[letter]);
-    node.run("ledgermq receive %DLQ%mail -g alert --max 2 --wait 60s");
-    node.fails(2, "ledgermq group delete repair", &[letter]);
+    let open = || node.json("ledgermq dlq list mail")["dead_letters"].as_array().unwrap().len();
+    // The purge leaves the dead letter, and deletes its original.
+    node.run("ledgermq topic purge jobs --yes");
+    for to in ["first", "last"] {
+        node.run("ledgermq dlq retry mail --all");
+        assert_eq!(open(), 0);
+        node.run(&format!("ledgermq group reset-offset mail jobs --from {to} --yes"));
+        assert_eq!(open(), 1, "{to}");
+    }
+    let again = node
+        .run("ledgermq dlq retry mail --all > /dev/null; ledgermq receive jobs -g mail --wait 60s -o raw");
+    assert_eq!(again.trim(), "job");
+}
+
+#[tokio::test]
+async fn the_log_has_the_messages_that_a_first_read_ends() {
+    let node = Node::logged();
+    let ended = |act: &str, messages: u64| {
+        node.process
+            .until_logged(&format!("act=\"{act}\" topic=\"jobs\" kind=Unacknowledged messages={messages}"));
+    };
+    node.run(
+        "ledgermq topic create jobs --keep unacknowledged --retention 1h --queues 1; ledgermq send jobs --count 3
+         ledgermq topic create news --queues 1; ledgermq send news --body news
+         ledgermq group create late --from last; ledgermq send jobs --body new
+         ledgermq receive jobs -g late --wait 60s; ledgermq send jobs --count 2",
+    );
+    ended("first read of late in jobs", 3);
+    // `late` still keeps the last two messages.
+    node.run(
+        "ledgermq group create feed; ledgermq receive news -g feed --wait 60s; ledgermq group create older",
+    );
+    ended("first read of feed in news", 4);
+    let mut older = Older::connect(([127, 0, 0, 1], node.port + BROKER).into(), "c").await;
+    let heartbeat = |group: &str, model: &str| {
+        json!({ "clientID": "c", "consumerDataSet": [{ "groupName": group, "messageModel": model }] })
+            .to_string()
+    };
+    older.call(code::HEARTBEAT, &[], heartbeat("older", "CLUSTERING").as_bytes()).await.ok();
+    older.pulls("older", "news", 0).await;
+    ended("first read of older in news", 4);
+    node.run("ledgermq group delete older --yes; ledgermq group create all");
+    older.call(code::HEARTBEAT, &[], heartbeat("all", "BROADCASTING").as_bytes()).await.ok();
+    ended("broadcast of all", 4);
+    node.run("ledgermq receive jobs -g late --max 2 --wait 60s");
+    assert_eq!(node.process.log().matches("first read of late").count(), 1, "{}", node.process.log());
 }
 
 #[test]

@@ -24,7 +24,16 @@ impl Node {
 
     /// A node whose process has its log.
     pub fn logged() -> Node {
-        let node = Node::start_by(|dev, scratch| Process::logged(command(dev), scratch.join("log")));
+        Node::logged_with(&[])
+    }
+
+    /// As [`Node::logged`], with these variables in its environment.
+    pub fn logged_with(variables: &[(&str, &str)]) -> Node {
+        let node = Node::start_by(|dev, scratch| {
+            let mut command = command(dev);
+            command.envs(variables.iter().copied());
+            Process::logged(command, scratch.join("log"))
+        });
         node.process.until_logged(READY);
         node
     }

@@ -232,7 +232,9 @@ impl<T: TableStore> Machine<T> {
             Command::ShortenLeases { given_from_ms, end_within_ms } => {
                 Ok(self.shorten_leases(given_from_ms, end_within_ms))
             }
-            Command::SetOffset { consumer, queue, to } => self.set_offset(consumer, queue, to),
+            Command::SetOffset { consumer, queue, to, dead_letters } => {
+                self.reset_offset(consumer, queue, to, dead_letters)
+            }
             Command::Commit(commit) => self.commit_offset(commit),
             Command::Subscribe { consumer, queue, start, offset, commits } => {
                 self.subscribe(CursorKey { consumer, queue }, start, offset, commits)

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use machine::catalog::{Catalog, StartFrom};
+use machine::catalog::Catalog;
 use machine::limits::DEAD_LETTERS_PAGE_MAX;
-use machine::names::{ConsumerGroupId, QueueKey, TopicId};
+use machine::names::{QueueKey, TopicId};
 use machine::rules::keeping::{self, Need, Reader};
 use tokio::time::Instant;
 
@@ -46,16 +46,9 @@ impl Kept {
         match self.topics.get(&queue.topic) {
             None => Ok(first),
             Some(Need::Unacknowledged(readers)) => Ok(first.min(acked_below(group, queue, readers)?)),
-            Some(Need::DeadLetters(readers)) => {
-                // Its readers have acknowledged nothing before their start. Ids start at 1, so this one has no cursor.
-                let start = readers.iter().map(|(_, start)| *start).min_by_key(|start| start.time_ms());
-                let start =
-                    acked_below(group, queue, &[(ConsumerGroupId(0), start.unwrap_or(StartFrom::First))])?;
+            Some(Need::DeadLetters) => {
                 let oldest = group.replica().broker().bounds(queue).0;
-                match first_open(group, queue, oldest, first)? {
-                    open if open < start => Ok(open),
-                    open => first_open(group, queue, open.max(acked_below(group, queue, readers)?), first),
-                }
+                first_open(group, queue, oldest, first)
             }
         }
     }

@@ -106,16 +106,19 @@ impl<'a> Offsets<'a> {
     #[inline(never)]
     pub fn reset(
         self,
-        consumer: ConsumerGroupId,
+        consumer: &'a ConsumerGroup,
         topic: &'a Topic,
         to: StartFrom,
         deadline: Instant,
     ) -> Reply<'a, ()> {
         Box::pin(async move {
             topic.check_reset()?;
-            self.forget_cleared(consumer, topic, deadline).await?;
-            let set = |queue| command::encode_set_offset(consumer, queue, OffsetTarget::Start(to));
-            let of_group = |group| topic.queues_of(group).map(move |queue| (group, set(queue)));
+            self.forget_cleared(consumer.id, topic, deadline).await?;
+            let of_group = |group| {
+                let (to, dead_letters) = (OffsetTarget::Start(to), self.letters_of_retried(consumer, group));
+                let set = move |queue| command::encode_reset(consumer.id, queue, to, dead_letters);
+                topic.queues_of(group).map(move |queue| (group, set(queue)))
+            };
             let commands = topic.groups().into_iter().flat_map(of_group).collect();
             let outcomes = self.router.submit_by_group(commands, deadline).await;
             outcomes.into_iter().try_for_each(|outcome| done(outcome?))
@@ -129,7 +132,7 @@ impl<'a> Offsets<'a> {
     #[inline(never)]
     pub fn move_to(
         self,
-        consumer: ConsumerGroupId,
+        consumer: &'a ConsumerGroup,
         topic: &'a Topic,
         number: u32,
         to: OffsetTarget,
@@ -137,13 +140,14 @@ impl<'a> Offsets<'a> {
     ) -> Reply<'a, ()> {
         Box::pin(async move {
             let (group, queue) = queue_of(topic, number)?;
-            self.forget_cleared(consumer, topic, deadline).await?;
-            let command = command::encode_set_offset(consumer, queue, to);
+            self.forget_cleared(consumer.id, topic, deadline).await?;
+            let command =
+                command::encode_reset(consumer.id, queue, to, self.letters_of_retried(consumer, group));
             self.router.submit_done(group, command, deadline).await
         })
     }
 
-    /// As [`Offsets::move_to`], for the offset of a client. It erases no retried message: see [`machine::command::Command::Commit`].
+    /// As [`Offsets::move_to`], for the offset of a client: see [`machine::command::Command::Commit`].
     ///
     /// # Errors
     /// As [`Offsets::cursor`].
@@ -159,9 +163,7 @@ impl<'a> Offsets<'a> {
         Box::pin(async move {
             let (group, queue) = queue_of(topic, number)?;
             self.forget_cleared(consumer.id, topic, deadline).await?;
-            let (catalog, [letters, _]) = (self.router.catalog.latest(), consumer.own_topics());
-            let dead_letters = catalog.topics.get(&letters).and_then(|topic| topic.queues_of(group).next());
-            let command = match dead_letters.filter(|_| self.router.knows(FeatureLevel::PULL_SUBSCRIPTIONS)) {
+            let command = match self.letters_of_retried(consumer, group) {
                 Some(dead_letters) => {
                     command::encode_commit(Commit { consumer: consumer.id, queue, offset, dead_letters })
                 }
@@ -254,6 +256,14 @@ impl<'a> Offsets<'a> {
         }
         let forget = command::encode_clear_spread(topic.id, consumer, 0, 0);
         self.router.submit_to_each(topic.groups(), forget, deadline).await
+    }
+
+    /// The queue of dead letters that takes back a consumer group's retried messages in a broker group. `None` below the feature
+    /// level.
+    fn letters_of_retried(&self, consumer: &ConsumerGroup, group: RaftGroupId) -> Option<QueueKey> {
+        let (catalog, [letters, _]) = (self.router.catalog.latest(), consumer.own_topics());
+        let queue = catalog.topics.get(&letters).and_then(|topic| topic.queues_of(group).next());
+        queue.filter(|_| self.router.knows(FeatureLevel::PULL_SUBSCRIPTIONS))
     }
 
     async fn cursors_from(

@@ -55,6 +55,7 @@ fn may_have_put(frame: &Frame, queue: QueueKey) -> Option<Likely> {
         Command::DeadLetter { dead_letters, .. } => (*dead_letters == queue).then_some(Likely::Surely),
         Command::Abandon(message) => (message.dead_letters == queue).then_some(Likely::Surely),
         Command::Commit(commit) => (commit.dead_letters == queue).then_some(Likely::Perhaps),
+        Command::SetOffset { dead_letters, .. } => (*dead_letters == Some(queue)).then_some(Likely::Perhaps),
         Command::Receive(receive) => (receive.receive.dead_letters == queue).then_some(Likely::Perhaps),
         Command::Resend { .. } | Command::ReleaseDue { .. } | Command::EndTransaction { .. } => {
             Some(Likely::Surely)

@@ -213,8 +213,8 @@ pub(super) async fn reset(
     };
     let change = SubscriptionChange::Reset(None, OffsetTarget::Start(to));
     let act = Act::Subscription { group: &group.name, topic: &topic.name, change };
-    let reset = call.broker.node.offsets().reset(group.id, topic, to, call.deadline);
-    crate::ended::logged(call.broker, act, call.deadline, reset).await?;
+    let reset = call.broker.node.offsets().reset(group, topic, to, call.deadline);
+    broker::ended::logged(call.broker, act, call.deadline, reset).await?;
     Ok(ResetGroupOffsetResponse::default())
 }
 

@@ -117,7 +117,7 @@ pub(super) async fn delete(
     let act =
         Act::Subscription { group: &group.name, topic: &topic.name, change: SubscriptionChange::Delete };
     let delete = call.broker.node.offsets().delete_subscription(group.id, topic, call.deadline);
-    crate::ended::logged(call.broker, act, call.deadline, delete).await?;
+    broker::ended::logged(call.broker, act, call.deadline, delete).await?;
     Ok(DeleteSubscriptionResponse::default())
 }
 

@@ -18,6 +18,8 @@ struct Reads {
     running: usize,
     /// When the last one started or ended.
     last: Instant,
+    /// Whether one of them could subscribe.
+    has_subscribed: bool,
 }
 
 /// The receives and pulls of the last minutes, by consumer group and topic.
@@ -33,6 +35,8 @@ pub struct Readers {
 pub struct Reading<'a> {
     readers: &'a Readers,
     pair: Pair,
+    /// Whether it can subscribe, and this node knows no earlier read that could.
+    pub is_first: bool,
 }
 
 impl Readers {
@@ -41,17 +45,23 @@ impl Readers {
         Readers { since: now, reads: Mutex::default() }
     }
 
-    /// Notes a receive or a pull, which lasts as long as the returned value.
-    pub fn begin(&self, consumer: ConsumerGroupId, topic: TopicId) -> Reading<'_> {
+    /// Notes a receive or a pull, which lasts as long as the returned value. `subscribes`: whether it is more than a look.
+    pub fn begin(&self, consumer: ConsumerGroupId, topic: TopicId, subscribes: bool) -> Reading<'_> {
         let (pair, now) = ((consumer, topic), Instant::now());
         let mut reads = self.lock();
         let has_room = reads.len() < READERS_MAX;
+        let mut is_first = subscribes;
         if let Some(known) = reads.get_mut(&pair) {
-            *known = Reads { running: known.running + 1, last: now };
+            is_first &= !known.has_subscribed;
+            *known = Reads {
+                running: known.running + 1,
+                last: now,
+                has_subscribed: known.has_subscribed || subscribes,
+            };
         } else if has_room {
-            reads.insert(pair, Reads { running: 1, last: now });
+            reads.insert(pair, Reads { running: 1, last: now, has_subscribed: subscribes });
         }
-        Reading { readers: self, pair }
+        Reading { readers: self, pair, is_first }
     }
 
     /// How long this node has had no reader, for each consumer group and topic with a reader in the last
@@ -85,7 +95,7 @@ impl Readers {
 impl Drop for Reading<'_> {
     fn drop(&mut self) {
         if let Some(reads) = self.readers.lock().get_mut(&self.pair) {
-            *reads = Reads { running: reads.running.saturating_sub(1), last: Instant::now() };
+            *reads = Reads { running: reads.running.saturating_sub(1), last: Instant::now(), ..*reads };
         }
     }
 }
@@ -98,7 +108,7 @@ mod tests {
     fn a_reader_is_known_while_it_waits_and_for_some_minutes() {
         let (start, pair) = (Instant::now(), (ConsumerGroupId(1), TopicId(2)));
         let readers = Readers::new(start);
-        let reading = readers.begin(pair.0, pair.1);
+        let reading = readers.begin(pair.0, pair.1, true);
         readers.expire(start + 2 * READERS_KEPT);
         assert_eq!(readers.idle(start + 2 * READERS_KEPT), Some(vec![(pair, Duration::ZERO)]));
         drop(reading);

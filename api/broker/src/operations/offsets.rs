@@ -1,7 +1,8 @@
 //! The offsets of queues, and those that consumer groups commit.
 
 use machine::access::Action::{Get, Subscribe};
-use machine::catalog::Topic;
+use machine::catalog::{StartFrom, Topic};
+use machine::command::OffsetTarget;
 use machine::names::QueueKey;
 use machine::query::QueuePlace;
 use machine::request::QueueState;
@@ -167,6 +168,30 @@ pub fn within(offset: u64, number: u32, end: u64) -> Result<(), Fault> {
         true => Ok(()),
         false => Err(Fault::IllegalOffset(errors::offset_behind(offset, number, end))),
     }
+}
+
+/// The offset that a reset would set in a queue with this state.
+///
+/// # Errors
+/// If the offset is beyond the end, or the broker group has no leader.
+pub async fn offset_of(
+    broker: &Broker,
+    (topic, number): (&Topic, u32),
+    state: QueueState,
+    target: OffsetTarget,
+    deadline: Instant,
+) -> Result<u64, Fault> {
+    Ok(match target {
+        OffsetTarget::Start(StartFrom::First) => state.first,
+        OffsetTarget::Start(StartFrom::Last) => state.end,
+        OffsetTarget::Start(StartFrom::Time(time_ms)) => {
+            broker.node.offsets().offset_at(topic, number, time_ms, deadline).await?
+        }
+        OffsetTarget::Offset(offset) => {
+            within(offset, number, state.end)?;
+            offset.max(state.first)
+        }
+    })
 }
 
 /// An offset for the protocol.

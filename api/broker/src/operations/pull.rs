@@ -17,7 +17,7 @@ use crate::connections::usage::{LimitedResource, Reservation};
 use crate::delivery::filter::{self, Expression};
 use crate::delivery::long_poll::{PollBounds, Polling, polling};
 use crate::limits::RECEIVE_BATCH_MAX;
-use crate::{Broker, Fault};
+use crate::{Broker, Fault, ended};
 
 /// The messages that a consumer wants to read.
 pub struct PullRequest {
@@ -78,11 +78,16 @@ impl Consumer<'_> {
             max_bytes: None,
         };
         let consumer = consumer_in(&broker.node.catalog(), group).map(|consumer| consumer.id);
-        let _reading = consumer.map(|consumer| broker.readers.begin(consumer, topic.id));
+        let reading =
+            consumer.map(|consumer| broker.readers.begin(consumer, topic.id, reader != Reader::Apart));
+        let is_first = reading.as_ref().is_some_and(|reading| reading.is_first);
         let pulling = pin!(async {
             if reader != Reader::Apart {
                 let catalog = broker.node.catalog();
                 if let Some(consumer) = consumer_in(&catalog, group) {
+                    if is_first {
+                        Box::pin(ended::before_first_read(broker, consumer, Some(topic), deadline)).await;
+                    }
                     broker
                         .node
                         .offsets()

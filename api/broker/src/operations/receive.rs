@@ -27,7 +27,7 @@ use crate::limits::{
 use crate::message::publish::lite_group;
 use crate::session::lite::LiteSubscription;
 use crate::traces::calls::{self, About, Deliveries};
-use crate::{Broker, Fault, resolve};
+use crate::{Broker, Fault, ended, resolve};
 use machine::request::Filter;
 
 /// The messages that a consumer wants to lease.
@@ -202,7 +202,11 @@ impl Consumer<'_> {
                 "consumer group {group} has consumers of {protocol}, which read without leases: stop them, or use another consumer group"
             )));
         }
-        let _reading = broker.readers.begin(consumer.id, topic.id);
+        let subscribes = !consumer.settings.paused || topic.settings.keeps_unacknowledged();
+        let reading = broker.readers.begin(consumer.id, topic.id, subscribes);
+        if reading.is_first {
+            Box::pin(ended::before_first_read(broker, &consumer, Some(&topic), deadline)).await;
+        }
 
         let wanted = Wanted {
             queue: polled_queue(&request, &topic, consumer.fifo),

@@ -102,6 +102,7 @@ async fn join(
     }
     let group = resolve::consumer(broker, caller, name, false, deadline).await?;
     if manner.broadcasts() {
+        Box::pin(broker::ended::before_first_read(broker, &group, None, deadline)).await;
         broker.node.offsets().note_look(&group).await;
     }
     create_retry_topic(handler, caller, name).await?;

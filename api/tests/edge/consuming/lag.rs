@@ -113,12 +113,8 @@ async fn lite_topics_count_and_changes_that_would_hide_messages_are_refused() {
         let refused = topics.update(name, Some(kind), None, Default::default(), deadline).await.unwrap_err();
         assert!(refused.to_string().contains("to or from lite"), "{refused}");
     }
-    let reset = server.node.offsets().reset(
-        catalog.consumers["g"].id,
-        &catalog.topics["t"],
-        StartFrom::Last,
-        deadline,
-    );
+    let reset =
+        server.node.offsets().reset(&catalog.consumers["g"], &catalog.topics["t"], StartFrom::Last, deadline);
     assert!(reset.await.unwrap_err().to_string().contains("cannot be reset"));
     assert_eq!(topics.delete("%DLQ%g", deadline).await, Ok(raft::node::Deletion::Emptied));
     lag_is(&server, 2).await;

@@ -212,6 +212,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
             consumer: ConsumerGroupId(reader.varint32()?),
             queue: queue(&mut reader)?,
             to: target(&mut reader)?,
+            dead_letters: if reader.is_empty() { None } else { Some(queue(&mut reader)?) },
         },
         Kind::Commit => commit::payload(&mut reader)?,
         Kind::Subscribe => Command::Subscribe {

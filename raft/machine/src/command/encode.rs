@@ -216,7 +216,17 @@ pub fn encode_shorten_leases(given_from_ms: u64, end_within_ms: u64) -> Bytes {
 
 /// The command that sets the cursor of a consumer group in a queue.
 pub fn encode_set_offset(consumer: ConsumerGroupId, queue: QueueKey, to: OffsetTarget) -> Bytes {
-    let mut out = begin(Kind::SetOffset, 24);
+    encode_reset(consumer, queue, to, None)
+}
+
+/// As [`encode_set_offset`], with the queue to which retried messages return: see [`super::Command::SetOffset`].
+pub fn encode_reset(
+    consumer: ConsumerGroupId,
+    queue: QueueKey,
+    to: OffsetTarget,
+    dead_letters: Option<QueueKey>,
+) -> Bytes {
+    let mut out = begin(Kind::SetOffset, 32);
     put_varint(&mut out, u64::from(consumer.0));
     put_queue(&mut out, queue);
     match to {
@@ -225,6 +235,9 @@ pub fn encode_set_offset(consumer: ConsumerGroupId, queue: QueueKey, to: OffsetT
             out.push(TO_OFFSET);
             put_varint(&mut out, offset);
         }
+    }
+    if let Some(dead_letters) = dead_letters {
+        put_queue(&mut out, dead_letters);
     }
     finish(out)
 }

@@ -40,8 +40,8 @@ pub use encode::{
     encode_delete_subscription, encode_delete_topic, encode_deletion, encode_exact_change,
     encode_late_dead_letter, encode_meta, encode_postpone, encode_publish, encode_publish_in,
     encode_raise_floor, encode_receive, encode_receive_with_verdicts, encode_release_client, encode_relocate,
-    encode_renew_leases, encode_resend, encode_set_back, encode_set_offset, encode_shorten_leases,
-    encode_subscribe, encode_trim, publish_bytes,
+    encode_renew_leases, encode_resend, encode_reset, encode_set_back, encode_set_offset,
+    encode_shorten_leases, encode_subscribe, encode_trim, publish_bytes,
 };
 pub use error::CommandError;
 pub use frame::FrameBuilder;
@@ -292,8 +292,11 @@ pub enum Command {
         queue: QueueKey,
         /// The new cursor.
         to: OffsetTarget,
+        /// The retried messages before the new cursor return to this queue of dead letters. Needs
+        /// [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].
+        dead_letters: Option<QueueKey>,
     },
-    /// As [`Command::SetOffset`], but the retried messages that it would erase become dead letters again.
+    /// As [`Command::SetOffset`], for a client: the retried messages that it would erase become dead letters again.
     Commit(Commit),
     /// Subscribes a consumer group to a queue, for a pull or in advance. Needs [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].
     Subscribe {

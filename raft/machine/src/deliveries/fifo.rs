@@ -1,6 +1,8 @@
 //! Order within a message group. A message is delivered only after all earlier unacked messages of its group, or
 //! together with them in one batch.
 
+use store::tables::consumers::lease::UnackedMessage;
+
 use super::cursor::Cursor;
 
 impl Cursor {
@@ -17,6 +19,16 @@ impl Cursor {
         let Some(before) = self.before_in_order(offset, order_hash) else { return false };
         let before = self.unacked.at(before);
         before.lease < first_lease || lone_retries && before.attempt > 1
+    }
+
+    /// Whether `offset` is a retried dead letter that must wait, because a later message of its group is in flight.
+    pub(crate) fn waits_for_later(&self, offset: u64, now_ms: u64) -> bool {
+        let waits = |slot: UnackedMessage| {
+            let group = self.message_groups.get(&slot.order_hash).filter(|_| !slot.is_leased());
+            let mut later = group.into_iter().flat_map(|group| group.range(offset + 1..));
+            later.any(|later| self.unacked.at(*later).until_ms > now_ms)
+        };
+        self.retried.contains(&offset) && self.unacked.get(offset).is_some_and(waits)
     }
 
     /// The last unacked message of the same group before `offset`.
@@ -55,8 +67,6 @@ impl Cursor {
 
 #[cfg(test)]
 mod tests {
-    use store::tables::consumers::lease::UnackedMessage;
-
     use super::*;
 
     #[test]

@@ -25,6 +25,39 @@ impl<T: TableStore> Machine<T> {
         Ok(last_lease)
     }
 
+    /// See [`crate::command::Command::SetOffset`].
+    pub(crate) fn reset_offset(
+        &mut self,
+        consumer: ConsumerGroupId,
+        queue: QueueKey,
+        to: OffsetTarget,
+        dead_letters: Option<QueueKey>,
+    ) -> Result<Outcome, MachineFailure> {
+        if let Some(dead_letters) = dead_letters.filter(|it| self.topic_is_gone(it.topic).is_none()) {
+            let next = self.resolve(queue, to)?;
+            self.return_retried(CursorKey { consumer, queue }, next, dead_letters)?;
+        }
+        self.set_offset(consumer, queue, to)
+    }
+
+    /// Makes the retried messages below an offset dead letters again, before the cursor forgets them. Their first dead letters count
+    /// as handled, so nothing else would keep or list them.
+    pub(super) fn return_retried(
+        &mut self,
+        key: CursorKey,
+        below: u64,
+        dead_letters: QueueKey,
+    ) -> Result<(), MachineFailure> {
+        let retried = self.cursors.get(&key).into_iter().flat_map(|cursor| cursor.retried_messages());
+        let erased: Vec<_> = retried.take_while(|(offset, _)| *offset < below).collect();
+        for (offset, slot) in erased {
+            if let Some((entry, _)) = self.queues.entry(self.progress.tables(), key.queue, offset)? {
+                self.add_dead_letter(key, offset, (entry, slot.attempt), dead_letters);
+            }
+        }
+        Ok(())
+    }
+
     /// Sets the offset of a consumer group in a queue, and ends its leases there.
     pub(crate) fn set_offset(
         &mut self,

@@ -53,17 +53,10 @@ impl<T: TableStore> Machine<T> {
         if let Some(rejected) = self.topic_is_gone(dead_letters.topic) {
             return Ok(rejected);
         }
-        let cursor = self.cursors.get(&key);
-        let was_pulled = cursor.is_some_and(|cursor| cursor.was_pulled);
+        let was_pulled = self.cursors.get(&key).is_some_and(|cursor| cursor.was_pulled);
         // Those from the committed offset on are delivered anyway, unless a client has pulled further than it commits.
         let erased_below = if was_pulled { u64::MAX } else { offset.max(self.queues.bounds(queue).0) };
-        let retried = cursor.into_iter().flat_map(|cursor| cursor.retried_messages());
-        let erased: Vec<_> = retried.take_while(|(retried, _)| *retried < erased_below).collect();
-        for (retried, slot) in erased {
-            if let Some((entry, _)) = self.queues.entry(self.progress.tables(), queue, retried)? {
-                self.add_dead_letter(key, retried, (entry, slot.attempt), dead_letters);
-            }
-        }
+        self.return_retried(key, erased_below, dead_letters)?;
         let outcome = self.set_offset(consumer, queue, OffsetTarget::Offset(offset))?;
         if let Some(cursor) = self.cursors.get_mut(&key) {
             // Unlike a reset, a commit does not move that client.

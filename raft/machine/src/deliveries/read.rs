@@ -224,13 +224,14 @@ impl<T: TableStore> Machine<T> {
 
 impl Cursor {
     fn has_redelivery(&self, now_ms: u64) -> bool {
-        !self.ready.is_empty() || self.deadlines.first_ms().is_some_and(|until_ms| until_ms <= now_ms)
+        self.ready.iter().any(|offset| !self.waits_for_later(*offset, now_ms))
+            || self.deadlines.first_ms().is_some_and(|until_ms| until_ms <= now_ms)
     }
 
     /// As [`Cursor::has_redelivery`], for a message that has not had an attempt: it was parked, postponed or retried by an operator.
     fn has_first_attempt(&self, now_ms: u64) -> bool {
         let mut returned = self.ready.iter().copied().chain(self.deadlines.ending(0..=now_ms));
-        returned.any(|offset| self.unacked.at(offset).attempt == 0)
+        returned.any(|offset| self.unacked.at(offset).attempt == 0 && !self.waits_for_later(offset, now_ms))
     }
 
     /// Whether a repeated receive gets messages again.

@@ -171,6 +171,9 @@ impl<T: TableStore> Machine<T> {
                 cursor.ready.remove(&offset);
                 continue;
             }
+            if cursor.waits_for_later(offset, batch.log_time_ms) {
+                continue;
+            }
             let goes_alone = batch.command.rules.isolation != Isolation::None && slot.attempt > 0;
             if goes_alone && (batch.has_retry || !batch.messages.is_empty()) {
                 continue;

@@ -1,4 +1,4 @@
-//! The acts of an operator that end a kept message or an open dead letter. `docs/guarantees.md` lists them.
+//! The acts that end a kept message or an open dead letter. `docs/guarantees.md` lists them.
 //!
 //! No act has its own rule about the keeping: [`Facts::perform`] changes the facts as the act would, and compares the needs before
 //! and after ([`super::keeping`]). So it also finds the consequences in other topics. One act is not here, because it names its
@@ -29,6 +29,8 @@ pub enum Act<'a> {
     CreateGroup(&'a str, StartFrom),
     /// Deletes a consumer group.
     DeleteGroup(&'a str),
+    /// A consumer group reads without a subscription, as its broadcast consumers do.
+    Look(&'a str),
     /// Changes a subscription.
     Subscription {
         /// The consumer group.
@@ -58,6 +60,31 @@ pub struct Ending {
     pub topic: Topic,
     /// Which of its messages.
     pub part: Part,
+}
+
+impl Ending {
+    /// The kind of its messages, as operators are told it.
+    pub fn kind(&self) -> EndedKind {
+        match self.part {
+            Part::Delayed => EndedKind::Delayed,
+            _ if self.topic.name.starts_with(DEAD_LETTERS_PREFIX) => EndedKind::DeadLetters,
+            _ if names::owner(&self.topic.name).is_some() => EndedKind::Retries,
+            _ => EndedKind::Unacknowledged,
+        }
+    }
+}
+
+/// The kind of the messages that an act ends. The log of a node has these names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EndedKind {
+    /// Messages in the queues of an ordinary topic.
+    Unacknowledged,
+    /// Messages that are not due yet.
+    Delayed,
+    /// Retries of RocketMQ 4.
+    Retries,
+    /// Open dead letters.
+    DeadLetters,
 }
 
 /// Some messages of a topic.
@@ -103,7 +130,13 @@ pub fn can_end(name: &str, before: Option<&TopicSettings>, after: &TopicSettings
     };
     let begins_to_skip = skips_messages(after) && !before.is_some_and(skips_messages);
     let is_limited = before.is_some_and(has_own_limit);
-    stops_keeping || names::owner(name).is_some() && !is_limited && (has_own_limit(after) || begins_to_skip)
+    // From then on the readers of the dead letters end them.
+    let begins_to_follow_readers = name.starts_with(DEAD_LETTERS_PREFIX)
+        && after.keeps_unacknowledged()
+        && !before.is_some_and(TopicSettings::keeps_unacknowledged);
+    stops_keeping
+        || begins_to_follow_readers
+        || names::owner(name).is_some() && !is_limited && (has_own_limit(after) || begins_to_skip)
 }
 
 /// Whether the deletion of a topic only empties it. Every receive names a queue for dead letters, so that topic stays as long as
@@ -154,6 +187,11 @@ impl Facts {
                     emptied.extend(group.own_topics().iter().filter_map(|it| self.catalog.topics.remove(it)));
                 }
             }
+            Act::Look(name) => {
+                let Some(group) = self.catalog.consumers.get_mut(name) else { return Vec::new() };
+                group.has_read = true;
+                actor = Some(group.id);
+            }
             Act::Subscription { group, topic, change } => {
                 actor = self.catalog.consumers.get(group).map(|group| group.id);
                 endings.extend(self.change_subscription(group, topic, change, &before));
@@ -169,9 +207,9 @@ impl Facts {
             }
         }
         for (id, (topic, need)) in before {
-            // A time to live ends dead letters only through their readers.
-            let is_unread = matches!(&need, Need::DeadLetters(readers) if readers.is_empty());
-            let skips = |settings: &TopicSettings| match is_unread {
+            // A time to live only makes readers skip messages, and no reader ends a dead letter.
+            let are_letters = need == Need::DeadLetters;
+            let skips = |settings: &TopicSettings| match are_letters {
                 true => settings.is_compacted(),
                 false => skips_messages(settings),
             };
@@ -273,7 +311,8 @@ impl Facts {
         let (reader, to) = match need {
             Need::Unacknowledged(readers) if readers.is_empty() => (None, self.kept_from(topic.id, id, to)),
             Need::Unacknowledged(readers) if !contains(readers, id) => return None,
-            Need::Unacknowledged(_) | Need::DeadLetters(_) => (Some(id), to),
+            Need::Unacknowledged(_) => (Some(id), to),
+            Need::DeadLetters => return None,
         };
         Some(Ending { topic: topic.clone(), part: Part::Skipped { reader, queue, to } })
     }
@@ -283,16 +322,16 @@ impl Facts {
 fn lost(before: Need, after: Option<&Need>, actor: Option<ConsumerGroupId>) -> Vec<Part> {
     let ids = |readers: Vec<Reader>| readers.into_iter().map(|(id, _)| id);
     match (before, after) {
-        (Need::DeadLetters(_), None) => vec![Part::DeadLetters],
+        (Need::DeadLetters, None) => vec![Part::DeadLetters],
         (Need::Unacknowledged(readers), None) => vec![Part::Unacknowledged(ids(readers).collect())],
         (Need::Unacknowledged(readers), Some(Need::Unacknowledged(left))) => {
             // A topic without readers keeps everything, also for the consumer groups that have never read.
             let has_left = |id: &ConsumerGroupId| Some(*id) == actor && !contains(left, *id);
             ids(readers).filter(has_left).map(Part::OfReader).collect()
         }
-        // The other readers may have acknowledged them. Without a reader they stay until an operator handles them.
-        (Need::DeadLetters(readers), Some(Need::DeadLetters(left))) if !left.is_empty() => {
-            ids(readers).filter(|id| !contains(left, *id)).map(Part::OfReader).collect()
+        // Their topic gets `keep`, so its subscribers decide.
+        (Need::DeadLetters, Some(Need::Unacknowledged(readers))) if !readers.is_empty() => {
+            vec![Part::DeadLetters]
         }
         (_, Some(_)) => Vec::new(),
     }

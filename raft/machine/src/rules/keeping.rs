@@ -5,7 +5,7 @@
 //! counts, too.
 //!
 //! A message that failed is not done. So a consumer group that subscribes to such a topic keeps its retries, and its dead letters
-//! until an operator handles them or all readers of the dead letters acknowledge them.
+//! until an operator handles them. A reader of the dead letters ends none, unless their topic has `keep` itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +24,8 @@ pub type Reader = (ConsumerGroupId, StartFrom);
 pub enum Need {
     /// Those that one of these consumer groups has not acknowledged. Without any: all messages.
     Unacknowledged(Vec<Reader>),
-    /// Dead letters that no operator has handled, and that these readers of them have not acknowledged.
-    DeadLetters(Vec<Reader>),
+    /// Dead letters that no operator has handled.
+    DeadLetters,
 }
 
 /// Whether [`needs`] can find anything. Otherwise nobody has to ask for the subscriptions.
@@ -60,8 +60,7 @@ pub fn needs(catalog: &Catalog, subscriptions: Option<&Subscriptions>) -> BTreeM
             .own_topics()
             .map(|name| catalog.topics.get(&name).filter(|topic| !has_own_limit(&topic.settings)));
         if let Some(topic) = dead_letters {
-            let readers = subscribers.remove(&topic.id).unwrap_or_default();
-            needs.entry(topic.id).or_insert(Need::DeadLetters(readers));
+            needs.entry(topic.id).or_insert(Need::DeadLetters);
         }
         if let Some(topic) = retries {
             needs.entry(topic.id).or_insert(Need::Unacknowledged(vec![reader(group)]));

@@ -9,8 +9,8 @@ use machine::command::{
     encode_delete_topic, encode_end_transaction, encode_exact_change, encode_expire_lite,
     encode_handle_dead_letters, encode_late_dead_letter, encode_note_checks, encode_postpone, encode_publish,
     encode_publish_all, encode_purge, encode_recall, encode_receive, encode_receive_with_verdicts,
-    encode_release_client, encode_release_due, encode_renew_leases, encode_resend, encode_set_back,
-    encode_set_offset, encode_short_publish_in, encode_shorten_leases, encode_subscribe, encode_trim,
+    encode_release_client, encode_release_due, encode_renew_leases, encode_resend, encode_reset,
+    encode_set_back, encode_short_publish_in, encode_shorten_leases, encode_subscribe, encode_trim,
     encode_trim_acknowledged,
 };
 use machine::hash::{hash64, hash128};
@@ -125,7 +125,7 @@ pub fn command(line: &str) -> Bytes {
                 Ok(offset) => OffsetTarget::Offset(offset),
                 Err(_) => OffsetTarget::Start(start(to)),
             };
-            encode_set_offset(consumer, queue(&words), to)
+            encode_reset(consumer, queue(&words), to, words.text("dlq").map(|_| dead_letters(&words)))
         }
         "compact" => encode_compact(&CompactCommand {
             queue: queue(&words),

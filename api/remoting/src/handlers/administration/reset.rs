@@ -61,7 +61,7 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
     let wanted: Vec<(u32, u64)> = try_join_all(wanted).await?;
 
     let moves = wanted.iter().map(|(queue, to)| {
-        offsets.move_to(consumer.id, topic, *queue, OffsetTarget::Offset(*to), call.deadline)
+        offsets.move_to(consumer, topic, *queue, OffsetTarget::Offset(*to), call.deadline)
     });
     let to = match (target, wanted.as_slice()) {
         (_, [(_, to)]) => OffsetTarget::Offset(*to),
@@ -77,7 +77,7 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
         call.ask_all(Question::Reset { group: group.to_owned(), topic: topic.name.clone() }).await;
         try_join_all(moves).await
     };
-    admin::ended::logged(broker, act, call.deadline, moves).await.map_err(Fault::from)?;
+    broker::ended::logged(broker, act, call.deadline, moves).await.map_err(Fault::from)?;
 
     let queues = || wanted.iter().map(move |(queue, to)| (call.queue(&topic.name, *queue as usize), *to));
     let event = format!("{wanted:?}");

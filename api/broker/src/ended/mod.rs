@@ -1,14 +1,18 @@
 //! Logs how many kept messages and open dead letters an act has ended. Programs and `mqadmin` confirm nothing, and most of their
 //! answers have no place for a number.
 
-use broker::{Broker, Fault};
+mod count;
+mod first_read;
+
+pub use count::Counter;
+pub use first_read::before_first_read;
 use machine::catalog::Catalog;
 use machine::rules::acts::{Act, Ending, can_end};
 use machine::rules::{keeping, names};
 use tokio::time::{Instant, timeout_at};
 
-use crate::acts::{Counter, facts, kind_of};
-use crate::subscriptions::soon;
+use crate::limits::ENDED_COUNT_WAIT_MAX;
+use crate::{Broker, Fault};
 
 /// Runs `work`, which performs `act`. The messages are counted before, and the act does not depend on that count.
 ///
@@ -22,17 +26,27 @@ pub async fn logged<T, E>(
 ) -> Result<T, E> {
     let counted = Box::pin(count(broker, act, deadline)).await;
     let done = work.await?;
-    let act = name(act);
+    log(name(act), counted);
+    Ok(done)
+}
+
+/// `counted` is `None` if the numbers are unknown.
+fn log(act: String, counted: Option<Vec<(Ending, u64)>>) {
     match counted {
         Some(endings) => {
             for (ending, messages) in endings {
-                let (topic, kind) = (&ending.topic.name, kind_of(&ending));
+                let (topic, kind) = (&ending.topic.name, ending.kind());
                 tracing::warn!(act, topic, ?kind, messages, "an act has ended kept messages");
             }
         }
         None => tracing::warn!(act, "an act may have ended kept messages: a broker group did not count them"),
     }
-    Ok(done)
+}
+
+/// The deadline of a count. Most of the time is left for the act, which may not need the broker group that is silent.
+fn end_of_count(deadline: Instant) -> Instant {
+    let now = Instant::now();
+    now + ENDED_COUNT_WAIT_MAX.min(deadline.saturating_duration_since(now) / 4)
 }
 
 /// `None` if the number is unknown.
@@ -41,13 +55,11 @@ async fn count(broker: &Broker, act: Act<'_>, deadline: Instant) -> Option<Vec<(
     if is_harmless(&catalog, act) {
         return Some(Vec::new());
     }
-    // Most of the time is left for the act, which may not need the broker group that is silent.
-    let now = Instant::now();
-    let deadline = soon(now + deadline.saturating_duration_since(now) / 4);
+    let deadline = end_of_count(deadline);
     let counter = Counter { broker, catalog: &catalog, deadline };
     let counting = async {
         let mut counted = Vec::new();
-        for ending in facts(&counter).await?.perform(act) {
+        for ending in counter.facts().await?.perform(act) {
             let messages = counter.count(&ending).await?;
             counted.extend((messages > 0).then_some((ending, messages)));
         }
@@ -78,6 +90,7 @@ fn name(act: Act<'_>) -> String {
         Act::DeleteTopic(topic) => format!("topic delete {topic}"),
         Act::CreateGroup(group, _) => format!("group create {group}"),
         Act::DeleteGroup(group) => format!("group delete {group}"),
+        Act::Look(group) => format!("broadcast of {group}"),
         Act::Subscription { group, topic, change: Create(_) } => format!("group subscribe {group} {topic}"),
         Act::Subscription { group, topic, change: Reset(..) } => {
             format!("group reset-offset {group} {topic}")

@@ -1,0 +1,119 @@
+//! Counts the messages that acts would end. [`machine::rules::acts`] decides which those are.
+
+use machine::catalog::{Catalog, ConsumerGroup, DEAD_LETTERS_PREFIX, Topic};
+use machine::names::ConsumerGroupId;
+use machine::request::QueueState;
+use machine::rules::acts::{Ending, Facts, Part};
+use machine::rules::keeping::{self, Subscriptions};
+use tokio::time::Instant;
+
+use crate::operations::offsets::offset_of;
+use crate::{Broker, Fault};
+
+/// Asks the leaders for the numbers.
+pub struct Counter<'a> {
+    /// The edge of this node.
+    pub broker: &'a Broker,
+    /// Before the first act.
+    pub catalog: &'a Catalog,
+    /// For all questions together.
+    pub deadline: Instant,
+}
+
+impl Counter<'_> {
+    /// The facts before the first act.
+    ///
+    /// # Errors
+    /// If a broker group does not answer.
+    pub async fn facts(&self) -> Result<Facts, Fault> {
+        let subscriptions = match keeping::applies(self.catalog) {
+            true => self.broker.node.offsets().subscriptions(self.catalog, self.deadline).await?,
+            false => Subscriptions::new(),
+        };
+        Ok(Facts { catalog: self.catalog.clone(), subscriptions })
+    }
+
+    /// The number of messages in an ending.
+    ///
+    /// # Errors
+    /// As [`Counter::facts`].
+    pub async fn count(&self, Ending { topic, part }: &Ending) -> Result<u64, Fault> {
+        let (mirrors, mut count) = (self.broker.node.mirrors(), 0);
+        match part {
+            // An earlier act of the preview creates this reader, so nothing is kept for it yet.
+            Part::OfReader(id) | Part::Skipped { reader: Some(id), .. } if self.group(*id).is_none() => {}
+            Part::Unacknowledged(readers) => count = self.unacknowledged(topic, readers).await?,
+            Part::OfReader(reader) => count = self.unacknowledged(topic, &[*reader]).await?,
+            Part::Skipped { reader, queue, to } => {
+                for (number, state) in (0..).zip(self.states(topic, *reader).await?) {
+                    if queue.is_none_or(|queue| queue == number) {
+                        let to = offset_of(self.broker, (topic, number), state, *to, self.deadline).await?;
+                        count += unacknowledged_below(state, to);
+                    }
+                }
+            }
+            Part::DeadLetters => return self.open_letters(topic).await,
+            Part::Delayed => {
+                for group in topic.groups() {
+                    let found = mirrors.owed(group, topic.queues_of(group).collect(), self.deadline);
+                    count += found.await?.iter().map(|queue| queue.delayed).sum::<u64>();
+                }
+            }
+        }
+        // The lag of a reader includes the dead letters that are handled.
+        if count > 0 && topic.name.starts_with(DEAD_LETTERS_PREFIX) {
+            count = count.min(self.open_letters(topic).await?);
+        }
+        Ok(count)
+    }
+
+    async fn open_letters(&self, topic: &Topic) -> Result<u64, Fault> {
+        let (mirrors, mut count) = (self.broker.node.mirrors(), 0);
+        for group in topic.groups() {
+            let found = mirrors.dead_letters(group, topic.queues_of(group).collect(), self.deadline);
+            count += found.await?.iter().map(|letters| letters.count).sum::<u64>();
+        }
+        Ok(count)
+    }
+
+    /// In each queue the slowest reader counts. Without readers, all messages do.
+    pub(super) async fn unacknowledged(
+        &self,
+        topic: &Topic,
+        readers: &[ConsumerGroupId],
+    ) -> Result<u64, Fault> {
+        if readers.is_empty() {
+            return Ok(self.states(topic, None).await?.iter().map(QueueState::messages).sum());
+        }
+        let mut most = vec![0; topic.queues.len()];
+        for reader in readers {
+            for (state, most) in self.states(topic, Some(*reader)).await?.iter().zip(&mut most) {
+                *most = state.lag().max(*most);
+            }
+        }
+        Ok(most.iter().sum())
+    }
+
+    /// The state of each queue. Without a reader it is at the first message.
+    async fn states(&self, topic: &Topic, reader: Option<ConsumerGroupId>) -> Result<Vec<QueueState>, Fault> {
+        let offsets = self.broker.node.offsets();
+        let places = match reader.and_then(|id| self.group(id)) {
+            Some(group) => offsets.lags(topic, group, self.deadline).await?,
+            None => offsets.cursors(topic, None, self.deadline).await?,
+        };
+        Ok(places.into_iter().map(|place| place.state).collect())
+    }
+
+    /// The consumer group with this id, unless an act has created it.
+    pub fn group(&self, id: ConsumerGroupId) -> Option<&ConsumerGroup> {
+        self.catalog.consumers.values().find(|group| group.id == id)
+    }
+}
+
+/// The unacknowledged messages below an offset. Among the messages that were read, it is an upper limit.
+fn unacknowledged_below(state: QueueState, offset: u64) -> u64 {
+    match offset >= state.next {
+        true => state.unsettled + offset.saturating_sub(state.next.max(state.first)),
+        false => state.unsettled.min(offset.saturating_sub(state.settled)),
+    }
+}

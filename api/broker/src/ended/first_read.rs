@@ -1,0 +1,76 @@
+//! The first read of a consumer group is an act, too, and no client can be asked. It can skip the kept messages before the group's
+//! start, and it tells the other topics that the group is not meant for them.
+
+use machine::catalog::{ConsumerGroup, StartFrom, Topic};
+use machine::rules::acts::{Act, Ending, Part, SubscriptionChange};
+use machine::rules::keeping::{self, Need};
+use machine::rules::names;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Counter, end_of_count, log, name};
+use crate::{Broker, Fault};
+
+/// Logs the messages that a read ends, if it is the consumer group's first one in `topic`. A broadcast consumer names no topic.
+pub async fn before_first_read(
+    broker: &Broker,
+    group: &ConsumerGroup,
+    topic: Option<&Topic>,
+    deadline: Instant,
+) {
+    let may_skip =
+        topic.is_some_and(|it| it.settings.keeps_unacknowledged()) && group.start != StartFrom::First;
+    let catalog = broker.node.catalog();
+    // Every consumer of RocketMQ 4 pulls its retries, and that says nothing about its topics.
+    let is_own = topic.is_some_and(|topic| names::owner(&topic.name) == Some(group.name.as_str()));
+    if is_own || group.is_in_use() && !may_skip || !keeping::applies(&catalog) {
+        return;
+    }
+    let (act, words) = match topic {
+        Some(Topic { name: topic, .. }) => (
+            Act::Subscription { group: &group.name, topic, change: SubscriptionChange::Create(None) },
+            format!("first read of {} in {topic}", group.name),
+        ),
+        None => (Act::Look(&group.name), name(Act::Look(&group.name))),
+    };
+    let counter = Counter { broker, catalog: &catalog, deadline: end_of_count(deadline) };
+    let counting = async {
+        let offsets = broker.node.offsets();
+        // This needs no leader, so a consumer that only comes from another node does not wait for an election.
+        if let Some(topic) = topic
+            && offsets.local_cursors(topic, Some(group.id), counter.deadline).await?.iter().any(|it| it.begun)
+        {
+            return Ok(Vec::new());
+        }
+        let (own, retries) = (topic.map(|it| it.id), group.retries_in(&catalog).map(|it| it.id));
+        let read = offsets.topics_read(group.id, counter.deadline).await?;
+        if !may_skip && read.into_iter().any(|id| Some(id) != own && Some(id) != retries) {
+            return Ok(Vec::new());
+        }
+        let mut facts = counter.facts().await?;
+        // Another poll of the same client may have subscribed since.
+        facts.subscriptions.retain(|(reader, id)| (*reader, Some(*id)) != (group.id, own));
+        let endings = facts.perform(act);
+        let left = keeping::needs(&facts.catalog, Some(&facts.subscriptions));
+        let mut counted = Vec::new();
+        for ending in endings {
+            let messages = released(&counter, &ending, left.get(&ending.topic.id)).await?;
+            counted.extend((messages > 0).then_some((ending, messages)));
+        }
+        Ok::<_, Fault>(counted)
+    };
+    log(words, timeout_at(counter.deadline, counting).await.ok().and_then(Result::ok));
+}
+
+/// The number of messages in an ending that no other consumer group keeps. Otherwise each new consumer group would seem to end the
+/// backlog of every topic. `left`: the need of the topic after the read.
+async fn released(counter: &Counter<'_>, ending: &Ending, left: Option<&Need>) -> Result<u64, Fault> {
+    let (Part::OfReader(reader), Some(Need::Unacknowledged(others))) = (&ending.part, left) else {
+        return counter.count(ending).await;
+    };
+    let mut readers: Vec<_> = others.iter().map(|(id, _)| *id).collect();
+    readers.push(*reader);
+    // In this order, a message that arrives in between cannot count.
+    let before = counter.unacknowledged(&ending.topic, &readers).await?;
+    readers.pop();
+    Ok(before.saturating_sub(counter.unacknowledged(&ending.topic, &readers).await?))
+}
