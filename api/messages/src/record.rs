@@ -57,6 +57,8 @@ pub struct Record {
     pub origin: Origin,
     /// Whether its line has [`EMPTY_BODY`].
     pub is_marked_empty: bool,
+    /// The topic and the id of the dead letter that its line describes.
+    pub dead_letter: Option<(String, String)>,
 }
 
 /// The kind of a call with these records.
@@ -94,6 +96,7 @@ impl Record {
             born_host: Some(system.born_host),
             origin: Origin::Queued,
             is_marked_empty: false,
+            dead_letter: None,
         }
     }
 
@@ -117,6 +120,7 @@ impl Record {
             born_host: Some(stored.born_host),
             origin: Origin::Waiting,
             is_marked_empty: false,
+            dead_letter: None,
         }
     }
 
@@ -131,7 +135,8 @@ impl Record {
     pub fn bytes(&self) -> usize {
         let named = self.properties.iter().flat_map(|(name, value)| [name, value]);
         let single = [&self.tag, &self.message_group, &self.trace_context, &self.lite_topic, &self.born_host];
-        let texts = named.chain(&self.keys).chain(single.into_iter().flatten());
+        let letter = self.dead_letter.iter().flat_map(|(topic, id)| [topic, id]);
+        let texts = named.chain(&self.keys).chain(letter).chain(single.into_iter().flatten());
         self.body.len()
             + self.message_id.len()
             + texts.map(|text| size_of::<String>() + text.len()).sum::<usize>()
@@ -148,6 +153,14 @@ impl Record {
         let Value::Object(mut fields) = value else { unreachable!("made as an object") };
         body::put_exact(&self.body, self.is_compressed, &mut fields);
         fields
+    }
+
+    /// The message of a transaction that the broker commits as it stores it. Only a call with [`Content::Exported`] can ask for that.
+    pub fn into_committed(self, topic: &str) -> v2::Message {
+        let mut message = self.into_message(topic, true);
+        // A half message has no offset.
+        message.system_properties.get_or_insert_default().queue_offset = Some(0);
+        message
     }
 
     /// The message to send. `is_half`: whether it begins a transaction.
@@ -183,6 +196,9 @@ impl Record {
                 priority: self.priority,
                 lite_topic: self.lite_topic,
                 trace_context: self.trace_context,
+                // Tells the broker that it is no repeat of its original.
+                dead_letter_queue: (self.dead_letter.filter(|(origin, _)| origin == topic))
+                    .map(|(topic, message_id)| v2::DeadLetterQueue { topic, message_id }),
                 ..Default::default()
             }),
             body: self.body.into(),

@@ -19,7 +19,7 @@ use terminal::target::ADMIN_TIMEOUT;
 use wire::plural::counted;
 use wire::values::parse_duration;
 
-use super::export_state::Exported;
+use super::export_state::{Exported, timer_hash};
 use super::limits::{EXPORT_DELAYED_MAX, EXPORT_PASSES_MAX};
 use super::record::{Record, mark_empty_body};
 use super::send::file::continued;
@@ -150,7 +150,7 @@ impl ExportArgs {
         loop {
             count_pass(&mut passes, &self.name)?;
             let now = topic.describe_same(found).await?;
-            let missing = self.export_queues(topic, &now, exported, &mut write).await?;
+            let missing = self.export_queues(topic, (found, &now), exported, &mut write).await?;
             if missing > 0 && now.is_compacted() {
                 continue;
             }
@@ -176,29 +176,34 @@ impl ExportArgs {
         write: &mut impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let mut of_earlier_runs = exported.waiting.clone();
-        let take = |queue: u32, record: Record| {
+        let mut take = |queue: u32, record: Record, is_first_pass: bool| {
             let line = self.json_line(&record, found, queue, None);
-            if of_earlier_runs.take(&line) {
+            let is_known = match timer_hash(&line) {
+                Some(_) => exported.waiting.has_timer(&line),
+                None => !is_first_pass || of_earlier_runs.take(&line),
+            };
+            if is_known {
                 return Ok(());
             }
             check_room_for_delayed(exported)?;
             write(&line.to_string())?;
             exported.add(&line);
-            Ok(())
+            Ok::<(), Failure>(())
         };
-        match topic.read_delayed(&found.topic, take).await? || !topic.has_delayed().await? {
-            true => Ok(()),
-            false => Err(delayed_refused(
-                "the topic has delayed messages, and the node is too old to export them".to_owned(),
-            )),
+        if !topic.read_delayed(&found.topic, |queue, record| take(queue, record, true)).await? {
+            let why = "the topic has delayed messages, and the node is too old to export them";
+            return if topic.has_delayed().await? { Err(delayed_refused(why.to_owned())) } else { Ok(()) };
         }
+        // A pass goes by due time, so it misses a timer that is moved back past it. All timer keys are in the first queue.
+        let first_queue = admin::Topic { queues: 1, ..found.topic.clone() };
+        topic.read_delayed(&first_queue, |queue, record| take(queue, record, false)).await.map(drop)
     }
 
     /// Exports the queues up to their ends in `now`. Returns the number of offsets without a message.
     async fn export_queues(
         &self,
         topic: &StoredTopic<'_>,
-        now: &Description,
+        (found, now): (&Description, &Description),
         exported: &mut Exported,
         write: &mut impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<u64, Failure> {
@@ -209,7 +214,12 @@ impl ExportArgs {
         let read = topic.read_queues(unread, |message| {
             let queue = message.system_properties.as_ref().map_or(0, |system| system.queue_id as u32);
             let line = self.json_line(&Record::of_queued(message), now, queue, Some(place(message)));
-            if !exported.waiting.take(&line) {
+            // An older message can differ from a timer in nothing but its time, and is another message.
+            let (offset, stored_unix_ms) = place(message);
+            let is_new = found.queues.get(queue as usize).is_some_and(|offsets| offset >= offsets.end)
+                || exported.began_unix_ms.is_some_and(|began| stored_unix_ms >= began);
+            let has_line = exported.waiting.take(&line) || is_new && exported.waiting.take_moved(&line);
+            if !has_line {
                 write(&line.to_string())?;
                 exported.add(&line);
             }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use client::producer::{Producer, Sent};
+use client::producer::{Content, Producer, Sent};
 use proto::{admin, v2};
 use serde_json::json;
 use terminal::CommonArgs;
@@ -296,19 +296,27 @@ impl Import<'_> {
                 self.found.as_ref().is_some_and(|it| it.topic.r#type() == admin::TopicType::Transaction);
             let facts: Vec<_> = rows.iter().map(|row| (row.line, row.record.due)).collect();
             let content = content_of(rows.iter().map(|row| &row.record));
-            let messages = rows.into_iter().map(|row| row.record.into_message(name, is_half)).collect();
+            let message = |Row { record, .. }: Row| match is_half {
+                true => record.into_committed(name),
+                false => record.into_message(name, false),
+            };
+            let messages = rows.into_iter().map(message).collect();
+            let sent_as = if is_half { Content::Exported } else { content };
             let all =
-                send_until_refused(&self.producer, messages, content, timeout).await.map_err(|unsent| {
+                send_until_refused(&self.producer, messages, sent_as, timeout).await.map_err(|unsent| {
                     let (line, _) = facts[unsent.stored.iter().position(Option::is_none).unwrap_or(0)];
                     with_advice(unsent.error, content, |error| Failure::topic_error(error, name))
                         .reworded(|text| format!("line {line} of {}: {text}", self.input.name))
                 })?;
             warn_of_doubles(&all, self.window);
-            for sent in all.iter().filter(|_| is_half) {
+            // An older node begins a transaction, and so may have an earlier send of the message.
+            let is_open = |sent: &&Sent| is_half && sent.entry.transaction_id != sent.entry.message_id;
+            let open: Vec<&Sent> = all.iter().filter(is_open).collect();
+            for sent in &open {
                 let commit = v2::TransactionResolution::Commit;
                 end_transaction(self.topic.broker(), name, &sent.entry, commit, timeout).await?;
             }
-            self.state.repeats += self.count_repeats(&facts, &all, is_half).await?;
+            self.state.repeats += self.count_repeats(&facts, &all, !open.is_empty()).await?;
         }
         (self.state.done, self.state.digest, self.state.in_doubt) = (self.ids.count, self.ids.digest, 0);
         Ok(())
@@ -320,7 +328,7 @@ impl Import<'_> {
         &mut self,
         facts: &[(u64, Option<Due>)],
         all: &[Sent],
-        is_half: bool,
+        has_transactions: bool,
     ) -> Result<u64, Failure> {
         let (waiting, queued): (Vec<_>, Vec<_>) =
             facts.iter().zip(all).partition(|(_, sent)| !sent.entry.recall_handle.is_empty());
@@ -329,7 +337,7 @@ impl Import<'_> {
         let mut repeats =
             waiting.iter().filter(|((_, due), sent)| sent.is_repeat || is_past(*due)).count() as u64;
         self.has_delayed_repeats |= waiting.iter().any(|(_, sent)| sent.is_repeat);
-        let has_places = !is_half && queued.iter().all(|(_, sent)| sent.queue.is_some());
+        let has_places = !has_transactions && queued.iter().all(|(_, sent)| sent.queue.is_some());
         let Some(found) = self.found.as_ref().filter(|_| has_places) else {
             let now = match &self.found {
                 Some(found) => self.topic.describe_same(found).await?,

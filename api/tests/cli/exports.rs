@@ -90,6 +90,65 @@ fn a_timer_that_becomes_due_during_an_export_is_exported_once() {
 }
 
 #[test]
+fn a_timer_that_is_moved_during_an_export_is_exported_once() {
+    let node = Node::start();
+    node.run(
+        "ledgermq topic create timeouts --type delay
+         for key in later due; do ledgermq send timeouts --body $key --timer-key $key --delay 1h; done",
+    );
+    // An unfinished file with both timers.
+    node.ends(-1, "ulimit -c 0 -f 0; exec ledgermq topic export timeouts --out file");
+    node.run(
+        "ledgermq topic export timeouts > $(echo file.*.partial)
+         ledgermq timer move timeouts --key later --delay 2h; ledgermq timer move timeouts --key due --delay 1s",
+    );
+    until("the moved timer", || node.stored("timeouts") == 1);
+    assert_eq!(node.json("ledgermq topic export timeouts --out file")["exported"], 2);
+
+    // This row differs from the message in the queue only in its time, and is another message.
+    let mut row = node.ends(0, r#"grep '"body":"due"' file"#).json();
+    row["due_unix_ms"] = json!(now_unix_ms() + 10_800_000);
+    node.write("row", [row]);
+    node.run("ledgermq topic import timeouts --from-file row");
+    assert_eq!(sorted_bodies(&node, "timeouts"), ["due", "due", "later"]);
+}
+
+#[test]
+fn a_dead_letter_from_a_file_is_no_repeat_of_its_original() {
+    let node = Node::start();
+    node.run(
+        "for topic in jobs other; do
+             ledgermq topic create $topic --dedup-property KEYS; ledgermq send $topic --key k --body job
+         done
+         ledgermq group create once --max-attempts 1; ledgermq receive jobs -g once --wait 60s --nack",
+    );
+    until("the dead letter", || node.stored("%DLQ%once") == 1);
+    node.run("ledgermq dlq export once > letters; ledgermq send jobs --from-file letters");
+    assert_eq!(node.stored("jobs"), 2);
+    for command in ["jobs --from-file letters", "jobs --key k --body job", "other --from-file letters"] {
+        node.fails(0, &format!("ledgermq send {command}"), &["1 repeat,"]);
+    }
+    assert_eq!((node.stored("jobs"), node.stored("other")), (2, 1));
+}
+
+#[test]
+fn an_import_that_fails_leaves_no_open_transaction() {
+    let node = Node::start();
+    let open = || node.json("ledgermq transaction list")["transactions"].as_array().unwrap().len();
+    node.run("ledgermq topic create payments --type transaction");
+    // No message of a transaction can have a delay.
+    node.write("rows", [json!({ "body": "paid" }), json!({ "body": "later", "delay": "1h" })]);
+    node.fails(1, "ledgermq topic import payments --from-file rows", &["line 2 "]);
+    assert_eq!((open(), node.stored("payments")), (0, 1));
+
+    // The import of a message whose transaction is open commits that transaction.
+    let sent = node.json("ledgermq send payments --body open --transaction leave-open");
+    node.write("again", [json!({ "body": "open", "message_id": sent["message_id"] })]);
+    node.run("ledgermq topic import payments --from-file again");
+    assert_eq!((open(), sorted_bodies(&node, "payments")), (0, vec!["open".to_owned(), "paid".to_owned()]));
+}
+
+#[test]
 fn a_delivered_message_does_not_bring_its_timer_key_back() {
     let node = Node::start();
     node.run(
@@ -139,6 +198,9 @@ fn an_import_changes_only_its_topic() {
         .json("ledgermq send jobs --body job > sent; ledgermq receive jobs -g workers --wait 60s --receipts");
     node.write("result", [json!({ "body": "done", "properties": { ACKNOWLEDGE: job["receipt"] } })]);
     node.fails(0, "ledgermq topic import results --from-file result", &["an import acknowledges nothing"]);
+    let lit = json!({ ACKNOWLEDGE: job["receipt"], LIGHT_QUEUES: "%LMQ%door" });
+    node.write("lit", [json!({ "body": "done", "properties": lit })]);
+    node.fails(1, "ledgermq send results --from-file lit", &["or a light queue"]);
     // The lease is still there.
     node.run("ledgermq send results --from-file result");
     assert_eq!(node.stored("results"), 2);

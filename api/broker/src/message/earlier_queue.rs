@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::id::{born_ms, tells_when_it_came};
 use super::new::NewMessage;
-use super::publish::{business_key_of, queue_by_hash};
+use super::publish::{business_key_of_new, queue_by_hash};
 use crate::limits::{CLOCKS_APART_MS, GROUP_TRY_TIMEOUT};
 
 /// Broker groups, each with the indexes of the messages that it may have from an earlier send.
@@ -30,8 +30,9 @@ pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
         if known_ms + DEDUP_WINDOW_MS < now_ms {
             continue;
         }
-        for (at, NewMessage { record, send_id, .. }) in messages.iter().enumerate() {
-            let key = business_key_of(record, &topic.settings);
+        for (at, message) in messages.iter().enumerate() {
+            let NewMessage { record, send_id, .. } = message;
+            let key = business_key_of_new(message, &topic.settings);
             // The time in an id proves nothing if the client's clock is ahead.
             let id = &record.message_id;
             let is_new =

@@ -35,6 +35,10 @@ pub struct NewMessage {
     pub rules: Rules,
     /// Whether a broker has accepted it before. Then the topic's dedup property does not make it a repeat.
     pub was_accepted: bool,
+    /// For a dead letter from a file that returns to its own topic: its old id. See [`super::publish::business_key_of_new`].
+    pub dead_letter_id: Option<String>,
+    /// Whether its transaction ends with its send, so that an interrupted import leaves none open.
+    pub is_committed: bool,
 }
 
 impl From<MessageRecord> for NewMessage {

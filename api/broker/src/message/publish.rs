@@ -45,7 +45,7 @@ pub fn publish(message: NewMessage, topic: &Topic, node: Accepting<'_>) -> Publi
     let order_hash = order.map_or(0, |name| hash64(name.as_bytes()));
     let tag_hash = record.tag.as_ref().map_or(0, |tag| hash64(tag.as_bytes()));
     let timer_key = timer_key_of(&message, &topic.name).map(timer_hash);
-    let business_key = business_key_of(record, &topic.settings).filter(|_| !message.was_accepted);
+    let business_key = business_key_of_new(&message, &topic.settings);
     let queues = topic.queues.len() as u32;
     let key = record.keys.first().filter(|_| topic.settings.is_compacted());
 
@@ -125,6 +125,14 @@ pub(crate) fn business_key_of(record: &MessageRecord, settings: &TopicSettings) 
     let name = settings.dedup_property.as_deref().filter(|_| stored_timer_key(record).is_none())?;
     let value = if name == KEYS { record.keys.first() } else { property(record, name) };
     value.filter(|value| !value.is_empty()).map(|value| business_key(name, value))
+}
+
+/// The business key of a new message. A dead letter from a file would be a repeat of its original, so it gets a key of its own: it
+/// is stored, and a second send of the file is a repeat.
+pub(crate) fn business_key_of_new(message: &NewMessage, settings: &TopicSettings) -> Option<u128> {
+    let key = business_key_of(&message.record, settings).filter(|_| !message.was_accepted)?;
+    let of_letter = |id: &String| hash128(&[&key.to_be_bytes()[..], id.as_bytes()].concat()).max(1);
+    Some(message.dead_letter_id.as_ref().map_or(key, of_letter))
 }
 
 /// The timer key of a new message. A retry or a salvaged message has the property of its original, and must replace nothing.
@@ -207,7 +215,7 @@ fn options(message: &NewMessage, node: Accepting<'_>) -> PublishOptions {
         if node.level >= FeatureLevel::EXACT_REPEATS { contents(message) } else { (0, 0) };
     PublishOptions {
         due_ms,
-        check_after_ms: half.then_some(check_after.as_millis() as u64),
+        check_after_ms: (half && !message.is_committed).then_some(check_after.as_millis() as u64),
         key_hashes,
         lite_hash: record.lite_topic.as_ref().map(|name| hash64(name.as_bytes())),
         content,

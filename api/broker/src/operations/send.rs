@@ -46,7 +46,7 @@ pub struct Accepted {
 }
 
 impl Accepted {
-    fn of(publish: &Publish, published: &Published) -> Result<Accepted, Fault> {
+    fn of(publish: &Publish, published: &Published, kind: MessageKind) -> Result<Accepted, Fault> {
         let Publish { group, dedup, ref options, .. } = *publish;
         // To return the result of a message in another topic would hide the loss of this one.
         if published.queue.topic != publish.queue.topic {
@@ -54,7 +54,8 @@ impl Accepted {
                 "the message id was used in another topic a moment ago".into(),
             ));
         }
-        let (due_ms, is_half) = (options.due_ms, options.check_after_ms.is_some());
+        // A message that is committed with its send can repeat one whose transaction is still open.
+        let (due_ms, is_half) = (options.due_ms, kind == MessageKind::Transaction);
         // The first message may have another id.
         let id = if published.duplicate && !is_half { publish.repeat_key().0 } else { dedup };
         Ok(Accepted {
@@ -199,7 +200,8 @@ impl Producer<'_> {
             if result.as_ref().is_ok_and(|published| !published.duplicate) {
                 new.add(kind, publish.record.len() as u64);
             }
-            let outcome = result.map_err(Fault::from).and_then(|published| Accepted::of(publish, &published));
+            let outcome =
+                result.map_err(Fault::from).and_then(|published| Accepted::of(publish, &published, kind));
             match outcome {
                 Ok(_) => (accepted, accepted_bytes) = (accepted + 1, accepted_bytes + bytes),
                 Err(_) => broker.count_refused(1),

@@ -50,6 +50,18 @@ pub fn new_message(message: Message) -> Result<NewMessage, Fault> {
     Ok(NewMessage { record, check_after, delay, ..NewMessage::default() })
 }
 
+/// As [`new_message`], for a message from a file. LedgerMQ's own commands describe it with two fields that otherwise only a received
+/// message has. Older nodes ignore both.
+///
+/// # Errors
+/// As [`new_message`].
+pub fn exported_message(message: Message) -> Result<NewMessage, Fault> {
+    let system = message.system_properties.as_ref();
+    let dead_letter_id = system.and_then(|it| it.dead_letter_queue.as_ref()).map(|it| it.message_id.clone());
+    let is_committed = system.is_some_and(|it| it.queue_offset.is_some());
+    Ok(NewMessage { rules: check::Rules::Exported, dead_letter_id, is_committed, ..new_message(message)? })
+}
+
 #[cfg(test)]
 mod tests {
     use broker::caller::ClientLanguage;

@@ -18,7 +18,7 @@ use wire::{EXPORTED_HEADER, QUEUES_HEADER, REPEATS_HEADER};
 
 use super::remark;
 use crate::convert::name::named;
-use crate::convert::sent::new_message;
+use crate::convert::sent::{exported_message, new_message};
 use crate::convert::status::{ToStatus, of_entries, ok};
 use crate::limits::QUEUES_REPORTED_MAX;
 
@@ -115,7 +115,10 @@ fn parse<'a>(
     }
     let mut converted = Vec::with_capacity(messages.len());
     for message in messages {
-        converted.push(NewMessage { rules, ..new_message(message)? });
+        converted.push(match rules {
+            Rules::Exported => exported_message(message)?,
+            Rules::Proxy | Rules::Broker => NewMessage { rules, ..new_message(message)? },
+        });
     }
     Ok((producer, converted))
 }

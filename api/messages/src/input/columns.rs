@@ -9,7 +9,7 @@ use wire::properties::{DELETE_KEY, is_reserved};
 use wire::values::parse_duration;
 
 use super::fields::Fields;
-use super::printed::{has, left_out, origin_of};
+use super::printed::{cell, has, left_out, origin_of};
 use super::{INPUT, Problem};
 use crate::limits::{BODY_BYTES_MAX, LABEL_BYTES_MAX};
 use crate::record::{Due, EMPTY_BODY, Origin, Record};
@@ -98,6 +98,10 @@ impl ColumnArgs {
             if is_property {
                 draft.set("property", name, cell)?;
             }
+        }
+        if has(cells, "dead_lettered_unix_ms") {
+            let text = |name: &str| cell(cells, name).map_or(Ok(None), Cell::text);
+            draft.record.dead_letter = text("topic")?.zip(text("message_id")?);
         }
         // `log salvage` marks a body in this way that it has left compressed.
         draft.record.is_compressed |=

@@ -85,6 +85,7 @@ fn an_exported_record_is_read_again() {
         born_host: Some("host".to_owned()),
         origin: Origin::Queued,
         is_marked_empty: false,
+        dead_letter: None,
     };
     let mut fields = record.fields();
     fields.extend([("topic".to_owned(), "old".into()), ("offset".to_owned(), 7.into())]);
