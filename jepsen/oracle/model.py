@@ -67,7 +67,7 @@ class Group:
     # The topics in which it may have a cursor: an empty receive can create one.
     visited: set[Topic] = field(default_factory=set)
     has_pulled: bool = False
-    # Dead letters that were retried into its cursors since the last commit in their topic.
+    # Dead letters that were retried into its cursors since the last commit or reset in their topic.
     retried: set[Entry] = field(default_factory=set)
     # A broadcast consumer has read in its name.
     has_looked: bool = False
@@ -120,6 +120,11 @@ class Group:
         earlier = topic.entries[:topic.entries.index(entry)] if self.fifo and entry.order else []
         return [other for other in earlier if other.order == entry.order and self.progress[other].state is state]
 
+    def leased_after_retried(self, topic: Topic, entry: Entry) -> list[Entry]:
+        """The later messages of its message group for which a retried dead letter waits."""
+        leased = self.having(topic, State.LEASED) if entry in self.retried and not self.progress[entry].lease else []
+        return [later for later in leased if entry in self.predecessors(topic, later, State.READY)]
+
     def exhausted(self, topic: Topic) -> list[Entry]:
         """The entries whose last attempt has failed, and that are no dead letters yet."""
         most = self.settings.get("max_attempts", math.inf)
@@ -135,7 +140,8 @@ class Group:
         if self.settings.get("paused") or self.in_flight() >= (self.settings.get("in_flight_max") or math.inf):
             return []
         ready = filter(self.is_certain, self.having(topic, State.READY))
-        return [entry for entry in ready if not self.predecessors(topic, entry, State.LEASED) and not self.waits_for_retry(topic, entry)]
+        return [entry for entry in ready if not self.predecessors(topic, entry, State.LEASED) and not self.waits_for_retry(topic, entry)
+                and not any(self.leased_after_retried(topic, other) for other in [entry, *self.predecessors(topic, entry, State.READY)])]
 
     def leased_retries(self) -> list[Delivery]:
         return [it.lease for it in self.progress.values() if it.lease and it.state is State.LEASED and it.attempts > 1]
@@ -149,6 +155,7 @@ class Group:
         """What a receive may deliver, if the limit of messages in flight lets it."""
         ready = [] if self.settings.get("paused") else filter(self.matches, self.having(topic, State.READY))
         return [entry for entry in ready if not self.has_expired(topic, entry, now)
+                and (self.has_pulled or not self.leased_after_retried(topic, entry))
                 and not any(map(self.is_certain, self.predecessors(topic, entry, State.LEASED)))]
 
     def has_expired(self, topic: Topic, entry: Entry, now: float) -> bool:
@@ -169,6 +176,7 @@ class Group:
     def begin(self, topic: Topic) -> None:
         """Forgets all progress in a topic."""
         self.subscriptions.discard(topic)
+        self.retried.difference_update(topic.entries)
         for entry in topic.entries:
             self.progress[entry] = Progress(State.BEFORE_START) if entry in self.before_start else _unread(entry)
 
@@ -200,12 +208,19 @@ class Group:
             self.retried.add(entry)
 
     def commit(self, topic: Topic) -> list[Copy]:
-        """Sets the offsets to the end. Returns the dead letters that this can make: retried messages, and the leases between them."""
-        held = [entry for entry in self.having(topic, State.READY, State.LEASED) if self.progress[entry].is_held]
-        letters = [Copy(entry, is_optional=True) for entry in held] if self.retried.intersection(held) else []
+        """Sets the offsets to the end. Returns the dead letters that this can make."""
+        return [replace(letter, is_optional=True) for letter in self.reset(topic, State.PASSED)]
+
+    def reset(self, topic: Topic, state: State) -> list[Copy]:
+        """As `move`. Returns the dead letters that this makes: retried messages that the queues do not deliver again, and perhaps the
+        unacknowledged messages between them. A pull may have taken a retried message from its queue."""
+        held = [entry for entry in self.having(topic, State.READY, State.LEASED) if self.may_hold(topic, entry)]
+        retried = {entry for entry in self.retried.intersection(held) if self.progress[entry].is_held}
+        certain = retried if state is State.PASSED and not self.has_pulled else set()
+        erased = [entry for entry in held if retried and (state is State.PASSED or entry.may_be_deleted)]
         self.retried.difference_update(topic.entries)
-        self.move(topic, State.PASSED)
-        return letters
+        self.move(topic, state)
+        return [Copy(entry, is_optional=entry not in certain or entry.may_be_expired) for entry in erased]
 
     def note_rate(self, count: int, asked: float, answered: float, broker_groups: int) -> None:
         if count and (rate := self.settings.get("max_per_s")):
@@ -227,6 +242,8 @@ class Group:
             expect(not self.has_expired(topic, entry, asked), "time to live", f"{gets}, which has expired")
             for other in self.predecessors(topic, entry, State.READY) + self.predecessors(topic, entry, State.LEASED):
                 expect(other in together or not self.is_certain(other), "order", f"{gets} before {other.message.body} is finished")
+            later = [other.message.body for other in self.leased_after_retried(topic, entry)]
+            expect(self.has_pulled or not later, "order", f"{gets}, a retried dead letter, while {later} are in flight")
             # The group has skipped these, so it holds them no longer.
             self.progress.update({other: Progress() for other in self.predecessors(topic, entry, State.READY)})
             self.progress[entry] = Progress(State.LEASED, delivery.attempt, delivery, is_held=True)

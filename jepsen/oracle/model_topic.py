@@ -1,6 +1,7 @@
 """The part of the model that producers change: topics and their messages."""
 
 import math
+from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from enum import Enum
@@ -69,6 +70,8 @@ class Topic:
     generation: int = 0
     # The retention of the nodes, in seconds.
     default_retention: float = math.inf
+    # The ids of the dead letters that were sent to it from a file.
+    sent_letters: set[str] = field(default_factory=set)
 
     def at(self, *stages: Stage) -> list[Entry]:
         return [entry for entry in self.entries if entry.stage in stages]
@@ -140,4 +143,18 @@ class Topic:
         expect(entry.place in (None, delivery.place), "stored twice", f"{message.body} is at {entry.place} and at {delivery.place}")
         expect((delivery.id, delivery.key, delivery.tag) == (message.id, message.key, message.tag), "changed", f"{message} is {delivery}")
         entry.place = delivery.place
+        expect(not message.timer_key or entry.place[0] == 0, "timer key", f"{message.body} is in queue {entry.place[0]}, not in the first")
+        self._check_offset(entry, *entry.place)
         return entry
+
+    def _check_offset(self, entry: Entry, queue: int, offset: int) -> None:
+        """Of two messages that went straight into one queue, the later one has the higher offset."""
+        bodies = Counter(other.message.body for other in self.entries)
+        direct = [it for it in self.entries if it.message.kind in ("normal", "fifo", "priority") and bodies[it.message.body] == 1]
+        if entry not in direct:
+            return
+        position = direct.index(entry)
+        for index, other in enumerate(direct):
+            if other is not entry and other.place and other.place[0] == queue:
+                is_in_order = other.place[1] < offset if index < position else other.place[1] > offset
+                expect(is_in_order, "offsets", f"{entry.message.body} is at {entry.place}, and {other.message.body} at {other.place}")

@@ -166,7 +166,7 @@ def reset(world: World, group: str, topic: str, to: str = "first") -> None:
     with _refusable(world, may_refuse=source.type == "lite"):
         world.broker.change("POST", f"/groups/{group}/reset", topic=topic, to=f"START_FROM_{to.upper()}")
         world.now()
-        reader.move(source, State.READY if to == "first" else State.PASSED)
+        world.model.dead_letters[group] += reader.reset(source, State.READY if to == "first" else State.PASSED)
 
 
 def subscribe(world: World, group: str, topic: str) -> None:

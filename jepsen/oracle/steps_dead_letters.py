@@ -48,7 +48,8 @@ def resend(world: World, group: str) -> None:
     for letter, listed in _letters(world, group):
         message, now = letter.entry.message, time.time()
         topic = world.model.topics[message.topic]
-        result = _handle(world, group, "resend", listed, "KIND_COMPACTED" if topic.settings.get("compact") else "KIND_RESENT")
+        gone = ["KIND_TOPIC_GONE"] if _may_lack_lite_topic(letter) else []
+        result = _handle(world, group, "resend", listed, "KIND_COMPACTED" if topic.settings.get("compact") else "KIND_RESENT", *gone)
         if result["kind"] == "KIND_RESENT":
             world.model.dead_letters[group].remove(letter)
             topic.entries.append(Entry(message, Stage.QUEUED, now, time.time(), place=(result["queue"], result["offset"]), is_resent=True))
@@ -85,8 +86,13 @@ def _copies(world: World, group: Group) -> int | None:
 
 def _refusals(topic: Topic, letter: Copy, has_no_way: bool) -> set[str]:
     reasons = {"KIND_COMPACTED": topic.settings.get("compact"), "KIND_EXPIRED": letter.entry.may_be_expired,
-               "KIND_NOT_SUBSCRIBED": letter.is_unsubscribed or has_no_way}
+               "KIND_NOT_SUBSCRIBED": letter.is_unsubscribed or has_no_way, "KIND_TOPIC_GONE": _may_lack_lite_topic(letter)}
     return {kind for kind, applies in reasons.items() if applies}
+
+
+def _may_lack_lite_topic(letter: Copy) -> bool:
+    """A lite topic ends with its last message. A kept dead letter outlives it."""
+    return bool(letter.entry.message.lite_topic) and letter.entry.may_be_deleted
 
 
 def discard(world: World, group: str, most: int | None = None) -> None:

@@ -51,6 +51,7 @@ def _checked_export(world: World, topic: Topic, *flags: str) -> list[Any]:
     extra = said - Counter(map(as_row, possible))
     expect(not missing and not extra, "export",
            f"{topic.name}: missing {[row[0] for row in missing]}, unexpected {[row[0] for row in extra]}")
+    expect(not any("LEDGERMQ_ACK" in row["properties"] for row in rows), "changed", f"{topic.name} has stored the receipts of a step")
     return rows
 
 
@@ -99,24 +100,28 @@ def _compare_copy(rows: list[Any], copied: list[Any], new_ids: bool) -> None:
 
 def send_letter(world: World, group: str, number: int) -> None:
     """The operator exports the dead letters, corrects the body of the last one, and sends it to its topic with a delay. It is a new
-    message, and its old timer key replaces no timer."""
+    message, even with the dedup property of its original, and its old timer key replaces no timer."""
     letters, broker = [letter for letter in world.model.dead_letters[world.group(group).name] if not letter.is_optional], world.broker
     require(letters)
     old = letters[-1].entry.message
     target = world.topic(old.topic)
-    is_new = not (target.settings.get("dedup_property") and old.key)
-    require("delay" in TOPIC_TYPES[target.type] and old.kind in ("normal", "delay") and is_new)
+    require("delay" in TOPIC_TYPES[target.type] and old.kind in ("normal", "delay"))
     # `send` waits for room.
     require(not target.settings.get("read_only") and not target.settings.get("max_backlog"))
     message = Message(old.topic, number, "delay", key=old.key, tag=old.tag, extra=old.extra)
     rows = [row for row in _rows(world, "dlq", "export", group) if row["body"] == old.body]
     expect(rows, "export", f"the dead letters of {group} lack {old.body}")
+    has_key = target.settings.get("dedup_property") and old.key
+    require(not has_key or (rows[0]["topic"] == old.topic and rows[0]["message_id"] not in target.sent_letters))
+    target.sent_letters.add(rows[0]["message_id"])
     before, sent = {timer["recall_handle"] for timer in broker.get("/timers")["timers"]}, time.time()
     done = broker.attempt("send", old.topic, "--from-file", _write(world, rows[0] | {"body": message.body}), "--delay", f"{LATE_SECONDS}s")
     new = [timer for timer in broker.get("/timers", topic=old.topic)["timers"] if timer["recall_handle"] not in before]
     expect(done.returncode == 0 and len(new) == 1, "import", f"the dead letter {old.body} makes the timers {new}: {done.stderr}")
     message = replace(message, given_id=new[0]["message_id"], due=new[0]["due_unix_ms"] / 1000)
-    target.add(Entry(message, Stage.DELAYED, sent, handle=new[0]["recall_handle"], generation=target.generation))
+    # It does not take the key of its original, so no later message must be its repeat.
+    generation = -1 if has_key else target.generation
+    target.add(Entry(message, Stage.DELAYED, sent, handle=new[0]["recall_handle"], generation=generation))
 
 
 def apply(world: World, topic: str | None = None, group: str | None = None, yes: bool = False, **settings: Any) -> None:

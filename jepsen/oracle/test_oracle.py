@@ -213,6 +213,24 @@ class WorkQueueTest(WithTopicAndGroup):
         self.assert_breaks("attempts", message, attempt=2)
         self.deliver(message)
 
+    def test_a_retried_letter_waits_for_later_leases_and_outlasts_a_reset(self):
+        first, second = (self.send(message_group="x") for _ in range(2))
+        self.deliver(first)
+        self.model.bury(self.group, entry := self.topic.entries[0])
+        self.deliver(second)
+        self.group.retry(self.topic, entry)
+        self.assertEqual(self.group.owed(self.topic), [])
+        self.assert_breaks("order", first)
+        self.assertEqual([letter.entry for letter in self.group.reset(self.topic, State.PASSED) if not letter.is_optional], [entry])
+        self.assertEqual(self.group.reset(self.topic, State.PASSED), [])
+
+    def test_offsets_follow_the_sends_and_timer_keys_are_in_the_first_queue(self):
+        first, second = self.send(), self.send()
+        self.topic.identify(Delivery(second.id, second.body, None, None, (0, 0), 1, "r"))
+        with self.assertRaisesRegex(Violation, "^offsets:"):
+            self.topic.identify(Delivery(first.id, first.body, None, None, (0, 1), 1, "r"))
+        self.assert_breaks("timer key", self.send(kind="delay", timer_key="x"), queue=1)
+
     def test_an_extension_ends_the_old_receipt(self):
         self.deliver(self.send())
         self.assertEqual(self.group.ended_receipts(self.topic), [])
