@@ -300,7 +300,7 @@ impl Case<'_> {
                 "It is ready, but {group} gets at most {rate} messages in {period}. Messages before it in its queue: {before}.",
             );
             let sentence = sentence.with("rate", count).with("period", Millis(u64::from(period_s) * 1000));
-            return reason("ready", sentence.with("group", name).with("before", before));
+            return caused(Cause::RateLimit, sentence.with("group", name).with("before", before));
         }
         if let Some(rate) = settings.max_per_s {
             let sentence = LocalizedText::new(

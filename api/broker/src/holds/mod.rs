@@ -51,7 +51,7 @@ pub fn own_holds(broker: &Broker, report: &LagReport) -> Vec<Hold> {
             None => String::new(),
         };
         // Only the next receive tells the state machine that a rate was removed.
-        if reached.cause == Cause::RateLimit && catalog.consumers.get(&group)?.settings.max_per_s.is_none() {
+        if reached.cause == Cause::RateLimit && catalog.consumers.get(&group)?.settings.rate().is_none() {
             return None;
         }
         let hold = Hold::of_state(reached.cause, names.topic(reached.topic)?);
