@@ -234,7 +234,11 @@ fn why_and_stuck_name_the_same_limit_of_a_consumer_group() {
     std::thread::scope(|scope| {
         // The number of jobs ends it, too, if the test fails.
         scope.spawn(|| {
-            while !done.load(std::sync::atomic::Ordering::Relaxed) && web.lease("slow", "jobs").is_string() {}
+            while !done.load(std::sync::atomic::Ordering::Relaxed) {
+                if !web.lease("slow", "jobs").is_string() {
+                    break;
+                }
+            }
         });
         web.reports("rate_limit", "jobs", "slow");
         done.store(true, std::sync::atomic::Ordering::Relaxed);
@@ -284,7 +288,7 @@ fn a_topic_shows_its_jobs_also_before_its_first_worker() {
                 of(&broker.run("top --once --topic jobs -o json").json()["topics"][0]["jobs"]),
                 states.map(metric),
             ];
-            if views == [expected.map(Some); 3] { Ok(()) } else { Err(views) }
+            if views == [expected.map(Some); 3] { Ok(()) } else { Err(format!("{views:?}")) }
         });
     };
     broker.run("topic create jobs --type mixed --keep unacknowledged").code(0);

@@ -55,7 +55,8 @@ async fn more_bytes_than_the_queue_holds_keep_their_order() {
     let machines = node(&["topic create large --type fifo --queues 1"]);
     let client = connect(&machines, 1).await;
     // Small messages would fit while a large one before them waits for room.
-    let message = |number: u8| Message::new("large", vec![number; if number % 2 == 0 { 4 << 20 } else { 1 }]);
+    let message =
+        |number: u8| Message::new("large", vec![number; if number.is_multiple_of(2) { 4 << 20 } else { 1 }]);
     let results = soon(join_all((0..20).map(|number| client.send(message(number).message_group("g"))))).await;
     assert!(results.into_iter().map(|result| result.unwrap().offset).eq((0..20).map(Some)));
     let too_large = client.send(Message::new("large", vec![0; 40 << 20])).await;
