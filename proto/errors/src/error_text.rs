@@ -104,16 +104,20 @@ fn declarations() -> impl Iterator<Item = &'static Declaration> {
 fn parse(declaration: &'static Declaration, text: &str) -> Option<Code> {
     let mut fixed_parts = declaration.template.split(['{', '}']).step_by(2).peekable();
     let mut rest = text.strip_prefix(fixed_parts.next()?)?;
-    let mut values = Vec::new();
+    let mut found = Vec::new();
     while let Some(fixed) = fixed_parts.next() {
         // The text must end with the last fixed part. All others match at their first occurrence.
         let (value, after) = match fixed_parts.peek() {
             Some(_) => rest.split_once(fixed)?,
             None => (rest.strip_suffix(fixed)?, ""),
         };
-        values.push(value.to_owned());
+        found.push(value);
         rest = after;
     }
+    // A template can name a value twice.
+    let places = declaration.template.split(['{', '}']).skip(1).step_by(2);
+    let value_of = |name: &&str| Some(places.clone().zip(&found).find(|(place, _)| place == name)?.1.to_string());
+    let values = declaration.names.iter().map(value_of).collect::<Option<_>>()?;
     rest.is_empty().then_some(Code { declaration, values })
 }
 
