@@ -38,15 +38,24 @@ fn replicas_move_under_load_and_no_send_fails() {
     let (sent, planned) = std::thread::scope(|scope| {
         let load = |node: u64| {
             let (local, ended) = (&local, &ended);
-            scope.spawn(move || {
-                let mut sent = BTreeSet::new();
+            let send = move |number: usize| {
+                let body = format!("{node} {number}");
+                local.client_of(node, &["send", "orders", "--body", &body, "--timeout", "30s"]).code(0);
+                body
+            };
+            let (runs, has_run) = std::sync::mpsc::channel();
+            let thread = scope.spawn(move || {
+                let mut sent = BTreeSet::from([send(0)]);
+                runs.send(()).expect("the test waits");
                 while !ended.load(Ordering::Relaxed) {
-                    let body = format!("{node} {}", sent.len());
-                    local.client_of(node, &["send", "orders", "--body", &body, "--timeout", "30s"]).code(0);
-                    sent.insert(body);
+                    sent.insert(send(sent.len()));
                 }
+                sent.insert(send(sent.len()));
                 sent
-            })
+            });
+            // The sends must follow each other from before the moves until after them, however slow a send is.
+            has_run.recv().expect("a first send");
+            thread
         };
         let loads = [load(1), load(5)];
         // Move the leader's replica: its leadership must move too.
@@ -62,7 +71,6 @@ fn replicas_move_under_load_and_no_send_fails() {
         again.code(0);
         (sent, planned.code(0).json())
     });
-    assert!(sent.len() > 20, "only {} messages were sent", sent.len());
     for name in ["g2", "g3", "g4"] {
         let group = group(&local, name);
         assert_eq!(sorted(&group["placement"]), sorted(&group["voters"]), "{group}");
