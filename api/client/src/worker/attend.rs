@@ -113,7 +113,7 @@ impl Crew {
     /// Repeats the step for as long as the lease can be kept: a full topic of results must not use up the attempts of the jobs.
     async fn step(&self, job: &Job, results: Vec<Message>) -> Outcome {
         let patience = job.timeout().min(SEND_REPEATED_WITHIN);
-        let (mut kept_at, mut is_unknown) = (Instant::now(), false);
+        let (mut kept_at, mut is_unknown, mut has_warned) = (Instant::now(), false, false);
         loop {
             let error =
                 match job.step(results.clone(), patience.min(job.lease() / EXTENSIONS_PER_LEASE)).await {
@@ -126,6 +126,9 @@ impl Crew {
                     Outcome::LeaseLost if is_unknown => Outcome::Unknown(error.unknown_if(true)),
                     outcome => outcome,
                 };
+            }
+            if !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(id = job.id(), %error, "cannot store the results of a job yet: trying again");
             }
             // An extension replaces the receipt. So it also proves that no earlier attempt has happened, or ever will.
             if job.extend(job.lease()).await.is_ok() {
