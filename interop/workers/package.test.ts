@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { createServer as createHttpServer } from 'node:http';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { test } from 'node:test';
-import { Client, ClientError, Failure, type Job, Message, type Outcome } from 'ledgermq';
+import { Client, ClientError, Failure, type Job, Message, type Outcome, shutdownSignal } from 'ledgermq';
 
 const GROUP = 'typescript-package';
 const URLS = String(process.env.LEDGERMQ_URL).split(',');
@@ -23,6 +24,16 @@ async function openRelay(): Promise<{ url: string; isSilent: boolean }> {
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const relay = { url: `https://127.0.0.1:${(server.unref().address() as AddressInfo).port}`, isSilent: false };
   return relay;
+}
+
+/** The URL of a node that is not ready, and answers other requests after this time. */
+async function unreadyNode(millisecondsToAnswer: number): Promise<string> {
+  const server = createHttpServer((request, response) => {
+    if (request.method === 'GET') response.writeHead(request.url === '/readyz' ? 503 : 200).end();
+    else setTimeout(() => response.end('{}'), millisecondsToAnswer).unref();
+  });
+  await once(server.on('connection', (socket) => socket.unref()).listen(0, '127.0.0.1'), 'listening');
+  return `http://127.0.0.1:${(server.unref().address() as AddressInfo).port}`;
 }
 
 async function drain(topic: string): Promise<Job[]> {
@@ -85,6 +96,20 @@ test('errors say whether the outcome is unknown', async () => {
   while ((await hasty.sendAll([message]))[0] instanceof ClientError);
   relay.isSilent = true;
   await assert.rejects(hasty.send(message), { kind: 'unavailable', outcomeUnknown: true });
+});
+
+test('a call leaves a node without peers, but waits if no node is ready', async () => {
+  for (const times of [[3_600_000, 0], [2_000, 2_000]]) {
+    // The timeout ends before a call gives up a node that lives.
+    const patient = new Client(await Promise.all(times.map(unreadyNode)), { timeout: '14s' });
+    assert.ok(await patient.cancelTimer('t', 'k'));
+  }
+});
+
+test('the copy of a signal is no second signal', () => {
+  const shutdown = shutdownSignal();
+  const heard = (['SIGTERM', 'SIGTERM'] as const).map((name) => process.emit(name, name));
+  assert.deepEqual([shutdown.aborted, heard], [true, [true, true]]);
 });
 
 test('a step whose answer is lost is stored once', async () => {

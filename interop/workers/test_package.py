@@ -3,13 +3,15 @@
 import contextlib
 import logging
 import os
+import signal
 import socket
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from ledgermq import Client, Error, Failure, Message, Sent, Summary
+from ledgermq import Client, Error, Failure, Message, Sent, Summary, shutdown_signal
 
 GROUP = "python-package"
 URLS = os.environ["LEDGERMQ_URL"].split(",")
@@ -39,6 +41,27 @@ class Relay:
             while data := source.recv(1 << 16):
                 if not (has_answers and self.is_silent):
                     target.sendall(data)
+
+
+def unready_node(seconds_to_answer):
+    """The URL of a node that is not ready, and answers other requests after this time."""
+
+    class Answers(BaseHTTPRequestHandler):
+        def do_GET(self):  # pylint: disable=invalid-name
+            self.answer(503 if self.path == "/readyz" else 200)
+
+        def do_POST(self):  # pylint: disable=invalid-name
+            self.rfile.read(int(self.headers["content-length"]))
+            threading.Event().wait(seconds_to_answer)
+            self.answer(200)
+
+        def answer(self, status):
+            with contextlib.suppress(OSError):
+                self.wfile.write(b"HTTP/1.0 %d \r\n\r\n{}" % status)
+
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Answers)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return f"http://127.0.0.1:{server.server_port}"
 
 
 def drain(topic):
@@ -93,6 +116,20 @@ class Package(unittest.TestCase):
             pass
         relay.is_silent = True
         self.assertEqual(self.refusal(hasty.send, message), ("unavailable", True))
+
+    def test_a_call_leaves_a_node_without_peers_but_waits_if_no_node_is_ready(self):
+        # Both timeouts end before a call gives up a node that lives.
+        self.assertTrue(Client([unready_node(None), unready_node(0)], timeout=14).cancel_timer("t", "k"))
+        self.assertTrue(Client([unready_node(2), unready_node(2)], timeout=14).cancel_timer("t", "k"))
+
+    def test_the_copy_of_a_signal_is_no_second_signal(self):
+        seen = []
+        for number in (signal.SIGINT, signal.SIGTERM):
+            self.addCleanup(signal.signal, number, signal.signal(number, lambda it, _: seen.append(it)))
+        shutdown = shutdown_signal()
+        for number in (signal.SIGTERM, signal.SIGTERM, signal.SIGINT):
+            signal.raise_signal(number)
+        self.assertEqual((shutdown.is_set(), seen), (True, [signal.SIGINT]))
 
     def test_a_step_whose_answer_is_lost_is_stored_once(self):
         relay = Relay()

@@ -76,7 +76,8 @@ class Lease:
             is_unknown = error.outcome_unknown = is_unknown or error.outcome_unknown
             if self.job.is_lease_lost or self._source.grace_ended.is_set() or not error.is_transient:
                 return self._give_up(error)
-            log.warning("job %s cannot be finished yet: %s", self.job.id, error)
+            step = f"send its results to {results[0].topic}" if results else "be acknowledged"
+            log.warning("job %s cannot %s yet: %s", self.job.id, step, error.message)
             # An extension proves that no try was stored. Without one, a last try finds out.
             if self._extend():
                 is_unknown = False

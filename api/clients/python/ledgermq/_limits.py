@@ -26,6 +26,10 @@ LEASE_MIN, LEASE_MAX = 1.0, 12 * 3600.0
 OLDER_LEASE_MIN = 10.0
 # A call about a lease gets at least this long, also if the lease seems to be over: only the broker knows.
 LEASE_CALL_MIN = 2.0
+# A worker logs an outage after this long, and then after each REQUEST_MAX.
+OUTAGE_UNLOGGED = 2.0
+# The same signal within this time is a copy: `timeout` and `npm` pass on a signal that the whole process group has got.
+SIGNAL_COPY = 0.5
 # A worker with no free place looks this often whether it must shut down.
 SHUTDOWN_CHECK = 0.1
 # The broker keeps no more of a reason.

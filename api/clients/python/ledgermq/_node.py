@@ -84,7 +84,7 @@ class Node:
         self._address = (parts.hostname, port or (443 if tls else 80))
         self._prefix = parts.path.rstrip("/")
         self._tls, self._server_name = tls, server_name or parts.hostname
-        self._heard = self._missed = -math.inf
+        self._heard = self._missed = self._unready = -math.inf
         self._begin()
 
     def _begin(self) -> None:
@@ -111,13 +111,19 @@ class Node:
             if self._missed > asked:
                 raise Silent("the node is silent")
             try:
-                self._exchange(self._take(patience), "GET", "/livez", None, {}, watch)
+                status, _ = self._exchange(self._take(patience), "GET", "/readyz", None, {}, watch)
+                self._unready = monotonic() if status == 503 else -math.inf
             except (NotSent, OSError, http.client.HTTPException) as error:
                 # A node at its limit of connections closes new ones, and still answers the waiting requests.
                 closed = (ConnectionResetError, BrokenPipeError, ssl.SSLError, http.client.HTTPException)
                 if not isinstance(error.__cause__ or error, closed):
                     self.avoid()
                     raise Silent("the node is silent") from None
+
+    @property
+    def is_unready(self) -> bool:
+        """Whether a recent probe has found that the node lacks a leader or entries, as when it is cut off from its peers."""
+        return monotonic() - self._unready < 2 * limits.QUIET
 
     def avoid(self) -> None:
         self._missed = monotonic()

@@ -65,9 +65,11 @@ class Nodes:
         answered: Error | None = None
         while True:
             node = self._current
+            # Each node is left only once for not being ready: perhaps none is, and the call can still succeed.
+            needs_ready = node not in tried
             tried.add(node)
             try:
-                return self._try(node, f"/api/v1{path}", body, headers, wait, patience, deadline)
+                return self._try(node, f"/api/v1{path}", body, headers, wait, patience, deadline, needs_ready)
             except (NotSent, OSError, http.client.HTTPException) as problem:
                 cause = problem.__cause__ if isinstance(problem, NotSent) else problem
                 if isinstance(cause, (Silent, TimeoutError)):
@@ -102,7 +104,8 @@ class Nodes:
         for node in self._nodes:
             node.close()
 
-    def _try(self, node: Node, path: str, body: bytes, headers: Mapping[str, str], wait: float, patience: float, deadline: float) -> Json:
+    def _try(self, node: Node, path: str, body: bytes, headers: Mapping[str, str], wait: float, patience: float, deadline: float,
+             needs_ready: bool) -> Json:
         began = monotonic()
 
         def watch() -> None:
@@ -111,6 +114,8 @@ class Nodes:
                 raise OSError("no answer in time")
             if len(self._nodes) > 1 and now - began >= wait + limits.QUIET:
                 node.probe(min(patience, deadline - now))
+                if needs_ready and node.is_unready:
+                    raise Silent("the node is not ready")
 
         status, content = node.post(path, body, headers, max(limits.PAUSE_MIN, min(patience, deadline - began)), watch)
         try:
@@ -137,5 +142,5 @@ def _described(cause: BaseException | None, node: Node) -> str:
     if isinstance(cause, ConnectionResetError) and node.url.startswith("http:"):
         return "the connection was closed: the node has stopped, or accepts only https://"
     if isinstance(cause, http.client.BadStatusLine):
-        return "the connection ended without an HTTP answer"
+        return "the connection ended without an HTTP answer: the node has stopped, or this is not its HTTP port"
     return str(cause) or type(cause).__name__

@@ -40,13 +40,20 @@ class Summary:
 
 
 def shutdown_signal() -> threading.Event:
-    """An event that SIGINT or SIGTERM sets. A second signal has its earlier effect. Call this in the main thread."""
+    """An event that SIGINT or SIGTERM sets. A second signal has its earlier effect, unless it repeats the first within half a second.
+    Call this in the main thread."""
     event = threading.Event()
+    first: tuple[int, float] | None = None
 
-    def handle(*_: object) -> None:
-        for number, handler in earlier.items():
-            signal.signal(number, handler or signal.SIG_DFL)
-        event.set()
+    def handle(received: int, _: object) -> None:
+        nonlocal first
+        if first is None:
+            first = received, monotonic()
+            event.set()
+        elif received != first[0] or monotonic() > first[1] + limits.SIGNAL_COPY:
+            for number, handler in earlier.items():
+                signal.signal(number, handler or signal.SIG_DFL)
+            signal.raise_signal(received)
 
     earlier = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
     for number in earlier:
@@ -107,6 +114,7 @@ class _Run:
         self._source = Source(worker._nodes, worker.group, worker.topic, client_id, worker.lease, threading.Event(), self._stop)
         self._refusal: Error | None = None
         self._has_stopped = False
+        self._is_in_outage = False
         self._to_handle: queue.SimpleQueue[_Place | None] = queue.SimpleQueue()
         self._handlers = 0
         # Guards the fields below it, and signals a free place.
@@ -163,16 +171,20 @@ class _Run:
         filters = {name: text for name, text in (("tags", worker.tags), ("sql", worker.sql)) if text is not None}
         request = {"topic": worker.topic, "max": room, "lease": duration_text(source.lease), "wait": duration_text(wait),
                    "attempt_id": attempt, **filters}
+        logs_at = math.inf if self._is_in_outage else monotonic() + wait + limits.OUTAGE_UNLOGGED
         try:
-            return list(source.nodes.call(route("groups", worker.group, "receive"), request, timeout=limits.REQUEST_MAX, wait=wait,
-                                          client_id=source.client_id, goes_on=lambda: not self._is_stopping())["messages"])
+            answer = source.nodes.call(route("groups", worker.group, "receive"), request, timeout=limits.REQUEST_MAX, wait=wait,
+                                       client_id=source.client_id, goes_on=lambda: not self._is_stopping() and monotonic() < logs_at)
         except Error as error:
+            self._is_in_outage = True
             if error.code == "ILLEGAL_INVISIBLE_TIME" and source.lease < limits.OLDER_LEASE_MIN:
                 self._source = dataclasses.replace(source, lease=limits.OLDER_LEASE_MIN)
             elif not error.is_transient:
                 raise
-            log.warning("cannot receive from %s yet: %s", worker.topic, error)
+            log.warning("cannot receive from %s yet: %s", worker.topic, error.message)
             return None
+        self._is_in_outage = False
+        return list(answer["messages"])
 
     def _start(self, delivered: list[Json], asked: float) -> None:
         places = [_Place(Lease(self._source, job_of(each), each["receipt"], asked)) for each in delivered]

@@ -43,7 +43,8 @@ export class Lease {
             answer.outcomeUnknown ||= isUnknown;
             if (this.job.isLeaseLost || graceEnded.isSet || !answer.isTransient)
                 return this.#giveUp(answer);
-            log(`job ${this.job.id} cannot be finished yet: ${answer.message}`);
+            const step = target === undefined ? 'be acknowledged' : `send its results to ${target}`;
+            log(`job ${this.job.id} cannot ${step} yet: ${answer.message}`);
             // An extension proves that no try was stored. Without one, a last try finds out.
             isUnknown = !(await this.#extend()) && answer.outcomeUnknown;
         }

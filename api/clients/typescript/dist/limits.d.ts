@@ -26,6 +26,10 @@ export declare const LEASE_MAX: number;
 export declare const OLDER_LEASE_MIN = 10000;
 /** A call about a lease gets at least this long, also if the lease seems to be over: only the broker knows. */
 export declare const LEASE_CALL_MIN = 2000;
+/** A worker logs an outage after this long, and then after each REQUEST_MAX. */
+export declare const OUTAGE_UNLOGGED = 2000;
+/** The same signal within this time is a copy: `timeout` and `npm` pass on a signal that the whole process group has got. */
+export declare const SIGNAL_COPY = 500;
 /** The broker keeps no more of a reason. */
 export declare const REASON_CHARS_MAX = 1024;
 /** Node.js runs a longer timer at once. */

@@ -27,6 +27,10 @@ export const LEASE_MAX = 12 * 3_600_000;
 export const OLDER_LEASE_MIN = 10_000;
 /** A call about a lease gets at least this long, also if the lease seems to be over: only the broker knows. */
 export const LEASE_CALL_MIN = 2_000;
+/** A worker logs an outage after this long, and then after each REQUEST_MAX. */
+export const OUTAGE_UNLOGGED = 2_000;
+/** The same signal within this time is a copy: `timeout` and `npm` pass on a signal that the whole process group has got. */
+export const SIGNAL_COPY = 500;
 /** The broker keeps no more of a reason. */
 export const REASON_CHARS_MAX = 1_024;
 /** Node.js runs a longer timer at once. */

@@ -25,6 +25,8 @@ export declare class Node {
     readonly url: string;
     constructor(url: string, tls: Tls | undefined);
     get avoidedUntil(): number;
+    /** Whether a recent probe has found that the node lacks a leader or entries, as when it is cut off from its peers. */
+    get isUnready(): boolean;
     /** `patience` is the time for opening a connection. */
     request(path: string, body: string | undefined, headers: Record<string, string>, patience: number, watch: Watch): Promise<Answer | Miss>;
     /** Whether the node shows that it lives. Requests that wait at the same time share one probe. */

@@ -13,6 +13,7 @@ export class Node {
     #agent;
     #heard = -Infinity;
     #missed = -Infinity;
+    #unready = -Infinity;
     #probe;
     constructor(url, tls) {
         this.url = url;
@@ -38,6 +39,10 @@ export class Node {
     get avoidedUntil() {
         return this.#missed + limits.AVOID;
     }
+    /** Whether a recent probe has found that the node lacks a leader or entries, as when it is cut off from its peers. */
+    get isUnready() {
+        return performance.now() - this.#unready < 2 * limits.QUIET;
+    }
     /** `patience` is the time for opening a connection. */
     async request(path, body, headers, patience, watch) {
         const began = performance.now();
@@ -61,7 +66,9 @@ export class Node {
                 cause: isDistrusted ? 'distrusted' : isClosed ? 'closed' : 'unreachable',
                 text: mayWantTls
                     ? 'the connection was closed: the node has stopped, or accepts only https://'
-                    : error.message || String(error.code),
+                    : error.code?.startsWith('HPE_')
+                        ? 'the answer is not HTTP/1: give the HTTP port of the node'
+                        : error.message || String(error.code),
                 wasSent: state.isOpen,
             });
         };
@@ -109,9 +116,14 @@ export class Node {
         const asked = performance.now();
         if (this.#heard > asked - limits.QUIET)
             return true;
-        this.#probe ??= this.request('/livez', undefined, {}, patience, async () => performance.now() - asked >= patience ? SILENT : undefined)
+        this.#probe ??= this.request('/readyz', undefined, {}, patience, async () => performance.now() - asked >= patience ? SILENT : undefined)
+            .then((result) => {
             // A node at its limit of connections closes new ones, and still answers the waiting requests.
-            .then((result) => 'status' in result || result.cause === 'closed')
+            if (!('status' in result))
+                return result.cause === 'closed';
+            this.#unready = result.status === 503 ? performance.now() : -Infinity;
+            return true;
+        })
             .finally(() => (this.#probe = undefined));
         return this.#probe;
     }

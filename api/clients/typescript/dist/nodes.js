@@ -34,9 +34,11 @@ export class Nodes {
         let answered;
         for (;;) {
             const node = this.#current;
+            // Each node is left only once for not being ready: perhaps none is, and the call can still succeed.
+            const watch = this.#watch(node, wait, patience, deadline, !tried.has(node));
             tried.add(node);
             const toOpen = Math.min(patience, deadline - performance.now());
-            const result = await node.request(`/api/v1${path}`, body, headers, toOpen, this.#watch(node, wait, patience, deadline));
+            const result = await node.request(`/api/v1${path}`, body, headers, toOpen, watch);
             let error;
             if ('status' in result) {
                 const read = readAnswer(node, result);
@@ -80,14 +82,18 @@ export class Nodes {
         for (const node of this.#nodes)
             node.close();
     }
-    #watch(node, wait, patience, deadline) {
+    #watch(node, wait, patience, deadline, needsReady) {
         const began = performance.now();
         return async () => {
             const now = performance.now();
             if (now >= deadline || now - began > wait + limits.REQUEST_MAX + patience)
                 return { cause: 'late', text: 'no answer in time' };
             const isDoubted = this.#nodes.length > 1 && now - began >= wait + limits.QUIET / 2;
-            return isDoubted && !(await node.lives(patience)) ? SILENT : undefined;
+            if (!isDoubted)
+                return undefined;
+            if (!(await node.lives(patience)))
+                return SILENT;
+            return needsReady && node.isUnready ? { ...SILENT, text: 'the node is not ready' } : undefined;
         };
     }
     /** Chooses the next node, unless another call has done that. */

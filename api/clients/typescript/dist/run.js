@@ -19,6 +19,7 @@ export class Run {
     /** Is set and replaced when a place becomes free, and at the shutdown. */
     #changed = new Latch();
     #hasStopped = false;
+    #isInOutage = false;
     #refusal;
     #jobsLeft;
     #active = performance.now();
@@ -86,8 +87,10 @@ export class Run {
         const { nodes, group, topic, lease, clientId, log } = this.#source;
         const { tags, sql } = this.#settings;
         const request = { topic, max: room, lease: durationText(lease), wait: durationText(wait), attempt_id: attempt, tags, sql };
-        const options = { timeout: limits.REQUEST_MAX, wait, clientId, goesOn: () => !this.#hasStopped };
+        const logsAt = this.#isInOutage ? Infinity : performance.now() + wait + limits.OUTAGE_UNLOGGED;
+        const options = { timeout: limits.REQUEST_MAX, wait, clientId, goesOn: () => !this.#hasStopped && performance.now() < logsAt };
         const answer = await nodes.call(route('groups', group, 'receive'), request, options);
+        this.#isInOutage = answer instanceof ClientError;
         if (!(answer instanceof ClientError))
             return answer.messages;
         if (answer.code === 'ILLEGAL_INVISIBLE_TIME' && lease < limits.OLDER_LEASE_MIN) {

@@ -33,7 +33,7 @@ export interface Summary {
     lost: number;
     unknown: number;
 }
-/** Aborts at SIGINT or SIGTERM. A second signal has its usual effect. */
+/** Aborts at SIGINT or SIGTERM. A second signal has its usual effect, unless it repeats the first within half a second. */
 export declare function shutdownSignal(): AbortSignal;
 export declare class Worker {
     #private;

@@ -4,11 +4,12 @@ import { ClientError } from './errors.js';
 import * as limits from './limits.js';
 import { refuseUnknown } from './messages.js';
 import { Run } from './run.js';
-/** Aborts at SIGINT or SIGTERM. A second signal has its usual effect. */
+/** Aborts at SIGINT or SIGTERM. A second signal has its usual effect, unless it repeats the first within half a second. */
 export function shutdownSignal() {
     const controller = new AbortController();
-    const abort = () => {
-        process.off('SIGINT', abort).off('SIGTERM', abort);
+    const abort = (name) => {
+        process.off(name === 'SIGINT' ? 'SIGTERM' : 'SIGINT', abort);
+        setTimeout(() => process.off(name, abort), limits.SIGNAL_COPY).unref();
         controller.abort();
     };
     process.on('SIGINT', abort).on('SIGTERM', abort);

@@ -37,6 +37,7 @@ export class Node {
   readonly #agent: http.Agent;
   #heard = -Infinity;
   #missed = -Infinity;
+  #unready = -Infinity;
   #probe: Promise<boolean> | undefined;
 
   constructor(
@@ -68,6 +69,11 @@ export class Node {
     return this.#missed + limits.AVOID;
   }
 
+  /** Whether a recent probe has found that the node lacks a leader or entries, as when it is cut off from its peers. */
+  get isUnready(): boolean {
+    return performance.now() - this.#unready < 2 * limits.QUIET;
+  }
+
   /** `patience` is the time for opening a connection. */
   async request(
     path: string,
@@ -97,7 +103,9 @@ export class Node {
         cause: isDistrusted ? 'distrusted' : isClosed ? 'closed' : 'unreachable',
         text: mayWantTls
           ? 'the connection was closed: the node has stopped, or accepts only https://'
-          : error.message || String(error.code),
+          : error.code?.startsWith('HPE_')
+            ? 'the answer is not HTTP/1: give the HTTP port of the node'
+            : error.message || String(error.code),
         wasSent: state.isOpen,
       });
     };
@@ -138,11 +146,15 @@ export class Node {
   async lives(patience: number): Promise<boolean> {
     const asked = performance.now();
     if (this.#heard > asked - limits.QUIET) return true;
-    this.#probe ??= this.request('/livez', undefined, {}, patience, async () =>
+    this.#probe ??= this.request('/readyz', undefined, {}, patience, async () =>
       performance.now() - asked >= patience ? SILENT : undefined,
     )
-      // A node at its limit of connections closes new ones, and still answers the waiting requests.
-      .then((result) => 'status' in result || result.cause === 'closed')
+      .then((result) => {
+        // A node at its limit of connections closes new ones, and still answers the waiting requests.
+        if (!('status' in result)) return result.cause === 'closed';
+        this.#unready = result.status === 503 ? performance.now() : -Infinity;
+        return true;
+      })
       .finally(() => (this.#probe = undefined));
     return this.#probe;
   }

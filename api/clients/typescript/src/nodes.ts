@@ -50,9 +50,11 @@ export class Nodes {
     let answered: ClientError | undefined;
     for (;;) {
       const node = this.#current;
+      // Each node is left only once for not being ready: perhaps none is, and the call can still succeed.
+      const watch = this.#watch(node, wait, patience, deadline, !tried.has(node));
       tried.add(node);
       const toOpen = Math.min(patience, deadline - performance.now());
-      const result = await node.request(`/api/v1${path}`, body, headers, toOpen, this.#watch(node, wait, patience, deadline));
+      const result = await node.request(`/api/v1${path}`, body, headers, toOpen, watch);
       let error: ClientError;
       if ('status' in result) {
         const read = readAnswer<T>(node, result);
@@ -88,13 +90,15 @@ export class Nodes {
     for (const node of this.#nodes) node.close();
   }
 
-  #watch(node: Node, wait: number, patience: number, deadline: number): Watch {
+  #watch(node: Node, wait: number, patience: number, deadline: number, needsReady: boolean): Watch {
     const began = performance.now();
     return async () => {
       const now = performance.now();
       if (now >= deadline || now - began > wait + limits.REQUEST_MAX + patience) return { cause: 'late', text: 'no answer in time' };
       const isDoubted = this.#nodes.length > 1 && now - began >= wait + limits.QUIET / 2;
-      return isDoubted && !(await node.lives(patience)) ? SILENT : undefined;
+      if (!isDoubted) return undefined;
+      if (!(await node.lives(patience))) return SILENT;
+      return needsReady && node.isUnready ? { ...SILENT, text: 'the node is not ready' } : undefined;
     };
   }
 

@@ -45,11 +45,12 @@ export interface Summary {
   unknown: number;
 }
 
-/** Aborts at SIGINT or SIGTERM. A second signal has its usual effect. */
+/** Aborts at SIGINT or SIGTERM. A second signal has its usual effect, unless it repeats the first within half a second. */
 export function shutdownSignal(): AbortSignal {
   const controller = new AbortController();
-  const abort = (): void => {
-    process.off('SIGINT', abort).off('SIGTERM', abort);
+  const abort = (name: string): void => {
+    process.off(name === 'SIGINT' ? 'SIGTERM' : 'SIGINT', abort);
+    setTimeout(() => process.off(name, abort), limits.SIGNAL_COPY).unref();
     controller.abort();
   };
   process.on('SIGINT', abort).on('SIGTERM', abort);
