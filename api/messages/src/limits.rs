@@ -42,6 +42,8 @@ pub const EXEC_FILES_PER_JOB: u64 = 10;
 pub const EXEC_OWN_FILES: u64 = 128;
 /// Maximum bytes that it reads from a command at once.
 pub const EXEC_CHUNK_BYTES: usize = 64 << 10;
+/// The same signal within this time is a copy: `timeout` and `npm` pass on a signal that the whole process group has got.
+pub const EXEC_SIGNAL_COPY_WITHIN: Duration = Duration::from_millis(500);
 /// Maximum time to give jobs back after a second signal.
 pub const EXEC_GIVE_BACK_WITHIN: Duration = Duration::from_secs(5);
 

@@ -208,8 +208,8 @@ fn ctrl_c_lets_running_commands_finish(node: &Node) {
     node.queue("held", 1, "one two three");
     let mut worker = node.worker("held", "--concurrency 2 --lease 12s --grace 10m --send-to finished");
     let processes = [node.started("one"), node.started("two")];
-    // A terminal signals the whole process group.
-    node.run(&format!("kill -INT -- -{}", worker.child.id()));
+    // A terminal signals the whole process group, and a wrapper such as `npm start` passes the signal on once more.
+    node.run(&format!("kill -INT -- -{id}; kill -INT {id}", id = worker.child.id()));
     worker.until_logged("waiting for running commands");
     // This waits for longer than the lease. The two running jobs must not come again.
     assert_eq!(node.run("ledgermq receive held -g held --max 3 --wait 13s -o raw"), "three\n");

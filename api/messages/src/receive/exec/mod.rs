@@ -7,7 +7,7 @@ mod stopping;
 mod variables;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::{Job, Summary, Worker};
@@ -22,7 +22,9 @@ use wire::values::parse_duration;
 use self::command::{Destination, JobCommand};
 use self::stopping::{Halt, Phase, Stopping};
 use super::{ReceiveArgs, ReceiveFormat};
-use crate::limits::{EXEC_CONCURRENCY_MAX, EXEC_FILES_PER_JOB, EXEC_GIVE_BACK_WITHIN, EXEC_OWN_FILES};
+use crate::limits::{
+    EXEC_CONCURRENCY_MAX, EXEC_FILES_PER_JOB, EXEC_GIVE_BACK_WITHIN, EXEC_OWN_FILES, EXEC_SIGNAL_COPY_WITHIN,
+};
 
 const HEADING: &str = "Worker";
 const GRACE: Duration = Duration::from_secs(30);
@@ -199,7 +201,7 @@ async fn run(
         .await
 }
 
-/// Begins the shutdown at the first signal, and returns the name of the second one.
+/// Begins the shutdown at the first signal, and returns the name of the second one that is no copy of the first.
 async fn until_second_signal(signals: &mut Signals, stopping: &Stopping) -> &'static str {
     let first = signals.next().await;
     stopping.enter(Phase::Draining);
@@ -207,5 +209,11 @@ async fn until_second_signal(signals: &mut Signals, stopping: &Stopping) -> &'st
     tokio::task::spawn_blocking(move || {
         note(&format!("note: {first}: waiting for running commands. A second signal kills them"));
     });
-    signals.next().await
+    let began = Instant::now();
+    loop {
+        let next = signals.next().await;
+        if next != first || began.elapsed() > EXEC_SIGNAL_COPY_WITHIN {
+            return next;
+        }
+    }
 }
