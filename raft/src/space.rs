@@ -109,7 +109,7 @@ impl DiskMarks {
         passed.map_or(DiskLevel::Normal, |(_, level)| level)
     }
 
-    /// As [`DiskMarks::level`], for a disk that fills by segments. One segment can take a small disk past all marks.
+    /// As [`DiskMarks::level`], for a disk that fills by steps of `segment_bytes`. One can take a small disk past all marks.
     fn level_by_segments(&self, space: DiskSpace, before: DiskLevel, segment_bytes: u64) -> DiskLevel {
         let next = DiskSpace { free: space.free.saturating_sub(segment_bytes), ..space };
         match self.level(space, before) {
