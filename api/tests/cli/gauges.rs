@@ -156,8 +156,9 @@ fn a_full_backlog_is_reported_with_the_consumer_group_that_fills_it() {
     broker.run("receive jobs --group workers --max 5 --wait 60s").code(0);
     web.forgets("backlog_full");
 
-    broker.run("topic create later --type delay --keep unacknowledged --max-backlog 2").code(0);
+    broker.run("topic create later --type mixed --keep unacknowledged --max-backlog 3").code(0);
     broker.run("group subscribe workers later").code(0);
+    broker.run("send later --body job").code(0);
     broker.run("send later --body job --count 2 --delay 1h").code(0);
     assert!(web.reports("backlog_full", "later", "").contains("Delayed messages"));
 }
@@ -247,6 +248,24 @@ fn why_and_stuck_name_the_same_limit_of_a_consumer_group() {
 }
 
 #[test]
+fn the_report_of_a_rate_follows_its_changes() {
+    let (broker, web, _scratch) = &start(&[]);
+    broker.run("send jobs --body job --count 5").code(0);
+    broker.run("group create workers --max-per-second 100").code(0);
+    web.lease("workers", "jobs");
+    broker.run("group update workers --max-rate 1/h").code(0);
+    web.reports("rate_limit", "jobs", "workers");
+    broker.run("group update workers --max-rate none").code(0);
+    web.forgets("rate_limit");
+
+    broker.run("group create slow --max-rate 1/h").code(0);
+    web.lease("slow", "jobs");
+    web.reports("rate_limit", "jobs", "slow");
+    broker.run("group update slow --max-per-second 1000").code(0);
+    web.forgets("rate_limit");
+}
+
+#[test]
 fn a_disk_warns_although_it_has_spare_bytes_and_its_refusal_names_the_largest_lag() {
     let (local, status) = Local::start(1, 1);
     let web = Web::of_node(&status, 1);
@@ -272,6 +291,18 @@ fn a_disk_warns_although_it_has_spare_bytes_and_its_refusal_names_the_largest_la
     shows(|| local.client(&["stuck", "--topic", "unread"]), "A disk is full");
     local.client(&["receive", "jobs", "--group", "workers", "--max", "2", "--wait", "60s"]).code(0);
     web.refusal("jobs", "topic unread, to which no consumer group subscribes");
+}
+
+#[test]
+fn a_disk_warns_before_all_broker_groups_take_their_next_segments() {
+    // Each of the five logs has two segments. One more leaves room, and four more do not.
+    let quota = (operate::limits::TEMPORARY_SEGMENT_BYTES * 16).to_string();
+    let (_broker, web, _scratch) = &start(&[
+        ("LEDGERMQ_CLUSTER__BROKER_GROUPS", "4"),
+        ("LEDGERMQ_DISK__BOUNDS", "true"),
+        ("LEDGERMQ_DISK__QUOTA_BYTES", &quota),
+    ]);
+    until("the warning", || web.metric("ledgermq_disk_level", &[]) == Some(1));
 }
 
 #[test]
@@ -367,6 +398,8 @@ fn every_node_counts_the_jobs_of_all_broker_groups_until_the_majority_is_lost() 
         until("the route", || web.get("/groups/workers/jobs?topic=jobs").1["unfinished"] == 40);
         until("the topic", || web.get("/usage?topic=jobs").1["jobs"][0]["waiting"] == 40);
     }
+    local.client(&["topic", "create", "pinned", "--broker-group", "g1"]).code(0);
+    local.client(&["send", "pinned", "--body", "job"]).code(0);
     let leader = local.leader("g1");
     for node in (1..=3).filter(|node| *node != leader) {
         local.local(&["kill", &node.to_string()]).code(0);
@@ -378,6 +411,9 @@ fn every_node_counts_the_jobs_of_all_broker_groups_until_the_majority_is_lost() 
     let usage = web.get("/usage?topic=jobs").1;
     assert_eq!(usage, json!({ "topics": [], "jobs": [], "silent_groups": ["g1", "g2"] }));
     assert!(web.get("/stuck").1["timers"].is_null());
+
+    assert_ne!(web.json("POST", "/topics/pinned/send", "job").0, 200);
+    assert_eq!(web.metric("ledgermq_holds", &[("reason", "no_leader"), ("topic", "pinned")]), Some(1));
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! The jobs of each topic by their state, and the limits that stop them, over the broker groups that this node leads. Part of the
 //! walk for lags: see [`crate::reports::lag`].
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use machine::catalog::{Catalog, ConsumerGroup, Topic};
-use machine::names::{ConsumerGroupId, RaftGroupId, TopicId};
+use machine::catalog::{Catalog, ConsumerGroup, RETRIES_PREFIX, Topic};
+use machine::limits::RATE_HOLD_MS;
+use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use machine::rules::keeping::Subscriptions;
 use machine::{Backlog, CursorLag};
 use serde::{Deserialize, Serialize};
@@ -14,6 +15,7 @@ use crate::limits::{DEAD_COUNTED_MAX, DEAD_COUNTED_MIN, LIMITS_REACHED_MAX, USAG
 use crate::reports::Reports;
 use crate::reports::cause::Cause;
 use crate::reports::dead_jobs::open_letters;
+use crate::requests::rate::share_interval_ns;
 
 /// The messages of a topic that are not done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,8 +107,14 @@ impl Reading {
         self.is_at_fence |= work.is_at_fence;
     }
 
-    /// The limit that keeps its waiting messages from the consumers.
-    fn held_by(&self, group: &Group, consumer: &ConsumerGroup, now_ms: u64) -> Option<Cause> {
+    /// The limit that keeps its waiting messages from the consumers. `interval_ns`: see [`Census::interval_ns`].
+    fn held_by(
+        &self,
+        group: &Group,
+        consumer: &ConsumerGroup,
+        interval_ns: u64,
+        now_ms: u64,
+    ) -> Option<Cause> {
         if self.waiting == 0 {
             return None;
         }
@@ -120,7 +128,13 @@ impl Reading {
         } else if self.is_at_fence && consumer.fifo {
             Some(Cause::BehindSpread)
         } else {
-            machine.is_at_rate(consumer.id, now_ms).then_some(Cause::RateLimit)
+            // The machine notes a hold only at a delivery, and only in memory. One that outlasts any hold of today's rate is from an
+            // earlier rate.
+            let longest_ms = interval_ns.div_ceil(1_000_000) + 2 * RATE_HOLD_MS;
+            let was_held = machine.is_at_rate(consumer.id, now_ms)
+                && !machine.is_at_rate(consumer.id, now_ms + longest_ms);
+            let must_wait = machine.next_in_rate_ms(consumer.id, interval_ns, now_ms).is_some();
+            (interval_ns > 0 && (was_held || must_wait)).then_some(Cause::RateLimit)
         }
     }
 }
@@ -134,6 +148,9 @@ pub(super) struct Census<'a> {
     jobs: BTreeMap<TopicId, Jobs>,
     /// The most waiting messages of a consumer group, in the current broker group.
     slowest: HashMap<TopicId, u64>,
+    /// The waiting messages of each subscriber there.
+    waiting: HashMap<(ConsumerGroupId, TopicId), u64>,
+    intervals_ns: HashMap<ConsumerGroupId, u64>,
     reached: Vec<Reached>,
     letters_read: u64,
 }
@@ -145,7 +162,7 @@ impl<'a> Census<'a> {
         subscriptions: &'a Subscriptions,
         now_ms: u64,
     ) -> Census<'a> {
-        let (slowest, reached) = Default::default();
+        let (slowest, waiting, intervals_ns, reached) = Default::default();
         Census {
             catalog,
             topics,
@@ -153,6 +170,8 @@ impl<'a> Census<'a> {
             now_ms,
             jobs: BTreeMap::new(),
             slowest,
+            waiting,
+            intervals_ns,
             reached,
             letters_read: 0,
         }
@@ -160,6 +179,27 @@ impl<'a> Census<'a> {
 
     fn of(&mut self, topic: TopicId) -> &mut Jobs {
         self.jobs.entry(topic).or_default()
+    }
+
+    /// The time between two deliveries that the rate of a consumer group allows in one broker group; 0 without a rate.
+    fn interval_ns(&mut self, consumer: &ConsumerGroup) -> u64 {
+        let Some(rate) = consumer.settings.rate() else { return 0 };
+        let (subscriptions, topics) = (self.subscriptions, self.topics);
+        *self.intervals_ns.entry(consumer.id).or_insert_with(|| {
+            let read = topics_read(subscriptions, consumer.id).filter_map(|topic| topics.get(&topic));
+            let groups: BTreeSet<_> = read.flat_map(|topic| &topic.queues).collect();
+            share_interval_ns(rate, groups.len())
+        })
+    }
+
+    /// The topic whose jobs are in `topic`, if that has the retries of a consumer group. Only their records name it, so it is known
+    /// only if the consumer group reads just one.
+    fn origin_of_retries(&self, consumer: &ConsumerGroup, topic: TopicId) -> Option<TopicId> {
+        if self.topics.get(&topic)?.name.strip_prefix(RETRIES_PREFIX)? != consumer.name {
+            return None;
+        }
+        let mut others = topics_read(self.subscriptions, consumer.id).filter(|other| *other != topic);
+        others.next().filter(|_| others.next().is_none())
     }
 
     /// Adds a subscriber of a topic in the current broker group.
@@ -170,11 +210,20 @@ impl<'a> Census<'a> {
         topic: TopicId,
         reading: &Reading,
     ) {
-        self.of(topic).running += reading.running;
-        self.of(topic).delayed += reading.retrying;
-        let slowest = self.slowest.entry(topic).or_default();
-        *slowest = reading.waiting.max(*slowest);
-        if let Some(cause) = reading.held_by(group, consumer, self.now_ms) {
+        let origin = self.origin_of_retries(consumer, topic);
+        for topic in [topic].into_iter().chain(origin) {
+            self.of(topic).running += reading.running;
+            self.of(topic).delayed += reading.retrying;
+            let waiting = self.waiting.entry((consumer.id, topic)).or_default();
+            *waiting += reading.waiting;
+            let slowest = self.slowest.entry(topic).or_default();
+            *slowest = (*waiting).max(*slowest);
+        }
+        if let Some(origin) = origin {
+            self.of(origin).delayed += delayed_in(group.replica().broker().timer_counts(), topic);
+        }
+        let interval_ns = self.interval_ns(consumer);
+        if let Some(cause) = reading.held_by(group, consumer, interval_ns, self.now_ms) {
             let (messages, since_ms) = (reading.waiting, reading.oldest_ms);
             self.reached.push(Reached { cause, topic, consumer: Some(consumer.id), messages, since_ms });
         }
@@ -187,6 +236,7 @@ impl<'a> Census<'a> {
 
     /// Ends the current broker group. May block on the disk.
     pub(super) fn end_group(&mut self, group: &Group) {
+        self.waiting.clear();
         for (topic, waiting) in std::mem::take(&mut self.slowest) {
             self.of(topic).waiting += waiting;
         }
@@ -209,7 +259,7 @@ impl<'a> Census<'a> {
         if max == 0 {
             return;
         }
-        let Backlog { messages, slowest, .. } = group.replica().broker().backlog(topic.id);
+        let Backlog { messages, slowest, .. } = backlog_in(group, topic.id);
         self.of(topic.id).backlog += messages;
         if messages >= max {
             let cause = Cause::BacklogFull;
@@ -234,8 +284,8 @@ impl<'a> Census<'a> {
             }
             let retries = consumer.retries_in(self.catalog).map(|topic| topic.id);
             let unplaced = open.copies + retries.and_then(|id| open.by_topic.remove(&id)).unwrap_or(0);
-            let own = self.subscriptions.range((consumer.id, TopicId(0))..=(consumer.id, TopicId(u32::MAX)));
-            let read: Vec<TopicId> = own.map(|(_, topic)| *topic).filter(|id| Some(*id) != retries).collect();
+            let read: Vec<TopicId> =
+                topics_read(self.subscriptions, consumer.id).filter(|id| Some(*id) != retries).collect();
             for topic in &read {
                 // A dead letter whose row does not name its topic can only be placed if the consumer group reads just one.
                 self.of(*topic).dead += if read.len() == 1 { unplaced } else { 0 };
@@ -267,9 +317,29 @@ impl<'a> Census<'a> {
     }
 }
 
+fn topics_read(
+    subscriptions: &Subscriptions,
+    consumer: ConsumerGroupId,
+) -> impl Iterator<Item = TopicId> + '_ {
+    subscriptions.range((consumer, TopicId(0))..=(consumer, TopicId(u32::MAX))).map(|(_, topic)| *topic)
+}
+
+fn delayed_in(timers: &BTreeMap<QueueKey, u64>, topic: TopicId) -> u64 {
+    let queue = |number| QueueKey { topic, number };
+    timers.range(queue(0)..=queue(u32::MAX)).map(|(_, count)| count).sum()
+}
+
+/// The backlog of a topic. It blames no consumer group if most of it is delayed: workers cannot take those messages.
+fn backlog_in(group: &Group, topic: TopicId) -> Backlog {
+    let replica = group.replica();
+    let machine = replica.broker();
+    let (backlog, delayed) = (machine.backlog(topic), delayed_in(machine.timer_counts(), topic));
+    Backlog { slowest: backlog.slowest.filter(|_| delayed <= backlog.messages / 2), ..backlog }
+}
+
 impl Reports {
     /// The backlog of a topic in this node's replica of a broker group; `None` if it has none.
     pub fn backlog(&self, group: RaftGroupId, topic: TopicId) -> Option<Backlog> {
-        Some(self.router.groups.get(group)?.replica().broker().backlog(topic))
+        self.router.groups.get(group).map(|group| backlog_in(group, topic))
     }
 }

@@ -50,10 +50,6 @@ pub fn own_holds(broker: &Broker, report: &LagReport) -> Vec<Hold> {
             Some(consumer) => names.group(consumer)?,
             None => String::new(),
         };
-        // Only the next receive tells the state machine that a rate was removed.
-        if reached.cause == Cause::RateLimit && catalog.consumers.get(&group)?.settings.rate().is_none() {
-            return None;
-        }
         let hold = Hold::of_state(reached.cause, names.topic(reached.topic)?);
         Some(Hold { group, messages: reached.messages, since_ms: reached.since_ms, ..hold })
     });

@@ -132,6 +132,15 @@ impl Refusals {
 }
 
 impl Broker {
+    /// As [`cause_of`]. A leader that has lost its majority still takes requests, which then end with an unknown outcome.
+    fn cause_in(&self, topic: Option<&Topic>, fault: &Fault) -> Option<Cause> {
+        if !matches!(fault, Fault::Request(RequestError::Unknown { .. })) {
+            return cause_of(fault);
+        }
+        let lacks_leader = topic?.groups().into_iter().any(|group| !self.node.offsets().is_current(group));
+        lacks_leader.then_some(Cause::NoLeader)
+    }
+
     /// Notes the errors of a send, each with its number of messages. Adds the consumer group that causes them to their texts.
     pub(crate) async fn note_refused_send(
         &self,
@@ -139,14 +148,14 @@ impl Broker {
         topic: &str,
         faults: Vec<(&mut Fault, usize)>,
     ) {
+        let catalog = self.node.catalog();
+        let topic = catalog.topics.get(topic);
         let mut by_cause: BTreeMap<Cause, Vec<(&mut Fault, usize)>> = BTreeMap::new();
         for (fault, count) in faults {
-            if let Some(cause) = cause_of(fault) {
+            if let Some(cause) = self.cause_in(topic, fault) {
                 by_cause.entry(cause).or_default().push((fault, count));
             }
         }
-        let catalog = self.node.catalog();
-        let topic = catalog.topics.get(topic);
         for (cause, faults) in by_cause {
             // The refusal is certain, so it must arrive before the caller gives up.
             let wait = caller.timeout.map_or(Duration::MAX, |timeout| timeout / 4);
@@ -165,13 +174,21 @@ impl Broker {
         }
     }
 
-    /// Notes the error of a receive, a pull or a subscription.
+    /// As [`Broker::note_refused_send`], for a message that the broker stores again on behalf of a caller.
+    pub(crate) async fn refused_copy(&self, caller: &Caller, topic: &str, error: RequestError) -> Fault {
+        let mut fault = Fault::from(error);
+        Box::pin(self.note_refused_send(caller, topic, vec![(&mut fault, 1)])).await;
+        fault
+    }
+
+    /// Notes the error of any request of a consumer.
     pub(crate) fn note_refused_read(&self, topic: &str, group: &str, fault: &Fault) {
         let of_subscription = matches!(fault, Fault::LiteSubscriptionQuota(_)).then_some(Cause::LiteLimit);
-        let Some(cause) = of_subscription.or_else(|| cause_of(fault)) else { return };
         let catalog = self.node.catalog();
+        let topic = catalog.topics.get(topic);
+        let Some(cause) = of_subscription.or_else(|| self.cause_in(topic, fault)) else { return };
         let group = if catalog.consumers.contains_key(group) { group } else { "" };
-        self.refusals.note(cause, catalog.topics.get(topic), group, 1, fault.to_string());
+        self.refusals.note(cause, topic, group, 1, fault.to_string());
     }
 }
 

@@ -133,9 +133,12 @@ impl Producer<'_> {
     /// broker has accepted the message before.
     pub async fn store_copy(&self, record: MessageRecord, deadline: Instant) -> Result<(), Fault> {
         assert!(check::name::is_system_topic(&self.topic), "{} belongs to no consumer group", self.topic);
-        let node = &self.client.broker.node;
-        let topic = resolve::known_topic(node, &self.topic, deadline).await?;
-        Ok(node.messages().publish_copy(&topic, publish(record, &topic), deadline).await?)
+        let (broker, caller) = (self.client.broker, self.client.caller);
+        let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
+        match broker.node.messages().publish_copy(&topic, publish(record, &topic), deadline).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(broker.refused_copy(caller, &self.topic, error).await),
+        }
     }
 }
 

@@ -81,7 +81,7 @@ impl Consumer<'_> {
             let outcomes = within(call.trace_scope(), acknowledging).await;
             assert_eq!(outcomes.len(), count, "acknowledge answers each receipt");
             for (result, outcome) in results.iter_mut().filter(|result| result.is_ok()).zip(outcomes) {
-                *result = outcome.map_err(Fault::from);
+                *result = outcome.map_err(Fault::from).inspect_err(|fault| self.note_refused(fault));
             }
         }
         call.ended(results.iter().map(|result| result.as_ref().err()));
@@ -129,7 +129,10 @@ impl Consumer<'_> {
                 .await?;
             Ok(Handle { receipt, ..handle })
         };
-        self.trace("change_lease", &[message]).around(work).await
+        self.trace("change_lease", &[message])
+            .around(work)
+            .await
+            .inspect_err(|fault| self.note_refused(fault))
     }
 
     /// Moves a message to its consumer group's dead letters and ends its lease, in one step.
@@ -142,7 +145,7 @@ impl Consumer<'_> {
             let (receipt, queue) = self.way_to_dead_letters(message, deadline).await?;
             Ok(node.messages().dead_letter(receipt, queue, deadline).await?)
         };
-        self.trace("dead_letter", &[message]).around(work).await
+        self.trace("dead_letter", &[message]).around(work).await.inspect_err(|fault| self.note_refused(fault))
     }
 
     /// As [`Consumer::dead_letter`], with the reason of the failure, and only while the lease lasts.
@@ -156,7 +159,7 @@ impl Consumer<'_> {
             let (receipt, queue) = self.way_to_dead_letters(message, deadline).await?;
             Ok(node.messages().never_retry(receipt, queue, reason, deadline).await?)
         };
-        self.trace("dead_letter", &[message]).around(work).await
+        self.trace("dead_letter", &[message]).around(work).await.inspect_err(|fault| self.note_refused(fault))
     }
 
     /// The receipt of a message, and the queue of dead letters in its broker group.

@@ -78,7 +78,10 @@ impl Broker {
         let message = NewMessage { send_id: Some(hash128(&place.concat())), ..record.into() };
         let node = Accepting { store_host: self.store_host(), level, ..Accepting::default() };
         let mut messages = [publish(message, &plain, node)];
-        let sent = self.node.messages().publish(topic, &mut messages, deadline).await.remove(0)?;
+        let sent = match self.node.messages().publish(topic, &mut messages, deadline).await.remove(0) {
+            Ok(sent) => sent,
+            Err(error) => return Err(self.refused_copy(caller, &topic.name, error).await),
+        };
         let at = sent.offset().expect("the message does not wait");
         let copy = ResentCopy { letter: (queue, offset), to: (sent.queue, at.0), attempts };
         self.node.search().note_resent(group, copy, deadline).await?;

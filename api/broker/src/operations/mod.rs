@@ -104,6 +104,11 @@ impl<'a> Consumer<'a> {
         &self.client
     }
 
+    /// Lets `stuck` and the metrics report an error, if it is a refusal.
+    fn note_refused(&self, fault: &Fault) {
+        self.client.broker.note_refused_read(&self.topic, &self.group, fault);
+    }
+
     /// Runs a long poll. It ends as soon as the caller loses a permission.
     async fn while_admitted<T, E: Into<Fault>>(
         &self,

@@ -56,7 +56,7 @@ impl Consumer<'_> {
         request: PullRequest,
     ) -> Result<(Pulled, Reservation), Fault> {
         let pulled = self.read(queue, request).await;
-        pulled.inspect_err(|fault| self.client.broker.note_refused_read(&self.topic, &self.group, fault))
+        pulled.inspect_err(|fault| self.note_refused(fault))
     }
 
     async fn read(&self, queue: &Queue<'_>, request: PullRequest) -> Result<(Pulled, Reservation), Fault> {

@@ -73,7 +73,8 @@ impl Producer<'_> {
             moved[0].options.replaces = timer.number;
             match broker.node.messages().publish(&topic, &mut moved, deadline).await.remove(0) {
                 Err(error) if error == NOT_WAITING && Instant::now() < deadline => {}
-                published => return Ok(published.map(|_| message_id)?),
+                Err(error) => return Err(broker.refused_copy(self.client.caller, &self.topic, error).await),
+                Ok(_) => return Ok(message_id),
             }
         }
     }

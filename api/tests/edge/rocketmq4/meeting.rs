@@ -7,7 +7,7 @@ use proto::admin::admin_client::AdminClient;
 use proto::admin::resend_result::Kind;
 use proto::admin::{
     CreateGroupRequest, DeadLetterPlace, DescribeGroupRequest, ListDeadLettersRequest, ListLagsRequest,
-    ResendDeadLettersRequest,
+    ListUsageRequest, ResendDeadLettersRequest,
 };
 use testkit::test_deadline;
 
@@ -94,6 +94,31 @@ async fn a_retry_counts_in_the_lag_before_it_is_due_and_before_it_is_read() {
             break;
         }
         assert!(tokio::time::Instant::now() < deadline, "{total:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test]
+async fn retries_count_as_jobs_of_the_topic_that_they_came_from() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    let mut client = Older::connect(remoting.broker, "c").await;
+    client.joins("g", "orders", "*").await.ok();
+    client.sends("orders", "new", &[]).await.ok();
+    assert_eq!(client.pulls("g", "orders", 0).await.len(), 1);
+    let commit = [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0"), ("commitOffset", "0")];
+    client.call(code::COMMIT, &commit, b"").await.ok();
+    client.sends("%RETRY%g", "due", &[]).await.ok();
+    client.sends("%RETRY%g", "in two hours", &[("DELAY", "18")]).await.ok();
+    let mut admin = AdminClient::connect(format!("http://{}", server.address)).await.unwrap();
+    let deadline = test_deadline();
+    loop {
+        let usage = admin.list_usage(ListUsageRequest { topic: "orders".into() }).await.unwrap().into_inner();
+        if usage.jobs.first().is_some_and(|jobs| (jobs.waiting, jobs.delayed) == (2, 1)) {
+            break;
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{usage:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -27,9 +27,11 @@ pub(super) fn write(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
     let report = &scrape.measures.lag;
     // A topic has series only where its jobs were counted, so that an unknown number is absent, and not 0.
     let topics = scrape.catalog.topics.values().filter(|topic| !topic.name.starts_with(DEAD_LETTERS));
-    let led = topics.filter(|topic| topic.queues.iter().any(|group| report.groups.contains(group)));
-    let counted = led.filter_map(|topic| {
-        let jobs = report.jobs.of(topic.id)?;
+    let counted = topics.filter_map(|topic| {
+        let is_led = topic.queues.iter().any(|group| report.groups.contains(group));
+        // Retries and dead letters of RocketMQ 4 can be in a broker group in which the topic has no queue.
+        let jobs =
+            report.jobs.of(topic.id).filter(|jobs| is_led || jobs.waiting + jobs.delayed + jobs.dead > 0)?;
         Some((
             Some(topic.name.as_str()),
             [jobs.waiting, jobs.running, jobs.delayed, jobs.dead, jobs.dead_is_cut.into()],
