@@ -119,12 +119,15 @@ fn a_running_cluster_rejects_a_member_that_was_restored_from_its_backup() {
     std::fs::remove_dir_all(data_of(&local, 3)).expect("removed");
     let config = local.data.path().join("node3/node.toml");
     ledgermq(&["cluster", "restore", arg(&to), "--config", arg(&config)]).code(0);
-    let tag = |node| {
+    let field = |node, name: &str| {
         let identity = std::fs::read(data_of(&local, node).join("node.json")).expect("an identity");
-        serde_json::from_slice::<serde_json::Value>(&identity).expect("JSON")["tag"].as_u64().expect("a tag")
+        serde_json::from_slice::<serde_json::Value>(&identity).expect("JSON")[name]
+            .as_u64()
+            .expect("a number")
     };
     // Peers compare it in every call.
-    assert_ne!(tag(3), tag(1));
+    assert_ne!(field(3, "tag"), field(1, "tag"));
+    assert!(field(3, "version") >= 12, "a released program would replay the restored logs");
 }
 
 /// Stands for every chain of causes through several broker groups, such as a retry and the offset that passes its message.

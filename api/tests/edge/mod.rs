@@ -11,6 +11,7 @@ mod limits;
 mod lookup;
 mod metrics;
 mod newest;
+mod older_programs;
 pub mod operator;
 mod port;
 mod remote_clients;

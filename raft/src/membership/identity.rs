@@ -11,6 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use machine::catalog::NodeInfo;
+use machine::features::FeatureLevel;
 use machine::names::{ClusterId, NodeId, RaftGroupId};
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +25,10 @@ use crate::whole_file;
 pub(crate) const FILE: &str = "node.json";
 /// Its name until it is complete.
 pub(crate) const NEXT_FILE: &str = "node.json.new";
+/// The version of the file, until it is the feature level.
 const VERSION: u32 = 1;
+/// From this feature level on: see [`Identity::note_level`].
+const VERSION_IS_LEVEL: FeatureLevel = FeatureLevel(12);
 /// The old data of a node that was removed from the cluster, until its replacement is complete.
 pub(crate) const FORMER: &str = "former";
 /// The directory of all Raft groups, below the data directory.
@@ -155,14 +159,24 @@ impl Identity {
             ))
         };
         let versioned: Versioned = serde_json::from_slice(&text).map_err(damaged)?;
-        if versioned.version > VERSION {
-            return Err(StartError::Options(format!(
-                "{} has version {}; this build reads up to {VERSION}: a newer ledgermq wrote it, start that version",
-                path.display(),
-                versioned.version
-            )));
+        if let Some(why) = FeatureLevel::NEWEST.falls_short_of(FeatureLevel(versioned.version)) {
+            return Err(StartError::Options(format!("a newer ledgermq wrote {}: {why}", path.display())));
         }
         serde_json::from_slice(&text).map(Some).map_err(damaged)
+    }
+
+    /// Whether [`Identity::note_level`] would change it.
+    pub(crate) fn is_below(&self, level: FeatureLevel) -> bool {
+        level >= VERSION_IS_LEVEL && self.version < level.0
+    }
+
+    /// Keeps older programs away from data of this feature level. The released ones replay the logs of the broker groups before they
+    /// look at the level. They reject the commands that they cannot read, and store that in the tables: the replica has then lost
+    /// those messages for good. The version of this file is the only thing that they check earlier.
+    pub(crate) fn note_level(&mut self, level: FeatureLevel) {
+        if self.is_below(level) {
+            self.version = level.0;
+        }
     }
 
     /// Writes the whole file durably, or leaves the old one unchanged.
@@ -327,7 +341,6 @@ pub(crate) fn groups(options: &NodeOptions, identity: &Identity) -> Vec<RaftGrou
 
 #[cfg(test)]
 mod tests {
-    use machine::features::FeatureLevel;
 
     use super::*;
     use crate::options::Tuning;
@@ -413,7 +426,7 @@ mod tests {
     #[test]
     fn an_identity_that_is_damaged_or_too_new_is_refused() {
         let data = tempfile::tempdir().unwrap();
-        fs::write(data.path().join(FILE), b"{\"version\": 9}").unwrap();
+        fs::write(data.path().join(FILE), b"{\"version\": 999}").unwrap();
         let refusal = Identity::read(data.path()).unwrap_err().to_string();
         assert!(refusal.contains("newer ledgermq"), "{refusal}");
         fs::write(data.path().join(FILE), b"{\"version\":").unwrap();

@@ -231,8 +231,10 @@ impl Membership {
         if identity.members != members
             || identity.original != original
             || identity.unregistered.iter().any(is_registered)
+            || identity.is_below(catalog.feature_level)
         {
             self.note(|identity| {
+                identity.note_level(catalog.feature_level);
                 identity.members = members;
                 identity.original = original;
                 identity.unregistered.retain(|incarnation| !is_registered(incarnation));

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use machine::catalog::NodeInfo;
+use machine::catalog::{Catalog, NodeInfo};
 use machine::hash::hash64;
 use machine::names::{NodeId, RaftGroupId};
 use store::disk::RealDisk;
@@ -29,38 +29,43 @@ impl Restore {
         backup: &str,
         groups: &BTreeSet<RaftGroupId>,
     ) -> Result<(), RestoreError> {
-        let mut assigned = self.assigned(backup, groups, options.members.clone())?;
+        let incarnation = platform::random() as u64;
+        let mut identity = self.identity((options, incarnation), backup, groups, options.members.clone())?;
         // The only member need not agree with any node, and nodes that joined an earlier restore may still run.
         if options.members.len() == 1 {
-            assigned.tag = platform::random() as u64;
+            identity.tag = platform::random() as u64;
         }
-        self.identify(&Identity::new(options, platform::random() as u64, assigned))?;
+        self.identify(&identity)?;
         self.finish()
     }
 
     /// The identity of a restored node. The numbers of broker groups that the original gave up stay unused.
-    pub(super) fn assigned(
+    pub(super) fn identity(
         &self,
+        (options, incarnation): (&NodeOptions, u64),
         backup: &str,
         groups: &BTreeSet<RaftGroupId>,
         members: Vec<NodeInfo>,
-    ) -> Result<AssignedIdentity, RestoreError> {
+    ) -> Result<Identity, RestoreError> {
         let broker_groups = groups.last().map_or(0, |group| group.0);
         let remote_groups = (1..=broker_groups).map(RaftGroupId).filter(|id| !groups.contains(id)).collect();
         let (node, tag) = (self.target().node, self.tag(backup));
-        let original = self.original_nodes()?;
-        Ok(AssignedIdentity { node, tag, founder: true, broker_groups, remote_groups, members, original })
+        let catalog = self.catalog()?;
+        let is_restored = |id: &NodeId| self.target().members.iter().any(|(member, _)| member == id);
+        let original = catalog.nodes.keys().copied().filter(|id| !is_restored(id)).collect();
+        let assigned =
+            AssignedIdentity { node, tag, founder: true, broker_groups, remote_groups, members, original };
+        let mut identity = Identity::new(options, incarnation, assigned);
+        identity.note_level(catalog.feature_level);
+        Ok(identity)
     }
 
-    /// The nodes of the backup whose ids no restored node has. The whole log counts: a node may have joined during the backup.
-    fn original_nodes(&self) -> Result<BTreeSet<NodeId>, RestoreError> {
+    /// The catalog of the backup. The whole log counts: a node may have joined during the backup.
+    fn catalog(&self) -> Result<Arc<Catalog>, RestoreError> {
         let group = RaftGroupId::META;
         let meta = Replayed::open(Arc::new(RealDisk), group, &replica_dir(&self.unfinished(), group));
         let meta = meta.map_err(|reason| RestoreError::NewLog { group, reason })?;
-        let mut nodes: BTreeSet<NodeId> =
-            meta.map(|meta| meta.replica.catalog().nodes.keys().copied().collect()).unwrap_or_default();
-        nodes.retain(|id| self.target().members.iter().all(|(member, _)| member != id));
-        Ok(nodes)
+        Ok(meta.map(|meta| meta.replica.catalog()).unwrap_or_default())
     }
 
     /// The same for all nodes that restore this backup for one cluster. A hash is never 0, which stands for no data.

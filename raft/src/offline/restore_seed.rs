@@ -88,9 +88,8 @@ impl SeedRestore {
     /// If the disk fails.
     pub fn complete(&mut self, backup: &str, groups: &BTreeSet<RaftGroupId>) -> Result<(), RestoreError> {
         let (node, incarnation) = (self.restore.target().node, new_incarnation());
-        let assigned =
-            self.restore.assigned(backup, groups, vec![NodeInfo { id: node, ..self.own(incarnation) }])?;
-        let identity = Identity::new(&self.options, incarnation, assigned);
+        let members = vec![NodeInfo { id: node, ..self.own(incarnation) }];
+        let identity = self.restore.identity((&self.options, incarnation), backup, groups, members)?;
         self.restore.identify(&identity)?;
         self.waiting = Some(identity);
         Ok(())

@@ -1,0 +1,27 @@
+//! A released program must end before it replays a log that it cannot read.
+
+use machine::catalog::TopicType;
+use machine::features::FeatureLevel;
+use serde_json::Value;
+use testkit::PATIENCE;
+
+use super::support::Server;
+
+fn version(server: &Server) -> Value {
+    let text = std::fs::read(server.data.path().join("node/node.json")).expect("an identity");
+    serde_json::from_slice::<Value>(&text).expect("JSON")["version"].take()
+}
+
+#[tokio::test]
+async fn the_identity_has_a_newer_version_only_from_level_12_on() {
+    let may_go_back = Server::start_at(FeatureLevel::WORK_QUEUES).await;
+    may_go_back.topic("jobs", TopicType::Normal, 1).await;
+    let raised = Server::start().await;
+    let is_noted = async {
+        while version(&raised) != FeatureLevel::NEWEST.0 {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, is_noted).await.expect("the version is the level");
+    assert_eq!(version(&may_go_back), 1);
+}
