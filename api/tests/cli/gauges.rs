@@ -247,6 +247,39 @@ fn why_and_stuck_name_the_same_limit_of_a_consumer_group() {
 }
 
 #[test]
+fn a_slow_rate_holds_and_is_reported_after_a_restart_and_not_after_it_is_raised() {
+    let (local, status) = Local::start(1, 1);
+    let web = Web::of_node(&status, 1);
+    local.client(&["topic", "create", "jobs", "--queues", "1"]).code(0);
+    local.client(&["send", "jobs", "--body", "job", "--count", "3"]).code(0);
+    for group in ["raised", "slow"] {
+        local.client(&["group", "create", group, "--max-rate", "1/d"]).code(0);
+        assert!(web.lease(group, "jobs").is_string());
+    }
+    web.reports("rate_limit", "jobs", "raised");
+    local.client(&["group", "update", "raised", "--max-rate", "1000/s"]).code(0);
+    until("the end of the hold", || web.causes().iter().all(|it| it["group"] != "raised"));
+
+    local.restart_with(1, &[]);
+    until("the node answers", || local.client(&["topic", "describe", "jobs"]).code == 0);
+    web.reports("rate_limit", "jobs", "slow");
+    assert_eq!(web.post("/groups/slow/receive", r#"{"topic": "jobs", "wait": "0s"}"#)["messages"], json!([]));
+}
+
+#[test]
+fn a_receive_without_a_wait_is_not_empty_while_a_broker_group_has_no_leader() {
+    let (local, status) = Local::start(3, 1);
+    let web = Web::of_node(&status, 1);
+    local.client(&["cluster", "add-groups", "1", "--nodes", "3"]).code(0);
+    local.client(&["topic", "create", "jobs", "--queues", "2"]).code(0);
+    let no_wait = || web.json("POST", "/groups/workers/receive", r#"{"topic": "jobs", "wait": "0s"}"#);
+    until("an empty queue", || no_wait() == (200, json!({ "messages": [] })));
+    local.local(&["kill", "3"]).code(0);
+    let (code, answer) = no_wait();
+    assert!([503, 504].contains(&code), "{answer}");
+}
+
+#[test]
 fn a_disk_warns_although_it_has_spare_bytes_and_its_refusal_names_the_largest_lag() {
     let (local, status) = Local::start(1, 1);
     let web = Web::of_node(&status, 1);
@@ -367,11 +400,18 @@ fn every_node_counts_the_jobs_of_all_broker_groups_until_the_majority_is_lost() 
         until("the route", || web.get("/groups/workers/jobs?topic=jobs").1["unfinished"] == 40);
         until("the topic", || web.get("/usage?topic=jobs").1["jobs"][0]["waiting"] == 40);
     }
+    local.client(&["topic", "create", "idle", "--broker-group", "g1"]).code(0);
     let leader = local.leader("g1");
+    let no_wait = || {
+        let web = Web::of_node(&status, leader as usize);
+        web.json("POST", "/groups/idlers/receive", r#"{"topic": "idle", "wait": "0s"}"#)
+    };
+    until("an empty queue", || no_wait() == (200, json!({ "messages": [] })));
     for node in (1..=3).filter(|node| *node != leader) {
         local.local(&["kill", &node.to_string()]).code(0);
     }
     let web = Web::of_node(&status, leader as usize);
+    assert!([503, 504].contains(&no_wait().0), "another leader may have jobs");
     assert!([503, 504].contains(&web.get("/groups/workers/jobs?topic=jobs").0));
     until("no total", || web.get("/lags?group=workers").1["total"].is_null());
     until("no series", || web.metric("ledgermq_topic_waiting_messages", &[("topic", "jobs")]).is_none());

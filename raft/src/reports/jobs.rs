@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
+use machine::limits::RATE_HOLD_MS;
 use machine::names::{ConsumerGroupId, RaftGroupId, TopicId};
 use machine::rules::keeping::Subscriptions;
 use machine::{Backlog, CursorLag};
@@ -14,6 +15,7 @@ use crate::limits::{DEAD_COUNTED_MAX, DEAD_COUNTED_MIN, LIMITS_REACHED_MAX, USAG
 use crate::reports::Reports;
 use crate::reports::cause::Cause;
 use crate::reports::dead_jobs::open_letters;
+use crate::requests::rate::interval_of_share_ns;
 
 /// The messages of a topic that are not done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -105,7 +107,7 @@ impl Reading {
         self.is_at_fence |= work.is_at_fence;
     }
 
-    /// The limit that keeps its waiting messages from the consumers.
+    /// The limit that keeps its waiting messages from the consumers, other than a rate.
     fn held_by(&self, group: &Group, consumer: &ConsumerGroup, now_ms: u64) -> Option<Cause> {
         if self.waiting == 0 {
             return None;
@@ -120,7 +122,7 @@ impl Reading {
         } else if self.is_at_fence && consumer.fifo {
             Some(Cause::BehindSpread)
         } else {
-            machine.is_at_rate(consumer.id, now_ms).then_some(Cause::RateLimit)
+            None
         }
     }
 }
@@ -174,10 +176,25 @@ impl<'a> Census<'a> {
         self.of(topic).delayed += reading.retrying;
         let slowest = self.slowest.entry(topic).or_default();
         *slowest = reading.waiting.max(*slowest);
-        if let Some(cause) = reading.held_by(group, consumer, self.now_ms) {
+        let by_rate =
+            || (reading.waiting > 0 && self.is_at_rate(group, consumer, topic)).then_some(Cause::RateLimit);
+        if let Some(cause) = reading.held_by(group, consumer, self.now_ms).or_else(by_rate) {
             let (messages, since_ms) = (reading.waiting, reading.oldest_ms);
             self.reached.push(Reached { cause, topic, consumer: Some(consumer.id), messages, since_ms });
         }
+    }
+
+    /// Whether its present rate holds a consumer group back. A slow rate does so for hours after one delivery. The state machine's note
+    /// of that delivery does not survive a restart, and can be from a slower rate than the present one.
+    fn is_at_rate(&self, group: &Group, consumer: &ConsumerGroup, topic: TopicId) -> bool {
+        let Some(rate) = consumer.settings.rate() else { return false };
+        let fewest_shares = self.topics.get(&topic).map_or(1, |topic| topic.groups().len());
+        let longest_ms = interval_of_share_ns(rate, self.catalog.groups.len()) / 1_000_000 + 2 * RATE_HOLD_MS;
+        let replica = group.replica();
+        let machine = replica.broker();
+        let is_noted = |after_ms| machine.is_at_rate(consumer.id, self.now_ms + after_ms);
+        machine.room_in_rate(consumer.id, interval_of_share_ns(rate, fewest_shares), self.now_ms) == 0
+            || is_noted(0) && !is_noted(longest_ms)
     }
 
     /// Adds the messages of a topic in the current broker group, after its subscribers.

@@ -31,7 +31,7 @@ pub(crate) mod old_messages;
 pub(crate) mod publish;
 pub(crate) mod pull;
 mod purge;
-mod rate;
+pub(crate) mod rate;
 pub(crate) mod receive;
 mod records;
 pub(crate) mod spread;

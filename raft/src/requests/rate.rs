@@ -8,6 +8,7 @@ use machine::catalog::{ConsumerGroup, Topic};
 use machine::command::encode_allow_deliveries;
 use machine::names::{ConsumerGroupId, RaftGroupId};
 use machine::outcome::Outcome;
+use machine::settings::Rate;
 use tokio::time::{Instant, timeout_at};
 
 use crate::latest::Latest;
@@ -19,6 +20,11 @@ use crate::routing::submit::unexpected;
 const TOPICS_WAIT_MAX: Duration = Duration::from_millis(200);
 /// Each request for deliveries is a command, so a reader that got none waits at least this long.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+
+/// The time between two deliveries of a broker group, if so many share the rate.
+pub(crate) fn interval_of_share_ns(rate: Rate, shares: usize) -> u64 {
+    (shares as u64 * u64::from(rate.period_s) * 1_000_000_000).div_ceil(u64::from(rate.count))
+}
 
 impl<'a> Messages<'a> {
     /// The value of [`machine::request::Receive::interval_ns`] for a consumer group that reads this topic.
@@ -38,7 +44,7 @@ impl<'a> Messages<'a> {
                     Ok(Err(_)) | Err(_) => groups.extend(&catalog.groups),
                 }
             }
-            (groups.len() as u64 * u64::from(rate.period_s) * 1_000_000_000).div_ceil(u64::from(rate.count))
+            interval_of_share_ns(rate, groups.len())
         })
     }
 

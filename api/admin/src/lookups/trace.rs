@@ -116,7 +116,8 @@ fn wire_event(
         attempt: u32::from(event.attempt),
         client: client_name(broker, event.client),
         until_unix_ms: holds.then_some(event.until_ms as i64),
-        reason,
+        // No rule of a deleted consumer group can protect its reasons.
+        reason: reason.filter(|_| catalog.consumers.values().any(|group| group.id == event.consumer)),
     }
 }
 

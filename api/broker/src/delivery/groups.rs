@@ -1,6 +1,8 @@
 //! Receives from a topic whose queues are in several broker groups.
 
+use futures::future::try_join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
+use machine::names::QueueKey;
 use machine::request::{Delivered, Receive, RequestError};
 use raft::node::Node;
 use tokio::time::Instant;
@@ -10,11 +12,32 @@ use crate::limits::{GROUP_DOUBT_TIMEOUT, GROUP_TRY_TIMEOUT};
 
 /// Leases messages from the first of `receives` that has some. Tries them in order, then waits for all of them until
 /// `wait_until`. Returns an empty list if no message arrived. `is_short`: the wait may not outlast an election. Then the list is empty
-/// only if every broker group has answered.
+/// only if every broker group has answered, with a leader that its quorum follows.
 ///
 /// # Errors
 /// When no broker group answers. A group without a leader does not block the messages of the others.
 pub async fn receive(
+    node: &Node,
+    unanswered: &mut Unanswered,
+    receives: &[Receive],
+    (wait_until, deadline): (Instant, Instant),
+    is_short: bool,
+) -> Result<Vec<Delivered>, RequestError> {
+    let found = receive_any(node, unanswered, receives, (wait_until, deadline), is_short).await?;
+    if !is_short || !found.is_empty() {
+        return Ok(found);
+    }
+    // A caller takes this answer for the end of its work. But a leader that is cut off finds nothing, however many messages its
+    // successor has. Only a query is confirmed by a quorum, and the successor may be the one that answers it: so look again.
+    let confirmations = receives.iter().filter_map(|receive| {
+        let queue = QueueKey { topic: receive.topic, number: *receive.queues.first()? };
+        Some(node.offsets().cursor_in(receive.group, queue, None, deadline))
+    });
+    try_join_all(confirmations).await?;
+    Box::pin(receive_any(node, unanswered, receives, (wait_until, deadline), is_short)).await
+}
+
+async fn receive_any(
     node: &Node,
     unanswered: &mut Unanswered,
     receives: &[Receive],

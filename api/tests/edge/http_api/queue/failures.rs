@@ -61,6 +61,17 @@ async fn every_view_has_the_reasons_and_a_dead_letter_outlives_its_original() {
 }
 
 #[tokio::test]
+async fn a_trace_has_no_reasons_of_a_deleted_consumer_group() {
+    let scene = Scene::start().await;
+    let job = scene.leased_job().await;
+    scene.give_back(&job, json!({ "reason": "private" })).await;
+    let trace = format!("/messages/{}/trace?topic=jobs", job["message_id"].as_str().unwrap());
+    assert_eq!(reasons(&scene.port.get(&trace).await["messages"][0]["events"]), json!([[1, "private"]]));
+    scene.port.done("DELETE", "/groups/workers", &Value::Null).await;
+    assert_eq!(reasons(&scene.port.get(&trace).await["messages"][0]["events"]), json!([]));
+}
+
+#[tokio::test]
 async fn the_newest_reasons_are_kept_and_a_long_list_has_all() {
     let scene = Scene::start().await;
     scene.port.done("PATCH", "/groups/workers", &json!({ "max_attempts": 100 })).await;
