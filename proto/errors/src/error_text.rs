@@ -116,7 +116,8 @@ fn parse(declaration: &'static Declaration, text: &str) -> Option<Code> {
     }
     // A template can name a value twice.
     let places = declaration.template.split(['{', '}']).skip(1).step_by(2);
-    let value_of = |name: &&str| Some(places.clone().zip(&found).find(|(place, _)| place == name)?.1.to_string());
+    let value_of =
+        |name: &&str| Some(places.clone().zip(&found).find(|(place, _)| place == name)?.1.to_string());
     let values = declaration.names.iter().map(value_of).collect::<Option<_>>()?;
     rest.is_empty().then_some(Code { declaration, values })
 }
