@@ -173,7 +173,7 @@ measure-peers: peers-checks ## Measure Kafka, NATS, RabbitMQ and RocketMQ beside
 	@$(if $(findstring --binary,$(ARGS)),true,$(MAKE) --no-print-directory build >&2)
 	@python3 -B scripts/measure/peers/run.py --binary $(LEDGERMQ) $(ARGS)
 
-measure-machines: build ## Measure the pauses of official clients while one of three machines fails (root; ARGS="--rounds 15")
+measure-machines: build ## Measure the pauses of clients while one of three machines fails (root; ARGS="--rounds 15")
 	@python3 -B interop/machines/measure.py --binary $(LEDGERMQ) $(ARGS)
 
 console: ## Build the console's files from api/console/src (needs Node.js; building the broker does not)

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Measures what official clients see when one of three machines fails. Needs root, for network namespaces.
+"""Measures what clients see when one of three machines fails. Needs root, for network namespaces.
 
-The nodes have TLS, peer certificates and access control. The clients of both protocols reach them through a gateway. The leader
-and a follower fail in turn. Exit code 0: no send failed, none paused longer than the limit, and every acknowledged message
-arrived. 1: one of these did not hold. 2: no result. 3: this machine allows no namespaces.
+The nodes have TLS, peer certificates and access control. The official clients of both protocols reach them through a gateway,
+and the Rust library without one: its program is `jepsen`, which must be beside the binary. The leader and a follower fail in turn.
+Exit code 0: no send failed, none paused longer than the limit, every acknowledged message arrived, and none of the library twice.
+1: one of these did not hold. 2: no result. 3: this machine allows no namespaces.
 """
 
 import argparse
@@ -54,7 +55,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--fault", action="append", choices=FAULTS, help="only this one")
     parser.add_argument("--rounds", type=int, default=3, help="failures of the leader, for each fault (default: 3)")
     parser.add_argument("--away", type=float, default=3, metavar="SECONDS", help="how long a machine stays away (default: 3)")
-    parser.add_argument("--direct", action="store_true", help="without a gateway, and without TLS for clients: only losses fail")
+    parser.add_argument("--direct", action="store_true", help="without a gateway, and without TLS: for official clients only losses fail")
     parser.add_argument("--json", type=pathlib.Path, metavar="FILE", help="write the results to this file")
     builds.add_flag(parser)
     parser.add_argument("--inside", type=pathlib.Path, help=argparse.SUPPRESS)
@@ -106,10 +107,10 @@ def play(options: argparse.Namespace, machines: Lan, running: list[clients.Progr
     rounds = []
     all_go_on()
     for fault, number in itertools.product(options.fault, range(options.rounds)):
-        # Each third time, a follower fails, too.
+        # Each third time, a follower fails, too: the first, because clients are given its address.
         for is_leader in (True, False)[:2 if number % 3 == 0 else 1]:
             leader = machines.leader()
-            machine = leader if is_leader else leader % len(lan.MACHINES) + 1
+            machine = leader if is_leader else min(set(lan.MACHINES) - {leader})
             time.sleep(REST_SECONDS)
             say(f"{fault}: machine {machine}, {'the leader' if is_leader else 'a follower'}")
             from_ns = time.time_ns()
@@ -145,7 +146,7 @@ def inside(options: argparse.Namespace) -> int:
     is_warned = "failover" in machines.checks_of_doctor()
 
     violations: list[str] = []
-    if is_warned != options.direct:
+    if is_warned != (options.direct and set(options.client) != {programs.LIBRARY}):
         violations.append(f"the doctor {'warns' if is_warned else 'does not warn'} of clients without a gateway")
     for producer in producers:
         producer.ask_to_end()
@@ -156,14 +157,17 @@ def inside(options: argparse.Namespace) -> int:
         events = sent + consumer.close(0)
         violations += [*checks.clients_lived(events, producer.streams + consumer.streams), *checks.acked_is_delivered(events),
                        *checks.order_holds(events)]
-        if not options.direct:
+        is_library = isinstance(producer, programs.Library)
+        if is_library:
+            violations += checks.stored_once(events)
+        if is_library or not options.direct:
             violations += [f"{send['key']} failed: {send['error']}" for send in checks.of(sent, "send") if not send["ok"]]
 
     results = [result for producer in producers for result in results_of(producer, rounds)]
     print("\n| Client | Fault | Machine | Rounds | Failed sends | Longest pause of a sender, ms: p50 | Maximum |" + "\n" + "|---" * 7 + "|")
     for result in results:
         print("| " + " | ".join(str(value) for value in result.values()) + " |")
-        if not options.direct and result["pause_max_ms"] > PAUSE_MAX_MS * SLOW:
+        if (result["client"] == programs.LIBRARY or not options.direct) and result["pause_max_ms"] > PAUSE_MAX_MS * SLOW:
             violations.append(f"{result['client']}: a sender paused for {result['pause_max_ms']} ms after `{result['fault']}`")
     for violation in violations[:SHOWN_VIOLATIONS]:
         print(f"VIOLATED: {violation[:300]}")

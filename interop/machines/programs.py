@@ -1,4 +1,4 @@
-"""Builds and starts the official clients of both protocols: for each, one program that sends and one that receives."""
+"""Builds and starts the official clients and the Rust library: for each, one program that sends and one that receives."""
 
 import os
 import pathlib
@@ -12,7 +12,8 @@ from lan import Json, Lan
 from testbench.commands import BenchError, say, until
 
 NEWER = {language.name: language for language in clients.LANGUAGES if language.name in ("python", "java", "go")}
-NAMES = ("java4", "go4", *NEWER)
+LIBRARY = "library"
+NAMES = ("java4", "go4", *NEWER, LIBRARY)
 GO4 = rocketmq4_clients.BUILT / "go" / "traffic"
 # Messages a second of each producer. A pause is known to within the time between two of them.
 RATE = 20
@@ -29,12 +30,27 @@ class OlderGo(clients.Program):
                                             stdout=log, stderr=log, env={**os.environ, **user, "HOME": str(logs)})
 
 
+class Library(clients.Program):
+    """It never uses the gateway. It is given only the first node, so it must learn the others before that one fails."""
+
+    def __init__(self, name: str, machines: Lan, streams: list[str], user: dict[str, str]) -> None:
+        self.name, self.streams = f"{LIBRARY} {name}", streams
+        self.history = machines.work / "logs" / f"{LIBRARY}-{name}.jsonl"
+        self.history.touch()
+        settings = {"LEDGERMQ_ENDPOINT": f"{lan.address(1)}:8081", "LEDGERMQ_TLS_CA": str(machines.authority.certificate),
+                    "LEDGERMQ_ACCESS_KEY": user["INTEROP_ACCESS_KEY"], "LEDGERMQ_SECRET_KEY": user["INTEROP_SECRET_KEY"],
+                    "LEDGERMQ_PROFILES_FILE": os.devnull, "JEPSEN_LOG": "ledgermq_client=debug"}
+        command = [str(machines.binary.with_name("jepsen")), "traffic", str(self.history), str(RATE), *streams]
+        with self.history.with_suffix(".log").open("wb") as log:
+            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, env={**os.environ, **settings})
+
+
 def prepare(name: str) -> None:
     if name == "java4":
         older.prepare()
     elif name == "go4":
         rocketmq4_clients.prepare_go()
-    else:
+    elif name in NEWER:
         clients.prepare(NEWER[name])
 
 
@@ -51,16 +67,17 @@ def first_events(program: clients.Program) -> list[Json]:
 
 
 def start(name: str, machines: Lan, user: dict[str, str], is_direct: bool) -> tuple[clients.Program, clients.Program]:
-    kinds = ("normal", "fifo") if name in NEWER else ("normal",)
+    is_older = name in ("java4", "go4")
+    kinds = ("normal",) if is_older else ("normal", "fifo")
     for kind in kinds:
         machines.ask("topic", "create", f"{name}-{kind}", "--type", kind)
         machines.ask("group", "create", f"{name}-{kind}", "--from", "first", *(["--fifo"] if kind == "fifo" else []))
     producers = [f"produce:sync:{kind}:{name}-{kind}" for kind in kinds]
-    if name not in NEWER:
+    if is_older:
         # As messages that keep their order: the client cannot take another queue.
         producers.append(f"produce:chosen:normal:{name}-normal")
     consumers = [f"push:{kind}:{name}-{kind}:{name}-{kind}:*" for kind in kinds]
-    port = 8081 if name in NEWER else 9876
+    port = 9876 if is_older else 8081
     endpoint = lan.each(port, ";") if is_direct else f"127.0.0.1:{port}"
     if name in ("python", "go"):
         # Neither starts with a list. Python sends it as the authority of its requests, which HTTP/2 forbids.
@@ -74,6 +91,8 @@ def start(name: str, machines: Lan, user: dict[str, str], is_direct: bool) -> tu
             return older.Program(role, machines.work, endpoint, RATE, streams, user)
         if name == "go4":
             return OlderGo(role, logs, endpoint, streams, user)
+        if name == LIBRARY:
+            return Library(role, machines, streams, user)
         return clients.Program(NEWER[name], role, logs, endpoint, RATE, streams, user)
 
     def started(role: str, streams: list[str]) -> clients.Program:

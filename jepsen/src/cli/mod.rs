@@ -6,6 +6,7 @@ mod planted;
 mod print;
 mod run;
 mod suite;
+mod traffic;
 mod worker;
 
 use std::process::ExitCode;
@@ -56,6 +57,9 @@ enum Command {
     /// The worker of the scenarios in interop/workers
     #[command(hide = true)]
     Worker(worker::WorkerArgs),
+    /// The Rust library as a client of interop/machines
+    #[command(hide = true)]
+    Traffic(traffic::TrafficArgs),
 }
 
 /// Runs the program.
@@ -65,8 +69,8 @@ pub fn main() -> ExitCode {
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("jepsen=warn"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
     let ended = match cli.command {
-        // A worker handles signals itself, and has the runtime of an application.
-        Command::Worker(_) => {
+        // These have the signals and the runtime of an application.
+        Command::Worker(_) | Command::Traffic(_) => {
             Runtime::new().map_err(Into::into).and_then(|it| it.block_on(cli.command.run()))
         }
         _ => on_this_thread(cli.command.run()),
@@ -113,6 +117,7 @@ impl Command {
             Command::Availability(arguments) => arguments.run().await,
             Command::Check(arguments) => arguments.run(),
             Command::Worker(arguments) => arguments.run().await,
+            Command::Traffic(arguments) => arguments.run().await,
         }
     }
 }
