@@ -76,6 +76,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const TIME_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Timeout of one attempt.
 pub const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// After a timeout, the next attempts of a send can get a second more for so many bytes.
+pub const SLOW_BYTES_PER_SECOND: usize = 64 << 10;
 /// Timeout of a question about the features of a node. It is longer than any election.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 /// First pause between attempts. Each further one is twice as long.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use prost::Message as _;
 use proto::v2;
 use tokio::time::Instant;
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -10,7 +11,7 @@ use wire::properties::ACKNOWLEDGE;
 use wire::{EXPORTED_HEADER, QUEUES_HEADER, REPEATS_HEADER};
 
 use super::access::{Broker, ClientError};
-use super::limits::{ATTEMPT_TIMEOUT, BUSY_BACKOFF_MAX};
+use super::limits::{ATTEMPT_TIMEOUT, BUSY_BACKOFF_MAX, SLOW_BYTES_PER_SECOND};
 use super::router::{Router, Tries};
 
 /// Sends to one topic.
@@ -55,7 +56,8 @@ pub struct Unsent {
 }
 
 impl Producer {
-    pub(crate) fn new(router: Arc<Router>) -> Producer {
+    /// Makes no call, so it needs no node that answers.
+    pub fn new(router: Arc<Router>) -> Producer {
         Producer { router, window: Duration::MAX }
     }
 
@@ -123,14 +125,18 @@ impl Producer {
         // For each message, the start of the first attempt that may have stored it.
         let mut doubts: Vec<Option<Instant>> = vec![None; messages.len()];
         let is_step = messages.iter().any(|message| message.user_properties.contains_key(ACKNOWLEDGE));
-        let mut most = messages.len();
+        let (mut most, mut patience) = (messages.len(), ATTEMPT_TIMEOUT);
         loop {
             let open: Vec<usize> =
                 (0..messages.len()).filter(|at| stored[*at].is_none()).take(most).collect();
             let tried = open.len();
             let began = Instant::now();
             let part: Vec<v2::Message> = open.iter().map(|at| messages[*at].clone()).collect();
-            let results = self.attempt(part, content).await;
+            let results = self.attempt(part, content, patience).await;
+            if began.elapsed() >= patience {
+                patience = longer(patience, open.iter().map(|at| messages[*at].encoded_len()).sum());
+            }
+            patience = patience.min(tries.left()).max(ATTEMPT_TIMEOUT);
             let mut first = None;
             let results = results.unwrap_or_else(|error| {
                 for at in open.iter().filter(|_| error.leaves_doubt()) {
@@ -163,22 +169,26 @@ impl Producer {
                 most = tried * 2;
                 continue;
             };
-            let has_doubts = doubts.iter().any(Option::is_some);
-            if error.code() == Some(v2::Code::TooManyRequests) && tried > 1 && !is_step && !has_doubts {
-                most = tried / 2;
-                continue;
-            }
             let in_doubt_for = doubts.iter().flatten().min().map(Instant::elapsed);
             let is_unknown = in_doubt_for.is_some();
             if !error.is_passing() {
                 return Err(Unsent { error, stored, is_unknown });
             }
             tracing::debug!(%error, "send failed: retrying");
-            if in_doubt_for.is_some_and(|time| time + BUSY_BACKOFF_MAX + ATTEMPT_TIMEOUT >= self.window) {
+            if in_doubt_for.is_some_and(|time| time + BUSY_BACKOFF_MAX + patience >= self.window) {
                 let error = ClientError::OutOfTime { after: timeout.min(self.window), last: Box::new(error) };
                 return Err(Unsent { error, stored, is_unknown });
             }
-            if let Err(error) = tries.after(error).await {
+            // Also with doubts: the broker knows each message of a late call by its id. A node without a leader has the same code,
+            // but is slow to give it, so those attempts must end at the timeout.
+            let is_refused = error.code() == Some(v2::Code::TooManyRequests);
+            if is_refused
+                && tried > 1
+                && !is_step
+                && (!tries.left().is_zero() || began.elapsed() < BUSY_BACKOFF_MAX)
+            {
+                most = tried / 2;
+            } else if let Err(error) = tries.after(error).await {
                 return Err(Unsent { error, stored, is_unknown });
             }
         }
@@ -189,9 +199,10 @@ impl Producer {
         &self,
         messages: Vec<v2::Message>,
         content: Content,
+        timeout: Duration,
     ) -> Result<Vec<Result<Sent, ClientError>>, ClientError> {
         let link = self.router.link()?;
-        let results = link.run(call(link.broker(), messages, content)).await?;
+        let results = link.run(call(link.broker(), messages, content, timeout)).await?;
         if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
             link.blame(error);
         }
@@ -199,14 +210,21 @@ impl Producer {
     }
 }
 
+/// The timeout after an attempt that has used all of its own. It includes the upload, so a large call on a slow network would
+/// otherwise never succeed.
+fn longer(timeout: Duration, bytes: usize) -> Duration {
+    (timeout * 2).min(ATTEMPT_TIMEOUT + Duration::from_secs((bytes / SLOW_BYTES_PER_SECOND) as u64))
+}
+
 /// One call. Returns a result for each message.
 async fn call(
     broker: &Broker,
     messages: Vec<v2::Message>,
     content: Content,
+    timeout: Duration,
 ) -> Result<Vec<Result<Sent, ClientError>>, ClientError> {
     let (count, message) = (messages.len(), v2::SendMessageRequest { messages });
-    let mut request = broker.headers.request(message, ATTEMPT_TIMEOUT);
+    let mut request = broker.headers.request(message, timeout);
     if content == Content::Exported {
         request.metadata_mut().insert(EXPORTED_HEADER, MetadataValue::from_static("1"));
     }
@@ -236,4 +254,18 @@ async fn call(
 
 fn header<'a>(headers: &'a MetadataMap, name: &str) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_call_gets_more_time_after_a_timeout() {
+        let seconds = |bytes| {
+            let timeouts = std::iter::successors(Some(ATTEMPT_TIMEOUT), |last| Some(longer(*last, bytes)));
+            timeouts.take(4).map(|timeout| timeout.as_secs()).collect::<Vec<_>>()
+        };
+        assert_eq!([1 << 10, 4 << 20].map(seconds), [[3, 3, 3, 3], [3, 6, 12, 24]]);
+    }
 }

@@ -244,6 +244,10 @@ impl Tries {
         self.deadline = Instant::now() + self.timeout;
     }
 
+    pub fn left(&self) -> Duration {
+        self.deadline - Instant::now()
+    }
+
     /// Pauses before the next attempt.
     ///
     /// # Errors

@@ -95,6 +95,30 @@ async fn a_full_topic_takes_what_fits_and_the_rest_when_it_has_room() {
 }
 
 #[tokio::test]
+async fn a_full_topic_takes_what_fits_also_after_an_attempt_without_an_answer() {
+    let machines = node(&[
+        "topic create jobs --type fifo --queues 1 --keep unacknowledged --max-backlog 5",
+        "group create g --fifo",
+        "group subscribe g jobs",
+    ]);
+    let client = connect(&machines, 1).await;
+    let job = |number: u64| Message::new("jobs", number.to_string()).message_group("one");
+    client.send(job(0)).await.unwrap();
+    machines.signal(1, "STOP");
+    let mut sending = std::pin::pin!(client.send_all((1..=5).map(job)));
+    // Longer than one attempt.
+    assert!(tokio::time::timeout(Duration::from_secs(4), &mut sending).await.is_err());
+    machines.signal(1, "CONT");
+    let mut reader = client.reader("jobs").open().await.unwrap();
+    for number in 0..5 {
+        assert_eq!(soon(reader.next()).await.unwrap().unwrap().text(), Ok(&*number.to_string()));
+    }
+    let worker = tokio::spawn(client.worker("g", "jobs").max_jobs(6).run(|_| async { Ok(()) }));
+    assert!(soon(sending).await.into_iter().map(|sent| sent.unwrap().offset).eq((1..=5).map(Some)));
+    soon(worker).await.unwrap().unwrap();
+}
+
+#[tokio::test]
 async fn timers_and_transactions_decide_what_a_reader_gets() {
     let machines = node(&["topic create events --type mixed --queues 2"]);
     let client = connect(&machines, 1).await;
