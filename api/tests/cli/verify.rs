@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use checkers::history::{Call, History};
 use serde_json::Value;
-use testkit::{Local, Process, command, free_base_port, ledgermq, signal};
+use testkit::{Local, Machines, Process, command, free_base_port, ledgermq, signal, until};
 
 fn start(port: u16, data: &Path) -> Process {
     let bind = format!("127.0.0.1:{port}");
@@ -59,6 +59,20 @@ fn a_sound_broker_keeps_its_promises_and_nothing_is_left() {
     let text = ledgermq(&["verify", "--seconds", "1", "--types", "fifo", "--endpoint", &endpoint]).code(0);
     assert!(text.out.contains("Every promise held."), "{text:?}");
     assert!(text.out.contains("in order, one batch at a time"), "{text:?}");
+}
+
+#[test]
+fn every_node_gets_sends() {
+    let machines = Machines::founded();
+    let has_sends = |machine| {
+        let is_count = |line: &str| line.starts_with("ledgermq_send_seconds_count") && !line.ends_with(" 0");
+        machines.probe(machine, "/metrics").lines().any(is_count)
+    };
+    // A route lists only the nodes that are connected at that moment.
+    until("each node has got a send", || {
+        machines.cli(1, &["verify", "--seconds", "1", "--rate", "60", "--types", "fifo"]).code(0);
+        (1..=3).all(has_sends)
+    });
 }
 
 #[test]

@@ -174,8 +174,11 @@ impl Sender {
             body: body.into(),
             ..Default::default()
         };
+        // In turn: each node must keep the promises, also for a message group whose last message came through another one.
+        let producers = &self.topic.producers;
+        let producer = &producers[(number + u64::from(self.process)) as usize % producers.len()];
         let invoke_ns = self.recorder.now_ns();
-        let sent = self.topic.producer.send(vec![message], SEND_TIMEOUT).await;
+        let sent = producer.send(vec![message], SEND_TIMEOUT).await;
         let return_ns = self.recorder.now_ns();
         // The error may be from a later attempt, and an earlier one may have succeeded. So the outcome is unknown.
         let (outcome, error) = match sent {

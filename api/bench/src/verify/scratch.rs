@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use client::access::{Broker, ClientError};
 use client::producer::Producer;
+use client::router::Router;
 use proto::admin;
 use proto::v2::Code;
 use terminal::exit::Failure;
@@ -27,8 +28,8 @@ pub struct Topic {
     pub kind: Kind,
     /// The name of the topic and of its consumer group.
     pub name: String,
-    /// The producer for the topic.
-    pub producer: Arc<Producer>,
+    /// For each of the brokers a producer, which stays with it while it serves.
+    pub producers: Arc<[Producer]>,
     /// The brokers that serve it.
     pub brokers: Vec<Broker>,
 }
@@ -85,8 +86,10 @@ impl Scratch {
         .await?;
         let producer = Producer::open(&self.brokers[0], &name, CALL_TIMEOUT).await?;
         self.brokers = producer.into_brokers();
-        let producer = Arc::new(Producer::open(&self.brokers[0], &name, CALL_TIMEOUT).await?);
-        Ok(Topic { kind, name, producer, brokers: self.brokers.clone() })
+        let all: Vec<_> = self.brokers.iter().map(|broker| broker.endpoint.clone()).collect();
+        let producer = |broker| Producer::new(Router::of_command(broker, &all, &name));
+        let producers = self.brokers.iter().map(producer).collect();
+        Ok(Topic { kind, name, producers, brokers: self.brokers.clone() })
     }
 
     /// The names of the topics. Each one has a consumer group of the same name.
