@@ -69,8 +69,8 @@ impl Caller {
         Some(&*self.client_id).filter(|id| !id.is_empty()).ok_or(Fault::ClientIdRequired)
     }
 
-    /// Whether it uses HTTP, or is one of LedgerMQ's own clients. Such a *worker* sends no settings, so its receives tell what it reads.
-    /// It need not keep to the limits of RocketMQ.
+    /// Whether the caller is a *worker*: an HTTP client, or one of LedgerMQ's own clients. A worker sends no settings, so the broker
+    /// learns its topics from its receives. The limits of RocketMQ do not apply to a worker.
     pub fn is_worker(&self) -> bool {
         self.is_own || self.language == ClientLanguage::Http
     }

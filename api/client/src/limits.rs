@@ -76,7 +76,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const TIME_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// Timeout of one attempt.
 pub const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
-/// After a timeout, the next attempts of a send can get a second more for so many bytes.
+/// The slowest upload that a send allows for. After a timeout, the next attempts get more time by the size of the call.
 pub const SLOW_BYTES_PER_SECOND: usize = 64 << 10;
 /// Timeout of a question about the features of a node. It is longer than any election.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -97,7 +97,7 @@ pub const TOPICS_MAX: usize = 4_096;
 
 // Joined calls.
 
-/// Messages of one call. A node names the queues of no more.
+/// Maximum messages in one call. The answer of a node lists the queues of at most this many messages.
 pub const JOINED_MESSAGES_MAX: usize = 256;
 /// Their bytes. A larger message has a call of its own.
 pub const JOINED_BYTES_MAX: usize = 1 << 20;
@@ -128,7 +128,7 @@ pub const ACK_REPEATED_WITHIN: Duration = Duration::from_secs(50);
 pub const LEASE: Duration = Duration::from_secs(30);
 /// The shortest lease that released nodes give.
 pub const RELEASED_LEASE_MIN: Duration = Duration::from_secs(10);
-/// The pause of a failed job at a node that cannot be told to follow the retry policy.
+/// The pause before a retry at older nodes, which do not apply the retry policy to a failed job.
 pub const RELEASED_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A lease is extended this many times within its time.
 pub const EXTENSIONS_PER_LEASE: u32 = 3;

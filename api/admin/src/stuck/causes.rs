@@ -66,7 +66,7 @@ pub(super) struct Subscriber<'a> {
 /// The delivery rate of a consumer group.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rate {
-    /// So many deliveries in `period_s` seconds.
+    /// The number of deliveries in `period_s` seconds.
     pub count: u32,
     pub period_s: u32,
     /// Maximum number of broker groups that share it. All waiting messages may be in one of them.

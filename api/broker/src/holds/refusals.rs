@@ -46,7 +46,7 @@ fn cause_of(fault: &Fault) -> Option<Cause> {
         Some("transactions_full") => Some(Cause::TransactionLimit),
         Some("group_read_otherwise") => Some(Cause::OtherProtocol),
         Some("step_above_backlog") => Some(Cause::Refused),
-        // So a limit is reported even if nobody has given it a cause of its own.
+        // This reports every other limit, also one that has no `Cause` yet.
         _ => (fault.code().0 == TOO_MANY_REQUESTS).then_some(Cause::Refused),
     }
 }
@@ -157,7 +157,7 @@ impl Broker {
             }
         }
         for (cause, faults) in by_cause {
-            // The refusal is certain, so it must arrive before the caller gives up.
+            // The answer must arrive before the caller's timeout, or a refusal looks like an unknown outcome.
             let wait = caller.timeout.map_or(Duration::MAX, |timeout| timeout / 4);
             let culprit = timeout(wait, self.culprit(caller, cause, topic)).await.unwrap_or_default();
             let count = faults.iter().map(|(_, count)| *count as u64).sum();

@@ -56,7 +56,7 @@ impl<T> Lane<T> {
         Some(state.waiting.drain(..count).collect())
     }
 
-    /// Takes out the items that must not be sent any more.
+    /// Removes and returns the items for which `is_over` is true. They are never sent.
     pub fn remove(&self, is_over: impl FnMut(&T) -> bool) -> VecDeque<T> {
         let waiting = &mut locked(&self.state).waiting;
         let (over, others) = waiting.drain(..).partition(is_over);

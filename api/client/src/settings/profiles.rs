@@ -134,7 +134,7 @@ impl ProfileFile {
 
     /// The profiles in a text, as if it were the content of this file.
     pub fn parse(path: PathBuf, text: &str) -> Result<ProfileFile, Unusable> {
-        // The parser's own text quotes the line, in which somebody may have written a secret.
+        // The parser's error quotes the line, and that line may contain a secret.
         let content: Content = toml::from_str(text).map_err(|error: toml::de::Error| {
             let start = error.span().map_or(0, |span| span.start);
             let line = text.bytes().take(start).filter(|byte| *byte == b'\n').count() + 1;

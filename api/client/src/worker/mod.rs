@@ -143,8 +143,8 @@ impl Worker {
         Worker { shutdown: when.boxed(), ..self }
     }
 
-    /// The time for running handlers after a shutdown. Then their futures are dropped, and their jobs are given back without an
-    /// attempt. Default: 30 s.
+    /// How long running handlers may continue after a shutdown. Then the worker drops them, and gives their jobs back without using
+    /// an attempt. Default: 30 s.
     pub fn grace(self, grace: Duration) -> Worker {
         Worker { grace: grace.min(TIME_MAX), ..self }
     }
