@@ -27,7 +27,7 @@ from typing import Literal
 
 ROOT = Path(__file__).resolve().parents[2]
 # More would slow down each other's clusters beyond the time limits of the tests.
-JOBS_A_CORE = 3
+JOBS_A_CORE = 4
 # All tests share one disk, however many cores there are.
 JOBS_MAX = 16
 # A test that runs longer hangs.
