@@ -2,7 +2,7 @@
 //! synced data must be there, and all data that is there must be correct.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, LazyLock, Mutex, mpsc};
 
 use bytes::Bytes;
 use store::commit_log::{
@@ -20,8 +20,11 @@ fn open(disk: &SimulatedDisk) -> Result<CommitLog, OpenError> {
 }
 
 fn frame(index: u64, term: u64, len: usize) -> Frame {
-    let body: Vec<u8> = (0..len as u64).map(|at| (at * 7 + index * 31 + term) as u8).collect();
-    Frame::new(FrameKind::Commands, index, term, 1, 1000 + index, 3, Bytes::from(body))
+    // A copy of a pattern: a loop over the bytes is slow without optimization.
+    static PATTERN: LazyLock<Vec<u8>> = LazyLock::new(|| (0..=255_u8).map(|at| at.wrapping_mul(7)).collect());
+    let from = (index * 31 + term) as usize % PATTERN.len();
+    let body = Bytes::from(PATTERN.repeat(len / PATTERN.len() + 2)).slice(from..from + len);
+    Frame::new(FrameKind::Commands, index, term, 1, 1000 + index, 3, body)
 }
 
 /// The expected content of a log.
@@ -261,23 +264,29 @@ fn power_failure_during_recovery() {
     }
 }
 
+fn fail_every_call(seed: u64) {
+    let (plan, models) = workload(seed, 50);
+    let all = {
+        let disk = SimulatedDisk::new(seed);
+        assert_eq!(run(&disk, &plan, 1), plan.len());
+        disk.calls()
+    };
+    for n in 1..all {
+        let disk = SimulatedDisk::new(seed * 100_000 + n);
+        disk.fail_at(n);
+        let acked = run(&disk, &plan, 1);
+        // Only the process has ended, not the machine: all written data is still visible.
+        recover_and_go_on(&disk, &models, acked, acked, &format!("seed {seed}, call {n}"));
+    }
+}
+
 #[test]
 fn a_failed_call_poisons_the_log_and_loses_nothing() {
-    for seed in 1..=2 {
-        let (plan, models) = workload(seed, 50);
-        let all = {
-            let disk = SimulatedDisk::new(seed);
-            assert_eq!(run(&disk, &plan, 1), plan.len());
-            disk.calls()
-        };
-        for n in 1..all {
-            let disk = SimulatedDisk::new(seed * 100_000 + n);
-            disk.fail_at(n);
-            let acked = run(&disk, &plan, 1);
-            // Only the process has ended, not the machine: all written data is still visible.
-            recover_and_go_on(&disk, &models, acked, acked, &format!("seed {seed}, call {n}"));
+    std::thread::scope(|scope| {
+        for seed in 1..=2 {
+            scope.spawn(move || fail_every_call(seed));
         }
-    }
+    });
 }
 
 #[test]

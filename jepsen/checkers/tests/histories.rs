@@ -1,5 +1,7 @@
 //! Histories as files: written, read and cut off; and the time to check a million operations.
 
+use std::fs::{self, File};
+use std::io::{BufWriter, Write};
 use std::time::{Duration, Instant};
 
 use checkers::history::{
@@ -43,6 +45,11 @@ fn send(number: u64, id: &str, place: Place) -> Send {
 /// Writes a history of messages to 64 message groups in 8 queues. Each message is sent, received and acknowledged: three
 /// operations. At the end the queues and three logs are read.
 fn write_run(messages: u64) -> Vec<u8> {
+    write_first(messages, messages)
+}
+
+/// As [`write_run`], but with the lines of only the first messages.
+fn write_first(first: u64, messages: u64) -> Vec<u8> {
     let mut writer = Writer::new(Vec::new(), &header()).unwrap();
     let mut write = |line: Line| writer.write(&line).unwrap();
     let (group, topic) = ("readers".to_owned(), "orders".to_owned());
@@ -53,7 +60,7 @@ fn write_run(messages: u64) -> Vec<u8> {
         max_attempts: 16,
         from_first: true,
     }));
-    for number in 0..messages {
+    for number in 0..first {
         let id = format!("01{number:032X}");
         let place = Place { queue: (number % 8) as u32, offset: number / 8 };
         let began_ns = number * 10_000;
@@ -122,6 +129,34 @@ fn write_run(messages: u64) -> Vec<u8> {
     write(Line::Drained(Drained { group, topic, complete: true, dead_read: true, at_ns }));
     write(Line::Coverage(Coverage { what: "sends".into(), wanted: 1, seen: messages }));
     writer.finish().unwrap()
+}
+
+/// The same bytes as [`write_run`], without serde: its generic code is not optimized in a test program.
+fn print_run(messages: u64, out: &mut impl Write) {
+    let frame = String::from_utf8(write_first(0, messages)).unwrap();
+    let lines: Vec<&str> = frame.lines().collect();
+    writeln!(out, "{}", lines[..2].join("\n")).unwrap();
+    for number in 0..messages {
+        let (process, order, index, at) = (number % 16, number % 64, 1 + number / 8, number * 10_000);
+        let (sent, asked, got, done) = (at + 9_000, at + 5_000, at + 9_500, at + 9_900);
+        let stored = 1_700_000_000_000 + at / 1_000_000;
+        let id = format!(r#""message":"01{number:032X}""#);
+        let content = format!(r#"{id},"body":{number},"message_group":"o{order}""#);
+        let place = format!(r#""place":{{"queue":{},"offset":{}}}"#, number % 8, number / 8);
+        let receipt = format!(r#""receipt":"01000000{number:070x}""#);
+        let text = format!(
+            r#"{{"op":{{"process":{process},"invoke_ns":{at},"return_ns":{sent},"outcome":"ok","call":{{"send":{{"topic":"orders",{content},{place}}}}}}}}}
+{{"op":{{"process":100,"invoke_ns":{asked},"return_ns":{got},"outcome":"ok","call":{{"receive":{{"group":"readers","topic":"orders","invisible_ms":30000,"delivered":[{{{content},{place},"attempt":1,{receipt},"stored_unix_ms":{stored}}}]}}}}}}}}
+{{"op":{{"process":100,"invoke_ns":{got},"return_ns":{done},"outcome":"ok","call":{{"acknowledge":{{"group":"readers",{id},{receipt}}}}}}}}}
+{{"stored":{{"topic":"orders",{place},{content}}}}}
+{{"record":{{"nodes":[1,2,3],"group":"g1","index":{index},"topic":"orders",{id},"body":{number},{place}}}}}
+"#
+        );
+        out.write_all(text.as_bytes()).unwrap();
+    }
+    writeln!(out, "{}", lines[2..lines.len() - 1].join("\n")).unwrap();
+    writeln!(out, r#"{{"finish":{{"operations":{}}}}}"#, 3 * messages).unwrap();
+    out.flush().unwrap();
 }
 
 #[test]
@@ -208,21 +243,31 @@ fn core_time(began: Instant) -> Duration {
 #[test]
 fn a_million_operations_are_checked() {
     let operations: u64 = 1_000_000;
-    let file = write_run(operations / 3 / 8 * 8 + 8);
+    let mut sample = Vec::new();
+    print_run(800, &mut sample);
+    assert_eq!(String::from_utf8(sample), String::from_utf8(write_run(800)));
+    let path = std::env::temp_dir().join(format!("million-{}.jsonl", std::process::id()));
+    let mut file = BufWriter::with_capacity(1 << 20, File::create(&path).unwrap());
+    print_run(operations / 3 / 8 * 8 + 8, &mut file);
+    let bytes = file.get_ref().metadata().unwrap().len();
+    drop(file);
     let began = Instant::now();
     let before = core_time(began);
-    let history = History::read(&file[..]).unwrap();
+    // Unlike `read`, `open` is not generic, so it runs the optimized parser of the library.
+    let history = History::open(&path);
     let read = core_time(began) - before;
+    fs::remove_file(&path).unwrap();
+    let history = history.unwrap();
     let verdicts = check_all(&history);
     let all = core_time(began) - before;
     println!(
         "{} operations in {} MiB: read in {:.2} s, checked in {:.2} s",
         history.operations.len(),
-        file.len() >> 20,
+        bytes >> 20,
         read.as_secs_f64(),
         (all - read).as_secs_f64()
     );
-    assert!(history.operations.len() as u64 >= operations);
+    assert!(history.is_complete() && history.operations.len() as u64 >= operations);
     assert!(verdicts.iter().all(|(_, verdict)| !verdict.is_violated()), "{verdicts:?}");
     // It takes a few seconds on an idle machine. The limit finds work that grows with the square of a history.
     assert!(all.as_secs() < 120, "took {all:?}");
