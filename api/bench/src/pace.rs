@@ -92,21 +92,21 @@ mod tests {
     #[tokio::test]
     async fn starts_are_meant_to_be_evenly_spaced_however_late_they_are_taken() {
         let mut options = load(100, 2, 0);
-        (options.rate, options.seconds) = (1000, 1);
+        (options.rate, options.seconds, options.messages) = (1000, 3600, Some(2));
         let meter = Arc::new(Meter::begin(&options));
-        let pace = Pace::begin(&options, &meter);
-        // A delayed worker gets its starts late, but with their planned times.
-        assert_eq!(pace.next(&meter).await, Some(0));
         while meter.now_ns() < 20_000_000 {
             tokio::task::yield_now().await;
         }
-        for call in 1..8 {
+        // A delayed worker gets all starts that are due at once, with their planned times.
+        let pace = Pace::begin(&options, &meter);
+        let Pace::Fixed { due, .. } = &pace else { panic!("{pace:?}") };
+        assert_eq!(pace.next(&meter).await, Some(0));
+        assert!(due.available_permits() >= 10, "{due:?}");
+        for call in 1..=500 {
             assert_eq!(pace.next(&meter).await, Some(call * 2_000_000));
+            assert!(meter.now_ns() >= call * 2_000_000, "start {call} is early");
         }
-        let mut taken = 8;
-        while pace.next(&meter).await.is_some() {
-            taken += 1;
-        }
-        assert!((400..=501).contains(&taken), "{taken} starts of 2 messages in a second of 1000 messages");
+        meter.success(0, 2, 0);
+        assert_eq!(pace.next(&meter).await, None);
     }
 }

@@ -104,8 +104,7 @@ fn users_outlive_every_node_and_the_commands_of_the_cluster_are_signed() {
     local.leader("g1");
     let verified = as_user(&local, 1, admin, &["verify", "--seconds", "2", "-o", "json"]).code(0).json();
     assert_eq!(verified["held"], true, "{verified}");
-    as_user(&local, 2, admin, &["bench", "send", "--seconds", "1", "--warm-up", "0", "--topic", "orders"])
-        .code(0);
+    as_user(&local, 2, admin, &["bench", "send", "--messages", "500", "--topic", "orders"]).code(0);
     as_user(&local, 2, admin, &["cluster", "status"]).code(0);
     local.local(&["stop"]).code(0);
     local.local(&["start", "--detach"]).code(0);

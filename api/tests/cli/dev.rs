@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use testkit::{Printing, Process, binary, command, ended, free_base_port, ledgermq};
 
-fn start(port: u16, data: &Path) -> Process {
+pub(super) fn start(port: u16, data: &Path) -> Process {
     let bind = format!("127.0.0.1:{port}");
     Process::start(&["dev", "--bind", &bind, "--data", data.to_str().unwrap()], "Ctrl-C stops it")
 }
@@ -347,63 +347,6 @@ fn a_group_that_loses_the_order_is_told_of() {
     assert!(stuck.out.starts_with("nothing is stuck\n"), "{stuck:?}");
     let misspelled = run(&["stuck", "--group", "palin"]);
     assert!(misspelled.err.contains("consumer group palin does not exist"), "{misspelled:?}");
-}
-
-#[test]
-fn the_bench_drives_a_broker() {
-    let scratch = tempfile::tempdir().unwrap();
-    let port = free_base_port(1);
-    let endpoint = format!("127.0.0.1:{port}");
-    let run = |args: &[&str]| {
-        let common = ["--endpoint", &endpoint, "--warm-up", "0", "-o", "json"];
-        ledgermq(&[&["bench"], args, &common].concat()).code(0).json()
-    };
-    let _node = start(port, scratch.path());
-    let sent = run(&["send", "--seconds", "2", "--batch", "4", "--in-flight", "16"]);
-    assert_eq!(sent["errors"], 0, "{sent}");
-    assert!(sent["messages"].as_u64().unwrap() > 0, "{sent}");
-    let received = run(&["receive", "--seconds", "20"]);
-    assert!(
-        received["messages"].as_u64().unwrap() >= sent["messages"].as_u64().unwrap(),
-        "{received} {sent}"
-    );
-    // Half messages are delivered after their commit, and leased messages only to one client.
-    let half = run(&["send", "--transaction", "--messages", "20", "--in-flight", "4"]);
-    let committed = run(&["send", "--transaction", "--commit", "--messages", "20", "--in-flight", "4"]);
-    assert_eq!((&half["errors"], &committed["errors"]), (&0.into(), &0.into()), "{half} {committed}");
-    let held = run(&["receive", "--topic", "bench-transaction", "--lease", "1h"]);
-    assert_eq!(held["messages"], committed["messages"], "{held}");
-    let rest = ["receive", "--topic", "bench-transaction", "--endpoint", &endpoint, "--seconds", "1"];
-    ledgermq(&[&["bench"], &rest[..]].concat()).code(3);
-    let lite = run(&["send", "--lite-topics", "10", "--messages", "20", "--in-flight", "4"]);
-    assert_eq!(lite["errors"], 0, "{lite}");
-    let joined =
-        |mode| run(&[mode, "--library", "--topic", "joined", "--message-groups", "50", "--messages", "300"]);
-    for report in ["send", "receive", "e2e"].map(joined) {
-        assert!(report["errors"] == 0 && report["messages"].as_u64().unwrap() >= 300, "{report}");
-    }
-    // The ports of the name server and of the broker for RocketMQ 4.
-    for (above, option) in [(3, "--batch=1"), (3, "--batch=4"), (6, "--direct")] {
-        let older = format!("127.0.0.1:{}", port + above);
-        let load = ["--topic", "older", "--messages", "100", "--in-flight", "8", "-o", "json", option];
-        let common = ["bench", "send", "--remoting", "--endpoint", &older];
-        let sent = ledgermq(&[&common[..], &load[..]].concat()).code(0).json();
-        assert_eq!(sent["errors"], 0, "{sent}");
-        assert!(sent["messages"].as_u64().unwrap() >= 100, "{sent}");
-    }
-    // A run in which the machine paused has too few messages.
-    let is_complete = |_| {
-        let through = run(&["e2e", "--seconds", "2", "--rate", "200"]);
-        assert_eq!(through["errors"], 0, "{through}");
-        through["messages"].as_u64().unwrap() > 300
-    };
-    assert!((0..10).any(is_complete), "it is slower than its rate");
-    let disk = scratch.path().join("disk");
-    let ceiling = run(&["ceiling", "--data", disk.to_str().unwrap(), "--seconds", "1"]);
-    for load in [&ceiling, &ceiling["receives"], &ceiling["batched_sends"]] {
-        assert!(load["messages"].as_u64().unwrap() > 0 && load["errors"] == 0, "{ceiling}");
-    }
-    assert!(ceiling["batched_sends"]["share"]["of_ceiling_percent"].as_f64().unwrap() > 0.0, "{ceiling}");
 }
 
 #[test]

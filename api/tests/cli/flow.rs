@@ -207,9 +207,12 @@ fn bodies_come_from_a_pipe_and_arrive_byte_by_byte() {
     let received = run(&["receive", "demo", "--group", "g", "-o", "json"]).code(0).json();
     assert_eq!(received["body"], "{i}", "without --count, {{i}} is plain text");
 
+    let before = Instant::now();
     run(&["send", "demo", "--body", "soon", "--at", "2s"]).code(0);
-    run(&["receive", "demo", "--group", "g", "--wait", "500ms"]).code(3);
-    run(&["receive", "demo", "--group", "g", "--wait", "20s"]).code(0);
+    let received = run(&["receive", "demo", "--group", "g", "--wait", "20s", "-o", "json"]).code(0).json();
+    assert_eq!(received["body"], "soon");
+    // Due times are whole milliseconds.
+    assert!(before.elapsed() >= Duration::from_millis(1_999), "it came after {:?}", before.elapsed());
     let refused = run(&["group", "reset-offset", "g", "demo", "--from", "20261231", "--dry-run"]).code(2);
     assert!(refused.err.contains("is ambiguous"), "{refused:?}");
 }

@@ -2,6 +2,7 @@
 
 mod absent;
 mod access;
+mod bench;
 mod definitions;
 mod dev;
 mod exec;

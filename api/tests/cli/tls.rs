@@ -43,7 +43,7 @@ fn the_command_line_trusts_what_it_is_told_to() {
     let trusting = [&who[..], &["--tls-ca", authority]].concat();
     ledgermq(&[&["topic", "create", "orders"][..], &trusting].concat()).code(0);
     ledgermq(&[&["send", "orders", "--body", "x"][..], &trusting].concat()).code(0);
-    let bench = ["bench", "e2e", "--seconds", "1", "--warm-up", "0", "--topic", "orders", "--rate", "50"];
+    let bench = ["bench", "e2e", "--messages", "20", "--topic", "orders", "--rate", "50"];
     ledgermq(&[&bench[..], &trusting].concat()).code(0);
     ledgermq(&[&["verify", "--seconds", "2"][..], &trusting].concat()).code(0);
 

@@ -376,17 +376,6 @@ fn completion_does_not_wait_for_a_cluster_and_prints_no_error() {
 }
 
 #[test]
-fn the_ceiling_is_measured_without_a_broker() {
-    let scratch = tempfile::tempdir().unwrap();
-    let directory = scratch.path().to_str().unwrap();
-    let args = ["bench", "ceiling", "--data", directory, "--seconds", "1", "--warm-up", "0", "-o", "json"];
-    let json = ledgermq(&args).code(0).json();
-    assert!(json["messages_per_second"].as_f64().unwrap() > 100.0, "{json}");
-    assert!(json["disk"]["sequential_write_mib_per_second"].as_f64().unwrap() > 0.0, "{json}");
-    assert_eq!(json["errors"], 0, "{json}");
-}
-
-#[test]
 fn the_allocator_has_its_settings_wherever_it_was_compiled() {
     // With this value jemalloc prints the settings that it reads, and their source.
     let mut printing = command(&["--version"]);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use checkers::history::{Call, History};
 use serde_json::Value;
-use testkit::{Local, Machines, Process, command, free_base_port, ledgermq, signal, until};
+use testkit::{Local, Machines, Process, command, free_base_port, ledgermq, signal, until, until_ok};
 
 fn start(port: u16, data: &Path) -> Process {
     let bind = format!("127.0.0.1:{port}");
@@ -28,6 +28,17 @@ fn verdict<'v>(judged: &'v Value, property: &str) -> &'v Value {
     &line.unwrap_or_else(|| panic!("no {property}: {judged}"))["verdict"]
 }
 
+/// The highest attempt of a delivery in a history, which must be complete.
+fn highest_attempt(file: &Path) -> u32 {
+    let history = History::open(file).unwrap();
+    assert!(history.is_complete(), "{:?}", history.finish);
+    let attempts = history.operations.iter().filter_map(|operation| match &operation.call {
+        Call::Receive(receive) => Some(receive.delivered.iter().map(|delivery| delivery.attempt)),
+        _ => None,
+    });
+    attempts.flatten().max().expect("deliveries")
+}
+
 #[test]
 fn a_sound_broker_keeps_its_promises_and_nothing_is_left() {
     let scratch = tempfile::tempdir().unwrap();
@@ -36,29 +47,36 @@ fn a_sound_broker_keeps_its_promises_and_nothing_is_left() {
     let _node = start(port, scratch.path());
     let file = scratch.path().join("history.jsonl");
     let args = ["verify", "--seconds", "3", "--rate", "300", "--endpoint", &endpoint, "-o", "json"];
-    let judged = ledgermq(&[&args[..], &["--history", file.to_str().unwrap()]].concat()).code(0).json();
-    assert_eq!((&judged["held"], &judged["complete"]), (&true.into(), &true.into()), "{judged}");
     let all =
         ["durability", "no_phantom", "offset_agreement", "producer_order", "fifo", "delay", "redelivery"];
-    for property in all.into_iter().chain(["acknowledgement", "receive_linearizability", "conservation"]) {
-        assert_eq!(verdict(&judged, property), "held", "{property}: {judged}");
-    }
-    assert!(judged["work"]["acknowledged"].as_u64().unwrap() > 500, "{judged}");
-    assert!(judged["work"]["longest_send_gap_ms"].as_f64().unwrap() > 0.0, "{judged}");
-    assert_eq!(left(&endpoint), (Vec::new(), Vec::new()));
-
-    // The history shows that some leases expired, and that their messages were redelivered.
-    let history = History::open(&file).unwrap();
-    assert!(history.is_complete(), "{:?}", history.finish);
-    let attempts = history.operations.iter().filter_map(|operation| match &operation.call {
-        Call::Receive(receive) => Some(receive.delivered.iter().map(|delivery| delivery.attempt)),
-        _ => None,
+    let mut unchecked = [&all[..], &["acknowledgement", "receive_linearizability", "conservation"]].concat();
+    let (mut acknowledged, mut longest_gap_ms, mut attempt) = (0, 0.0, 0);
+    let text = std::thread::scope(|scope| {
+        // Both runs mostly wait until no further message can come.
+        let text = scope
+            .spawn(|| ledgermq(&["verify", "--seconds", "1", "--types", "fifo", "--endpoint", &endpoint]));
+        // A run sends for a time, so a busy machine needs several for this much work. Each of them must hold.
+        until_ok(|| {
+            let judged =
+                ledgermq(&[&args[..], &["--history", file.to_str().unwrap()]].concat()).code(0).json();
+            assert_eq!((&judged["held"], &judged["complete"]), (&true.into(), &true.into()), "{judged}");
+            unchecked.retain(|property| verdict(&judged, property) != "held");
+            acknowledged += judged["work"]["acknowledged"].as_u64().unwrap();
+            longest_gap_ms = judged["work"]["longest_send_gap_ms"].as_f64().unwrap().max(longest_gap_ms);
+            attempt = attempt.max(highest_attempt(&file));
+            std::fs::remove_file(&file).unwrap();
+            let is_enough = acknowledged > 500 && attempt > 1 && unchecked.is_empty();
+            is_enough
+                .then_some(())
+                .ok_or(format!("{acknowledged} sends, attempt {attempt}, not checked: {unchecked:?}"))
+        });
+        text.join().unwrap().code(0)
     });
-    assert_eq!(attempts.flatten().max(), Some(2), "no message was redelivered");
-
-    let text = ledgermq(&["verify", "--seconds", "1", "--types", "fifo", "--endpoint", &endpoint]).code(0);
+    assert!(longest_gap_ms > 0.0);
+    assert_eq!(attempt, 2, "some leases expire, and their messages come once more");
     assert!(text.out.contains("Every promise held."), "{text:?}");
     assert!(text.out.contains("in order, one batch at a time"), "{text:?}");
+    assert_eq!(left(&endpoint), (Vec::new(), Vec::new()));
 }
 
 #[test]

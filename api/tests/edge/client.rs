@@ -9,6 +9,7 @@ use proto::v2::{
     FilterType, Message, MessageQueue, ReceiveMessageRequest, Resource, SendMessageRequest,
     SendMessageResponse, Status, SystemProperties,
 };
+use testkit::PATIENCE;
 use tonic::Request;
 use tonic::transport::Channel;
 
@@ -42,6 +43,13 @@ impl Client {
         request
     }
 
+    /// A request that must succeed. One without a deadline gets 3 s from the broker, less than an election on a busy machine.
+    fn patient<T>(&self, body: T) -> Request<T> {
+        let mut request = self.request(body);
+        request.set_timeout(PATIENCE);
+        request
+    }
+
     pub async fn send_all(&self, messages: Vec<Message>) -> SendMessageResponse {
         let request = self.request(SendMessageRequest { messages });
         self.stub.clone().send_message(request).await.expect("an answer").into_inner()
@@ -49,7 +57,8 @@ impl Client {
 
     /// Sends one message, which must be accepted, and returns its offset.
     pub async fn send(&self, message: Message) -> i64 {
-        let answer = self.send_all(vec![message]).await;
+        let request = self.patient(SendMessageRequest { messages: vec![message] });
+        let answer = self.stub.clone().send_message(request).await.expect("an answer").into_inner();
         assert_eq!(answer.status, Some(ok()));
         assert_eq!(answer.entries.len(), 1);
         answer.entries[0].offset
@@ -93,7 +102,7 @@ impl Client {
             topic: Some(resource(topic)),
             entries: messages.iter().map(entry).collect(),
         };
-        self.stub.clone().ack_message(self.request(request)).await.expect("an answer").into_inner()
+        self.stub.clone().ack_message(self.patient(request)).await.expect("an answer").into_inner()
     }
 
     /// Ends the lease of a message that could not be processed.
@@ -106,7 +115,7 @@ impl Client {
             invisible_duration: Some(seconds(0)),
             ..ChangeInvisibleDurationRequest::default()
         };
-        let answer = self.stub.clone().change_invisible_duration(self.request(request)).await;
+        let answer = self.stub.clone().change_invisible_duration(self.patient(request)).await;
         assert_eq!(answer.expect("an answer").into_inner().status, Some(ok()));
     }
 }

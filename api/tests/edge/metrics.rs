@@ -462,7 +462,7 @@ async fn only_the_leader_tells_of_lag_so_that_the_sum_over_nodes_is_right() {
     while received.len() < 9 {
         received.extend(client.receive(receive("demo", "g", 5_000)).await.1);
     }
-    client.ack("demo", "g", &received[..4]).await;
+    assert_eq!(client.ack("demo", "g", &received[..4]).await.status, Some(ok()));
     client.send(message("demo", "the last")).await;
     let mut scraped = Vec::new();
     for server in servers {
