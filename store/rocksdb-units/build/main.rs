@@ -52,7 +52,12 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// The settings for all units. Builds below optimization level 3 share one library.
+/// Builds below optimization level 3 share one library.
+fn is_release() -> bool {
+    env::var("OPT_LEVEL").is_ok_and(|level| level == "3")
+}
+
+/// The settings for all units.
 fn compiler() -> Result<cc::Build> {
     let system = match env::var("CARGO_CFG_TARGET_OS")?.as_str() {
         "linux" => DEFINES_OF_LINUX,
@@ -62,7 +67,7 @@ fn compiler() -> Result<cc::Build> {
         }
     };
     // RocksDB has a few percent of a busy broker's time. So only a release is worth the longer build of level 2.
-    let level = if env::var("OPT_LEVEL")? == "3" { 2 } else { 1 };
+    let level = if is_release() { 2 } else { 1 };
     let mut compiler = cc::Build::new();
     compiler.cpp(true).std("c++20").opt_level(level).debug(false).force_frame_pointer(false);
     compiler.warnings(false).inherit_rustflags(false).cargo_metadata(false);
@@ -81,7 +86,7 @@ fn compile(compiler: &cc::Build, sources: &Path, out: &Path) -> Result<()> {
     }
     compiler.include(env::var("DEP_LZ4_INCLUDE")?);
     let list = std::fs::read_to_string(sources.join("rocksdb_lib_sources.txt"))?;
-    let units = units::write(&list, out)?;
+    let units = units::write(&list, is_release(), out)?;
     let mut objects = compiler.clone().files(units.hot).try_compile_intermediates()?;
     objects.extend(compiler.clone().opt_level(0).files(units.cold).try_compile_intermediates()?);
     let library = out.join("librocksdb.a");
