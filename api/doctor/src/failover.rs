@@ -10,12 +10,18 @@ use crate::{Finding, Level};
 /// Runs the check. A caller may not be allowed to see all clients, so no finding says that all is well.
 pub fn findings(status: &ClusterStatusResponse, clients: &[Client]) -> Vec<Finding> {
     // The clients of a single node have nowhere to go, and our own clients know several nodes.
-    let at_risk = |client: &&Client| client.direct && status.nodes.len() > 1 && client.language != "ledgermq";
+    let at_risk = |client: &&Client| client.direct && status.nodes.len() > 1 && !is_own(client);
     // A worker is listed once for each consumer group.
     let by_id: BTreeMap<_, _> = clients.iter().filter(at_risk).map(|it| (&it.client_id, it)).collect();
     let (http, others): (Vec<&Client>, Vec<&Client>) =
         by_id.into_values().partition(|it| it.language == "http");
     without_gateway(&others).into_iter().chain(over_http(&http)).collect()
+}
+
+/// The commands name the language of the official client for Rust, so only their id `ledgermq@PID@NUMBER` tells them from it.
+fn is_own(client: &Client) -> bool {
+    let parts: Vec<&str> = client.client_id.split('@').collect();
+    client.language == "ledgermq" || (client.language == "rust" && matches!(parts[..], ["ledgermq", _, _]))
 }
 
 /// A gateway does not carry HTTP.
@@ -67,6 +73,14 @@ mod tests {
         assert!(found.contains("(2, such as 10.0.0.8:2)"), "{found}");
         assert_eq!(findings(&of(3), &clients[..1]), []);
         assert_eq!(findings(&of(1), &clients), []);
+
+        let rust = |id: &str| Client { language: "rust".into(), ..client(id, true) };
+        assert_eq!(findings(&of(3), &[rust("ledgermq@4711@0badcafe")]), []);
+        assert_eq!(
+            findings(&of(3), &[rust("ledgermq@4711#0#1a2b")]).len(),
+            1,
+            "an official client on the host ledgermq"
+        );
 
         let worker = |language: &str| Client { language: language.into(), ..client(language, true) };
         let found = findings(&of(3), &[worker("http"), worker("http"), worker("ledgermq")]);
