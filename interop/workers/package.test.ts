@@ -163,6 +163,12 @@ test('a refusal for all jobs ends the worker and uses no attempt', async () => {
   assert.deepEqual((await drain('typescript-setup')).map((job) => job.attempt), [1]);
 });
 
+test('a worker warns once of a topic that does not exist', async () => {
+  const lines: string[] = [];
+  await client.worker(GROUP, 'typescript-misspelled', { untilIdle: '0s', log: (line) => void lines.push(line) }).run(() => {});
+  assert.equal(lines.filter((line) => line.includes('topic typescript-misspelled does not exist')).length, 1);
+});
+
 test('a failure can choose its pause, or use no attempt', async () => {
   await client.send(new Message('typescript-pause', 'x'));
   const failures = [Failure.giveBack(), Failure.retry('later', { after: '0s' })];

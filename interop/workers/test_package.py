@@ -176,6 +176,13 @@ class Package(unittest.TestCase):
         self.assertEqual(self.refusal(client.worker(GROUP, "python-setup").run, lambda _: "text"), ("config", False))
         self.assertEqual([job.attempt for job in drain("python-setup")], [1])
 
+    def test_a_worker_warns_once_of_a_topic_that_does_not_exist(self):
+        logging.disable(logging.NOTSET)
+        self.addCleanup(logging.disable)
+        with self.assertLogs("ledgermq") as logged:
+            drain("python-misspelled")
+        self.assertEqual(sum("topic python-misspelled does not exist" in line for line in logged.output), 1)
+
     def test_a_failure_can_choose_its_pause_or_use_no_attempt(self):
         failures, attempts = [Failure.give_back(), Failure.retry("later", after=0)], []
 

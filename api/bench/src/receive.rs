@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::access::{ClientError, duration, resource};
-use client::consumer::{Consumer, POLL_MARGIN, POLL_WAIT_MIN};
+use client::access::{ClientError, resource};
+use client::consumer::{Consumer, POLL_MARGIN, POLL_WAIT_MIN, Poll};
 use client::encoded::{Caller, Connection};
 use client::session::{Role, tag_filter};
 use prost::Message;
@@ -85,21 +85,13 @@ pub fn consumer(load: &Load) -> Role {
 
 /// For each connection, the request that polls its broker.
 pub async fn queues(load: &Load, target: &Target) -> Result<Vec<(Connection, Bytes)>, ClientError> {
+    let invisible = load.lease.unwrap_or(INVISIBLE);
+    let poll = Poll { max: load.batch.clamp(1, BATCH_MAX), wait: POLL_WAIT_MIN, invisible };
     let mut queues = Vec::new();
     for connection in &target.connections {
         let consumer =
             Consumer::open(connection.broker.clone(), &load.group, &load.topic, &tag_filter("*")).await?;
-        let request = v2::ReceiveMessageRequest {
-            group: Some(resource(&load.group)),
-            message_queue: Some(consumer.queue().clone()),
-            filter_expression: Some(tag_filter("*")),
-            batch_size: load.batch.clamp(1, BATCH_MAX) as i32,
-            invisible_duration: Some(duration(load.lease.unwrap_or(INVISIBLE))),
-            auto_renew: false,
-            long_polling_timeout: Some(duration(POLL_WAIT_MIN)),
-            attempt_id: None,
-        };
-        queues.push((connection.clone(), encoded(&request).into()));
+        queues.push((connection.clone(), encoded(&consumer.request(&poll, None)).into()));
     }
     Ok(queues)
 }

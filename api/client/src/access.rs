@@ -12,6 +12,7 @@ use proto::admin::admin_client::AdminClient;
 use proto::v2::messaging_service_client::MessagingServiceClient;
 use proto::v2::{self, Code, Resource};
 use thiserror::Error;
+use tonic::codegen::http::Uri;
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
@@ -19,13 +20,9 @@ use wire::{REMARKS_HEADER, WORKER_HEADER, old_names};
 
 use super::ANSWER_BYTES_MAX;
 use super::credentials::Credentials;
-use super::limits::CONNECT_TIMEOUT;
+use super::dial::{self, Dialler, Way};
+use super::limits::{CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use super::tls::{self, ByteStream, ClientTls};
-
-/// HTTP/2 flow control windows: bytes in flight on one call, and on one connection. The answers to a mirror have 8 MiB. With
-/// a smaller window, each one would wait for the network once more.
-const STREAM_WINDOW_BYTES: u32 = 16 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;
 
 /// `host:port` of a broker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,11 +57,20 @@ impl HostPort {
         v2::Endpoints { scheme: scheme as i32, addresses: vec![address] }
     }
 
+    /// The same address as a URI.
+    pub fn uri(&self) -> Uri {
+        format!("http://{}", self.0).parse().expect("host:port makes a URI: checked when it was made")
+    }
+
+    /// A call's timeout does not apply after its answer begins, and a lost machine closes no connection. So a broker that has
+    /// sent nothing for the time `silence` gets a ping, and has as long to answer it.
+    pub(crate) fn with_pings(&self, silence: Duration) -> Endpoint {
+        self.endpoint().http2_keep_alive_interval(silence).keep_alive_timeout(silence)
+    }
+
     pub(crate) fn endpoint(&self) -> Endpoint {
-        Endpoint::from_shared(format!("http://{}", self.0))
-            .expect("host:port makes a URI: checked when it was made")
+        Endpoint::from(self.uri())
             .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
     }
@@ -205,6 +211,15 @@ impl ClientError {
         }
     }
 
+    /// The failure of the last attempt, without the timeout around it.
+    #[must_use]
+    pub fn into_last(self) -> ClientError {
+        match self {
+            ClientError::OutOfTime { last, .. } => *last,
+            other => other,
+        }
+    }
+
     /// The broker's code, if this is [`ClientError::Refused`].
     pub fn code(&self) -> Option<Code> {
         match self {
@@ -274,6 +289,7 @@ impl ClientError {
     }
 }
 
+/// The doctor knows LedgerMQ's own programs by this form.
 fn new_client_id() -> String {
     let number: u32 = rand::random();
     format!("ledgermq@{}@{number:08x}", std::process::id())
@@ -391,10 +407,8 @@ pub struct Broker {
 impl Broker {
     /// Connects now, so that a wrong address fails at once.
     pub async fn connect(endpoint: HostPort, headers: Headers) -> Result<Broker, ClientError> {
-        let connected = match &headers.tls {
-            None => endpoint.endpoint().connect().await,
-            Some(tls) => tls.connect(&endpoint.endpoint()).await,
-        };
+        let dialler = Dialler::new(headers.tls(), Way::Named);
+        let connected = endpoint.endpoint().connect_with_connector(dialler).await;
         match connected {
             Ok(channel) => Ok(Broker { endpoint, channel, headers }),
             Err(error) => Err(ClientError::of_transport(&endpoint, &error, "no connection")),
@@ -403,23 +417,17 @@ impl Broker {
 
     /// Connects at the first call.
     pub fn lazy(endpoint: HostPort, headers: Headers) -> Broker {
-        let settings = endpoint.endpoint();
-        Broker::over(&settings, endpoint, headers)
+        Broker::over(&endpoint.endpoint(), Way::Named, endpoint, headers)
     }
 
-    /// As [`Broker::lazy`], for calls that must end if the broker disappears. A call's timeout does not apply after its answer
-    /// begins. So a broker that has sent nothing for the time `silence` gets a ping, and has as long to answer it.
+    /// As [`Broker::lazy`], for calls that must end if the broker disappears: after twice the time `silence`.
     pub fn lazy_with_pings(endpoint: HostPort, headers: Headers, silence: Duration) -> Broker {
-        let settings = endpoint.endpoint().http2_keep_alive_interval(silence).keep_alive_timeout(silence);
-        Broker::over(&settings, endpoint, headers)
+        Broker::over(&endpoint.with_pings(silence), Way::Named, endpoint, headers)
     }
 
     /// The channel connects at its first call, and reconnects after a lost connection.
-    fn over(settings: &Endpoint, endpoint: HostPort, headers: Headers) -> Broker {
-        let channel = match &headers.tls {
-            None => settings.connect_with_connector_lazy(tls::plain()),
-            Some(tls) => tls.connect_lazy(settings),
-        };
+    pub(crate) fn over(settings: &Endpoint, way: Way, endpoint: HostPort, headers: Headers) -> Broker {
+        let channel = settings.connect_with_connector_lazy(Dialler::new(headers.tls(), way));
         Broker { endpoint, channel, headers }
     }
 
@@ -428,9 +436,8 @@ impl Broker {
     /// # Errors
     /// The connection failed, or the broker's certificate is not trusted.
     pub async fn dial(&self) -> io::Result<Box<dyn ByteStream>> {
-        let endpoint = self.endpoint.endpoint();
-        let opened = tls::open(self.headers.tls.as_ref(), endpoint.uri());
-        let opened = tokio::time::timeout(CONNECT_TIMEOUT, opened).await;
+        let uri = self.endpoint.uri();
+        let opened = tokio::time::timeout(CONNECT_TIMEOUT, dial::open(self.headers.tls(), &uri)).await;
         opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }
 

@@ -5,27 +5,23 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
-use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use hyper_util::rt::TokioIo;
-use proto::joined_writes::JoinedWrites;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::codegen::http::Uri;
 
 use crate::access::{Broker, ClientError, Headers, HostPort};
+use crate::dial::Way;
 use crate::limits::{
     COMMAND_WATCHES_AFTER, FIRST_REPORT_WAIT, LEARNED_KEPT, LEARNED_MAX, LINKS_MAX, SILENCE_MAX,
     WATCH_SILENCE,
 };
 use crate::locked;
-use crate::tls::ByteStream;
-use crate::watch::{Choice, Event, Nodes, Trouble, Watcher, dial, follow_names};
+use crate::watch::{Choice, Event, Nodes, Trouble, Watcher, follow_names};
 
 /// The destination of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -154,8 +150,15 @@ impl Cluster {
         });
         if let Some(choice) = choice {
             let place = Place::Watched(choice.address);
-            let broker =
-                self.link(&place, choice.cut.clone(), || self.dialling(choice.node.name(), choice.address));
+            let broker = self.link(&place, choice.cut.clone(), || {
+                let name = choice.node.name();
+                Broker::over(
+                    &name.with_pings(SILENCE_MAX),
+                    Way::Watched(choice.address),
+                    name,
+                    self.headers.clone(),
+                )
+            });
             return Ok(Open { place, broker, choice: Some(choice) });
         }
         // Only a report can show that a learned address still leads to the cluster.
@@ -190,28 +193,6 @@ impl Cluster {
     /// Further calls get a new connection: behind a load balancer it can lead to another node. Running calls keep the old one.
     pub fn forget(&self, open: &Open) {
         locked(&self.links).retain(|_, (broker, _)| !Arc::ptr_eq(broker, &open.broker));
-    }
-
-    /// A connection to exactly the address that is watched: its name may have others.
-    fn dialling(&self, name: HostPort, address: SocketAddr) -> Broker {
-        let settings = name.endpoint().http2_keep_alive_interval(SILENCE_MAX).keep_alive_timeout(SILENCE_MAX);
-        let (tls, host) = (self.headers.tls().cloned(), name.clone());
-        let connector = tower::service_fn(move |_: Uri| {
-            let (tls, host) = (tls.clone(), host.clone());
-            async move {
-                let stream = dial(address).await?;
-                let stream: Box<dyn ByteStream> = match tls {
-                    Some(tls) => Box::new(tls.encrypt(stream, &host).await?),
-                    None => Box::new(stream),
-                };
-                Ok::<_, io::Error>(TokioIo::new(JoinedWrites::new(stream)))
-            }
-        });
-        Broker {
-            endpoint: name,
-            channel: settings.connect_with_connector_lazy(connector),
-            headers: self.headers.clone(),
-        }
     }
 }
 

@@ -106,11 +106,6 @@ impl Consumer {
         Consumer { broker: broker.clone(), ..self.clone() }
     }
 
-    /// The queue that polls name in their requests.
-    pub fn queue(&self) -> &v2::MessageQueue {
-        &self.queue
-    }
-
     /// Sets the lite topics to receive. The broker stores the subscription for this client.
     pub async fn subscribe_lite(&self, names: &[String]) -> Result<(), ClientError> {
         let message = v2::SyncLiteSubscriptionRequest {
@@ -130,9 +125,9 @@ impl Consumer {
         self.receive_as(poll, AttemptId::default()).await
     }
 
-    /// A poll that repeats an `attempt` gets the messages that the attempt has leased.
-    pub async fn receive_as(&self, poll: &Poll, attempt: AttemptId) -> Result<Vec<v2::Message>, ClientError> {
-        let message = v2::ReceiveMessageRequest {
+    /// The request of a poll.
+    pub fn request(&self, poll: &Poll, attempt: Option<AttemptId>) -> v2::ReceiveMessageRequest {
+        v2::ReceiveMessageRequest {
             group: Some(self.group.clone()),
             message_queue: Some(self.queue.clone()),
             filter_expression: Some(self.filter.clone()),
@@ -140,8 +135,13 @@ impl Consumer {
             invisible_duration: Some(duration(poll.invisible)),
             auto_renew: false,
             long_polling_timeout: Some(duration(poll.wait)),
-            attempt_id: Some(format!("{:032x}", attempt.0)),
-        };
+            attempt_id: attempt.map(|attempt| format!("{:032x}", attempt.0)),
+        }
+    }
+
+    /// A poll that repeats an `attempt` gets the messages that the attempt has leased.
+    pub async fn receive_as(&self, poll: &Poll, attempt: AttemptId) -> Result<Vec<v2::Message>, ClientError> {
+        let message = self.request(poll, Some(attempt));
         let mut request = self.broker.headers.request(message, poll.wait.max(POLL_WAIT_MIN) + POLL_MARGIN);
         // Only where it is needed: a node lists a worker as a client for minutes after its end.
         if poll.wait < POLL_WAIT_MIN || poll.invisible < RELEASED_LEASE_MIN {

@@ -5,18 +5,16 @@ use std::io;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use hyper_util::rt::TokioIo;
-use proto::joined_writes::JoinedWrites;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tonic::codegen::http::Uri;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 use wire::READY_SERVICE;
 
 use crate::access::{Broker, ClientError, Headers, HostPort};
+use crate::dial::{self, Way};
 use crate::limits::{ADDRESSES_MAX, CONNECT_TIMEOUT, HEAD_START, READY_TIMEOUT, SILENCE_MAX};
 use crate::tls::{self, ClientTls};
 
@@ -80,27 +78,11 @@ impl Endpoints {
     fn beginning_with(&self, endpoint: HostPort, headers: Headers) -> Broker {
         let mut addresses = self.0.to_vec();
         addresses.sort_by_key(|address| *address != endpoint);
-        // A lost machine closes no connection, so only a ping reveals the loss.
         let settings = endpoint
-            .endpoint()
-            .connect_timeout(CONNECT_TIMEOUT * 2 + HEAD_START * addresses.len() as u32)
-            .http2_keep_alive_interval(SILENCE_MAX)
-            .keep_alive_timeout(SILENCE_MAX)
-            .keep_alive_while_idle(true);
-        let (mut chosen, tls) = (Some(endpoint.clone()), headers.tls().cloned());
-        let connector = tower::service_fn(move |_: Uri| {
-            let (chosen, addresses, tls) = (chosen.take(), addresses.clone(), tls.clone());
-            async move {
-                let address = match chosen {
-                    Some(address) => address,
-                    None => first_to_answer(&addresses, tls.as_ref()).await.map_err(io::Error::other)?,
-                };
-                tracing::debug!(%address, "connecting");
-                let uri = address.endpoint().uri().clone();
-                Ok::<_, io::Error>(TokioIo::new(JoinedWrites::new(tls::open(tls.as_ref(), &uri).await?)))
-            }
-        });
-        Broker { endpoint, channel: settings.connect_with_connector_lazy(connector), headers }
+            .with_pings(SILENCE_MAX)
+            .keep_alive_while_idle(true)
+            .connect_timeout(CONNECT_TIMEOUT * 2 + HEAD_START * addresses.len() as u32);
+        Broker::over(&settings, Way::Moving(addresses), endpoint, headers)
     }
 }
 
@@ -141,7 +123,10 @@ impl FromStr for Endpoints {
 
 /// Tries the addresses in order. The next attempt starts after a failure or after [`HEAD_START`], while the earlier ones
 /// continue. The error continues the sentence "cannot reach FIRST ADDRESS: ".
-async fn first_to_answer(addresses: &[HostPort], tls: Option<&ClientTls>) -> Result<HostPort, String> {
+pub(crate) async fn first_to_answer(
+    addresses: &[HostPort],
+    tls: Option<&ClientTls>,
+) -> Result<HostPort, String> {
     let mut waiting = addresses.iter().cloned().enumerate();
     let mut reasons = vec![String::new(); addresses.len()];
     let mut attempts = JoinSet::new();
@@ -171,8 +156,7 @@ async fn first_to_answer(addresses: &[HostPort], tls: Option<&ClientTls>) -> Res
 /// Waits for a server's first frame. An open connection proves too little: the system accepts connections for a frozen
 /// process, and so does a load balancer without nodes. The greeting has no signature.
 async fn greet(address: &HostPort, tls: Option<&ClientTls>) -> io::Result<()> {
-    let uri = address.endpoint().uri().clone();
-    let mut stream = tls::open(tls, &uri).await?;
+    let mut stream = dial::open(tls, &address.uri()).await?;
     stream.write_all(GREETING).await?;
     stream.flush().await?;
     let mut head = [0; 9];

@@ -247,7 +247,7 @@ impl Job {
         let receipt = self.receipt().await?;
         messages[0].user_properties.insert(ACKNOWLEDGE.to_owned(), receipt.text.clone());
         let all: Vec<&v2::Message> = messages.iter().collect();
-        let answer = topic.deliver(&all, true, timeout).await.map_err(|(error, _)| error);
+        let answer = topic.deliver(&all, true, timeout).await;
         let answer =
             answer.map(|sent| all.iter().zip(sent).map(|(message, it)| Sent::of(message, it)).collect());
         self.ended(answer, |sent: &Vec<Sent>| Outcome::Done(sent.clone()))

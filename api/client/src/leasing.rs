@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -12,9 +13,11 @@ use wire::limits::WORKER_LEASE_MIN;
 use crate::access::{Broker, Headers};
 use crate::consumer::{self, AttemptId, Poll};
 use crate::joining::{Acks, Topic};
-use crate::limits::{LEASE, LOOP_PAUSE, POLL_WAIT_MAX, READ_MESSAGES_MAX, RELEASED_LEASE_MIN, TIME_MAX};
+use crate::limits::{
+    ATTEMPT_TIMEOUT, LEASE, LOOP_PAUSE, POLL_WAIT_MAX, READ_MESSAGES_MAX, RELEASED_LEASE_MIN, TIME_MAX,
+};
 use crate::session::{sql_filter, tag_filter};
-use crate::{Client, Error, Job};
+use crate::{Client, Error, ErrorKind, Job};
 
 /// One client of a consumer group in a topic: the origin of its jobs.
 pub(crate) struct Source {
@@ -24,12 +27,29 @@ pub(crate) struct Source {
     /// With a client id of its own: the broker lists it, and isolates its retries.
     headers: Headers,
     pub acks: Acks,
+    /// Whether a receive has been empty.
+    was_empty: AtomicBool,
 }
 
 impl Source {
     /// The calls of this client at a node.
     pub fn at(&self, broker: &Broker) -> consumer::Consumer {
         self.filtering_at(broker, v2::FilterExpression::default())
+    }
+
+    /// Looks for a reason why no job can come. The first time it reads the route anew: a send may have created the topic since.
+    async fn explain_empty(&self) -> Result<(), Error> {
+        let router = &self.topic.router;
+        if !self.was_empty.swap(true, Ordering::Relaxed)
+            && let Ok(Some(remark)) = router.learn(ATTEMPT_TIMEOUT).await
+        {
+            tracing::warn!("{remark}");
+        }
+        if router.is_lite() {
+            let text = format!("topic {} has lite topics, which a worker cannot read", router.topic);
+            return Err(Error::new(ErrorKind::Invalid, text));
+        }
+        Ok(())
     }
 
     fn filtering_at(&self, broker: &Broker, filter: v2::FilterExpression) -> consumer::Consumer {
@@ -79,8 +99,14 @@ impl Consumer {
     pub(crate) fn of(client: &Client, group: &str, topic: &str) -> Consumer {
         let topic = client.topic(topic);
         let headers = topic.router.cluster.headers.of_consumer();
-        let source =
-            Source { client: client.clone(), topic, group: group.to_owned(), headers, acks: Acks::new() };
+        let source = Source {
+            client: client.clone(),
+            topic,
+            group: group.to_owned(),
+            headers,
+            acks: Acks::new(),
+            was_empty: AtomicBool::new(false),
+        };
         Consumer { source: Arc::new(source), lease: LEASE, filter: tag_filter("*") }
     }
 
@@ -104,7 +130,7 @@ impl Consumer {
     /// Jobs that arrive for a dropped future come again when their leases end, and have used an attempt.
     ///
     /// # Errors
-    /// See [`ErrorKind`](crate::ErrorKind). A node that stops can give an empty result although jobs wait.
+    /// See [`ErrorKind`]. A node that stops can give an empty result although jobs wait.
     pub async fn receive(&self, max: usize, wait: Duration) -> Result<Vec<Job>, Error> {
         let until = Instant::now() + wait.min(TIME_MAX);
         if max == 0 {
@@ -143,6 +169,9 @@ impl Consumer {
             }
         });
         let (messages, lease, is_repeat) = polled.await?;
+        if messages.is_empty() {
+            source.explain_empty().await?;
+        }
         if messages.is_empty() && until > Instant::now() + LOOP_PAUSE {
             // A node that stops answers at once.
             sleep(LOOP_PAUSE).await;

@@ -22,6 +22,8 @@ pub mod consumer;
 #[doc(hidden)]
 pub mod credentials;
 #[doc(hidden)]
+pub mod dial;
+#[doc(hidden)]
 pub mod encoded;
 #[doc(hidden)]
 pub mod endpoints;

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 /// Timeout for opening a connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for one address of a name that has further ones.
+pub const NEXT_ADDRESS_AFTER: Duration = Duration::from_secs(1);
 /// Maximum addresses of one cluster.
 pub const ADDRESSES_MAX: usize = 32;
 /// Time that an address has to answer before the next one is tried, too. Completion in a shell waits only for 250 ms.
@@ -22,12 +24,10 @@ pub const LEARNED_MAX: usize = 128;
 pub const LEARNED_KEPT: Duration = Duration::from_secs(10 * 60);
 /// Connections that a client keeps for further calls.
 pub const LINKS_MAX: usize = 64;
-
-// Encoded calls.
-
-/// Calls on a new connection before its broker has sent its own limit.
+/// Encoded calls on a new connection before its broker has sent its own limit.
 pub const FIRST_CALLS_MAX: usize = 100;
-/// HTTP/2 flow control windows: received bytes that wait on one call, and on one connection.
+/// HTTP/2 flow control windows: received bytes that wait on one call, and on one connection. The answers to a mirror have 8 MiB.
+/// With a smaller window, each one would wait for the network once more.
 pub const STREAM_WINDOW_BYTES: u32 = 16 << 20;
 /// See [`STREAM_WINDOW_BYTES`].
 pub const CONNECTION_WINDOW_BYTES: u32 = 64 << 20;

@@ -12,6 +12,7 @@ use tonic::codegen::http::{Request, Uri};
 use tower::ServiceExt;
 
 use crate::access::{Broker, Headers, HostPort};
+use crate::dial;
 use crate::tls::{self, ClientTls};
 
 /// The time for all questions. A broker that hangs answers none of them.
@@ -88,7 +89,7 @@ impl Probe<'_> {
     }
 
     async fn over_tls(&self, tls: &ClientTls, own: Option<&ClientTls>) -> Option<Mistake> {
-        if let Err(error) = tls::open(Some(tls), &self.uri).await {
+        if let Err(error) = dial::open(Some(tls), &self.uri).await {
             return match tls::cause(&error) {
                 Some(Error::InvalidCertificate(reason)) => of_certificate(reason),
                 Some(Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
@@ -150,7 +151,7 @@ impl Probe<'_> {
 
     /// The first bytes of the answer to a question.
     async fn answer(&self, question: &[u8]) -> io::Result<[u8; 9]> {
-        let mut stream = tls::open(self.tls, &self.uri).await?;
+        let mut stream = dial::open(self.tls, &self.uri).await?;
         stream.write_all(question).await?;
         let mut answer = [0; 9];
         stream.read_exact(&mut answer).await?;
@@ -160,7 +161,7 @@ impl Probe<'_> {
     /// The server's objection to the client's certificate. It comes after the client has ended its handshake. A gRPC server
     /// that has none sends its settings instead.
     async fn alert(&self, tls: &ClientTls) -> Option<AlertDescription> {
-        let mut stream = tls::open(Some(tls), &self.uri).await.ok()?;
+        let mut stream = dial::open(Some(tls), &self.uri).await.ok()?;
         match tls::cause(&stream.read_u8().await.err()?)? {
             Error::AlertReceived(alert) => Some(*alert),
             _ => None,

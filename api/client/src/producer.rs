@@ -14,6 +14,9 @@ use super::access::{Broker, ClientError};
 use super::limits::{ATTEMPT_TIMEOUT, BUSY_BACKOFF_MAX, SLOW_BYTES_PER_SECOND};
 use super::router::{Router, Tries};
 
+/// Gets the place and the result of each message as soon as it is stored.
+pub(crate) type OnStored<'a> = &'a mut (dyn FnMut(usize, Sent) + Send);
+
 /// Sends to one topic.
 #[derive(Debug)]
 pub struct Producer {
@@ -74,7 +77,6 @@ impl Producer {
             if error.is_connection() || tries.after(error.clone()).await.is_err() {
                 return Err(error);
             }
-            tracing::debug!(%error, "no route yet: retrying");
         }
         Ok(Producer::new(router))
     }
@@ -111,24 +113,31 @@ impl Producer {
         content: Content,
         timeout: Duration,
     ) -> Result<Vec<Sent>, Unsent> {
-        self.deliver(&messages.iter().collect::<Vec<_>>(), content, timeout).await
+        let all: Vec<&v2::Message> = messages.iter().collect();
+        let mut stored: Vec<Option<Sent>> = messages.iter().map(|_| None).collect();
+        let delivered = self.deliver(&all, content, timeout, &mut |at, sent| stored[at] = Some(sent)).await;
+        match delivered {
+            Ok(()) => Ok(stored.into_iter().flatten().collect()),
+            Err((error, is_unknown)) => Err(Unsent { error, stored, is_unknown }),
+        }
     }
 
+    /// The error is that of the first message that is not stored, and whether such messages may be stored after all.
     pub(crate) async fn deliver(
         &self,
         messages: &[&v2::Message],
         content: Content,
         timeout: Duration,
-    ) -> Result<Vec<Sent>, Unsent> {
-        let mut stored: Vec<Option<Sent>> = messages.iter().map(|_| None).collect();
+        on_stored: OnStored<'_>,
+    ) -> Result<(), (ClientError, bool)> {
+        let mut is_stored = vec![false; messages.len()];
         let mut tries = Tries::within(timeout);
         // For each message, the start of the first attempt that may have stored it.
         let mut doubts: Vec<Option<Instant>> = vec![None; messages.len()];
         let is_step = messages.iter().any(|message| message.user_properties.contains_key(ACKNOWLEDGE));
         let (mut most, mut patience) = (messages.len(), ATTEMPT_TIMEOUT);
         loop {
-            let open: Vec<usize> =
-                (0..messages.len()).filter(|at| stored[*at].is_none()).take(most).collect();
+            let open: Vec<usize> = (0..messages.len()).filter(|at| !is_stored[*at]).take(most).collect();
             let tried = open.len();
             let began = Instant::now();
             let part: Vec<v2::Message> = open.iter().map(|at| messages[*at].clone()).collect();
@@ -150,7 +159,8 @@ impl Producer {
                     Ok(sent) => {
                         let in_doubt_for = doubts[at].map_or(Duration::ZERO, |since| since.elapsed());
                         let is_repeat = sent.is_repeat && doubts[at].is_none();
-                        stored[at] = Some(Sent { in_doubt_for, is_repeat, ..sent });
+                        on_stored(at, Sent { in_doubt_for, is_repeat, ..sent });
+                        is_stored[at] = true;
                         doubts[at] = None;
                         tries.progress();
                     }
@@ -163,8 +173,8 @@ impl Producer {
                 }
             }
             let Some(error) = first else {
-                if stored.iter().all(Option::is_some) {
-                    return Ok(stored.into_iter().flatten().collect());
+                if !is_stored.contains(&false) {
+                    return Ok(());
                 }
                 most = tried * 2;
                 continue;
@@ -172,12 +182,12 @@ impl Producer {
             let in_doubt_for = doubts.iter().flatten().min().map(Instant::elapsed);
             let is_unknown = in_doubt_for.is_some();
             if !error.is_passing() {
-                return Err(Unsent { error, stored, is_unknown });
+                return Err((error, is_unknown));
             }
             tracing::debug!(%error, "send failed: retrying");
             if in_doubt_for.is_some_and(|time| time + BUSY_BACKOFF_MAX + patience >= self.window) {
                 let error = ClientError::OutOfTime { after: timeout.min(self.window), last: Box::new(error) };
-                return Err(Unsent { error, stored, is_unknown });
+                return Err((error, is_unknown));
             }
             // Also with doubts: the broker knows each message of a late call by its id. A node without a leader has the same code,
             // but is slow to give it, so those attempts must end at the timeout.
@@ -189,7 +199,7 @@ impl Producer {
             {
                 most = tried / 2;
             } else if let Err(error) = tries.after(error).await {
-                return Err(Unsent { error, stored, is_unknown });
+                return Err((error, is_unknown));
             }
         }
     }
@@ -202,11 +212,7 @@ impl Producer {
         timeout: Duration,
     ) -> Result<Vec<Result<Sent, ClientError>>, ClientError> {
         let link = self.router.link()?;
-        let results = link.run(call(link.broker(), messages, content, timeout)).await?;
-        if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
-            link.blame(error);
-        }
-        Ok(results)
+        link.run_each(call(link.broker(), messages, content, timeout)).await
     }
 }
 

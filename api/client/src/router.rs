@@ -28,6 +28,8 @@ pub struct Route {
     pub level: Option<u32>,
     /// The broker's remark about the topic, for people.
     pub remark: Option<String>,
+    /// Whether its messages are in lite topics.
+    pub is_lite: bool,
 }
 
 impl Broker {
@@ -43,7 +45,9 @@ impl Broker {
         let answer = self.answer(result)?;
         let (nodes, remark) = (vec![self.endpoint.clone()], remark(answer.status.as_ref()));
         ClientError::of_answer(answer.status)?;
-        let mut route = Route { nodes, leaders: Vec::new(), level, remark };
+        let is_lite =
+            answer.message_queues.iter().any(|it| it.accept_message_types == [v2::MessageType::Lite as i32]);
+        let mut route = Route { nodes, leaders: Vec::new(), level, remark, is_lite };
         for broker in answer.message_queues.into_iter().filter_map(|queue| queue.broker) {
             let Some(name) = broker.endpoints.as_ref().and_then(HostPort::of) else { continue };
             if broker.id == 0 && !route.leaders.contains(&name) {
@@ -97,6 +101,11 @@ impl Router {
     /// The feature level in the last route.
     pub(crate) fn level(&self) -> Option<u32> {
         locked(&self.state).route.level
+    }
+
+    /// Whether the last route was that of lite topics.
+    pub(crate) fn is_lite(&self) -> bool {
+        locked(&self.state).route.is_lite
     }
 
     /// Reads the route once, and returns its remark. From then on calls keep the route fresh.
@@ -158,27 +167,36 @@ impl Router {
         link.run(call(link.open.broker.clone())).await
     }
 
-    /// Repeats a call until it has an answer, or for `timeout`. The broker must recognize a repeat of it (rule R7).
+    /// Repeats a call until it has an answer, or its time is over. The broker must recognize a repeat of it (rule R7).
+    pub async fn repeat_within<T, F>(
+        self: &Arc<Self>,
+        tries: &mut Tries,
+        mut call: impl FnMut(Arc<Broker>) -> F,
+    ) -> Result<T, ClientError>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        loop {
+            match self.attempt(&mut call).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => tries.after(error).await?,
+            }
+        }
+    }
+
+    /// The same for the library, which learns the other nodes first.
     pub(crate) async fn repeat<T, F>(
         self: &Arc<Self>,
         timeout: Duration,
-        mut call: impl FnMut(Arc<Broker>) -> F,
+        call: impl FnMut(Arc<Broker>) -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, ClientError>>,
     {
-        let (mut tries, mut is_unknown) = (Tries::within(timeout), false);
+        let mut tries = Tries::within(timeout);
         self.prepare(timeout).await?;
-        loop {
-            let error = match self.attempt(&mut call).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) => error,
-            };
-            // A node that is short of memory can refuse an answer, too. But these answers are small, or those of reads.
-            is_unknown |= error.leaves_doubt() && !error.is_transient();
-            tracing::debug!(topic = self.topic, %error, "call failed");
-            tries.after(error).await.map_err(|error| Error::of(error, is_unknown))?;
-        }
+        let answer = self.repeat_within(&mut tries, call).await;
+        answer.map_err(|error| Error::of(error, tries.is_unknown))
     }
 }
 
@@ -209,8 +227,20 @@ impl Link<'_> {
         result.inspect_err(|error| self.blame(error))
     }
 
+    /// As [`Link::run`], for a call with a result for each of its entries.
+    pub async fn run_each<T>(
+        &self,
+        call: impl Future<Output = Result<Vec<Result<T, ClientError>>, ClientError>>,
+    ) -> Result<Vec<Result<T, ClientError>>, ClientError> {
+        let results = self.run(call).await?;
+        if let Some(error) = first_passing(&results) {
+            self.blame(error);
+        }
+        Ok(results)
+    }
+
     /// Leads the next calls to other nodes, if those may not have this failure.
-    pub fn blame(&self, error: &ClientError) {
+    fn blame(&self, error: &ClientError) {
         if !error.is_passing() {
             return;
         }
@@ -227,24 +257,33 @@ impl Link<'_> {
     }
 }
 
+/// The first failure of an entry that a repeat can mend.
+pub fn first_passing<T>(results: &[Result<T, ClientError>]) -> Option<&ClientError> {
+    results.iter().filter_map(|result| result.as_ref().err()).find(|error| error.is_passing())
+}
+
 /// The time and the pauses of a call that is repeated.
-pub(crate) struct Tries {
+#[derive(Debug)]
+pub struct Tries {
     timeout: Duration,
     deadline: Instant,
     backoff: Duration,
+    /// Whether an attempt that has failed may have had its effect.
+    is_unknown: bool,
 }
 
 impl Tries {
+    /// The time begins now.
     pub fn within(timeout: Duration) -> Tries {
-        Tries { timeout, deadline: Instant::now() + timeout, backoff: BACKOFF_MIN }
+        Tries { timeout, deadline: Instant::now() + timeout, backoff: BACKOFF_MIN, is_unknown: false }
     }
 
     /// A part of the call has succeeded, so its time begins again.
-    pub fn progress(&mut self) {
+    pub(crate) fn progress(&mut self) {
         self.deadline = Instant::now() + self.timeout;
     }
 
-    pub fn left(&self) -> Duration {
+    pub(crate) fn left(&self) -> Duration {
         self.deadline - Instant::now()
     }
 
@@ -253,6 +292,9 @@ impl Tries {
     /// # Errors
     /// If no attempt can succeed, or the time is over.
     pub async fn after(&mut self, error: ClientError) -> Result<(), ClientError> {
+        tracing::debug!(%error, "call failed");
+        // A node that is short of memory can refuse an answer, too. But these answers are small, or those of reads.
+        self.is_unknown |= error.leaves_doubt() && !error.is_transient();
         if !error.is_passing() {
             return Err(error);
         }

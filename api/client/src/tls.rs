@@ -2,12 +2,9 @@
 
 use std::io;
 use std::path::Path;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use credentials::pem::{Trust, certified_key};
-use hyper_util::rt::TokioIo;
-use proto::joined_writes::JoinedWrites;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::ServerName;
@@ -18,9 +15,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::codegen::http::Uri;
-use tonic::transport::{Channel, Endpoint, Error};
+use tonic::transport::{Channel, Endpoint};
 
 use crate::access::HostPort;
+use crate::dial::{self, Dialler, Way};
 use crate::probe::{Mistake, of_certificate};
 
 /// TLS settings of a client: the certificates it trusts, and its own. Cheap to clone.
@@ -29,22 +27,6 @@ pub struct ClientTls {
     grpc: Arc<ClientConfig>,
     http: Arc<ClientConfig>,
     name: Option<ServerName<'static>>,
-}
-
-type Dialled<T> = Pin<Box<dyn Future<Output = io::Result<TokioIo<JoinedWrites<T>>>> + Send>>;
-
-/// Connects without TLS.
-pub(crate) fn plain() -> impl tower::Service<
-    Uri,
-    Response = TokioIo<JoinedWrites<TcpStream>>,
-    Error = io::Error,
-    Future = Dialled<TcpStream>,
-> + Clone
-+ Send
-+ 'static {
-    tower::service_fn(|uri: Uri| -> Dialled<TcpStream> {
-        Box::pin(async move { Ok(TokioIo::new(JoinedWrites::new(dial_plain(&uri).await?))) })
-    })
 }
 
 impl ClientTls {
@@ -124,7 +106,7 @@ impl ClientTls {
     /// # Errors
     /// The connection failed, or the broker's certificate is not trusted.
     pub async fn dial_http(&self, uri: &Uri) -> io::Result<TlsStream<TcpStream>> {
-        dial(self.http.clone(), uri, self.name.clone()).await
+        handshake(self.http.clone(), dial::tcp(uri).await?, uri, self.name.clone()).await
     }
 
     /// Starts TLS on an open connection to a port for clients of `broker`.
@@ -132,38 +114,16 @@ impl ClientTls {
     /// # Errors
     /// The connection failed, or the broker's certificate is not trusted.
     pub async fn encrypt(&self, stream: TcpStream, broker: &HostPort) -> io::Result<TlsStream<TcpStream>> {
-        let name = server_name(broker.endpoint().uri(), self.name.clone())?;
-        TlsConnector::from(self.grpc.clone()).connect(name, stream).await
+        self.encrypt_for(stream, &broker.uri()).await
     }
 
-    /// Opens a connection for gRPC.
-    ///
-    /// # Errors
-    /// The connection failed, or the broker's certificate is not trusted.
-    pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
-        endpoint.connect_with_connector(self.connector()).await
+    pub(crate) async fn encrypt_for(&self, stream: TcpStream, uri: &Uri) -> io::Result<TlsStream<TcpStream>> {
+        handshake(self.grpc.clone(), stream, uri, self.name.clone()).await
     }
 
     /// A connection for gRPC that is opened when it is first used.
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
-        endpoint.connect_with_connector_lazy(self.connector())
-    }
-
-    fn connector(
-        &self,
-    ) -> impl tower::Service<
-        Uri,
-        Response = TokioIo<JoinedWrites<TlsStream<TcpStream>>>,
-        Error = io::Error,
-        Future = Dialled<TlsStream<TcpStream>>,
-    > + Clone
-    + Send
-    + 'static {
-        let (config, name) = (self.grpc.clone(), self.name.clone());
-        tower::service_fn(move |uri: Uri| -> Dialled<TlsStream<TcpStream>> {
-            let (config, name) = (config.clone(), name.clone());
-            Box::pin(async move { Ok(TokioIo::new(JoinedWrites::new(dial(config, &uri, name).await?))) })
-        })
+        endpoint.connect_with_connector_lazy(Dialler::new(Some(self), Way::Named))
     }
 }
 
@@ -171,14 +131,6 @@ impl ClientTls {
 pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
-
-/// Opens a connection for HTTP/2, with TLS if there are settings for it.
-pub(crate) async fn open(tls: Option<&ClientTls>, uri: &Uri) -> io::Result<Box<dyn ByteStream>> {
-    match tls {
-        None => Ok(Box::new(dial_plain(uri).await?)),
-        Some(tls) => Ok(Box::new(dial(tls.grpc.clone(), uri, tls.name.clone()).await?)),
-    }
-}
 
 /// Whether a server speaks TLS. No certificate is trusted, so the handshake ends when the server has shown its own.
 pub(crate) async fn is_spoken_at(uri: &Uri) -> bool {
@@ -188,7 +140,8 @@ pub(crate) async fn is_spoken_at(uri: &Uri) -> bool {
         return false;
     };
     let config = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
-    let refused = dial(Arc::new(config), uri, None).await.err();
+    let Ok(stream) = dial::tcp(uri).await else { return false };
+    let refused = handshake(Arc::new(config), stream, uri, None).await.err();
     matches!(refused.as_ref().and_then(cause), Some(rustls::Error::InvalidCertificate(_)))
 }
 
@@ -206,34 +159,15 @@ pub(crate) fn described(error: &rustls::Error) -> String {
     }
 }
 
-/// The host and port of a URI.
-fn host_and_port(uri: &Uri) -> io::Result<(&str, u16)> {
-    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, format!("{uri} is not a host and port"));
-    let host = uri.host().ok_or_else(invalid)?.trim_matches(['[', ']']);
-    Ok((host, uri.port_u16().ok_or_else(invalid)?))
-}
-
-async fn dial_plain(uri: &Uri) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(host_and_port(uri)?).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
-}
-
-/// Connects to the host and port of a URI. The broker's certificate must be for that host, or for `name`.
-async fn dial(
+/// The broker's certificate must be for `name`, or else for the host of the URI.
+async fn handshake(
     config: Arc<ClientConfig>,
+    stream: TcpStream,
     uri: &Uri,
     name: Option<ServerName<'static>>,
 ) -> io::Result<TlsStream<TcpStream>> {
-    TlsConnector::from(config).connect(server_name(uri, name)?, dial_plain(uri).await?).await
-}
-
-/// The name that a broker's certificate must have: `name`, or the host of the URI.
-fn server_name(uri: &Uri, name: Option<ServerName<'static>>) -> io::Result<ServerName<'static>> {
-    let (host, _) = host_and_port(uri)?;
-    match name {
-        Some(name) => Ok(name),
-        None => ServerName::try_from(host.to_owned())
-            .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is not a host name"))),
-    }
+    let (host, _) = dial::host_and_port(uri)?;
+    let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is not a host name"));
+    let name = name.map_or_else(|| ServerName::try_from(host.to_owned()), Ok).map_err(invalid)?;
+    TlsConnector::from(config).connect(name, stream).await
 }

@@ -84,8 +84,7 @@ impl Client {
     /// As [`Client::send`].
     pub async fn begin(&self, message: Message) -> Result<Transaction, Error> {
         let (topic, message) = (self.topic(&message.topic), message.into_wire(true)?);
-        let stored =
-            topic.deliver(&[&message], false, topic.timeout).await.map_err(|(error, _)| error)?.remove(0);
+        let stored = topic.deliver(&[&message], false, topic.timeout).await?.remove(0);
         Ok(Transaction { topic, id: stored.entry.transaction_id.clone(), sent: Sent::of(&message, stored) })
     }
 

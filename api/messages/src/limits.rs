@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// The largest body that a broker accepts.
 pub const BODY_BYTES_MAX: u64 = 4 << 20;
+/// Maximum messages in one receive or pull.
+pub const READ_BATCH_MAX: usize = 32;
 /// Maximum messages in one call of `send`.
 pub const SEND_BATCH_MAX: usize = 32;
 /// Maximum bytes of bodies in one call of `send`. A larger body is sent alone.

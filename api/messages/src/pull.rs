@@ -17,10 +17,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::group::From;
+use super::limits::READ_BATCH_MAX;
 use super::outage::Outage;
 
-/// Maximum messages in one call.
-const BATCH_MAX: usize = 32;
 /// Maximum time that one pull waits for messages.
 const PULL_WAIT_MAX: Duration = Duration::from_secs(20);
 /// Maximum concurrent pulls. With more queues, each worker reads several in turn.
@@ -245,7 +244,7 @@ impl Worker {
         let pull = |broker: Arc<Broker>| async move {
             let offset = self.puller.offset(&broker, queue, *start).await?;
             *start = Begin::Offset(offset);
-            self.puller.pull(&broker, queue, offset, BATCH_MAX, wait).await
+            self.puller.pull(&broker, queue, offset, READ_BATCH_MAX, wait).await
         };
         let answer = match &self.nodes {
             Nodes::One(broker) => pull(broker.clone()).await?,

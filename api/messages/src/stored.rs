@@ -8,22 +8,16 @@ use std::time::Duration;
 
 use client::access::{Broker, ClientError};
 use client::puller::{PullAnswer, Puller};
-use client::router::Router;
+use client::router::{Router, Tries};
 use client::session::tag_filter;
 use proto::{admin, v2};
 use store::record::{MessageRecord, RecordVersion};
 use terminal::exit::Failure;
 use terminal::target::{ADMIN_TIMEOUT, TargetArgs};
-use tokio::time::Instant;
 
-use super::limits::MERGE_BYTES_MAX;
+use super::limits::{MERGE_BYTES_MAX, READ_BATCH_MAX};
 use super::received::unix_ms;
 use super::record::Record;
-
-/// Maximum messages in one pull.
-const PULL_MAX: u64 = 32;
-/// Pause between a failure and the next attempt.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
 
 /// A topic, and the brokers that serve it.
 pub struct StoredTopic<'a> {
@@ -240,7 +234,7 @@ impl<'a> StoredTopic<'a> {
     async fn fill(&self, number: usize, queue: &mut Queue) -> Result<(), Failure> {
         while queue.ahead.is_empty() && !queue.unread.is_empty() {
             let Range { start, end } = queue.unread;
-            let pulled = self.pull(number, start, PULL_MAX.min(end - start) as usize).await?;
+            let pulled = self.pull(number, start, READ_BATCH_MAX.min((end - start) as usize)).await?;
             if pulled.next_offset as u64 <= start {
                 let name = self.name;
                 return Err(Failure::Failed(format!(
@@ -271,14 +265,9 @@ impl<'a> StoredTopic<'a> {
         &self,
         call: impl AsyncFn(&Broker) -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let (deadline, call) = (Instant::now() + self.timeout, &call);
-        loop {
-            match self.router.attempt(|broker| async move { call(&broker).await }).await {
-                Err(error) if error.is_passing() && Instant::now() < deadline => {}
-                result => return result,
-            }
-            tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
-        }
+        let (mut tries, call) = (Tries::within(self.timeout), &call);
+        let answer = self.router.repeat_within(&mut tries, |broker| async move { call(&broker).await });
+        answer.await.map_err(ClientError::into_last)
     }
 }
 

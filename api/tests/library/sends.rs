@@ -72,8 +72,14 @@ async fn a_full_topic_takes_what_fits_and_the_rest_when_it_has_room() {
     ]);
     let client = connect(&machines, 1).await;
     let jobs = |count| (0..count).map(|number: u32| Message::new("jobs", number.to_string()));
+    let mut sending = Vec::new();
+    for job in jobs(40) {
+        sending.push(client.enqueue(job).await);
+    }
+    // No worker runs yet, so the rest of its call still waits for room.
+    soon(sending.remove(0)).await.unwrap();
     let worker = client.worker("g", "jobs").concurrency(4).max_jobs(35).run(|_| async { Ok(()) });
-    let (results, summary) = soon(async { tokio::join!(client.send_all(jobs(40)), worker) }).await;
+    let (results, summary) = soon(async { tokio::join!(join_all(sending), worker) }).await;
     assert!(results.iter().all(Result::is_ok), "{results:?}");
     assert_eq!(summary.unwrap().done, 35);
 

@@ -127,8 +127,12 @@ async fn the_jobs_of_a_message_group_run_in_order_also_after_a_failure() {
 
 #[tokio::test]
 async fn a_refusal_that_every_job_would_get_stops_the_worker_and_costs_no_attempt() {
-    let machines =
-        node(&["topic create jobs", "topic create results --read-only", "topic create ordered --type fifo"]);
+    let machines = node(&[
+        "topic create jobs",
+        "topic create results --read-only",
+        "topic create ordered --type fifo",
+        "topic create chats --type lite",
+    ]);
     let client = connect(&machines, 1).await;
     client.send(Message::new("jobs", "one")).await.unwrap();
     for (topic, kind) in [("results", ErrorKind::Denied), ("ordered", ErrorKind::Invalid)] {
@@ -137,6 +141,8 @@ async fn a_refusal_that_every_job_would_get_stops_the_worker_and_costs_no_attemp
         assert_eq!(soon(worker).await.unwrap_err().kind(), kind);
     }
     assert_eq!(client.consumer("g", "jobs").receive(1, PATIENCE).await.unwrap()[0].attempt(), 1);
+    let of_lite = client.worker("g", "chats").run(|_| async { Ok(()) });
+    assert!(soon(of_lite).await.unwrap_err().to_string().contains("lite topics"));
     let filtered = client.worker("g", "jobs").sql("not a condition (").run(|_| async { Ok(()) });
     assert_eq!(soon(filtered).await.unwrap_err().kind(), ErrorKind::Invalid);
 }

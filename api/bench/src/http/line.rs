@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use client::access::{ClientError, Headers, HostPort};
+use client::dial;
 use client::tls::ByteStream;
 use http_body::Body;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -14,7 +15,6 @@ use hyper::header::{CONTENT_TYPE, HOST};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::Load;
@@ -124,11 +124,9 @@ impl Line {
 async fn connect(node: &NodeUrl, headers: &Headers) -> Result<SendRequest<String>, Failure> {
     let stream: Box<dyn ByteStream> = if node.is_tls {
         let tls = headers.tls().ok_or("https needs --tls-ca or --tls")?;
-        Box::new(tls.dial_http(&format!("https://{}", node.address).parse()?).await?)
+        Box::new(tls.dial_http(&node.address.uri()).await?)
     } else {
-        let stream = TcpStream::connect(node.address.to_string()).await?;
-        stream.set_nodelay(true)?;
-        Box::new(stream)
+        Box::new(dial::tcp(&node.address.uri()).await?)
     };
     let (sender, connection) = handshake(TokioIo::new(stream)).await?;
     // The call that an error of the connection hits reports it.

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use client::access::{Broker, ClientError};
 use client::producer::Producer;
-use client::router::Router;
+use client::router::{Router, Tries};
 use proto::admin;
 use proto::v2::Code;
 use terminal::exit::Failure;
-use tokio::time::Instant;
 
 use super::Kind;
 
@@ -17,7 +16,6 @@ use super::Kind;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of all attempts together. It is longer than an election takes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
 /// Maximum delivery attempts of a message. More than two happen only after a failover.
 pub const ATTEMPTS_MAX: u32 = 16;
 
@@ -135,19 +133,11 @@ impl Scratch {
         &self,
         attempt: impl AsyncFn(&Broker) -> Result<(), ClientError>,
     ) -> Result<(), ClientError> {
-        let deadline = Instant::now() + CALL_TIMEOUT;
-        let mut turn = 0;
-        loop {
-            let error = match attempt(&self.brokers[turn % self.brokers.len()]).await {
-                Ok(()) => return Ok(()),
-                Err(error) => error,
-            };
-            if !may_do_later(&error) || Instant::now() >= deadline {
-                return Err(error);
-            }
-            turn += 1;
-            tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
-        }
+        let all: Vec<_> = self.brokers.iter().map(|broker| broker.endpoint.clone()).collect();
+        let router = Router::of_command(&self.brokers[0], &all, &self.prefix);
+        let (mut tries, attempt) = (Tries::within(CALL_TIMEOUT), &attempt);
+        let answer = router.repeat_within(&mut tries, |broker| async move { attempt(&broker).await });
+        answer.await.map_err(ClientError::into_last)
     }
 }
 

@@ -83,14 +83,10 @@ async fn call(source: &Source, open: &[Waiting]) -> Result<Vec<Result<(), Client
     let link = source.topic.router.link()?;
     let (consumer, entries) =
         (source.at(link.broker()), open.iter().map(|waiting| waiting.entry.clone()).collect());
-    let results = link.run(consumer.acknowledge_entries(entries)).await?;
+    let results = link.run_each(consumer.acknowledge_entries(entries)).await?;
     if results.len() != open.len() {
         let message = "the broker's answer does not have one result per acknowledgement".to_owned();
         return Err(ClientError::Refused { code: v2::Code::InternalServerError, message });
-    }
-    if let Some(error) = results.iter().find_map(|result| result.as_ref().err().filter(|it| it.is_passing()))
-    {
-        link.blame(error);
     }
     Ok(results)
 }

@@ -15,7 +15,7 @@ use wire::properties::TIMER_KEY;
 use super::Topic;
 use super::lane::Lane;
 use crate::limits::{BACKOFF_MIN, JOINED_BYTES_MAX, JOINED_MESSAGES_MAX, SEND_REPEATED_WITHIN};
-use crate::{Error, ErrorKind, Sent, locked};
+use crate::{Error, ErrorKind, Sent, locked, producer};
 
 /// From this feature level on, a broker group stores its part of a call whole and in order.
 const WHOLE_BATCHES: u32 = 12;
@@ -24,7 +24,8 @@ const WHOLE_BATCHES: u32 = 12;
 pub struct Queued {
     message: v2::Message,
     bytes: usize,
-    answer: oneshot::Sender<Result<Sent, Error>>,
+    /// `None` after its result.
+    answer: Option<oneshot::Sender<Result<Sent, Error>>>,
     /// Its timeout counts from here: from its send, or from the last success of the messages before it.
     since: Instant,
     /// The start of the first attempt that may have stored it.
@@ -39,7 +40,7 @@ impl Queued {
         answer: oneshot::Sender<Result<Sent, Error>>,
         room: OwnedSemaphorePermit,
     ) -> Queued {
-        Queued { message, bytes, answer, since: Instant::now(), doubt: None, _room: room }
+        Queued { message, bytes, answer: Some(answer), since: Instant::now(), doubt: None, _room: room }
     }
 
     pub fn group(&self) -> Option<&str> {
@@ -62,7 +63,9 @@ impl Queued {
     }
 
     pub fn fail(self, error: &Error) {
-        let _ = self.answer.send(Err(error.clone().unknown_if(self.doubt.is_some())));
+        if let Some(answer) = self.answer {
+            let _ = answer.send(Err(error.clone().unknown_if(self.doubt.is_some())));
+        }
     }
 }
 
@@ -112,33 +115,35 @@ impl Sends {
         }
     }
 
-    /// Answers the messages that get stored. Returns the others, with the failure of the first one.
-    async fn send(&self, topic: &Topic, part: Vec<Queued>) -> Option<(Error, Vec<Queued>)> {
+    /// Answers each message as soon as it is stored: others of its call can wait for room, or for a leader of their broker group.
+    /// Returns those that are not stored, with the failure of the first one.
+    async fn send(&self, topic: &Topic, mut part: Vec<Queued>) -> Option<(Error, Vec<Queued>)> {
         let began = Instant::now();
         let left = part.iter().map(|queued| queued.deadline(topic.timeout)).min()? - began;
-        let messages: Vec<&v2::Message> = part.iter().map(|queued| &queued.message).collect();
-        let (error, mut stored) = match topic.deliver(&messages, false, left).await {
-            Ok(all) => (None, all.into_iter().map(Some).collect()),
-            Err((error, stored)) => (Some(error.after(topic.timeout)), stored),
+        let (mut messages, mut answers) = (Vec::new(), Vec::new());
+        for queued in &mut part {
+            messages.push(&queued.message);
+            answers.push((&mut queued.answer, queued.doubt.is_some()));
+        }
+        let mut on_stored = |at: usize, sent: producer::Sent| {
+            let (answer, had_doubt) = &mut answers[at];
+            let is_repeat = sent.is_repeat && !*had_doubt;
+            if let Some(answer) = answer.take() {
+                let _ = answer.send(Ok(Sent { is_repeat, ..Sent::of(messages[at], sent) }));
+            }
         };
-        let progress = stored.iter().any(Option::is_some).then(Instant::now);
+        let delivered = topic.deliver_each(&messages, false, left, &mut on_stored).await;
+        let progress = part.iter().any(|queued| queued.answer.is_none()).then(Instant::now);
         if let Some(now) = progress {
             *locked(&self.progress) = now;
         }
-        stored.resize_with(part.len(), || None);
-        let mut open = Vec::new();
-        for (mut queued, sent) in part.into_iter().zip(stored) {
-            let Some(sent) = sent else {
-                queued.since = progress.unwrap_or(queued.since);
-                queued.doubt =
-                    queued.doubt.or(error.as_ref().is_some_and(Error::is_outcome_unknown).then_some(began));
-                open.push(queued);
-                continue;
-            };
-            let is_repeat = sent.is_repeat && queued.doubt.is_none();
-            let _ = queued.answer.send(Ok(Sent { is_repeat, ..Sent::of(&queued.message, sent) }));
+        let error = delivered.err()?.after(topic.timeout);
+        part.retain(|queued| queued.answer.is_some());
+        for queued in &mut part {
+            queued.since = progress.unwrap_or(queued.since);
+            queued.doubt = queued.doubt.or(error.is_outcome_unknown().then_some(began));
         }
-        Some((error?, open))
+        Some((error, part))
     }
 
     /// Fails the messages that have no chance left, and those behind them in their message groups. The last part has had the error.

@@ -1,5 +1,6 @@
 //! The state of a client for one topic: its router, and the queue of its sends.
 
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,7 +16,7 @@ use wire::properties::TIMER_KEY;
 use super::gaps::Gaps;
 use super::sends::{Queued, Sends};
 use crate::limits::{QUEUED_BYTES_MAX, QUEUED_OVERHEAD_BYTES, SEND_REPEATED_WITHIN};
-use crate::producer::{self, Content, Producer};
+use crate::producer::{self, Content, OnStored, Producer};
 use crate::router::Router;
 use crate::{Error, ErrorKind, Message, Sent, locked, work_queues};
 
@@ -31,9 +32,6 @@ impl Future for Sending {
         Pin::new(&mut self.0).poll(context).map(|answer| answer.unwrap_or_else(|_| Err(Error::stopped())))
     }
 }
-
-/// A call that has failed for at least one message, with the result of each message that is stored.
-pub type Partly = (Error, Vec<Option<producer::Sent>>);
 
 pub struct Topic {
     pub router: Arc<Router>,
@@ -143,19 +141,32 @@ impl Topic {
     }
 
     /// Sends messages in one call, and repeats it. `is_step`: whether they carry receipts.
+    pub async fn deliver_each(
+        &self,
+        messages: &[&v2::Message],
+        is_step: bool,
+        timeout: Duration,
+        on_stored: OnStored<'_>,
+    ) -> Result<(), Error> {
+        let unsent = |error: Error| error.unknown_if(false);
+        self.router.prepare(timeout).await.map_err(unsent)?;
+        if is_step || messages.iter().any(|message| message.user_properties.contains_key(TIMER_KEY)) {
+            self.require_work_queues(timeout).await.map_err(unsent)?;
+        }
+        let delivered = self.producer.deliver(messages, Content::New, timeout, on_stored).await;
+        delivered.map_err(|(error, is_unknown)| Error::of(error, is_unknown))
+    }
+
+    /// The same for a caller that needs all results, in order.
     pub async fn deliver(
         &self,
         messages: &[&v2::Message],
         is_step: bool,
         timeout: Duration,
-    ) -> Result<Vec<producer::Sent>, Partly> {
-        let unsent = |error: Error| (error.unknown_if(false), Vec::new());
-        self.router.prepare(timeout).await.map_err(unsent)?;
-        if is_step || messages.iter().any(|message| message.user_properties.contains_key(TIMER_KEY)) {
-            self.require_work_queues(timeout).await.map_err(unsent)?;
-        }
-        let delivered = self.producer.deliver(messages, Content::New, timeout).await;
-        delivered.map_err(|unsent| (Error::of(unsent.error, unsent.is_unknown), unsent.stored))
+    ) -> Result<Vec<producer::Sent>, Error> {
+        let mut stored = BTreeMap::new();
+        self.deliver_each(messages, is_step, timeout, &mut |at, sent| drop(stored.insert(at, sent))).await?;
+        Ok(stored.into_values().collect())
     }
 
     async fn require_work_queues(&self, timeout: Duration) -> Result<(), Error> {

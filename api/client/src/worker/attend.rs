@@ -146,15 +146,17 @@ impl Crew {
     }
 }
 
-/// Parts of the broker's texts for topics in different broker groups, and for the copy of a mirror. They have no codes of their own.
-const TOPIC_REFUSALS: [&str; 2] = ["only messages of its own broker group", "is a copy of another cluster's"];
+/// Released nodes have no code for topics in different broker groups, nor for the copy of a mirror. Their texts cannot change any
+/// more. Newer nodes give [`Code::IllegalTopic`].
+const RELEASED_REFUSALS: [&str; 2] =
+    ["only messages of its own broker group", "is a copy of another cluster's"];
 
 /// Whether the cause of a refused step is the topic of the results, or the user, and not these messages.
 fn concerns_every_job(error: &Error) -> bool {
     let codes = [Code::IllegalTopic, Code::MessagePropertyConflictWithType].map(|code| Some(code as i32));
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Denied | ErrorKind::Unsupported)
         || codes.contains(&error.code())
-        || TOPIC_REFUSALS.iter().any(|part| error.to_string().contains(part))
+        || RELEASED_REFUSALS.iter().any(|part| error.to_string().contains(part))
 }
 
 /// Extends the lease while `work` runs. An extension that is under way at its end is repeated by the next call for the job.
@@ -199,9 +201,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn topics_in_different_broker_groups_concern_every_job() {
-        let invalid = |text: String| concerns_every_job(&Error::new(ErrorKind::Invalid, text));
-        assert!(invalid(errors::topics_apart("jobs", "results", "g1").to_string()));
-        assert!(!invalid(errors::body_empty().to_string()));
+    fn the_refusal_of_a_released_node_concerns_every_job() {
+        let invalid = |text: &str| concerns_every_job(&Error::new(ErrorKind::Invalid, text));
+        assert!(invalid(
+            "a send can acknowledge only messages of its own broker group, and topics a and b are in different ones"
+        ));
+        assert!(!invalid(&errors::body_empty()));
     }
 }

@@ -99,7 +99,7 @@ class Lease:
         reason = failure.reason[:limits.REASON_CHARS_MAX].encode(errors="replace").decode()
         fields: Json = {"retry": False} if failure.is_final else plain
         outcome = self._end({**fields, "reason": reason}, Outcome("failed", failure=failure))
-        if outcome.error and "unknown field" in outcome.error.message:
+        if outcome.error and outcome.error.code == "BAD_REQUEST":
             # Older nodes know neither field.
             return self._end(plain, Outcome("failed", failure=failure))
         return outcome
@@ -166,4 +166,7 @@ def _hits_every_job(error: Error) -> bool:
         return True
     if error.code in ("ILLEGAL_TOPIC", "MESSAGE_PROPERTY_CONFLICT_WITH_TYPE"):
         return True
-    return isinstance(error, Refusal) and (error.sentence in ("topics_apart", "needs_level") or "is a copy of another" in error.message)
+    if not isinstance(error, Refusal):
+        return False
+    # Released nodes have no code for the copy of a mirror. Their text cannot change any more.
+    return error.sentence in ("topics_apart", "topic_is_copy", "needs_level") or "is a copy of another" in error.message

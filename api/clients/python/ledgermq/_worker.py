@@ -115,6 +115,7 @@ class _Run:
         self._refusal: Error | None = None
         self._has_stopped = False
         self._is_in_outage = False
+        self._has_warned = False
         self._to_handle: queue.SimpleQueue[_Place | None] = queue.SimpleQueue()
         self._handlers = 0
         # Guards the fields below it, and signals a free place.
@@ -184,6 +185,9 @@ class _Run:
             log.warning("cannot receive from %s yet: %s", worker.topic, error.message)
             return None
         self._is_in_outage = False
+        if "warning" in answer and not self._has_warned:
+            self._has_warned = True
+            log.warning("%s", answer["warning"])
         return list(answer["messages"])
 
     def _start(self, delivered: list[Json], asked: float) -> None:

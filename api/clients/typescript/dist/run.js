@@ -20,6 +20,7 @@ export class Run {
     #changed = new Latch();
     #hasStopped = false;
     #isInOutage = false;
+    #hasWarned = false;
     #refusal;
     #jobsLeft;
     #active = performance.now();
@@ -91,8 +92,12 @@ export class Run {
         const options = { timeout: limits.REQUEST_MAX, wait, clientId, goesOn: () => !this.#hasStopped && performance.now() < logsAt };
         const answer = await nodes.call(route('groups', group, 'receive'), request, options);
         this.#isInOutage = answer instanceof ClientError;
-        if (!(answer instanceof ClientError))
+        if (!(answer instanceof ClientError)) {
+            if (answer.warning && !this.#hasWarned)
+                log(answer.warning);
+            this.#hasWarned ||= Boolean(answer.warning);
             return answer.messages;
+        }
         if (answer.code === 'ILLEGAL_INVISIBLE_TIME' && lease < limits.OLDER_LEASE_MIN) {
             this.#source = { ...this.#source, lease: limits.OLDER_LEASE_MIN };
         }

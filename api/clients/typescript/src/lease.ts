@@ -91,7 +91,7 @@ export class Lease {
     const failed = { kind: 'failed', failure } as const;
     const outcome = await this.#end({ ...(failure.isFinal ? { retry: false } : plain), reason }, failed);
     // Older nodes know neither field.
-    return outcome.kind === 'unknown' && outcome.error.message.includes('unknown field') ? this.#end(plain, failed) : outcome;
+    return outcome.kind === 'unknown' && outcome.error.code === 'BAD_REQUEST' ? this.#end(plain, failed) : outcome;
   }
 
   /** Uses no attempt. */
@@ -159,5 +159,7 @@ function hitsEveryJob(error: ClientError): boolean {
   if (['config', 'not_found', 'denied', 'unsupported'].includes(error.kind)) return true;
   if (error.code === 'ILLEGAL_TOPIC' || error.code === 'MESSAGE_PROPERTY_CONFLICT_WITH_TYPE') return true;
   const sentence = error instanceof Refusal ? error.sentence : undefined;
-  return sentence === 'topics_apart' || sentence === 'needs_level' || error.message.includes('is a copy of another');
+  if (sentence === 'topics_apart' || sentence === 'topic_is_copy' || sentence === 'needs_level') return true;
+  // Released nodes have no code for the copy of a mirror. Their text cannot change any more.
+  return error.message.includes('is a copy of another');
 }

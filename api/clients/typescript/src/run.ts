@@ -46,6 +46,7 @@ export class Run {
   #changed = new Latch();
   #hasStopped = false;
   #isInOutage = false;
+  #hasWarned = false;
   #refusal: ClientError | undefined;
   #jobsLeft: number;
   #active = performance.now();
@@ -114,9 +115,13 @@ export class Run {
     const request = { topic, max: room, lease: durationText(lease), wait: durationText(wait), attempt_id: attempt, tags, sql };
     const logsAt = this.#isInOutage ? Infinity : performance.now() + wait + limits.OUTAGE_UNLOGGED;
     const options = { timeout: limits.REQUEST_MAX, wait, clientId, goesOn: () => !this.#hasStopped && performance.now() < logsAt };
-    const answer = await nodes.call<{ messages: Delivered[] }>(route('groups', group, 'receive'), request, options);
+    const answer = await nodes.call<{ messages: Delivered[]; warning?: string }>(route('groups', group, 'receive'), request, options);
     this.#isInOutage = answer instanceof ClientError;
-    if (!(answer instanceof ClientError)) return answer.messages;
+    if (!(answer instanceof ClientError)) {
+      if (answer.warning && !this.#hasWarned) log(answer.warning);
+      this.#hasWarned ||= Boolean(answer.warning);
+      return answer.messages;
+    }
     if (answer.code === 'ILLEGAL_INVISIBLE_TIME' && lease < limits.OLDER_LEASE_MIN) {
       this.#source = { ...this.#source, lease: limits.OLDER_LEASE_MIN };
     } else if (!answer.isTransient) {

@@ -17,7 +17,10 @@ pub trait ToStatus {
 impl ToStatus for Fault {
     fn status(&self, language: ClientLanguage) -> Status {
         let message = without_paths(self.to_string());
-        let code = Code::try_from(self.code().0).unwrap_or(Code::InternalError);
+        let code = match Code::try_from(self.code().0).unwrap_or(Code::InternalError) {
+            Code::BadRequest if language == ClientLanguage::Own && is_about_topic(self) => Code::IllegalTopic,
+            code => code,
+        };
         Status { code: known(language, code) as i32, message }
     }
 
@@ -83,6 +86,12 @@ pub fn of_entries<'a>(entries: impl Iterator<Item = &'a Status>, language: Clien
     }
 }
 
+/// Whether the topic of a send causes the refusal, whatever the messages are. A worker must end then, instead of failing each job.
+/// Other clients keep the code that they get from released nodes.
+fn is_about_topic(fault: &Fault) -> bool {
+    fault.text().code().is_some_and(|it| matches!(it.declaration.code, "topics_apart" | "topic_is_copy"))
+}
+
 /// The nearest code that this client knows: the Rust client panics on unknown codes.
 fn known(language: ClientLanguage, code: Code) -> Code {
     if language != ClientLanguage::Rust {
@@ -136,6 +145,15 @@ mod tests {
             assert_eq!(fault.status(ClientLanguage::Rust).code, 40000, "{fault:?}");
         }
         assert_eq!(Fault::NoMessage.status(ClientLanguage::Rust).code, 40401);
+    }
+
+    #[test]
+    fn only_our_client_gets_a_code_for_a_topic_that_cannot_take_results() {
+        let codes =
+            |fault: Fault| [ClientLanguage::Own, ClientLanguage::Rust].map(|it| fault.status(it).code);
+        assert_eq!(codes(Fault::BadRequest(errors::topics_apart("a", "b", "g1"))), [40002, 40000]);
+        assert_eq!(codes(Rejection::Invalid(errors::topic_is_copy("a", "m")).into()), [40002, 40000]);
+        assert_eq!(codes(Fault::BadRequest(errors::receipts_apart())), [40000, 40000]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ mod leases;
 mod offsets;
 mod pull_message;
 mod receive_message;
-mod remark;
+pub mod remark;
 mod routes;
 pub mod send_message;
 mod sessions;

@@ -11,11 +11,12 @@ use crate::convert::status::ok;
 
 /// The status of a successful response about a topic.
 pub fn about_topic(caller: &Caller, topic: &Topic) -> Status {
-    remark(caller, || {
-        let name = &topic.name;
-        resolve::is_planned(topic)
-            .then(|| format!("topic {name} does not exist yet; its first message creates it"))
-    })
+    remark(caller, || resolve::is_planned(topic).then(|| not_created_yet(&topic.name)))
+}
+
+/// The remark about a topic whose name may be misspelled.
+pub fn not_created_yet(name: &str) -> String {
+    format!("topic {name} does not exist yet; its first message creates it")
 }
 
 /// The status of a successful response about a consumer group that reads a topic. `consumer`: `None` if there is no such group

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::access::{Broker, ClientError};
 use client::consumer::{AttemptId, Consumer, POLL_MARGIN, POLL_WAIT_MIN, Poll};
-use client::router::Router;
+use client::router::{Router, Tries, first_passing};
 use client::session::{Role, Session};
 use proto::v2;
 use terminal::exit::Failure;
@@ -15,10 +15,9 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::{ReceiveArgs, Stop};
+use crate::limits::READ_BATCH_MAX;
 use crate::outage::Outage;
 
-/// Maximum messages in one call.
-const BATCH_MAX: usize = 32;
 /// Brokers wait for messages for up to 20 s before they answer a poll.
 const POLL_WAIT_MAX: Duration = Duration::from_secs(20);
 /// How late the answer to a short poll may arrive. Older nodes wait for 5 s, whatever the poll asks for.
@@ -85,7 +84,7 @@ impl ReceiveArgs {
     }
 
     /// Prints the broker's remark about the topic or the consumer group, once.
-    pub(super) fn tell(&self, remark: Option<String>) {
+    fn tell(&self, remark: Option<String>) {
         if let Some(remark) = remark
             && self.told.set(()).is_ok()
         {
@@ -109,7 +108,7 @@ impl ReceiveArgs {
                 break;
             }
             has_polled = true;
-            let max = BATCH_MAX.min(usize::try_from(self.most() - progress.received).unwrap_or(BATCH_MAX));
+            let max = (self.most() - progress.received).min(READ_BATCH_MAX as u64) as usize;
             match self.poll(router, filter, (max, left), progress).await {
                 // The rest of the wait was too short for an answer. A lasting failure is still the last that is known.
                 Ok(None) => lost = lost.filter(|(since, _)| since.elapsed() >= POLL_WAIT_MIN),
@@ -221,19 +220,15 @@ impl ReceiveArgs {
         router: &Arc<Router>,
         messages: &[v2::Message],
     ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
-        let deadline = Instant::now() + self.invisible;
+        let mut tries = Tries::within(self.invisible);
         loop {
             let link = router.link()?;
-            let result = link.run(consumer.at(link.broker()).acknowledge(messages)).await;
-            result.iter().flatten().filter_map(|one| one.as_ref().err()).for_each(|error| link.blame(error));
-            let is_passing = match &result {
-                Ok(each) => each.iter().any(|one| one.as_ref().is_err_and(|error| error.is_passing())),
-                Err(error) => error.is_passing(),
-            };
-            if !is_passing || Instant::now() >= deadline {
+            let result = link.run_each(consumer.at(link.broker()).acknowledge(messages)).await;
+            let failure = result.as_ref().map_or_else(Some, |each| first_passing(each));
+            let Some(error) = failure.cloned() else { return result };
+            if tries.after(error).await.is_err() {
                 return result;
             }
-            tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use client::access::{Broker, ClientError};
+use client::router::Tries;
 use machine::by_name::ByName;
 use machine::catalog::{Catalog, Topic, TopicType};
 use proto::admin::{self, SalvagedMessage, StoreSalvagedRequest};
@@ -12,7 +13,6 @@ use serde_json::{Value, json};
 use store::record::MessageRecord;
 use terminal::exit::Failure;
 use terminal::target::ADMIN_TIMEOUT;
-use tokio::time::{Instant, sleep};
 use tonic::Code;
 
 /// Maximum messages in one call, and maximum bytes of their records. A larger record is sent alone.
@@ -22,8 +22,6 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 const QUEUES: u32 = 8;
 /// Maximum rejected messages that are listed.
 const REFUSALS_SHOWN_MAX: usize = 100;
-/// Pause before a call is repeated.
-const REPEAT_AFTER: Duration = Duration::from_millis(100);
 
 /// Messages that were not sent.
 #[derive(Debug, Default)]
@@ -184,16 +182,13 @@ impl Sender {
 
     /// Repeats the call until its outcome is known, or the time is over.
     async fn send_all(&self, messages: Vec<SalvagedMessage>) -> Result<(), ClientError> {
-        let deadline = Instant::now() + self.timeout;
+        let mut tries = Tries::within(self.timeout);
         let asked = StoreSalvagedRequest { topic: self.batch_topic.clone(), messages };
         loop {
             let request = self.broker.headers.request(asked.clone(), ADMIN_TIMEOUT.min(self.timeout));
             match self.broker.answer(self.broker.admin().store_salvaged(request).await) {
-                Err(error) if error.is_passing() && Instant::now() >= deadline => {
-                    return Err(ClientError::OutOfTime { after: self.timeout, last: Box::new(error) });
-                }
-                Err(error) if error.is_passing() => sleep(REPEAT_AFTER).await,
-                result => return result.map(drop),
+                Ok(_) => return Ok(()),
+                Err(error) => tries.after(error).await?,
             }
         }
     }

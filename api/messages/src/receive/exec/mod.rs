@@ -16,7 +16,6 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use terminal::exit::Failure;
 use terminal::output::{self, note};
 use terminal::signals::Signals;
-use terminal::target::ADMIN_TIMEOUT;
 use wire::values::parse_duration;
 
 use self::command::{Destination, JobCommand};
@@ -113,9 +112,6 @@ impl ReceiveArgs {
     pub(super) async fn work(&self, command: JobCommand) -> Result<(), Failure> {
         command.check_syntax().await?;
         reserve_open_files(self.concurrency())?;
-        // Only a remark shows that the name of the topic may be misspelled. The worker reports the errors.
-        let route = self.target.connect().await?.route(&self.topic, ADMIN_TIMEOUT).await;
-        self.tell(route.ok().and_then(|route| route.remark));
         let worker = self.configured(self.target.client().await?.worker(&self.group, &self.topic));
         let mut signals = Signals::listen()?;
         let stopping = Arc::new(Stopping::default());

@@ -153,7 +153,12 @@ fn receive() -> Value {
         "sql": text("Only messages whose properties match this SQL92 filter."),
         "attempt_id": text("A receive that repeats it gets the same messages again."),
     });
-    let answer = object(&["messages"], json!({ "messages": { "type": "array", "items": delivered() } }));
+    let warning =
+        text("With the header x-ledgermq-worker: says that the topic does not exist yet. Otherwise absent.");
+    let answer = object(
+        &["messages"],
+        json!({ "messages": { "type": "array", "items": delivered() }, "warning": warning }),
+    );
     let summary = "Leases messages, after a wait if there are none. The list is empty if none came in time.";
     operation("ReceiveMessages", summary, GROUP, object(&["topic"], fields), answer)
 }

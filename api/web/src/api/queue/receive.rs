@@ -13,8 +13,10 @@ use broker::delivery::filter::Expression;
 use broker::operations::receive::{ReceiveRequest, Received};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
+use grpc::messaging::remark::not_created_yet;
 use machine::catalog::TopicType;
 use serde::Deserialize;
+use serde_json::json;
 
 use super::call::{Call, invalid};
 use super::delivered::Pieces;
@@ -68,6 +70,11 @@ pub async fn receive(call: &Call, group: &str, request: Receive) -> Result<Respo
     };
     let body = match consumer.receive(wanted).await {
         Ok(received) => body_of(received, call),
+        Err(Fault::NoMessage)
+            if call.caller.is_own && call.broker.node.catalog().topics.get(&topic).is_none() =>
+        {
+            json!({ "messages": [], "warning": not_created_yet(&topic) }).to_string().into()
+        }
         Err(Fault::NoMessage) => Body::from(r#"{"messages":[]}"#),
         Err(fault) => return Err(fault.into()),
     };
