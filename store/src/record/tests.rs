@@ -125,10 +125,14 @@ fn records() -> impl Strategy<Value = MessageRecord> {
     let id = "(0[12])?[0-9A-F]{32}|(01)?[0-9A-F]{31}[aG]?|.*";
     let host = r"(0?[0-9]{1,2}\.|2[0-5]{2}\.){3}[0-9]:[0-9]{1,5}|.*";
     let texts = (".*", id, host, host);
-    let optional = (any::<Option<String>>(), any::<Option<String>>(), any::<Option<String>>());
-    let waiting = (any::<Option<u64>>(), any::<bool>(), any::<Option<u32>>(), any::<Option<String>>());
+    // `any::<String>()` has the same pattern, but parses it again for each text.
+    let text = prop::string::string_regex(r"\PC*").expect("a pattern").boxed();
+    let maybe = || prop::option::of(text.clone());
+    let optional = (maybe(), maybe(), maybe());
+    let waiting = (any::<Option<u64>>(), any::<bool>(), any::<Option<u32>>(), maybe());
     let optional = (optional, waiting);
-    let lists = (any::<Vec<String>>(), any::<Vec<(String, String)>>());
+    let lists =
+        (prop::collection::vec(text.clone(), 0..100), prop::collection::vec((text.clone(), text), 0..100));
     (texts, optional, lists, any::<u64>(), any::<bool>(), any::<Vec<u8>>()).prop_map(
         |(texts, (optional, waiting), lists, born_ms, gzip, body)| MessageRecord {
             topic: texts.0,
