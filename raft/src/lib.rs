@@ -19,6 +19,7 @@ mod options;
 mod reports;
 mod requests;
 mod routing;
+mod segment_size;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod space;

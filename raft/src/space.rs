@@ -65,7 +65,7 @@ pub struct DiskStatus {
     pub level: DiskLevel,
     /// The node's own setting, if it has one.
     pub when_full: Option<WhenFull>,
-    /// Whether a log could not reserve its next segment.
+    /// Whether a log could not reserve its next segment. Then the disk is full, whatever its free bytes are.
     pub lacks_segment: bool,
 }
 
@@ -182,15 +182,17 @@ impl Space {
         lacks_room: bool,
     ) -> io::Result<DiskStatus> {
         let mut space = self.disk.space(&self.data)?;
-        if lacks_room {
-            space.free = 0;
-        }
         if marks.quota_bytes > 0 {
             let left = marks.quota_bytes.saturating_sub(taken_bytes(&self.data)?);
-            space = DiskSpace { total: marks.quota_bytes, free: left.min(space.free) };
+            // Some file systems do not know their size.
+            let total = if space.total == 0 { marks.quota_bytes } else { marks.quota_bytes.min(space.total) };
+            space = DiskSpace { total, free: left.min(space.free) };
         }
         let before = self.own().level;
-        let level = marks.level_by_segments(space, before, segment_bytes);
+        let level = match lacks_room && marks.bounds {
+            true => DiskLevel::Refuse,
+            false => marks.level_by_segments(space, before, segment_bytes),
+        };
         let status = DiskStatus {
             total_bytes: space.total,
             free_bytes: space.free,
@@ -293,7 +295,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let space = Space::new(Arc::new(store::disk::RealDisk), dir.path());
         let marks = DiskMarks { spare_bytes: 1, ..DiskMarks::default() };
-        assert_eq!(space.look(&marks, 0, true).expect("a look").level, DiskLevel::Refuse);
+        let status = space.look(&marks, 0, true).expect("a look");
+        assert!(status.level == DiskLevel::Refuse && status.free_bytes > 0, "{status:?}");
         assert_eq!(space.look(&DiskMarks::never(), 0, true).expect("a look").level, DiskLevel::Normal);
     }
 

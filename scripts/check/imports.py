@@ -19,7 +19,7 @@ COMMANDS = re.compile(r"\b(operate|messages|bench)::")
 # The modules of raft/src, from top to bottom. Each uses only those after it.
 ROOMS = [
     "simulation", "offline", "node", "duties", "membership", "reports", "requests", "routing",
-    "space", "options", "tier", "data_lock", "start_error", "condition_log", "whole_file", "limits",
+    "space", "segment_size", "options", "tier", "data_lock", "start_error", "condition_log", "whole_file", "limits",
 ]
 
 

@@ -13,6 +13,8 @@ const CLOCKS_WARN_MS: u64 = 250;
 const CLOCKS_BAD_MS: u64 = 1_000;
 /// A spread that takes longer is a failure.
 const SPREADING_WARN_MS: u64 = 5_000;
+/// The smallest segments that a node chooses for a small disk.
+const SEGMENT_BYTES_MIN: u64 = 64 << 20;
 
 /// Runs all checks.
 pub fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
@@ -61,6 +63,19 @@ fn disks(status: &ClusterStatusResponse, found: &mut Vec<Finding>) {
             let sentence = LocalizedText::new(code, template).with("percent", disk.used_percent);
             sentence.with("mib", disk.free_bytes >> 20)
         };
+        let with_replica = status.groups.iter().filter(|it| it.replicas.iter().any(|it| it.node == node.id));
+        let segments: u64 = with_replica.map(|group| if group.name == "meta" { 2 } else { 4 }).sum();
+        // As a node counts at its start: a quarter of the disk stays free.
+        let needed = segments * SEGMENT_BYTES_MIN * 4 / 3;
+        if (1..needed).contains(&disk.total_bytes) {
+            let what = LocalizedText::new(
+                "disk_too_small",
+                "its disk has {mib} MiB, and its logs need {needed} MiB",
+            );
+            let what = what.with("mib", disk.total_bytes >> 20).with("needed", needed >> 20);
+            let advice = LocalizedText::new("disk_room", "add disk space at once");
+            found.push(Finding::new(Level::Warn, "disk", name(node), what, advice));
+        }
         let (level, what, advice) = match disk.level.as_str() {
             "normal" => {
                 found.push(Finding::ok(

@@ -55,6 +55,12 @@ fn log_change(before: DiskLevel, status: DiskStatus) {
         DiskLevel::Clean => {
             tracing::warn!(used_percent, "disk almost full: freeing space");
         }
+        DiskLevel::Refuse if status.lacks_segment => {
+            tracing::error!(
+                used_percent,
+                "disk full: rejecting new messages, because a log has no room for its next segment"
+            );
+        }
         DiskLevel::Refuse => {
             tracing::error!(used_percent, "disk full: rejecting new messages");
         }

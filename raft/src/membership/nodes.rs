@@ -266,8 +266,9 @@ impl Membership {
             // Each log reserves its open segment and the next one.
             let segments = 2 * new(*node) as u64;
             let needed = segments.saturating_mul(self.setup.tuning.segment_bytes);
-            if disk.total_bytes > 0 && disk.free_bytes < needed {
-                return Err(invalid(errors::node_space_short(node, disk.free_bytes >> 20, needed >> 20)));
+            let usable = if disk.lacks_segment { 0 } else { disk.free_bytes };
+            if disk.total_bytes > 0 && usable < needed {
+                return Err(invalid(errors::node_space_short(node, usable >> 20, needed >> 20)));
             }
         }
         Ok(())

@@ -35,8 +35,10 @@ impl<'a> Messages<'a> {
 
     /// Whether all disks have room for the messages that consumers must store to make progress.
     pub(super) fn has_reserve(&self) -> bool {
-        let has_reserve =
-            |disk: DiskStatus| disk.level < DiskLevel::Refuse || disk.used_percent() < COPIES_REFUSED_PERCENT;
+        let has_reserve = |disk: DiskStatus| {
+            disk.level < DiskLevel::Refuse
+                || (!disk.lacks_segment && disk.used_percent() < COPIES_REFUSED_PERCENT)
+        };
         self.requests.space.all(self.router.id).into_values().all(has_reserve)
     }
 }
