@@ -45,7 +45,7 @@ pub struct Broker {
     /// another node.
     pub stopping: CancellationToken,
     /// Limits concurrent searches, which may read much of the log.
-    pub searches: Turns,
+    pub(crate) searches: Turns,
     /// Committed offsets that wait to be written.
     pub commits: Commits,
     /// The send quotas.

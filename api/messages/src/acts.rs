@@ -55,7 +55,7 @@ pub async fn ask_or_warn(broker: &Broker, confirm: ConfirmArgs, act: admin::Act)
 
 /// The effect of an act, as a sentence without its subject, and whether it can end messages that exist now. `None` if it has none.
 async fn ends(broker: &Broker, confirm: ConfirmArgs, act: admin::Act) -> Option<(String, bool)> {
-    let kind = act.kind();
+    let (kind, topic) = (act.kind(), act.topic.clone());
     let refusals = [Code::InvalidArgument, Code::PermissionDenied, Code::Unauthenticated];
     match preview(broker, vec![act]).await {
         Ok(ended) if ended.is_empty() => None,
@@ -65,6 +65,7 @@ async fn ends(broker: &Broker, confirm: ConfirmArgs, act: admin::Act) -> Option<
                 act::Kind::PurgeTopic => format!("deletes {messages}"),
                 act::Kind::DeleteTopic => format!("deletes {messages}, at once or by retention"),
                 act::Kind::DeleteGroup => format!("gives up {messages}"),
+                act::Kind::ResetOffset | act::Kind::SubscribeGroup => of_subscription(&ended, &topic),
                 _ => format!("ends the keeping of {messages}"),
             };
             Some((effect, ended.iter().any(|it| it.messages > 0)))
@@ -74,6 +75,20 @@ async fn ends(broker: &Broker, confirm: ConfirmArgs, act: admin::Act) -> Option<
         Err(error) if error.is_unknown_call() && confirm.yes => None,
         Err(error) => Some((uncounted(&error), true)),
     }
+}
+
+/// The effect of a new start in `topic`. Only a consumer group's first subscription has one in other topics.
+fn of_subscription(ended: &[EndedMessages], topic: &str) -> String {
+    let (here, elsewhere): (Vec<_>, Vec<_>) = ended.iter().cloned().partition(|it| it.topic == topic);
+    let skips = (!here.is_empty()).then(|| format!("skips {}", listed(&here)));
+    let leaves = (!elsewhere.is_empty()).then(|| {
+        format!(
+            "is the consumer group's first subscription. Until now other topics kept messages for it, too: {}. They stay for the \
+             subscribers of those topics. If this consumer group needs them, subscribe it there next",
+            listed(&elsewhere)
+        )
+    });
+    skips.into_iter().chain(leaves).collect::<Vec<_>>().join(", and ")
 }
 
 /// As [`ends`], if the node has not counted.

@@ -1,16 +1,19 @@
 //! `ledgermq dlq retry`, `dlq resend` and `dlq discard`
 
+use std::collections::BTreeMap;
+
 use client::access::{Broker, ClientError};
 use proto::admin;
 use proto::admin::resend_result::Kind;
 use serde_json::{Value, json};
 use terminal::CommonArgs;
 use terminal::exit::Failure;
-use terminal::output::progress;
+use terminal::output::{note, progress};
 use terminal::target::ADMIN_TIMEOUT;
 use wire::plural::counted_were;
 
 use super::dlq::{LettersArgs, collect, handling, nothing};
+use super::jobs::Jobs;
 use super::limits::DEAD_LETTERS_AT_ONCE;
 use super::work_queues;
 
@@ -63,6 +66,9 @@ pub async fn handle(action: Action, selected: &LettersArgs, common: &CommonArgs)
         Action::Resend => {}
     }
     let (letters, mut tally) = open_letters(&broker, selected).await?;
+    if action == Action::Resend {
+        warn_of_backlogs(&broker, &letters).await;
+    }
     let bar = progress(letters.len() as u64, done);
     for batch in letters.chunks(DEAD_LETTERS_AT_ONCE) {
         let results = action.call(&broker, group, batch).await.map_err(|error| {
@@ -76,6 +82,26 @@ pub async fn handle(action: Action, selected: &LettersArgs, common: &CommonArgs)
     common.output.print(&tally.value(action, group), || tally.sentence(action));
     // Released versions of `dlq resend` exit with 0 here.
     tally.failure().filter(|_| action == Action::Retry).map_or(Ok(()), Err)
+}
+
+/// Warns of topics that these dead letters take above their maximum backlog. The broker has accepted them before, so it does not
+/// refuse them. A user who may not read a topic gets no warning.
+async fn warn_of_backlogs(broker: &Broker, letters: &[admin::DeadLetter]) {
+    let mut counts = BTreeMap::<&str, u64>::new();
+    letters.iter().for_each(|letter| *counts.entry(&letter.topic).or_default() += 1);
+    for (name, count) in counts.into_iter().filter(|(name, _)| !name.is_empty()) {
+        let request =
+            broker.headers.request(admin::DescribeTopicRequest { name: name.to_owned() }, ADMIN_TIMEOUT);
+        let topic = broker.admin().describe_topic(request).await.ok().and_then(|it| it.into_inner().topic);
+        let Some(max @ 1..) = topic.and_then(|topic| topic.settings?.max_backlog) else { continue };
+        let backlog = Jobs::ask(broker, name).await.ok().and_then(|jobs| jobs.backlog).unwrap_or(0) + count;
+        if backlog > max {
+            note(&format!(
+                "warning: this takes the backlog of topic {name} to {backlog} messages, above its maximum of {max}: \
+                 sends are refused until its consumers have caught up"
+            ));
+        }
+    }
 }
 
 /// The selected dead letters that are open, and a tally of the named ones that were handled before.

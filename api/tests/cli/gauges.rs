@@ -339,6 +339,18 @@ fn a_disk_warns_before_all_broker_groups_take_their_next_segments() {
 }
 
 #[test]
+fn segments_fit_a_small_disk_and_the_doctor_names_one_that_is_too_small() {
+    let (broker, web, _scratch) = &start(&[
+        ("LEDGERMQ_LOG__SEGMENT_BYTES", "1GiB"),
+        ("LEDGERMQ_DISK__BOUNDS", "true"),
+        ("LEDGERMQ_DISK__QUOTA_BYTES", "500MiB"),
+    ]);
+    shows(|| broker.run("cluster doctor"), "its disk has 500 MiB, and its logs need 512 MiB");
+    web.post("/topics/jobs/send", "job");
+    assert_eq!(web.metric("ledgermq_disk_level", &[]), Some(0));
+}
+
+#[test]
 fn a_topic_shows_its_jobs_also_before_its_first_worker() {
     let (broker, web, _scratch) = &start(&[]);
     let counts = |expected: [u64; 4]| {
@@ -388,6 +400,11 @@ fn a_wrong_name_or_a_missing_permission_is_not_zero() {
     broker.run("group create workers").code(0);
 
     allow("group:w* --actions get,list");
+    let mut worker =
+        command(&["receive", "jobs", "--group", "workers", "--endpoint", broker.field("endpoint")]);
+    worker.env("LEDGERMQ_ACCESS_KEY", "scaler").env("LEDGERMQ_SECRET_KEY", secret);
+    let refused = ended(worker).code(1);
+    assert!(refused.err.contains("may not subscribe or publish topic:jobs"), "{refused:?}");
     assert_eq!(web.get("/groups/workers/jobs?topic=jobs").0, 403);
     allow("topic:j* --actions get");
     let jobs = json!({ "unfinished": 10, "ready": 10, "in_flight": 0, "paused": false });

@@ -251,6 +251,29 @@ fn a_reset_gives_a_retried_message_back_to_the_dead_letters() {
     assert_eq!(again.trim(), "job");
 }
 
+#[test]
+fn warnings_say_what_a_resend_a_reset_and_a_first_subscription_do() {
+    let node = node_with_a_dead_letter();
+    node.run("ledgermq topic update jobs --max-backlog 1; ledgermq send jobs --body waits");
+    until("the backlog", || node.json("ledgermq topic describe jobs")["jobs"]["backlog"] == 1);
+    node.fails(
+        0,
+        "ledgermq dlq resend mail --all --yes",
+        &["topic jobs to 2 messages, above its maximum of 1"],
+    );
+    node.run("ledgermq group create second");
+    node.fails(
+        0,
+        "ledgermq group subscribe second news",
+        &["first subscription", "They stay for the subscribers"],
+    );
+    node.fails(
+        0,
+        "ledgermq group reset-offset mail jobs --from last --yes",
+        &["this skips 2 unacknowledged messages"],
+    );
+}
+
 #[tokio::test]
 async fn the_log_has_the_messages_that_a_first_read_ends() {
     let node = Node::logged();

@@ -277,6 +277,8 @@ pub enum ChangeKind {
     Answers = 1,
     /// The client still works on the message.
     Extends = 2,
+    /// The client has one call for both. It extends the lease, unless that ends sooner than before.
+    Moves = 3,
 }
 
 /// The result of sending a dead letter again.

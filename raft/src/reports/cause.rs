@@ -40,6 +40,8 @@ pub enum Cause {
     RateLimit,
     /// A FIFO consumer group must first acknowledge the messages from before a spread.
     BehindSpread,
+    /// A consumer group isolates its retries, and a client must first finish the one that it has.
+    RetryIsolation,
     /// No consumer reads.
     NoConsumer,
     /// The consumers are slower than the producers.
@@ -100,7 +102,7 @@ impl Cause {
     pub fn code_of_message(self) -> &'static str {
         match self {
             Cause::NoConsumer => "consumer_offline",
-            Cause::RateLimit => "ready",
+            Cause::RateLimit | Cause::RetryIsolation => "ready",
             Cause::MessageGroupBlocked => "behind_predecessor",
             Cause::DeadLetters => "dead_lettered",
             Cause::TransactionOpen => "in_transaction",
@@ -128,6 +130,7 @@ impl Cause {
             Cause::InFlightLimit => ("in_flight_limit", Effect::HoldsBack),
             Cause::RateLimit => ("rate_limit", Effect::HoldsBack),
             Cause::BehindSpread => ("behind_spread", Effect::HoldsBack),
+            Cause::RetryIsolation => ("retry_isolation", Effect::HoldsBack),
             Cause::NoConsumer => ("no_consumer", Effect::None),
             Cause::SlowConsumers => ("slow_consumers", Effect::None),
             Cause::SubscriptionsDiffer => ("subscriptions_differ", Effect::None),

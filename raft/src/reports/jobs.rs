@@ -90,6 +90,7 @@ pub(super) struct Reading {
     oldest_ms: Option<u64>,
     is_at_limit: bool,
     is_at_fence: bool,
+    has_due_retry: bool,
 }
 
 impl Reading {
@@ -105,6 +106,7 @@ impl Reading {
         self.oldest_ms = self.oldest_ms.into_iter().chain(oldest_ms).min();
         self.is_at_limit |= work.is_at_limit && state.unread() > 0;
         self.is_at_fence |= work.is_at_fence;
+        self.has_due_retry |= work.has_due_retry;
     }
 
     /// The limit that keeps its waiting messages from the consumers. `interval_ns`: see [`Census::interval_ns`].
@@ -127,6 +129,10 @@ impl Reading {
             Some(Cause::InFlightLimit)
         } else if self.is_at_fence && consumer.fifo {
             Some(Cause::BehindSpread)
+        } else if consumer.settings.isolate_retries
+            && machine.is_behind_retry(consumer.id, self.has_due_retry, now_ms)
+        {
+            Some(Cause::RetryIsolation)
         } else {
             // The machine notes a hold only at a delivery, and only in memory. One that outlasts any hold of today's rate is from an
             // earlier rate.

@@ -96,7 +96,7 @@ pub(super) async fn of_message(
 }
 
 /// Retention deletes an original long before its dead letter. Then this puts the message first among the copies that were `found`, at
-/// the place that the original had, and returns the dead letter.
+/// the place that the original had, and returns the dead letter. It also returns one that was retried.
 pub(super) async fn restore_original(
     broker: &Broker,
     caller: &Caller,
@@ -105,8 +105,9 @@ pub(super) async fn restore_original(
     deadline: Instant,
 ) -> Result<Option<DeadLetter>, Fault> {
     let (catalog, name) = (broker.node.catalog(), format!("{DEAD_LETTERS}{}", group.name));
-    let has_original = found.iter().any(|(topic, _)| !topic.name.starts_with(DEAD_LETTERS));
-    if has_original || request.topic.starts_with(DEAD_LETTERS) || !catalog.topics.contains_key(&name) {
+    let original = found.iter().find(|(topic, _)| !topic.name.starts_with(DEAD_LETTERS));
+    let original = original.map(|(_, message)| (message.place.queue, message.place.number));
+    if request.topic.starts_with(DEAD_LETTERS) || !catalog.topics.contains_key(&name) {
         return Ok(None);
     }
     let letters = match request.topic.as_str() {
@@ -123,6 +124,11 @@ pub(super) async fn restore_original(
     let letter = letter
         .filter(|it| it.offset.0 == from && it.consumer == group.id && it.handling != Some(Handling::Resent));
     let Some(letter) = letter else { return Ok(None) };
+    if let Some(place) = original {
+        // A retry brings back a deleted original, but not its failures.
+        let is_retried = letter.handling == Some(Handling::Retried);
+        return Ok((is_retried && place == (letter.from, letter.from_offset.0)).then_some(letter));
+    }
     // The caller's permission is for the topic of the request.
     let topic = catalog
         .topic_by_id(letter.from.topic)

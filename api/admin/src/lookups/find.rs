@@ -1,6 +1,5 @@
 //! Finds messages by id, key, time or offset.
 
-use broker::connections::turns::Turn;
 use broker::handles::mark::{mark_text, read_mark};
 use broker::message::id::by_id;
 use broker::names::{DEAD_LETTERS, RETRIES};
@@ -10,12 +9,12 @@ use machine::catalog::{Topic, TopicType};
 use machine::hash::hash64;
 use machine::limits::LITE_QUEUES_FROM;
 use machine::query::{By, Wait};
-use machine::request::{Rejection, RequestError};
+use machine::request::Rejection;
 use proto::admin::query_messages_request::By as Asked;
 use proto::admin::{self, QueryMessagesRequest, QueryMessagesResponse};
 use raft::node::{FoundMessage, MessagePage, MessageQuery};
 use store::record::{BodyEncoding, MessageRecord};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use wire::properties::WAIT;
 
 use crate::limits::{FOUND_MESSAGES_DEFAULT, FOUND_MESSAGES_MAX, SEARCHED_TOPICS_MAX};
@@ -26,7 +25,7 @@ pub async fn query(
     request: QueryMessagesRequest,
     deadline: Instant,
 ) -> Result<QueryMessagesResponse, Fault> {
-    let _room = room(broker, caller, deadline).await?;
+    let _room = broker.search_turn(caller, &request.topic, deadline).await?;
     let topic = known_topic(broker, &request.topic)?;
     let by = match request.by {
         None => {
@@ -65,16 +64,6 @@ pub(super) fn check_queue(topic: &Topic, queue: u32) -> Result<(), Fault> {
     }
 }
 
-/// Waits until another search may run.
-pub(super) async fn room<'a>(
-    broker: &'a Broker,
-    caller: &Caller,
-    deadline: Instant,
-) -> Result<Turn<'a>, Fault> {
-    let turn = timeout_at(deadline, broker.searches.take(caller.source())).await;
-    turn.map_err(|_| RequestError::Overloaded(errors::searches_full()).into())
-}
-
 pub(super) fn unix_ms(ms: i64) -> Result<u64, Fault> {
     u64::try_from(ms).map_err(|_| Fault::BadRequest(errors::time_early(ms)))
 }
@@ -94,7 +83,7 @@ pub async fn copies(
     topic: &str,
     deadline: Instant,
 ) -> Result<(Vec<(Topic, FoundMessage)>, bool), Fault> {
-    let _room = room(broker, caller, deadline).await?;
+    let _room = broker.search_turn(caller, topic, deadline).await?;
     let catalog = broker.node.catalog();
     let topics: Vec<Topic> = match topic {
         "" => {

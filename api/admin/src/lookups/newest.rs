@@ -10,7 +10,7 @@ use raft::clock;
 use raft::node::{NewestMessage, NewestQuery};
 use tokio::time::Instant;
 
-use super::find::{check_queue, known_topic, room, unix_ms, wire_message};
+use super::find::{check_queue, known_topic, unix_ms, wire_message};
 use crate::limits::{FOUND_MESSAGES_DEFAULT, FOUND_MESSAGES_MAX, LISTED_BODY_BYTES_DEFAULT};
 
 /// Searches from the ends of the queues back, and reads no more messages than necessary.
@@ -20,7 +20,7 @@ pub async fn list(
     request: ListMessagesRequest,
     deadline: Instant,
 ) -> Result<ListMessagesResponse, Fault> {
-    let _room = room(broker, caller, deadline).await?;
+    let _room = broker.search_turn(caller, &request.topic, deadline).await?;
     let begun_ms = clock::now_ms();
     let topic = known_topic(broker, &request.topic)?;
     if let Some(queue) = request.queue {

@@ -50,8 +50,8 @@ pub async fn explain(
         );
         answer = caused(Cause::DeadLetters, sentence.with("group", name).with("dead_letters", dead_letters));
     }
-    if answer.cause == Cause::RateLimit.code() && !case.is_at_rate().await {
-        answer.cause.clear();
+    if answer.reason == "ready" && (case.group.settings.isolate_retries || !answer.cause.is_empty()) {
+        answer.cause = case.held_by().await.map_or("", Cause::code).to_owned();
     }
     answer.message = wire_message(&case.topic, &case.message);
     answer.failures =
@@ -155,11 +155,12 @@ impl Case<'_> {
         }
     }
 
-    /// Whether the consumer group uses up its delivery rate. Otherwise the rate holds up nothing.
-    async fn is_at_rate(&self) -> bool {
+    /// The limit that holds up a ready message now. A setting alone holds up nothing.
+    async fn held_by(&self) -> Option<Cause> {
         let reports = remote::stuck(self.broker, self.deadline).await;
-        let mut holds = reports.iter().filter_map(|report| report.holds.as_ref()).flatten();
-        holds.any(|hold| hold.cause == Cause::RateLimit && hold.group == self.group.name)
+        let holds = reports.iter().filter_map(|report| report.holds.as_ref()).flatten();
+        let own = holds.filter(|hold| hold.group == self.group.name && hold.topic == self.topic.name);
+        own.map(|hold| hold.cause).find(|cause| matches!(cause, Cause::RateLimit | Cause::RetryIsolation))
     }
 
     /// Explains a message before the consumer group's cursor: it was acknowledged or skipped.
@@ -313,6 +314,11 @@ impl Case<'_> {
             );
         }
         let sentence = match state.delivery {
+            Delivery::Returned { attempt, .. } if settings.isolate_retries => LocalizedText::new(
+                "ready_alone",
+                "Attempt {attempt} ended without an acknowledgement. Retries are isolated, so it waits for a client that has no other.",
+            )
+            .with("attempt", attempt),
             Delivery::Returned { attempt, since_ms, .. } => LocalizedText::new(
                 "ready_again",
                 "Attempt {attempt} ended at {since_unix_ms} without an acknowledgement. The next receive gets it.",
@@ -362,7 +368,7 @@ impl Case<'_> {
         }
     }
 
-    /// Explains a message that waits for an earlier message of its message group.
+    /// Explains a message that waits for another message of its message group.
     async fn behind(&self, offset: u64) -> Result<ExplainDeliveryResponse, Fault> {
         let QueueKey { number: queue, .. } = self.message.place.queue;
         let by = By::Offset { queue, offset };
@@ -377,6 +383,10 @@ impl Case<'_> {
             .find(|found| found.group == self.message.group && found.place.number == offset)
             .and_then(|found| MessageRecord::peek_id(&found.record).map(|id| id.as_str().to_owned()));
         let sentence = match &id {
+            _ if offset > self.message.place.number => LocalizedText::new(
+                "behind_later",
+                "It was retried, and waits for a later message of its message group that is in flight: queue {queue}, offset {offset}.",
+            ),
             Some(id) => LocalizedText::new(
                 "behind_predecessor",
                 "It waits for an earlier message of its message group or lite topic: queue {queue}, offset {offset}, \

@@ -172,6 +172,11 @@ fn sentence(hold: &Hold, is_read: bool) -> LocalizedText {
             "Consumer group {group} gets no new messages of {topic} until it has acknowledged those from before the last spread \
              over more queues. Waiting messages: {messages}.",
         ),
+        Cause::RetryIsolation => LocalizedText::new(
+            "stuck_retry_isolation",
+            "Consumer group {group} isolates its retries: a client must finish its retry before it gets the next one. More clients \
+             can take more. Waiting messages of {topic}: {messages}.",
+        ),
         _ => LocalizedText::new(
             "stuck_unknown_limit",
             "A node of a newer version has reached a limit: ask that node.",

@@ -223,7 +223,9 @@ fn meets(
     if first.is_allowed() || decisions.any(|(_, decision)| decision.is_allowed()) {
         return Ok(());
     }
-    let action = action.name();
+    // Producers and consumers make the same request for a route, so the refusal must fit both.
+    let is_for_both = *action == Action::Publish && actions.contains(&Action::Subscribe);
+    let action = if is_for_both { "subscribe or publish" } else { action.name() };
     match first {
         Decision::Admin => Ok(()),
         Decision::Disabled => {

@@ -8,9 +8,10 @@ use machine::catalog::{Catalog, Topic};
 use machine::request::{Rejection, RequestError};
 use raft::clock;
 use raft::node::Cause;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Hold;
+use crate::connections::turns::Turn;
 use crate::connections::usage::{LIMITED_RESOURCES, ResourceUsage};
 use crate::limits::{REFUSAL_KEPT, REFUSALS_MAX};
 use crate::redact_paths::without_paths;
@@ -181,7 +182,24 @@ impl Broker {
         fault
     }
 
-    /// Notes the error of any request of a consumer.
+    /// Waits until another search may run. `topic` may be empty.
+    ///
+    /// # Errors
+    /// If too many run until the deadline.
+    pub async fn search_turn(
+        &self,
+        caller: &Caller,
+        topic: &str,
+        deadline: Instant,
+    ) -> Result<Turn<'_>, Fault> {
+        timeout_at(deadline, self.searches.take(caller.source())).await.map_err(|_| {
+            let fault = RequestError::Overloaded(errors::searches_full()).into();
+            self.note_refused_read(topic, "", &fault);
+            fault
+        })
+    }
+
+    /// Notes the error of any request but a send. `group` may be empty.
     pub(crate) fn note_refused_read(&self, topic: &str, group: &str, fault: &Fault) {
         let of_subscription = matches!(fault, Fault::LiteSubscriptionQuota(_)).then_some(Cause::LiteLimit);
         let catalog = self.node.catalog();

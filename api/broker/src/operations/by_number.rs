@@ -12,7 +12,7 @@ use machine::names::{QueueKey, QueueOffset, RaftGroupId};
 use machine::query::{MessagePlace, Pull};
 use machine::request::{Filter, Publish, PublishOptions, RequestError, Resolution, Transaction};
 use store::record::MessageRecord;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::Producer;
 use super::waiting::ending;
@@ -102,7 +102,10 @@ impl Broker {
         let call = calls::open(self, caller, &ending(topic.map_or("", |it| &it.name), message_id), None);
         let end =
             async { Ok(self.node.messages().end_transaction(transaction, resolution, deadline).await?) };
-        call.around(end).await.map(drop)
+        call.around(end).await.map(drop).inspect_err(|fault| {
+            let topic = catalog.topic_by_id(transaction.topic);
+            self.note_refused_read(topic.map_or("", |it| &it.name), "", fault);
+        })
     }
 
     /// The name of a queue's topic and its broker group, if the caller may read it.
@@ -173,9 +176,7 @@ async fn admit_ending(
         return broker.access.admit(caller, &needs).map_err(|_| refused());
     }
     // A node of version 0.2.0 has stored the message, with an id that names no topic.
-    let Ok(_room) = timeout_at(deadline, broker.searches.take(caller.source())).await else {
-        return Err(RequestError::Overloaded(errors::searches_full()).into());
-    };
+    let _room = broker.search_turn(caller, "", deadline).await?;
     for topic in catalog.topics.values().filter(|topic| topic.queues.contains(&transaction.group)) {
         if broker.access.may(caller, sending(&topic.name)[0], Target::topic(&topic.name))
             && half_message(&broker.node, topic, transaction, message_id, deadline).await? == InTopic::Message

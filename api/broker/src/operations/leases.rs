@@ -41,6 +41,8 @@ pub struct LeaseChange {
     pub gives_back: bool,
     /// Whether the consumer is known to be still at work on the message.
     pub extends: bool,
+    /// Whether the new end tells that: see [`ChangeKind::Moves`].
+    pub moves: bool,
     /// Why the attempt has failed; may be empty.
     pub reason: String,
 }
@@ -121,6 +123,7 @@ impl Consumer<'_> {
             let kind = match change.postpones {
                 true => ChangeKind::Postpones,
                 false if change.extends => ChangeKind::Extends,
+                false if change.moves => ChangeKind::Moves,
                 false => ChangeKind::Answers,
             };
             let receipt = node

@@ -5,7 +5,7 @@ use machine::catalog::{StartFrom, Topic};
 use machine::command::OffsetTarget;
 use machine::names::QueueKey;
 use machine::query::QueuePlace;
-use machine::request::QueueState;
+use machine::request::{QueueState, RequestError};
 use tokio::time::Instant;
 
 use super::Consumer;
@@ -18,6 +18,8 @@ pub struct Queue<'a> {
     broker: &'a Broker,
     topic: Topic,
     number: u32,
+    /// The consumer group that asks, for the report of refusals; may be empty.
+    group: String,
     /// When the caller asked for it.
     pub(super) asked: Instant,
 }
@@ -73,7 +75,7 @@ impl<'a> Queue<'a> {
         };
         let last = topic.queues.len() as i64 - 1;
         match (0..=last).contains(&queue) {
-            true => Ok(Queue { broker, topic, number: queue as u32, asked }),
+            true => Ok(Queue { broker, topic, number: queue as u32, group: String::new(), asked }),
             false => Err(Fault::IllegalQueue(errors::queue_missing_in(name, last, queue))),
         }
     }
@@ -90,19 +92,29 @@ impl<'a> Queue<'a> {
 
     /// Its first offset and its end.
     pub async fn bounds(&self, deadline: Instant) -> Result<QueueState, Fault> {
-        Ok(self.broker.node.offsets().cursor(&self.topic, self.number, None, deadline).await?.state)
+        let place = self.broker.node.offsets().cursor(&self.topic, self.number, None, deadline).await;
+        Ok(place.map_err(|error| self.noted(error))?.state)
     }
 
     /// The first offset whose message was stored at this time or later.
     pub async fn offset_at(&self, time_ms: u64, deadline: Instant) -> Result<u64, Fault> {
-        Ok(self.broker.node.offsets().offset_at(&self.topic, self.number, time_ms, deadline).await?)
+        let offset = self.broker.node.offsets().offset_at(&self.topic, self.number, time_ms, deadline).await;
+        offset.map_err(|error| self.noted(error))
+    }
+
+    /// Lets `stuck` and the metrics report an error, if it is a refusal.
+    fn noted(&self, error: RequestError) -> Fault {
+        let fault = error.into();
+        self.broker.note_refused_read(&self.topic.name, &self.group, &fault);
+        fault
     }
 }
 
 impl<'a> Consumer<'a> {
     /// As [`Broker::queue`], for the topic of this permit.
     pub async fn queue(&self, number: i64, missing: MissingTopic) -> Result<Queue<'a>, Fault> {
-        Queue::find(self.client.broker, self.client.caller, &self.topic, number, missing).await
+        let queue = Queue::find(self.client.broker, self.client.caller, &self.topic, number, missing).await?;
+        Ok(Queue { group: self.group.to_string(), ..queue })
     }
 
     /// The progress of the consumer group, as far as it is written. A client may ask before its consumer group exists.
@@ -110,8 +122,8 @@ impl<'a> Consumer<'a> {
         let (node, topic) = (&self.client.broker.node, self.topic_of(queue));
         let group = resolve::known_consumer(node, &self.group, deadline).await;
         let was_lost = group.as_ref().is_ok_and(|it| node.catalog().has_lost_cursor(it, topic, queue.number));
-        let place =
-            node.offsets().cursor(topic, queue.number, group.as_ref().ok().map(|it| it.id), deadline).await?;
+        let place = node.offsets().cursor(topic, queue.number, group.as_ref().ok().map(|it| it.id), deadline);
+        let place = place.await.map_err(|error| queue.noted(error))?;
         Ok(Progress { place, was_lost, no_group: group.err() })
     }
 
@@ -124,7 +136,8 @@ impl<'a> Consumer<'a> {
         // Another node may have created them. Then this one knows them in a moment.
         resolve::known_topic(&broker.node, &self.topic, deadline).await?;
         resolve::known_consumer(&broker.node, &self.group, deadline).await?;
-        commits::write(broker, &key, offset, deadline).await?;
+        let written = commits::write(broker, &key, offset, deadline).await;
+        written.map_err(Fault::from).inspect_err(|fault| self.note_refused(fault))?;
         broker.commits.written(&key, offset);
         Ok(())
     }

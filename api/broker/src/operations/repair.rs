@@ -56,7 +56,9 @@ impl Broker {
         if let Some(retries) = consumer.retries_in(&catalog) {
             for (result, offset) in results.iter_mut().zip(offsets) {
                 if *result == ResendResult::NotLeasing {
-                    *result = self.retry_as_copy(retries, letters, *offset, deadline).await?;
+                    let copied = self.retry_as_copy(retries, letters, *offset, deadline).await;
+                    *result = copied
+                        .inspect_err(|fault| self.note_refused_read(&retries.name, &consumer.name, fault))?;
                 }
             }
         }

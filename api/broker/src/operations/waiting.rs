@@ -55,6 +55,7 @@ impl Producer<'_> {
         calls::open(broker, caller, &ending(&self.topic, message_id), trace.zip(Some(message_id)))
             .around(end)
             .await
+            .inspect_err(|fault| broker.note_refused_read(&self.topic, "", fault))
     }
 
     /// Recalls a delayed message before its due time, by its handle or by `key:` and its timer key.
@@ -85,7 +86,8 @@ impl Producer<'_> {
             Ok(message_id)
         };
         let about = About { operation: "recall", topic, ..About::default() };
-        calls::open(broker, caller, &about, None).around(recall).await
+        let recalled = calls::open(broker, caller, &about, None).around(recall).await;
+        recalled.inspect_err(|fault| broker.note_refused_read(topic, "", fault))
     }
 }
 

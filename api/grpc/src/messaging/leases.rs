@@ -63,6 +63,7 @@ pub async fn change(
                 "an extension of a lease can have neither suspend nor a reason".into(),
             ));
         }
+        let is_simple = matches!(kind, ClientType::SimpleConsumer | ClientType::LiteSimpleConsumer);
         let change = LeaseChange {
             duration: match meaning {
                 Some(Meaning::Retry) => Duration::ZERO,
@@ -75,6 +76,7 @@ pub async fn change(
             // The broker renews the leases of a push consumer, so that never extends one.
             gives_back: meaning.map_or(kind == ClientType::PushConsumer, |_| !extends),
             extends,
+            moves: meaning.is_none() && reason.is_empty() && !caller.wants_remarks && is_simple,
             reason,
         };
         let message = Leased { handle: &request.receipt_handle, message_id: &request.message_id };

@@ -172,10 +172,18 @@ impl Table {
             more => Some(format!("and {more} more")),
         };
         self.rows.insert(0, self.titles.iter().map(|title| (*title).to_owned()).collect());
-        let widths = self.widths(width);
+        let mut widths = self.widths(width);
+        // The words of the last column say more than the last numbers.
+        let has_words = self.rows[1..].iter().any(|row| row.last().is_some_and(|words| !words.is_empty()));
+        while has_words && (self.names + 2..self.rows[0].len()).contains(&widths.len()) {
+            for row in &mut self.rows {
+                row.remove(row.len() - 2);
+            }
+            widths = self.widths(width);
+        }
         let line = |row: &Vec<String>| {
             let cell = |(column, (text, width)): (usize, (&String, &usize))| match column < self.names
-                || column + 1 == self.titles.len()
+                || column + 1 == row.len()
             {
                 true => format!("{:<width$}", shortened(text, *width)),
                 false => format!("{text:>width$}"),
@@ -190,7 +198,7 @@ impl Table {
     fn widths(&self, room: usize) -> Vec<usize> {
         let widest =
             |column: usize| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        let mut columns = self.titles.len();
+        let mut columns = self.rows[0].len();
         loop {
             let mut widths: Vec<usize> = (0..columns).map(widest).collect();
             let total = |widths: &[usize]| widths.iter().sum::<usize>() + GAP.len() * (columns - 1);
@@ -254,7 +262,7 @@ mod tests {
     #[test]
     fn long_names_and_many_topics_do_not_hide_the_lag() {
         let text = lines(&sample(), Window { width: 80, height: 24 }).join("\n");
-        for part in ["xx~xx", "x-0  12345", "7654321", "1.0GiB", "4444", "and 84 more", "987654", "paused"] {
+        for part in ["xx~xx", "x-0  12345", "tiered", "4444", "and 84 more", "987654", "paused"] {
             assert!(text.contains(part), "{part}:\n{text}");
         }
         assert!(!lines(&sample(), Window::UNLIMITED).concat().contains('~'));

@@ -14,6 +14,7 @@ use proto::v2::{
 };
 use testkit::test_deadline;
 
+use super::stuck::{at_once, found};
 use crate::edge::support::*;
 
 fn lite(name: &str, body: &str) -> Message {
@@ -99,6 +100,9 @@ async fn a_subscription_that_makes_no_sense_is_refused() {
     let many: Vec<String> = (0..1_001).map(|number| number.to_string()).collect();
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     assert_eq!(sync(&client, CompleteAdd, &many).await, Code::LiteSubscriptionQuotaExceeded);
+    let mut admin = AdminClient::connect(format!("http://{}", server.address)).await.unwrap();
+    let refused = found(&mut admin, &at_once(), "lite_limit", |_| true).await;
+    assert_eq!((&*refused.topic, &*refused.group), ("devices", "g"));
     assert_eq!(sync(&client, CompleteAdd, &many[1..]).await, Code::Ok);
     client.send(message("demo", "x")).await;
     let elsewhere = SyncLiteSubscriptionRequest {

@@ -3,6 +3,7 @@
 mod consumers;
 pub(crate) mod dead_letters;
 pub(crate) mod flow;
+mod holds;
 mod isolation;
 mod lag;
 mod lite;

@@ -6,10 +6,13 @@ use machine::catalog::TopicType;
 use machine::names::RaftGroupId;
 use proto::admin::admin_client::AdminClient;
 use proto::admin::{
-    DeadLetterPlace, DoctorRequest, ListDeadLettersRequest, ListStuckRequest, ResendDeadLettersRequest,
-    Stuck, UpdateGroupRequest,
+    CreateGroupRequest, DeadLetterPlace, DoctorRequest, ListDeadLettersRequest, ListStuckRequest,
+    ResendDeadLettersRequest, Stuck, UpdateGroupRequest,
 };
-use proto::v2::{EndTransactionRequest, MessageType, ReceiveMessageRequest, TransactionResolution};
+use proto::v2::{
+    EndTransactionRequest, MessageQueue, MessageType, ReceiveMessageRequest, TransactionResolution,
+    UpdateOffsetRequest,
+};
 use testkit::PATIENCE;
 use tokio::time::Instant;
 use tonic::Code;
@@ -19,7 +22,7 @@ use super::dead_letters::bury;
 use crate::edge::support::*;
 
 /// Everything that lasts longer than a moment. The default waits some minutes.
-fn at_once() -> ListStuckRequest {
+pub(super) fn at_once() -> ListStuckRequest {
     ListStuckRequest { longer_than_ms: 1, ..ListStuckRequest::default() }
 }
 
@@ -32,7 +35,7 @@ async fn listed(admin: &mut AdminClient<Channel>, request: &ListStuckRequest) ->
 }
 
 /// Waits until a cause that fits is listed.
-async fn found(
+pub(super) async fn found(
     admin: &mut AdminClient<Channel>,
     request: &ListStuckRequest,
     reason: &str,
@@ -64,7 +67,7 @@ async fn leader_now(servers: &[Server]) -> &Server {
 }
 
 /// Waits until a cause is gone.
-async fn mended(admin: &mut AdminClient<Channel>, request: &ListStuckRequest, reason: &str) {
+pub(super) async fn mended(admin: &mut AdminClient<Channel>, request: &ListStuckRequest, reason: &str) {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let stuck = listed(admin, request).await;
@@ -203,6 +206,7 @@ async fn delayed_messages_are_overdue_if_no_quorum_releases_them() {
     let servers = Server::cluster(3).await;
     servers[0].topic("later", TopicType::Delay, 1).await;
     let (client, mut first) = (servers[0].client("c1").await, admin(&servers[0]).await);
+    first.create_group(CreateGroupRequest { name: "billing".into(), ..Default::default() }).await.unwrap();
     let due = SystemTime::now() + Duration::from_secs(8);
     let delayed = message_with("later", "x", |system| system.delivery_timestamp = Some(due.into()));
     client.send(delayed).await;
@@ -217,6 +221,14 @@ async fn delayed_messages_are_overdue_if_no_quorum_releases_them() {
     let mut admin = admin(leader).await;
     let stuck = found(&mut admin, &ListStuckRequest::default(), "timers_overdue", |_| true).await;
     assert_eq!((stuck.topic.as_str(), stuck.messages), ("later", 1));
+
+    let queue = MessageQueue { topic: Some(resource("later")), ..Default::default() };
+    let commit =
+        UpdateOffsetRequest { group: Some(resource("billing")), message_queue: Some(queue), offset: 0 };
+    let client = leader.client("c2").await;
+    let answer = client.stub.clone().update_offset(client.request(commit)).await.expect("an answer");
+    assert_ne!(answer.into_inner().status, Some(ok()));
+    found(&mut admin, &at_once(), "no_leader", |it| it.topic == "later" && it.group == "billing").await;
 }
 
 #[tokio::test]

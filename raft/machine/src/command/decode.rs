@@ -182,6 +182,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
                 0 => ChangeKind::Postpones,
                 1 => ChangeKind::Answers,
                 2 => ChangeKind::Extends,
+                3 => ChangeKind::Moves,
                 _ => return None,
             },
             is_exact: kind == Kind::ExactChange,

@@ -55,6 +55,9 @@ impl Cursor {
         match self.unacked.get(offset) {
             None if offset < self.next => Delivery::Settled,
             None => Delivery::Ahead { behind },
+            Some(_) if behind.is_none() && self.waits_for_later(offset, now_ms) => {
+                Delivery::Parked { behind: self.later_in_flight(offset, now_ms) }
+            }
             Some(slot) if !slot.is_leased() => Delivery::Parked { behind },
             Some(slot) if slot.until_ms > now_ms => Delivery::Leased {
                 client: slot.client,

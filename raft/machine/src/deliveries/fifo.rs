@@ -1,8 +1,6 @@
 //! Order within a message group. A message is delivered only after all earlier unacked messages of its group, or
 //! together with them in one batch.
 
-use store::tables::consumers::lease::UnackedMessage;
-
 use super::cursor::Cursor;
 
 impl Cursor {
@@ -23,12 +21,14 @@ impl Cursor {
 
     /// Whether `offset` is a retried dead letter that must wait, because a later message of its group is in flight.
     pub(crate) fn waits_for_later(&self, offset: u64, now_ms: u64) -> bool {
-        let waits = |slot: UnackedMessage| {
-            let group = self.message_groups.get(&slot.order_hash).filter(|_| !slot.is_leased());
-            let mut later = group.into_iter().flat_map(|group| group.range(offset + 1..));
-            later.any(|later| self.unacked.at(*later).until_ms > now_ms)
-        };
-        self.retried.contains(&offset) && self.unacked.get(offset).is_some_and(waits)
+        self.retried.contains(&offset) && self.later_in_flight(offset, now_ms).is_some()
+    }
+
+    /// The first later message of its group that is in flight, if `offset` is unacked and has no lease.
+    pub(super) fn later_in_flight(&self, offset: u64, now_ms: u64) -> Option<u64> {
+        let slot = self.unacked.get(offset).filter(|slot| !slot.is_leased())?;
+        let mut later = self.message_groups.get(&slot.order_hash)?.range(offset + 1..).copied();
+        later.find(|later| self.unacked.at(*later).until_ms > now_ms)
     }
 
     /// The last unacked message of the same group before `offset`.
@@ -67,6 +67,8 @@ impl Cursor {
 
 #[cfg(test)]
 mod tests {
+    use store::tables::consumers::lease::UnackedMessage;
+
     use super::*;
 
     #[test]

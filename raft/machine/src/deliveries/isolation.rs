@@ -6,6 +6,7 @@ use store::tables::consumers::lease::UnackedMessage;
 use super::lease::was_changed_by;
 use crate::Machine;
 use crate::limits::{RENEWAL_MS_MAX, RETRY_ALONE_MS};
+use crate::names::ConsumerGroupId;
 use crate::request::{ChangeKind, Isolation, Receive};
 
 /// When a message of a consumer group becomes a dead letter.
@@ -40,7 +41,21 @@ pub(super) fn is_open_retry(slot: &UnackedMessage) -> bool {
     slot.is_leased() && slot.attempt > 1 && is_unanswered(slot)
 }
 
+/// Whether the client of an open retry gets no other message. Only a lease that the leader renews tells when it began.
+fn is_alone(retry: &UnackedMessage, now_ms: u64) -> bool {
+    now_ms < retry.renew_until_ms.saturating_sub(RENEWAL_MS_MAX - RETRY_ALONE_MS)
+}
+
 impl<T: TableStore> Machine<T> {
+    /// Whether an open retry keeps a waiting message from its client, if the consumer group isolates its retries. `is_retry`:
+    /// whether that message is a retry, too. For reports.
+    pub fn is_behind_retry(&self, consumer: ConsumerGroupId, is_retry: bool, now_ms: u64) -> bool {
+        self.cursors_with_unacked_of(consumer).any(|cursor| {
+            let mut retries = cursor.open_retries.iter().map(|(_, offset)| cursor.unacked.at(*offset));
+            retries.any(|slot| slot.until_ms > now_ms && (is_retry || is_alone(&slot, now_ms)))
+        })
+    }
+
     /// Whether the client of a receive must finish a retry before it gets another one.
     pub(crate) fn has_open_retry(&self, receive: &Receive, now_ms: u64) -> bool {
         self.any_open_retry(receive, now_ms, |_| true)
@@ -48,10 +63,7 @@ impl<T: TableStore> Machine<T> {
 
     /// Whether the client of a receive gets no message at all. A push consumer would otherwise prefetch beside its retry.
     pub(crate) fn is_busy_with_retry(&self, receive: &Receive, now_ms: u64) -> bool {
-        // Only a lease that the leader renews tells when it began.
-        let alone_until_ms =
-            |slot: &UnackedMessage| slot.renew_until_ms.saturating_sub(RENEWAL_MS_MAX - RETRY_ALONE_MS);
-        self.any_open_retry(receive, now_ms, |slot| now_ms < alone_until_ms(slot))
+        self.any_open_retry(receive, now_ms, |slot| is_alone(slot, now_ms))
     }
 
     fn any_open_retry(

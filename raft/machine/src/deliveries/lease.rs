@@ -36,17 +36,28 @@ impl<T: TableStore> Machine<T> {
         is_exact: bool,
         reason: String,
     ) -> Result<Outcome, MachineFailure> {
-        let revision = match is_exact {
-            true => exact_revision(lease.revision, invisible_ms, kind),
-            false => lease.revision.saturating_add(1),
-        };
         let log_time_ms = self.progress.log_time_ms();
+        let until_ms = log_time_ms.saturating_add(invisible_ms);
         let key = lease.cursor();
         let invalid = Outcome::Rejected(Rejection::InvalidReceipt);
         let Some(cursor) = self.cursors.get_mut(&key) else { return Ok(invalid) };
         let is_first = cursor.status_of(lease, log_time_ms) == LeaseStatus::Leased;
+        let slot = cursor.unacked.get(lease.offset.0);
+        let extends = slot.is_some_and(|slot| match is_first {
+            true => until_ms >= slot.until_ms,
+            // The end has moved already, so a repeat must take the meaning of the first call.
+            false => was_changed_by(slot.revision, ChangeKind::Extends),
+        });
+        let kind = match kind {
+            ChangeKind::Moves if extends => ChangeKind::Extends,
+            ChangeKind::Moves => ChangeKind::Answers,
+            known => known,
+        };
+        let revision = match is_exact {
+            true => exact_revision(lease.revision, invisible_ms, kind),
+            false => lease.revision.saturating_add(1),
+        };
         if !is_first {
-            let slot = cursor.unacked.get(lease.offset.0);
             let is_repeat = slot.is_some_and(|slot| {
                 slot.is_leased() && (slot.lease, slot.revision) == (lease.lease, revision)
             });
@@ -58,7 +69,7 @@ impl<T: TableStore> Machine<T> {
         let attempt = cursor.unacked.at(lease.offset.0).attempt;
         cursor.change(lease.offset.0, |slot| {
             slot.revision = revision;
-            slot.until_ms = log_time_ms.saturating_add(invisible_ms);
+            slot.until_ms = until_ms;
             // From now on the client decides when the lease ends, so the leader does not renew it.
             slot.renew_until_ms = 0;
             slot.attempt -= u16::from(is_first && kind == ChangeKind::Postpones && slot.attempt > 0);

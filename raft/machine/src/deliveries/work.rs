@@ -13,10 +13,12 @@ use crate::names::{ConsumerGroupId, QueueKey};
 pub struct CursorWork {
     /// Leases that their clients have not answered.
     pub running: u64,
-    /// Messages in the pause before a retry. A protocol that cannot tell an extension from a failure has its extensions here, too.
+    /// Messages in the pause before a retry.
     pub retrying: u64,
     /// Leases that have ended since the last frame. The lag still counts them as in flight.
     pub ended: u64,
+    /// A message whose attempt has failed could be delivered now.
+    pub has_due_retry: bool,
     /// The cursor has as many unacknowledged messages as it can.
     pub is_at_limit: bool,
     /// A FIFO consumer group has read up to the fence of a spread, and more messages follow.
@@ -34,7 +36,16 @@ impl<T: TableStore> Machine<T> {
         let leases = cursor.deadlines.ending_after(now_ms);
         let running = leases.filter(|offset| is_unanswered(&cursor.unacked.at(*offset))).count() as u64;
         let fence = self.spreads.fence(key);
+        let is_due_retry = |offset| {
+            let slot = cursor.unacked.at(offset);
+            slot.attempt > 0 && cursor.before_in_order(offset, slot.order_hash).is_none()
+        };
         CursorWork {
+            has_due_retry: cursor
+                .deadlines
+                .ending(0..=now_ms)
+                .chain(cursor.ready.iter().copied())
+                .any(is_due_retry),
             running,
             retrying: in_flight - running,
             ended: cursor.deadlines.count_after(log_time_ms) - in_flight,

@@ -19,7 +19,7 @@ pub enum Delivery {
         /// An earlier unacked message of its message group.
         behind: Option<u64>,
     },
-    /// Read, but it waits for an earlier message of its message group.
+    /// Read, but it waits for an earlier message of its message group. A retried dead letter can wait for a later one.
     Parked {
         /// The offset of that message.
         behind: Option<u64>,

@@ -90,10 +90,11 @@ pub fn command(line: &str) -> Bytes {
             None => encode_receive(&receive(&words)),
         },
         "ack" => encode_acknowledge(&receipts(&words)),
-        name @ ("change" | "postpone" | "extend") if words.text("exact").is_some() => {
+        name @ ("change" | "postpone" | "extend" | "move") if words.text("exact").is_some() => {
             let kind = match name {
                 "change" => machine::request::ChangeKind::Answers,
                 "postpone" => machine::request::ChangeKind::Postpones,
+                "move" => machine::request::ChangeKind::Moves,
                 _ => machine::request::ChangeKind::Extends,
             };
             encode_failure(&receipts(&words)[0], words.time_ms("invisible", 0), kind, reason)

@@ -9,11 +9,10 @@ use machine::catalog::Topic;
 use machine::hash::hash64;
 use machine::names::QueueKey;
 use machine::query::By;
-use machine::request::RequestError;
 use raft::clock;
 use raft::node::MessageQuery;
 use store::record::MessageRecord;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::{Call, codes, errands, once};
 use crate::commands::{Code, Refusal, Reply, number};
@@ -35,9 +34,7 @@ pub async fn search(call: &Call<'_>) -> Result<Reply, Refusal> {
     {
         return none();
     }
-    let Ok(_room) = timeout_at(call.deadline, broker.searches.take(call.caller.source())).await else {
-        return Err(Fault::from(RequestError::Overloaded(errors::searches_full())).into());
-    };
+    let _room = broker.search_turn(call.caller, name, call.deadline).await?;
     let mut is_cut = false;
     for by in ways {
         let body = found(call, &topic, by, &mut is_cut).await?;

@@ -49,7 +49,7 @@ async fn every_view_has_the_reasons_and_a_dead_letter_outlives_its_original() {
     Operator::at(scene.server.address).until_stored("jobs", 0).await;
     let letters = scene.letters().await;
     assert_eq!((letters.as_array().unwrap().len(), reasons(&letters[0]["failures"])), (1, expected.clone()));
-    for path in [why, format!("{message}/why?group=workers")] {
+    for path in [why.clone(), format!("{message}/why?group=workers")] {
         let answer = scene.port.get(&path).await;
         assert_eq!(
             (&answer["reason"], reasons(&answer["failures"])),
@@ -58,6 +58,12 @@ async fn every_view_has_the_reasons_and_a_dead_letter_outlives_its_original() {
     }
     let elsewhere = scene.port.get(&format!("{message}/why?group=workers&topic=results")).await;
     assert_eq!(elsewhere["reason"], "not_found");
+
+    let operator = Operator::at(scene.server.address);
+    operator.retry(&operator.letters("workers", "job").await).await;
+    let retried = scene.port.get(&why).await;
+    assert_ne!(retried["reason"], "dead_lettered");
+    assert_eq!(reasons(&retried["failures"]), expected);
 }
 
 #[tokio::test]

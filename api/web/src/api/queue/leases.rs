@@ -88,6 +88,7 @@ pub async fn give_back(call: &Call, group: &str, request: GiveBack) -> Result<Re
             postpones: request.postpone,
             gives_back: true,
             extends: false,
+            moves: false,
             reason,
         };
         consumer.change_lease(message, change).await?;

@@ -42,6 +42,7 @@ const stuck = {
     no_consumer: "no consumer",
     group_paused: "paused",
     slow_consumers: "slow consumers",
+    retry_isolation: "isolated retries",
     rate_limit: "delivery rate",
     object_store: "object store fails",
     message_group_blocked: "message group blocked",

@@ -42,6 +42,7 @@ const stuck: Like<typeof en> = {
     no_consumer: "没有消费者",
     group_paused: "已暂停",
     slow_consumers: "消费缓慢",
+    retry_isolation: "重试被隔离",
     rate_limit: "投递速率受限",
     object_store: "对象存储故障",
     message_group_blocked: "消息组受阻",
