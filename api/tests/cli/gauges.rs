@@ -31,7 +31,8 @@ impl Web {
     fn ask(&self, call: &str, body: &str) -> (u16, String) {
         let login =
             self.login.iter().map(|it| format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(it)));
-        let head = format!("{call} HTTP/1.0\r\nHost: localhost\r\n{}", login.collect::<String>());
+        let kind = if body.starts_with('{') { "Content-Type: application/json\r\n" } else { "" };
+        let head = format!("{call} HTTP/1.0\r\nHost: localhost\r\n{kind}{}", login.collect::<String>());
         let mut stream = TcpStream::connect(&self.address).expect("the HTTP port");
         write!(stream, "{head}Content-Length: {}\r\n\r\n{body}", body.len()).expect("sent");
         let mut answer = String::new();
@@ -291,11 +292,16 @@ fn a_receive_without_a_wait_is_not_empty_while_a_broker_group_has_no_leader() {
     let web = Web::of_node(&status, 1);
     local.client(&["cluster", "add-groups", "1", "--nodes", "3"]).code(0);
     local.client(&["topic", "create", "jobs", "--queues", "2"]).code(0);
+    local.client(&["topic", "create", "orders", "--type", "fifo", "--queues", "2"]).code(0);
+    local.client(&["topic", "update", "orders", "--queues", "4"]).code(0);
     let no_wait = || web.json("POST", "/groups/workers/receive", r#"{"topic": "jobs", "wait": "0s"}"#);
     until("an empty queue", || no_wait() == (200, json!({ "messages": [] })));
     local.local(&["kill", "3"]).code(0);
     let (code, answer) = no_wait();
     assert!([503, 504].contains(&code), "{answer}");
+    let spread = || web.json("POST", "/topics/orders/spread", r#"{"within_ms": 60000}"#);
+    until("a spread begins", || spread().0 == 200);
+    web.reports("spreading", "orders", "");
 }
 
 #[test]
