@@ -31,7 +31,8 @@ impl Web {
     fn ask(&self, call: &str, body: &str) -> (u16, String) {
         let login =
             self.login.iter().map(|it| format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(it)));
-        let head = format!("{call} HTTP/1.0\r\nHost: localhost\r\n{}", login.collect::<String>());
+        let kind = if body.starts_with('{') { "Content-Type: application/json\r\n" } else { "" };
+        let head = format!("{call} HTTP/1.0\r\nHost: localhost\r\n{kind}{}", login.collect::<String>());
         let mut stream = TcpStream::connect(&self.address).expect("the HTTP port");
         write!(stream, "{head}Content-Length: {}\r\n\r\n{body}", body.len()).expect("sent");
         let mut answer = String::new();
@@ -291,11 +292,16 @@ fn a_receive_without_a_wait_is_not_empty_while_a_broker_group_has_no_leader() {
     let web = Web::of_node(&status, 1);
     local.client(&["cluster", "add-groups", "1", "--nodes", "3"]).code(0);
     local.client(&["topic", "create", "jobs", "--queues", "2"]).code(0);
+    local.client(&["topic", "create", "orders", "--type", "fifo", "--queues", "2"]).code(0);
+    local.client(&["topic", "update", "orders", "--queues", "4"]).code(0);
     let no_wait = || web.json("POST", "/groups/workers/receive", r#"{"topic": "jobs", "wait": "0s"}"#);
     until("an empty queue", || no_wait() == (200, json!({ "messages": [] })));
     local.local(&["kill", "3"]).code(0);
     let (code, answer) = no_wait();
     assert!([503, 504].contains(&code), "{answer}");
+    let spread = || web.json("POST", "/topics/orders/spread", r#"{"within_ms": 60000}"#);
+    until("a spread begins", || spread().0 == 200);
+    web.reports("spreading", "orders", "");
 }
 
 #[test]
@@ -336,6 +342,18 @@ fn a_disk_warns_before_all_broker_groups_take_their_next_segments() {
         ("LEDGERMQ_DISK__QUOTA_BYTES", &quota),
     ]);
     until("the warning", || web.metric("ledgermq_disk_level", &[]) == Some(1));
+}
+
+#[test]
+fn segments_fit_a_small_disk_and_the_doctor_names_one_that_is_too_small() {
+    let (broker, web, _scratch) = &start(&[
+        ("LEDGERMQ_LOG__SEGMENT_BYTES", "1GiB"),
+        ("LEDGERMQ_DISK__BOUNDS", "true"),
+        ("LEDGERMQ_DISK__QUOTA_BYTES", "500MiB"),
+    ]);
+    shows(|| broker.run("cluster doctor"), "its disk has 500 MiB, and its logs need 512 MiB");
+    web.post("/topics/jobs/send", "job");
+    assert_eq!(web.metric("ledgermq_disk_level", &[]), Some(0));
 }
 
 #[test]
@@ -388,6 +406,11 @@ fn a_wrong_name_or_a_missing_permission_is_not_zero() {
     broker.run("group create workers").code(0);
 
     allow("group:w* --actions get,list");
+    let mut worker =
+        command(&["receive", "jobs", "--group", "workers", "--endpoint", broker.field("endpoint")]);
+    worker.env("LEDGERMQ_ACCESS_KEY", "scaler").env("LEDGERMQ_SECRET_KEY", secret);
+    let refused = ended(worker).code(1);
+    assert!(refused.err.contains("may not subscribe or publish topic:jobs"), "{refused:?}");
     assert_eq!(web.get("/groups/workers/jobs?topic=jobs").0, 403);
     allow("topic:j* --actions get");
     let jobs = json!({ "unfinished": 10, "ready": 10, "in_flight": 0, "paused": false });
