@@ -13,7 +13,7 @@ RULE = "numbers of an act"
 
 def check_numbers(world: World, kind: str, group: Group | None = None, topic: Topic | None = None) -> None:
     """`kind` is that of the HTTP API. A reset goes to the end."""
-    if world.broker.get("/cluster")["feature_level"] < SUBSCRIPTIONS:
+    if not world.has_level(SUBSCRIPTIONS):
         return
     act = {"kind": f"KIND_{kind}", "group": group.name if group else "", "topic": topic.name if topic else "", "to": "START_FROM_LAST"}
     world.await_due()
@@ -37,9 +37,13 @@ def _possible(world: World, group: Group | None, topic: Topic | None) -> dict[st
             numbers[changed.name] = range(1)
         elif not group:
             lags = [reader.lag(changed)[0] for reader in world.model.groups.values() if changed in reader.subscriptions]
-            numbers[changed.name] = range(max(lags, default=0), len(changed.at(Stage.QUEUED)) + 1)
+            numbers[changed.name] = range(max(lags, default=0) + len(world.model.skipped(changed)), len(changed.at(Stage.QUEUED)) + 1)
         elif changed in group.subscriptions:
             numbers[changed.name] = group.lag(changed)
+        if changed.name in numbers and world.model.may_skip(changed):
+            numbers[changed.name] = range(numbers[changed.name].start, numbers[changed.name].stop + len(changed.at(Stage.QUEUED)))
+    # Only the deletion of their consumer group ends dead letters.
+    numbers |= {f"%DLQ%{name}": range(1) for name in world.model.groups}
     if group and not topic:
         letters = world.model.dead_letters[group.name]
         numbers[f"%DLQ%{group.name}"] = range(sum(not letter.is_optional for letter in letters), len(letters) + 1)

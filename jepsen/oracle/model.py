@@ -66,6 +66,10 @@ class Group:
     abandoned: set[Entry] = field(default_factory=set)
     # The topics in which it may have a cursor: an empty receive can create one.
     visited: set[Topic] = field(default_factory=set)
+    # The topics that may keep the messages that its first read has skipped. True: no other consumer group had been there.
+    skips: dict[Topic, bool] = field(default_factory=dict)
+    # It has subscribed to a topic that kept messages, and has lost that topic.
+    has_kept: bool = False
     has_pulled: bool = False
     # Dead letters that were retried into its cursors since the last commit or reset in their topic.
     retried: set[Entry] = field(default_factory=set)
@@ -94,7 +98,7 @@ class Group:
 
     def keeps_letters(self) -> bool:
         """Whether its retries and dead letters outlast the retention of the nodes."""
-        return any(topic.keeps for topic in self.subscriptions)
+        return self.has_kept or any(topic.keeps for topic in self.subscriptions)
 
     def may_accept(self, topic: Topic, receipt: str, verdict: str) -> bool:
         """Whether a request with an ended receipt may succeed: only as a repeat. An acknowledgement is one if a consumer has finished
@@ -176,6 +180,7 @@ class Group:
     def begin(self, topic: Topic) -> None:
         """Forgets all progress in a topic."""
         self.subscriptions.discard(topic)
+        self.skips.pop(topic, None)
         self.retried.difference_update(topic.entries)
         for entry in topic.entries:
             self.progress[entry] = Progress(State.BEFORE_START) if entry in self.before_start else _unread(entry)
@@ -192,6 +197,11 @@ class Group:
         self.visited.add(topic)
         early = [entry for entry in self.having(topic, State.BEFORE_START) if entry in pulled or not self.matches(entry)]
         self.progress.update({entry: _unread(entry) for entry in early})
+
+    def doubt_skip(self, topic: Topic) -> None:
+        """A poll without messages may not have reached the broker, so another request may have been the first one."""
+        if topic in self.skips:
+            self.skips[topic] = False
 
     def extend(self, topic: Topic, entry: Entry, receipt: str) -> None:
         progress = self.progress[entry]
@@ -318,13 +328,34 @@ class Model:
         readers = [group for group in self.groups.values() if topic in group.subscriptions]
         visitors = [group for group in self.groups.values() if topic in group.visited]
         return {entry for entry in (topic.at(Stage.QUEUED) if topic.keeps else [])
-                if any(group.needs(entry) for group in readers) or all(group.needs(entry) for group in visitors)}
+                if any(group.needs(entry) for group in readers) or all(group.needs(entry) for group in visitors)} | self.skipped(topic)
+
+    def note_read(self, group: Group, topic: Topic) -> None:
+        """Call it before a read of a consumer group that does not start at the first message. No read ends a kept message."""
+        if topic.keeps and not any(topic in other.subscriptions for other in self.groups.values()):
+            group.skips.setdefault(topic, not any(topic in other.visited for other in self.groups.values()))
+        elif not topic.keeps:
+            group.doubt_skip(topic)
+
+    def skipped(self, topic: Topic) -> set[Entry]:
+        """The entries that must stay, because only a first read has passed them."""
+        visitors = [group for group in self.groups.values() if topic in group.visited]
+        if not topic.keeps or len(visitors) != 1 or not visitors[0].skips.get(topic):
+            return set()
+        return {entry for entry in visitors[0].having(topic, State.BEFORE_START) if not entry.may_be_deleted}
+
+    def may_skip(self, topic: Topic) -> bool:
+        return topic.keeps and any(topic in group.skips for group in self.groups.values())
+
+    def waits_for_operator(self, topic: Topic) -> bool:
+        """Whether the topic must report skipped messages."""
+        return bool(self.skipped(topic)) and any(topic in group.subscriptions for group in self.groups.values())
 
     def is_finished(self, topic: Topic) -> bool:
         """Whether the topic has a consumer group, and no group that may be one of its own has anything left in it."""
         own = [group for group in self.groups.values() if group.may_keep(topic)]
         is_read = any(topic in group.subscriptions for group in own)
-        return is_read and not any(group.having(topic, State.READY, State.LEASED) for group in own)
+        return is_read and not self.may_skip(topic) and not any(group.having(topic, State.READY, State.LEASED) for group in own)
 
     def purge(self, topic: Topic, is_mirrored: bool) -> None:
         for entry in topic.at(Stage.QUEUED):
@@ -374,7 +405,8 @@ class Model:
                 group.progress[entry] = Progress(is_held=group.progress[entry].is_held)
             # As with a deleted topic, a copy keeps the messages that its source has purged.
             group.progress.update({entry: Progress() for entry in group.having(topic, State.PURGED) if entry.may_be_in_copy})
-            group.has_looked = False
+            group.has_looked = group.has_kept = False
+            group.skips.clear()
             group.receipts.clear()
             group.verdicts.clear()
             group.deliveries.clear()

@@ -209,6 +209,9 @@ def _stuck_queues(world: World, group: Group, topic: Topic) -> None:
     causes = [cause for cause in listed if cause.get("effect") != "refuses" and (cause["messages"] or cause["reason"] != "group_paused")]
     reasons = {cause["reason"] for cause in causes} - {"dead_letters", "transaction_open"}
     subject = f"{group.name} in {topic.name}"
+    if world.model.waits_for_operator(topic) and topic in group.subscriptions:
+        expect("skipped_at_start" in reasons, "stuck", f"{subject} has skipped kept messages, but is listed with {reasons}")
+    reasons -= {"skipped_at_start"} if topic in group.skips else set()
     expect(group.lag(topic)[-1] or not reasons, "stuck", f"{subject} has no messages, but is listed with {reasons}")
     is_unread = any(group.is_counted(topic, entry) and not group.progress[entry].lease for entry in group.having(topic, State.READY))
     if is_unread and group.settings.get("paused") and not group.fifo:

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from acts import check_numbers
+from levels import SUBSCRIPTIONS
 from model import Group, State
 from model_topic import CLOCK_SECONDS, Stage, Topic
 from outcomes import Refused, expect, require
@@ -53,9 +54,18 @@ def update_topic(world: World, topic: str, **settings: Any) -> None:
         note_update(world, changed, settings)
 
 
+def _take_away(world: World, topic: Topic) -> None:
+    """Subscribers that lose a topic which keeps messages still keep their retries and dead letters."""
+    if topic.keeps and world.has_level(SUBSCRIPTIONS):
+        for group in world.model.groups.values():
+            group.has_kept |= topic in group.subscriptions
+
+
 def note_update(world: World, topic: Topic, settings: dict[str, Any]) -> None:
     # A deletion that was decided by the old settings may still be under way.
     topic.age(time.time() + SHORT_MS / 1000, world.model.kept(topic))
+    if not settings.get("keep_unacknowledged", True):
+        _take_away(world, topic)
     topic.settings.update(settings)
     topic.generation += "dedup_property" in settings
 
@@ -82,6 +92,7 @@ def delete_topic(world: World, topic: str) -> None:
     # A mirror keeps the copy of a deleted topic, on purpose.
     require(not world.copy)
     check_numbers(world, "DELETE_TOPIC", topic=world.topic(topic))
+    _take_away(world, world.topic(topic))
     world.model.delete_topic(world.topic(topic))
     for group in world.model.groups:
         world.broker.disconnect(group)
@@ -173,6 +184,7 @@ def reset(world: World, group: str, topic: str, to: str = "first") -> None:
         world.broker.change("POST", f"/groups/{group}/reset", topic=topic, to=f"START_FROM_{to.upper()}")
         world.now()
         world.model.dead_letters[group] += reader.reset(source, State.READY if to == "first" else State.PASSED)
+        reader.skips.pop(source, None)
 
 
 def subscribe(world: World, group: str, topic: str) -> None:
@@ -181,6 +193,8 @@ def subscribe(world: World, group: str, topic: str) -> None:
     require(source.type != "lite")
     world.broker.command("group", "subscribe", group, topic, "--yes")
     world.now()
+    if source not in reader.subscriptions:
+        reader.doubt_skip(source)
     reader.subscriptions.add(source)
     reader.visited.add(source)
 
@@ -192,6 +206,7 @@ def unsubscribe(world: World, group: str, topic: str) -> None:
     check_numbers(world, "DELETE_SUBSCRIPTION", reader, source)
     world.broker.command("group", "delete-subscription", group, topic, "--yes")
     world.now()
+    _take_away(world, source)
     reader.begin(source)
     for letter in world.model.dead_letters[group]:
         letter.is_unsubscribed |= letter.entry in source.entries

@@ -154,7 +154,7 @@ def promote(world: World) -> None:
         mirror(world)
     copy, world.copy = world.copy, None
     assert copy
-    must_refuse = (model.at(Stage.HALF) or any(topic.type == "lite" for topic in model.topics.values())
+    must_refuse = (model.at(Stage.HALF) or any(topic.type == "lite" or model.waits_for_operator(topic) for topic in model.topics.values())
                    or any(not letter.is_optional for letters in model.dead_letters.values() for letter in letters))
     seconds = MIRROR_ROUND_SECONDS + (0 if _may_refuse(world, changes) else world.run.patience)
     done = copy.attempt("mirror", "promote", MIRROR, "--yes", "--wait", f"{seconds:.0f}s")
@@ -187,7 +187,8 @@ def _may_refuse(world: World, changes: Program) -> bool:
     # A copy deletes acknowledged messages by the settings and cursors that it has, which are some seconds old.
     is_needed_again = (any(topic.keeps and topic.settings.get("retention_ms") == SHORT_MS for topic in model.topics.values())
                        and any(past.name in (*UPDATES, "create-group", "reset", "unsubscribe", "retry") for past in changes))
-    return is_held_only or is_apart or is_needed_again or any(model.dead_letters.values())
+    may_skip = any(map(model.may_skip, model.topics.values()))
+    return is_held_only or is_apart or is_needed_again or may_skip or any(model.dead_letters.values())
 
 
 def _switch(world: World, changes: Program) -> None:

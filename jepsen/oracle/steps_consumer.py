@@ -5,6 +5,7 @@
 from collections import defaultdict
 from dataclasses import replace
 
+from levels import SUBSCRIPTIONS
 from messages import Delivery, Protocol
 from model import Copy, Group, Progress, State
 from model_topic import Entry, Topic
@@ -49,6 +50,12 @@ def receive(world: World, group: str, topic: str, then: str = "ack", most: int |
             return
 
 
+def _visit(world: World, group: Group, topic: Topic) -> None:
+    if group.start != "first" and world.has_level(SUBSCRIPTIONS):
+        world.model.note_read(group, topic)
+    group.visited.add(topic)
+
+
 def _poll(world: World, group: Group, topic: Topic, most: int, protocol: Protocol) -> bool:
     """An empty poll takes seconds. So it waits only if something is owed, and glances if nothing may come. Returns whether any came."""
     client, asked = world.broker.client5, world.now()
@@ -57,7 +64,7 @@ def _poll(world: World, group: Group, topic: Topic, most: int, protocol: Protoco
         return False
     if topic.type == "lite":
         client.subscribe(group.name, topic.name, LITE_TOPICS)
-    group.visited.add(topic)
+    _visit(world, group, topic)
     try:
         # Only gRPC confirms that a poll is cancelled, and has lite topics.
         if allowed and topic.type != "lite" and protocol != 5:
@@ -189,7 +196,7 @@ def pull(world: World, group: str, topic: str, then: str = "ack", stays: bool = 
     if stays or group in broker.push_consumers:
         (broker.push_consumers.get(group) or broker.connect(group)).subscribe(topic, reader.tag)
     world.await_due()
-    reader.visited.add(source)
+    _visit(world, reader, source)
     reader.has_pulled = True
 
     def read() -> tuple[list[Delivery], list[Entry], list[int]]:

@@ -20,6 +20,7 @@ COPY = "imported"
 # The exit code of an export without messages.
 NOTHING = 3
 KEPT_FIELDS = ("body", "keys", "tag", "message_group", "priority", "due_unix_ms", "born_unix_ms", "born_host")
+KEPT_PROPERTIES = ("note", "LEDGERMQ_TIMER_KEY")
 
 
 def _write(world: World, *values: object) -> Path:
@@ -86,7 +87,7 @@ def _light_messages(world: World) -> int:
 
 def _compare_copy(rows: list[Any], copied: list[Any], new_ids: bool) -> None:
     def contents(lines: list[Any]) -> Counter[str]:
-        return Counter(json.dumps([*map(line.get, KEPT_FIELDS), line["properties"].get("note")]) for line in lines)
+        return Counter(json.dumps([*map(line.get, KEPT_FIELDS), *map(line["properties"].get, KEPT_PROPERTIES)]) for line in lines)
 
     def ordered(lines: list[Any]) -> list[str]:
         return [line["body"] for line in sorted((line for line in lines if line["message_group"]), key=lambda line: line["message_group"])]

@@ -127,6 +127,18 @@ class WorkQueueTest(WithTopicAndGroup):
         self.model.delete_group(self.group)
         self.assertEqual(self.deletable(), [])
 
+    def test_the_messages_that_a_first_read_skips_stay(self):
+        self.keep()
+        self.model.delete_group(self.group)
+        self.send()
+        late = Group("late", False, "last", None, {})
+        self.model.add_group(late)
+        self.model.note_read(late, self.topic)
+        late.subscribe(self.topic, [])
+        self.assertEqual((self.deletable(), self.model.is_finished(self.topic)), ([], False))
+        late.skips.clear()
+        self.assertEqual((self.deletable(), self.model.is_finished(self.topic)), ([0], True))
+
     def test_a_new_group_may_keep_messages_until_it_looks_or_reads_another_topic(self):
         self.keep()
         self.acknowledged()

@@ -71,6 +71,9 @@ class World:
             broker.stop()
         shutil.rmtree(broker.cluster.data.parent)
 
+    def has_level(self, level: int) -> bool:
+        return bool(self.broker.get("/cluster")["feature_level"] >= level)
+
     def topic(self, name: str) -> Topic:
         require(name in self.model.topics)
         return self.model.topics[name]

@@ -285,5 +285,10 @@ pub const EXHAUSTED_SCAN_MAX: usize = 16 * 1024;
 /// A node with more committed entries that it has not applied is not ready.
 pub const READY_LAG_ENTRIES_MAX: u64 = 10_000;
 
+/// A raise of the feature level is announced and proposed within this time.
+pub const RAISE_WAIT_MAX: Duration = Duration::from_secs(10);
+/// A node waits at least this long for an announced raise, before it lets older versions start again.
+pub const RAISE_AWAITED: Duration = Duration::from_secs(15);
+
 /// A pull or a heartbeat waits this long until the catalog knows that its consumer group reads. The next one tries again.
 pub const READ_NOTE_WAIT: Duration = Duration::from_secs(1);

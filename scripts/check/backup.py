@@ -400,9 +400,9 @@ def refusals(source, scratch, backup):
         refused(flipped, "is damaged")
     old = scratch / "old"
     shutil.copytree(backup, old)
-    text = (old / "manifest.json").read_text().replace('"format":1', '"format":0', 1)
+    text = (old / "manifest.json").read_text().replace('"format":2', '"format":0', 1)
     (old / "manifest.json").write_text(text)
-    refused(old, "has format 0, and this build reads format 1 only")
+    refused(old, "has format 0, and this build reads the formats 1 and 2 only")
     (scratch / "nothing").mkdir()
     refused(scratch / "nothing", "there is no backup", code=3)
 

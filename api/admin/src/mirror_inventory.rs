@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::connections::usage::LimitedResource;
+use broker::ended::Skipped;
 use broker::names::{DEAD_LETTERS, RETRIES};
 use broker::{Broker, Caller, Fault, check};
 use futures::future::join_all;
@@ -64,6 +65,7 @@ pub(super) async fn read(
     inventory.add_queues(&queues);
     inventory.add_other_readers(&queues, deadline).await;
     inventory.add_dead_letters(&dead_letters);
+    inventory.add_skipped(Box::pin(broker::ended::skipped(broker, deadline)).await);
     Ok(inventory.answer)
 }
 
@@ -206,6 +208,27 @@ impl Inventory<'_> {
                 "consumer group {group} has retries: allow the user of the mirror to subscribe to this consumer group"
             );
             self.list("", group, Cause::Unknown(why));
+        }
+    }
+
+    /// Lists the topics that keep skipped messages: their copies would delete those.
+    fn add_skipped(&mut self, skipped: Result<Vec<Skipped>, Fault>) {
+        match skipped {
+            Ok(all) => {
+                for Skipped { group, topic, messages } in all {
+                    if self.topics.values().any(|asked| asked.name == topic) {
+                        let why = format!(
+                            "a first read has skipped {messages} kept messages at the source: `ledgermq stuck` there has the way out"
+                        );
+                        self.list(&topic, &group, Cause::Unknown(why));
+                    }
+                }
+            }
+            Err(fault) => self.list(
+                "",
+                "",
+                Cause::Unknown(format!("the source cannot count skipped messages: {fault}")),
+            ),
         }
     }
 

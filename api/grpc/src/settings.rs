@@ -199,6 +199,8 @@ mod tests {
             revision: 0,
             settings: Default::default(),
             has_read: false,
+            skips: Default::default(),
+            keeps_failures: false,
         }
     }
 

@@ -59,11 +59,13 @@ pub struct Record {
     pub is_marked_empty: bool,
     /// The topic and the id of the dead letter that its line describes.
     pub dead_letter: Option<(String, String)>,
+    /// The timer key of a message that was due. The broker stores it as a property, and replaces no timer.
+    pub spent_timer_key: Option<String>,
 }
 
 /// The kind of a call with these records.
 pub fn content_of<'a>(mut records: impl Iterator<Item = &'a Record>) -> Content {
-    match records.all(|record| record.origin == Origin::Written) {
+    match records.all(|record| record.origin == Origin::Written && record.spent_timer_key.is_none()) {
         true => Content::New,
         false => Content::Exported,
     }
@@ -97,6 +99,7 @@ impl Record {
             origin: Origin::Queued,
             is_marked_empty: false,
             dead_letter: None,
+            spent_timer_key: None,
         }
     }
 
@@ -121,6 +124,7 @@ impl Record {
             origin: Origin::Waiting,
             is_marked_empty: false,
             dead_letter: None,
+            spent_timer_key: None,
         }
     }
 
@@ -134,7 +138,14 @@ impl Record {
     /// About the size of the message, in bytes.
     pub fn bytes(&self) -> usize {
         let named = self.properties.iter().flat_map(|(name, value)| [name, value]);
-        let single = [&self.tag, &self.message_group, &self.trace_context, &self.lite_topic, &self.born_host];
+        let single = [
+            &self.tag,
+            &self.message_group,
+            &self.trace_context,
+            &self.lite_topic,
+            &self.born_host,
+            &self.spent_timer_key,
+        ];
         let letter = self.dead_letter.iter().flat_map(|(topic, id)| [topic, id]);
         let texts = named.chain(&self.keys).chain(letter).chain(single.into_iter().flatten());
         self.body.len()
@@ -196,6 +207,8 @@ impl Record {
                 priority: self.priority,
                 lite_topic: self.lite_topic,
                 trace_context: self.trace_context,
+                // An older node would follow the property, and ignores this field.
+                receipt_handle: self.spent_timer_key,
                 // Tells the broker that it is no repeat of its original.
                 dead_letter_queue: (self.dead_letter.filter(|(origin, _)| origin == topic))
                     .map(|(topic, message_id)| v2::DeadLetterQueue { topic, message_id }),

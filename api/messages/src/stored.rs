@@ -137,13 +137,14 @@ impl<'a> StoredTopic<'a> {
 
     /// Passes each delayed message that is not due yet to `take`, with its queue. A message that becomes due meanwhile may be
     /// left out: it is in its queue when this call returns. Returns `false` if the node is too old to read delayed messages.
+    /// `first_due_ms`: 0, or [`machine::handover::BY_TIMER_KEY`].
     pub async fn read_delayed(
         &self,
-        topic: &admin::Topic,
+        (topic, first_due_ms): (&admin::Topic, u64),
         mut take: impl FnMut(u32, Record) -> Result<(), Failure>,
     ) -> Result<bool, Failure> {
         for queue in 0..topic.queues {
-            let mut last = (0, 0);
+            let mut last = (first_due_ms, 0);
             loop {
                 let request = admin::ReadDelayedRequest {
                     topic: self.name.to_owned(),

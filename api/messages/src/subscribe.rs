@@ -20,7 +20,10 @@ use super::offsets::queue_values;
   ledgermq group subscribe audit orders --from last
 
 From then on the consumer group has a lag in the topic. A topic with --keep unacknowledged keeps its messages for the consumer
-group, and counts them for its backlog. The command can be repeated: it never moves an existing subscription.")]
+group, and counts them for its backlog. The command can be repeated: it never moves an existing subscription.
+
+Such a topic also keeps the messages that the first read of its first subscriber has skipped. With --from last, this command gives
+them up.")]
 pub struct SubscribeArgs {
     /// The consumer group
     #[arg(value_name = "GROUP")]

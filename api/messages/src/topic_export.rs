@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use machine::handover::BY_TIMER_KEY;
 use proto::admin;
 use serde_json::{Value, json};
 use terminal::CommonArgs;
@@ -189,13 +190,16 @@ impl ExportArgs {
             exported.add(&line);
             Ok::<(), Failure>(())
         };
-        if !topic.read_delayed(&found.topic, |queue, record| take(queue, record, true)).await? {
+        if !topic.read_delayed((&found.topic, 0), |queue, record| take(queue, record, true)).await? {
             let why = "the topic has delayed messages, and the node is too old to export them";
             return if topic.has_delayed().await? { Err(delayed_refused(why.to_owned())) } else { Ok(()) };
         }
-        // A pass goes by due time, so it misses a timer that is moved back past it. All timer keys are in the first queue.
+        // That pass goes by due time, so it misses a timer that is moved back past it. All timer keys are in the first queue.
         let first_queue = admin::Topic { queues: 1, ..found.topic.clone() };
-        topic.read_delayed(&first_queue, |queue, record| take(queue, record, false)).await.map(drop)
+        topic
+            .read_delayed((&first_queue, BY_TIMER_KEY), |queue, record| take(queue, record, false))
+            .await
+            .map(drop)
     }
 
     /// Exports the queues up to their ends in `now`. Returns the number of offsets without a message.

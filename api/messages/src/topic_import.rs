@@ -256,7 +256,7 @@ impl Import<'_> {
         };
         // Delayed messages first: one that becomes due meanwhile is then in its queue.
         if rows.iter().any(|row| row.record.due.is_some())
-            && !self.topic.read_delayed(&found.topic, |_, record| saw(record)).await?
+            && !self.topic.read_delayed((&found.topic, 0), |_, record| saw(record)).await?
         {
             note(
                 "warning: the node is too old to look for delayed messages: after ten minutes, some may be stored twice",

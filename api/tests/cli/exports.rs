@@ -177,6 +177,13 @@ fn a_delivered_message_does_not_bring_its_timer_key_back() {
     node.write("new", [json!({ "body": "new", "properties": { TIMER_KEY: "order-1" } })]);
     node.run("ledgermq send timeouts --from-file new --delay 1h");
     assert_eq!(sorted_bodies(&node, "timeouts"), ["new", "old", "old", "old", "old", "old"]);
+
+    // An import keeps the key of a message that was due, and replaces no timer.
+    node.run(
+        "ledgermq send copy --body waits --timer-key order-1 --delay 1h; ledgermq topic import copy --from-file queued",
+    );
+    let keys: Vec<_> = node.exported("copy").iter().map(|row| row["properties"][TIMER_KEY].clone()).collect();
+    assert_eq!(keys, ["order-1", "order-1"]);
 }
 
 #[test]

@@ -31,14 +31,14 @@ fn apply_asks_before_it_ends_the_keeping_of_messages() {
     let before = node.run("ledgermq definitions export");
     let with = |topic: &str, setting: &str| format!("{QUEUES}[topics.'{topic}']\n{setting}");
     let letters = "ends the keeping of 1 open dead letter of consumer group mail";
-    let of_readers = "1 open dead letter of consumer group mail";
+    let (of_readers, jobs) = ("1 open dead letter of consumer group mail", "topic jobs");
     let cases = [
         (with("%DLQ%mail", "retention = '365d'"), "", letters),
         (with("%DLQ%mail", "retention_bytes = '1GiB'"), "", letters),
         (QUEUES.replace("[groups.mail]\nmax_attempts = 1", ""), "--prune=groups", of_readers),
         (with("%RETRY%mail", "retention = '365d'"), "", "messages of topic %RETRY%mail"),
-        (QUEUES.replace("keep = 'unacknowledged'", "retention = '365d'"), "", of_readers),
-        (QUEUES.replace("[topics.jobs]\nkeep = 'unacknowledged'", ""), "--prune=topics", of_readers),
+        (QUEUES.replace("keep = 'unacknowledged'", "retention = '365d'"), "", jobs),
+        (QUEUES.replace("[topics.jobs]\nkeep = 'unacknowledged'", ""), "--prune=topics", jobs),
     ];
     for (definitions, flags, words) in &cases {
         let asked = node.ends(2, &apply(definitions, flags));
@@ -85,14 +85,16 @@ fn each_act_says_how_many_messages_it_ends() {
     let letter = "1 open dead letter of consumer group mail";
     for (command, words) in [
         ("topic purge jobs", &[all][..]),
-        ("topic delete jobs", &[all, letter]),
+        ("topic delete jobs", &[all]),
         ("topic purge %DLQ%mail", &[letter]),
         ("group delete mail", &[own, letter]),
-        ("group delete-subscription mail jobs", &[own, letter]),
+        ("group delete-subscription mail jobs", &[own]),
         ("group reset-offset mail jobs --from last", &[own]),
         ("dlq discard mail --all", &[letter]),
     ] {
-        node.fails(2, &format!("ledgermq {command}"), words);
+        let asked = node.ends(2, &format!("ledgermq {command}"));
+        assert!(words.iter().all(|words| asked.err.contains(words)), "{command}: {asked:?}");
+        assert_eq!(asked.err.contains(letter), words.contains(&letter), "{command}: {asked:?}");
     }
     for harmless in ["group reset-offset mail jobs --from first", "group delete feed", "topic delete news"] {
         assert_eq!(node.ends(0, &format!("ledgermq {harmless} --yes")).err, "", "{harmless}");
@@ -224,7 +226,9 @@ fn a_reader_ends_dead_letters_only_after_an_operator_has_chosen_that() {
     ]);
     node.run(&apply(QUEUES, ""));
     node.run("ledgermq send jobs --body job; ledgermq receive jobs -g mail --wait 60s --nack");
-    node.run("ledgermq receive %DLQ%mail -g alert --wait 60s; ledgermq send newest --body newest");
+    node.run("ledgermq receive %DLQ%mail -g alert --wait 60s");
+    // Nor does the loss of the consumer group's last topic with `keep` end them.
+    node.run("ledgermq topic delete jobs --yes; ledgermq send newest --body newest");
     // Retention looks at the newest topic last.
     until("the retention", || node.stored("newest") == 0);
     assert_eq!(node.stored("%DLQ%mail"), 1);
@@ -264,7 +268,8 @@ async fn the_log_has_the_messages_that_a_first_read_ends() {
          ledgermq group create late --from last; ledgermq send jobs --body new
          ledgermq receive jobs -g late --wait 60s; ledgermq send jobs --count 2",
     );
-    ended("first read of late in jobs", 3);
+    node.run("ledgermq group subscribe late jobs --from last");
+    ended("group subscribe late jobs", 3);
     // `late` still keeps the last two messages.
     node.run(
         "ledgermq group create feed; ledgermq receive news -g feed --wait 60s; ledgermq group create older",
@@ -282,7 +287,36 @@ async fn the_log_has_the_messages_that_a_first_read_ends() {
     older.call(code::HEARTBEAT, &[], heartbeat("all", "BROADCASTING").as_bytes()).await.ok();
     ended("broadcast of all", 4);
     node.run("ledgermq receive jobs -g late --max 2 --wait 60s");
-    assert_eq!(node.process.log().matches("first read of late").count(), 1, "{}", node.process.log());
+    assert!(!node.process.log().contains("first read of late"), "{}", node.process.log());
+}
+
+#[test]
+fn the_messages_that_a_first_read_skips_stay_until_an_act_ends_them() {
+    let node = Node::logged_with(&[
+        ("LEDGERMQ_RETENTION__MAX_AGE_MS", "1000"),
+        ("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "200"),
+    ]);
+    node.run(
+        "ledgermq topic create jobs --keep unacknowledged --retention 1s --queues 1; ledgermq send jobs --count 3
+         ledgermq group create late --from last; ledgermq send jobs --body new",
+    );
+    assert_eq!(node.run("ledgermq receive jobs -g late --wait 60s -o raw").trim(), "new");
+    // Retention looks at the newest topic last.
+    node.run("ledgermq send newest --body newest");
+    until("the retention", || node.stored("newest") == 0);
+    assert_eq!(node.stored("jobs"), 4);
+
+    let ended = "3 unacknowledged messages of topic jobs";
+    for act in ["topic purge jobs", "topic delete jobs", "group reset-offset late jobs --from last"] {
+        node.fails(2, &format!("ledgermq {act}"), &[ended]);
+    }
+    for from in ["", "--from first"] {
+        assert_eq!(node.ends(0, &format!("ledgermq group subscribe late jobs {from}")).err, "");
+    }
+    let stuck = node.json("ledgermq stuck --topic jobs")["stuck"][0].take();
+    assert_eq!((&stuck["reason"], &stuck["messages"]), (&json!("skipped_at_start"), &json!(3)), "{stuck}");
+    node.fails(0, stuck["next"].as_str().unwrap(), &[ended]);
+    until("the retention", || node.stored("jobs") == 0);
 }
 
 #[test]

@@ -128,6 +128,8 @@ fn a_running_cluster_rejects_a_member_that_was_restored_from_its_backup() {
     // Peers compare it in every call.
     assert_ne!(field(3, "tag"), field(1, "tag"));
     assert!(field(3, "version") >= 12, "a released program would replay the restored logs");
+    let manifest = std::fs::read_to_string(to.join("manifest.json")).expect("a manifest");
+    assert!(manifest.starts_with(r#"{"format":2,"#), "a released program would restore it: {manifest}");
 }
 
 /// Stands for every chain of causes through several broker groups, such as a retry and the offset that passes its message.

@@ -89,9 +89,9 @@ fn nodes_of_two_versions_are_one_cluster_until_the_feature_level_is_raised() {
         if before["feature_level"] != after["feature_level"] {
             restarted_by(&previous, &local, 3).code(1);
             let said = local.log_of(3);
-            // The node notes the level in node.json a moment after the raise. Before that, the catalog stops the older program.
+            // Every node notes the level in node.json before the raise.
             let by_file = format!("node.json has version {};", after["feature_level"]);
-            assert!(said.contains(&by_file) || said.contains("is at feature level"), "{said}");
+            assert!(said.contains(&by_file), "{said}");
             local.restart_with(3, &[]);
             load.until_more();
         }

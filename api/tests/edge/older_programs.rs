@@ -3,7 +3,6 @@
 use machine::catalog::TopicType;
 use machine::features::FeatureLevel;
 use serde_json::Value;
-use testkit::PATIENCE;
 
 use super::support::Server;
 
@@ -16,12 +15,7 @@ fn version(server: &Server) -> Value {
 async fn the_identity_has_a_newer_version_only_from_level_12_on() {
     let may_go_back = Server::start_at(FeatureLevel::WORK_QUEUES).await;
     may_go_back.topic("jobs", TopicType::Normal, 1).await;
-    let raised = Server::start().await;
-    let is_noted = async {
-        while version(&raised) != FeatureLevel::NEWEST.0 {
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, is_noted).await.expect("the version is the level");
+    // The note does not follow the raise: it is there from the first start on.
+    assert_eq!(version(&Server::start().await), FeatureLevel::NEWEST.0);
     assert_eq!(version(&may_go_back), 1);
 }

@@ -276,6 +276,13 @@ pub struct ConsumerGroup {
     /// Whether it is known to have read, even if it has no cursor: see [`crate::MetaAction::NoteRead`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_read: bool,
+    /// The topics with `keep` that it has read with a later start, and whether each keeps the messages before that start: see
+    /// [`crate::rules::keeping::skipped`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub skips: BTreeMap<TopicId, bool>,
+    /// Whether its retries and dead letters are kept, even if it subscribes to no topic with `keep`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_failures: bool,
 }
 
 impl ConsumerGroup {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use machine::catalog::Catalog;
+use machine::features::FeatureLevel;
 use machine::limits::DEAD_LETTERS_PAGE_MAX;
 use machine::names::{QueueKey, TopicId};
 use machine::rules::keeping::{self, Need, Reader};
@@ -16,6 +17,8 @@ use crate::requests::Requests;
 #[derive(Default)]
 pub(super) struct Kept {
     topics: BTreeMap<TopicId, Need>,
+    /// See [`keeping::skipped`].
+    skipped: BTreeMap<TopicId, Reader>,
 }
 
 impl Kept {
@@ -24,11 +27,21 @@ impl Kept {
         if !keeping::applies(catalog) {
             return Kept::default();
         }
-        let subscriptions = requests.all_subscriptions(catalog, Instant::now() + DECISION_WAIT_MAX).await;
+        let mut subscriptions = requests.all_subscriptions(catalog, Instant::now() + DECISION_WAIT_MAX).await;
+        let mut catalog = catalog.clone();
+        // A consumer group gets its notes before its cursors change. So only a later catalog has all notes for these subscriptions.
+        if subscriptions.is_ok() && catalog.feature_level >= FeatureLevel::LASTING_KEEPING {
+            match requests.catalog_for_deletion().await {
+                Ok(later) => catalog.consumers = later.catalog.consumers.clone(),
+                Err(error) => subscriptions = Err(error),
+            }
+        }
         if let Err(error) = &subscriptions {
             tracing::warn!(%error, "acknowledged messages are kept until all broker groups name their readers");
         }
-        Kept { topics: keeping::needs(catalog, subscriptions.as_ref().ok()) }
+        let known = subscriptions.as_ref().ok();
+        let skipped = known.map(|known| keeping::skipped(&catalog, known)).unwrap_or_default();
+        Kept { topics: keeping::needs(&catalog, known), skipped }
     }
 
     /// Whether only consumers and operators can end the messages of a topic.
@@ -43,6 +56,13 @@ impl Kept {
 
     /// Lowers the new first offset of a queue to its first needed message. Blocks on the disk.
     pub(super) fn limit(&self, group: &Group, queue: QueueKey, first: u64) -> Result<u64, RetentionError> {
+        if let Some((_, start)) = self.skipped.get(&queue.topic) {
+            let replica = group.replica();
+            let oldest = replica.broker().place_of(queue, replica.broker().bounds(queue).0)?;
+            if oldest.is_some_and(|oldest| oldest.stored_ms < start.time_ms()) {
+                return Ok(0);
+            }
+        }
         match self.topics.get(&queue.topic) {
             None => Ok(first),
             Some(Need::Unacknowledged(readers)) => Ok(first.min(acked_below(group, queue, readers)?)),

@@ -27,8 +27,6 @@ pub(crate) const FILE: &str = "node.json";
 pub(crate) const NEXT_FILE: &str = "node.json.new";
 /// The version of the file, until it is the feature level.
 const VERSION: u32 = 1;
-/// From this feature level on: see [`Identity::note_level`].
-const VERSION_IS_LEVEL: FeatureLevel = FeatureLevel(12);
 /// The old data of a node that was removed from the cluster, until its replacement is complete.
 pub(crate) const FORMER: &str = "former";
 /// The directory of all Raft groups, below the data directory.
@@ -167,7 +165,7 @@ impl Identity {
 
     /// Whether [`Identity::note_level`] would change it.
     pub(crate) fn is_below(&self, level: FeatureLevel) -> bool {
-        level >= VERSION_IS_LEVEL && self.version < level.0
+        level >= FeatureLevel::GUARDED_DATA && self.version < level.0
     }
 
     /// Keeps older programs away from data of this feature level. The released ones replay the logs of the broker groups before they
@@ -177,6 +175,17 @@ impl Identity {
         if self.is_below(level) {
             self.version = level.0;
         }
+    }
+
+    /// Whether it stops programs that could read the data of a cluster at this level.
+    pub(crate) fn is_above(&self, level: FeatureLevel) -> bool {
+        self.version > level.0.max(VERSION)
+    }
+
+    /// Takes back the note of a level that the cluster has not reached.
+    pub(crate) fn lower_to(&mut self, level: FeatureLevel) {
+        self.version = VERSION;
+        self.note_level(level);
     }
 
     /// Writes the whole file durably, or leaves the old one unchanged.
@@ -237,7 +246,11 @@ pub(crate) async fn establish(options: &mut NodeOptions) -> Result<Identity, Sta
                 }
             };
             let unfounded = assigned.founder && !data.join(GROUPS).exists();
-            let identity = Identity { unfounded, ..Identity::new(options, incarnation, assigned) };
+            let mut identity = Identity { unfounded, ..Identity::new(options, incarnation, assigned) };
+            // An empty node can get entries before it knows the cluster's level. See `upgrade.rs`.
+            if !data.join(GROUPS).exists() {
+                identity.note_level(options.reads_up_to);
+            }
             identity.write(&data).map_err(failed)?;
             identity
         }

@@ -30,6 +30,7 @@ pub(crate) mod upgrade;
 pub(crate) mod voters;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use machine::catalog::NodeInfo;
 use machine::features::FeatureLevel;
@@ -54,6 +55,8 @@ pub struct Membership {
     /// Number of broker groups that a new cluster starts with.
     broker_groups: u32,
     reads_up_to: FeatureLevel,
+    /// The number of raises of the feature level that were announced to this process.
+    announcements: AtomicU64,
     router: Arc<Router>,
     requests: Arc<Requests>,
     reports: Arc<Reports>,
@@ -80,6 +83,7 @@ impl Membership {
             tls: options.tls.clone(),
             broker_groups: options.broker_groups,
             reads_up_to: options.reads_up_to,
+            announcements: AtomicU64::new(0),
             router: router.clone(),
             requests: requests.clone(),
             reports: reports.clone(),

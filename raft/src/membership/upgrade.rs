@@ -1,16 +1,27 @@
 //! Raises the feature level of the cluster: see [`machine::features`].
+//!
+//! A replica can get entries of the new level before its node knows of the raise. So every node notes the level in `node.json` before
+//! the raise is proposed, and an empty node does at its first start. A node takes its note back if the cluster stays below that level.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use machine::MetaAction;
 use machine::features::FeatureLevel;
-use tokio::time::Instant;
+use machine::names::{NodeId, RaftGroupId};
+use proto::peer::{AskRequest, AskResponse, ask_response::Kind};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::latest::Latest;
+use crate::limits::{RAISE_AWAITED, RAISE_WAIT_MAX};
 use crate::membership::Membership;
+use crate::peers::pool::Lane;
 use crate::routing::Reply;
 use crate::routing::route::invalid;
 use crate::routing::submit::done;
+
+/// The question to a node's replica of `meta` that announces a raise. The level follows as a decimal number.
+const ANNOUNCEMENT: &str = "prepare level ";
 
 impl Membership {
     /// Whether the cluster has reached a feature level that this node cannot read.
@@ -38,11 +49,82 @@ impl Membership {
             if to < now {
                 return Err(invalid(errors::level_back(now, to)));
             }
-            done(self.router.change(MetaAction::RaiseFeatureLevel(to), deadline).await?)?;
+            let proposed_until = deadline.min(Instant::now() + RAISE_WAIT_MAX);
+            if now < to && FeatureLevel::GUARDED_DATA <= to {
+                for node in self.router.nodes().iter() {
+                    self.announce(node.id, to, proposed_until).await.map_err(|why| {
+                        invalid(
+                            format!(
+                                "node {} ({}) has not noted the new feature level: {why}",
+                                node.id, node.name
+                            )
+                            .into(),
+                        )
+                    })?;
+                }
+            }
+            done(self.router.change(MetaAction::RaiseFeatureLevel(to), proposed_until).await?)?;
             // After the deadline the level is still raised.
             let seen = self.router.until_catalog(deadline, |catalog| catalog.feature_level >= to).await;
             Ok(seen.map_or(to, |catalog| catalog.feature_level))
         })
+    }
+
+    /// Lets a node note a level that the cluster is about to reach.
+    async fn announce(&self, node: NodeId, level: FeatureLevel, deadline: Instant) -> Result<(), String> {
+        if node == self.router.id {
+            return self.prepare(level);
+        }
+        let question = format!("{ANNOUNCEMENT}{level}").into_bytes().into();
+        let request = AskRequest { group: RaftGroupId::META.0, question, wait_ms: 0, target: node.0 };
+        let mut client =
+            self.router.peers.client(node, Lane::Requests).map_err(|_| "it has no address".to_owned())?;
+        let answer =
+            timeout_at(deadline, client.ask(request)).await.map_err(|_| "it does not answer".to_owned())?;
+        let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
+        if answer.kind() == Kind::Answered { Ok(()) } else { Err(answer.reason) }
+    }
+
+    /// Answers a peer's question, if it announces a raise.
+    pub(crate) fn answer_announcement(&self, question: &[u8]) -> Option<AskResponse> {
+        let level =
+            std::str::from_utf8(question.strip_prefix(ANNOUNCEMENT.as_bytes())?).ok()?.parse().ok()?;
+        let (kind, reason) = match self.prepare(FeatureLevel(level)) {
+            Ok(()) => (Kind::Answered, String::new()),
+            Err(reason) => (Kind::Failed, reason),
+        };
+        Some(AskResponse { kind: kind as i32, reason, ..AskResponse::default() })
+    }
+
+    fn prepare(&self, level: FeatureLevel) -> Result<(), String> {
+        if self.reads_up_to < level {
+            return Err(format!("it reads up to feature level {}", self.reads_up_to));
+        }
+        self.announcements.fetch_add(1, Ordering::SeqCst);
+        let noted = self.members.note_durably(&self.setup.data, |identity| identity.note_level(level));
+        noted.map_err(|error| format!("cannot write node.json: {error}"))
+    }
+
+    /// Takes back the note of a level that the cluster has not reached, so that the older version can start again.
+    pub(crate) async fn forget_failed_raises(self: Arc<Self>) {
+        while !self.router.knows(self.reads_up_to) {
+            let announcements = self.announcements.load(Ordering::SeqCst);
+            if self.router.unless_stopped(sleep(RAISE_AWAITED)).await.is_none() {
+                return;
+            }
+            if !self.members.identity().is_above(self.router.catalog.latest().feature_level) {
+                continue;
+            }
+            // A cluster without broker groups is new, and raises its level without an announcement.
+            let confirmed = self.router.unless_stopped(self.requests.catalog_for_deletion()).await;
+            if matches!(confirmed, Some(Ok(confirmed)) if !confirmed.catalog.groups.is_empty()) {
+                self.note(|identity| {
+                    if self.announcements.load(Ordering::SeqCst) == announcements {
+                        identity.lower_to(self.router.catalog.latest().feature_level);
+                    }
+                });
+            }
+        }
     }
 
     /// The highest level that all nodes can read, or the reason why it cannot be `wanted`.

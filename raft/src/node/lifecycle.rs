@@ -118,6 +118,7 @@ impl Node {
         router.spawn(membership.clone().register());
         router.spawn(membership.clone().find_cluster_id());
         router.spawn(membership.clone().stop_if_outdated());
+        router.spawn(membership.clone().forget_failed_raises());
         router.spawn(membership.clone().stay_joined());
         let rooms = self.rooms.clone();
         router.spawn(async move { rooms.router.follow_remote_leaders().await });

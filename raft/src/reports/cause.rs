@@ -46,6 +46,8 @@ pub enum Cause {
     SlowConsumers,
     /// The clients of a consumer group have different subscriptions.
     SubscriptionsDiffer,
+    /// A topic keeps messages that are older than the start of all its subscribers.
+    SkippedAtStart,
     /// The object store fails.
     ObjectStore,
     /// A consumer does not finish a message.
@@ -131,6 +133,7 @@ impl Cause {
             Cause::NoConsumer => ("no_consumer", Effect::None),
             Cause::SlowConsumers => ("slow_consumers", Effect::None),
             Cause::SubscriptionsDiffer => ("subscriptions_differ", Effect::None),
+            Cause::SkippedAtStart => ("skipped_at_start", Effect::None),
             Cause::ObjectStore => ("object_store", Effect::None),
             Cause::MessageUnfinished => ("message_unfinished", Effect::None),
             Cause::MessageGroupBlocked => ("message_group_blocked", Effect::None),

@@ -28,6 +28,7 @@ use crate::clock;
 use crate::latest::Latest;
 use crate::limits::ACKNOWLEDGING_BYTES_MAX;
 use crate::requests::Messages;
+use crate::requests::ask::Source;
 use crate::requests::batch::belong_together;
 use crate::routing::Reply;
 use crate::routing::route::{SubmitLimits, invalid};
@@ -108,18 +109,20 @@ impl<'a> Messages<'a> {
     }
 
     /// Looks up message ids and business keys, each with its window, in the deduplication window of a broker group.
+    /// `at_replica`: this node's replica answers if there is one, which costs no call.
     ///
     /// # Errors
     /// If its leader does not answer until the deadline.
     #[inline(never)]
     pub fn known(
         self,
-        group: RaftGroupId,
+        (group, at_replica): (RaftGroupId, bool),
         topic: TopicId,
         ids: Vec<(u128, Option<u64>)>,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Vec<Option<KnownMessage>>, RequestError>> {
-        Box::pin(async move { self.find_known(group, (topic, 0), ids, deadline).await })
+        let source = if at_replica { Source::Replica } else { Source::Leader };
+        Box::pin(async move { self.find_known((group, source), (topic, 0), ids, deadline).await })
     }
 
     /// Only its mirror writes a copy. A broker group learns that with the first copied message, so every send checks the catalog.
@@ -238,8 +241,14 @@ impl<'a> Messages<'a> {
         let sent: &[Publish] = messages;
         let asked = by_group.into_iter().map(|(group, places)| async move {
             let ids = places.iter().flat_map(|at| [sent[*at].repeat_key(), sent[*at].variant_key()]);
-            let known =
-                self.find_known(group, (topic.id, topic.mapping.generation), ids.collect(), deadline).await;
+            let known = self
+                .find_known(
+                    (group, Source::Leader),
+                    (topic.id, topic.mapping.generation),
+                    ids.collect(),
+                    deadline,
+                )
+                .await;
             (group, places, known)
         });
         for (group, places, known) in futures::future::join_all(asked).await {
@@ -262,14 +271,16 @@ impl<'a> Messages<'a> {
     /// Finds messages by their ids in a broker group, once it rejects messages from before this generation of the mapping.
     async fn find_known(
         &self,
-        group: RaftGroupId,
+        (group, source): (RaftGroupId, Source),
         (topic, generation): (TopicId, u32),
         ids: Vec<(u128, Option<u64>)>,
         deadline: Instant,
     ) -> Result<Vec<Option<KnownMessage>>, RequestError> {
         let question = Query::Known { topic, generation, ids };
         loop {
-            match self.requests.ask(group, question.clone(), deadline).await? {
+            let (known, _): (Option<Vec<Option<KnownMessage>>>, _) =
+                self.requests.ask_records(group, question.clone(), source, deadline, deadline).await?;
+            match known {
                 Some(known) => return Ok(known),
                 None if Instant::now() < deadline => tokio::time::sleep(FENCE_LOOK_EVERY).await,
                 None => return Err(Rejection::Respread.into()),

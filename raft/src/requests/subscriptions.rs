@@ -6,9 +6,9 @@ use machine::MetaAction;
 use machine::catalog::{Catalog, ConsumerGroup, StartFrom, Topic, TopicType};
 use machine::command::encode_subscribe;
 use machine::features::FeatureLevel;
-use machine::names::{ConsumerGroupId, QueueKey};
+use machine::names::{ConsumerGroupId, QueueKey, TopicId};
 use machine::request::RequestError;
-use machine::rules::keeping::Subscriptions;
+use machine::rules::keeping::{SkipNote, Subscriptions};
 use tokio::time::Instant;
 
 use crate::latest::Latest;
@@ -109,6 +109,50 @@ impl<'a> Offsets<'a> {
                 }
             }
             Ok(())
+        })
+    }
+
+    /// Lets the subscribers of a topic keep their retries and dead letters without it. If no replica of a broker group names them
+    /// until `asked_until`, that holds for all consumer groups.
+    ///
+    /// # Errors
+    /// If `meta` had no leader until the deadline.
+    #[inline(never)]
+    pub fn keep_failures(self, topic: &'a Topic, asked_until: Instant, deadline: Instant) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let mut known = Some(Subscriptions::new());
+            for group in topic.groups() {
+                let mut found = self.requests.subscriptions(group, None, Source::Leader, asked_until).await;
+                if found.is_err() && self.router.groups.get(group).is_some() {
+                    found = self.requests.subscriptions(group, None, Source::Replica, deadline).await;
+                }
+                known = known.zip(found.ok()).map(|(known, found)| &known | &found);
+            }
+            let (catalog, mut consumers) = (self.router.catalog.latest(), Vec::new());
+            for group in catalog.consumers.values().filter(|group| !group.keeps_failures) {
+                if known.as_ref().is_none_or(|known| known.contains(&(group.id, topic.id))) {
+                    consumers.push(group.id);
+                }
+            }
+            match consumers.is_empty() {
+                true => Ok(()),
+                false => done(self.router.change(MetaAction::KeepFailures(consumers), deadline).await?),
+            }
+        })
+    }
+
+    /// See [`MetaAction::NoteSkip`].
+    ///
+    /// # Errors
+    /// If `meta` had no leader until the deadline.
+    #[inline(never)]
+    pub fn note_skip(
+        self,
+        (consumer, topic, note): (ConsumerGroupId, TopicId, SkipNote),
+        deadline: Instant,
+    ) -> Reply<'a, ()> {
+        Box::pin(async move {
+            done(self.router.change(MetaAction::NoteSkip { consumer, topic, note }, deadline).await?)
         })
     }
 

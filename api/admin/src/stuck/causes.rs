@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use broker::ended::Skipped;
 use broker::remote::LagTotals;
 use broker::reports::stuck::{DeadLetters, HeldMessage, Overdue, Subscribed, Transactions};
 use machine::limits::RECEIVE_SCAN_MAX;
@@ -257,6 +258,19 @@ pub(super) fn subscriptions(one: &Subscribed, other: &Subscribed, lags: &[LagTot
         client: other.client.clone(),
         ..stuck(Cause::SubscriptionsDiffer, &text, format!("ledgermq group describe {}", word(group)))
     })
+}
+
+pub(super) fn skipped(Skipped { group, topic, messages }: Skipped) -> Stuck {
+    let text = LocalizedText::new(
+        "stuck_skipped",
+        "The first read of {group} has skipped messages of {topic} that nobody has acknowledged: {messages}. They stay, and so do \
+         all later messages of their queues. Give them up, or get them with `{command}`.",
+    );
+    let names = format!("{} {}", word(&group), word(&topic));
+    let text = text.with("group", &group).with("topic", &topic).with("messages", messages);
+    let text = text.with("command", format!("ledgermq group reset-offset {names} --from first"));
+    let next = format!("ledgermq group subscribe {names} --from last");
+    Stuck { group, topic, messages, ..stuck(Cause::SkippedAtStart, &text, next) }
 }
 
 pub(super) fn dead_letters(letters: &DeadLetters) -> Stuck {

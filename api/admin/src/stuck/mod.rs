@@ -80,10 +80,11 @@ async fn find(
     counts_all: bool,
     deadline: Instant,
 ) -> ListStuckResponse {
-    let (lags, reports, faults) = tokio::join!(
+    let (lags, reports, faults, skipped) = tokio::join!(
         async { remote::lags(broker, deadline).await.lags },
         remote::stuck(broker, deadline),
-        store_faults(broker, deadline)
+        store_faults(broker, deadline),
+        Box::pin(broker::ended::skipped(broker, deadline))
     );
     let (catalog, now_ms) = (broker.node.catalog(), clock::now_ms());
     let is_full =
@@ -159,6 +160,10 @@ async fn find(
 
     let differing = differing_subscriptions(&reports, &lags).into_values();
     found.add(differing.filter(|cause| wanted(&cause.group, &cause.topic)).collect());
+
+    // A broker group that does not answer is listed as silent.
+    let skipped = skipped.unwrap_or_default().into_iter().filter(|it| wanted(&it.group, &it.topic));
+    found.add(skipped.map(causes::skipped).collect());
 
     let letters = dead_letters(&reports).into_values();
     let letters = letters.filter(|letters| wanted(&letters.group, &letters.topic));

@@ -1,7 +1,7 @@
-//! The first read of a consumer group is an act, too, and no client can be asked. It can skip the kept messages before the group's
-//! start, and it tells the other topics that the group is not meant for them.
+//! The first read of a consumer group is an act, too, and no client can be asked. It tells the other topics that the group is not meant
+//! for them, so they delete what all their subscribers have acknowledged. `skipped.rs` keeps the messages before its start.
 
-use machine::catalog::{ConsumerGroup, StartFrom, Topic};
+use machine::catalog::{ConsumerGroup, Topic};
 use machine::rules::acts::{Act, Ending, Part, SubscriptionChange};
 use machine::rules::keeping::{self, Need};
 use machine::rules::names;
@@ -17,12 +17,10 @@ pub async fn before_first_read(
     topic: Option<&Topic>,
     deadline: Instant,
 ) {
-    let may_skip =
-        topic.is_some_and(|it| it.settings.keeps_unacknowledged()) && group.start != StartFrom::First;
     let catalog = broker.node.catalog();
     // Every consumer of RocketMQ 4 pulls its retries, and that says nothing about its topics.
     let is_own = topic.is_some_and(|topic| names::owner(&topic.name) == Some(group.name.as_str()));
-    if is_own || group.is_in_use() && !may_skip || !keeping::applies(&catalog) {
+    if is_own || group.is_in_use() || !keeping::applies(&catalog) {
         return;
     }
     let (act, words) = match topic {
@@ -43,7 +41,7 @@ pub async fn before_first_read(
         }
         let (own, retries) = (topic.map(|it| it.id), group.retries_in(&catalog).map(|it| it.id));
         let read = offsets.topics_read(group.id, counter.deadline).await?;
-        if !may_skip && read.into_iter().any(|id| Some(id) != own && Some(id) != retries) {
+        if read.into_iter().any(|id| Some(id) != own && Some(id) != retries) {
             return Ok(Vec::new());
         }
         let mut facts = counter.facts().await?;
@@ -52,7 +50,7 @@ pub async fn before_first_read(
         let endings = facts.perform(act);
         let left = keeping::needs(&facts.catalog, Some(&facts.subscriptions));
         let mut counted = Vec::new();
-        for ending in endings {
+        for ending in endings.into_iter().filter(|ending| !matches!(ending.part, Part::Skipped { .. })) {
             let messages = released(&counter, &ending, left.get(&ending.topic.id)).await?;
             counted.extend((messages > 0).then_some((ending, messages)));
         }

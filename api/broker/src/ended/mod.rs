@@ -3,12 +3,15 @@
 
 mod count;
 mod first_read;
+mod skipped;
 
 pub use count::Counter;
 pub use first_read::before_first_read;
 use machine::catalog::Catalog;
+use machine::request::RequestError;
 use machine::rules::acts::{Act, Ending, can_end};
 use machine::rules::{keeping, names};
+pub use skipped::{Skipped, note_skip, skipped};
 use tokio::time::{Instant, timeout_at};
 
 use crate::limits::ENDED_COUNT_WAIT_MAX;
@@ -17,15 +20,22 @@ use crate::{Broker, Fault};
 /// Runs `work`, which performs `act`. The messages are counted before, and the act does not depend on that count.
 ///
 /// # Errors
-/// Those of `work`.
-pub async fn logged<T, E>(
+/// Those of `work`, and if `meta` cannot note what stays kept.
+pub async fn logged<T, E: From<RequestError>>(
     broker: &Broker,
     act: Act<'_>,
     deadline: Instant,
     work: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
     let counted = Box::pin(count(broker, act, deadline)).await;
+    let (catalog, offsets) = (broker.node.catalog(), broker.node.offsets());
+    if let Some(topic) = act.takes_away(&catalog) {
+        offsets.keep_failures(topic, end_of_count(deadline), deadline).await?;
+    }
     let done = work.await?;
+    if let Some(note) = act.skip_note(&catalog) {
+        offsets.note_skip(note, deadline).await?;
+    }
     log(name(act), counted);
     Ok(done)
 }

@@ -3,6 +3,9 @@
 //! A message without a message group gets its queue by a hash. With more queues that can be in another broker group, which does
 //! not know the first send. So the earlier broker group is asked, for as long as it remembers. If it does not answer, the message
 //! goes to its new queue: a second copy is better than a failed send.
+//!
+//! An id that was made after the change is mostly new, but its client's clock may be ahead. Its first send is then a minute old. So this
+//! node's replica knows it, and new messages need not wait for the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +22,8 @@ use super::new::NewMessage;
 use super::publish::{business_key_of_new, queue_by_hash};
 use crate::limits::{CLOCKS_APART_MS, GROUP_TRY_TIMEOUT};
 
-/// Broker groups, each with the indexes of the messages that it may have from an earlier send.
-pub(crate) type Candidates = BTreeMap<RaftGroupId, BTreeSet<usize>>;
+/// Broker groups, each with the indexes of the messages that it may have from an earlier send. True: their ids look new.
+pub(crate) type Candidates = BTreeMap<(RaftGroupId, bool), BTreeSet<usize>>;
 
 /// Empty, unless the topic got queues in the last minutes.
 pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
@@ -33,18 +36,16 @@ pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
         for (at, message) in messages.iter().enumerate() {
             let NewMessage { record, send_id, .. } = message;
             let key = business_key_of_new(message, &topic.settings);
-            // The time in an id proves nothing if the client's clock is ahead.
             let id = &record.message_id;
-            let is_new =
-                send_id.is_some() || (born_ms(id) > Some(known_ms) && tells_when_it_came(id, now_ms));
+            let looks_new = key.is_none() && born_ms(id) > Some(known_ms) && tells_when_it_came(id, now_ms);
             let group = |queues| topic.queues[queue_by_hash(record, key, queues) as usize];
             if record.message_group.is_none()
                 && record.lite_topic.is_none()
                 && super::publish::stored_timer_key(record).is_none()
-                && (key.is_some() || !is_new)
+                && (key.is_some() || send_id.is_none())
                 && group(growth.from) != group(topic.queues.len() as u32)
             {
-                found.entry(group(growth.from)).or_default().insert(at);
+                found.entry((group(growth.from), looks_new)).or_default().insert(at);
             }
         }
     }
@@ -54,9 +55,10 @@ pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
 /// Gives each message that a candidate knows its queue there. The state machine then decides whether it is a repeat.
 pub(crate) async fn lead_back(node: &Node, topic: &Topic, candidates: Candidates, messages: &mut [Publish]) {
     let (sent, deadline) = (&*messages, Instant::now() + GROUP_TRY_TIMEOUT);
-    let asked = candidates.into_iter().map(|(group, indexes)| async move {
+    let asked = candidates.into_iter().map(|((group, looks_new), indexes)| async move {
         let ids = indexes.iter().map(|at| sent[*at].repeat_key()).collect();
-        let known = node.messages().known(group, topic.id, ids, deadline).await.unwrap_or_default();
+        let known =
+            node.messages().known((group, looks_new), topic.id, ids, deadline).await.unwrap_or_default();
         (group, indexes.into_iter().zip(known))
     });
     for (group, answers) in futures::future::join_all(asked).await {

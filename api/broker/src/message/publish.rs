@@ -137,7 +137,8 @@ pub(crate) fn business_key_of_new(message: &NewMessage, settings: &TopicSettings
 
 /// The timer key of a new message. A retry or a salvaged message has the property of its original, and must replace nothing.
 pub(crate) fn timer_key_of<'m>(message: &'m NewMessage, topic: &str) -> Option<&'m str> {
-    stored_timer_key(&message.record).filter(|_| !message.was_accepted && !is_system_topic(topic))
+    let is_spent = message.was_accepted || message.has_spent_timer_key || is_system_topic(topic);
+    stored_timer_key(&message.record).filter(|_| !is_spent)
 }
 
 /// The timer key in a record. Only a delayed message has one.

@@ -8,6 +8,7 @@ use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::names::QueueKey;
 use machine::query::{MessagePlace, Pull, Pulled, PulledPlaces};
 use machine::request::RequestError;
+use machine::rules::keeping::needs_skip_note;
 use store::record::MessageRecord;
 use tokio::time::{Instant, timeout_at};
 
@@ -92,6 +93,9 @@ impl Consumer<'_> {
                 if let Some(consumer) = consumer_in(&catalog, group) {
                     if is_first {
                         Box::pin(ended::before_first_read(broker, consumer, Some(topic), deadline)).await;
+                    }
+                    if needs_skip_note(&catalog, consumer, topic) {
+                        Box::pin(ended::note_skip(broker, consumer, topic, deadline)).await?;
                     }
                     broker
                         .node

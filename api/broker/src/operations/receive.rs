@@ -8,6 +8,7 @@ use bytes::Bytes;
 use machine::catalog::{ConsumerGroup, Topic, TopicType};
 use machine::hash::hash64;
 use machine::request::{Delivered, Isolation, Receive, RequestError, TopicRules};
+use machine::rules::keeping::needs_skip_note;
 use store::record::{MessageRecord, RecordView};
 use tokio::time::{Instant, timeout};
 use wire::limits::WORKER_LEASE_MIN;
@@ -212,6 +213,9 @@ impl Consumer<'_> {
         let reading = broker.readers.begin(consumer.id, topic.id, subscribes);
         if reading.is_first {
             Box::pin(ended::before_first_read(broker, &consumer, Some(&topic), deadline)).await;
+        }
+        if needs_skip_note(&broker.node.catalog(), &consumer, &topic) {
+            Box::pin(ended::note_skip(broker, &consumer, &topic, deadline)).await?;
         }
 
         let wanted = Wanted {

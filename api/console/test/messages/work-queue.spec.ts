@@ -167,13 +167,13 @@ test("an act that ends kept messages asks, and says how many", async ({ page, ow
   await open(`topics/${topic}`, "Purge");
   await says(jobs);
   await open(`topics/${topic}`, "Delete");
-  await says(jobs, letter);
+  await says(jobs);
 
   const keeps = async () => (await cluster.api("GET", `/topics/${topic}`)).topic.settings.keep_unacknowledged === true;
   await open(`topics/${topic}`, "Change");
   await dialog.getByLabel("Keep until acknowledged").uncheck();
   await dialog.getByRole("button", { name: "Save" }).click();
-  await says(jobs, letter);
+  await says(jobs);
   await isAccessible(page);
   expect(await keeps()).toBe(true);
   await dialog.getByRole("button", { name: "Save" }).click();

@@ -7,6 +7,7 @@ use broker::{Fault, check};
 use proto::v2::{Encoding, Message, MessageType};
 use raft::clock;
 use store::record::{BodyEncoding, MessageRecord};
+use wire::properties::TIMER_KEY;
 
 use super::time;
 
@@ -50,16 +51,25 @@ pub fn new_message(message: Message) -> Result<NewMessage, Fault> {
     Ok(NewMessage { record, check_after, delay, ..NewMessage::default() })
 }
 
-/// As [`new_message`], for a message from a file. LedgerMQ's own commands describe it with two fields that otherwise only a received
-/// message has. Older nodes ignore both.
+/// As [`new_message`], for a message from a file. LedgerMQ's own commands describe it with three fields that otherwise only a received
+/// message has. Older nodes ignore them.
 ///
 /// # Errors
 /// As [`new_message`].
-pub fn exported_message(message: Message) -> Result<NewMessage, Fault> {
+pub fn exported_message(mut message: Message) -> Result<NewMessage, Fault> {
     let system = message.system_properties.as_ref();
     let dead_letter_id = system.and_then(|it| it.dead_letter_queue.as_ref()).map(|it| it.message_id.clone());
     let is_committed = system.is_some_and(|it| it.queue_offset.is_some());
-    Ok(NewMessage { rules: check::Rules::Exported, dead_letter_id, is_committed, ..new_message(message)? })
+    let spent_key = system.and_then(|it| it.receipt_handle.clone());
+    let has_spent_timer_key = spent_key.is_some();
+    message.user_properties.extend(spent_key.map(|key| (TIMER_KEY.to_owned(), key)));
+    Ok(NewMessage {
+        rules: check::Rules::Exported,
+        dead_letter_id,
+        is_committed,
+        has_spent_timer_key,
+        ..new_message(message)?
+    })
 }
 
 #[cfg(test)]

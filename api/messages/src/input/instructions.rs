@@ -24,8 +24,12 @@ pub fn remove_spent(
 ) -> Vec<(&'static str, &'static str)> {
     let is_import = purpose == Purpose::Import;
     let is_exported = record.origin != Origin::Written;
-    let was_due = record.origin == Origin::Queued
-        || matches!(record.due, Some(Due::At(unix_ms)) if unix_ms <= now_unix_ms);
+    let is_past = matches!(record.due, Some(Due::At(unix_ms)) if unix_ms <= now_unix_ms);
+    let was_due = record.origin == Origin::Queued || is_past;
+    // With a new delay the message would wait, and a mirror or an export would take the property for its key.
+    if is_import && was_due && (is_past || record.due.is_none()) {
+        record.spent_timer_key = record.properties.remove(TIMER_KEY);
+    }
     let rules = [
         (TIMER_KEY, was_due, "a message that was already due must not cancel the timer that has its key now"),
         (

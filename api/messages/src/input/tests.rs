@@ -86,6 +86,7 @@ fn an_exported_record_is_read_again() {
         origin: Origin::Queued,
         is_marked_empty: false,
         dead_letter: None,
+        spent_timer_key: None,
     };
     let mut fields = record.fields();
     fields.extend([("topic".to_owned(), "old".into()), ("offset".to_owned(), 7.into())]);

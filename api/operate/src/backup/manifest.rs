@@ -6,8 +6,11 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use thiserror::Error;
 
-/// The format that this build writes and reads.
+/// The format of a backup that every version can restore.
 pub const FORMAT: u32 = 1;
+/// The format from feature level 12 on. Only its number differs: older programs must refuse the backup, because they would replay its
+/// logs without the commands that they cannot read.
+pub const GUARDED_FORMAT: u32 = 2;
 /// The name of the manifest.
 pub const MANIFEST: &str = "manifest.json";
 /// The first file of a backup. It marks the files beside it as a backup.
@@ -21,8 +24,8 @@ pub enum ManifestError {
     Damaged(String),
     /// The backup has another format.
     #[error(
-        "the backup has format {found}, and this build reads format {FORMAT} only: use the version of ledgermq that made \
-         it{by}"
+        "the backup has format {found}, and this build reads the formats {FORMAT} and {GUARDED_FORMAT} only: use the version of \
+         ledgermq that made it{by}"
     )]
     Format {
         /// The format of the backup.
@@ -87,7 +90,7 @@ impl GroupEntry {
 /// The content of the manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// [`FORMAT`].
+    /// [`FORMAT`] or [`GUARDED_FORMAT`].
     pub format: u32,
     /// The version of the command that took the backup.
     pub version: String,
@@ -145,7 +148,7 @@ impl Manifest {
             serde_json::from_slice(first).map_err(|error| damaged(error.to_string()))?;
         let format = value.get("format").and_then(serde_json::Value::as_u64);
         match format {
-            Some(found) if found != u64::from(FORMAT) => {
+            Some(found) if found != u64::from(FORMAT) && found != u64::from(GUARDED_FORMAT) => {
                 let by = value.get("version").and_then(serde_json::Value::as_str);
                 let by = by.map_or(String::new(), |version| format!(" ({version})"));
                 return Err(ManifestError::Format { found, by });
@@ -224,7 +227,7 @@ mod tests {
         let error = Manifest::decode(&other.encode()).unwrap_err().to_string();
         assert_eq!(
             error,
-            "the backup has format 0, and this build reads format 1 only: use the version of ledgermq that made it \
+            "the backup has format 0, and this build reads the formats 1 and 2 only: use the version of ledgermq that made it \
              (0.0.9)"
         );
     }

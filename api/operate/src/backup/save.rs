@@ -50,7 +50,7 @@ pub async fn save(
              that consumers retried or passed on meanwhile. Raise the level: see `ledgermq cluster feature-level`"
         ));
     }
-    let saved = backup.complete(view.nodes.len(), groups, Vec::new()).await?;
+    let saved = backup.complete((view.nodes.len(), level), groups, Vec::new()).await?;
     Ok(Saved { sent_bytes, kept_bytes, ..saved })
 }
 

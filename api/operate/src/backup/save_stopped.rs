@@ -54,7 +54,8 @@ pub async fn save_stopped(
     for number in 0..saving.node.replicas().count() {
         groups.push(saving.group(number).await?);
     }
-    let saved = backup.complete(saving.node.catalog().nodes.len(), groups, missing).await?;
+    let cluster = (saving.node.catalog().nodes.len(), saving.node.catalog().feature_level);
+    let saved = backup.complete(cluster, groups, missing).await?;
     Ok(Saved { sent_bytes: saving.sent_bytes, ..saved })
 }
 

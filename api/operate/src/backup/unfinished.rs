@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use machine::features::FeatureLevel;
 use serde::Serialize;
 use terminal::exit::Failure;
 
 use super::Destination;
-use super::manifest::{BEGUN, Begun, FORMAT, GroupEntry, MANIFEST, Manifest};
+use super::manifest::{BEGUN, Begun, FORMAT, GUARDED_FORMAT, GroupEntry, MANIFEST, Manifest};
 
 /// Each part of the log ends at the first frame past a multiple of this position. So the parts are the same from every node
 /// and at every time.
@@ -78,12 +79,12 @@ impl<'a> Unfinished<'a> {
     /// adds its counts of bytes to the result.
     pub(super) async fn complete(
         self,
-        nodes: usize,
+        (nodes, level): (usize, FeatureLevel),
         groups: Vec<GroupEntry>,
         missing: Vec<String>,
     ) -> Result<Saved, Failure> {
         let manifest = Manifest {
-            format: FORMAT,
+            format: if level >= FeatureLevel::GUARDED_DATA { GUARDED_FORMAT } else { FORMAT },
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster: self.begun.cluster,
             nodes: nodes as u32,

@@ -133,8 +133,8 @@ async fn first_kept(
         names::owner(&topic.name).filter(|_| may_be_kept).and_then(|name| catalog.consumers.get(name));
     if let Some(owner) = owner {
         let read = handler.broker.node.offsets().topics_read(owner.id, deadline).await?;
-        is_kept =
-            catalog.topics.values().any(|it| it.settings.keeps_unacknowledged() && read.contains(&it.id));
+        is_kept = owner.keeps_failures
+            || catalog.topics.values().any(|it| it.settings.keeps_unacknowledged() && read.contains(&it.id));
     }
     let start =
         catalog.consumers.get(group).map_or(handler.broker.options.default_start, |it| it.first_start());

@@ -17,7 +17,7 @@ use store::tables::queues::handover::{CopiedProgressRow, CopiedStartRow, TakenOv
 use store::tables::{Batch, RowKind, TableStore};
 
 pub use left_behind::{Cause, LeftBehind};
-pub use owed::{DeadLetterCount, DelayedPage, QueueOwed};
+pub use owed::{BY_TIMER_KEY, DeadLetterCount, DelayedPage, QueueOwed};
 pub use settings::{Followed, FollowedGroup, FollowedTopic};
 pub use take_over::{Lane, Taken};
 

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use serde::{Deserialize, Serialize};
 use store::tables::consumers::dead_letter::DeadLetterRow;
+use store::tables::waiting::keyed_timer::KeyedTimer;
 use store::tables::waiting::timer::{TimerKey, TimerRow};
 use store::tables::{RowKind, TableStore};
 
@@ -40,6 +41,10 @@ pub struct DeadLetterCount {
     pub count: u64,
 }
 
+/// In place of a due time, it asks [`Machine::delayed`] for the messages with a timer key, in the order of their keys. No move changes
+/// that order, so a reader misses none. Older nodes find no timer after that time.
+pub const BY_TIMER_KEY: u64 = u64::MAX;
+
 /// Some delayed messages of a queue, and the queue at the same moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DelayedPage {
@@ -68,22 +73,30 @@ impl<T: TableStore> Machine<T> {
         }
     }
 
-    /// The delayed messages of a queue after the timer with this due time and number. Scans only a limited number.
+    /// The delayed messages of a queue after the timer with this due time and number. Scans only a limited number. See also
+    /// [`BY_TIMER_KEY`].
     ///
     /// # Errors
     /// The tables cannot be read, or are damaged.
     pub fn delayed(&self, queue: QueueKey, last: (u64, u64)) -> Result<DelayedPage, MachineFailure> {
         let (end, delayed) = (self.queues.bounds(queue).1, self.timers.count_in(queue));
         let mut page = DelayedPage { end, delayed, records: Vec::new(), last };
-        let after = TimerKey { due_ms: last.0, number: last.1 }.max(self.timers.gone_to);
-        let from = [&after.bytes()[..], &[0]].concat();
-        let (mut scanned, mut bytes, mut malformed) = (0, 0, None);
-        self.progress.tables().scan(&from, Some(&RowKind::Timer.end_key()), &mut |key, value| {
-            let Some(row) = TimerRow::read(key, value) else {
-                malformed = Some(RowKind::Timer.malformed(key));
-                return ControlFlow::Break(());
-            };
-            if row.message.queue == queue.numbers() {
+        let (tables, is_by_key) = (self.progress.tables(), last.0 == BY_TIMER_KEY);
+        let (from, to) = match is_by_key {
+            // The number is the upper half of the first hash.
+            true => {
+                let keys = |topic: u32| [&RowKind::KeyedTimer.first_key()[..], &topic.to_be_bytes()].concat();
+                let from = [keys(queue.topic.0), last.1.to_be_bytes().to_vec()].concat();
+                (from, keys(queue.topic.0.saturating_add(1)))
+            }
+            false => {
+                let after = TimerKey { due_ms: last.0, number: last.1 }.max(self.timers.gone_to);
+                ([&after.bytes()[..], &[0]].concat(), RowKind::Timer.end_key().to_vec())
+            }
+        };
+        let (mut scanned, mut bytes, mut failure) = (0, 0, None);
+        let mut take = |row: Option<TimerRow>, last: (u64, u64)| {
+            if let Some(row) = row.filter(|row| row.message.queue == queue.numbers()) {
                 let entry = row.message.entry;
                 bytes += entry.length as usize;
                 if bytes > DELAYED_PAGE_BYTES && !page.records.is_empty() {
@@ -91,13 +104,39 @@ impl<T: TableStore> Machine<T> {
                 }
                 page.records.push((entry.position.0, entry.length));
             }
-            (scanned, page.last) = (scanned + 1, (row.key.due_ms, row.key.number));
+            (scanned, page.last) = (scanned + 1, last);
             match scanned < TIMERS_LOOKED_AT_MAX && page.records.len() < TIMERS_LISTED_MAX {
                 true => ControlFlow::Continue(()),
                 false => ControlFlow::Break(()),
             }
+        };
+        let mut hashes = Vec::new();
+        tables.scan(&from, Some(&to), &mut |key, value| {
+            if is_by_key {
+                hashes.extend(key.last_chunk().copied().map(u128::from_be_bytes));
+                return if hashes.len() < TIMERS_LISTED_MAX {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                };
+            }
+            let Some(row) = TimerRow::read(key, value) else {
+                failure = Some(RowKind::Timer.malformed(key));
+                return ControlFlow::Break(());
+            };
+            take(Some(row), (row.key.due_ms, row.key.number))
         })?;
-        malformed.map_or(Ok(page), |error| Err(error.into()))
+        for hash in hashes {
+            // A timer that is due counts, too: it is not in its queue yet.
+            let mut row = None;
+            if let Some(key) = (KeyedTimer { topic: queue.topic.0, hash }).get(tables)? {
+                row = tables.get(&key.bytes())?.and_then(|value| TimerRow::read(&key.bytes(), &value));
+            }
+            if take(row, (BY_TIMER_KEY, ((hash >> 64) as u64).saturating_add(1))).is_break() {
+                break;
+            }
+        }
+        failure.map_or(Ok(page), |error| Err(error.into()))
     }
 
     /// Returns a function that counts the dead letters of a queue. It reads many rows, and needs no lock on the machine.

@@ -7,6 +7,7 @@ use crate::catalog::{ConsumerGroup, DEAD_LETTERS_PREFIX, Mapping, Topic, TopicTy
 use crate::meta::machine::MetaMachine;
 use crate::names::{ConsumerGroupId, TopicId};
 use crate::request::{NewConsumerGroup, Rejection};
+use crate::rules::keeping::SkipNote;
 use crate::settings::{GroupChange, GroupSettings, Rate, TopicSettings};
 
 impl<T: TableStore> MetaMachine<T> {
@@ -52,6 +53,8 @@ impl<T: TableStore> MetaMachine<T> {
             revision: 0,
             settings: new.settings,
             has_read: false,
+            skips: Default::default(),
+            keeps_failures: false,
         };
         Ok(self.put_consumer(consumer))
     }
@@ -60,6 +63,25 @@ impl<T: TableStore> MetaMachine<T> {
     pub(crate) fn note_read(&mut self, id: ConsumerGroupId) {
         if let Some(consumer) = self.catalog.consumers.values().find(|it| it.id == id && !it.has_read) {
             self.put_consumer(ConsumerGroup { has_read: true, ..consumer.clone() });
+        }
+    }
+
+    /// See [`crate::MetaAction::NoteSkip`].
+    pub(crate) fn note_skip(&mut self, id: ConsumerGroupId, topic: TopicId, note: SkipNote) {
+        let Some(mut consumer) = self.catalog.consumers.values().find(|it| it.id == id).cloned() else {
+            return;
+        };
+        note.apply(&mut consumer, topic);
+        consumer.skips.retain(|topic, _| self.catalog.topic_by_id(*topic).is_some());
+        self.put_consumer(consumer);
+    }
+
+    /// See [`crate::MetaAction::KeepFailures`].
+    pub(crate) fn keep_failures(&mut self, mut ids: Vec<ConsumerGroupId>) {
+        ids.sort_unstable();
+        let named = self.catalog.consumers.values().filter(|it| ids.binary_search(&it.id).is_ok());
+        for consumer in named.cloned().collect::<Vec<_>>() {
+            self.put_consumer(ConsumerGroup { keeps_failures: true, ..consumer });
         }
     }
 

@@ -99,6 +99,17 @@ pub enum MetaAction {
         /// The consumer group. If it is deleted, nothing happens.
         consumer: crate::names::ConsumerGroupId,
     },
+    /// Changes [`ConsumerGroup::skips`]. Needs [`FeatureLevel::LASTING_KEEPING`].
+    NoteSkip {
+        /// The consumer group. If it is deleted, nothing happens.
+        consumer: crate::names::ConsumerGroupId,
+        /// The topic.
+        topic: crate::names::TopicId,
+        /// The change.
+        note: crate::rules::keeping::SkipNote,
+    },
+    /// Sets [`ConsumerGroup::keeps_failures`]. Needs [`FeatureLevel::LASTING_KEEPING`].
+    KeepFailures(Vec<crate::names::ConsumerGroupId>),
     /// Deletes a consumer group, but not its dead letters, and returns it.
     DeleteConsumer {
         /// The consumer group's name.
@@ -346,6 +357,14 @@ impl<T: TableStore> MetaMachine<T> {
             MetaAction::UpdateConsumer { name, change } => self.update_consumer(&name, change).map(consumer),
             MetaAction::NoteRead { consumer } => {
                 self.note_read(consumer);
+                Ok(Outcome::Done)
+            }
+            MetaAction::NoteSkip { consumer, topic, note } => {
+                self.note_skip(consumer, topic, note);
+                Ok(Outcome::Done)
+            }
+            MetaAction::KeepFailures(consumers) => {
+                self.keep_failures(consumers);
                 Ok(Outcome::Done)
             }
             MetaAction::DeleteConsumer { name } => self.delete_consumer(&name).map(consumer),

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::keeping::{Need, Reader, Subscriptions, has_own_limit, needs};
+use super::keeping::{Need, Reader, SkipNote, Subscriptions, has_own_limit, needs, skipped};
 use super::names;
 use crate::catalog::{Catalog, ConsumerGroup, DEAD_LETTERS_PREFIX, Mapping, StartFrom, Topic, TopicType};
 use crate::command::OffsetTarget;
@@ -40,6 +40,38 @@ pub enum Act<'a> {
         /// The change.
         change: SubscriptionChange,
     },
+}
+
+impl Act<'_> {
+    /// The topic with `keep` that the act takes from subscribers. They keep their retries and dead letters, so the catalog must know
+    /// them before: see [`crate::MetaAction::KeepFailures`].
+    pub fn takes_away(self, catalog: &Catalog) -> Option<&Topic> {
+        let name = match self {
+            Act::UpdateTopic(topic, change) if change.keep_unacknowledged == Some(false) => topic,
+            Act::DeleteTopic(topic) | Act::Subscription { topic, change: SubscriptionChange::Delete, .. } => {
+                topic
+            }
+            _ => return None,
+        };
+        let lasts = catalog.feature_level >= FeatureLevel::LASTING_KEEPING;
+        catalog.topics.get(name).filter(|topic| lasts && topic.settings.keeps_unacknowledged())
+    }
+
+    /// The [`crate::MetaAction::NoteSkip`] that must follow the act, if any.
+    pub fn skip_note(self, catalog: &Catalog) -> Option<(ConsumerGroupId, TopicId, SkipNote)> {
+        let Act::Subscription { group, topic, change } = self else { return None };
+        let (group, topic) = (catalog.consumers.get(group)?, catalog.topics.get(topic)?.id);
+        let is_kept = *group.skips.get(&topic)?;
+        let is_decided = match change {
+            SubscriptionChange::Delete => return Some((group.id, topic, SkipNote::Unsubscribed)),
+            // It moves no subscription. So an operator who names an earlier start wants the messages, and does not get them yet.
+            SubscriptionChange::Create(from) => {
+                from.is_some_and(|from| from.time_ms() >= group.first_start().time_ms())
+            }
+            SubscriptionChange::Reset(queue, _) => queue.is_none(),
+        };
+        (is_kept && is_decided).then_some((group.id, topic, SkipNote::Decided))
+    }
 }
 
 /// The change of a subscription.
@@ -96,7 +128,7 @@ pub enum Part {
     OfReader(ConsumerGroupId),
     /// The unacknowledged ones before an offset.
     Skipped {
-        /// The consumer group. `None`: the topic had no reader, and kept all messages.
+        /// The consumer group. `None`: the topic has kept them for no reader.
         reader: Option<ConsumerGroupId>,
         /// The queue. `None`: all queues.
         queue: Option<u32>,
@@ -159,7 +191,8 @@ impl Facts {
         {
             return Vec::new();
         }
-        let before = self.kept();
+        let (before, skipped_before) = (self.kept(), skipped(&self.catalog, &self.subscriptions));
+        self.note(act);
         let (mut emptied, mut endings, mut actor) = (Vec::new(), Vec::new(), None);
         match act {
             Act::CreateTopic(name, change) | Act::UpdateTopic(name, change) => {
@@ -206,6 +239,18 @@ impl Facts {
                 endings.push(Ending { topic, part: Part::DeadLetters });
             }
         }
+        let skipped_after = skipped(&self.catalog, &self.subscriptions);
+        for (id, (_, start)) in skipped_before {
+            let stays = match after.get(&id) {
+                Some((_, Need::Unacknowledged(readers))) => {
+                    readers.is_empty() || skipped_after.contains_key(&id)
+                }
+                _ => false,
+            };
+            if let Some((topic, _)) = before.get(&id).filter(|_| !stays) {
+                endings.push(Ending { topic: topic.clone(), part: self.given_up(act, start) });
+            }
+        }
         for (id, (topic, need)) in before {
             // A time to live only makes readers skip messages, and no reader ends a dead letter.
             let are_letters = need == Need::DeadLetters;
@@ -218,6 +263,42 @@ impl Facts {
             endings.extend(parts.into_iter().map(|part| Ending { topic: topic.clone(), part }));
         }
         endings
+    }
+
+    /// Changes the catalog as the notes around an act do.
+    fn note(&mut self, act: Act<'_>) {
+        if let Some(topic) = act.takes_away(&self.catalog).map(|topic| topic.id) {
+            let all = self.catalog.consumers.values();
+            let subscribers = all.filter(|it| self.subscriptions.contains(&(it.id, topic)));
+            for group in subscribers.cloned().collect::<Vec<_>>() {
+                self.catalog
+                    .consumers
+                    .insert(group.name.clone(), ConsumerGroup { keeps_failures: true, ..group });
+            }
+        }
+        if let Some((_, topic, note)) = act.skip_note(&self.catalog)
+            && let Act::Subscription { group, .. } = act
+            && let Some(group) = self.catalog.consumers.get_mut(group)
+        {
+            note.apply(group, topic);
+        }
+    }
+
+    /// Of the skipped messages before `start`, those that the consumer group of an act does not get either.
+    fn given_up(&self, act: Act<'_>, start: StartFrom) -> Part {
+        let (queue, to) = match act {
+            Act::Subscription { change: SubscriptionChange::Reset(queue, to), .. } => (queue, to),
+            Act::Subscription { group, change: SubscriptionChange::Create(from), .. } => {
+                let own = self.catalog.consumers.get(group).map(ConsumerGroup::first_start);
+                (None, OffsetTarget::Start(from.or(own).unwrap_or(start)))
+            }
+            _ => (None, OffsetTarget::Start(start)),
+        };
+        let to = match to {
+            OffsetTarget::Start(own) if own.time_ms() > start.time_ms() => OffsetTarget::Start(start),
+            to => to,
+        };
+        Part::Skipped { reader: None, queue, to }
     }
 
     fn kept(&self) -> KeptTopics {
@@ -268,6 +349,8 @@ impl Facts {
             revision: 0,
             settings: Default::default(),
             has_read: false,
+            skips: Default::default(),
+            keeps_failures: false,
         };
         self.catalog.consumers.insert(name.to_owned(), group);
     }

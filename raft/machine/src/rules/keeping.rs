@@ -5,11 +5,17 @@
 //! counts, too.
 //!
 //! A message that failed is not done. So a consumer group that subscribes to such a topic keeps its retries, and its dead letters
-//! until an operator handles them. A reader of the dead letters ends none, unless their topic has `keep` itself.
+//! until an operator handles them. It still does when it has lost that topic. A reader of the dead letters ends none, unless their
+//! topic has `keep` itself.
+//!
+//! No client can confirm anything. So the messages that the first subscriber's first read skips stay, until an operator decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::catalog::{Catalog, ConsumerGroup, StartFrom};
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::{Catalog, ConsumerGroup, StartFrom, Topic};
+use crate::features::FeatureLevel;
 use crate::names::{ConsumerGroupId, TopicId};
 use crate::settings::TopicSettings;
 
@@ -28,9 +34,60 @@ pub enum Need {
     DeadLetters,
 }
 
+/// A change of [`ConsumerGroup::skips`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SkipNote {
+    /// Before a read: whether it skips messages of a topic without a subscriber. Only the first note counts.
+    Read(bool),
+    /// An operator has decided about the skipped messages.
+    Decided,
+    /// The subscription is deleted, so the next read is a first one again.
+    Unsubscribed,
+}
+
+impl SkipNote {
+    pub(crate) fn apply(self, group: &mut ConsumerGroup, topic: TopicId) {
+        match self {
+            SkipNote::Read(skips) => _ = group.skips.entry(topic).or_insert(skips),
+            SkipNote::Decided => _ = group.skips.insert(topic, false),
+            SkipNote::Unsubscribed => _ = group.skips.remove(&topic),
+        }
+    }
+}
+
+/// Whether a read needs a [`SkipNote::Read`] before it may create a cursor. In a copy the source has made that decision.
+pub fn needs_skip_note(catalog: &Catalog, group: &ConsumerGroup, topic: &Topic) -> bool {
+    group.start != StartFrom::First
+        && topic.settings.keeps_unacknowledged()
+        && !group.skips.contains_key(&topic.id)
+        && catalog.feature_level >= FeatureLevel::LASTING_KEEPING
+        && catalog.mirror_of(topic).is_none()
+}
+
+/// The topics that keep the messages before the start of all their subscribers. Each has the consumer group whose first read has
+/// skipped them, and the earliest start. A subscriber that starts at the first message keeps them in the usual way.
+pub fn skipped(catalog: &Catalog, subscriptions: &Subscriptions) -> BTreeMap<TopicId, Reader> {
+    let mut found = BTreeMap::new();
+    for group in catalog.consumers.values() {
+        for (&topic, _) in group.skips.iter().filter(|(_, is_kept)| **is_kept) {
+            let keeps = catalog.topic_by_id(topic).is_some_and(|it| it.settings.keeps_unacknowledged());
+            if !keeps || !subscriptions.contains(&(group.id, topic)) {
+                continue;
+            }
+            let subscribers = catalog.consumers.values().filter(|it| subscriptions.contains(&(it.id, topic)));
+            if let Some(start_ms @ 1..) = subscribers.map(|it| it.first_start().time_ms()).min() {
+                found.insert(topic, (group.id, StartFrom::Time(start_ms)));
+            }
+        }
+    }
+    found
+}
+
 /// Whether [`needs`] can find anything. Otherwise nobody has to ask for the subscriptions.
 pub fn applies(catalog: &Catalog) -> bool {
     catalog.topics.values().any(|topic| topic.settings.keeps_unacknowledged())
+        || catalog.consumers.values().any(|group| group.keeps_failures)
 }
 
 /// The topics that keep messages. If the subscriptions are not known, all messages stay that could be needed.
@@ -55,7 +112,10 @@ pub fn needs(catalog: &Catalog, subscriptions: Option<&Subscriptions>) -> BTreeM
         }
         needs.insert(topic.id, Need::Unacknowledged(readers));
     }
-    for group in catalog.consumers.values().filter(|it| subscriptions.is_none() || workers.contains(&it.id)) {
+    let is_worker = |group: &&ConsumerGroup| {
+        group.keeps_failures || subscriptions.is_none() || workers.contains(&group.id)
+    };
+    for group in catalog.consumers.values().filter(is_worker) {
         let [dead_letters, retries] = group
             .own_topics()
             .map(|name| catalog.topics.get(&name).filter(|topic| !has_own_limit(&topic.settings)));

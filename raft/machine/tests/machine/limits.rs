@@ -438,3 +438,21 @@ fn a_topic_remembers_each_growth_for_which_a_send_can_be_repeated() {
         assert_eq!(grown[GROWTHS_MAX].mapping.growths[0].from, oldest);
     }
 }
+
+#[test]
+fn pages_by_timer_key_have_a_timer_that_is_moved_between_them() {
+    let timer = |key: usize, due_ms: u64| {
+        let mut timer = Publish { dedup: u128::from(due_ms), ..delayed(vec![]) };
+        (timer.options.timer_key, timer.options.due_ms) = ((key as u128) << 64, Some(due_ms));
+        encode_publish(&timer)
+    };
+    let (mut rig, last, queue) =
+        (Rig::open(MemoryTables::new()), TIMERS_LISTED_MAX + 1, delayed(vec![]).queue);
+    let soon_ms = rig.now_ms + 60_000;
+    rig.apply(&(1..=last).map(|key| timer(key, soon_ms + key as u64)).collect::<Vec<_>>()).unwrap();
+    let first = rig.machine.delayed(queue, (machine::handover::BY_TIMER_KEY, 0)).unwrap();
+    rig.apply(&[timer(last, soon_ms)]).unwrap();
+    let second = rig.machine.delayed(queue, first.last).unwrap();
+    assert_eq!((first.records.len(), second.records.len()), (TIMERS_LISTED_MAX, 1));
+    assert_eq!(rig.machine.delayed(queue, second.last).unwrap().last, second.last);
+}

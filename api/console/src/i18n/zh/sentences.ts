@@ -125,6 +125,7 @@ const sentences: Readonly<Record<string, string>> = {
   stuck_at_rate: "消费者组 {group} 已达到其投递速率。{topic} 有 {messages} 条消息在等待。",
   stuck_behind_spread: "消费者组 {group} 确认完上次重新分布之前的消息后，才会得到 {topic} 的新消息。有 {messages} 条消息在等待。",
   stuck_unknown_limit: "某个较新版本的节点达到了上限：请向该节点查询。",
+  stuck_skipped: "{group} 的首次读取跳过了 {topic} 中尚无人确认的 {messages} 条消息。这些消息及其队列中之后的所有消息都会保留。请放弃它们，或用 `{command}` 读取它们。",
   stuck_paused: "消费者组 {group} 已暂停。{topic} 有 {messages} 条消息在等待，最早的一条存储于 {since_unix_ms}。",
   stuck_subscriptions: "{group} 的客户端 {client} 和 {other} 对 {topic} 的订阅不同。客户端之间分摊队列，因此部分消息不会被任何客户端收到。请让所有客户端使用相同的订阅，或使用不同的消费者组。",
   stuck_no_consumer: "{group} 没有消费者读取 {topic}。有 {messages} 条消息在等待，最早的一条存储于 {since_unix_ms}。",

@@ -71,7 +71,9 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
         (Target::Time(time_ms), _) => OffsetTarget::Start(StartFrom::Time(time_ms)),
         (Target::Offset(offset), _) => OffsetTarget::Offset(offset),
     };
-    let act = Act::Subscription { group, topic: &topic.name, change: SubscriptionChange::Reset(only, to) };
+    // Without force it may stop anywhere. So it is no reset of all queues, which would decide about the messages before the start.
+    let scope = if is_forced { only } else { only.or(Some(0)) };
+    let act = Act::Subscription { group, topic: &topic.name, change: SubscriptionChange::Reset(scope, to) };
     let moves = async {
         // A node may still have to write earlier commits. No count may lie between this and the moves: it lets new ones gather.
         call.ask_all(Question::Reset { group: group.to_owned(), topic: topic.name.clone() }).await;

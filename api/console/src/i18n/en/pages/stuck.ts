@@ -49,6 +49,7 @@ const stuck = {
     dead_letters: "dead letters",
     transaction_open: "open transaction",
     subscriptions_differ: "subscriptions differ",
+    skipped_at_start: "skipped at the start",
     timers_overdue: "overdue",
     in_flight_limit: "in-flight limit",
     behind_spread: "behind a spread",

@@ -49,6 +49,7 @@ const stuck: Like<typeof en> = {
     dead_letters: "死信",
     transaction_open: "事务未结束",
     subscriptions_differ: "订阅不一致",
+    skipped_at_start: "起始时被跳过",
     timers_overdue: "已逾期",
     in_flight_limit: "处理中消息达到上限",
     behind_spread: "等待重新分布前的消息",

@@ -1,0 +1,75 @@
+//! The messages that the first read of a topic's first subscriber skips. They stay kept: see [`keeping::skipped`].
+
+use machine::catalog::{ConsumerGroup, StartFrom, Topic};
+use machine::command::OffsetTarget;
+use machine::request::RequestError;
+use machine::rules::acts::{Ending, Part};
+use machine::rules::keeping::{self, SkipNote};
+use raft::limits::READ_NOTE_WAIT;
+use tokio::time::Instant;
+
+use super::{Counter, end_of_count};
+use crate::{Broker, Fault};
+
+/// Messages of a topic that wait for an operator's decision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Skipped {
+    /// The consumer group that has skipped them.
+    pub group: String,
+    /// Their topic.
+    pub topic: String,
+    /// Their number.
+    pub messages: u64,
+}
+
+/// Notes whether a read skips kept messages. Call it before the read, if [`keeping::needs_skip_note`].
+///
+/// # Errors
+/// If it may skip some, and `meta` had no leader until the deadline.
+pub async fn note_skip(
+    broker: &Broker,
+    group: &ConsumerGroup,
+    topic: &Topic,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    let (catalog, offsets, topics) = (broker.node.catalog(), broker.node.offsets(), [topic]);
+    let counter = Counter { broker, catalog: &catalog, deadline: end_of_count(deadline) };
+    // This needs no leader, so a consumer that has read before does not wait for an election.
+    let places = offsets.local_cursors(topic, Some(group.id), counter.deadline).await;
+    // Whatever is unknown, the messages stay.
+    let skips = !places.is_ok_and(|places| places.iter().any(|place| place.begun))
+        && !offsets.subscriptions_to(&topics, counter.deadline).await.is_ok_and(|all| !all.is_empty())
+        && counter.count(&before(topic, group.first_start())).await != Ok(0);
+    let until = if skips { deadline } else { deadline.min(Instant::now() + READ_NOTE_WAIT) };
+    match offsets.note_skip((group.id, topic.id, SkipNote::Read(skips)), until).await {
+        Err(error) if skips => Err(error),
+        // After a failure the next read tries again.
+        _ => Ok(()),
+    }
+}
+
+/// The topics that keep skipped messages. Mostly the catalog has none, and no broker group is asked.
+///
+/// # Errors
+/// If a broker group does not answer.
+pub async fn skipped(broker: &Broker, deadline: Instant) -> Result<Vec<Skipped>, Fault> {
+    let (catalog, mut found) = (broker.node.catalog(), Vec::new());
+    if !catalog.consumers.values().any(|group| group.skips.values().any(|is_kept| *is_kept)) {
+        return Ok(found);
+    }
+    let counter = Counter { broker, catalog: &catalog, deadline: end_of_count(deadline) };
+    let subscriptions = counter.facts().await?.subscriptions;
+    for (topic, (group, start)) in keeping::skipped(&catalog, &subscriptions) {
+        let Some((topic, group)) = catalog.topic_by_id(topic).zip(counter.group(group)) else { continue };
+        let messages = counter.count(&before(topic, start)).await?;
+        if messages > 0 {
+            found.push(Skipped { group: group.name.clone(), topic: topic.name.clone(), messages });
+        }
+    }
+    Ok(found)
+}
+
+fn before(topic: &Topic, start: StartFrom) -> Ending {
+    let part = Part::Skipped { reader: None, queue: None, to: OffsetTarget::Start(start) };
+    Ending { topic: topic.clone(), part }
+}
