@@ -32,5 +32,8 @@ class Flags(unittest.TestCase):
     def test_the_everyday_build_has_both_checks(self):
         self.assertEqual(self.checks_of("release"), "overflow checks: true, debug assertions: true")
 
+    def test_a_crate_without_optimization_has_both_checks(self):
+        self.assertEqual(self.checks_of("dev"), "overflow checks: true, debug assertions: true")
+
     def test_a_release_checks_overflows_only(self):
         self.assertEqual(self.checks_of("dist"), "overflow checks: true, debug assertions: false")
