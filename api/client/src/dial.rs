@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt};
 use hyper_util::rt::TokioIo;
 use proto::joined_writes::JoinedWrites;
 use tokio::net::{TcpStream, lookup_host};
@@ -83,23 +84,27 @@ async fn secured(stream: TcpStream, tls: Option<&ClientTls>, uri: &Uri) -> io::R
 /// Connects to the host and port of a URI. A name can have several addresses, and the first can be that of a lost machine.
 ///
 /// # Errors
-/// The failure of the first address, if none accepts the connection.
+/// The first failure, if no address accepts the connection.
 pub async fn tcp(uri: &Uri) -> io::Result<TcpStream> {
     tracing::debug!(%uri, "connecting");
-    let addresses: Vec<SocketAddr> = lookup_host(host_and_port(uri)?).await?.collect();
-    let mut failure = None;
-    for address in &addresses {
-        let connecting = TcpStream::connect(address);
-        let connected = match addresses.last() == Some(address) {
-            true => connecting.await,
-            false => timeout(NEXT_ADDRESS_AFTER, connecting).await.unwrap_or_else(|late| Err(late.into())),
-        };
-        match connected {
-            Ok(stream) => return stream.set_nodelay(true).map(|()| stream),
-            Err(error) => failure = failure.or(Some(error)),
+    let attempts = lookup_host(host_and_port(uri)?).await?.map(TcpStream::connect).collect();
+    let stream = first_success(attempts).await?;
+    stream.set_nodelay(true).map(|()| stream)
+}
+
+/// Begins each attempt after a failure or after [`NEXT_ADDRESS_AFTER`]. The earlier ones continue: a slow address can be the only
+/// one that works.
+async fn first_success<T>(attempts: Vec<impl Future<Output = io::Result<T>>>) -> io::Result<T> {
+    let (mut waiting, mut running, mut failure) = (attempts.into_iter(), FuturesUnordered::new(), None);
+    loop {
+        running.extend(waiting.next());
+        match timeout(NEXT_ADDRESS_AFTER, running.next()).await {
+            Ok(Some(Ok(stream))) => return Ok(stream),
+            Ok(Some(Err(error))) => failure = failure.or(Some(error)),
+            Ok(None) => return Err(failure.unwrap_or_else(|| io::Error::other("the name has no address"))),
+            Err(_) => {}
         }
     }
-    Err(failure.unwrap_or_else(|| io::Error::other("the name has no address")))
 }
 
 /// The host and port of a URI.
@@ -107,4 +112,26 @@ pub(crate) fn host_and_port(uri: &Uri) -> io::Result<(&str, u16)> {
     let invalid = || io::Error::new(io::ErrorKind::InvalidInput, format!("{uri} is not a host and port"));
     let host = uri.host().ok_or_else(invalid)?.trim_matches(['[', ']']);
     Ok((host, uri.port_u16().ok_or_else(invalid)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use futures::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_address_keeps_its_chance_and_a_lost_one_holds_up_no_other() {
+        let fails = |kind: io::ErrorKind| ready(Err::<u8, _>(io::Error::from(kind))).boxed();
+        let unreachable = || fails(io::ErrorKind::NetworkUnreachable);
+        let slow = tokio::time::sleep(NEXT_ADDRESS_AFTER * 2).map(|()| Ok(1)).boxed();
+        assert_eq!(first_success(vec![slow, unreachable()]).await.unwrap(), 1);
+        assert_eq!(
+            first_success(vec![pending().boxed(), unreachable(), ready(Ok(3)).boxed()]).await.unwrap(),
+            3
+        );
+        let refused = first_success(vec![fails(io::ErrorKind::ConnectionRefused), unreachable()]).await;
+        assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+    }
 }

@@ -178,3 +178,15 @@ fn was_waiting(answer: Result<(), Error>, topic: &str, key: &str) -> Result<bool
         answer => answer.map(|()| true),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Clients and nodes of different versions meet, so this text cannot change.
+    #[test]
+    fn the_text_of_released_nodes_means_that_no_timer_was_waiting() {
+        let text = "topic t has no delayed message with the timer key \"k\": it is due already, was cancelled, or was never sent";
+        assert!(!was_waiting(Err(Error::new(ErrorKind::NotFound, text)), "t", "k").unwrap());
+    }
+}

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 /// Timeout for opening a connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for one address of a name that has further ones.
-pub const NEXT_ADDRESS_AFTER: Duration = Duration::from_secs(1);
+/// Time for one address of a name before the next one is tried, too.
+pub const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(300);
 /// Maximum addresses of one cluster.
 pub const ADDRESSES_MAX: usize = 32;
 /// Time that an address has to answer before the next one is tried, too. Completion in a shell waits only for 250 ms.

@@ -287,7 +287,7 @@ impl Tries {
         self.deadline - Instant::now()
     }
 
-    /// Pauses before the next attempt.
+    /// Pauses before the next attempt. The last one begins at the end of the time: a leader can appear within a long pause.
     ///
     /// # Errors
     /// If no attempt can succeed, or the time is over.
@@ -299,11 +299,26 @@ impl Tries {
             return Err(error);
         }
         let pause = self.backoff.min(if error.is_transient() { BUSY_BACKOFF_MAX } else { BACKOFF_MAX });
-        if Instant::now() + pause >= self.deadline {
+        if self.left().is_zero() {
             return Err(ClientError::OutOfTime { after: self.timeout, last: Box::new(error) });
         }
-        sleep(pause).await;
+        sleep(pause.min(self.left())).await;
         self.backoff = pause * 2;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_is_repeated_for_all_of_its_time() {
+        let busy = ClientError::Refused { code: v2::Code::TooManyRequests, message: "no leader".to_owned() };
+        // The fourth pause would end after it.
+        let (began, time) = (Instant::now(), BACKOFF_MIN * 14);
+        let mut tries = Tries::within(time);
+        while tries.after(busy.clone()).await.is_ok() {}
+        assert!(began.elapsed() >= time);
     }
 }

@@ -147,7 +147,7 @@ impl Crew {
 }
 
 /// Released nodes have no code for topics in different broker groups, nor for the copy of a mirror. Their texts cannot change any
-/// more. Newer nodes give [`Code::IllegalTopic`].
+/// more. Newer nodes give [`Code::IllegalTopic`], unless only the state machine finds that the topic is a copy.
 const RELEASED_REFUSALS: [&str; 2] =
     ["only messages of its own broker group", "is a copy of another cluster's"];
 
@@ -206,6 +206,7 @@ mod tests {
         assert!(invalid(
             "a send can acknowledge only messages of its own broker group, and topics a and b are in different ones"
         ));
+        assert!(invalid("the topic is a copy of another cluster's, and takes no other messages"));
         assert!(!invalid(&errors::body_empty()));
     }
 }

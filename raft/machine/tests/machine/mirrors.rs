@@ -184,7 +184,12 @@ fn a_compacted_copy_knows_the_newest_value_of_each_key() {
 fn a_copy_takes_sends_after_its_seal_and_nothing_from_the_mirror() {
     let mut target = Target::new();
     target.append(0, &[0, 1], 2);
-    assert!(matches!(target.send(7), Outcome::Rejected(Rejection::Invalid(_))));
+    let refused = target.send(7);
+    assert!(matches!(refused, Outcome::Rejected(Rejection::Invalid(_))));
+    assert!(
+        refusal(refused).contains("is a copy of another cluster's"),
+        "workers know it only by these words"
+    );
     assert!(!target.0.machine.is_sealed(QUEUE.topic));
     assert_eq!(target.one(encode_seal_mirrored(QUEUE.topic)), Outcome::Done);
     for _ in 0..2 {
