@@ -54,7 +54,7 @@ pub(super) async fn resend(
     request: ResendMessageRequest,
     deadline: Instant,
 ) -> Result<SendMessageResponse, Fault> {
-    let (found, _) = copies(broker, caller, &request.id, &request.topic, deadline).await?;
+    let (found, _) = copies(broker, caller, &request.id, &request.topic, None, deadline).await?;
     let Some((_, found)) = found.first() else {
         return Err(Fault::NotFound(errors::message_missing(&request.id)));
     };

@@ -106,13 +106,15 @@ pub(super) async fn restore_original(
 ) -> Result<Option<DeadLetter>, Fault> {
     let (catalog, name) = (broker.node.catalog(), format!("{DEAD_LETTERS}{}", group.name));
     let original = found.iter().find(|(topic, _)| !topic.name.starts_with(DEAD_LETTERS));
+    // A dead letter stays in the broker group of its original, so the answer need not wait for another one that is down.
+    let only = original.map(|(_, message)| message.group);
     let original = original.map(|(_, message)| (message.place.queue, message.place.number));
     if request.topic.starts_with(DEAD_LETTERS) || !catalog.topics.contains_key(&name) {
         return Ok(None);
     }
     let letters = match request.topic.as_str() {
         "" => found.clone(),
-        _ => copies(broker, caller, &request.id, &name, deadline).await?.0,
+        _ => copies(broker, caller, &request.id, &name, only, deadline).await?.0,
     };
     let Some((_, mut message)) = letters.into_iter().rfind(|(topic, _)| topic.name == name) else {
         return Ok(None);

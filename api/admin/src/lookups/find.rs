@@ -8,6 +8,7 @@ use machine::access::{Action, Target};
 use machine::catalog::{Topic, TopicType};
 use machine::hash::hash64;
 use machine::limits::LITE_QUEUES_FROM;
+use machine::names::RaftGroupId;
 use machine::query::{By, Wait};
 use machine::request::Rejection;
 use proto::admin::query_messages_request::By as Asked;
@@ -75,12 +76,13 @@ pub(super) fn known_topic(broker: &Broker, name: &str) -> Result<Topic, Fault> {
 }
 
 /// Finds the copies of a message, in one topic or in all topics that the caller may receive from. The second value is true if
-/// the search was incomplete.
+/// the search was incomplete. `only`: the one broker group to ask.
 pub async fn copies(
     broker: &Broker,
     caller: &Caller,
     id: &str,
     topic: &str,
+    only: Option<RaftGroupId>,
     deadline: Instant,
 ) -> Result<(Vec<(Topic, FoundMessage)>, bool), Fault> {
     let _room = broker.search_turn(caller, topic, deadline).await?;
@@ -103,7 +105,7 @@ pub async fn copies(
             limit: FOUND_MESSAGES_DEFAULT,
             from_replica: false,
         };
-        let page: MessagePage = broker.node.search().messages(query, deadline).await?;
+        let page: MessagePage = broker.node.search().messages_in(only, query, deadline).await?;
         cut |= page.cut || page.next.is_some();
         found.extend(page.messages.into_iter().map(|message| (topic.clone(), message)));
     }

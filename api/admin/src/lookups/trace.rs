@@ -18,7 +18,7 @@ pub async fn trace(
     request: TraceMessageRequest,
     deadline: Instant,
 ) -> Result<TraceMessageResponse, Fault> {
-    let (found, mut cut) = copies(broker, caller, &request.id, &request.topic, deadline).await?;
+    let (found, mut cut) = copies(broker, caller, &request.id, &request.topic, None, deadline).await?;
     let mut messages = Vec::with_capacity(found.len());
     for (topic, message) in found {
         let (mut traced, events_cut) = trace_copy(broker, &topic, &message, deadline).await?;

@@ -32,7 +32,7 @@ pub async fn explain(
 ) -> Result<ExplainDeliveryResponse, Fault> {
     let catalog = broker.node.catalog();
     let group = known(catalog.consumers.get(&request.group), &request.group)?.clone();
-    let (mut found, cut) = copies(broker, caller, &request.id, &request.topic, deadline).await?;
+    let (mut found, cut) = copies(broker, caller, &request.id, &request.topic, None, deadline).await?;
     let letter = failures::restore_original(broker, caller, (&request, &group), &mut found, deadline).await?;
     let dead_letters = format!("{DEAD_LETTERS}{}", group.name);
     let buried = found.iter().any(|(topic, _)| topic.name == dead_letters);

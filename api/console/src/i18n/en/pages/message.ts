@@ -186,7 +186,7 @@ const message = {
     },
     behind_predecessor: {
       title: "An earlier message is not acknowledged",
-      advice: "Messages of one message group are delivered in order, so the earlier one must be acknowledged first. Check why it is not.",
+      advice: "Messages of one message group are delivered in order, so the earlier one must be acknowledged first. Check why it is not. A retried dead letter also waits for a later message that is in flight.",
       link: "The message before it",
     },
     behind_spread: {

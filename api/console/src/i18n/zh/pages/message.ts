@@ -187,7 +187,7 @@ const message: Like<typeof en> = {
     },
     behind_predecessor: {
       title: "前一条消息尚未完成",
-      advice: "同一消息组的消息按顺序投递，需先确认前一条。请查询前一条未完成的原因。",
+      advice: "同一消息组的消息按顺序投递，需先确认前一条。请查询前一条未完成的原因。被重试的死信还会等待一条正在处理的较晚消息。",
       link: "前一条消息",
     },
     behind_spread: {
