@@ -3,6 +3,10 @@
 //! A log takes its space a segment at a time. If that step is larger than the distance between the thresholds of a full disk, the
 //! node refuses messages without a warning, and has no room to free space.
 
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use machine::names::RaftGroupId;
 use store::limits::SEGMENT_BYTES_MIN;
 
 use crate::options::NodeOptions;
@@ -13,17 +17,29 @@ use crate::platform;
 const STEPS_OF_DISK: u64 = 16;
 
 impl NodeOptions {
-    /// Lowers the size of segments on a small disk, and warns of one that is too small even then. The data directory must exist.
-    pub fn fit_segments_to_disk(&mut self) {
-        let of_disk = platform::disk().space(&self.data).map_or(0, |space| space.total);
+    /// Lowers the size of segments on a disk that is small for the logs of `broker_groups`, and warns of one that is too small even
+    /// then. A start and a restore must agree, or a backup would not fit the disk that it came from.
+    pub fn fit_segments_to_disk(&mut self, broker_groups: u32) {
+        // Only a temporary node has segments below the minimum.
+        if !self.tuning.disk.bounds || self.tuning.segment_bytes < SEGMENT_BYTES_MIN {
+            return;
+        }
+        // A restore has not created the directory yet.
+        let data = std::path::absolute(&self.data).unwrap_or_default();
+        let space = data.ancestors().find_map(|dir| platform::disk().space(dir).ok());
+        let of_disk = space.map_or(0, |space| space.total);
         // 0 is no quota, or a file system that does not know its size.
         let sizes = [of_disk, self.tuning.disk.quota_bytes];
         let Some(disk_bytes) = sizes.into_iter().filter(|bytes| *bytes > 0).min() else { return };
-        let groups = u64::from(self.broker_groups.max(1));
+        let groups = u64::from(broker_groups.max(1));
         let share = (disk_bytes / STEPS_OF_DISK / groups).max(SEGMENT_BYTES_MIN);
-        if share < self.tuning.segment_bytes {
-            // A power of two, so that disks of about the same size get the same segments.
-            let segment_bytes = 1 << share.ilog2();
+        // A power of two, so that disks of about the same size get the same segments.
+        let mut segment_bytes: u64 = 1 << share.ilog2();
+        // A log would give up the rest of its open segment, and stop if it found no room for a smaller one.
+        if space.is_some_and(|space| space.total > 0 && space.free < 2 * groups * segment_bytes) {
+            segment_bytes = segment_bytes.max(open_segment_bytes(&data).unwrap_or(0));
+        }
+        if share.max(segment_bytes) < self.tuning.segment_bytes {
             self.tuning.segment_bytes = segment_bytes;
             tracing::info!(
                 segment_bytes,
@@ -33,9 +49,19 @@ impl NodeOptions {
         }
         // Each broker group needs its open segment, the next one, a full one, and one for the messages that it relocates. `meta`
         // needs two, and a quarter of the disk stays free. The doctor counts in the same way.
-        let needed_bytes = (4 * groups + 2) * self.tuning.segment_bytes.min(SEGMENT_BYTES_MIN) * 4 / 3;
+        let needed_bytes = (4 * groups + 2) * SEGMENT_BYTES_MIN * 4 / 3;
         if disk_bytes < needed_bytes {
             tracing::warn!(disk_bytes, needed_bytes, "disk too small: the node may soon refuse messages");
         }
     }
+}
+
+/// The size of the smallest open segment of a broker group. `None` if the node has none.
+fn open_segment_bytes(data: &Path) -> Option<u64> {
+    let listed = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let of_brokers = listed(data.join("groups")).filter(|dir| !dir.ends_with(RaftGroupId::META.to_string()));
+    let open = of_brokers.filter_map(|dir| {
+        listed(dir.join("log")).filter(|file| file.extension().is_some_and(|it| it == "log")).max()
+    });
+    open.filter_map(|file| Some(file.metadata().ok()?.len())).min()
 }

@@ -134,8 +134,7 @@ pub async fn run(
 }
 
 async fn start(options: &Options, lock: DataLock) -> anyhow::Result<Node> {
-    let mut node_options = node_options(options)?;
-    node_options.fit_segments_to_disk();
+    let node_options = node_options(options)?;
     let tls = node_options.tls.clone();
     let node = Node::start_locked(node_options, lock).await.context("cannot start the node")?;
     peer_tls::keep_fresh(tls);

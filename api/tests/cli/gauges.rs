@@ -296,9 +296,14 @@ fn a_receive_without_a_wait_is_not_empty_while_a_broker_group_has_no_leader() {
     local.client(&["topic", "update", "orders", "--queues", "4"]).code(0);
     let no_wait = || web.json("POST", "/groups/workers/receive", r#"{"topic": "jobs", "wait": "0s"}"#);
     until("an empty queue", || no_wait() == (200, json!({ "messages": [] })));
+    local.client(&["topic", "create", "near", "--broker-group", "g1"]).code(0);
+    let send = ["send", "near", "--body", "job", "-o", "json"];
+    let id = local.client(&send).code(0).json()["message_id"].as_str().expect("an id").to_owned();
     local.local(&["kill", "3"]).code(0);
     let (code, answer) = no_wait();
     assert!([503, 504].contains(&code), "{answer}");
+    let why = format!("/messages/{id}/why?group=workers&topic=near");
+    until("why without the dead letters of g2", || web.get(&why).0 == 200);
     let spread = || web.json("POST", "/topics/orders/spread", r#"{"within_ms": 60000}"#);
     until("a spread begins", || spread().0 == 200);
     web.reports("spreading", "orders", "");
@@ -354,6 +359,37 @@ fn segments_fit_a_small_disk_and_the_doctor_names_one_that_is_too_small() {
     shows(|| broker.run("cluster doctor"), "its disk has 500 MiB, and its logs need 512 MiB");
     web.post("/topics/jobs/send", "job");
     assert_eq!(web.metric("ledgermq_disk_level", &[]), Some(0));
+}
+
+#[test]
+fn segments_fit_added_broker_groups_and_a_restore_unless_the_bounds_are_off() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["cluster", "add-groups", "1"]).code(0);
+    local.client(&["send", "jobs", "--body", "job"]).code(0);
+    // Segments of 128 MiB fit it for one broker group, and not for two.
+    let quota = ("LEDGERMQ_DISK__QUOTA_BYTES", "2GiB");
+    for bounds in [false, true] {
+        local.local(&["kill", "1"]).code(0);
+        let text = bounds.to_string();
+        local.restart_with(
+            1,
+            &[quota, ("LEDGERMQ_DISK__BOUNDS", &text), ("LEDGERMQ_LOG__SEGMENT_BYTES", "128MiB")],
+        );
+        until("the node answers", || local.client(&["topic", "describe", "jobs"]).code == 0);
+        assert_eq!(local.log_of(1).contains("small disk"), bounds);
+    }
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| dir.path().join(name).display().to_string();
+    local.client(&["cluster", "backup", &path("backup")]).code(0);
+    let settings = format!("node.data = {:?}\ncluster.broker_groups = 2\n", path("new/data"));
+    std::fs::write(path("node.toml"), settings).expect("written");
+    let mut restore = command(&["cluster", "restore", &path("backup"), "--config", &path("node.toml")]);
+    restore.envs([quota, ("LEDGERMQ_DISK__BOUNDS", "true"), ("LEDGERMQ_LOG__SEGMENT_BYTES", "1GiB")]);
+    ended(restore).code(0);
+    let files = std::fs::read_dir(path("new/data/groups/g1/log")).expect("a log");
+    let largest = files.map(|file| file.and_then(|it| it.metadata()).expect("a file").len()).max();
+    assert_eq!(largest, Some(64 << 20));
 }
 
 #[test]

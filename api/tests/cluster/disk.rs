@@ -83,6 +83,37 @@ TOML
 }
 
 #[test]
+fn a_log_keeps_its_open_segment_until_the_disk_has_room_for_smaller_ones() {
+    let script = r#"
+        disk=$1/disk; endpoint=$2; port=${2#*:}
+        mkdir "$disk"
+        cat >"$1/node.toml" <<TOML
+        node.data = "$disk/data"
+        log.segment_bytes = "128MiB"
+        grpc.bind = "$endpoint"
+        http.bind = "127.0.0.1:$((port + 1))"
+        peer.bind = "127.0.0.1:$((port + 2))"
+TOML
+        run() {
+            LEDGERMQ_DISK__BOUNDS=$2 "$0" serve --config "$1/node.toml" >&2 &
+            node=$!
+            until "$0" cluster status --endpoint "$endpoint" >/dev/null 2>&1; do kill -0 $node; done
+            kill -9 $node; wait $node || true
+            stat -c %s "$disk"/data/groups/g1/log/*.log
+        }
+        mount -t tmpfs -o size=420m none "$disk"
+        run "$1" false
+        fallocate -l $(($(df --output=avail -B1 "$disk" | tail -1) - (20 << 20))) "$disk/ballast"
+        run "$1" true
+        mount --options-mode ignore -o remount,size=1g "$disk"
+        run "$1" true
+    "#;
+    let Some(output) = in_a_namespace(script) else { return };
+    let sizes = [128, 128, 64].map(|mib: u64| format!("{}\n", mib << 20)).concat();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), sizes, "{}", show(&output));
+}
+
+#[test]
 fn a_read_only_disk_is_named() {
     let script = r#"
         disk=$1/disk

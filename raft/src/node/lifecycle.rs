@@ -59,6 +59,9 @@ pub(crate) async fn start(mut options: NodeOptions, data_lock: DataLock) -> Resu
     let (catalog_sender, catalog) = watch::channel(Arc::new(Catalog::default()));
     let groups = Groups::new();
     let identity = identity::delete_moved_replicas(&options, identity)?;
+    // The configuration knows no broker group that was added later. A node that joins may get any of them.
+    let held = identity::groups(&options, &identity).iter().filter(|id| **id != RaftGroupId::META).count();
+    options.fit_segments_to_disk(if held == 0 { options.broker_groups } else { held as u32 });
     let setup = GroupSetup {
         id: RaftGroupId::META,
         node: options.id,

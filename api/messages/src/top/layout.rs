@@ -262,7 +262,7 @@ mod tests {
     #[test]
     fn long_names_and_many_topics_do_not_hide_the_lag() {
         let text = lines(&sample(), Window { width: 80, height: 24 }).join("\n");
-        for part in ["xx~xx", "x-0  12345", "tiered", "4444", "and 84 more", "987654", "paused"] {
+        for part in ["xx~xx", "x-0  12345", "7654321", "tiered", "4444", "and 84 more", "987654", "paused"] {
             assert!(text.contains(part), "{part}:\n{text}");
         }
         assert!(!lines(&sample(), Window::UNLIMITED).concat().contains('~'));

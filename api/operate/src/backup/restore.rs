@@ -84,7 +84,10 @@ pub async fn restore(
     }
     let restores: Vec<Restore> = targets
         .iter()
-        .map(|Target(options)| Restore::begin(target_of(options)).map_err(failure))
+        .zip(&nodes)
+        .map(|(Target(options), node)| {
+            Restore::begin(target_of(options, node.tuning.segment_bytes)).map_err(failure)
+        })
         .collect::<Result<_, Failure>>()?;
     fill(place, &manifest, &restores, bar).await?;
     for (restore, node) in restores.into_iter().zip(&nodes) {
@@ -170,13 +173,13 @@ fn fits(manifest: &Manifest, options: &Options) -> Result<(), Failure> {
     }
 }
 
-fn target_of(options: &Options) -> RestoreTarget {
+fn target_of(options: &Options, segment_bytes: u64) -> RestoreTarget {
     RestoreTarget {
         cluster: options.cluster.name.clone(),
         node: NodeId(options.node_id()),
         members: options.members().into_iter().map(|member| (NodeId(member.id), member.peer)).collect(),
         data: options.node.data.clone(),
-        segment_bytes: options.log.segment_bytes.0,
+        segment_bytes,
     }
 }
 
@@ -268,7 +271,7 @@ mod tests {
 
     #[test]
     fn a_node_without_an_id_is_the_only_member() {
-        let target = target_of(&Options::default());
+        let target = target_of(&Options::default(), 0);
         assert_eq!(target.members.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [target.node]);
         assert_eq!(target.node, NodeId(1));
     }

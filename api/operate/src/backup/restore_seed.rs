@@ -72,7 +72,8 @@ pub(super) fn node_options(options: &Options) -> Result<NodeOptions, Failure> {
     let info = |member: Member| member.info(options.node.zone.clone());
     let bind = &options.peer.bind;
     let peer_bind = bind.parse::<SocketAddr>();
-    Ok(NodeOptions {
+    let (segment_bytes, disk) = (options.log.segment_bytes.0, options.disk.tuning());
+    let mut node = NodeOptions {
         cluster: options.cluster.name.clone(),
         id: NodeId(options.node_id()),
         members: options.members().into_iter().map(info).collect(),
@@ -80,9 +81,11 @@ pub(super) fn node_options(options: &Options) -> Result<NodeOptions, Failure> {
         peer_bind: peer_bind.map_err(|error| Failure::Usage(format!("peer.bind is `{bind}`: {error}")))?,
         data: options.node.data.clone(),
         broker_groups: options.cluster.broker_groups,
-        tuning: Tuning { segment_bytes: options.log.segment_bytes.0, ..Tuning::default() },
+        tuning: Tuning { segment_bytes, disk, ..Tuning::default() },
         transaction_checks: Default::default(),
         reads_up_to: FeatureLevel::NEWEST,
         tls: options.peer.tls().map_err(|error| Failure::Usage(error.to_string()))?,
-    })
+    };
+    node.fit_segments_to_disk(node.broker_groups);
+    Ok(node)
 }
