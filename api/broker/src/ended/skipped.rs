@@ -24,18 +24,23 @@ pub struct Skipped {
 
 /// Notes whether a read skips kept messages. Call it before the read, if [`keeping::needs_skip_note`].
 ///
+/// `from_zero`: a consumer of RocketMQ 4 pulls from offset 0. While a topic has deleted nothing, such a consumer begins there in every
+/// queue, whatever the start of its consumer group. So it skips nothing, and its cursors keep the older messages until it commits them.
+///
 /// # Errors
 /// If it may skip some, and `meta` had no leader until the deadline.
 pub async fn note_skip(
     broker: &Broker,
     group: &ConsumerGroup,
     topic: &Topic,
+    from_zero: bool,
     deadline: Instant,
 ) -> Result<(), RequestError> {
     let (catalog, offsets, topics) = (broker.node.catalog(), broker.node.offsets(), [topic]);
     let counter = Counter { broker, catalog: &catalog, deadline: end_of_count(deadline) };
     // This needs no leader, so a consumer that has read before does not wait for an election.
     let places = offsets.local_cursors(topic, Some(group.id), counter.deadline).await;
+    let reads_all = from_zero && places.as_ref().is_ok_and(|all| all.iter().all(|it| it.state.first == 0));
     // Whatever is unknown, the messages stay.
     let skips = !places.is_ok_and(|places| places.iter().any(|place| place.begun))
         && !offsets.subscriptions_to(&topics, counter.deadline).await.is_ok_and(|all| !all.is_empty())
@@ -43,6 +48,11 @@ pub async fn note_skip(
     let until = if skips { deadline } else { deadline.min(Instant::now() + READ_NOTE_WAIT) };
     match offsets.note_skip((group.id, topic.id, SkipNote::Read(skips)), until).await {
         Err(error) if skips => Err(error),
+        // The note keeps the messages until every queue has its cursor.
+        Ok(()) if skips && reads_all => {
+            offsets.subscribe(group, topic, Some(StartFrom::First), deadline).await?;
+            offsets.note_skip((group.id, topic.id, SkipNote::Decided), deadline).await
+        }
         // After a failure the next read tries again.
         _ => Ok(()),
     }

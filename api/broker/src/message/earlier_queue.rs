@@ -69,3 +69,27 @@ pub(crate) async fn lead_back(node: &Node, topic: &Topic, candidates: Candidates
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use machine::catalog::Growth;
+    use wire::message_id::MessageIds;
+
+    use super::*;
+    use crate::message::publish::tests::{sent, topic};
+
+    #[test]
+    fn an_id_from_a_clock_that_is_ahead_is_looked_up_in_the_earlier_broker_group() {
+        let mut topic = Topic { queues: [1, 2, 2, 2].map(RaftGroupId).into(), ..topic() };
+        topic.mapping.growths.push(Growth { from: 1, at_ms: clock::now_ms() - 3 * CLOCKS_APART_MS });
+        let (ids, mut messages) = (MessageIds::new(), vec![sent(); 64]);
+        for message in &mut messages {
+            (message.record.message_id, message.record.message_group) = (ids.next(), None);
+        }
+        let moved = (0..messages.len()).filter(|at| queue_by_hash(&messages[*at].record, None, 4) > 0);
+        assert_eq!(
+            candidates(&topic, &messages),
+            Candidates::from([((RaftGroupId(1), true), moved.collect())])
+        );
+    }
+}

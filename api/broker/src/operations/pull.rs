@@ -95,7 +95,8 @@ impl Consumer<'_> {
                         Box::pin(ended::before_first_read(broker, consumer, Some(topic), deadline)).await;
                     }
                     if needs_skip_note(&catalog, consumer, topic) {
-                        Box::pin(ended::note_skip(broker, consumer, topic, deadline)).await?;
+                        let from_zero = reader == Reader::Commits && offset == 0;
+                        Box::pin(ended::note_skip(broker, consumer, topic, from_zero, deadline)).await?;
                     }
                     broker
                         .node

@@ -215,7 +215,7 @@ impl Consumer<'_> {
             Box::pin(ended::before_first_read(broker, &consumer, Some(&topic), deadline)).await;
         }
         if needs_skip_note(&broker.node.catalog(), &consumer, &topic) {
-            Box::pin(ended::note_skip(broker, &consumer, &topic, deadline)).await?;
+            Box::pin(ended::note_skip(broker, &consumer, &topic, false, deadline)).await?;
         }
 
         let wanted = Wanted {

@@ -41,6 +41,30 @@ async fn a_consumer_group_keeps_messages_from_its_first_pull_on() {
 }
 
 #[tokio::test]
+async fn a_consumer_that_pulls_the_messages_before_its_start_has_not_skipped_them() {
+    let server = Server::start().await;
+    let operator = Operator::at(server.address);
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    operator.topic("jobs", 1, keeping()).await;
+    operator.send("jobs", &["a", "b"]).await;
+    let late = admin::CreateGroupRequest {
+        name: "late".into(),
+        start_from: admin::StartFrom::Time as i32,
+        start_unix_ms: raft::clock::now_ms() as i64 + 3_600_000,
+        ..Default::default()
+    };
+    operator.admin().create_group(late).await.expect("created");
+    client.joins("late", "jobs", "*").await.ok();
+    assert_eq!(client.pulls("late", "jobs", 0).await.len(), 2);
+    operator.until_retention_has_run("first").await;
+    assert_eq!(operator.stored("jobs").await, 2);
+
+    let done = [("consumerGroup", "late"), ("topic", "jobs"), ("queueId", "0"), ("commitOffset", "2")];
+    client.call(code::COMMIT, &done, b"").await.ok();
+    operator.until_stored("jobs", 0).await;
+}
+
+#[tokio::test]
 async fn broadcasts_and_tools_do_not_subscribe() {
     let server = Server::start().await;
     let operator = Operator::at(server.address);
