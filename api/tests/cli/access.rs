@@ -249,5 +249,13 @@ fn subscriptions_and_previews_follow_the_permissions() {
 
     let asked = run(ops, "topic delete jobs").code(2).err;
     assert!(asked.contains("1 unacknowledged message of topic jobs"), "{asked}");
-    assert!(asked.contains("1 open dead letter of consumer group ?") && !asked.contains("hidden"), "{asked}");
+    // The dead letter outlasts the topic.
+    assert!(!asked.contains("dead letter") && !asked.contains("hidden"), "{asked}");
+
+    admin("topic create secret --keep unacknowledged");
+    admin("group subscribe own secret");
+    admin("send secret --body job");
+    admin("acl update ops --resource group:own --actions subscribe,delete");
+    let asked = run(ops, "group delete own").code(2).err;
+    assert!(asked.contains("consumer group own in topic ?") && !asked.contains("secret"), "{asked}");
 }
