@@ -406,9 +406,7 @@ class Model:
             # As with a deleted topic, a copy keeps the messages that its source has purged.
             group.progress.update({entry: Progress() for entry in group.having(topic, State.PURGED) if entry.may_be_in_copy})
             group.has_looked = group.has_kept = False
-            # The start of a copied group is an offset. A first read may end the messages before it.
-            if group.start != "first":
-                group.skips[topic] = False
+            group.skips.clear()
             group.receipts.clear()
             group.verdicts.clear()
             group.deliveries.clear()

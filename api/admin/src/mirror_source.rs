@@ -352,7 +352,8 @@ pub(super) async fn cursors(
         }
         for (group, queues) in &groups {
             let queues: Vec<QueueKey> = queues.iter().map(|(_, queue)| *queue).collect();
-            let offsets = broker.node.mirrors().starts(consumer, *group, queues.clone(), deadline).await?;
+            let reader = (consumer.id, consumer.first_start());
+            let offsets = broker.node.mirrors().starts(reader, *group, queues.clone(), deadline).await?;
             starts.extend(queues.iter().zip(offsets).map(|(queue, next_offset)| SourceCursor {
                 group: consumer.name.clone(),
                 topic: topics[queue].clone(),

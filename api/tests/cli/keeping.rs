@@ -327,3 +327,32 @@ fn the_reader_of_a_deleted_topic_does_not_count_as_new() {
     node.run("ledgermq group create idle");
     node.fails(2, "ledgermq topic purge jobs", &["at least 3 unacknowledged messages"]);
 }
+
+#[test]
+fn a_promoted_copy_keeps_what_its_source_would() {
+    let source = Node::start();
+    let copy = Node::logged_with(&[
+        ("LEDGERMQ_RETENTION__MAX_AGE_MS", "1000"),
+        ("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "200"),
+    ]);
+    source.run(
+        "ledgermq topic create jobs --keep unacknowledged --retention 1s --queues 1; ledgermq send jobs --count 3
+         ledgermq group create late --from last; ledgermq send jobs --body new",
+    );
+    // So all messages arrive after the time of its start.
+    copy.run("ledgermq group create late --from last");
+    copy.run(&format!(
+        "ledgermq mirror create dr --from 127.0.0.1:{} --topics jobs --groups '*'; ledgermq mirror promote dr --yes",
+        source.port
+    ));
+    assert_eq!(copy.run("ledgermq receive jobs -g late --wait 60s -o raw").trim(), "new");
+    // Retention looks at the newest topic last.
+    copy.run("ledgermq send newest --body newest");
+    until("the retention", || copy.stored("newest") == 0);
+    assert_eq!(copy.stored("jobs"), 4);
+
+    let stuck = copy.json("ledgermq stuck --topic jobs")["stuck"][0].take();
+    assert_eq!((&stuck["reason"], &stuck["messages"]), (&json!("skipped_at_start"), &json!(3)), "{stuck}");
+    copy.fails(0, stuck["next"].as_str().unwrap(), &["3 unacknowledged messages of topic jobs"]);
+    until("the retention", || copy.stored("jobs") == 0);
+}

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use machine::catalog::Catalog;
 use machine::features::FeatureLevel;
 use machine::limits::DEAD_LETTERS_PAGE_MAX;
-use machine::names::{QueueKey, TopicId};
+use machine::names::{ConsumerGroupId, QueueKey, TopicId};
 use machine::rules::keeping::{self, Need, Reader};
 use tokio::time::Instant;
 
@@ -18,7 +18,7 @@ use crate::requests::Requests;
 pub(super) struct Kept {
     topics: BTreeMap<TopicId, Need>,
     /// See [`keeping::skipped`].
-    skipped: BTreeMap<TopicId, Reader>,
+    skipped: BTreeMap<TopicId, (ConsumerGroupId, Vec<Reader>)>,
 }
 
 impl Kept {
@@ -56,10 +56,16 @@ impl Kept {
 
     /// Lowers the new first offset of a queue to its first needed message. Blocks on the disk.
     pub(super) fn limit(&self, group: &Group, queue: QueueKey, first: u64) -> Result<u64, RetentionError> {
-        if let Some((_, start)) = self.skipped.get(&queue.topic) {
+        if let Some((_, readers)) = self.skipped.get(&queue.topic) {
             let replica = group.replica();
-            let oldest = replica.broker().place_of(queue, replica.broker().bounds(queue).0)?;
-            if oldest.is_some_and(|oldest| oldest.stored_ms < start.time_ms()) {
+            let machine = replica.broker();
+            let offset = machine.bounds(queue).0;
+            let oldest = machine.place_of(queue, offset)?;
+            let skips_it = |(consumer, start): &Reader| match machine.copied_start(*consumer, queue, *start) {
+                Some(copied) => offset < copied,
+                None => oldest.as_ref().is_some_and(|oldest| oldest.stored_ms < start.time_ms()),
+            };
+            if readers.iter().all(skips_it) {
                 return Ok(0);
             }
         }

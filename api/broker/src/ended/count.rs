@@ -4,7 +4,7 @@ use machine::catalog::{Catalog, ConsumerGroup, DEAD_LETTERS_PREFIX, Topic};
 use machine::names::ConsumerGroupId;
 use machine::request::QueueState;
 use machine::rules::acts::{Ending, Facts, Part};
-use machine::rules::keeping::{self, Subscriptions};
+use machine::rules::keeping::{self, Reader, Subscriptions};
 use tokio::time::Instant;
 
 use crate::operations::offsets::offset_of;
@@ -52,6 +52,15 @@ impl Counter<'_> {
                     }
                 }
             }
+            Part::BeforeStarts { readers, queue, to } => {
+                let starts = self.earliest_starts(topic, readers).await?;
+                for ((number, state), start) in (0..).zip(self.states(topic, None).await?).zip(starts) {
+                    if queue.is_none_or(|queue| queue == number) {
+                        let to = offset_of(self.broker, (topic, number), state, *to, self.deadline).await?;
+                        count += unacknowledged_below(state, to.min(start));
+                    }
+                }
+            }
             Part::DeadLetters => return self.open_letters(topic).await,
             Part::Delayed => {
                 for group in topic.groups() {
@@ -65,6 +74,22 @@ impl Counter<'_> {
             count = count.min(self.open_letters(topic).await?);
         }
         Ok(count)
+    }
+
+    /// For each queue, the first offset at which one of the readers starts.
+    async fn earliest_starts(&self, topic: &Topic, readers: &[Reader]) -> Result<Vec<u64>, Fault> {
+        let (mirrors, mut earliest) = (self.broker.node.mirrors(), vec![u64::MAX; topic.queues.len()]);
+        for group in topic.groups() {
+            let queues: Vec<_> = topic.queues_of(group).collect();
+            for reader in readers {
+                let starts = mirrors.starts(*reader, group, queues.clone(), self.deadline).await?;
+                for (queue, start) in queues.iter().zip(starts) {
+                    let known = &mut earliest[queue.number as usize];
+                    *known = start.min(*known);
+                }
+            }
+        }
+        Ok(earliest)
     }
 
     async fn open_letters(&self, topic: &Topic) -> Result<u64, Fault> {

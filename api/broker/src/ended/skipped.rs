@@ -4,7 +4,7 @@ use machine::catalog::{ConsumerGroup, StartFrom, Topic};
 use machine::command::OffsetTarget;
 use machine::request::RequestError;
 use machine::rules::acts::{Ending, Part};
-use machine::rules::keeping::{self, SkipNote};
+use machine::rules::keeping::{self, Reader, SkipNote};
 use raft::limits::READ_NOTE_WAIT;
 use tokio::time::Instant;
 
@@ -44,7 +44,11 @@ pub async fn note_skip(
     // Whatever is unknown, the messages stay.
     let skips = !places.is_ok_and(|places| places.iter().any(|place| place.begun))
         && !offsets.subscriptions_to(&topics, counter.deadline).await.is_ok_and(|all| !all.is_empty())
-        && counter.count(&before(topic, group.first_start())).await != Ok(0);
+        && counter.count(&before(topic, vec![(group.id, group.first_start())])).await != Ok(0);
+    // A mirror can delete the cursor of a read that gets nothing. The next read is then a first one, with more messages before it.
+    if !skips && catalog.mirror_of(topic).is_some() {
+        return Ok(());
+    }
     let until = if skips { deadline } else { deadline.min(Instant::now() + READ_NOTE_WAIT) };
     match offsets.note_skip((group.id, topic.id, SkipNote::Read(skips)), until).await {
         Err(error) if skips => Err(error),
@@ -69,9 +73,9 @@ pub async fn skipped(broker: &Broker, deadline: Instant) -> Result<Vec<Skipped>,
     }
     let counter = Counter { broker, catalog: &catalog, deadline: end_of_count(deadline) };
     let subscriptions = counter.facts().await?.subscriptions;
-    for (topic, (group, start)) in keeping::skipped(&catalog, &subscriptions) {
+    for (topic, (group, readers)) in keeping::skipped(&catalog, &subscriptions) {
         let Some((topic, group)) = catalog.topic_by_id(topic).zip(counter.group(group)) else { continue };
-        let messages = counter.count(&before(topic, start)).await?;
+        let messages = counter.count(&before(topic, readers)).await?;
         if messages > 0 {
             found.push(Skipped { group: group.name.clone(), topic: topic.name.clone(), messages });
         }
@@ -79,7 +83,7 @@ pub async fn skipped(broker: &Broker, deadline: Instant) -> Result<Vec<Skipped>,
     Ok(found)
 }
 
-fn before(topic: &Topic, start: StartFrom) -> Ending {
-    let part = Part::Skipped { reader: None, queue: None, to: OffsetTarget::Start(start) };
+fn before(topic: &Topic, readers: Vec<Reader>) -> Ending {
+    let part = Part::BeforeStarts { readers, queue: None, to: OffsetTarget::Start(StartFrom::Last) };
     Ending { topic: topic.clone(), part }
 }

@@ -135,6 +135,15 @@ pub enum Part {
         /// The offset.
         to: OffsetTarget,
     },
+    /// Those before the starts of all these consumer groups, and before an offset.
+    BeforeStarts {
+        /// The consumer groups.
+        readers: Vec<Reader>,
+        /// The queue. `None`: all queues.
+        queue: Option<u32>,
+        /// The offset.
+        to: OffsetTarget,
+    },
     /// The open dead letters.
     DeadLetters,
     /// The delayed messages.
@@ -240,7 +249,7 @@ impl Facts {
             }
         }
         let skipped_after = skipped(&self.catalog, &self.subscriptions);
-        for (id, (_, start)) in skipped_before {
+        for (id, (_, subscribers)) in skipped_before {
             let stays = match after.get(&id) {
                 Some((_, Need::Unacknowledged(readers))) => {
                     readers.is_empty() || skipped_after.contains_key(&id)
@@ -248,7 +257,7 @@ impl Facts {
                 _ => false,
             };
             if let Some((topic, _)) = before.get(&id).filter(|_| !stays) {
-                endings.push(Ending { topic: topic.clone(), part: self.given_up(act, start) });
+                endings.push(Ending { topic: topic.clone(), part: self.given_up(act, subscribers) });
             }
         }
         for (id, (topic, need)) in before {
@@ -284,21 +293,18 @@ impl Facts {
         }
     }
 
-    /// Of the skipped messages before `start`, those that the consumer group of an act does not get either.
-    fn given_up(&self, act: Act<'_>, start: StartFrom) -> Part {
+    /// Of the messages that all `readers` have skipped, those that the consumer group of an act does not get either.
+    fn given_up(&self, act: Act<'_>, readers: Vec<Reader>) -> Part {
         let (queue, to) = match act {
             Act::Subscription { change: SubscriptionChange::Reset(queue, to), .. } => (queue, to),
-            Act::Subscription { group, change: SubscriptionChange::Create(from), .. } => {
-                let own = self.catalog.consumers.get(group).map(ConsumerGroup::first_start);
-                (None, OffsetTarget::Start(from.or(own).unwrap_or(start)))
+            Act::Subscription { group, change: SubscriptionChange::Create(from), .. }
+                if self.catalog.consumers.get(group).is_some_and(|it| it.start.time_ms() == 0) =>
+            {
+                (None, OffsetTarget::Start(from.unwrap_or(StartFrom::First)))
             }
-            _ => (None, OffsetTarget::Start(start)),
+            _ => (None, OffsetTarget::Start(StartFrom::Last)),
         };
-        let to = match to {
-            OffsetTarget::Start(own) if own.time_ms() > start.time_ms() => OffsetTarget::Start(start),
-            to => to,
-        };
-        Part::Skipped { reader: None, queue, to }
+        Part::BeforeStarts { readers, queue, to }
     }
 
     fn kept(&self) -> KeptTopics {

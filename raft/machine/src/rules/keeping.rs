@@ -56,18 +56,22 @@ impl SkipNote {
     }
 }
 
-/// Whether a read needs a [`SkipNote::Read`] before it may create a cursor. In a copy the source has made that decision.
+/// Whether a read needs a [`SkipNote::Read`] before it may create a cursor.
 pub fn needs_skip_note(catalog: &Catalog, group: &ConsumerGroup, topic: &Topic) -> bool {
     group.start != StartFrom::First
         && topic.settings.keeps_unacknowledged()
         && !group.skips.contains_key(&topic.id)
         && catalog.feature_level >= FeatureLevel::LASTING_KEEPING
-        && catalog.mirror_of(topic).is_none()
 }
 
 /// The topics that keep the messages before the start of all their subscribers. Each has the consumer group whose first read has
-/// skipped them, and the earliest start. A subscriber that starts at the first message keeps them in the usual way.
-pub fn skipped(catalog: &Catalog, subscriptions: &Subscriptions) -> BTreeMap<TopicId, Reader> {
+/// skipped them, and the subscribers. A subscriber that starts at the first message keeps them in the usual way.
+///
+/// Only a queue knows the earliest start: a mirror copies starts as offsets, see [`crate::Machine::copied_start`].
+pub fn skipped(
+    catalog: &Catalog,
+    subscriptions: &Subscriptions,
+) -> BTreeMap<TopicId, (ConsumerGroupId, Vec<Reader>)> {
     let mut found = BTreeMap::new();
     for group in catalog.consumers.values() {
         for (&topic, _) in group.skips.iter().filter(|(_, is_kept)| **is_kept) {
@@ -76,8 +80,9 @@ pub fn skipped(catalog: &Catalog, subscriptions: &Subscriptions) -> BTreeMap<Top
                 continue;
             }
             let subscribers = catalog.consumers.values().filter(|it| subscriptions.contains(&(it.id, topic)));
-            if let Some(start_ms @ 1..) = subscribers.map(|it| it.first_start().time_ms()).min() {
-                found.insert(topic, (group.id, StartFrom::Time(start_ms)));
+            let readers: Vec<Reader> = subscribers.map(|it| (it.id, it.first_start())).collect();
+            if readers.iter().all(|(_, start)| start.time_ms() > 0) {
+                found.insert(topic, (group.id, readers));
             }
         }
     }

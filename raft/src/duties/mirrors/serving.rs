@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use machine::catalog::{Catalog, ConsumerGroup, StartFrom, Topic};
+use machine::catalog::{Catalog, StartFrom, Topic};
 use machine::handover::{DeadLetterCount, DelayedPage, HandoverQuery, QueueOwed};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::Query;
@@ -50,12 +50,11 @@ impl<'a> Mirrors<'a> {
     /// See [`HandoverQuery::Starts`].
     pub fn starts(
         self,
-        consumer: &ConsumerGroup,
+        (id, start): (ConsumerGroupId, StartFrom),
         group: RaftGroupId,
         queues: Vec<QueueKey>,
         deadline: Instant,
     ) -> Reply<'a, Vec<u64>> {
-        let (id, start) = (consumer.id, consumer.first_start());
         self.ask_each(group, queues, move |queues| HandoverQuery::Starts(id, start, queues), deadline)
     }
 
