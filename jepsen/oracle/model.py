@@ -405,7 +405,7 @@ class Model:
                 group.progress[entry] = Progress(is_held=group.progress[entry].is_held)
             # As with a deleted topic, a copy keeps the messages that its source has purged.
             group.progress.update({entry: Progress() for entry in group.having(topic, State.PURGED) if entry.may_be_in_copy})
-            group.has_looked = group.has_kept = False
+            group.has_looked = False
             group.skips.clear()
             group.receipts.clear()
             group.verdicts.clear()

@@ -10,10 +10,10 @@ use broker::{Broker, Caller, Fault};
 use bytes::Bytes;
 use futures::future::join_all;
 use machine::access::{Action, Target};
-use machine::catalog::{Catalog, StartFrom, Topic, TopicType};
+use machine::catalog::{Catalog, ConsumerGroup, StartFrom, Topic, TopicType};
 use machine::features::FeatureLevel;
 use machine::mirror::{Original, matches, prefix_of};
-use machine::names::{ClusterId, QueueKey, RaftGroupId};
+use machine::names::{ClusterId, QueueKey, RaftGroupId, TopicId};
 use machine::query::{CursorPlace, Pull, Pulled, QueuePlace, TimersWanted};
 use machine::request::{Filter, NewConsumerGroup, RequestError};
 use machine::settings::{GroupSettings, Rate, TopicSettings};
@@ -91,16 +91,37 @@ pub(super) async fn describe(
         matches(&request.groups, &group.name)
             && broker.access.may(caller, Action::Get, Target::group(&group.name))
     });
+    let groups: Vec<_> = groups.collect();
+    let soon = deadline.min(Instant::now() + SOURCE_LEADER_WAIT_MAX);
+    let keeping_failures = keeping_failures(broker, &catalog, &groups, soon).await;
     Ok(DescribeSourceResponse {
         cluster_id: id.to_string(),
         cluster: broker.options.cluster.clone(),
         nodes: broker.live_nodes().iter().map(|node| node.grpc.clone()).collect(),
         topics,
-        groups: groups.map(wire_group).collect(),
+        groups: groups.into_iter().map(wire_group).collect(),
+        keeping_failures,
         refused,
-        waiting: waiting(broker, caller, deadline.min(Instant::now() + SOURCE_LEADER_WAIT_MAX)).await,
+        waiting: waiting(broker, caller, soon).await,
         default_retention_ms: Some(broker.node.mirrors().default_retention_ms()),
     })
+}
+
+/// The names of those consumer groups that keep their retries and dead letters. The reason can be a topic that the mirror does not copy.
+/// While a broker group has no leader, a later answer names the rest: no planned promotion succeeds until then.
+async fn keeping_failures(
+    broker: &Broker,
+    catalog: &Catalog,
+    groups: &[&ConsumerGroup],
+    deadline: Instant,
+) -> Vec<String> {
+    let mut kept: Vec<&Topic> = Vec::new();
+    if groups.iter().any(|group| !group.keeps_failures) {
+        kept.extend(catalog.topics.values().filter(|topic| topic.settings.keeps_unacknowledged()));
+    }
+    let subscriptions = broker.node.offsets().subscriptions_to(&kept, deadline).await.unwrap_or_default();
+    let subscribes = |id| subscriptions.range((id, TopicId(0))..=(id, TopicId(u32::MAX))).next().is_some();
+    groups.iter().filter(|it| it.keeps_failures || subscribes(it.id)).map(|it| it.name.clone()).collect()
 }
 
 /// The id of this cluster. Mirrors check it in each answer: a cluster that was restored from a backup has the same addresses

@@ -110,6 +110,7 @@ impl MirrorClient for Sources {
                 topics,
                 refused,
                 groups,
+                keeping_failures: described.keeping_failures,
                 waiting: described.waiting,
                 retentions: Some(retentions),
             })

@@ -339,6 +339,14 @@ fn a_promoted_copy_keeps_what_its_source_would() {
         "ledgermq topic create jobs --keep unacknowledged --retention 1s --queues 1; ledgermq send jobs --count 3
          ledgermq group create late --from last; ledgermq send jobs --body new",
     );
+    // One consumer group has lost its topic with `keep`, and the topic of the other one is not copied.
+    source.run(
+        "for name in lost home; do
+           ledgermq topic create $name --keep unacknowledged; ledgermq group create $name --max-attempts 1
+           ledgermq group subscribe $name $name
+         done
+         ledgermq topic delete lost --yes",
+    );
     // So all messages arrive after the time of its start.
     copy.run("ledgermq group create late --from last");
     copy.run(&format!(
@@ -346,10 +354,15 @@ fn a_promoted_copy_keeps_what_its_source_would() {
         source.port
     ));
     assert_eq!(copy.run("ledgermq receive jobs -g late --wait 60s -o raw").trim(), "new");
+    copy.run("ledgermq topic create news --retention 1h; ledgermq send news --body news");
+    for group in ["lost", "home"] {
+        copy.run(&format!("ledgermq receive news -g {group} --wait 60s --nack"));
+        until("the dead letter", || copy.stored(&format!("%DLQ%{group}")) == 1);
+    }
     // Retention looks at the newest topic last.
     copy.run("ledgermq send newest --body newest");
     until("the retention", || copy.stored("newest") == 0);
-    assert_eq!(copy.stored("jobs"), 4);
+    assert_eq!(["jobs", "%DLQ%lost", "%DLQ%home"].map(|topic| copy.stored(topic)), [4, 1, 1]);
 
     let stuck = copy.json("ledgermq stuck --topic jobs")["stuck"][0].take();
     assert_eq!((&stuck["reason"], &stuck["messages"]), (&json!("skipped_at_start"), &json!(3)), "{stuck}");

@@ -145,7 +145,16 @@ impl RocketMq {
             true => "RocketMQ".to_owned(),
             false => clusters.into_iter().collect::<Vec<_>>().join(", "),
         };
-        Ok(SourceFacts { cluster: id(), name, topics, refused, groups, waiting: None, retentions: None })
+        Ok(SourceFacts {
+            cluster: id(),
+            name,
+            topics,
+            refused,
+            groups,
+            keeping_failures: Vec::new(),
+            waiting: None,
+            retentions: None,
+        })
     }
 
     /// The consumer groups that have read these topics.

@@ -2,18 +2,19 @@
 
 use std::time::Duration;
 
-use machine::MirrorAction;
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::features::FeatureLevel;
 use machine::handover::{Cause, Followed, FollowedGroup, FollowedTopic, LeftBehind};
 use machine::mirror::{Mirror, Original};
 use machine::request::{NewConsumerGroup, RequestError};
 use machine::settings::{Rate, TopicSettings};
+use machine::{MetaAction, MirrorAction};
 use tokio::time::Instant;
 
 use super::source::{Retentions, SourceFacts};
 use crate::duties::Duties;
 use crate::limits::MIRROR_SETTINGS_AT_ONCE;
+use crate::routing::submit::done;
 
 /// Timeout of a command.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -39,6 +40,11 @@ pub(super) async fn follow(duties: &Duties, name: &str, facts: &SourceFacts) -> 
     let Some(retentions) = &facts.retentions else { return Ok(()) };
     let catalog = duties.requests.confirmed_catalog(Instant::now() + WAIT_MAX).await?.catalog;
     let Some(mirror) = catalog.mirrors.get(name) else { return Ok(()) };
+    let keeping = facts.keeping_failures.iter().filter_map(|name| catalog.consumers.get(name));
+    let unmarked: Vec<_> = keeping.filter(|here| !here.keeps_failures).map(|here| here.id).collect();
+    if !unmarked.is_empty() && catalog.feature_level >= FeatureLevel::LASTING_KEEPING {
+        done(duties.router.change(MetaAction::KeepFailures(unmarked), Instant::now() + WAIT_MAX).await?)?;
+    }
     let follows = catalog.feature_level >= FeatureLevel::HANDOVER;
     let mut changed = Followed::default();
     for original in &facts.topics {

@@ -68,6 +68,8 @@ pub struct SourceFacts {
     pub refused: Vec<(String, String)>,
     /// The consumer groups whose cursors to copy.
     pub groups: Vec<NewConsumerGroup>,
+    /// The names of those that keep their retries and dead letters.
+    pub keeping_failures: Vec<String>,
     /// Delayed messages and open transactions at the source. They are in no queue yet, so they are lost with it. `None`: the
     /// user may not know.
     pub waiting: Option<u64>,
