@@ -279,6 +279,7 @@ pub(super) async fn delayed(
         records: crate::mirror_source::for_reader(records, request.record_version),
         last_due_ms,
         last_number,
+        is_last: page.is_last,
     })
 }
 

@@ -168,7 +168,8 @@ impl<'a> StoredTopic<'a> {
                     })?;
                     take(queue, Record::of_stored(stored))?;
                 }
-                if page.delayed == 0 || (page.last_due_ms, page.last_number) == last {
+                // Beside a steady stream of delayed sends, no page is empty.
+                if page.is_last || page.delayed == 0 || (page.last_due_ms, page.last_number) == last {
                     break;
                 }
                 last = (page.last_due_ms, page.last_number);

@@ -56,6 +56,9 @@ pub struct DelayedPage {
     pub records: Vec<(u64, u32)>,
     /// The due time and the number of the last scanned timer. Unchanged if there are no others.
     pub last: (u64, u64),
+    /// Whether the scan has reached the last timer of that moment. Older nodes never say so.
+    #[serde(default)]
+    pub is_last: bool,
 }
 
 impl<T: TableStore> Machine<T> {
@@ -80,7 +83,7 @@ impl<T: TableStore> Machine<T> {
     /// The tables cannot be read, or are damaged.
     pub fn delayed(&self, queue: QueueKey, last: (u64, u64)) -> Result<DelayedPage, MachineFailure> {
         let (end, delayed) = (self.queues.bounds(queue).1, self.timers.count_in(queue));
-        let mut page = DelayedPage { end, delayed, records: Vec::new(), last };
+        let mut page = DelayedPage { end, delayed, records: Vec::new(), last, is_last: true };
         let (tables, is_by_key) = (self.progress.tables(), last.0 == BY_TIMER_KEY);
         let (from, to) = match is_by_key {
             // The number is the upper half of the first hash.
@@ -100,12 +103,14 @@ impl<T: TableStore> Machine<T> {
                 let entry = row.message.entry;
                 bytes += entry.length as usize;
                 if bytes > DELAYED_PAGE_BYTES && !page.records.is_empty() {
+                    page.is_last = false;
                     return ControlFlow::Break(());
                 }
                 page.records.push((entry.position.0, entry.length));
             }
             (scanned, page.last) = (scanned + 1, last);
-            match scanned < TIMERS_LOOKED_AT_MAX && page.records.len() < TIMERS_LISTED_MAX {
+            page.is_last = scanned < TIMERS_LOOKED_AT_MAX && page.records.len() < TIMERS_LISTED_MAX;
+            match page.is_last {
                 true => ControlFlow::Continue(()),
                 false => ControlFlow::Break(()),
             }
@@ -126,7 +131,7 @@ impl<T: TableStore> Machine<T> {
             };
             take(Some(row), (row.key.due_ms, row.key.number))
         })?;
-        for hash in hashes {
+        for &hash in &hashes {
             // A timer that is due counts, too: it is not in its queue yet.
             let mut row = None;
             if let Some(key) = (KeyedTimer { topic: queue.topic.0, hash }).get(tables)? {
@@ -136,6 +141,7 @@ impl<T: TableStore> Machine<T> {
                 break;
             }
         }
+        page.is_last &= hashes.len() < TIMERS_LISTED_MAX;
         failure.map_or(Ok(page), |error| Err(error.into()))
     }
 

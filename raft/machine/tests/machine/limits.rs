@@ -455,4 +455,10 @@ fn pages_by_timer_key_have_a_timer_that_is_moved_between_them() {
     let second = rig.machine.delayed(queue, first.last).unwrap();
     assert_eq!((first.records.len(), second.records.len()), (TIMERS_LISTED_MAX, 1));
     assert_eq!(rig.machine.delayed(queue, second.last).unwrap().last, second.last);
+    assert_eq!((first.is_last, second.is_last), (false, true));
+
+    // By due time, too, a reader learns of the end without an empty page.
+    let first = rig.machine.delayed(queue, (0, 0)).unwrap();
+    let second = rig.machine.delayed(queue, first.last).unwrap();
+    assert_eq!((first.is_last, second.is_last, second.records.len()), (false, true, 1));
 }
