@@ -190,6 +190,17 @@ fn quotas_read_only_topics_and_copies_are_reported_while_they_refuse() {
 }
 
 #[test]
+fn a_listed_worker_does_not_keep_its_subscription_from_being_deleted() {
+    let (broker, web, _scratch) = &start(&[]);
+    web.post("/topics/jobs/send", "job");
+    web.lease("web", "jobs");
+    broker.run("receive jobs --group shell --wait 60s").code(0);
+    for group in ["web", "shell"] {
+        broker.run(&format!("group delete-subscription {group} jobs --yes")).code(0);
+    }
+}
+
+#[test]
 fn a_limit_of_the_node_is_reported() {
     let (broker, web, _scratch) =
         &start(&[("LEDGERMQ_LIMITS__LONG_POLLS", "1"), ("LEDGERMQ_LIMITS__ADDRESS_SHARE_PERCENT", "100")]);

@@ -106,7 +106,8 @@ pub(super) async fn delete(
 ) -> Result<DeleteSubscriptionResponse, Fault> {
     let (group, topic) = (call.group(request.group.as_ref())?, call.topic(request.topic.as_ref())?);
     let clients = remote::clients_of(call.broker, &group.name, call.deadline).await;
-    if let Some(client) = clients.iter().find(|client| client.filters.contains_key(&topic.name)) {
+    // Workers stay listed after their end, so nobody could stop them.
+    if let Some(client) = clients.iter().find(|it| !it.is_worker && it.filters.contains_key(&topic.name)) {
         return Err(Fault::BadRequest(errors::text!(
             "client {} of consumer group {} subscribes to topic {}: stop it first",
             client.client_id,
