@@ -178,11 +178,19 @@ fn quotas_read_only_topics_and_copies_are_reported_while_they_refuse() {
     web.reports("read_only", "narrow", "");
 
     let (source, _, _of_source) = &start(&[]);
-    source.run("send orders --body x").code(0);
-    broker.run(&format!("mirror create dr --from {} --topics orders", source.field("endpoint"))).code(0);
+    for topic in ["orders", "cancelled", "moved"] {
+        source.run(&format!("send {topic} --body x")).code(0);
+    }
+    let from = source.field("endpoint");
+    broker.run(&format!("mirror create dr --from {from} --topics orders,cancelled,moved")).code(0);
     shows(|| broker.run("topic list"), "orders");
     web.refusal("orders", "is a copy");
     web.reports("copy", "orders", "");
+    for (topic, command) in [("cancelled", "cancel"), ("moved", "move --delay 1h")] {
+        shows(|| broker.run("topic list"), topic);
+        broker.run(&format!("timer {command} {topic} --key k")).code(1);
+        web.reports("copy", topic, "");
+    }
 
     web.post("/topics/wide/send", &"x".repeat(1 << 20));
     web.refusal("wide", "a client may send");

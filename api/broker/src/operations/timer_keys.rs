@@ -37,6 +37,15 @@ impl Producer<'_> {
     /// # Errors
     /// [`Fault::NotFound`] if no message with that key waits, and the cluster's errors.
     pub async fn cancel_timer(&self, key: &str, deadline: Instant) -> Result<String, Fault> {
+        self.recall_by_key(key, deadline).await.inspect_err(|fault| self.note_refused(fault))
+    }
+
+    pub(super) fn note_refused(&self, fault: &Fault) {
+        self.client.broker.note_refused_read(&self.topic, "", fault);
+    }
+
+    /// As [`Producer::cancel_timer`], but the caller notes a refusal.
+    pub(super) async fn recall_by_key(&self, key: &str, deadline: Instant) -> Result<String, Fault> {
         let node = &self.client.broker.node;
         let topic = resolve::known_topic(node, &self.topic, deadline).await?;
         loop {
@@ -58,7 +67,8 @@ impl Producer<'_> {
         let broker = self.client.broker;
         let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
         loop {
-            let (timer, record) = self.timer_with_key(&topic, key, deadline).await?;
+            let found = self.timer_with_key(&topic, key, deadline).await;
+            let (timer, record) = found.inspect_err(|fault| self.note_refused(fault))?;
             let message_id = record.message_id.clone();
             let message = NewMessage {
                 send_id: Some(hash128(&[timer.number, due_ms].map(u64::to_be_bytes).concat())),

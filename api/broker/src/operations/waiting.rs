@@ -68,7 +68,7 @@ impl Producer<'_> {
         let (access, node) = (&broker.access, &broker.node);
         let recall = async {
             if let Some(key) = handle.strip_prefix(wire::properties::TIMER_KEY_HANDLE) {
-                return self.cancel_timer(key, deadline).await;
+                return self.recall_by_key(key, deadline).await;
             }
             let (mut timer, message_id) = read_recall_handle(handle).ok_or_else(|| {
                 Fault::BadRequest("the recall handle is damaged, or is from another cluster".into())
@@ -87,7 +87,7 @@ impl Producer<'_> {
         };
         let about = About { operation: "recall", topic, ..About::default() };
         let recalled = calls::open(broker, caller, &about, None).around(recall).await;
-        recalled.inspect_err(|fault| broker.note_refused_read(topic, "", fault))
+        recalled.inspect_err(|fault| self.note_refused(fault))
     }
 }
 
