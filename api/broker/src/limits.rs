@@ -207,6 +207,8 @@ pub const SPANS_BATCH_MAX: usize = 512;
 pub const SPANS_FLUSH_WAIT: Duration = Duration::from_secs(2);
 /// Messages of one call that get a span of their own.
 pub const TRACED_MESSAGES_MAX: usize = 64;
+/// Without an offset, a consumer of RocketMQ 4 reads a queue from its start if the queue has all of its messages, and at most this many.
+pub const YOUNG_QUEUE_MESSAGES: u64 = 1 << 20;
 
 const _: () = assert!(INBOUND_MESSAGE_BYTES_MAX >= 2 * (BODY_BYTES_MAX + PROPERTIES_BYTES_MAX));
 const _: () = assert!(SESSION_LOST_EXPIRY.as_secs() < SESSION_EXPIRY.as_secs());

@@ -75,8 +75,6 @@ pub const SQL_POP_WAIT_MIN: Duration = Duration::from_millis(500);
 pub const RECONNECT_WAIT: Duration = Duration::from_secs(5);
 /// Time for other nodes to answer about their clients.
 pub const NEIGHBOUR_WAIT: Duration = Duration::from_secs(1);
-/// A consumer group without an offset reads a queue from its start if the queue has all of its messages, and at most this many.
-pub const YOUNG_QUEUE_MESSAGES: u64 = 1 << 20;
 /// Time to write the offsets of a client that ends. It waits 3 s for the answer.
 pub const LAST_COMMITS_WAIT: Duration = Duration::from_secs(2);
 /// A queue is locked for this time. Clients renew the lock every 20 s, and rely on it for 30 s.

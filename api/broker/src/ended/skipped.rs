@@ -2,13 +2,14 @@
 
 use machine::catalog::{ConsumerGroup, StartFrom, Topic};
 use machine::command::OffsetTarget;
-use machine::request::RequestError;
+use machine::request::{QueueState, RequestError};
 use machine::rules::acts::{Ending, Part};
 use machine::rules::keeping::{self, Reader, SkipNote};
 use raft::limits::READ_NOTE_WAIT;
 use tokio::time::Instant;
 
 use super::{Counter, end_of_count};
+use crate::limits::YOUNG_QUEUE_MESSAGES;
 use crate::{Broker, Fault};
 
 /// Messages of a topic that wait for an operator's decision.
@@ -22,9 +23,14 @@ pub struct Skipped {
     pub messages: u64,
 }
 
+/// Whether a consumer of RocketMQ 4 without an offset begins at the first message of a queue.
+pub fn is_young(state: &QueueState) -> bool {
+    state.first == 0 && state.end <= YOUNG_QUEUE_MESSAGES
+}
+
 /// Notes whether a read skips kept messages. Call it before the read, if [`keeping::needs_skip_note`].
 ///
-/// `from_zero`: a consumer of RocketMQ 4 pulls from offset 0. While a topic has deleted nothing, such a consumer begins there in every
+/// `from_zero`: a consumer of RocketMQ 4 pulls from offset 0. If all queues are young, such a consumer begins there in every
 /// queue, whatever the start of its consumer group. So it skips nothing, and its cursors keep the older messages until it commits them.
 ///
 /// # Errors
@@ -40,13 +46,16 @@ pub async fn note_skip(
     let counter = Counter { broker, catalog: &catalog, deadline: end_of_count(deadline) };
     // This needs no leader, so a consumer that has read before does not wait for an election.
     let places = offsets.local_cursors(topic, Some(group.id), counter.deadline).await;
-    let reads_all = from_zero && places.as_ref().is_ok_and(|all| all.iter().all(|it| it.state.first == 0));
+    // In a copy the cursors cannot keep the messages, because the mirror deletes those without progress.
+    let is_copy = catalog.mirror_of(topic).is_some();
+    let reads_all =
+        from_zero && !is_copy && places.as_ref().is_ok_and(|all| all.iter().all(|it| is_young(&it.state)));
     // Whatever is unknown, the messages stay.
     let skips = !places.is_ok_and(|places| places.iter().any(|place| place.begun))
         && !offsets.subscriptions_to(&topics, counter.deadline).await.is_ok_and(|all| !all.is_empty())
         && counter.count(&before(topic, vec![(group.id, group.first_start())])).await != Ok(0);
     // A mirror can delete the cursor of a read that gets nothing. The next read is then a first one, with more messages before it.
-    if !skips && catalog.mirror_of(topic).is_some() {
+    if !skips && is_copy {
         return Ok(());
     }
     let until = if skips { deadline } else { deadline.min(Instant::now() + READ_NOTE_WAIT) };

@@ -18,7 +18,6 @@ use tokio::time::Instant;
 use super::Handler;
 use crate::commands::{Code, Refusal, Reply, name, number, offset, text};
 use crate::frame::Fields;
-use crate::limits::YOUNG_QUEUE_MESSAGES;
 
 /// The permit for the topic and the consumer group of a request.
 ///
@@ -161,10 +160,9 @@ pub async fn first_unconsumed(consumer: &Consumer<'_>, queue: &Queue<'_>) -> Res
 /// `None`: the client decides.
 pub fn start(place: &QueuePlace) -> Option<u64> {
     let state = &place.state;
-    let is_young = state.first == 0 && state.end <= YOUNG_QUEUE_MESSAGES;
     match place.begun {
         true => Some(committed_offset(state)),
-        false => is_young.then_some(0),
+        false => broker::ended::is_young(state).then_some(0),
     }
 }
 
@@ -232,6 +230,6 @@ mod tests {
         assert_eq!(start(&place(true, 6, 9, 4)), Some(6), "retention has deleted the messages in between");
         assert_eq!(start(&place(false, 0, 9, 0)), Some(0));
         assert_eq!(start(&place(false, 3, 9, 3)), None, "the client decides");
-        assert_eq!(start(&place(false, 0, YOUNG_QUEUE_MESSAGES + 1, 0)), None);
+        assert_eq!(start(&place(false, 0, broker::limits::YOUNG_QUEUE_MESSAGES + 1, 0)), None);
     }
 }
