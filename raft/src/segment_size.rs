@@ -35,7 +35,7 @@ impl NodeOptions {
         let share = (disk_bytes / STEPS_OF_DISK / groups).max(SEGMENT_BYTES_MIN);
         // A power of two, so that disks of about the same size get the same segments.
         let mut segment_bytes: u64 = 1 << share.ilog2();
-        // A log would give up the rest of its open segment, and stop if it found no room for a smaller one.
+        // To change the size, a log closes its open segment. The node stops if the next segment does not fit on the disk.
         if space.is_some_and(|space| space.total > 0 && space.free < 2 * groups * segment_bytes) {
             segment_bytes = segment_bytes.max(open_segment_bytes(&data).unwrap_or(0));
         }

@@ -110,7 +110,7 @@ impl FeatureLevel {
     pub const TYPE_FENCES: FeatureLevel = FeatureLevel(12);
     /// A broker group forgets its oldest deletion first ([`crate::command::Command::Delete`]).
     pub const DELETION_TURNS: FeatureLevel = FeatureLevel(12);
-    /// Neither a first read nor the loss of a topic ends what is kept ([`crate::MetaAction::NoteSkip`],
+    /// Kept messages outlast a first read, and kept dead letters outlast their topic ([`crate::MetaAction::NoteSkip`],
     /// [`crate::MetaAction::KeepFailures`]).
     pub const LASTING_KEEPING: FeatureLevel = FeatureLevel(12);
     /// `node.json` and the manifest of a backup stop older programs before they replay a log.

@@ -106,7 +106,7 @@ pub(super) async fn delete(
 ) -> Result<DeleteSubscriptionResponse, Fault> {
     let (group, topic) = (call.group(request.group.as_ref())?, call.topic(request.topic.as_ref())?);
     let clients = remote::clients_of(call.broker, &group.name, call.deadline).await;
-    // Workers stay listed after their end, so nobody could stop them.
+    // A worker stays listed after it has ended. Counting workers would refuse the deletion when no client runs.
     if let Some(client) = clients.iter().find(|it| !it.is_worker && it.filters.contains_key(&topic.name)) {
         return Err(Fault::BadRequest(errors::text!(
             "client {} of consumer group {} subscribes to topic {}: stop it first",

@@ -50,7 +50,7 @@ pub async fn note_skip(
     let is_copy = catalog.mirror_of(topic).is_some();
     let reads_all =
         from_zero && !is_copy && places.as_ref().is_ok_and(|all| all.iter().all(|it| is_young(&it.state)));
-    // Whatever is unknown, the messages stay.
+    // If one of these queries fails, the read counts as skipping, so that the messages stay.
     let skips = !places.is_ok_and(|places| places.iter().any(|place| place.begun))
         && !offsets.subscriptions_to(&topics, counter.deadline).await.is_ok_and(|all| !all.is_empty())
         && counter.count(&before(topic, vec![(group.id, group.first_start())])).await != Ok(0);
