@@ -118,6 +118,11 @@ impl<'a> Reader<'a> {
                 self.rest = rest;
                 Some(u64::from(*byte))
             }
+            // The length of a record, and its distance from the one before it.
+            [low, high, rest @ ..] if *high < 0x80 => {
+                self.rest = rest;
+                Some(u64::from(low & 0x7f) | u64::from(*high) << 7)
+            }
             _ => self.long_varint(),
         }
     }

@@ -38,10 +38,18 @@ pub const INDEX_ENTRIES_READ_MAX: u64 = 4096;
 /// Bytes read at once when the headers of a segment are scanned.
 pub const SCAN_WINDOW_BYTES: u64 = 256 << 10;
 /// Records that are at most this far apart are read with one call: to copy the bytes between them costs about as much as another
-/// call. The reader of one queue then skips no page between the records of other queues, so the kernel reads ahead.
+/// call.
 pub const RANGE_GAP_BYTES_MAX: u64 = 16 << 10;
 /// Bytes of such a call, unless it has a single record. One record can keep that much memory alive.
 pub const RANGE_BYTES_MAX: u64 = 128 << 10;
+/// A larger gap between two records ends a stretch of the log. The log is read ahead for each stretch.
+pub const STRETCH_GAP_BYTES_MAX: u64 = 1 << 20;
+/// Fewer records in a stretch are no sign of a reader that catches up.
+pub const STRETCH_RECORDS_MIN: usize = 8;
+/// Bytes that are read ahead after a stretch.
+pub const AHEAD_BYTES_MAX: u64 = 4 << 20;
+/// Bytes of one advice to read ahead. With its default settings, Linux may ignore the rest of a longer one.
+pub const ADVICE_BYTES_MAX: u64 = 128 << 10;
 /// Records that are taken from the tail cache under one lock. Appends wait meanwhile.
 pub const CACHED_AT_ONCE_MAX: usize = 1024;
 /// Changes of the tables that may wait for their write to RocksDB. Apply pauses for that write, so it must be short.

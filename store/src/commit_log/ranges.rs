@@ -1,11 +1,17 @@
 //! Reads many records at once. Neighbours in the log share one call to the disk, whichever queues they belong to.
+//!
+//! The kernel reads ahead only for a reader that skips no page, but the reader of a queue skips the records of other queues. So the
+//! log asks the kernel to read ahead.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
 use super::{CommitLog, ReadError};
-use crate::limits::{CACHED_AT_ONCE_MAX, RANGE_BYTES_MAX, RANGE_GAP_BYTES_MAX};
+use crate::limits::{
+    AHEAD_BYTES_MAX, CACHED_AT_ONCE_MAX, RANGE_BYTES_MAX, RANGE_GAP_BYTES_MAX, STRETCH_GAP_BYTES_MAX,
+    STRETCH_RECORDS_MIN,
+};
 use crate::position::LogPosition;
 use crate::record::MessageRecord;
 
@@ -34,6 +40,9 @@ impl CommitLog {
         let mut lacking: Vec<_> = lacking.collect();
         // The places of each queue ascend already, and this sort only merges them.
         lacking.sort_by_key(|((position, _), _)| *position);
+        for range in ranges_ahead(&lacking, |(place, _)| *place) {
+            self.inner.reader.read_ahead(range);
+        }
         let mut intact = 0;
         let mut rest = lacking.as_mut_slice();
         while !rest.is_empty() {
@@ -107,10 +116,54 @@ fn neighbours(mut places: impl Iterator<Item = Place>) -> (usize, Range<u64>) {
     (count, range)
 }
 
+/// The ranges to load for these ascending places: each stretch of them, and about as much after it for the next read. It leaves out
+/// a stretch whose records are far apart, because most of its bytes would be loaded in vain.
+fn ranges_ahead<T>(all: &[T], place: fn(&T) -> Place) -> impl Iterator<Item = Range<u64>> {
+    let start = move |it: &T| place(it).0.0;
+    let end = move |it: &T| start(it) + u64::from(place(it).1);
+    let stretches = all.chunk_by(move |one, next| start(next) <= end(one) + STRETCH_GAP_BYTES_MAX);
+    stretches.filter(|stretch| stretch.len() >= STRETCH_RECORDS_MIN).filter_map(move |stretch| {
+        let range = start(stretch.first()?)..end(stretch.last()?);
+        let bytes = range.end - range.start;
+        let wanted: u64 = stretch.iter().map(|it| u64::from(place(it).1)).sum();
+        let is_dense = bytes <= wanted + stretch.len() as u64 * RANGE_GAP_BYTES_MAX;
+        is_dense.then(|| range.start..range.end + bytes.clamp(RANGE_BYTES_MAX, AHEAD_BYTES_MAX))
+    })
+}
+
 /// `None` for bytes that the log does not have.
 fn present(read: Result<Bytes, ReadError>) -> Result<Option<Bytes>, ReadError> {
     match read {
         Err(ReadError::Missing { .. } | ReadError::Purged { .. }) => Ok(None),
         read => read.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KIB: u64 = 1 << 10;
+
+    /// Records of 1 KiB, at these positions in KiB.
+    fn ahead(positions: impl IntoIterator<Item = u64>) -> Vec<(u64, u64)> {
+        let places: Vec<Place> =
+            positions.into_iter().map(|at| (LogPosition(at * KIB), KIB as u32)).collect();
+        ranges_ahead(&places, |it| *it).map(|range| (range.start / KIB, range.end / KIB)).collect()
+    }
+
+    #[test]
+    fn each_stretch_is_loaded_with_as_much_after_it() {
+        let runs = |first: u64| (0..4).flat_map(move |run| first + 256 * run..first + 256 * run + 32);
+        assert_eq!(ahead(runs(0)), [(0, 1_600)]);
+        assert_eq!(ahead(runs(0).chain(runs(10_000))), [(0, 1_600), (10_000, 11_600)]);
+        assert_eq!(ahead(0..8), [(0, 8 + RANGE_BYTES_MAX / KIB)]);
+        assert_eq!(ahead(0..10_000), [(0, 10_000 + AHEAD_BYTES_MAX / KIB)]);
+    }
+
+    #[test]
+    fn few_or_scattered_records_load_nothing() {
+        assert_eq!(ahead(0..7), []);
+        assert_eq!(ahead((0..100).map(|number| 20 * number)), []);
     }
 }

@@ -79,6 +79,16 @@ impl Reader {
         })
     }
 
+    /// Starts to load a range into the page cache, up to the end of its first segment. The read that follows reports any failure.
+    pub(crate) fn read_ahead(&self, range: Range<u64>) {
+        let start = LogPosition(range.start);
+        let Ok(found) = self.find_position(start, 1) else { return };
+        if let Ok(file) = self.file(&found) {
+            let header = &found.entry.header;
+            file.read_ahead(header.offset(start)..header.offset(found.end.min(LogPosition(range.end))));
+        }
+    }
+
     /// As [`Reader::bytes`], but reads and checks the whole frame around them.
     pub(crate) fn checked_bytes(&self, position: LogPosition, len: u32) -> Result<Bytes, ReadError> {
         self.attempt(|| {

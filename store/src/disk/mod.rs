@@ -96,4 +96,8 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Advises the system to drop a range from its page cache, because it will not be read soon. Data that is not
     /// durable yet stays, and the call cannot fail.
     fn forget(&self, _offset: u64, _len: u64) {}
+
+    /// Advises the system to load a range into its page cache, because it will be read soon. The call does not wait for the
+    /// bytes, and cannot fail.
+    fn read_ahead(&self, _range: std::ops::Range<u64>) {}
 }

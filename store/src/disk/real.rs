@@ -3,6 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use rustix::fs::{Advice, FallocateFlags, FlockOperation};
 use rustix::io::Errno;
 
 use super::{Disk, DiskFile, DiskSpace};
-use crate::limits::WRITE_SLICES_MAX;
+use crate::limits::{ADVICE_BYTES_MAX, WRITE_SLICES_MAX};
 
 /// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -148,6 +149,13 @@ impl DiskFile for RealFile {
         if let Some(len) = NonZeroU64::new(len) {
             // Only advice: a file system that ignores it keeps the pages in memory.
             let _ = rustix::fs::fadvise(&self.0, offset, Some(len), Advice::DontNeed);
+        }
+    }
+
+    fn read_ahead(&self, range: Range<u64>) {
+        for offset in range.clone().step_by(ADVICE_BYTES_MAX as usize) {
+            let len = NonZeroU64::new(ADVICE_BYTES_MAX.min(range.end - offset));
+            let _ = rustix::fs::fadvise(&self.0, offset, len, Advice::WillNeed);
         }
     }
 }
