@@ -200,6 +200,10 @@ pub const GIVEN_UP_MAX: usize = 1 << 16;
 pub const PULL_MESSAGES_MAX: usize = 1024;
 /// Messages of one read of several queues. Each queue gives at most [`PULL_SCAN_MAX`].
 pub const READ_MESSAGES_MAX: usize = 16_384;
+/// A read divides its limits into at most this many shares. A smaller share would not be worth the search for its queue.
+pub const READ_SHARES_MAX: usize = 64;
+/// Messages of a queue that a read returns even if other queues are behind in the log.
+pub const READ_UNCUT_MESSAGES: usize = 64;
 /// Offsets whose blocks a walk through a queue reads ahead at first. The number doubles, up to [`PULL_SCAN_MAX`].
 pub const WALK_AHEAD_OFFSETS: usize = 64;
 /// Messages that one pull scans.

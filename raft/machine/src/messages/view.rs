@@ -10,7 +10,8 @@ use store::tables::TableStore;
 use store::tables::queues::consume_queue::{Block, Entry};
 
 use crate::limits::{
-    PULL_BYTES_MAX, PULL_MESSAGES_MAX, PULL_SCAN_MAX, READ_MESSAGES_MAX, WALK_AHEAD_OFFSETS,
+    PULL_BYTES_MAX, PULL_MESSAGES_MAX, PULL_SCAN_MAX, READ_MESSAGES_MAX, READ_SHARES_MAX,
+    READ_UNCUT_MESSAGES, WALK_AHEAD_OFFSETS,
 };
 use crate::names::{ConsumerGroupId, QueueKey};
 use crate::query::{MessagePlace, PulledPlaces, QueuePlace, Read};
@@ -85,7 +86,8 @@ impl<T: TableStore> QueueView<T> {
     }
 
     /// Scans the queues of a read, from its [`Machine::views`]. Each queue with messages gets an equal share of the limits that
-    /// are left, and a queue whose first record no longer fits is left out.
+    /// are left, and a queue whose first record no longer fits is left out. So are the last of very many queues. A queue that is
+    /// ahead in the log gets less than its share.
     ///
     /// # Errors
     /// The tables cannot be read.
@@ -96,12 +98,14 @@ impl<T: TableStore> QueueView<T> {
         let max = read.max.clamp(1, READ_MESSAGES_MAX);
         let mut messages = max;
         let mut bytes = read.max_bytes.clamp(1, PULL_BYTES_MAX);
+        let least = (messages / READ_SHARES_MAX, bytes / READ_SHARES_MAX);
         let mut all = Vec::with_capacity(views.len());
         for (view, (number, from)) in queues() {
             if messages == 0 || bytes == 0 {
                 break;
             }
             let share = (messages.div_ceil(sharing.max(1)), bytes / sharing.max(1));
+            let share = (share.0.max(least.0).min(messages), share.1.max(least.1).min(bytes));
             sharing -= usize::from(has_more(view, from));
             let Ok(found) = view.pull_within(from, share, &read.filter)? else { return Ok(Err(Trimmed)) };
             let found_bytes = found.bytes();
@@ -109,8 +113,11 @@ impl<T: TableStore> QueueView<T> {
                 messages -= found.places.len();
                 bytes = bytes.saturating_sub(found_bytes);
                 all.push((number, found));
+            } else if sharing >= READ_SHARES_MAX {
+                break;
             }
         }
+        keep_in_step(&mut all);
         Ok(Ok(all))
     }
 
@@ -233,5 +240,22 @@ impl<T: TableStore> QueueView<T> {
         }
         let found = Block::at_or_before(&self.tables, self.queue.numbers(), offset)?;
         Ok(found.filter(|block| block.covers(offset)).map(Arc::new))
+    }
+}
+
+/// Shortens the results of queues that are ahead in the log. With equal shares, queues would drift apart, and each read would need
+/// another range of the log for each queue. A queue keeps at least half of its messages, so none starves.
+fn keep_in_step(all: &mut Places) {
+    let unfinished = all.iter().filter(|(_, found)| found.next < found.end);
+    let Some(horizon) = unfinished.filter_map(|(_, found)| Some(found.places.last()?.position)).min() else {
+        return;
+    };
+    for (_, found) in all {
+        let within = found.places.iter().rposition(|place| place.position <= horizon).map_or(0, |at| at + 1);
+        let kept = within.max(found.places.len().div_ceil(2)).max(READ_UNCUT_MESSAGES);
+        if let Some(place) = found.places.get(kept) {
+            found.next = place.offset;
+            found.places.truncate(kept);
+        }
     }
 }

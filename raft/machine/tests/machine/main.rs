@@ -21,6 +21,7 @@ mod rig;
 mod rules;
 mod script_commands;
 mod scripts;
+mod shares;
 mod spread;
 mod spread_order;
 mod steps;
