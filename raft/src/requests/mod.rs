@@ -5,6 +5,7 @@
 pub(crate) mod access;
 pub(crate) mod ask;
 mod batch;
+mod by_queue;
 pub(crate) mod catalog;
 pub(crate) mod claims;
 pub(crate) mod confirmed_catalog;

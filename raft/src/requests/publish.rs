@@ -30,6 +30,7 @@ use crate::limits::ACKNOWLEDGING_BYTES_MAX;
 use crate::requests::Messages;
 use crate::requests::ask::Source;
 use crate::requests::batch::belong_together;
+use crate::requests::by_queue;
 use crate::routing::Reply;
 use crate::routing::route::{SubmitLimits, invalid};
 use crate::routing::submit::unexpected;
@@ -153,18 +154,24 @@ impl<'a> Messages<'a> {
         if let Some(refusal) = self.requests.space.refusal(self.router.id) {
             return vec![Err(refusal); messages.len()];
         }
-        let commands = self.commands(messages.iter().map(Borrow::borrow));
+        let in_order = || self.commands(messages.iter().map(Borrow::borrow));
         if belong_together(messages) && self.router.knows(FeatureLevel::WHOLE_BATCHES) {
-            return Box::pin(self.publish_whole(commands, limits)).await;
+            return Box::pin(self.publish_whole(in_order(), limits)).await;
         }
+        let order = by_queue::order(messages);
+        let commands = match &order {
+            Some(order) => self.commands(order.iter().map(|at| messages[*at].borrow())),
+            None => in_order(),
+        };
         let outcomes = self.router.submit_by_group_within(commands, limits).await;
-        outcomes
-            .into_iter()
-            .map(|outcome| match outcome? {
-                Outcome::Published(published) => Ok(published),
-                other => Err(unexpected(other)),
-            })
-            .collect()
+        let answers = outcomes.into_iter().map(|outcome| match outcome? {
+            Outcome::Published(published) => Ok(published),
+            other => Err(unexpected(other)),
+        });
+        match order {
+            Some(order) => by_queue::restore(order, answers.collect()),
+            None => answers.collect(),
+        }
     }
 
     async fn publish_ordered(

@@ -168,3 +168,19 @@ fn a_follower_that_has_missed_a_purge_serves_no_purged_message() {
         assert_eq!((count(&purged), purged[0].1.found.first), (0, offset + 1));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_records_of_a_large_send_lie_in_the_log_by_queue() {
+    let cluster = Cluster::start(1, 1).await;
+    let topic = cluster.topic("orders", TopicType::Normal, 4).await;
+    let sent = (0..1_000).map(|number| message(&topic, number % 4, &format!("message {number}"), None));
+    let results = cluster.any().messages().publish_to(sent.collect(), test_deadline()).await;
+    assert!(
+        results.into_iter().map(|it| it.unwrap().offset().unwrap().0).eq((0..1_000).map(|number| number / 4))
+    );
+    let mut results =
+        read(cluster.any(), &topic, wanted(&topic, &[0; 4], 1_000, 1 << 20), test_deadline()).await;
+    results.sort_by_key(|(queue, _)| *queue);
+    assert_eq!(count(&results), 1_000);
+    assert!(results.iter().flat_map(|(_, pulled)| &pulled.found.places).is_sorted_by_key(|it| it.position));
+}
