@@ -159,26 +159,38 @@ impl Run {
             .collect()
     }
 
+    /// The acknowledgements of a batch go with the next receive, as those of Kafka's share consumer do.
     async fn keep_receiving(self: Arc<Run>, task: usize, consumer: Consumer, batch: usize) {
+        let mut jobs = Vec::new();
+        let mut began_ns = 0;
         while !self.meter.is_over() {
-            let began_ns = self.meter.now_ns();
-            match consumer.receive(batch, POLL_WAIT).await {
-                Ok(jobs) => self.acknowledge(task, &consumer, &jobs, began_ns).await,
-                Err(error) => self.failed(1, &error).await,
-            }
+            let next_ns = self.meter.now_ns();
+            let acknowledged = self.acknowledge(task, &consumer, &jobs, began_ns);
+            ((), jobs) = tokio::join!(biased; acknowledged, self.receive(task, &consumer, batch));
+            began_ns = next_ns;
         }
+        self.acknowledge(task, &consumer, &jobs, began_ns).await;
+    }
+
+    async fn receive(&self, task: usize, consumer: &Consumer, batch: usize) -> Vec<Job> {
+        let jobs = match consumer.receive(batch, POLL_WAIT).await {
+            Ok(jobs) => jobs,
+            Err(error) => {
+                self.failed(1, &error).await;
+                return Vec::new();
+            }
+        };
+        self.meter.received(jobs.len() as u64, jobs.iter().map(|job| job.body().len() as u64).sum());
+        for stamp in jobs.iter().filter_map(|job| self.stamp(job)) {
+            self.meter.success(task, 1, stamp.at_ns);
+        }
+        jobs
     }
 
     /// Without time stamps, the meter is called once for all jobs.
     async fn acknowledge(&self, task: usize, consumer: &Consumer, jobs: &[Job], began_ns: u64) {
-        self.meter.received(jobs.len() as u64, jobs.iter().map(|job| job.body().len() as u64).sum());
-        let mut own = 0;
-        for stamp in jobs.iter().filter_map(|job| self.stamp(job)) {
-            self.meter.success(task, 1, stamp.at_ns);
-            own += 1;
-        }
         let errors: Vec<_> = consumer.ack_all(jobs).await.into_iter().filter_map(Result::err).collect();
-        self.window.release(own);
+        self.window.release(jobs.iter().filter_map(|job| self.stamp(job)).count() as u64);
         if self.stamped.is_none() && errors.len() < jobs.len() {
             self.meter.success(task, (jobs.len() - errors.len()) as u64, began_ns);
         }
