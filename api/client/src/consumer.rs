@@ -158,7 +158,7 @@ impl Consumer {
         attempt: AttemptId,
     ) -> Result<Vec<Received>, ClientError> {
         let response = self.broker.packed().receive_packed(self.request_with_headers(poll, attempt)).await;
-        Ok(self.broker.pieces(&self.topic.name, response).await?.messages)
+        Ok(self.broker.pieces(&self.topic.name, response, |_| 0).await?.messages)
     }
 
     /// A poll that repeats an `attempt` gets the messages that the attempt has leased.

@@ -16,7 +16,7 @@ use wire::properties::ACKNOWLEDGE;
 
 use crate::access::Broker;
 use crate::consumer::Change;
-use crate::joining::{Ack, Acks};
+use crate::joining::{Ack, AckedLease, Acks};
 use crate::leasing::Source;
 use crate::limits::{EXTENSIONS_PER_LEASE, TIME_MAX};
 use crate::{Error, ErrorKind, Message, Received, Sent, locked};
@@ -268,11 +268,14 @@ impl Job {
     }
 
     fn ack_with(&self, receipt: &Receipt) -> Ack {
-        let lease =
-            receipt.extended.is_none().then(|| self.packed_lease()).flatten().unwrap_or_else(|| Lease {
+        let lease = match receipt.extended.is_none().then(|| self.packed_lease()).flatten() {
+            Some(lease) => AckedLease::Packed(lease),
+            None => AckedLease::Named(Box::new(Lease {
                 receipt: unhex(self.handle_of(receipt).as_bytes()).unwrap_or_default().into(),
                 message_id: self.id().to_owned().into(),
-            });
+                following: 0,
+            })),
+        };
         Ack { lease, place: (self.queue(), self.offset()) }
     }
 

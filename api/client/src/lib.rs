@@ -10,6 +10,7 @@ mod leasing;
 mod message;
 mod packed;
 mod reader;
+mod reads;
 mod received;
 mod transaction;
 mod worker;

@@ -161,10 +161,10 @@ pub const LOOP_PAUSE: Duration = Duration::from_millis(100);
 
 // Readers.
 
-/// A reader divides its queues between this many reads, so that the node finds one answer while it writes another.
-pub const READS_MAX: usize = 2;
+/// Reads of one reader whose messages the caller has not begun to take.
+pub const READS_MAX: usize = 3;
 /// Bytes of one such read. A reader holds the answers to these reads, and the one that it returns messages of.
-pub const READ_BYTES_MAX: u32 = 2 << 20;
+pub const READ_BYTES_MAX: u32 = 4 << 20;
 /// Messages of such a read.
 pub const PACKED_MESSAGES_MAX: u32 = 16_384;
 /// Pulls of one reader at the same time, at an older node. With more queues it reads them in turn.

@@ -53,18 +53,20 @@ impl Broker {
         PackedClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
-    /// Reads the answer to a call about `topic`.
+    /// Reads the answer to a call about `topic`. `on_queues` gets the results of a read's queues before the messages arrive, and
+    /// returns the number of messages to expect.
     pub(crate) async fn pieces(
         &self,
         topic: &str,
         response: Result<Response<Streaming<Piece>>, Status>,
+        on_queues: impl FnOnce(&[QueueResult]) -> usize,
     ) -> Result<Pieces, ClientError> {
         let failed = |status| ClientError::of_call(&self.endpoint, status);
         let mut pieces = response.map_err(failed)?.into_inner();
         let first = pieces.message().await.map_err(failed)?.unwrap_or_default();
         ClientError::of_answer(first.status)?;
         let topic = Arc::<str>::from(topic);
-        let mut messages = Vec::new();
+        let mut messages = Vec::with_capacity(on_queues(&first.queues));
         let mut next = Some(first.messages);
         while let Some(bytes) = next {
             Received::unpack(bytes, &topic, &mut messages).map_err(|error| malformed(error.to_string()))?;
@@ -78,7 +80,8 @@ impl Broker {
         &self,
         request: Request<AcknowledgeRequest>,
     ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
-        let mut results = vec![Ok(()); request.get_ref().leases.len()];
+        let count = request.get_ref().leases.iter().map(|lease| lease.following as usize + 1).sum();
+        let mut results = vec![Ok(()); count];
         let answer = self.answer(self.packed().acknowledge_packed(request).await)?;
         ClientError::of_answer(answer.status)?;
         for failure in answer.failures {

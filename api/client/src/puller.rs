@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::packed::{QueueOffset, ReadRequest};
+use proto::packed::{QueueOffset, QueueResult, ReadRequest};
 use proto::v2;
 use proto::v2::pull_message_response::Content;
 use tonic::Request;
@@ -100,11 +100,13 @@ impl Puller {
     }
 
     /// One read of several queues, with the service `Packed`. It waits up to `wait` for the first message.
+    /// `on_offsets` gets the offsets of the next read before the messages arrive. The queues of `from` must ascend.
     pub(crate) async fn read(
         &self,
         broker: &Broker,
         from: &[QueueOffset],
         wait: Duration,
+        on_offsets: impl FnOnce(Vec<QueueOffset>),
     ) -> Result<Pieces, ClientError> {
         let message = ReadRequest {
             topic: Some(resource(&self.topic)),
@@ -116,7 +118,19 @@ impl Puller {
             wait_ms: wait.as_millis().try_into().unwrap_or(u32::MAX),
         };
         let response = broker.packed().read_packed(self.request(broker, message, wait)).await;
-        broker.pieces(&self.topic, response).await
+        let on_queues = |results: &[QueueResult]| {
+            let mut next = from.to_vec();
+            let mut scanned = 0u64;
+            for result in results {
+                if let Ok(at) = from.binary_search_by_key(&result.queue, |it| it.queue) {
+                    next[at].offset = result.next_offset;
+                    scanned = scanned.saturating_add(result.next_offset.saturating_sub(from[at].offset));
+                }
+            }
+            on_offsets(next);
+            scanned.min(PACKED_MESSAGES_MAX.into()) as usize
+        };
+        broker.pieces(&self.topic, response, on_queues).await
     }
 
     /// One pull of up to `max` messages. It waits up to `wait` for the first one.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::future::try_join_all;
 use proto::packed::{QueueOffset, QueueResult};
@@ -11,13 +11,12 @@ use proto::{admin, v2};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::access::{Broker, ClientError};
+use crate::access::ClientError;
 use crate::joining::Topic;
-use crate::limits::{
-    ATTEMPT_TIMEOUT, POLL_WAIT_MAX, PULLS_MAX, QUEUES_COUNTED_EVERY, READ_MESSAGES_MAX, READS_MAX, ROUND_WAIT,
-};
+use crate::limits::{ATTEMPT_TIMEOUT, PULLS_MAX, QUEUES_COUNTED_EVERY, ROUND_WAIT};
 use crate::packed::Pieces;
 use crate::puller::{Begin, Puller};
+use crate::reads::{Answer, Chain, Read, Source, number, signed, without_effect};
 use crate::session::{sql_filter, tag_filter};
 use crate::{Error, ErrorKind, Received};
 
@@ -117,14 +116,13 @@ impl ReaderBuilder {
             positions.extend(some.iter().copied().zip(try_join_all(asked).await?));
         }
         let mut reader = Reader {
-            topic: self.topic,
-            puller,
+            source: Arc::new(Source { topic: self.topic, puller, ends: self.stops_at_end.then_some(ends) }),
             unasked: positions.keys().copied().collect(),
             fetched: positions.clone(),
             is_packed: true,
             positions,
             newest: None,
-            ends: self.stops_at_end.then_some(ends),
+            chain: Chain::default(),
             pulls: JoinSet::new(),
             counting: JoinSet::new(),
             messages: Vec::new().into_iter(),
@@ -152,31 +150,23 @@ impl ReaderBuilder {
 ///
 /// It skips messages that retention or compaction has deleted: their offsets are missing.
 pub struct Reader {
-    topic: Arc<Topic>,
-    puller: Puller,
+    source: Arc<Source>,
     positions: BTreeMap<u32, u64>,
     /// The queue of the last returned message, and its position. `positions` gets it when the messages of that queue end.
     newest: Option<(u32, u64)>,
-    /// Where to stop.
-    ends: Option<BTreeMap<u32, u64>>,
     /// The offset of the next read in each queue. It is ahead of `positions` by the rest of the last answer.
     fetched: BTreeMap<u32, u64>,
-    /// The queues that have no read under way.
-    unasked: VecDeque<u32>,
-    /// Whether a read covers many queues. An older node needs a pull for each queue.
+    /// Whether a read covers all queues. An older node needs a pull for each queue.
     is_packed: bool,
-    pulls: JoinSet<(Vec<QueueOffset>, Result<Answer, Error>)>,
+    chain: Chain,
+    pulls: JoinSet<Read>,
+    /// The queues that have no pull under way.
+    unasked: VecDeque<u32>,
     /// Finds new queues.
     counting: JoinSet<Result<BTreeMap<u32, u64>, Error>>,
     /// The rest of the last answer: first its messages, then the result for each of its queues.
     messages: std::vec::IntoIter<Received>,
     results: VecDeque<QueueResult>,
-}
-
-struct Answer {
-    pieces: Pieces,
-    /// Whether the node has the service `Packed`.
-    is_packed: bool,
 }
 
 impl fmt::Debug for Reader {
@@ -205,18 +195,24 @@ impl Reader {
                     ClientError::of_answer(refusal).map_err(|error| Error::of(error, false))?;
                 }
             }
+            if self.unread().is_empty() {
+                return Ok(None);
+            }
             self.ask();
-            let pulled = tokio::select! {
-                pulled = self.pulls.join_next() => pulled,
+            let answer = tokio::select! {
+                answer = self.chain.answer(), if self.is_packed => answer,
+                Some(pulled) = self.pulls.join_next() => {
+                    let (from, answer) = pulled.map_err(|_| Error::stopped())?;
+                    self.unasked.extend(from.iter().map(|it| it.queue));
+                    answer
+                }
                 Some(counted) = self.counting.join_next() => {
                     self.count_later();
                     self.add_queues(counted.map_err(|_| Error::stopped())??.into_keys());
                     continue;
                 }
+                else => return Err(Error::stopped()),
             };
-            let Some(pulled) = pulled else { return Ok(None) };
-            let (from, answer) = pulled.map_err(|_| Error::stopped())?;
-            self.unasked.extend(from.iter().map(|it| it.queue));
             self.accept(answer?);
             // The next read runs while the caller works on this one.
             self.ask();
@@ -230,17 +226,19 @@ impl Reader {
         positions
     }
 
-    fn end_of(&self, queue: u32) -> u64 {
-        self.ends.as_ref().map_or(u64::MAX, |ends| ends.get(&queue).copied().unwrap_or_default())
+    /// The offsets of the next read. It leaves out queues at their ends.
+    fn unread(&self) -> Vec<QueueOffset> {
+        let all = self.fetched.iter().map(|(&queue, &offset)| QueueOffset { queue, offset });
+        all.filter(|place| self.source.wants(place)).collect()
     }
 
     fn accept(&mut self, answer: Answer) {
         let Pieces { mut messages, mut queues } = answer.pieces;
-        if queues.iter().any(|result| result.next_offset > self.end_of(result.queue)) {
-            messages.retain(|message| message.offset() < self.end_of(message.queue()));
+        if queues.iter().any(|result| result.next_offset > self.source.end_of(result.queue)) {
+            messages.retain(|message| message.offset() < self.source.end_of(message.queue()));
         }
         for result in &mut queues {
-            result.next_offset = result.next_offset.min(self.end_of(result.queue));
+            result.next_offset = result.next_offset.min(self.source.end_of(result.queue));
             self.fetched.insert(result.queue, result.next_offset);
         }
         self.messages = messages.into_iter();
@@ -261,68 +259,37 @@ impl Reader {
         }
     }
 
-    /// Lets [`Reader::ask`] divide the queues anew. A read has no effect, so nothing is lost.
+    /// Lets [`Reader::ask`] start anew. A read has no effect, so nothing is lost.
     fn cancel_reads(&mut self) {
+        self.chain = Chain::default();
         self.pulls = JoinSet::new();
         self.unasked = self.fetched.keys().copied().collect();
     }
 
     fn ask(&mut self) {
-        let takes_turns = !self.is_packed && self.positions.len() > PULLS_MAX;
-        let wait = if self.ends.is_some() || takes_turns { ROUND_WAIT } else { POLL_WAIT_MAX };
-        while self.pulls.len() < PULLS_MAX && !self.unasked.is_empty() {
-            let count = if self.is_packed { self.fetched.len().div_ceil(READS_MAX) } else { 1 };
-            let count = count.min(self.unasked.len());
-            let place = |queue| QueueOffset { queue, offset: self.fetched[&queue] };
-            let mut from: Vec<_> = self.unasked.drain(..count).map(place).collect();
-            from.retain(|it| it.offset < self.end_of(it.queue));
-            if !from.is_empty() {
-                let topic = self.topic.clone();
-                let puller = self.puller.clone();
-                self.pulls.spawn(async move {
-                    let answer = read(&topic, &puller, &from, wait).await;
-                    (from, answer)
-                });
+        if self.is_packed {
+            let from = self.unread();
+            return self.chain.extend(&self.source, &from);
+        }
+        let wait = if self.positions.len() > PULLS_MAX { ROUND_WAIT } else { self.source.wait() };
+        while self.pulls.len() < PULLS_MAX
+            && let Some(queue) = self.unasked.pop_front()
+        {
+            let from = QueueOffset { queue, offset: self.fetched[&queue] };
+            if self.source.wants(&from) {
+                let source = self.source.clone();
+                self.pulls.spawn(async move { source.read(vec![from], wait, drop).await });
             }
         }
     }
 
     fn count_later(&mut self) {
-        let topic = self.topic.clone();
+        let topic = self.source.topic.clone();
         self.counting.spawn(async move {
             sleep(QUEUES_COUNTED_EVERY).await;
             ends(&topic).await
         });
     }
-}
-
-async fn read(topic: &Topic, puller: &Puller, from: &[QueueOffset], wait: Duration) -> Result<Answer, Error> {
-    let answer = topic.router.repeat(wait + topic.timeout, |broker| async move {
-        let packed =
-            topic.router.cluster.older.unless_older(&broker.endpoint, puller.read(&broker, from, wait)).await;
-        let is_packed = packed.is_some();
-        let pieces = match (packed, from) {
-            (Some(pieces), _) => pieces?,
-            (None, [only]) => pull(&broker, puller, only, wait).await?,
-            // The reader asks again, for each queue.
-            (None, _) => Pieces::default(),
-        };
-        Ok(Answer { pieces, is_packed })
-    });
-    answer.await.map_err(without_effect)
-}
-
-async fn pull(
-    broker: &Broker,
-    puller: &Puller,
-    from: &QueueOffset,
-    wait: Duration,
-) -> Result<Pieces, ClientError> {
-    let answer =
-        puller.pull(broker, number(from.queue), signed(from.offset), READ_MESSAGES_MAX, wait).await?;
-    let next_offset = answer.next_offset.try_into().unwrap_or(from.offset);
-    let messages = answer.messages.into_iter().map(Received::of).collect();
-    Ok(Pieces { messages, queues: vec![QueueResult { queue: from.queue, next_offset, refusal: None }] })
 }
 
 async fn offset(topic: &Topic, puller: &Puller, queue: u32, begin: Begin) -> Result<u64, Error> {
@@ -348,18 +315,4 @@ async fn ends(topic: &Topic) -> Result<BTreeMap<u32, u64>, Error> {
         ));
     }
     Ok(described.queues.iter().map(|queue| (queue.queue, queue.next_offset)).collect())
-}
-
-/// A read changes nothing, so its outcome is never in doubt.
-fn without_effect(error: Error) -> Error {
-    error.unknown_if(false)
-}
-
-/// The broker refuses the largest number as one that it does not have.
-fn number(queue: u32) -> i32 {
-    queue.try_into().unwrap_or(i32::MAX)
-}
-
-fn signed(number: impl TryInto<i64>) -> i64 {
-    number.try_into().unwrap_or(i64::MAX)
 }

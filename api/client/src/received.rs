@@ -52,6 +52,29 @@ struct Packed {
     decoded: OnceLock<Box<v2::Message>>,
 }
 
+/// The lease that came with a packed message.
+pub(crate) struct PackedLease {
+    piece: Arc<Piece>,
+    fields: Range<usize>,
+}
+
+impl PackedLease {
+    fn field(&self, kind: Kind) -> Option<&[u8]> {
+        Fields(&self.piece.bytes[self.fields.clone()]).bytes(kind)
+    }
+
+    /// The lease for a request.
+    pub fn named(&self) -> Lease {
+        let slice = |kind| self.piece.bytes.slice_ref(self.field(kind).unwrap_or_default());
+        Lease { receipt: slice(Kind::Receipt), message_id: slice(Kind::Id), following: 0 }
+    }
+
+    /// Whether it follows the lease of the message before it in its queue. Another answer can have that message with another lease.
+    pub fn follows(&self, before: &PackedLease) -> bool {
+        Arc::ptr_eq(&self.piece, &before.piece) && self.field(Kind::Follows).is_some()
+    }
+}
+
 impl fmt::Debug for Received {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Received").field(self.raw()).finish()
@@ -93,10 +116,9 @@ impl Received {
     }
 
     /// The same without a copy, if the message is packed.
-    pub(crate) fn packed_lease(&self) -> Option<Lease> {
+    pub(crate) fn packed_lease(&self) -> Option<PackedLease> {
         let Form::Packed(packed) = &self.form else { return None };
-        let slice = |kind| Some(packed.piece.bytes.slice_ref(packed.fields().bytes(kind)?));
-        Some(Lease { receipt: slice(Kind::Receipt)?, message_id: slice(Kind::Id)? })
+        Some(PackedLease { piece: packed.piece.clone(), fields: packed.fields.clone() })
     }
 
     /// The id that its producer gave it.

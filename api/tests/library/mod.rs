@@ -1,6 +1,7 @@
 //! The client library with real processes.
 
 mod failover;
+mod reads;
 mod sends;
 mod upgrade;
 mod workers;

@@ -57,6 +57,8 @@ pub enum Kind {
     BornAddress = 131,
     /// The same instead of [`Kind::StoreHost`].
     StoreAddress = 132,
+    /// Empty. The lease follows that of the message before it in the piece, so one receipt can acknowledge both.
+    Follows = 133,
 }
 
 /// The numbers that every message has.

@@ -124,6 +124,12 @@ impl Handle {
     }
 }
 
+/// The receipt that is `steps` later in a run: the leases that a receive has given for adjacent messages of a queue.
+pub fn later_in_run(first: &Receipt, steps: u64) -> Receipt {
+    let offset = QueueOffset(first.offset.0.wrapping_add(steps));
+    Receipt { offset, lease: first.lease.wrapping_add(steps), ..*first }
+}
+
 fn checksum(content: &[u8]) -> u32 {
     hash64(content) as u32
 }

@@ -1,5 +1,6 @@
 //! Ends or changes the lease of a message.
 
+use std::iter::repeat_n;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use wire::values::Millis;
 
 use super::offsets::Queue;
 use super::{Client, Consumer};
-use crate::handles::receipt::Handle;
+use crate::handles::receipt::{Handle, later_in_run};
 use crate::limits::{ACK_ENTRIES_MAX, INVISIBLE_MAX};
 use crate::traces::calls::{self, About, Call};
 use crate::{Fault, resolve};
@@ -34,6 +35,8 @@ pub struct PackedLease<'a> {
     pub handle: &'a [u8],
     /// Its message id, for traces.
     pub message_id: &'a [u8],
+    /// The number of further leases that it stands for: see [`later_in_run`].
+    pub following: u32,
 }
 
 /// The ways to name a leased message.
@@ -46,6 +49,11 @@ pub trait NamesLease: Sync {
 
     /// Its message id.
     fn message_id(&self) -> &str;
+
+    /// The number of leases that it stands for.
+    fn leases(&self) -> usize {
+        1
+    }
 }
 
 impl NamesLease for Leased<'_> {
@@ -66,6 +74,14 @@ impl NamesLease for PackedLease<'_> {
     fn message_id(&self) -> &str {
         str::from_utf8(self.message_id).unwrap_or_default()
     }
+
+    fn leases(&self) -> usize {
+        (self.following as usize).saturating_add(1)
+    }
+}
+
+fn count_of(messages: &[impl NamesLease]) -> usize {
+    messages.iter().map(NamesLease::leases).fold(0, usize::saturating_add)
 }
 
 /// The new time of a lease.
@@ -94,16 +110,17 @@ impl LeaseChange {
 }
 
 impl Consumer<'_> {
-    /// Acknowledges messages in one batch, and returns a result for each, in order.
+    /// Acknowledges messages in one batch, and returns a result for each lease, in order.
     ///
     /// # Errors
     /// If there are none, or too many.
     pub async fn acknowledge(&self, messages: &[impl NamesLease]) -> Result<Vec<Result<(), Fault>>, Fault> {
         let Client { broker, caller, .. } = self.client;
-        match messages.len() {
+        let count = count_of(messages);
+        match count {
             0 => return Err(Fault::BadRequest("the acknowledgement has no entry".into())),
             1..=ACK_ENTRIES_MAX => {}
-            count => {
+            _ => {
                 let why = errors::text!(
                     "the acknowledgement has {count} entries; at most {ACK_ENTRIES_MAX} are allowed"
                 );
@@ -114,9 +131,14 @@ impl Consumer<'_> {
         let catalog = self.catalog().await?;
         let call = self.trace("ack", messages);
         let read = self.handles(&catalog);
-        let mut valid: Vec<Receipt> = Vec::with_capacity(messages.len());
-        let mut results: Vec<_> =
-            messages.iter().map(|it| read(it).map(|it| valid.push(it.receipt))).collect();
+        let mut valid: Vec<Receipt> = Vec::with_capacity(count);
+        let mut results = Vec::with_capacity(count);
+        for message in messages {
+            let steps = 0..message.leases() as u64;
+            let result =
+                read(message).map(|it| valid.extend(steps.map(|step| later_in_run(&it.receipt, step))));
+            results.extend(repeat_n(result, message.leases()));
+        }
         if let count @ 1.. = valid.len() {
             let acknowledging =
                 pin!(async { broker.node.messages().acknowledge(valid, caller.deadline()).await });
@@ -236,7 +258,7 @@ impl Consumer<'_> {
 
     /// Starts the span of a call, as a child of the deliveries.
     fn trace(&self, operation: &'static str, messages: &[impl NamesLease]) -> Call {
-        let (count, id) = (messages.len(), messages[0].message_id());
+        let (count, id) = (count_of(messages), messages[0].message_id());
         let about = About { operation, topic: &self.topic, group: Some(&self.group), count, id };
         let brought = messages.iter().filter_map(|it| Some((it.handle().ok()?.trace?, it.message_id())));
         calls::open(self.client.broker, self.client.caller, &about, brought)

@@ -14,13 +14,37 @@ use crate::access::ClientError;
 use crate::leasing::Source;
 use crate::limits::{ACK_REPEATED_WITHIN, JOINED_ACKS_MAX, QUEUED_ACKS_MAX};
 use crate::packed::malformed;
+use crate::received::PackedLease;
 use crate::router::Tries;
 
 /// The acknowledgement of one job.
 pub struct Ack {
-    pub lease: Lease,
+    pub lease: AckedLease,
     /// Its queue and its offset.
     pub place: (u32, u64),
+}
+
+pub enum AckedLease {
+    /// As it came with its message. Its neighbours may need no receipts of their own.
+    Packed(PackedLease),
+    /// It was extended, or is from an older node.
+    Named(Box<Lease>),
+}
+
+impl Ack {
+    fn named(&self) -> Lease {
+        match &self.lease {
+            AckedLease::Packed(lease) => lease.named(),
+            AckedLease::Named(lease) => (**lease).clone(),
+        }
+    }
+
+    fn is_followed_by(&self, next: &Ack) -> bool {
+        let (AckedLease::Packed(lease), AckedLease::Packed(later)) = (&self.lease, &next.lease) else {
+            return false;
+        };
+        next.place == (self.place.0, self.place.1.wrapping_add(1)) && later.follows(lease)
+    }
 }
 
 struct Waiting {
@@ -117,8 +141,9 @@ async fn call(source: &Source, open: &[Waiting]) -> Result<Vec<Result<(), Client
     let link = source.topic.router.link()?;
     let consumer = source.at(link.broker());
     let acknowledged = async {
-        let packed =
-            consumer.acknowledge_packed(open.iter().map(|waiting| waiting.ack.lease.clone()).collect());
+        let runs = open.chunk_by(|one, next| one.ack.is_followed_by(&next.ack));
+        let leases = runs.map(|run| Lease { following: run.len() as u32 - 1, ..run[0].ack.named() });
+        let packed = consumer.acknowledge_packed(leases.collect());
         match source.topic.router.cluster.older.unless_older(&link.broker().endpoint, packed).await {
             Some(results) => results,
             None => consumer.acknowledge_entries(open.iter().map(entry).collect()).await,
@@ -132,7 +157,7 @@ async fn call(source: &Source, open: &[Waiting]) -> Result<Vec<Result<(), Client
 }
 
 fn entry(waiting: &Waiting) -> v2::AckMessageEntry {
-    let Lease { receipt, message_id } = &waiting.ack.lease;
-    let message_id = String::from_utf8_lossy(message_id).into_owned();
-    v2::AckMessageEntry { message_id, receipt_handle: hex(receipt), lite_topic: None }
+    let Lease { receipt, message_id, .. } = waiting.ack.named();
+    let message_id = String::from_utf8_lossy(&message_id).into_owned();
+    v2::AckMessageEntry { message_id, receipt_handle: hex(&receipt), lite_topic: None }
 }

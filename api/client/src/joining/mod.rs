@@ -9,6 +9,6 @@ mod lane;
 mod sends;
 mod topic;
 
-pub(crate) use self::acks::{Ack, Acks};
+pub(crate) use self::acks::{Ack, AckedLease, Acks};
 pub use self::topic::Sending;
 pub(crate) use self::topic::{Caller, Topic};

@@ -1,20 +1,32 @@
 //! Writes records as packed messages. They have the content of [`super::delivered`], without the digest and the time of the lease.
 
+use broker::handles::receipt::later_in_run;
 use broker::message::new::{ORIGIN_ATTEMPTS, ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
 use broker::names::client_name;
 use broker::operations::receive::Delivery;
+use machine::request::Receipt;
 use store::record::{Host, RecordView};
 use wire::packed_message::{self, FieldWriter, Head, Kind};
 use wire::properties::{SHARDING_KEY, TRANSACTION_ID, is_reserved};
 
 use super::delivered::{AskedTopic, encoding, type_of_stored};
 
-/// Appends a leased message to a piece.
-pub fn put_delivered(delivery: &Delivery<RecordView<'_>>, asked: &AskedTopic, piece: &mut Vec<u8>) {
+/// Appends a leased message to a piece. `last` is the receipt of the piece's last message.
+pub fn put_delivered(
+    delivery: &Delivery<RecordView<'_>>,
+    asked: &AskedTopic,
+    last: &mut Option<Receipt>,
+    piece: &mut Vec<u8>,
+) {
     let Delivery { record, handle, stored_ms, earlier_attempts, .. } = delivery;
     let place = (handle.receipt.queue.number, handle.receipt.offset.0);
     let head = Head { attempt: handle.attempt.max(1), ..head(record, place, *stored_ms) };
+    let follows = last.replace(handle.receipt).is_some_and(|it| later_in_run(&it, 1) == handle.receipt);
     packed_message::put(piece, &head, record.body, |fields| {
+        // The trace of an acknowledgement needs the message's own receipt.
+        if follows && handle.trace.is_none() {
+            fields.put(Kind::Follows, &[]);
+        }
         handle.with_bytes(|bytes| fields.put(Kind::Receipt, bytes));
         put_record(fields, record);
         if record.topic != asked.full_name {

@@ -87,10 +87,12 @@ fn delivered(received: Received, asked: AskedTopic) -> Frames<Piece> {
             received.until_room().await;
         }
         let mut out = Vec::with_capacity(received.bytes_within(ANSWER_PIECE_BYTES, PACKING_BYTES));
+        let mut last = None;
         while out.len() < ANSWER_PIECE_BYTES
-            && received.next_with(|delivery, _| put_delivered(&delivery, &asked, &mut out)).is_some()
-        {
-        }
+            && received
+                .next_with(|delivery, _| put_delivered(&delivery, &asked, &mut last, &mut out))
+                .is_some()
+        {}
         let has_content = status.is_some() || !out.is_empty();
         let piece = Piece { status, messages: out.into(), queues: Vec::new() };
         has_content.then_some((Ok(piece), (received, asked, None)))
@@ -137,7 +139,21 @@ async fn read(
         (!out.is_empty()).then(|| Piece { messages: out.into(), ..Piece::default() })
     });
     let first = Piece { status: Some(ok()), messages: Bytes::new(), queues };
-    Ok(stream::iter(once(first).chain(pieces).map(Ok)).boxed())
+    Ok(promptly(once(first).chain(pieces)))
+}
+
+/// Lets the connection write after each full piece. Otherwise the first piece, which starts the client's next read, would wait
+/// until the stream's buffer is full, and so would the other tasks of this thread.
+fn promptly(pieces: impl Iterator<Item = Piece> + Send + 'static) -> Frames<Piece> {
+    let paced = stream::unfold((pieces, false), |(mut pieces, was_full)| async move {
+        if was_full {
+            tokio::task::yield_now().await;
+        }
+        let piece = pieces.next()?;
+        let is_full = piece.messages.len() >= ANSWER_PIECE_BYTES;
+        Some((Ok(piece), (pieces, is_full)))
+    });
+    paced.boxed()
 }
 
 fn result_of(read: &QueueRead, caller: &Caller) -> QueueResult {
@@ -161,7 +177,7 @@ async fn acknowledge(
     let leases: Vec<_> = request
         .leases
         .iter()
-        .map(|it| PackedLease { handle: &it.receipt, message_id: &it.message_id })
+        .map(|it| PackedLease { handle: &it.receipt, message_id: &it.message_id, following: it.following })
         .collect();
     let results = consumer.acknowledge(&leases).await?;
     let failures = (0..).zip(results).filter_map(|(index, result)| {

@@ -8,6 +8,7 @@ mod holds;
 mod isolation;
 mod lag;
 mod large_batches;
+mod lease_runs;
 mod lite;
 pub(crate) mod packed;
 mod priority;

@@ -54,11 +54,11 @@ pub(crate) async fn counted(mut pieces: Streaming<Piece>) -> (Status, usize) {
     (status.expect("a piece"), count)
 }
 
-async fn library(server: &Server) -> client::Client {
+pub(super) async fn library(server: &Server) -> client::Client {
     client::Client::connect(&server.address.to_string()).await.expect("a connection")
 }
 
-async fn jobs(consumer: &client::Consumer, count: usize) -> Vec<Job> {
+pub(super) async fn jobs(consumer: &client::Consumer, count: usize) -> Vec<Job> {
     let mut jobs = Vec::new();
     while jobs.len() < count {
         let more = consumer.receive(count, PATIENCE).await.unwrap();
@@ -182,7 +182,11 @@ async fn each_acknowledgement_has_its_own_result() {
     let kinds: Vec<_> = results.iter().map(|result| result.as_ref().err().map(client::Error::kind)).collect();
     assert_eq!(kinds, [None, None, Some(ErrorKind::LeaseLost), None]);
 
-    let lease = |receipt: &[u8]| Lease { receipt: receipt.to_vec().into(), message_id: vec![0xff].into() };
+    let lease = |receipt: &[u8]| Lease {
+        receipt: receipt.to_vec().into(),
+        message_id: vec![0xff].into(),
+        following: 0,
+    };
     let valid = unhex(receipt(&foreign[0]).as_bytes()).unwrap();
     let acknowledge = async |leases| {
         let request =
