@@ -130,7 +130,8 @@ impl<T: TableStore> QueueView<T> {
         let (first, end) = (self.first, self.end);
         let mut found = PulledPlaces { places: Vec::new(), next: from.max(first), first, end };
         let (mut scanned, mut bytes, mut is_full) = (0, 0, false);
-        let walked = self.walk(found.next, |place, entry| {
+        let fitting = |entry: &Entry| max.min(max_bytes / (entry.length as usize).max(1));
+        let walked = self.walk_for(found.next, fitting, |place, entry| {
             let wanted = filter.wants(entry.tag_hash);
             let fits = found.places.is_empty() || bytes + entry.length as usize <= max_bytes;
             is_full = scanned >= PULL_SCAN_MAX || (wanted && (found.places.len() >= max || !fits));
@@ -197,16 +198,27 @@ impl<T: TableStore> QueueView<T> {
     pub fn walk(
         &self,
         from: u64,
+        visit: impl FnMut(MessagePlace, &Entry) -> ControlFlow<()>,
+    ) -> Result<Result<(), Trimmed>, MachineFailure> {
+        self.walk_for(from, |_| 0, visit)
+    }
+
+    /// As [`QueueView::walk`]. `expected` guesses the number of visits from a message, so that one iterator finds their blocks.
+    fn walk_for(
+        &self,
+        from: u64,
+        expected: impl Fn(&Entry) -> usize,
         mut visit: impl FnMut(MessagePlace, &Entry) -> ControlFlow<()>,
     ) -> Result<Result<(), Trimmed>, MachineFailure> {
         let mut offset = from.max(self.first);
         let mut ahead = Vec::new().into_iter();
         let mut ahead_offsets = WALK_AHEAD_OFFSETS as u64;
+        let mut guess = 0;
         let old_end = self.tail.first().map_or(self.end, |block| block.first.min(self.end));
         while offset < self.end {
             // The first block may start before its offset. The blocks after it share an iterator of the tables.
             if offset > from.max(self.first) && offset < old_end && ahead.as_slice().is_empty() {
-                let offsets = offset..old_end.min(offset + ahead_offsets);
+                let offsets = offset..old_end.min(offset + ahead_offsets.max(std::mem::take(&mut guess)));
                 ahead = Block::starting_in(&self.tables, self.queue.numbers(), offsets)?.into_iter();
                 ahead_offsets = (2 * ahead_offsets).min(PULL_SCAN_MAX as u64);
             }
@@ -221,6 +233,9 @@ impl<T: TableStore> QueueView<T> {
                     &*found
                 }
             };
+            if offset == from.max(self.first) {
+                guess = block.entries.last().map_or(0, &expected).min(PULL_SCAN_MAX) as u64;
+            }
             for (offset, stored_ms, entry) in block.messages_from(offset) {
                 if offset >= self.end || visit(MessagePlace::of(offset, stored_ms, entry), entry).is_break() {
                     return Ok(Ok(()));
