@@ -46,6 +46,8 @@ pub const RANGE_BYTES_MAX: u64 = 128 << 10;
 pub const STRETCH_GAP_BYTES_MAX: u64 = 1 << 20;
 /// Fewer records in a stretch are no sign of a reader that catches up.
 pub const STRETCH_RECORDS_MIN: usize = 8;
+/// A stretch is read ahead only if it is at most this many times as long as its records. That covers a topic with 16 queues.
+pub const STRETCH_SPREAD_MAX: u64 = 20;
 /// Bytes that are read ahead after a stretch.
 pub const AHEAD_BYTES_MAX: u64 = 4 << 20;
 /// Bytes of one advice to read ahead. With its default settings, Linux may ignore the rest of a longer one.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::{CommitLog, ReadError};
 use crate::limits::{
     AHEAD_BYTES_MAX, CACHED_AT_ONCE_MAX, RANGE_BYTES_MAX, RANGE_GAP_BYTES_MAX, STRETCH_GAP_BYTES_MAX,
-    STRETCH_RECORDS_MIN,
+    STRETCH_RECORDS_MIN, STRETCH_SPREAD_MAX,
 };
 use crate::position::LogPosition;
 use crate::record::MessageRecord;
@@ -117,7 +117,7 @@ fn neighbours(mut places: impl Iterator<Item = Place>) -> (usize, Range<u64>) {
 }
 
 /// The ranges to load for these ascending places: each stretch of them, and about as much after it for the next read. It leaves out
-/// a stretch whose records are far apart, because most of its bytes would be loaded in vain.
+/// a stretch that needs only one call, and a stretch with few wanted bytes: a quiet topic must not load the log of a busy one.
 fn ranges_ahead<T>(all: &[T], place: fn(&T) -> Place) -> impl Iterator<Item = Range<u64>> {
     let start = move |it: &T| place(it).0.0;
     let end = move |it: &T| start(it) + u64::from(place(it).1);
@@ -126,8 +126,8 @@ fn ranges_ahead<T>(all: &[T], place: fn(&T) -> Place) -> impl Iterator<Item = Ra
         let range = start(stretch.first()?)..end(stretch.last()?);
         let bytes = range.end - range.start;
         let wanted: u64 = stretch.iter().map(|it| u64::from(place(it).1)).sum();
-        let is_dense = bytes <= wanted + stretch.len() as u64 * RANGE_GAP_BYTES_MAX;
-        is_dense.then(|| range.start..range.end + bytes.clamp(RANGE_BYTES_MAX, AHEAD_BYTES_MAX))
+        let is_worth = bytes > RANGE_BYTES_MAX && bytes <= STRETCH_SPREAD_MAX * wanted;
+        is_worth.then(|| range.start..range.end + bytes.min(AHEAD_BYTES_MAX))
     })
 }
 
@@ -157,13 +157,17 @@ mod tests {
         let runs = |first: u64| (0..4).flat_map(move |run| first + 256 * run..first + 256 * run + 32);
         assert_eq!(ahead(runs(0)), [(0, 1_600)]);
         assert_eq!(ahead(runs(0).chain(runs(10_000))), [(0, 1_600), (10_000, 11_600)]);
-        assert_eq!(ahead(0..8), [(0, 8 + RANGE_BYTES_MAX / KIB)]);
         assert_eq!(ahead(0..10_000), [(0, 10_000 + AHEAD_BYTES_MAX / KIB)]);
     }
 
     #[test]
-    fn few_or_scattered_records_load_nothing() {
-        assert_eq!(ahead(0..7), []);
-        assert_eq!(ahead((0..100).map(|number| 20 * number)), []);
+    fn short_or_thin_stretches_load_nothing() {
+        assert_eq!(ahead(0..100), [], "one call");
+        assert_eq!(ahead((0..7).map(|number| 22 * number)), [], "few records");
+        assert_eq!(
+            ahead((0..10).flat_map(|run| 400 * run..400 * run + 10)),
+            [],
+            "a quiet topic beside a busy one"
+        );
     }
 }
