@@ -1,10 +1,14 @@
 //! A reader of a backlog that needs many reads.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
 use client::{Client, Message, Reader};
-use testkit::{Machines, until};
+use testkit::{Machines, PATIENCE, until};
+use tokio::io::{AsyncReadExt, copy};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
+use tokio::sync::oneshot;
 
 use super::{connect, node, run, soon};
 
@@ -64,4 +68,78 @@ fn a_reader_whose_node_dies_gets_each_message_once() {
     machines.kill(2);
     runtime.block_on(read(&mut reader, usize::MAX, &mut numbers));
     assert_eq!((numbers.len(), numbers), (MESSAGES, sent));
+}
+
+/// Starts a proxy before a node, and returns its address. The first connection that has passed 1 MB from the node passes no more. It is
+/// handed to `stalled`, and closes when it is dropped there.
+async fn proxy(node: String, stalled: oneshot::Sender<TcpStream>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let stalled = Arc::new(Mutex::new(Some(stalled)));
+    let pass = async move |mut client: TcpStream| {
+        let mut node = TcpStream::connect(node).await.unwrap();
+        let (mut from_client, mut to_client) = client.split();
+        let (mut from_node, mut to_node) = node.split();
+        let answers = async {
+            let passed = copy(&mut (&mut from_node).take(1_000_000), &mut to_client).await.ok()?;
+            let first = stalled.lock().unwrap().take_if(|_| passed == 1_000_000);
+            if first.is_none() {
+                copy(&mut from_node, &mut to_client).await.ok()?;
+            }
+            first
+        };
+        let first = tokio::select! {
+            first = answers => first,
+            _ = copy(&mut from_client, &mut to_node) => None,
+        };
+        if let Some(stalled) = first {
+            stalled.send(client).unwrap();
+        }
+    };
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(pass.clone()(client));
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn a_repeated_read_that_gets_more_than_its_first_attempt_doubles_no_message() {
+    let machines = node(&["topic create orders --queues 1"]);
+    let direct = connect(&machines, 1).await;
+    let message = |number: usize| Message::new("orders", format!("{number:050000}"));
+    assert!(soon(direct.send_all((0..40).map(message))).await.iter().all(Result::is_ok));
+    let (stalled, connection) = oneshot::channel();
+    let address = proxy(machines.address(1, 0), stalled).await;
+    let client = Client::builder().endpoints(&address).timeout(PATIENCE).connect().await.unwrap();
+    let mut reader = client.reader("orders").open().await.unwrap();
+    let mut numbers = Numbers::new();
+    let cut = async {
+        // The first piece has come through, so the next read starts at offset 40.
+        let _connection = soon(connection).await.unwrap();
+        direct.send(message(40)).await.unwrap();
+    };
+    tokio::join!(read(&mut reader, 41, &mut numbers), cut);
+    direct.send(message(41)).await.unwrap();
+    read(&mut reader, 1, &mut numbers).await;
+    assert!(numbers.into_values().eq(0..42));
+}
+
+#[tokio::test]
+async fn a_waiting_reader_finds_new_queues() {
+    let machines = node(&["topic create orders --queues 1"]);
+    let client = connect(&machines, 1).await;
+    let mut reader = client.reader("orders").open().await.unwrap();
+    client.send(Message::new("orders", "first")).await.unwrap();
+    assert_eq!(soon(reader.next()).await.unwrap().unwrap().text(), Ok("first"));
+    run(&machines, "topic update orders --queues 4");
+    let sent = soon(client.send_all((0..100).map(|_| Message::new("orders", "later")))).await;
+    let mut places: Vec<_> = sent.into_iter().map(Result::unwrap).map(|it| (it.queue, it.offset)).collect();
+    while !places.is_empty() {
+        let message = soon(reader.next()).await.unwrap().unwrap();
+        let at = places.iter().position(|it| *it == (Some(message.queue()), Some(message.offset())));
+        places.swap_remove(at.expect("a message that was not read before"));
+    }
+    assert_eq!(reader.positions().len(), 4);
 }

@@ -1,5 +1,7 @@
 //! One receipt acknowledges a run of leases.
 
+use std::time::Duration;
+
 use client::{ErrorKind, Job};
 use machine::catalog::TopicType;
 use proto::packed::{AcknowledgeRequest, Lease};
@@ -8,6 +10,8 @@ use wire::packed_message::{self, Fields, Kind};
 
 use super::packed::{jobs, library, stub};
 use crate::edge::support::*;
+
+const HOUR: Duration = Duration::from_secs(3_600);
 
 async fn with_messages(count: usize) -> (Server, Client) {
     let server = Server::start().await;
@@ -23,7 +27,9 @@ async fn with_messages(count: usize) -> (Server, Client) {
 async fn each_lease_of_a_run_has_its_own_result() {
     let (server, official) = with_messages(4).await;
     let mut stub = stub(&server).await;
-    let answer = stub.receive_packed(official.request(receive("jobs", "g", 20_000))).await;
+    let mut request = receive("jobs", "g", 20_000);
+    request.invisible_duration = Some(seconds(3_600));
+    let answer = stub.receive_packed(official.request(request)).await;
     let piece = answer.unwrap().into_inner().message().await.unwrap().expect("a piece").messages;
     let mut fields = Vec::new();
     packed_message::read(&piece, |it| fields.push(Fields(&piece[it.fields]))).unwrap();
@@ -51,7 +57,7 @@ async fn each_lease_of_a_run_has_its_own_result() {
 #[tokio::test]
 async fn the_library_acknowledges_only_the_leases_that_it_is_given() {
     let (server, _) = with_messages(6).await;
-    let consumer = library(&server).await.consumer("g", "jobs");
+    let consumer = library(&server).await.consumer("g", "jobs").lease(HOUR);
     let lost = async |jobs: &[Job]| {
         let results = consumer.ack_all(jobs).await;
         Vec::from_iter(
