@@ -19,7 +19,7 @@ const (
 	ackTimeout   = 5 * time.Second
 	lease        = time.Minute
 	// The server does not confirm a consumer's acknowledgements. This limit keeps it from falling behind with them.
-	unacknowledgedMax = 2048
+	unacknowledgedMax = 4096
 )
 
 type client struct {

@@ -15,7 +15,7 @@ const (
 	replicas = 3
 	// The server does not confirm a consumer's acknowledgements. This limit, for all readers together, keeps it from falling
 	// behind with them.
-	unacknowledgedMax = 2048
+	unacknowledgedMax = 4096
 	// One acknowledgement covers the messages that have already arrived, up to this many.
 	acknowledgedTogetherMax = 32
 )
