@@ -123,7 +123,10 @@ async fn a_repeated_read_that_gets_more_than_its_first_attempt_doubles_no_messag
     tokio::join!(read(&mut reader, 41, &mut numbers), cut);
     direct.send(message(41)).await.unwrap();
     read(&mut reader, 1, &mut numbers).await;
-    assert!(numbers.into_values().eq(0..42));
+    // The first 40 were sent in two calls, which have no order.
+    let mut numbers: Vec<_> = numbers.into_values().collect();
+    numbers[..40].sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(0..42));
 }
 
 #[tokio::test]
