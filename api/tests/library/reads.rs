@@ -70,8 +70,8 @@ fn a_reader_whose_node_dies_gets_each_message_once() {
     assert_eq!((numbers.len(), numbers), (MESSAGES, sent));
 }
 
-/// Starts a proxy before a node, and returns its address. The first connection that has passed 1 MB from the node passes no more. It is
-/// handed to `stalled`, and closes when it is dropped there.
+/// Starts a proxy in front of a node, and returns the proxy's address. The proxy stalls the first connection on which the node has
+/// sent 1 MB, and sends the client's socket to `stalled`. Drop that socket to close the connection.
 async fn proxy(node: String, stalled: oneshot::Sender<TcpStream>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
