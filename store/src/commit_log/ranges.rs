@@ -77,7 +77,7 @@ impl CommitLog {
         };
         let wanted: usize = records.iter().map(|((_, len), _)| *len as usize).sum();
         // Callers count the lengths of the records, so the bytes between them must not stay in memory.
-        let mut dense = (4 * wanted < 3 * buffer.len()).then(|| {
+        let mut dense = (!is_dense(wanted as u64, buffer.len() as u64)).then(|| {
             let mut dense = Vec::with_capacity(wanted);
             records.iter().for_each(|(place, _)| dense.extend_from_slice(&buffer[part(*place)]));
             Bytes::from(dense)
@@ -117,7 +117,8 @@ fn neighbours(mut places: impl Iterator<Item = Place>) -> (usize, Range<u64>) {
 }
 
 /// The ranges to load for these ascending places: each stretch of them, and about as much after it for the next read. It leaves out
-/// a stretch that needs only one call, and a stretch with few wanted bytes: a quiet topic must not load the log of a busy one.
+/// a stretch that needs only one call, and a stretch with few wanted bytes: a quiet topic must not load the log of a busy one. It also
+/// leaves out a dense stretch. The kernel reads ahead for that one in large pages, at half the cost.
 fn ranges_ahead<T>(all: &[T], place: fn(&T) -> Place) -> impl Iterator<Item = Range<u64>> {
     let start = move |it: &T| place(it).0.0;
     let end = move |it: &T| start(it) + u64::from(place(it).1);
@@ -126,9 +127,15 @@ fn ranges_ahead<T>(all: &[T], place: fn(&T) -> Place) -> impl Iterator<Item = Ra
         let range = start(stretch.first()?)..end(stretch.last()?);
         let bytes = range.end - range.start;
         let wanted: u64 = stretch.iter().map(|it| u64::from(place(it).1)).sum();
-        let is_worth = bytes > RANGE_BYTES_MAX && bytes <= STRETCH_SPREAD_MAX * wanted;
+        let is_worth =
+            bytes > RANGE_BYTES_MAX && bytes <= STRETCH_SPREAD_MAX * wanted && !is_dense(wanted, bytes);
         is_worth.then(|| range.start..range.end + bytes.min(AHEAD_BYTES_MAX))
     })
+}
+
+/// Whether the wanted bytes fill at least three quarters of a range.
+fn is_dense(wanted: u64, bytes: u64) -> bool {
+    4 * wanted >= 3 * bytes
 }
 
 /// `None` for bytes that the log does not have.
@@ -157,12 +164,13 @@ mod tests {
         let runs = |first: u64| (0..4).flat_map(move |run| first + 256 * run..first + 256 * run + 32);
         assert_eq!(ahead(runs(0)), [(0, 1_600)]);
         assert_eq!(ahead(runs(0).chain(runs(10_000))), [(0, 1_600), (10_000, 11_600)]);
-        assert_eq!(ahead(0..10_000), [(0, 10_000 + AHEAD_BYTES_MAX / KIB)]);
+        assert_eq!(ahead((0..10_000).step_by(2)), [(0, 9_999 + AHEAD_BYTES_MAX / KIB)]);
     }
 
     #[test]
-    fn short_or_thin_stretches_load_nothing() {
+    fn short_thin_or_dense_stretches_load_nothing() {
         assert_eq!(ahead(0..100), [], "one call");
+        assert_eq!(ahead(0..10_000), [], "the kernel reads ahead");
         assert_eq!(ahead((0..7).map(|number| 22 * number)), [], "few records");
         assert_eq!(
             ahead((0..10).flat_map(|run| 400 * run..400 * run + 10)),

@@ -1,7 +1,7 @@
 //! The operating system's file system.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::path::Path;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, FallocateFlags, FlockOperation};
-use rustix::io::Errno;
+use rustix::io::{Errno, ReadWriteFlags};
 
 use super::{Disk, DiskFile, DiskSpace};
 use crate::limits::{ADVICE_BYTES_MAX, WRITE_SLICES_MAX};
@@ -86,6 +86,14 @@ impl Disk for RealDisk {
     }
 }
 
+impl RealFile {
+    /// Whether the page cache has this byte. `false` if the file system cannot tell.
+    fn is_in_memory(&self, offset: u64) -> bool {
+        rustix::io::preadv2(&self.0, &mut [IoSliceMut::new(&mut [0])], offset, ReadWriteFlags::NOWAIT)
+            == Ok(1)
+    }
+}
+
 impl DiskFile for RealFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
@@ -153,6 +161,10 @@ impl DiskFile for RealFile {
     }
 
     fn read_ahead(&self, range: Range<u64>) {
+        // The advice looks up each page, also if all are in memory.
+        if range.is_empty() || self.is_in_memory(range.end - 1) && self.is_in_memory(range.start) {
+            return;
+        }
         for offset in range.clone().step_by(ADVICE_BYTES_MAX as usize) {
             let len = NonZeroU64::new(ADVICE_BYTES_MAX.min(range.end - offset));
             let _ = rustix::fs::fadvise(&self.0, offset, len, Advice::WillNeed);
