@@ -121,10 +121,13 @@ impl<T: TableStore> Machine<T> {
 
     fn note_leases(&mut self, batch: &Batch<'_>) {
         let Batch { command, messages, .. } = batch;
-        for message in messages {
-            let key = CursorKey { consumer: command.consumer, queue: message.queue };
-            let about = (message.attempt, command.client, command.invisible_ms);
-            self.journal.note(JournalEventKind::Leased, key, message.offset.0, about);
+        let is_followed = |one: &LeasedMessage, next: &LeasedMessage| {
+            (next.queue, next.offset.0, next.attempt) == (one.queue, one.offset.0 + 1, one.attempt)
+        };
+        for run in messages.chunk_by(is_followed) {
+            let key = CursorKey { consumer: command.consumer, queue: run[0].queue };
+            let about = (run[0].attempt, command.client, command.invisible_ms);
+            self.journal.note_run(JournalEventKind::Leased, key, (run[0].offset.0, run.len() as u64), about);
         }
     }
 
@@ -224,6 +227,10 @@ impl<T: TableStore> Machine<T> {
         let cursor = self.cursors.get_mut(&key).expect("reading has begun");
         let begun_at = cursor.next;
         cursor.next = cursor.next.max(first);
+        let unread = usize::try_from(end.saturating_sub(cursor.next)).unwrap_or(usize::MAX);
+        batch
+            .messages
+            .reserve(unread.min(batch.room).min(batch.command.most().saturating_sub(batch.messages.len())));
         while !batch.is_full(cursor) && cursor.next < limit.min(end) {
             let Some(block) = self.queues.block(self.progress.tables(), key.queue, cursor.next)? else {
                 break;

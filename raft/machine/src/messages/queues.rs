@@ -211,7 +211,13 @@ impl Queues {
         if let Some(block) = in_memory {
             return Ok(Some(block));
         }
-        let block = Arc::new(stored_block(tables, key, offset)?);
+        // A drain wants the block after the one before. Its key is known then, which saves an iterator of the tables.
+        let follows = offset > 0 && self.cache.get(key, offset - 1).is_some();
+        let next = if follows { Block::starting_at(tables, key.numbers(), offset)? } else { None };
+        let block = match next.filter(|block| block.covers(offset)) {
+            Some(block) => Arc::new(block),
+            None => Arc::new(stored_block(tables, key, offset)?),
+        };
         self.cache.put(key, block.clone());
         Ok(Some(block))
     }

@@ -137,6 +137,20 @@ impl Block {
             .transpose()
     }
 
+    /// The block of the queue that starts at the offset `first`.
+    ///
+    /// # Errors
+    /// The disk fails, or the row is malformed.
+    pub fn starting_at(
+        tables: &impl TableStore,
+        queue: QueueNumbers,
+        first: u64,
+    ) -> Result<Option<Block>, TableError> {
+        let key = block_key(queue, first);
+        let value = tables.get(&key)?;
+        value.map(|value| Block::read(&key, &value).ok_or_else(|| RowKind::Block.malformed(&key))).transpose()
+    }
+
     /// The blocks of the queue that start in a range of offsets, ascending.
     ///
     /// # Errors
