@@ -10,7 +10,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 # The table does not list these for each crate.
-SHARED = {"wire", "credentials", "errors", "proto"}
+SHARED = {"wire", "credentials", "errors", "proto", "record"}
 # They test or build the product, and have none of its code.
 TOOLS = ("jepsen", "chaos", "api/same-features", "store/rocksdb-units")
 # Libraries that only one crate may use.

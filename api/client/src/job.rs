@@ -268,7 +268,7 @@ impl Job {
     }
 
     fn ack_with(&self, receipt: &Receipt) -> Ack {
-        let lease = match receipt.extended.is_none().then(|| self.packed_lease()).flatten() {
+        let lease = match receipt.extended.is_none().then(|| self.packed()).flatten() {
             Some(lease) => AckedLease::Packed(lease),
             None => AckedLease::Named(Box::new(Lease {
                 receipt: unhex(self.handle_of(receipt).as_bytes()).unwrap_or_default().into(),

@@ -48,13 +48,26 @@ pub struct Pieces {
     pub queues: Vec<QueueResult>,
 }
 
+impl Pieces {
+    /// A piece with a status begins the answer, also if the node has begun it before.
+    fn add(&mut self, piece: Piece, topic: &Arc<str>) -> Result<(), ClientError> {
+        if piece.status.is_some() {
+            ClientError::of_answer(piece.status)?;
+            self.messages.clear();
+            self.queues = piece.queues;
+        }
+        Received::unpack(piece.messages, topic, &mut self.messages)
+            .map_err(|error| malformed(error.to_string()))
+    }
+}
+
 impl Broker {
     pub(crate) fn packed(&self) -> PackedClient<Channel> {
         PackedClient::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
-    /// Reads the answer to a call about `topic`. `on_queues` gets the results of a read's queues before the messages arrive, and
-    /// returns the number of messages to expect.
+    /// Reads the answer to a call about `topic`. `on_queues` gets the likely results of a read's queues before the messages arrive,
+    /// and returns the number of messages to expect.
     pub(crate) async fn pieces(
         &self,
         topic: &str,
@@ -64,15 +77,14 @@ impl Broker {
         let failed = |status| ClientError::of_call(&self.endpoint, status);
         let mut pieces = response.map_err(failed)?.into_inner();
         let first = pieces.message().await.map_err(failed)?.unwrap_or_default();
-        ClientError::of_answer(first.status)?;
+        ClientError::of_answer(first.status.clone())?;
         let topic = Arc::<str>::from(topic);
-        let mut messages = Vec::with_capacity(on_queues(&first.queues));
-        let mut next = Some(first.messages);
-        while let Some(bytes) = next {
-            Received::unpack(bytes, &topic, &mut messages).map_err(|error| malformed(error.to_string()))?;
-            next = pieces.message().await.map_err(failed)?.map(|piece| piece.messages);
+        let mut all = Pieces { messages: Vec::with_capacity(on_queues(&first.queues)), queues: Vec::new() };
+        all.add(first, &topic)?;
+        while let Some(piece) = pieces.message().await.map_err(failed)? {
+            all.add(piece, &topic)?;
         }
-        Ok(Pieces { messages, queues: first.queues })
+        Ok(all)
     }
 
     /// Returns one result for each lease, in order.
@@ -102,7 +114,31 @@ pub fn malformed(message: String) -> ClientError {
 mod tests {
     use std::future::ready;
 
+    use record::MessageRecord;
+    use wire::packed_message::{Head, VERSION, put};
+
     use super::*;
+
+    #[test]
+    fn the_last_beginning_of_an_answer_counts() {
+        let first = |code: v2::Code, next_offset| Piece {
+            status: Some(v2::Status { code: code as i32, ..v2::Status::default() }),
+            queues: vec![QueueResult { next_offset, ..QueueResult::default() }],
+            ..Piece::default()
+        };
+        let (mut all, topic) = (Pieces::default(), Arc::from("t"));
+        let message = |offset| {
+            let mut bytes = vec![VERSION];
+            put(&mut bytes, &Head { offset, ..Head::default() }, &[], &MessageRecord::default().encode());
+            Piece { messages: bytes.into(), ..Piece::default() }
+        };
+        for piece in [first(v2::Code::Ok, 9), message(8), first(v2::Code::Ok, 4), message(3)] {
+            all.add(piece, &topic).unwrap();
+        }
+        assert_eq!(Vec::from_iter(all.messages.iter().map(Received::offset)), [3]);
+        assert_eq!(Vec::from_iter(all.queues.iter().map(|it| it.next_offset)), [4]);
+        assert!(all.add(first(v2::Code::InternalServerError, 0), &topic).is_err());
+    }
 
     #[tokio::test]
     async fn a_node_without_the_service_is_not_asked_again_for_a_while() {

@@ -100,7 +100,7 @@ impl Puller {
     }
 
     /// One read of several queues, with the service `Packed`. It waits up to `wait` for the first message.
-    /// `on_offsets` gets the offsets of the next read before the messages arrive. The queues of `from` must ascend.
+    /// `on_offsets` gets the likely offsets of the next read before the messages arrive. The queues of `from` must ascend.
     pub(crate) async fn read(
         &self,
         broker: &Broker,

@@ -1,7 +1,7 @@
 //! The calls of a reader.
 //!
 //! One read covers all queues, because their records are neighbours in the log. The first piece of its answer has the offsets of the
-//! next read, which starts at once. So the node finds one answer while it writes another, and the caller works on a third.
+//! next read, which starts at once. The node sends that piece before it reads the records, so it can load several answers at once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -87,8 +87,8 @@ impl Source {
 /// Reads of all queues, each of which continues the one before it. Dropping the chain cancels them.
 #[derive(Default)]
 pub struct Chain {
-    /// The offsets of the oldest read. The chain starts anew if the reader needs others: the repeat of a read can end at other
-    /// offsets than its first attempt.
+    /// The offsets of the oldest read. The chain starts anew if the reader needs others: a read can end at other offsets than
+    /// its first piece has named.
     start: Vec<QueueOffset>,
     /// One task in each, the oldest first. A task has no result if it got no offsets.
     reads: VecDeque<JoinSet<Option<Link>>>,

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::ops::Range;
 use std::str::Utf8Error;
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,8 +9,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use proto::packed::Lease;
 use proto::v2;
+use record::{BodyEncoding, MessageRecord, RecordView};
 use wire::hex::hex;
-use wire::packed_message::{self, Fields, Head, Kind, Located, Unreadable};
+use wire::packed_message::{self, Head, Located, Unreadable};
+use wire::properties::is_reserved;
+use wire::stored_message::{self, ADDED_PROPERTIES};
 
 use crate::access::resource;
 use crate::limits::UNPACKED_BYTES_MAX;
@@ -26,8 +28,18 @@ pub struct Received {
     form: Form,
     /// As it came.
     body: Bytes,
+    made: OnceLock<Box<Made>>,
+}
+
+/// The parts that are made at their first use. They have a box of their own, because a large `Received` is slow to move.
+#[derive(Clone, Default)]
+struct Made {
     /// The content of a body that the producer's client has compressed.
-    content: OnceLock<Option<Box<Bytes>>>,
+    content: OnceLock<Option<Bytes>>,
+    /// A record has the usual ids as numbers.
+    id: OnceLock<String>,
+    /// For the methods that return a collection.
+    decoded: OnceLock<Box<v2::Message>>,
 }
 
 #[derive(Clone)]
@@ -43,36 +55,16 @@ struct Piece {
     topic: Arc<str>,
 }
 
+/// A message in a piece. It has the numbers that a drain needs, and finds the others again.
 #[derive(Clone)]
-struct Packed {
+pub(crate) struct Packed {
     piece: Arc<Piece>,
-    head: Head,
-    fields: Range<usize>,
-    /// For the methods that return a collection.
-    decoded: OnceLock<Box<v2::Message>>,
-}
-
-/// The lease that came with a packed message.
-pub(crate) struct PackedLease {
-    piece: Arc<Piece>,
-    fields: Range<usize>,
-}
-
-impl PackedLease {
-    fn field(&self, kind: Kind) -> Option<&[u8]> {
-        Fields(&self.piece.bytes[self.fields.clone()]).bytes(kind)
-    }
-
-    /// The lease for a request.
-    pub fn named(&self) -> Lease {
-        let slice = |kind| self.piece.bytes.slice_ref(self.field(kind).unwrap_or_default());
-        Lease { receipt: slice(Kind::Receipt), message_id: slice(Kind::Id), following: 0 }
-    }
-
-    /// Whether it follows the lease of the message before it in its queue. Another answer can have that message with another lease.
-    pub fn follows(&self, before: &PackedLease) -> bool {
-        Arc::ptr_eq(&self.piece, &before.piece) && self.field(Kind::Follows).is_some()
-    }
+    offset: u64,
+    queue: u32,
+    /// The place of its first byte. A piece is shorter than 4 GiB, as each message of gRPC is.
+    start: u32,
+    encoding: BodyEncoding,
+    follows: bool,
 }
 
 impl fmt::Debug for Received {
@@ -83,16 +75,23 @@ impl fmt::Debug for Received {
 
 impl Received {
     pub(crate) fn of(raw: v2::Message) -> Received {
-        Received { body: raw.body.clone(), form: Form::Decoded(Box::new(raw)), content: OnceLock::new() }
+        Received { body: raw.body.clone(), form: Form::Decoded(Box::new(raw)), made: OnceLock::new() }
     }
 
     /// Adds the messages of a piece, without copying them.
     pub(crate) fn unpack(bytes: Bytes, topic: &Arc<str>, to: &mut Vec<Received>) -> Result<(), Unreadable> {
         let piece = Arc::new(Piece { bytes, topic: topic.clone() });
-        packed_message::read(&piece.bytes, |Located { head, fields, body }| {
-            let form = Form::Packed(Packed { piece: piece.clone(), head, fields, decoded: OnceLock::new() });
-            to.push(Received { form, body: piece.bytes.slice(body), content: OnceLock::new() });
+        packed_message::read(&piece.bytes, |at, body| {
+            let (Head { offset, queue, follows, .. }, start) = (at.head, at.start() as u32);
+            let packed =
+                Packed { piece: piece.clone(), offset, queue, start, encoding: at.encoding, follows };
+            let body = piece.bytes.slice_ref(body);
+            to.push(Received { form: Form::Packed(packed), body, made: OnceLock::new() });
         })
+    }
+
+    fn made(&self) -> &Made {
+        self.made.get_or_init(Box::default)
     }
 
     fn system(&self) -> &v2::SystemProperties {
@@ -102,7 +101,7 @@ impl Received {
     /// The number of this delivery.
     pub(crate) fn delivery(&self) -> u32 {
         match &self.form {
-            Form::Packed(packed) => packed.head.attempt.into(),
+            Form::Packed(packed) => packed.located().head.attempt.into(),
             Form::Decoded(_) => self.system().delivery_attempt().try_into().unwrap_or_default(),
         }
     }
@@ -110,21 +109,21 @@ impl Received {
     /// The receipt handle that came with it.
     pub(crate) fn handle(&self) -> String {
         match &self.form {
-            Form::Packed(packed) => hex(packed.fields().bytes(Kind::Receipt).unwrap_or_default()),
+            Form::Packed(packed) => packed.handle(),
             Form::Decoded(_) => self.system().receipt_handle().to_owned(),
         }
     }
 
     /// The same without a copy, if the message is packed.
-    pub(crate) fn packed_lease(&self) -> Option<PackedLease> {
+    pub(crate) fn packed(&self) -> Option<Packed> {
         let Form::Packed(packed) = &self.form else { return None };
-        Some(PackedLease { piece: packed.piece.clone(), fields: packed.fields.clone() })
+        Some(packed.clone())
     }
 
     /// The id that its producer gave it.
     pub fn id(&self) -> &str {
         match &self.form {
-            Form::Packed(packed) => packed.fields().text(Kind::Id).unwrap_or_default(),
+            Form::Packed(packed) => self.made().id.get_or_init(|| packed.id()),
             Form::Decoded(_) => &self.system().message_id,
         }
     }
@@ -149,15 +148,15 @@ impl Received {
 
     fn came_compressed(&self) -> bool {
         match &self.form {
-            Form::Packed(packed) => packed.head.body_encoding == v2::Encoding::Gzip as u8,
+            Form::Packed(packed) => packed.encoding == BodyEncoding::Gzip,
             Form::Decoded(_) => self.system().body_encoding() == v2::Encoding::Gzip,
         }
     }
 
     /// Decompresses at the first use: the messages that wait in a reader must stay within its limit of bytes.
     fn content(&self) -> Option<&Bytes> {
-        let whole = || wire::packed::whole(&self.body, UNPACKED_BYTES_MAX).map(|it| Box::new(it.into()));
-        self.came_compressed().then(|| self.content.get_or_init(whole).as_deref())?
+        let whole = || wire::packed::whole(&self.body, UNPACKED_BYTES_MAX).map(Bytes::from);
+        self.came_compressed().then(|| self.made().content.get_or_init(whole).as_ref())?
     }
 
     /// Its body as text.
@@ -171,7 +170,7 @@ impl Received {
     /// Its tag.
     pub fn tag(&self) -> Option<&str> {
         match &self.form {
-            Form::Packed(packed) => packed.fields().text(Kind::Tag),
+            Form::Packed(packed) => packed.view()?.tag,
             Form::Decoded(_) => self.system().tag.as_deref(),
         }
     }
@@ -184,10 +183,10 @@ impl Received {
     /// The value of a property.
     pub fn property(&self, name: &str) -> Option<&str> {
         match &self.form {
-            Form::Packed(packed) => {
-                packed.fields().properties().filter(|it| it.0 == name).last().map(|it| it.1)
+            Form::Packed(packed) if !ADDED_PROPERTIES.contains(&name) && !is_reserved(name) => {
+                packed.view()?.properties.pairs().filter(|it| it.0 == name).last().map(|it| it.1)
             }
-            Form::Decoded(raw) => raw.user_properties.get(name).map(String::as_str),
+            _ => self.properties().get(name).map(String::as_str),
         }
     }
 
@@ -199,7 +198,7 @@ impl Received {
     /// Its message group.
     pub fn message_group(&self) -> Option<&str> {
         match &self.form {
-            Form::Packed(packed) => packed.fields().text(Kind::MessageGroup),
+            Form::Packed(packed) => packed.view()?.message_group,
             Form::Decoded(_) => self.system().message_group.as_deref(),
         }
     }
@@ -207,7 +206,7 @@ impl Received {
     /// Its queue.
     pub fn queue(&self) -> u32 {
         match &self.form {
-            Form::Packed(packed) => packed.head.queue,
+            Form::Packed(packed) => packed.queue,
             Form::Decoded(_) => self.system().queue_id.try_into().unwrap_or_default(),
         }
     }
@@ -215,7 +214,7 @@ impl Received {
     /// Its offset in the queue.
     pub fn offset(&self) -> u64 {
         match &self.form {
-            Form::Packed(packed) => packed.head.offset,
+            Form::Packed(packed) => packed.offset,
             Form::Decoded(_) => self.system().queue_offset().try_into().unwrap_or_default(),
         }
     }
@@ -223,7 +222,9 @@ impl Received {
     /// When the broker stored it in its queue.
     pub fn stored_at(&self) -> Option<SystemTime> {
         match &self.form {
-            Form::Packed(packed) => UNIX_EPOCH.checked_add(Duration::from_millis(packed.head.stored_ms)),
+            Form::Packed(packed) => {
+                UNIX_EPOCH.checked_add(Duration::from_millis(packed.located().head.stored_ms))
+            }
             Form::Decoded(_) => self.system().store_timestamp?.try_into().ok(),
         }
     }
@@ -232,57 +233,54 @@ impl Received {
     #[doc(hidden)]
     pub fn raw(&self) -> &v2::Message {
         match &self.form {
-            Form::Packed(packed) => packed.decoded.get_or_init(|| Box::new(packed.decode(self.body.clone()))),
+            Form::Packed(packed) => self.made().decoded.get_or_init(|| Box::new(packed.decode())),
             Form::Decoded(raw) => raw,
         }
     }
 }
 
 impl Packed {
-    fn fields(&self) -> Fields<'_> {
-        Fields(&self.piece.bytes[self.fields.clone()])
+    /// Its lease, for a request.
+    pub fn named(&self) -> Lease {
+        let receipt = self.piece.bytes.slice(self.located().receipt);
+        Lease { receipt, message_id: self.id().into(), following: 0 }
     }
 
-    fn decode(&self, body: Bytes) -> v2::Message {
-        let head = &self.head;
-        let text = |kind| self.fields().text(kind).map(str::to_owned);
-        let bytes = |kind| self.fields().bytes(kind);
-        let id = || text(Kind::Id).unwrap_or_default();
-        let due_ms = bytes(Kind::DueMs).and_then(|it| it.try_into().ok()).map(u64::from_le_bytes);
-        let priority = bytes(Kind::Priority).and_then(|it| it.try_into().ok()).map(u32::from_le_bytes);
-        let system = v2::SystemProperties {
-            tag: text(Kind::Tag),
-            keys: self.fields().texts(Kind::Key).map(str::to_owned).collect(),
-            message_id: id(),
-            body_encoding: head.body_encoding.into(),
-            message_type: head.message_type.into(),
-            born_timestamp: Some(timestamp(head.born_ms)),
-            born_host: self.fields().host(Kind::BornHost, Kind::BornAddress).unwrap_or_default(),
-            store_timestamp: Some(timestamp(head.stored_ms)),
-            store_host: self.fields().host(Kind::StoreHost, Kind::StoreAddress).unwrap_or_default(),
-            delivery_timestamp: due_ms.map(timestamp),
-            receipt_handle: bytes(Kind::Receipt).map(hex),
-            queue_id: head.queue as i32,
-            queue_offset: Some(head.offset as i64),
-            delivery_attempt: Some(head.attempt.into()),
-            message_group: text(Kind::MessageGroup),
-            trace_context: text(Kind::TraceContext),
-            dead_letter_queue: text(Kind::OriginTopic)
-                .map(|topic| v2::DeadLetterQueue { topic, message_id: id() }),
-            lite_topic: text(Kind::LiteTopic),
-            priority: priority.map(|priority| priority.try_into().unwrap_or(i32::MAX)),
-            ..Default::default()
-        };
-        let properties = self.fields().properties().map(|(name, value)| (name.to_owned(), value.to_owned()));
-        v2::Message {
-            topic: Some(resource(&self.piece.topic)),
-            user_properties: properties.collect(),
-            system_properties: Some(system),
-            body,
+    /// Whether its lease follows that of the message before it in its queue. Another answer can have that message with another lease.
+    pub fn follows(&self, before: &Packed) -> bool {
+        Arc::ptr_eq(&self.piece, &before.piece) && self.follows
+    }
+
+    fn located(&self) -> Located {
+        packed_message::locate(&self.piece.bytes, self.start as usize).expect("it was read before").0
+    }
+
+    fn record(&self) -> &[u8] {
+        &self.piece.bytes[self.located().record]
+    }
+
+    /// `None` only if a field is malformed. A node stores no such record.
+    fn view(&self) -> Option<RecordView<'_>> {
+        RecordView::read_once(self.record(), true).ok()
+    }
+
+    fn id(&self) -> String {
+        MessageRecord::peek_id(self.record()).map(|id| id.as_str().to_owned()).unwrap_or_default()
+    }
+
+    fn handle(&self) -> String {
+        hex(&self.piece.bytes[self.located().receipt])
+    }
+
+    fn decode(&self) -> v2::Message {
+        let (Located { head, receipt, .. }, topic) = (self.located(), &*self.piece.topic);
+        let record = self.view().map(|view| view.to_record(&self.piece.bytes)).unwrap_or_default();
+        let origin = (record.topic != topic).then(|| record.topic.clone());
+        let place = (head.queue, head.offset);
+        let mut message = stored_message::queued(record, place, head.stored_ms, resource(topic), origin);
+        if !receipt.is_empty() {
+            stored_message::add_lease(&mut message, self.handle(), head.attempt, head.earlier_attempts);
         }
+        message
     }
-}
-
-fn timestamp(unix_ms: u64) -> prost_types::Timestamp {
-    prost_types::Timestamp { seconds: (unix_ms / 1_000) as i64, nanos: (unix_ms % 1_000) as i32 * 1_000_000 }
 }

@@ -28,6 +28,7 @@ mod resend;
 mod spread;
 mod stand_in;
 mod strangers;
+mod stuck_log;
 mod tier;
 mod traces;
 mod transfers;

@@ -15,6 +15,7 @@ pub mod printable;
 pub mod properties;
 pub mod ranges;
 pub mod shell;
+pub mod stored_message;
 pub mod table;
 pub mod values;
 

@@ -13,6 +13,13 @@ pub const TIMER_KEY_HANDLE: &str = "key:";
 /// The light queues that get a copy of the message, separated by commas.
 pub const LIGHT_QUEUES: &str = "INNER_MULTI_DISPATCH";
 
+/// The property of a delivered dead letter with the topic that the message was sent to.
+pub const ORIGIN_TOPIC: &str = "DLQ_ORIGIN_TOPIC";
+/// The one with the message id. It is the same in both topics.
+pub const ORIGIN_MESSAGE_ID: &str = "DLQ_ORIGIN_MESSAGE_ID";
+/// The one with the number of attempts before the message became a dead letter.
+pub const ORIGIN_ATTEMPTS: &str = "DLQ_ORIGIN_ATTEMPTS";
+
 /// The message group, under its name in RocketMQ 4.
 pub const SHARDING_KEY: &str = "__SHARDINGKEY";
 /// The id of the transaction that the message was sent in.

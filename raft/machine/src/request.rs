@@ -377,6 +377,8 @@ pub struct Delivered {
     pub stored_ms: u64,
     /// The record as it was published.
     pub record: Bytes,
+    /// Whether this node has compared its checksum, while it read the record from its disk.
+    pub is_checked: bool,
 }
 
 /// The offsets of a queue, and the cursor of a consumer group in it.

@@ -50,6 +50,7 @@ pub use crate::reports::{Reports, Tier};
 pub use crate::requests::catalog::Deletion;
 pub use crate::requests::find::{FoundMessage, MessagePage, MessageQuery};
 pub use crate::requests::newest::{NewestMessage, NewestPage, NewestQuery};
+pub use crate::requests::read::Reading;
 pub use crate::requests::receive::PollCounts;
 pub use crate::requests::timers::{Waiting, WaitingMessage};
 pub use crate::requests::transactions::{Clients, HalfMessage, Transactions};

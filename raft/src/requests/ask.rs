@@ -402,14 +402,23 @@ impl Requests {
         group: &Group,
         places: Vec<(LogPosition, u32)>,
     ) -> Result<Vec<Bytes>, AskError> {
-        let ((places, mut records), _) = self.read_logged(group, places).await?;
+        Ok(self.read_checked(group, places).await?.0)
+    }
+
+    /// As [`Requests::read_records`], with the flag of [`Requests::read_logged`].
+    pub(super) async fn read_checked(
+        &self,
+        group: &Group,
+        places: Vec<(LogPosition, u32)>,
+    ) -> Result<(Vec<Bytes>, bool), AskError> {
+        let ((places, mut records), is_checked) = self.read_logged(group, places).await?;
         let lacking = places.iter().zip(&records).filter(|(_, record)| record.is_none());
         let lacking: Vec<_> = lacking.map(|(place, _)| *place).collect();
         if !lacking.is_empty() {
             let old = self.read_old(group, &lacking).await?;
             records.iter_mut().filter(|it| it.is_none()).zip(old).for_each(|(it, old)| *it = Some(old));
         }
-        complete((places, records))
+        Ok((complete((places, records))?, is_checked))
     }
 
     /// As [`Requests::read_records`], without packs. Returns the places, too. Reads from memory never wait for those from disk.
@@ -426,10 +435,12 @@ impl Requests {
             return Ok(((places, records), false));
         };
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).min(READING_KIB_MAX);
-        let room = self.reading.acquire_many(kib).await;
-        let _room = room.map_err(|_| AskError::Failed(errors::node_stops().to_string()))?;
+        let room = self.reading.clone().acquire_many_owned(kib).await;
+        let room = room.map_err(|_| AskError::Failed(errors::node_stops().to_string()))?;
         let log = group.store.log().clone();
         blocking(move || {
+            // The thread and its memory stay in use if the caller stops waiting for a slow disk.
+            let _room = room;
             let is_checked = log.fill_records(&places, &mut records).map_err(cannot_read)?;
             Ok(((places, records), is_checked))
         })

@@ -60,7 +60,7 @@ impl Requests {
             let asked = self.ask_leader(leader, receive, wait_until, deadline, Asked::Leases(log));
             let (outcome, records) = asked.await?;
             self.relayed_records.fetch_add(records.len() as u64, Ordering::Relaxed);
-            Ok::<_, ProposeError>(Found { leases: leases_of(outcome)?, records })
+            Ok::<_, ProposeError>(Found { leases: leases_of(outcome)?, records, is_checked: false })
         };
         let group = self.router.groups.get(receive.group);
         let log = group.and_then(|group| applied_log(group, leader));
@@ -88,17 +88,19 @@ impl Requests {
 
     /// Adds the records in `own`, which the leader has left out. `None` if the log does not have them any longer, or fails.
     async fn complete(&self, group: &Group, found: Found, own: Range<u64>) -> Option<Found> {
-        let Found { leases, records } = found;
+        let Found { leases, records, .. } = found;
         let places = leases.iter().filter(|lease| is_within(lease, &own));
         let places: Vec<_> = places.map(|lease| (lease.position, lease.length)).collect();
         if places.len() + records.len() != leases.len() {
             return None;
         }
-        let mut read = self.read_records(group, places).await.ok()?.into_iter();
+        let (read, is_checked) = self.read_checked(group, places).await.ok()?;
+        let is_checked = is_checked && records.is_empty();
+        let mut read = read.into_iter();
         let mut sent = records.into_iter();
         let record = |lease: &LeasedMessage| if is_within(lease, &own) { read.next() } else { sent.next() };
         let records = leases.iter().map(record).collect::<Option<_>>()?;
-        Some(Found { leases, records })
+        Some(Found { leases, records, is_checked })
     }
 
     async fn ask_leader(

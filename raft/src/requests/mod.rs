@@ -36,7 +36,7 @@ pub(crate) mod publish;
 pub(crate) mod pull;
 mod purge;
 pub(crate) mod rate;
-mod read;
+pub(crate) mod read;
 mod read_grants;
 pub(crate) mod receive;
 mod records;
@@ -108,7 +108,7 @@ pub(crate) struct Requests {
     looks: AtomicU64,
     relayed_records: AtomicU64,
     /// Limits the memory of records that are being read and are not yet counted elsewhere, in KiB.
-    reading: Semaphore,
+    reading: Arc<Semaphore>,
     read_grants: ReadGrants,
     /// Counts the reads of several queues, so that each begins with another queue.
     read_turn: AtomicU64,
@@ -131,7 +131,7 @@ impl Requests {
             lines: Lines::default(),
             looks: AtomicU64::new(0),
             relayed_records: AtomicU64::new(0),
-            reading: Semaphore::new(READING_KIB_MAX as usize),
+            reading: Arc::new(Semaphore::new(READING_KIB_MAX as usize)),
             read_grants: ReadGrants::default(),
             read_turn: AtomicU64::new(0),
             clients: OnceLock::new(),

@@ -88,16 +88,16 @@ impl Requests {
         group: &Group,
         leases: &[LeasedMessage],
         ahead: &OldRecords,
-    ) -> Result<Vec<Bytes>, AskError> {
+    ) -> Result<(Vec<Bytes>, bool), AskError> {
         let others = leases.iter().filter(|lease| !ahead.contains_key(&lease.position));
         let others = others.map(|lease| (lease.position, lease.length)).collect();
-        let read = self.read_records(group, others).await?;
+        let (read, is_checked) = self.read_checked(group, others).await?;
         if ahead.is_empty() {
-            return Ok(read);
+            return Ok((read, is_checked));
         }
         let mut read = read.into_iter();
         let record = |lease: &LeasedMessage| ahead.get(&lease.position).cloned().or_else(|| read.next());
-        Ok(leases.iter().filter_map(record).collect())
+        Ok((leases.iter().filter_map(record).collect(), false))
     }
 }
 

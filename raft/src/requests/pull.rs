@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::group::Group;
 use crate::limits::LOOKS_MAX;
 use crate::requests::ask::{AskError, Source, blocking, complete, failed};
+use crate::requests::read::Reading;
 use crate::requests::{Messages, Requests};
 use crate::routing::Reply;
 
@@ -81,13 +82,43 @@ impl Requests {
     }
 
     /// Reads this node's replica once, whether it leads or not. Fails for tiered messages that only the object store has.
-    /// The flag is [`Pulled::is_checked`].
-    pub(super) async fn read_replica(&self, group: &Group, read: &Read) -> Result<(Found, bool), AskError> {
+    /// The flag is [`Pulled::is_checked`]. With [`Reading::PlacesFirst`] it may leave out all records.
+    pub(super) async fn read_replica(
+        &self,
+        group: &Group,
+        read: &Read,
+        reading: Reading,
+    ) -> Result<(Found, bool), AskError> {
         let filter = sql_filter(read)?;
         let places = look_for(group, read).await?;
+        if reading == Reading::PlacesFirst && filter.is_none() && are_logged(group, &places) {
+            return Ok(((places, Vec::new()), false));
+        }
         let (logged, is_checked) = self.read_logged(group, whole(&places)).await?;
         Ok((only_matching(filter.as_ref(), (places, complete(logged)?)), is_checked))
     }
+
+    /// Adds the records to results from this node's replica.
+    pub(super) async fn load_replica(
+        &self,
+        group: &Group,
+        results: Vec<&mut Pulled>,
+    ) -> Result<(), AskError> {
+        let places = positions(results.iter().map(|pulled| &pulled.found));
+        let (logged, is_checked) = self.read_logged(group, places).await?;
+        let mut records = complete(logged)?.into_iter();
+        for pulled in results {
+            pulled.records = records.by_ref().take(pulled.found.places.len()).collect();
+            pulled.is_checked = is_checked;
+        }
+        Ok(())
+    }
+}
+
+/// Whether the log of this replica has not deleted any of the records.
+fn are_logged(group: &Group, places: &Places) -> bool {
+    let oldest = group.store.log().pointers().oldest_position;
+    places.iter().flat_map(|(_, found)| &found.places).all(|place| place.position >= oldest)
 }
 
 fn sql_filter(read: &Read) -> Result<Option<SqlFilter>, AskError> {
@@ -110,8 +141,12 @@ fn advance(read: &mut Read, places: &Places) -> bool {
 }
 
 fn whole(places: &Places) -> Vec<(LogPosition, u32)> {
-    let mut all = Vec::with_capacity(places.iter().map(|(_, found)| found.places.len()).sum());
-    for (_, found) in places {
+    positions(places.iter().map(|(_, found)| found))
+}
+
+fn positions<'a>(queues: impl Iterator<Item = &'a PulledPlaces> + Clone) -> Vec<(LogPosition, u32)> {
+    let mut all = Vec::with_capacity(queues.clone().map(|found| found.places.len()).sum());
+    for found in queues {
         all.extend(found.places.iter().map(|place| (place.position, place.length)));
     }
     all

@@ -7,6 +7,7 @@
 //! other leaders, and HTTP/2 closes a connection with too many cancelled calls.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::future::select_all;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -17,7 +18,7 @@ use machine::limits::{PULL_BYTES_MAX, PULL_MESSAGES_MAX, READ_MESSAGES_MAX};
 use machine::names::RaftGroupId;
 use machine::query::{Pull, Pulled, Query, Read};
 use machine::request::RequestError;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::limits::{READ_AGAIN_MAX, READ_AGAIN_MIN, READ_TURN_MAX};
 use crate::requests::ask::Source;
@@ -29,18 +30,32 @@ use crate::routing::route::Leader;
 /// The results of a read, by the number of the queue.
 type Results = Vec<(u32, Pulled)>;
 
+/// How a read gets its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reading {
+    /// With their records.
+    Whole,
+    /// The same, but only from this node's replica, even without a leader.
+    FromReplica,
+    /// The same, but only from leaders.
+    FromLeader,
+    /// A result from this node's replica may lack its records until [`Messages::load`]. So the caller knows the offsets of the next
+    /// read before the disk answers.
+    PlacesFirst,
+}
+
 /// The queues that one query reads: those of a broker group, or a single one if leaders may not know [`Query::Read`].
 struct Part {
     group: RaftGroupId,
     read: Read,
+    reading: Reading,
 }
 
 impl<'a> Messages<'a> {
     /// As [`Messages::pull`], for several queues of a topic, which must exist. Waits until one of them has messages. The result
     /// leaves out queues that were not read, unless there is only one. It begins with another queue each time, so that no queue starves.
     ///
-    /// A result with messages may come from this node's replica, so newer messages may exist beyond its end. With `from_replica`
-    /// every result does, even without a leader.
+    /// A result with messages may come from this node's replica, so newer messages may exist beyond its end.
     ///
     /// # Errors
     /// [`RequestError::NoLeader`] if no queue had messages, and a broker group had no leader until the deadline.
@@ -49,12 +64,12 @@ impl<'a> Messages<'a> {
         self,
         topic: &'a Topic,
         read: Read,
-        from_replica: bool,
+        reading: Reading,
         (wait_until, deadline): (Instant, Instant),
     ) -> Reply<'a, Vec<(u32, Pulled)>> {
         Box::pin(async move {
-            let source = if from_replica { Source::Replica } else { Source::Leader };
-            let mut parts = self.requests.parts(topic, read);
+            let source = if reading == Reading::FromReplica { Source::Replica } else { Source::Leader };
+            let mut parts = self.requests.parts(topic, read, reading);
             if parts.len() > 1 {
                 return Box::pin(self.requests.read_parts(parts, source, (wait_until, deadline))).await;
             }
@@ -67,11 +82,28 @@ impl<'a> Messages<'a> {
             }
         })
     }
+
+    /// Adds the records that a read with [`Reading::PlacesFirst`] has left out. Each result comes with its broker group. Returns
+    /// `false` if this node's log is slow, or has failed or deleted them. Repeat the read with [`Reading::FromLeader`] then.
+    pub async fn load(self, mut results: Vec<(RaftGroupId, &mut Pulled)>) -> bool {
+        results.retain(|(_, pulled)| pulled.records.len() < pulled.found.places.len());
+        while let Some(&(id, _)) = results.first() {
+            let own = results.extract_if(.., |(other, _)| *other == id).map(|(_, pulled)| pulled).collect();
+            let Some(group) = self.router.groups.get(id) else { return false };
+            // No other disk would answer in place of the leader's.
+            let wait =
+                if matches!(self.router.leader(id), Leader::Here) { Duration::MAX } else { READ_TURN_MAX };
+            if !matches!(timeout(wait, self.requests.load_replica(group, own)).await, Ok(Ok(()))) {
+                return false;
+            }
+        }
+        true
+    }
 }
 
 impl Requests {
     /// Divides a read. Each part has all of its limits.
-    fn parts(&self, topic: &Topic, mut read: Read) -> Vec<Part> {
+    fn parts(&self, topic: &Topic, mut read: Read, reading: Reading) -> Vec<Part> {
         let mut from = std::mem::take(&mut read.from);
         if from.len() > 1 {
             // Without the hash, readers that alternate could each begin with the same queue for ever.
@@ -87,9 +119,11 @@ impl Requests {
             let group = topic.queues[number as usize];
             match parts.iter_mut().find(|part| joins && part.group == group) {
                 Some(part) => part.read.from.push((number, offset)),
-                None => {
-                    parts.push(Part { group, read: Read { from: vec![(number, offset)], ..read.clone() } })
-                }
+                None => parts.push(Part {
+                    group,
+                    read: Read { from: vec![(number, offset)], ..read.clone() },
+                    reading,
+                }),
             }
         }
         parts
@@ -99,20 +133,26 @@ impl Requests {
     async fn take_turns(&self, parts: &[Part], source: Source, deadline: Instant) -> Results {
         let mut results = Results::new();
         let (mut messages, mut bytes) = (0, 0);
-        for Part { group, read } in parts {
+        for Part { group, read, reading } in parts {
             if messages >= read.max || bytes >= read.max_bytes - read.max_bytes / 8 {
                 break;
             }
             let read = Read { max: read.max - messages, max_bytes: read.max_bytes - bytes, ..read.clone() };
             let room = read.max_bytes;
-            let found =
-                self.take_turn(Part { group: *group, read }, source, parts.len() == 1, deadline).await;
+            let found = self
+                .take_turn(
+                    Part { group: *group, read, reading: *reading },
+                    source,
+                    parts.len() == 1,
+                    deadline,
+                )
+                .await;
             let Some(found) = found else { continue };
             let found_bytes: usize = found.iter().map(|(_, pulled)| pulled.found.bytes()).sum();
             if found_bytes > room && messages > 0 {
                 break;
             }
-            messages += found.iter().map(|(_, pulled)| pulled.records.len()).sum::<usize>();
+            messages += found.iter().map(|(_, pulled)| pulled.found.places.len()).sum::<usize>();
             bytes += found_bytes;
             results.extend(found);
         }
@@ -130,7 +170,9 @@ impl Requests {
         let turn_ends = || deadline.min(Instant::now() + READ_TURN_MAX);
         if source == Source::Leader {
             let until = turn_ends();
-            if let Ok(Some(results)) = timeout_at(until, self.read_own(&part, is_only, until)).await {
+            if part.reading != Reading::FromLeader
+                && let Ok(Some(results)) = timeout_at(until, self.read_own(&part, is_only, until)).await
+            {
                 return Some(results);
             }
             // An election must not delay the other broker groups. A node without a replica finds the leader only by asking.
@@ -155,7 +197,7 @@ impl Requests {
     /// The queues of a part in which this node's replica has something at the offset. `None` if the leader must be asked.
     async fn read_own(
         &self,
-        Part { group, read }: &Part,
+        Part { group, read, reading }: &Part,
         is_only: bool,
         deadline: Instant,
     ) -> Option<Results> {
@@ -168,7 +210,7 @@ impl Requests {
         if (is_only && !read.from.iter().any(is_before_end)) || !self.is_granted(group, deadline).await {
             return None;
         }
-        let (found, is_checked) = self.read_replica(group, read).await.ok()?;
+        let (found, is_checked) = self.read_replica(group, read, *reading).await.ok()?;
         let mut results = Results::new();
         for (number, pulled) in by_queue(found) {
             let (_, offset) = read.from.iter().find(|(asked, _)| *asked == number)?;
@@ -247,7 +289,7 @@ impl Requests {
 
     async fn ask_part(
         &self,
-        Part { group, read }: Part,
+        Part { group, read, .. }: Part,
         source: Source,
         (wait_until, deadline): (Instant, Instant),
     ) -> Result<Results, RequestError> {
@@ -286,10 +328,10 @@ fn skip_scanned(parts: &mut [Part], results: &Results) {
 }
 
 fn has_messages(results: &Results) -> bool {
-    results.iter().any(|(_, pulled)| !pulled.records.is_empty())
+    results.iter().any(|(_, pulled)| !pulled.found.places.is_empty())
 }
 
-/// Gives each queue its records.
+/// Gives each queue its records, unless all are left out.
 fn by_queue((places, records): Found) -> Results {
     let mut records = records.into_iter();
     let mut results = Results::with_capacity(places.len());

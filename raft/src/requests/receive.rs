@@ -26,6 +26,8 @@ use crate::spans;
 pub(super) struct Found {
     pub leases: Vec<LeasedMessage>,
     pub records: Vec<Bytes>,
+    /// See [`Delivered::is_checked`].
+    pub is_checked: bool,
 }
 
 impl Found {
@@ -174,8 +176,9 @@ impl Requests {
                 continue;
             }
             let read: Vec<_> = leases.iter().filter(|lease| !is_within(lease, left_out)).copied().collect();
-            let records = self.leased_records(group, &read, &ahead.records).await.map_err(unknown)?;
-            return Ok(Found { leases, records });
+            let (records, is_checked) =
+                self.leased_records(group, &read, &ahead.records).await.map_err(unknown)?;
+            return Ok(Found { leases, records, is_checked });
         }
     }
 }
@@ -209,6 +212,7 @@ fn delivered(receive: &Receive, found: Found) -> Vec<Delivered> {
             lease_until_ms: lease.until_ms,
             stored_ms: lease.stored_ms,
             record,
+            is_checked: found.is_checked,
         })
         .collect()
 }

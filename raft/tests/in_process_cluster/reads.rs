@@ -8,7 +8,7 @@ use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
 use machine::query::{Pulled, Read};
 use machine::request::Filter;
-use raft::node::Node;
+use raft::node::{Node, Reading};
 use store::record::MessageRecord;
 use testkit::{Cluster, LOOK_EVERY, test_deadline};
 use tokio::runtime::Builder;
@@ -22,7 +22,7 @@ fn wanted(topic: &Topic, offsets: &[u64], max: usize, max_bytes: usize) -> Read 
 }
 
 async fn read(node: &Node, topic: &Topic, read: Read, wait_until: Instant) -> Vec<(u32, Pulled)> {
-    node.messages().read(topic, read, false, (wait_until, test_deadline())).await.expect("answered")
+    node.messages().read(topic, read, Reading::Whole, (wait_until, test_deadline())).await.expect("answered")
 }
 
 /// Sends the message of an offset in a frame of its own.
@@ -95,6 +95,29 @@ async fn one_read_serves_several_queues_before_an_upgrade_is_complete() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn places_that_come_first_get_their_records_from_each_broker_group() {
+    let cluster = Cluster::start(1, 2).await;
+    let topic = cluster.topic("orders", TopicType::Normal, 4).await;
+    for (queue, offset) in (0..4).flat_map(|queue| (0..3).map(move |offset| (queue, offset))) {
+        send(cluster.any(), &topic, queue, offset).await;
+    }
+    let (messages, deadline) = (cluster.any().messages(), test_deadline());
+    // A turn on a busy machine can leave out a broker group, or get its records from the leader.
+    let mut results = Vec::new();
+    while results.len() < 4 || count(&results) > 0 {
+        assert!(Instant::now() < deadline, "{results:?}");
+        let asked = wanted(&topic, &[1; 4], 100, 1 << 20);
+        results = messages.read(&topic, asked, Reading::PlacesFirst, (deadline, deadline)).await.unwrap();
+    }
+    let with_groups = results.iter_mut().map(|(queue, pulled)| (topic.queues[*queue as usize], pulled));
+    assert!(messages.load(with_groups.collect()).await);
+    for (queue, pulled) in results {
+        let ids = pulled.records.iter().map(|record| MessageRecord::decode(record).unwrap().message_id);
+        assert_eq!(Vec::from_iter(ids), [1, 2].map(|offset| format!("{queue}-{offset}")));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_queues_of_a_broker_group_get_equal_shares() {
     let cluster = Cluster::start(1, 1).await;
     let topic = cluster.topic("orders", TopicType::Normal, 3).await;
@@ -128,7 +151,7 @@ async fn a_replica_without_a_leader_serves_no_read_after_a_purge_could_have_been
     // For all that this replica knows, the others go on without it. A purge there takes this long.
     tokio::time::sleep(raft::limits::READ_GRANT_END).await;
     let soon = Instant::now() + Duration::from_millis(300);
-    let refused = follower.messages().read(&topic, first(&topic), false, (soon, soon)).await;
+    let refused = follower.messages().read(&topic, first(&topic), Reading::Whole, (soon, soon)).await;
     assert!(refused.is_err(), "{refused:?}");
 }
 
@@ -154,7 +177,9 @@ fn a_follower_that_has_missed_a_purge_serves_no_purged_message() {
         running.block_on(send(other, &topic, 0, offset));
         halting.block_on(async {
             let deadline = test_deadline();
-            let own = || follower.messages().read(&topic, asked(), true, (Instant::now(), deadline));
+            let own = || {
+                follower.messages().read(&topic, asked(), Reading::FromReplica, (Instant::now(), deadline))
+            };
             while count(&own().await.expect("answered")) == 0 {
                 assert!(Instant::now() < deadline, "the follower lacks offset {offset}");
                 tokio::time::sleep(LOOK_EVERY).await;

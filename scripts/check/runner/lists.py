@@ -73,6 +73,7 @@ BEFORE_RELEASE = [
            "store/src/commit_log/", *(f"raft/src/requests/{name}.rs" for name in ("poll", "pull", "read", "read_grants", "receive")),
            "raft/replication/src/group/wakers.rs", "api/broker/src/delivery/batch_size.rs", "api/broker/src/operations/pull.rs",
            "api/broker/src/operations/receive.rs", "api/grpc/src/messaging/packed.rs", "api/client/src/reader.rs",
+           "store/record/", "api/wire/src/packed_message.rs", "api/grpc/src/convert/packed.rs", "api/client/src/received.rs",
            "api/client/src/reads.rs", "api/client/src/leasing.rs", "api/client/src/packed.rs", "api/client/src/joining/acks.rs",
            "raft/machine/src/messages/view.rs", "raft/src/requests/by_queue.rs"),
     online("deploy", f"LEDGERMQ_BINARY={BROKER} scripts/check/deploy.sh", 5, "deploy/", "scripts/check/deploy.sh"),

@@ -197,7 +197,14 @@ mod tests {
             lease: 1,
             revision: 0,
         };
-        vec![Delivered { receipt, attempt: 1, lease_until_ms: 0, stored_ms: 0, record: Default::default() }]
+        vec![Delivered {
+            receipt,
+            attempt: 1,
+            lease_until_ms: 0,
+            stored_ms: 0,
+            record: Default::default(),
+            is_checked: false,
+        }]
     }
 
     #[test]

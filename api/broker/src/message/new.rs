@@ -3,18 +3,9 @@
 use std::time::Duration;
 
 use store::record::MessageRecord;
-use wire::properties::BROKER_PROPERTIES;
+use wire::properties::{BROKER_PROPERTIES, ORIGIN_ATTEMPTS, ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
 
 use crate::check::Rules;
-
-/// The property of a delivered dead letter with the topic that the message was sent to.
-pub const ORIGIN_TOPIC: &str = "DLQ_ORIGIN_TOPIC";
-
-/// The one with the message id. It is the same in both topics.
-pub const ORIGIN_MESSAGE_ID: &str = "DLQ_ORIGIN_MESSAGE_ID";
-
-/// The one with the number of attempts before the message became a dead letter.
-pub const ORIGIN_ATTEMPTS: &str = "DLQ_ORIGIN_ATTEMPTS";
 
 /// A message that is not checked yet, and what its producer has chosen about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

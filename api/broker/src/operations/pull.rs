@@ -7,10 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
-use machine::names::QueueKey;
+use machine::names::{QueueKey, RaftGroupId};
 use machine::query::{MessagePlace, Pulled, PulledPlaces, Read};
 use machine::request::RequestError;
-use store::record::{MessageRecord, RecordView};
+use raft::node::Reading;
+use store::record::{MessageRecord, RecordError, RecordView};
 use tokio::time::{Instant, timeout_at};
 
 use super::offsets::Queue;
@@ -55,6 +56,8 @@ pub struct ReadRequest {
 pub struct QueueRead {
     /// The queue.
     pub queue: QueueKey,
+    /// Its broker group.
+    group: RaftGroupId,
     /// The offset that was asked for.
     pub offset: u64,
     /// The messages, and where to continue.
@@ -104,7 +107,26 @@ impl Consumer<'_> {
         queue: &Queue<'_>,
         request: ReadRequest,
     ) -> Result<(Vec<QueueRead>, Reservation), Fault> {
-        let read = self.read_queues(queue, request).await;
+        self.read_as(queue, request, Reading::Whole).await
+    }
+
+    /// As [`Consumer::read`]. With [`Reading::PlacesFirst`] the results may lack their records until [`load`].
+    ///
+    /// # Errors
+    /// As [`Consumer::read`].
+    pub async fn read_as(
+        &self,
+        queue: &Queue<'_>,
+        request: ReadRequest,
+        how: Reading,
+    ) -> Result<(Vec<QueueRead>, Reservation), Fault> {
+        let how = match how {
+            _ if self.client.caller.reads_replica => Reading::FromReplica,
+            // After a failed load the read is repeated, and would use a delivery rate twice.
+            Reading::PlacesFirst if !self.client.caller.only_looks => Reading::Whole,
+            how => how,
+        };
+        let read = self.read_queues(queue, request, how).await;
         read.inspect_err(|fault| self.note_refused(fault))
     }
 
@@ -112,6 +134,7 @@ impl Consumer<'_> {
         &self,
         queue: &Queue<'_>,
         request: ReadRequest,
+        how: Reading,
     ) -> Result<(Vec<QueueRead>, Reservation), Fault> {
         let (Client { broker, caller, .. }, topic) = (&self.client, self.topic_of(queue));
         let ReadRequest { from, max, max_bytes, filter, wait, reader } = request;
@@ -137,8 +160,7 @@ impl Consumer<'_> {
                 subscribe(broker, (group, topic), &read.from, (reader, is_first), deadline).await?;
             }
             let until = (wait_until, deadline);
-            let mut results =
-                unless_paused(broker, (group, topic), &read, caller.reads_replica, until).await?;
+            let mut results = unless_paused(broker, (group, topic), &read, how, until).await?;
             if let Some(ttl_ms) = broker.node.messages().time_to_live_ms(topic, deadline).await? {
                 results.iter_mut().for_each(|(_, pulled)| keep_living(pulled, ttl_ms));
             }
@@ -150,15 +172,22 @@ impl Consumer<'_> {
             // A stopping node ends its long polls; the clients use another node.
             () = broker.stopping.cancelled() => return Err(RequestError::Stopping.into()),
         };
-        let count: usize = results.iter().map(|(_, pulled)| pulled.records.len()).sum();
-        let bytes = results.iter().flat_map(|(_, pulled)| &pulled.records).map(|record| record.len()).sum();
-        if count > 0 {
+        let count: usize = results.iter().map(|(_, pulled)| pulled.found.places.len()).sum();
+        let bytes = results.iter().map(|(_, pulled)| pulled.found.bytes()).sum();
+        // Such a read repeats one that is counted already.
+        if count > 0 && how != Reading::FromLeader {
             broker.traffic.delivered(count, bytes);
             broker.counts.delivered(topic.id, consumer, count, bytes);
         }
         let unread = broker.usage.reserve(caller.peer(), LimitedResource::AnswerBytes, bytes)?;
-        Ok((in_order(&read, results), unread))
+        Ok((in_order(topic, &read, results), unread))
     }
+}
+
+/// Adds the records to the results of [`Consumer::read_as`]. Returns `false` if this node cannot read them now. Repeat the read with
+/// [`Reading::FromLeader`] then.
+pub async fn load(broker: &Broker, reads: &mut [QueueRead]) -> bool {
+    broker.node.messages().load(reads.iter_mut().map(|read| (read.group, &mut read.pulled)).collect()).await
 }
 
 /// Refuses a read without a queue, and a queue that does not exist or is named twice.
@@ -178,10 +207,11 @@ fn check_queues(topic: &Topic, from: &[(u32, u64)]) -> Result<(), Fault> {
 }
 
 /// Puts the results into the order of the request.
-fn in_order(read: &Read, results: Results) -> Vec<QueueRead> {
+fn in_order(topic: &Topic, read: &Read, results: Results) -> Vec<QueueRead> {
     let mut results: BTreeMap<u32, Pulled> = results.into_iter().collect();
     let result = |&(number, offset): &(u32, u64)| {
-        Some(QueueRead { queue: read.queue(number), offset, pulled: results.remove(&number)? })
+        let group = topic.queues[number as usize];
+        Some(QueueRead { queue: read.queue(number), group, offset, pulled: results.remove(&number)? })
     };
     read.from.iter().filter_map(result).collect()
 }
@@ -214,9 +244,19 @@ fn consumer_in<'c>(catalog: &'c Catalog, group: Option<&str>) -> Option<&'c Cons
 /// Finds the fields of a pulled record. One that is damaged is logged and left out. `is_checked` is [`Pulled::is_checked`].
 #[inline]
 pub fn viewed(queue: QueueKey, offset: u64, record: &[u8], is_checked: bool) -> Option<RecordView<'_>> {
-    RecordView::read_once(record, is_checked)
-        .inspect_err(|error| tracing::error!(?queue, offset, %error, "cannot read a message: leaving it out"))
-        .ok()
+    RecordView::read_once(record, is_checked).inspect_err(|error| unreadable(queue, offset, error)).ok()
+}
+
+/// As [`viewed`], for a record that is passed on as it is.
+#[inline]
+pub fn is_intact(queue: QueueKey, offset: u64, record: &[u8], is_checked: bool) -> bool {
+    MessageRecord::check_once(record, is_checked)
+        .inspect_err(|error| unreadable(queue, offset, error))
+        .is_ok()
+}
+
+fn unreadable(queue: QueueKey, offset: u64, error: &RecordError) {
+    tracing::error!(?queue, offset, %error, "cannot read a message: leaving it out");
 }
 
 /// As [`viewed`], with copies of the fields.
@@ -241,14 +281,14 @@ async fn within_rate(
     (mut wait_until, deadline): (Instant, Instant),
 ) -> Result<Results, RequestError> {
     let (catalog, messages) = (broker.node.catalog(), broker.node.messages());
-    let has_messages = results.iter().any(|(_, pulled)| !pulled.records.is_empty());
+    let has_messages = results.iter().any(|(_, pulled)| !pulled.found.places.is_empty());
     let limited = consumer_in(&catalog, group).filter(|it| it.settings.rate().is_some() && has_messages);
     let Some(consumer) = limited else { return Ok(results) };
     let interval_ns = messages.interval_ns(consumer, topic).await;
     let mut exhausted = Vec::new();
     for (number, pulled) in &mut results {
         let group = topic.queues[*number as usize];
-        let count = pulled.records.len();
+        let count = pulled.found.places.len();
         let mut allowed = 0;
         if count > 0 && !exhausted.contains(&group) {
             let until = (wait_until, deadline);
@@ -274,7 +314,7 @@ async fn unless_paused(
     broker: &Broker,
     (group, topic): (Option<&str>, &Topic),
     read: &Read,
-    from_replica: bool,
+    how: Reading,
     until: (Instant, Instant),
 ) -> Result<Results, RequestError> {
     let is_paused = |catalog: &Catalog| consumer_in(catalog, group).is_some_and(|it| it.settings.paused);
@@ -290,7 +330,7 @@ async fn unless_paused(
                 return Ok(read.from.iter().map(ended).collect());
             }
         }
-        let results = broker.node.messages().read(topic, read.clone(), from_replica, until).await?;
+        let results = broker.node.messages().read(topic, read.clone(), how, until).await?;
         if !is_paused(&broker.node.catalog()) {
             return Ok(results);
         }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use machine::catalog::{ConsumerGroup, Topic, TopicType};
 use machine::hash::hash64;
-use machine::request::{Delivered, Isolation, LargeBatch, Receive, RequestError, TopicRules};
-use store::record::{MessageRecord, RecordView};
+use machine::request::{Delivered, Isolation, LargeBatch, Receipt, Receive, RequestError, TopicRules};
+use store::record::{MessageRecord, RecordError, RecordView};
 use tokio::time::{Instant, timeout};
 use wire::limits::WORKER_LEASE_MIN;
 use wire::values::Millis;
@@ -85,25 +85,38 @@ pub struct Received {
 }
 
 impl Received {
-    /// Passes the next message to `take`, with the stored bytes from which its fields are borrowed.
-    pub fn next_with<T>(&mut self, mut take: impl FnMut(Delivery<RecordView<'_>>, &Bytes) -> T) -> Option<T> {
+    /// The next message, as it is stored. Its checksum is valid.
+    pub fn next_stored(&mut self) -> Option<Delivery<Bytes>> {
         self.unsent.find_map(|delivered| {
-            let Delivered { receipt, attempt, stored_ms, .. } = delivered;
+            let Delivered { receipt, attempt, stored_ms, is_checked, .. } = delivered;
             self.unread.shrink(delivered.record.len());
-            // Such a message is not lost: its lease expires, and after the last attempt it becomes a dead letter.
-            let record = RecordView::read(&delivered.record)
-                .inspect_err(
-                    |error| tracing::error!(?receipt, %error, "cannot read a message: it stays leased"),
-                )
+            MessageRecord::check_once(&delivered.record, is_checked)
+                .inspect_err(|error| unreadable(receipt, error))
                 .ok()?;
-            let trace = self.spans.as_ref().and_then(|spans| spans.deliver(&record, &delivered));
+            let trace = self.spans.as_ref().and_then(|spans| {
+                spans.deliver(&RecordView::read_once(&delivered.record, true).ok()?, &delivered)
+            });
             let earlier_attempts = self.attempts.get(&(receipt.queue.number, receipt.offset.0)).copied();
             let handle = Handle { receipt, attempt, trace };
-            Some(take(
-                Delivery { record, handle, stored_ms, lease: self.lease, earlier_attempts },
-                &delivered.record,
-            ))
+            Some(Delivery {
+                record: delivered.record,
+                handle,
+                stored_ms,
+                lease: self.lease,
+                earlier_attempts,
+            })
         })
+    }
+
+    /// Passes the next message to `take`, with the stored bytes from which its fields are borrowed.
+    pub fn next_with<T>(&mut self, take: impl FnOnce(Delivery<RecordView<'_>>, &Bytes) -> T) -> Option<T> {
+        loop {
+            let stored = self.next_stored()?;
+            match RecordView::read_once(&stored.record, true) {
+                Ok(record) => return Some(take(stored.with(record), &stored.record)),
+                Err(error) => unreadable(stored.handle.receipt, &error),
+            }
+        }
     }
 
     /// Waits until the limit of answers is not overdrawn. Call it before each further piece of an answer: an encoded message can
@@ -126,6 +139,11 @@ impl Received {
         let sizes = self.unsent.as_slice().iter().map(|delivered| delivered.record.len() + extra);
         sizes.fold(0, |sum, size| if sum < bytes { sum + size } else { sum })
     }
+}
+
+/// Such a message is not lost: its lease expires, and after the last attempt it becomes a dead letter.
+fn unreadable(receipt: Receipt, error: &RecordError) {
+    tracing::error!(?receipt, %error, "cannot read a message: it stays leased");
 }
 
 impl Iterator for Received {

@@ -14,7 +14,7 @@ use crate::access::ClientError;
 use crate::leasing::Source;
 use crate::limits::{ACK_REPEATED_WITHIN, JOINED_ACKS_MAX, QUEUED_ACKS_MAX};
 use crate::packed::malformed;
-use crate::received::PackedLease;
+use crate::received::Packed;
 use crate::router::Tries;
 
 /// The acknowledgement of one job.
@@ -26,7 +26,7 @@ pub struct Ack {
 
 pub enum AckedLease {
     /// As it came with its message. Its neighbours may need no receipts of their own.
-    Packed(PackedLease),
+    Packed(Packed),
     /// It was extended, or is from an older node.
     Named(Box<Lease>),
 }

@@ -10,8 +10,9 @@ use proto::v2::DigestType;
 use store::coding::put_varint;
 use store::record::RecordView;
 use wire::properties::{SHARDING_KEY, TRANSACTION_ID, is_reserved};
+use wire::stored_message::encoding;
 
-use super::delivered::{AskedTopic, encoding, type_of_stored};
+use super::delivered::{AskedTopic, type_of_stored};
 use super::digests::Checksum;
 use super::time;
 

@@ -1,15 +1,12 @@
 //! Converts a record into a message for a consumer, or for the producer that a transaction check asks.
 
 use broker::Caller;
-use broker::message::new::{ORIGIN_ATTEMPTS, ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
 use broker::names::client_name;
 use broker::operations::receive::Delivery;
 use bytes::Bytes;
-use proto::v2::{
-    DeadLetterQueue, Digest, DigestType, Encoding, Message, MessageType, Resource, SystemProperties,
-};
-use store::record::{BodyEncoding, MessageRecord, RecordError, RecordView};
-use wire::properties::{SHARDING_KEY, TRANSACTION_ID, is_reserved};
+use proto::v2::{Digest, DigestType, Message, MessageType, Resource};
+use store::record::{MessageRecord, RecordError, RecordView};
+use wire::stored_message::{self, message_type};
 
 use crate::convert::digests::checksum;
 use crate::convert::name::named;
@@ -34,46 +31,21 @@ impl AskedTopic {
     }
 }
 
-/// Converts a leased message for its consumer. The origin of a dead letter also goes into properties, because the protocol has no
-/// field for its attempts.
+/// Converts a leased message for its consumer.
 pub fn delivered(delivery: Delivery, asked: &AskedTopic) -> Message {
     let Delivery { record, handle, stored_ms, lease, earlier_attempts } = delivery;
     let mut message =
         queued(record, (handle.receipt.queue.number, handle.receipt.offset.0), stored_ms, asked);
-    let system = message.system_properties.get_or_insert_default();
-    system.receipt_handle = Some(handle.encode());
-    system.invisible_duration = Some(time::wire_duration(lease));
-    system.delivery_attempt = Some(i32::from(handle.attempt.max(1)));
-    if let Some(origin) = &system.dead_letter_queue {
-        let attempts = earlier_attempts.map(|attempts| (ORIGIN_ATTEMPTS, attempts.to_string()));
-        let facts = [(ORIGIN_TOPIC, origin.topic.clone()), (ORIGIN_MESSAGE_ID, origin.message_id.clone())];
-        let facts = facts.into_iter().chain(attempts).map(|(name, value)| (name.to_owned(), value));
-        message.user_properties.extend(facts);
-    }
+    stored_message::add_lease(&mut message, handle.encode(), handle.attempt, earlier_attempts);
+    message.system_properties.get_or_insert_default().invisible_duration = Some(time::wire_duration(lease));
     message
 }
 
 /// Converts the message at an offset of a queue, without a lease.
-pub fn queued(
-    record: MessageRecord,
-    (queue, offset): (u32, u64),
-    stored_ms: u64,
-    asked: &AskedTopic,
-) -> Message {
-    let dead_letter_queue = (record.topic != asked.full_name).then(|| DeadLetterQueue {
-        topic: client_name(&record.topic, &asked.resource.resource_namespace).into_owned(),
-        message_id: record.message_id.clone(),
-    });
-    let transaction = record.half.then(|| record.message_id.clone());
-    let added = [(SHARDING_KEY, record.message_group.clone()), (TRANSACTION_ID, transaction)];
-    let added = added.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    let mut message = wire_message(record, asked.resource.clone());
-    message.user_properties.extend(added);
-    let system = message.system_properties.get_or_insert_default();
-    system.store_timestamp = Some(time::wire_timestamp(stored_ms));
-    (system.queue_id, system.queue_offset) = (queue as i32, Some(offset as i64));
-    system.dead_letter_queue = dead_letter_queue;
-    message
+pub fn queued(record: MessageRecord, place: (u32, u64), stored_ms: u64, asked: &AskedTopic) -> Message {
+    let origin = (record.topic != asked.full_name)
+        .then(|| client_name(&record.topic, &asked.resource.resource_namespace).into_owned());
+    with_digest(stored_message::queued(record, place, stored_ms, asked.resource.clone(), origin))
 }
 
 /// Converts a half message for a transaction check; `namespace` is the producer's.
@@ -86,64 +58,20 @@ pub fn half(record: &Bytes, namespace: &str) -> Result<Message, RecordError> {
     Ok(wire_message(record, Resource { resource_namespace: namespace.to_owned(), name }))
 }
 
-/// Converts a record into a message, without the fields of a delivery. Properties with reserved names are left out: only clients
-/// of the older protocol know them.
+/// Converts a record into a message, without the fields of a delivery.
 pub(super) fn wire_message(record: MessageRecord, topic: Resource) -> Message {
-    let is_for_all = |(name, _): &(String, String)| !is_reserved(name);
-    let kinds = [
-        record.half,
-        record.due_ms.is_some(),
-        record.message_group.is_some(),
-        record.lite_topic.is_some(),
-        record.priority.is_some(),
-    ];
-    let system = SystemProperties {
-        tag: record.tag,
-        keys: record.keys,
-        message_id: record.message_id,
-        body_digest: Some(digest(&record.body)),
-        body_encoding: encoding(record.body_encoding) as i32,
-        message_type: message_type(kinds) as i32,
-        born_timestamp: Some(time::wire_timestamp(record.born_ms)),
-        born_host: record.born_host,
-        store_host: record.store_host,
-        delivery_timestamp: record.due_ms.map(time::wire_timestamp),
-        message_group: record.message_group,
-        priority: record.priority.map(|priority| i32::try_from(priority).unwrap_or(i32::MAX)),
-        lite_topic: record.lite_topic,
-        trace_context: record.trace_context,
-        // Clients expect it in every message.
-        delivery_attempt: Some(1),
-        ..SystemProperties::default()
-    };
-    Message {
-        topic: Some(topic),
-        user_properties: record.properties.into_iter().filter(is_for_all).collect(),
-        system_properties: Some(system),
-        body: record.body,
-    }
+    with_digest(stored_message::message(record, topic))
 }
 
-/// The type of a message, from whether it was a half message, and has a due time, a message group, a lite topic and a priority.
-fn message_type(has: [bool; 5]) -> MessageType {
-    use MessageType::{Delay, Fifo, Lite, Normal, Priority, Transaction};
-    has.into_iter()
-        .zip([Transaction, Delay, Fifo, Lite, Priority])
-        .find(|(has, _)| *has)
-        .map_or(Normal, |(_, kind)| kind)
+fn with_digest(mut message: Message) -> Message {
+    message.system_properties.get_or_insert_default().body_digest = Some(digest(&message.body));
+    message
 }
 
 /// The type of a message whose fields are borrowed from its stored bytes.
 pub(super) fn type_of_stored(record: &RecordView<'_>) -> MessageType {
     let RecordView { half, due_ms, message_group, lite_topic, priority, .. } = record;
     message_type([*half, due_ms.is_some(), message_group.is_some(), lite_topic.is_some(), priority.is_some()])
-}
-
-pub(super) fn encoding(encoding: BodyEncoding) -> Encoding {
-    match encoding {
-        BodyEncoding::Identity => Encoding::Identity,
-        BodyEncoding::Gzip => Encoding::Gzip,
-    }
 }
 
 pub(super) fn digest(body: &Bytes) -> Digest {
@@ -157,6 +85,8 @@ mod tests {
     use broker::handles::receipt::Handle;
     use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
     use machine::request::Receipt;
+    use proto::v2::{Encoding, SystemProperties};
+    use wire::properties::SHARDING_KEY;
 
     use crate::convert::sent::new_message;
 

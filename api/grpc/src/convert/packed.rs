@@ -1,117 +1,115 @@
-//! Writes records as packed messages. They have the content of [`super::delivered`], without the digest and the time of the lease.
+//! Writes intact records as a `Piece` of the service `Packed`, with its gRPC header. So a record is copied once.
 
 use broker::handles::receipt::later_in_run;
-use broker::message::new::{ORIGIN_ATTEMPTS, ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
-use broker::names::client_name;
 use broker::operations::receive::Delivery;
+use bytes::Bytes;
+use machine::query::MessagePlace;
 use machine::request::Receipt;
-use store::record::{Host, RecordView};
-use wire::packed_message::{self, FieldWriter, Head, Kind};
-use wire::properties::{SHARDING_KEY, TRANSACTION_ID, is_reserved};
+use prost::Message;
+use proto::framing::{HEADER_BYTES, put_header};
+use proto::packed::Piece;
+use proto::v2::Status;
+use store::record::MessageRecord;
+use wire::packed_message::{self, Head, RECORD_VERSION, VERSION};
 
-use super::delivered::{AskedTopic, encoding, type_of_stored};
+use crate::limits::ANSWER_PIECE_BYTES;
 
-/// Appends a leased message to a piece. `last` is the receipt of the piece's last message.
-pub fn put_delivered(
-    delivery: &Delivery<RecordView<'_>>,
-    asked: &AskedTopic,
-    last: &mut Option<Receipt>,
-    piece: &mut Vec<u8>,
-) {
-    let Delivery { record, handle, stored_ms, earlier_attempts, .. } = delivery;
-    let place = (handle.receipt.queue.number, handle.receipt.offset.0);
-    let head = Head { attempt: handle.attempt.max(1), ..head(record, place, *stored_ms) };
-    let follows = last.replace(handle.receipt).is_some_and(|it| later_in_run(&it, 1) == handle.receipt);
-    packed_message::put(piece, &head, record.body, |fields| {
-        // The trace of an acknowledgement needs the message's own receipt.
-        if follows && handle.trace.is_none() {
-            fields.put(Kind::Follows, &[]);
+/// The key of the field `messages`: its number, and the wire type of bytes.
+const MESSAGES_KEY: u8 = 2 << 3 | 2;
+/// The length of that field is known last, so its varint always has this many bytes.
+const LENGTH_BYTES: usize = 5;
+/// The bytes before the content of that field.
+const PREFIX_BYTES: usize = HEADER_BYTES + 1 + LENGTH_BYTES;
+/// Space for the version and the status.
+const SPARE_BYTES: usize = 16;
+
+/// A piece that messages are added to.
+pub struct PieceWriter {
+    bytes: Vec<u8>,
+    /// The receipt of the last message.
+    last: Option<Receipt>,
+}
+
+impl PieceWriter {
+    /// Reserves space for this many bytes of packed messages.
+    pub fn with_capacity(expected: usize) -> PieceWriter {
+        let mut bytes = Vec::with_capacity(PREFIX_BYTES + SPARE_BYTES + expected);
+        bytes.resize(PREFIX_BYTES, 0);
+        bytes.push(VERSION);
+        PieceWriter { bytes, last: None }
+    }
+
+    /// Whether it has no message.
+    pub fn is_empty(&self) -> bool {
+        self.bytes.len() == PREFIX_BYTES + 1
+    }
+
+    /// Whether the next message belongs into another piece.
+    pub fn is_full(&self) -> bool {
+        self.bytes.len() >= ANSWER_PIECE_BYTES
+    }
+
+    /// Appends a leased message.
+    pub fn put_delivered(&mut self, delivery: Delivery<Bytes>) {
+        let Delivery { record, handle, stored_ms, earlier_attempts, .. } = delivery;
+        let follows =
+            self.last.replace(handle.receipt).is_some_and(|it| later_in_run(&it, 1) == handle.receipt);
+        let head = Head {
+            queue: handle.receipt.queue.number,
+            offset: handle.receipt.offset.0,
+            stored_ms,
+            attempt: handle.attempt.max(1),
+            earlier_attempts,
+            // The trace of an acknowledgement needs the message's own receipt.
+            follows: follows && handle.trace.is_none(),
+        };
+        let record = MessageRecord::for_reader(record, RECORD_VERSION);
+        handle.with_bytes(|receipt| packed_message::put(&mut self.bytes, &head, receipt, &record));
+    }
+
+    /// Appends the message at a place of a queue, without a lease.
+    pub fn put_queued(&mut self, record: Bytes, queue: u32, place: &MessagePlace) {
+        let head =
+            Head { queue, offset: place.offset, stored_ms: place.stored_ms, attempt: 1, ..Head::default() };
+        packed_message::put(&mut self.bytes, &head, &[], &MessageRecord::for_reader(record, RECORD_VERSION));
+    }
+
+    /// The bytes for the client.
+    pub fn finish(self, status: Option<Status>) -> Bytes {
+        let mut bytes = self.bytes;
+        let length = bytes.len() - PREFIX_BYTES;
+        bytes[HEADER_BYTES] = MESSAGES_KEY;
+        for (step, byte) in bytes[HEADER_BYTES + 1..PREFIX_BYTES].iter_mut().enumerate() {
+            *byte = (length >> (7 * step)) as u8 & 0x7f | u8::from(step + 1 < LENGTH_BYTES) << 7;
         }
-        handle.with_bytes(|bytes| fields.put(Kind::Receipt, bytes));
-        put_record(fields, record);
-        if record.topic != asked.full_name {
-            let origin = client_name(record.topic, &asked.resource.resource_namespace);
-            fields.put(Kind::OriginTopic, origin.as_bytes());
-            put_property(fields, ORIGIN_TOPIC, origin.as_bytes());
-            put_property(fields, ORIGIN_MESSAGE_ID, record.message_id.as_bytes());
-            if let Some(attempts) = earlier_attempts {
-                put_property(fields, ORIGIN_ATTEMPTS, attempts.to_string().as_bytes());
-            }
-        }
-    });
-}
-
-/// Appends the message at an offset of a queue, without a lease.
-pub fn put_queued(
-    record: &RecordView<'_>,
-    place: (u32, u64),
-    stored_ms: u64,
-    asked: &AskedTopic,
-    piece: &mut Vec<u8>,
-) {
-    packed_message::put(piece, &head(record, place, stored_ms), record.body, |fields| {
-        put_record(fields, record);
-        if record.topic != asked.full_name {
-            fields.put(
-                Kind::OriginTopic,
-                client_name(record.topic, &asked.resource.resource_namespace).as_bytes(),
-            );
-        }
-    });
-}
-
-fn head(record: &RecordView<'_>, (queue, offset): (u32, u64), stored_ms: u64) -> Head {
-    Head {
-        queue,
-        offset,
-        stored_ms,
-        born_ms: record.born_ms,
-        attempt: 1,
-        message_type: type_of_stored(record) as u8,
-        body_encoding: encoding(record.body_encoding) as u8,
+        Piece { status, ..Piece::default() }.encode_raw(&mut bytes);
+        put_header(bytes.len() - HEADER_BYTES, &mut &mut bytes[..HEADER_BYTES]);
+        bytes.into()
     }
 }
 
-fn put_record(fields: &mut FieldWriter<'_>, record: &RecordView<'_>) {
-    fields.put(Kind::Id, record.message_id.as_bytes());
-    for (kind, text) in [
-        (Kind::MessageGroup, record.message_group),
-        (Kind::Tag, record.tag),
-        (Kind::TraceContext, record.trace_context),
-        (Kind::LiteTopic, record.lite_topic),
-    ] {
-        if let Some(text) = text {
-            fields.put(kind, text.as_bytes());
+#[cfg(test)]
+mod tests {
+    use store::position::LogPosition;
+
+    use super::*;
+    use crate::convert::status::ok;
+
+    #[test]
+    fn a_written_piece_is_a_message_of_protobuf() {
+        for (body_bytes, status) in [(0, None), (200, Some(ok())), (3 << 20, None)] {
+            let record = MessageRecord { body: vec![7; body_bytes].into(), ..MessageRecord::default() };
+            let mut writer = PieceWriter::with_capacity(0);
+            assert!(writer.is_empty());
+            let place = MessagePlace { offset: 5, stored_ms: 6, position: LogPosition(0), length: 0 };
+            writer.put_queued(record.encode(), 1, &place);
+            let bytes = writer.finish(status.clone());
+            assert_eq!(bytes[1..HEADER_BYTES], ((bytes.len() - HEADER_BYTES) as u32).to_be_bytes());
+            let piece = Piece::decode(bytes.slice(HEADER_BYTES..)).unwrap();
+            let mut read = Vec::new();
+            packed_message::read(&piece.messages, |it, body| read.push((it.head.offset, body.len())))
+                .unwrap();
+            assert_eq!((piece.status, read), (status, vec![(5, body_bytes)]));
         }
     }
-    put_host(fields, &record.born_host, Kind::BornHost, Kind::BornAddress);
-    put_host(fields, &record.store_host, Kind::StoreHost, Kind::StoreAddress);
-    if let Some(due_ms) = record.due_ms {
-        fields.put(Kind::DueMs, &due_ms.to_le_bytes());
-    }
-    if let Some(priority) = record.priority {
-        fields.put(Kind::Priority, &priority.to_le_bytes());
-    }
-    record.keys.for_each(|key| fields.put(Kind::Key, key.as_bytes()));
-    for (name, value) in record.properties.pairs().filter(|(name, _)| !is_reserved(name)) {
-        put_property(fields, name, value.as_bytes());
-    }
-    if let Some(group) = record.message_group {
-        put_property(fields, SHARDING_KEY, group.as_bytes());
-    }
-    if record.half {
-        put_property(fields, TRANSACTION_ID, record.message_id.as_bytes());
-    }
-}
-
-fn put_host(fields: &mut FieldWriter<'_>, host: &Host<'_>, as_text: Kind, as_address: Kind) {
-    match host {
-        Host::Plain(text) => fields.put(as_text, text.as_bytes()),
-        Host::Address(address) => fields.put(as_address, address),
-    }
-}
-
-fn put_property(fields: &mut FieldWriter<'_>, name: &str, value: &[u8]) {
-    fields.put(Kind::PropertyName, name.as_bytes());
-    fields.put(Kind::PropertyValue, value);
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use wire::stored_message::timestamp as wire_timestamp;
+
 /// A duration, unless it is negative or malformed.
 pub fn duration(wire: &prost_types::Duration) -> Option<Duration> {
     let nanos = u32::try_from(wire.nanos).ok().filter(|nanos| *nanos < 1_000_000_000)?;
@@ -21,14 +23,6 @@ pub fn unix_ms(wire: &prost_types::Timestamp) -> u64 {
     let seconds = u64::try_from(wire.seconds).unwrap_or(0);
     let nanos = u64::try_from(wire.nanos).unwrap_or(0);
     seconds.saturating_mul(1_000).saturating_add(nanos / 1_000_000)
-}
-
-/// A timestamp for the wire.
-pub fn wire_timestamp(unix_ms: u64) -> prost_types::Timestamp {
-    prost_types::Timestamp {
-        seconds: i64::try_from(unix_ms / 1_000).unwrap_or(i64::MAX),
-        nanos: (unix_ms % 1_000) as i32 * 1_000_000,
-    }
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use broker::check::Rules;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Frame, SizeHint};
+use proto::packed::packed_server::{Packed, SERVICE_NAME as PACKED_NAME};
 use proto::unary::{self, OneMessage, Pieces};
 use proto::v2::messaging_service_server::{MessagingService, SERVICE_NAME};
 use tonic::Status;
@@ -18,6 +19,7 @@ use tonic::codegen::http::{Request, Response};
 use tower::{Layer, Service};
 use wire::limits::INBOUND_MESSAGE_BYTES_MAX;
 
+use super::packed::{encoded_read, encoded_receive};
 use super::receive_message::encoded_answer;
 use super::{Messaging, send_message};
 use crate::caller::split;
@@ -52,15 +54,21 @@ enum Method {
     Acknowledge,
     Receive,
     Pull,
+    AcknowledgePacked,
+    ReceivePacked,
+    ReadPacked,
 }
 
 /// The method of a request that can take the short way.
 fn method<B>(request: &Request<B>) -> Option<Method> {
-    let method = match request.uri().path().strip_prefix('/')?.strip_prefix(SERVICE_NAME)? {
-        "/SendMessage" => Method::Send,
-        "/AckMessage" => Method::Acknowledge,
-        "/ReceiveMessage" => Method::Receive,
-        "/PullMessage" => Method::Pull,
+    let method = match request.uri().path().strip_prefix('/')?.split_once('/')? {
+        (SERVICE_NAME, "SendMessage") => Method::Send,
+        (SERVICE_NAME, "AckMessage") => Method::Acknowledge,
+        (SERVICE_NAME, "ReceiveMessage") => Method::Receive,
+        (SERVICE_NAME, "PullMessage") => Method::Pull,
+        (PACKED_NAME, "AcknowledgePacked") => Method::AcknowledgePacked,
+        (PACKED_NAME, "ReceivePacked") => Method::ReceivePacked,
+        (PACKED_NAME, "ReadPacked") => Method::ReadPacked,
         _ => return None,
     };
     unary::is_plain(request).then_some(method)
@@ -112,9 +120,9 @@ where
                 Box::pin(async move {
                     let answer = unary::read(request, INBOUND_MESSAGE_BYTES_MAX).await.map(|request| {
                         let (caller, request) = split(request);
-                        Pieces::new(encoded_answer(messaging.0, digests, caller, request)).into_response()
+                        Pieces::new(encoded_answer(messaging.0, digests, caller, request))
                     });
-                    Ok(answer.unwrap_or_else(Status::into_http).map(DirectBody::Many))
+                    Ok(streamed(answer))
                 })
             }
             Method::Pull => {
@@ -124,13 +132,30 @@ where
                         let (caller, request) = split(request);
                         let pieces =
                             super::pull_message::encoded_answer(messaging.0, digests, caller, request);
-                        Pieces::new(pieces).into_response()
+                        Pieces::new(pieces)
                     });
-                    Ok(answer.unwrap_or_else(Status::into_http).map(DirectBody::Many))
+                    Ok(streamed(answer))
                 })
             }
+            Method::AcknowledgePacked => Box::pin(async move {
+                let method = |request| messaging.acknowledge_packed(request);
+                let answer = unary::answer(request, INBOUND_MESSAGE_BYTES_MAX, method).await;
+                Ok(answer.map(DirectBody::One))
+            }),
+            Method::ReceivePacked => Box::pin(async move {
+                let request = unary::read(request, INBOUND_MESSAGE_BYTES_MAX).await;
+                Ok(streamed(request.map(|request| encoded_receive(messaging.0, request))))
+            }),
+            Method::ReadPacked => Box::pin(async move {
+                let request = unary::read(request, INBOUND_MESSAGE_BYTES_MAX).await;
+                Ok(streamed(request.and_then(|request| encoded_read(messaging.0, request))))
+            }),
         }
     }
+}
+
+fn streamed(answer: Result<Pieces, Status>) -> Response<DirectBody> {
+    answer.map_or_else(Status::into_http, Pieces::into_response).map(DirectBody::Many)
 }
 
 /// The body of a response.
@@ -200,6 +225,7 @@ mod tests {
             Some(Method::Acknowledge)
         );
         assert_eq!(of("/apache.rocketmq.v2.MessagingService/ReceiveMessage", None), Some(Method::Receive));
+        assert_eq!(of("/ledgermq.packed.v1.Packed/ReadPacked", None), Some(Method::ReadPacked));
         assert_eq!(of(send, Some("gzip")), None);
         for other in [
             "/apache.rocketmq.v2.MessagingService/QueryRoute",

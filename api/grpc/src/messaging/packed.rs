@@ -2,63 +2,54 @@
 //!
 //! Each piece of an answer is made when the client reads it, so a slow client keeps only records in memory.
 
-use std::iter::once;
+use std::sync::Arc;
 use std::time::Duration;
 
+use broker::connections::usage::Reservation;
 use broker::operations::leases::PackedLease;
 use broker::operations::offsets::{MissingTopic, within};
-use broker::operations::pull::{QueueRead, ReadRequest, Reader, viewed};
+use broker::operations::pull::{QueueRead, ReadRequest, Reader, is_intact, load};
 use broker::operations::receive::Received;
 use broker::{Broker, Caller, Fault};
 use bytes::Bytes;
-use futures::stream::{self, StreamExt};
+use futures::stream::{self, BoxStream, StreamExt};
 use machine::features::FeatureLevel;
 use machine::query::Pulled;
+use proto::framing::encoded;
+use proto::messages::Messages;
 use proto::packed::packed_server::Packed;
 use proto::packed::{self, AcknowledgeRequest, AcknowledgeResponse, Failure, Piece, QueueResult};
+use proto::unary::Pieces;
 use proto::v2::{ReceiveMessageRequest, Status};
+use raft::node::Reading;
 use tonic::{Request, Response};
+use wire::packed_message::HEAD_BYTES;
 
 use super::{Answer, Frames, Messaging, consumer, receive_message};
 use crate::caller::split;
-use crate::convert::delivered::AskedTopic;
 use crate::convert::filter::expression;
-use crate::convert::name::topic_and_number;
-use crate::convert::packed::{put_delivered, put_queued};
+use crate::convert::packed::PieceWriter;
 use crate::convert::status::{ToStatus, ok};
-use crate::limits::ANSWER_PIECE_BYTES;
+use crate::limits::{ANSWER_PIECE_BYTES, OUTBOUND_MESSAGE_BYTES_MAX};
 
-/// About the bytes that a packed message has more than its record.
-const PACKING_BYTES: usize = 160;
+/// The bytes that a leased message has more than its record, unless it is traced.
+const PACKING_BYTES: usize = HEAD_BYTES + 44;
 
+/// The pieces of an answer, each with its gRPC header.
+type Encoded = BoxStream<'static, Bytes>;
+
+/// The streams are for the unusual requests that do not take the [short way](super::direct).
 #[tonic::async_trait]
 impl Packed for Messaging {
     type ReceivePackedStream = Frames<Piece>;
     type ReadPackedStream = Frames<Piece>;
 
     async fn receive_packed(&self, request: Request<ReceiveMessageRequest>) -> Answer<Frames<Piece>> {
-        let broker = self.0.clone();
-        let (caller, request) = split(request);
-        Ok(later(async move {
-            let asked = AskedTopic::of(topic_and_number(&request.message_queue).0, &caller);
-            match receive_message::receive(&broker, &caller, request).await {
-                Ok(received) => delivered(received, asked),
-                Err(Fault::NoMessage) => only(ok()),
-                Err(fault) => only(fault.status(caller.language)),
-            }
-        }))
+        Ok(decoded(encoded_receive(self.0.clone(), request)))
     }
 
     async fn read_packed(&self, request: Request<packed::ReadRequest>) -> Answer<Frames<Piece>> {
-        // Below that level each queue would be asked again and again at its leader. The client's pulls wait there instead.
-        if self.0.node.catalog().feature_level < FeatureLevel::SHARED_READS {
-            return Err(tonic::Status::unimplemented("ReadPacked needs feature level 12"));
-        }
-        let broker = self.0.clone();
-        let (caller, request) = split(request);
-        Ok(later(async move {
-            read(&broker, &caller, request).await.unwrap_or_else(|fault| only(fault.status(caller.language)))
-        }))
+        encoded_read(self.0.clone(), request).map(decoded)
     }
 
     async fn acknowledge_packed(&self, request: Request<AcknowledgeRequest>) -> Answer<AcknowledgeResponse> {
@@ -71,40 +62,89 @@ impl Packed for Messaging {
     }
 }
 
-/// Responds at once, so that the headers are sent; the wait happens inside the stream.
-fn later(answer: impl Future<Output = Frames<Piece>> + Send + 'static) -> Response<Frames<Piece>> {
-    Response::new(stream::once(answer).flatten().boxed())
+fn decoded(body: Pieces) -> Response<Frames<Piece>> {
+    Response::new(Box::pin(Messages::<Piece, Pieces>::of(body, OUTBOUND_MESSAGE_BYTES_MAX)))
 }
 
-fn only(status: Status) -> Frames<Piece> {
-    stream::iter([Ok(Piece { status: Some(status), ..Piece::default() })]).boxed()
+/// The answer to `ReceivePacked`.
+pub fn encoded_receive(broker: Arc<Broker>, request: Request<ReceiveMessageRequest>) -> Pieces {
+    let (caller, request) = split(request);
+    Pieces::new(later(async move {
+        match receive_message::receive(&broker, &caller, request).await {
+            Ok(received) => delivered(received),
+            Err(Fault::NoMessage) => only(ok(), Vec::new()),
+            Err(fault) => only(fault.status(caller.language), Vec::new()),
+        }
+    }))
 }
 
-fn delivered(received: Received, asked: AskedTopic) -> Frames<Piece> {
-    let pieces = stream::unfold((received, asked, Some(ok())), |(mut received, asked, status)| async move {
+/// The answer to `ReadPacked`.
+pub fn encoded_read(
+    broker: Arc<Broker>,
+    request: Request<packed::ReadRequest>,
+) -> Result<Pieces, tonic::Status> {
+    // Below that level each queue would be asked again and again at its leader. The client's pulls wait there instead.
+    if broker.node.catalog().feature_level < FeatureLevel::SHARED_READS {
+        return Err(tonic::Status::unimplemented("ReadPacked needs feature level 12"));
+    }
+    let (caller, request) = split(request);
+    Ok(Pieces::new(later(answer_read(broker, caller, request))))
+}
+
+/// The wait happens inside the stream, so the headers and the pieces before it are sent at once.
+fn later(answer: impl Future<Output = Encoded> + Send + 'static) -> Encoded {
+    stream::once(answer).flatten().boxed()
+}
+
+/// A first piece without messages.
+fn only(status: Status, queues: Vec<QueueResult>) -> Encoded {
+    stream::iter([encoded(&Piece { status: Some(status), messages: Bytes::new(), queues }).into()]).boxed()
+}
+
+fn delivered(received: Received) -> Encoded {
+    let pieces = stream::unfold((received, Some(ok())), |(mut received, status)| async move {
         // The first piece does not wait: the receive has just found room.
         if status.is_none() {
             received.until_room().await;
         }
-        let mut out = Vec::with_capacity(received.bytes_within(ANSWER_PIECE_BYTES, PACKING_BYTES));
-        let mut last = None;
-        while out.len() < ANSWER_PIECE_BYTES
-            && received
-                .next_with(|delivery, _| put_delivered(&delivery, &asked, &mut last, &mut out))
-                .is_some()
-        {}
-        let has_content = status.is_some() || !out.is_empty();
-        let piece = Piece { status, messages: out.into(), queues: Vec::new() };
-        has_content.then_some((Ok(piece), (received, asked, None)))
+        let mut piece = PieceWriter::with_capacity(received.bytes_within(ANSWER_PIECE_BYTES, PACKING_BYTES));
+        while !piece.is_full()
+            && let Some(delivery) = received.next_stored()
+        {
+            piece.put_delivered(delivery);
+        }
+        (status.is_some() || !piece.is_empty()).then(|| (piece.finish(status), (received, None)))
     });
     pieces.boxed()
+}
+
+/// Sends the offsets before it loads the records, so the client's next read overlaps this one.
+async fn answer_read(broker: Arc<Broker>, caller: Caller, request: packed::ReadRequest) -> Encoded {
+    let (mut reads, unread) = match read(&broker, &caller, &request, Reading::PlacesFirst).await {
+        Ok(found) => found,
+        Err(fault) => return only(fault.status(caller.language), Vec::new()),
+    };
+    let first = first_piece(&reads, &caller);
+    let rest = later(async move {
+        if load(&broker, &mut reads).await {
+            return queued(reads, unread);
+        }
+        drop((reads, unread));
+        let again = packed::ReadRequest { wait_ms: 0, ..request };
+        match Box::pin(read(&broker, &caller, &again, Reading::FromLeader)).await {
+            Ok((reads, unread)) => first_piece(&reads, &caller).chain(queued(reads, unread)).boxed(),
+            Err(fault) => only(fault.status(caller.language), Vec::new()),
+        }
+    });
+    first.chain(rest).boxed()
 }
 
 async fn read(
     broker: &Broker,
     caller: &Caller,
-    request: packed::ReadRequest,
-) -> Result<Frames<Piece>, Fault> {
+    request: &packed::ReadRequest,
+    how: Reading,
+) -> Result<(Vec<QueueRead>, Reservation), Fault> {
     let consumer = consumer(broker, caller, &request.topic, &request.group)?;
     consumer.client().seen();
     let queue =
@@ -113,45 +153,50 @@ async fn read(
         from: request.from.iter().map(|it| (it.queue, it.offset)).collect(),
         max: request.max_messages as usize,
         max_bytes: request.max_bytes as usize,
-        filter: expression(request.filter),
+        filter: expression(request.filter.clone()),
         wait: Some(Duration::from_millis(request.wait_ms.into())),
         reader: Reader::Apart,
     };
-    let (reads, mut unread) = consumer.read(&queue, wanted).await?;
-    let queues = reads.iter().map(|read| result_of(read, caller)).collect();
-    let asked = AskedTopic::of(&request.topic, caller);
+    consumer.read_as(&queue, wanted, how).await
+}
+
+fn first_piece(reads: &[QueueRead], caller: &Caller) -> Encoded {
+    only(ok(), reads.iter().map(|read| result_of(read, caller)).collect())
+}
+
+/// The pieces with the messages of a read.
+fn queued(reads: Vec<QueueRead>, mut unread: Reservation) -> Encoded {
     let mut records = reads.into_iter().flat_map(|QueueRead { queue, pulled, .. }| {
         let Pulled { found, records, is_checked } = pulled;
+        assert_eq!(found.places.len(), records.len(), "the records of {queue:?} are loaded");
         found.places.into_iter().zip(records).map(move |(place, record)| (queue, place, record, is_checked))
     });
-    let pieces = std::iter::from_fn(move || {
-        let mut out = Vec::with_capacity(unread.amount().min(ANSWER_PIECE_BYTES) * 5 / 4);
+    promptly(std::iter::from_fn(move || {
+        let mut piece = PieceWriter::with_capacity(unread.amount().min(ANSWER_PIECE_BYTES) * 5 / 4);
         let mut taken = 0;
-        while out.len() < ANSWER_PIECE_BYTES
+        while !piece.is_full()
             && let Some((queue, place, record, is_checked)) = records.next()
         {
             taken += record.len();
-            if let Some(record) = &viewed(queue, place.offset, &record, is_checked) {
-                put_queued(record, (queue.number, place.offset), place.stored_ms, &asked, &mut out);
+            if is_intact(queue, place.offset, &record, is_checked) {
+                piece.put_queued(record, queue.number, &place);
             }
         }
         unread.shrink(taken);
-        (!out.is_empty()).then(|| Piece { messages: out.into(), ..Piece::default() })
-    });
-    let first = Piece { status: Some(ok()), messages: Bytes::new(), queues };
-    Ok(promptly(once(first).chain(pieces)))
+        (!piece.is_empty()).then(|| piece.finish(None))
+    }))
 }
 
-/// Lets the connection write after each full piece. Otherwise the first piece, which starts the client's next read, would wait
-/// until the stream's buffer is full, and so would the other tasks of this thread.
-fn promptly(pieces: impl Iterator<Item = Piece> + Send + 'static) -> Frames<Piece> {
+/// Lets the connection write after each full piece. Otherwise the first piece of the next read, and the other tasks of this thread,
+/// would wait until the stream's buffer is full.
+fn promptly(pieces: impl Iterator<Item = Bytes> + Send + 'static) -> Encoded {
     let paced = stream::unfold((pieces, false), |(mut pieces, was_full)| async move {
         if was_full {
             tokio::task::yield_now().await;
         }
         let piece = pieces.next()?;
-        let is_full = piece.messages.len() >= ANSWER_PIECE_BYTES;
-        Some((Ok(piece), (pieces, is_full)))
+        let is_full = piece.len() >= ANSWER_PIECE_BYTES;
+        Some((piece, (pieces, is_full)))
     });
     paced.boxed()
 }

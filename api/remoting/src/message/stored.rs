@@ -18,10 +18,10 @@
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use broker::message::new::{ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
 use broker::names::DEAD_LETTERS;
 use store::record::{BodyEncoding, MessageRecord, RecordView};
 use wire::properties::SHARDING_KEY;
+use wire::properties::{ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
 
 use super::{REGION, bits, names, properties};
 use crate::limits::{PROPERTIES_BYTES_MAX, TRACE_CONTEXT_BYTES_MAX};

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use broker::limits::{PREFETCH_ONE_IN, READ_BYTES_MAX};
-use broker::message::new::{ORIGIN_ATTEMPTS, ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
 use machine::features::FeatureLevel;
 use proto::admin::{CreateGroupRequest, TopicSettings};
 use proto::v2::{Code, FilterExpression, FilterType, Message, ReceiveMessageRequest};
 use testkit::test_deadline;
 use tokio::time::Instant;
+use wire::properties::{ORIGIN_ATTEMPTS, ORIGIN_MESSAGE_ID, ORIGIN_TOPIC};
 
 use crate::edge::operator::{Operator, bodies};
 use crate::edge::support::*;

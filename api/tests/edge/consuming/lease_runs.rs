@@ -6,7 +6,7 @@ use client::{ErrorKind, Job};
 use machine::catalog::TopicType;
 use proto::packed::{AcknowledgeRequest, Lease};
 use proto::v2::Code;
-use wire::packed_message::{self, Fields, Kind};
+use wire::packed_message;
 
 use super::packed::{jobs, library, stub};
 use crate::edge::support::*;
@@ -31,13 +31,13 @@ async fn each_lease_of_a_run_has_its_own_result() {
     request.invisible_duration = Some(seconds(3_600));
     let answer = stub.receive_packed(official.request(request)).await;
     let piece = answer.unwrap().into_inner().message().await.unwrap().expect("a piece").messages;
-    let mut fields = Vec::new();
-    packed_message::read(&piece, |it| fields.push(Fields(&piece[it.fields]))).unwrap();
-    let follows: Vec<_> = fields.iter().map(|it| it.clone().bytes(Kind::Follows).is_some()).collect();
+    let mut messages = Vec::new();
+    packed_message::read(&piece, |it, _| messages.push(it)).unwrap();
+    let follows: Vec<_> = messages.iter().map(|it| it.head.follows).collect();
     assert_eq!(follows, [false, true, true, true]);
 
     let run = |first: usize, following| {
-        let receipt = piece.slice_ref(fields[first].clone().bytes(Kind::Receipt).unwrap());
+        let receipt = piece.slice(messages[first].receipt.clone());
         Lease { receipt, following, ..Lease::default() }
     };
     let damaged = Lease { following: 1, ..Lease::default() };

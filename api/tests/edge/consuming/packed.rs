@@ -1,6 +1,5 @@
 //! The service `Packed`, and the library that uses it.
 
-use std::collections::HashMap;
 use std::io::Write;
 use std::time::{Duration, SystemTime};
 
@@ -15,12 +14,13 @@ use proto::v2::{
     Code, Encoding, EndTransactionRequest, LiteSubscriptionAction, Message, MessageType, Resource, Status,
     SyncLiteSubscriptionRequest, TransactionResolution,
 };
+use store::record::MessageRecord;
 use testkit::PATIENCE;
 use tokio::time::timeout;
 use tonic::Streaming;
 use tonic::transport::Channel;
 use wire::hex::unhex;
-use wire::packed_message::{self, Fields, Kind, Located};
+use wire::packed_message::{self, Located};
 
 use super::dead_letters::bury;
 use super::pull::{pull, pulled};
@@ -49,7 +49,7 @@ pub(crate) async fn counted(mut pieces: Streaming<Piece>) -> (Status, usize) {
     while let Some(piece) = pieces.message().await.expect("a piece") {
         assert_ne!(status.is_some(), piece.status.is_some(), "exactly the first piece has a status");
         status = status.or(piece.status);
-        packed_message::read(&piece.messages, |_| count += 1).expect("packed messages");
+        packed_message::read(&piece.messages, |_, _| count += 1).expect("packed messages");
     }
     (status.expect("a piece"), count)
 }
@@ -300,9 +300,14 @@ async fn a_committed_message_is_the_same_by_either_call() {
     compare(&server, "payments", 1).await;
 }
 
-/// Receives the only message of a topic by both calls, as the groups `one` and `other`, and compares the fields that depend on the
-/// kind of the topic. It does without the library, which has no namespaces.
-async fn received_alike(server: &Server, official: &Client, namespace: &str, topic: &str) -> Message {
+/// Receives the only message of a topic by both calls, as the groups `one` and `other`. Returns the official message, and the packed
+/// record. It does without the library, which has neither namespaces nor lite topics.
+async fn received_alike(
+    server: &Server,
+    official: &Client,
+    namespace: &str,
+    topic: &str,
+) -> (Message, MessageRecord) {
     let named = |name: &str| Some(Resource { resource_namespace: namespace.into(), name: name.into() });
     let asking = |group: &str| {
         let mut request = receive(topic, group, 20_000);
@@ -319,21 +324,13 @@ async fn received_alike(server: &Server, official: &Client, namespace: &str, top
     let piece = answer.unwrap().into_inner().message().await.unwrap().expect("a piece");
     assert_eq!(piece.status, Some(ok()));
     let mut located = Vec::new();
-    packed_message::read(&piece.messages, |it| located.push(it)).expect("packed messages");
+    packed_message::read(&piece.messages, |it, _| located.push(it)).expect("packed messages");
     assert_eq!(located.len(), 1);
-    let Located { head, fields, body: content } = located.remove(0);
-    let fields = || Fields(&piece.messages[fields.clone()]);
-    assert_eq!(&piece.messages[content], &expected.body[..]);
+    let Located { head, record, .. } = located.remove(0);
+    let record = MessageRecord::decode(&piece.messages.slice(record)).expect("an intact record");
     assert_eq!((head.queue, head.offset), (own.queue_id as u32, own.queue_offset() as u64));
-    assert_eq!(i32::from(head.message_type), own.message_type);
-    assert_eq!(fields().text(Kind::Id), Some(own.message_id.as_str()));
-    assert_eq!(fields().text(Kind::LiteTopic), own.lite_topic.as_deref());
-    assert_eq!(fields().text(Kind::MessageGroup), own.message_group.as_deref());
-    assert_eq!(fields().text(Kind::OriginTopic), own.dead_letter_queue.as_ref().map(|it| it.topic.as_str()));
-    let properties: HashMap<_, _> =
-        fields().properties().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    assert_eq!(properties, expected.user_properties);
-    expected
+    assert_eq!((&record.message_id, &record.body), (&own.message_id, &expected.body));
+    (expected, record)
 }
 
 #[tokio::test]
@@ -342,9 +339,10 @@ async fn a_message_of_a_namespace_is_the_same_by_either_call() {
     let official = server.client("c").await;
     server.topic("shop%orders", TopicType::Normal, 1).await;
     bury(&official, "shop%orders", "shop%buriers", &["dead"]).await;
-    let original = received_alike(&server, &official, "shop", "orders").await;
+    let (original, _) = received_alike(&server, &official, "shop", "orders").await;
     assert_eq!(system(&original).dead_letter_queue, None);
-    let letter = received_alike(&server, &official, "shop", "%DLQ%buriers").await;
+    let (letter, record) = received_alike(&server, &official, "shop", "%DLQ%buriers").await;
+    assert_eq!(record.topic, "shop%orders");
     assert_eq!(system(&letter).dead_letter_queue.as_ref().expect("an origin").topic, "orders");
 }
 
@@ -365,6 +363,7 @@ async fn a_message_of_a_lite_topic_is_the_same_by_either_call() {
         let answer = official.stub.clone().sync_lite_subscription(request).await.unwrap().into_inner();
         assert_eq!(answer.status, Some(ok()));
     }
-    let received = received_alike(&server, &official, "", "devices").await;
+    let (received, record) = received_alike(&server, &official, "", "devices").await;
+    assert_eq!(record.lite_topic.as_deref(), Some("lamp"));
     assert_eq!(system(&received).lite_topic.as_deref(), Some("lamp"));
 }

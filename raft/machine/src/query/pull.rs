@@ -102,7 +102,7 @@ impl PulledPlaces {
 pub struct Pulled {
     /// The locations of the messages, and where to continue.
     pub found: PulledPlaces,
-    /// Their records, in the same order.
+    /// Their records, in the same order. Empty until they are loaded, if a read has asked for the places first.
     pub records: Vec<Bytes>,
     /// Whether this node has compared the checksum of each record, while it read them from its disk.
     pub is_checked: bool,

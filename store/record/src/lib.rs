@@ -1,7 +1,10 @@
 //! The encoded form of a message in the log. The edge writes it once, and it never changes.
 //!
 //! Every version begins with the same 8 bytes: `u8 version | u24 flags | u32 CRC32C of all other bytes`, and ends with the body.
+//!
+//! The client library reads records, too. So it cannot get a new version until it asks for one: see [`MessageRecord::for_reader`].
 
+pub mod coding;
 mod fields;
 mod packed;
 mod version1;
@@ -169,6 +172,7 @@ struct Header {
 
 impl Header {
     /// The header, and the fields after it.
+    #[inline]
     fn read(bytes: &[u8]) -> Result<(Header, Fields<'_>), RecordError> {
         let mut fields = Fields::new(bytes);
         let version = match fields.need("the version", Reader::u8)? {
@@ -181,7 +185,15 @@ impl Header {
         Ok((Header { version, flags: u32::from_le_bytes([low, middle, high, 0]), checksum }, fields))
     }
 
+    fn check(self, bytes: &[u8]) -> Result<(), RecordError> {
+        match checksum_of(bytes) {
+            computed if computed == self.checksum => Ok(()),
+            computed => Err(RecordError::Checksum { stored: self.checksum, computed }),
+        }
+    }
+
     /// Whether one of these flags is set.
+    #[inline]
     fn has(self, flags: u32) -> bool {
         self.flags & flags != 0
     }
@@ -204,10 +216,7 @@ impl<'a> RecordView<'a> {
     pub fn read_once(bytes: &'a [u8], is_checked: bool) -> Result<RecordView<'a>, RecordError> {
         let (header, fields) = Header::read(bytes)?;
         if !is_checked {
-            let computed = checksum_of(bytes);
-            if header.checksum != computed {
-                return Err(RecordError::Checksum { stored: header.checksum, computed });
-            }
+            header.check(bytes)?;
         }
         match header.version {
             RecordVersion::First => version1::read(header, fields),
@@ -293,12 +302,23 @@ impl MessageRecord {
 
     /// The record for a reader that knows the versions up to `newest`. A damaged record stays as it is, so the reader sees the
     /// damage.
+    #[inline]
     pub fn for_reader(bytes: Bytes, newest: u32) -> Bytes {
         let is_too_new = bytes.first().is_some_and(|version| u32::from(*version) > newest.max(1));
         match is_too_new.then(|| MessageRecord::decode(&bytes)) {
             Some(Ok(record)) => record.encode(),
             Some(Err(_)) | None => bytes,
         }
+    }
+
+    /// The checks of [`RecordView::read_once`] for a record that is passed on as it is: its version, and its checksum.
+    ///
+    /// # Errors
+    /// As [`RecordView::read`].
+    #[inline]
+    pub fn check_once(bytes: &[u8], is_checked: bool) -> Result<(), RecordError> {
+        let (header, _) = Header::read(bytes)?;
+        if is_checked { Ok(()) } else { header.check(bytes) }
     }
 
     /// Whether the record's checksum matches its content.
@@ -311,6 +331,17 @@ impl MessageRecord {
     /// that are not wanted. `None` if the bytes end before the id and the topic do.
     pub fn peek_id(bytes: &[u8]) -> Option<Text<'_>> {
         topic_and_id(bytes).map(|(_, id)| id)
+    }
+
+    /// The body and its encoding. It is several times as fast as [`RecordView::read`], because it skips the other fields
+    /// and the checksum. `None` if the bytes end before the body, or have an unknown layout.
+    #[inline]
+    pub fn peek_body(bytes: &[u8]) -> Option<(&[u8], BodyEncoding)> {
+        let (header, fields) = Header::read(bytes).ok()?;
+        match header.version {
+            RecordVersion::First => version1::read(header, fields).ok().map(|it| (it.body, it.body_encoding)),
+            RecordVersion::Second => version2::body(header, fields.reader),
+        }
     }
 
     /// The name of the topic, read like [`MessageRecord::peek_id`]. For a dead letter it is the original topic.

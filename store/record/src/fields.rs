@@ -10,10 +10,12 @@ pub(super) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
+    #[inline]
     pub(super) fn new(bytes: &'a [u8]) -> Fields<'a> {
         Fields { reader: Reader::new(bytes), length: bytes.len() }
     }
 
+    #[inline]
     pub(super) fn need<T>(
         &mut self,
         what: &'static str,
@@ -22,6 +24,7 @@ impl<'a> Fields<'a> {
         read(&mut self.reader).ok_or(RecordError::Truncated { what, at: self.length })
     }
 
+    #[inline]
     pub(super) fn array<const N: usize>(&mut self, what: &'static str) -> Result<[u8; N], RecordError> {
         self.need(what, |reader| reader.take(N)?.try_into().ok())
     }

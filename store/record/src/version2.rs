@@ -10,7 +10,7 @@
 //! A record repeats its topic and its hosts, even within a batch: relocation, packs, mirrors and salvage take single records.
 
 use super::fields::{Fields, Texts, put_keys, put_properties};
-use super::packed::{PackedId, pack_address};
+use super::packed::{ADDRESS_BYTES, ID_BYTES, PackedId, pack_address};
 use super::{BodyEncoding, Header, Host, MessageRecord, Origin, RecordError, RecordHead, RecordView, Text};
 use crate::coding::{Reader, put_bytes, put_varint, put_zigzag};
 
@@ -114,8 +114,50 @@ pub(super) fn read<'a>(header: Header, mut fields: Fields<'a>) -> Result<RecordV
         },
         half: header.has(IS_HALF),
         in_queue_order: header.has(IN_QUEUE_ORDER),
-        body_encoding: if header.has(IS_GZIP) { BodyEncoding::Gzip } else { BodyEncoding::Identity },
+        body_encoding: body_encoding(header),
     })
+}
+
+/// Skips all fields that [`read`] reads.
+#[inline]
+pub(super) fn body(header: Header, mut reader: Reader<'_>) -> Option<(&[u8], BodyEncoding)> {
+    if header.flags & !KNOWN_FLAGS != 0 {
+        return None;
+    }
+    let count = |flags: u32| u64::from((header.flags & flags).count_ones());
+    skip_packed(&mut reader, header.has(PACKS_ID), ID_BYTES)?;
+    skip_texts(&mut reader, 1)?;
+    skip_packed(&mut reader, header.has(PACKS_BORN_HOST), ADDRESS_BYTES)?;
+    skip_texts(&mut reader, count(HAS_MESSAGE_GROUP | HAS_LITE_TOPIC))?;
+    skip_packed(&mut reader, header.has(PACKS_STORE_HOST), ADDRESS_BYTES)?;
+    reader.varint()?;
+    skip_texts(&mut reader, count(HAS_TAG | HAS_TRACE_CONTEXT))?;
+    for _ in 0..count(HAS_DUE | HAS_PRIORITY) {
+        reader.varint()?;
+    }
+    for (list, texts_each) in [(HAS_KEYS, 1), (HAS_PROPERTIES, 2)] {
+        if header.has(list) {
+            let items = reader.varint()?;
+            skip_texts(&mut reader, items.checked_mul(texts_each)?)?;
+        }
+    }
+    skip_texts(&mut reader, count(HAS_LATER_FIELDS))?;
+    Some((reader.rest(), body_encoding(header)))
+}
+
+#[inline]
+fn skip_packed(reader: &mut Reader<'_>, is_packed: bool, bytes: usize) -> Option<()> {
+    if is_packed { reader.take(bytes) } else { reader.bytes() }.map(drop)
+}
+
+#[inline]
+fn skip_texts(reader: &mut Reader<'_>, count: u64) -> Option<()> {
+    (0..count).try_for_each(|_| reader.bytes().map(drop))
+}
+
+#[inline]
+fn body_encoding(header: Header) -> BodyEncoding {
+    if header.has(IS_GZIP) { BodyEncoding::Gzip } else { BodyEncoding::Identity }
 }
 
 /// Reads the first fields after the header.

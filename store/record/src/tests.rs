@@ -82,7 +82,12 @@ fn later_fields_are_skipped_and_unknown_flags_refused() {
         bytes.splice(body_at..body_at, [3, 1, 1, 0xff]);
         let checksum = checksum_of(&bytes);
         bytes[4..HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
-        MessageRecord::decode(&bytes.into())
+        let decoded = MessageRecord::decode(&bytes.clone().into());
+        assert_eq!(
+            MessageRecord::peek_body(&bytes).map(|it| it.0),
+            decoded.as_ref().ok().map(|it| &it.body[..])
+        );
+        decoded
     };
     assert_eq!(changed(2, 0x80), Ok(usual()));
     assert_eq!(changed(3, 0x01), Err(RecordError::Malformed { what: "header" }));
@@ -128,6 +133,10 @@ fn only_a_checked_record_is_read_without_its_checksum() {
     bytes[4] ^= 1;
     assert!(matches!(RecordView::read_once(&bytes, false), Err(RecordError::Checksum { .. })));
     assert_eq!(RecordView::read_once(&bytes, true).unwrap().body, b"hello");
+    assert_eq!(
+        [false, true].map(|is_checked| MessageRecord::check_once(&bytes, is_checked).is_ok()),
+        [false, true]
+    );
 }
 
 #[test]
@@ -192,6 +201,7 @@ proptest! {
         let head = RecordHead { message_id: record.message_id, born_host: record.born_host, order };
         for bytes in encoded {
             prop_assert_eq!(RecordHead::peek(&bytes), Some(head.clone()));
+            prop_assert_eq!(MessageRecord::peek_body(&bytes), Some((&record.body[..], record.body_encoding)));
             prop_assert_eq!(MessageRecord::peek_topic(&bytes), Some(record.topic.as_str()));
             prop_assert!(MessageRecord::peek_id(&bytes).is_some_and(|id| id.as_str() == head.message_id));
         }
@@ -205,6 +215,7 @@ proptest! {
             bytes[4..HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
         }
         let _ = RecordHead::peek(&bytes);
+        let _ = MessageRecord::peek_body(&bytes);
         let _ = MessageRecord::decode(&bytes.into());
     }
 }
