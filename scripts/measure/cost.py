@@ -30,7 +30,7 @@ from nodes import MeasuredCluster, cluster, prefer
 
 # The usual ratios. A change that makes messages cheaper lowers them here, with --record.
 # That of batches varies most: a virtual machine can take long to provide the new pages of the logs.
-USUAL = {"single": 2.15, "receive": 3.81, "batch": 5.87, "leases": 0.4, "offset": 0.16}
+USUAL = {"single": 2.15, "receive": 3.81, "batch": 5.87, "leases": 0.4, "offset": 0.13}
 # The check fails above this many times the usual ratio.
 TOLERANCE = 1.5
 # A ratio this far below the usual one is a reason to lower it.
