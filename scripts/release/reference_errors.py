@@ -59,7 +59,7 @@ def of_rocketmq_4() -> list[tuple[str, str]]:
 
 def of_http() -> list[tuple[str, HTTPStatus]]:
     """Each code, with its usual status."""
-    path = "api/node/web/src/api/error.rs"
+    path = "api/node/web-port/src/error.rs"
     arms = block(path, "impl From<Status> for ApiError {")
     found = re.findall(r'=> \(StatusCode::(\w+), "(\w+)"\)', arms)
     require(found and len(found) == arms.count("=>"), path)

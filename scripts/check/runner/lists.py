@@ -84,7 +84,7 @@ BEFORE_RELEASE = [
     online("fixtures", script("scripts/check/fixtures.py"), 2, "docs/testing.md", "scripts/check/fixtures.py"),
     online("from-git", "python3 -B interop/workers/from_git.py", 2, "package.json", "api/clients/python/pyproject.toml",
            "api/clients/typescript/package.json", "interop/workers/from_git.py"),
-    online("generated", script("interop/generated/run.py"), 3, "api/node/web/src/api/openapi", "api/node/web/src/api/queue/openapi.rs",
+    online("generated", script("interop/generated/run.py"), 3, "api/node/web/src/api/openapi", "api/node/web-port/src/queue/mod.rs",
            "api/node/web/src/api/calls.rs", "proto/proto/ledgermq/", "interop/generated/"),
     online("backup", script("scripts/check/backup.py", '--tools "$CARGO_TARGET_DIR/backup-tools"'), 10, "api/common/objects/",
            "scripts/check/backup.py"),

@@ -17,8 +17,7 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use machine::hash::hash64;
-
-use crate::answers::Uncounted;
+use web_port::Uncounted;
 
 /// The path of the console.
 const ROOT: &str = "/console/";

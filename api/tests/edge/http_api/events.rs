@@ -13,7 +13,7 @@ use testkit::BEFORE_TIMERS;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use web::api::session::Session;
+use web_port::session::Session;
 
 use super::support::Port;
 use crate::edge::access::support::{Guarded, KEY, SECRET};

@@ -15,7 +15,7 @@ use testkit::PATIENCE;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use web::api::session::{AGE_MAX, IDLE_MAX, Session};
+use web_port::session::{AGE_MAX, IDLE_MAX, Session};
 
 use super::support::{Answer, Port};
 use crate::edge::access::support::{Guarded, KEY, SECRET};

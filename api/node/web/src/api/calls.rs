@@ -5,8 +5,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 use proto::admin::admin_server::Admin;
-use tonic::metadata::MetadataMap;
-use tonic::{Extensions, Request, Status};
+use tonic::{Request, Status};
+use web_port::asking::Asking;
 
 /// The HTTP method of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,15 +39,6 @@ impl Verb {
     pub fn has_body(self) -> bool {
         matches!(self, Verb::Post | Verb::Put | Verb::Patch)
     }
-}
-
-/// The credentials and the connection of an HTTP request.
-#[derive(Clone, Debug)]
-pub struct Asking {
-    /// The headers that the authorizer checks.
-    pub headers: MetadataMap,
-    /// Data about the connection.
-    pub extensions: Extensions,
 }
 
 /// Calls a method with an encoded request, and returns the encoded answer.
@@ -169,3 +160,21 @@ pub const CALLS: &[Call] = calls! {
     Delete "/users/{user}/rules" => "DeleteRules" delete_rules;
     Post "/users/{user}/test" => "TestAccess" test_access;
 };
+
+#[cfg(test)]
+mod tests {
+    use web_port::queue::{ROUTES, has_path};
+
+    use super::CALLS;
+
+    #[test]
+    fn no_call_counts_as_a_route_of_producers_and_consumers() {
+        for call in CALLS {
+            for (path, _) in ROUTES {
+                let last = path.rsplit('/').next().unwrap();
+                let steps = call.path.split('/').map(|step| if step.starts_with('{') { last } else { step });
+                assert!(!has_path(&steps.collect::<Vec<_>>().join("/")), "{call:?}");
+            }
+        }
+    }
+}

@@ -18,11 +18,11 @@ use raft::clock;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::{Instant, interval, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
+use web_port::asking::{Asking, caller};
+use web_port::error::ApiError;
+use web_port::session::Session;
 
-use super::calls::Asking;
-use super::error::ApiError;
-use super::session::Session;
-use super::{Api, caller, perform};
+use super::{Api, perform};
 use crate::limits::EVENTS_QUEUED_MAX;
 
 /// Interval between checks for changes.

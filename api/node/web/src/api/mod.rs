@@ -2,25 +2,15 @@
 //!
 //! Each call is a line of [`calls`]. Its request and answer are messages of `admin.proto` as JSON ([`transcode`]), and
 //! [`openapi`] describes them. The calls need the same permissions as over gRPC. The routes of producers and consumers are in
-//! [`queue`].
+//! [`web_port::queue`].
 
-mod asking;
-mod browser;
 pub mod calls;
-mod cookie;
-pub(crate) mod error;
 mod events;
-mod meaning;
 mod node_limits;
 pub mod oidc;
 pub mod openapi;
-mod queue;
-mod request_room;
-pub mod session;
-mod session_gate;
 mod transcode;
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,21 +18,17 @@ use admin::AdminService;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{ConnectInfo, Query, RawPathParams, Request, State};
-use axum::http::header::{
-    CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, SET_COOKIE, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
-};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::middleware::{self, Next};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, SET_COOKIE, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, get, on};
 use axum::{Extension, Json, Router};
+use broker::Broker;
 use broker::access::session::Owner;
 use broker::caller::Credentials;
 use broker::connections::Peer;
-use broker::{Broker, Caller};
 use bytes::Bytes;
 use credentials::signature::AUTHORIZATION;
-use grpc::convert::status::ToStatus;
 use machine::access::{Action, User};
 use prost::Message as _;
 use proto::admin::TraceMessageResponse;
@@ -51,83 +37,54 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use web_port::asking::{self, Asking, caller, known};
+use web_port::error::ApiError;
+use web_port::limits::SESSION_CONFIRM_WAIT_MAX;
+use web_port::session::{self, Session};
+use web_port::{Admission, EVENTS, OPENAPI, RequestRoom, browser};
 use wire::packed::ZLIB;
 
 use crate::limits::{BODY_BYTES_MAX, LOGIN_BYTES_MAX};
-use crate::metrics::Exporter;
-use calls::{Asking, CALLS, Call, Verb};
-use error::ApiError;
-pub(crate) use error::with_retry_after;
+use calls::{CALLS, Call, Verb};
 use events::Shared;
 use oidc::Oidc;
-use request_room::RequestRoom;
-use session::Session;
-use session_gate::SessionGate;
 use transcode::{RequestFields, json_of, method};
 
-/// The path of the API.
-pub const ROOT: &str = "/api/v1";
 /// Time to send a login request. It is short because anyone can send one.
 const LOGIN_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Time to send a request body.
-const BODY_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Delay of the answer to a failed login, against guessing.
 const WRONG_LOGIN_PAUSE: Duration = Duration::from_millis(500);
-
-/// Header of requests that a page sends without an action of its user. They do not extend the session.
-const BACKGROUND: &str = "x-ledgermq-background";
-/// Path of the live updates. They do not extend the session either: pages reconnect every few minutes, and browsers cannot add
-/// a header to these requests.
-const EVENTS: &str = "/events";
-/// Path of the OpenAPI document.
-const OPENAPI: &str = "/openapi.json";
 
 /// The state of the HTTP API.
 #[derive(Clone)]
 pub struct Api {
-    exporter: Arc<Exporter>,
-    /// Whether there is no access control on a loopback port. The API then answers only to names of this machine.
-    trusts_all: bool,
+    admission: Admission,
     shared: Arc<Shared>,
-    gate: Arc<SessionGate>,
     oidc: Option<Arc<Oidc>>,
     closing: CancellationToken,
 }
 
 impl Api {
-    /// An API for the edge of this exporter. `trusts_all`: without access control, on a port that only this machine can reach.
-    pub fn new(
-        exporter: Arc<Exporter>,
-        trusts_all: bool,
-        oidc: Option<Arc<Oidc>>,
-        closing: CancellationToken,
-    ) -> Api {
-        Api { exporter, trusts_all, shared: Arc::default(), gate: Arc::default(), oidc, closing }
+    /// The calls behind this admission. Their streams end with `closing`.
+    pub fn new(admission: Admission, oidc: Option<Arc<Oidc>>, closing: CancellationToken) -> Api {
+        Api { admission, shared: Arc::default(), oidc, closing }
     }
 
     fn edge(&self) -> Result<Arc<Broker>, ApiError> {
-        self.exporter.edge().ok_or_else(|| ApiError::unavailable(errors::node_starts_or_stops()))
+        self.admission.edge()
     }
 
-    /// The routes.
-    pub fn routes(self) -> Router {
+    /// The routes. The port puts its admission in front of them.
+    pub fn routes(self) -> Router<Admission> {
         let mut calls = Router::new();
         for call in CALLS {
             calls = calls.route(call.path, on(filter(call.verb), answer).layer(Extension(call)));
         }
-        oidc::add_routes(queue::add_routes(calls))
+        oidc::add_routes(calls)
             .route("/messages/{id}/body", get(body_of))
             .route("/session", get(session_now).post(log_in).delete(log_out))
             .route(EVENTS, get(events_of))
             .route(OPENAPI, get(|| async { Json(openapi::document()) }))
-            .fallback(|| async {
-                ApiError::with(StatusCode::NOT_FOUND, "unknown call: see /api/v1/openapi.json")
-            })
-            .method_not_allowed_fallback(|| async {
-                ApiError::with(StatusCode::METHOD_NOT_ALLOWED, "wrong HTTP method: see /api/v1/openapi.json")
-            })
-            .layer(middleware::from_fn(meaning::understood))
-            .layer(middleware::from_fn_with_state(self.clone(), guarded))
             .with_state(self)
     }
 }
@@ -142,26 +99,6 @@ fn filter(verb: Verb) -> MethodFilter {
     }
 }
 
-/// Rejects requests from pages of other sites before their bodies are read, and extends the sessions of all others.
-async fn guarded(State(api): State<Api>, peer: ConnectInfo<Peer>, request: Request, next: Next) -> Response {
-    let headers = request.headers();
-    let own_name = if api.trusts_all { asking::is_own_name(headers) } else { Ok(()) };
-    let own_page = match queue::has_path(request.uri().path()) {
-        true => asking::is_own_page_or_program(request.method(), headers),
-        false => asking::is_own_page(request.method(), headers),
-    };
-    if let Err(error) = own_name.and(own_page) {
-        return error.into_response();
-    }
-    let challenge = browser::challenge(headers);
-    let mut response = session_gate::run(&api, &peer.0, request, next).await;
-    if response.status() == StatusCode::UNAUTHORIZED {
-        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
-    }
-    response.headers_mut().entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
-    response
-}
-
 /// Handles a call.
 async fn answer(
     State(api): State<Api>,
@@ -172,7 +109,7 @@ async fn answer(
     request: Request,
 ) -> Result<Response, ApiError> {
     let edge = api.edge()?;
-    let asking = asking::asked(&api, &edge, request.headers(), &peer).asking;
+    let asking = asking::asked(&api.admission, &edge, request.headers(), &peer).asking;
     // Check the credentials before reading the body.
     known(&edge, &asking)?;
     let room = RequestRoom::new(&edge, &edge.usage.holder(peer.address.ip()), request.headers())?;
@@ -214,7 +151,7 @@ async fn body_of(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let edge = api.edge()?;
-    let asking = asking::asked(&api, &edge, &headers, &peer).asking;
+    let asking = asking::asked(&api.admission, &edge, &headers, &peer).asking;
     known(&edge, &asking)?;
     let wanted = encoded(Verb::Get, "TraceMessage", &[], query, &path)?;
     let answer = done(&api, "TraceMessage", asking, wanted).await?;
@@ -261,11 +198,6 @@ async fn whole(body: Body, bytes_max: usize, wait_max: Duration) -> Result<Bytes
     }
 }
 
-fn caller(asking: &Asking) -> Caller {
-    let of_headers = || grpc::caller::of_headers(asking.headers.as_ref(), asking.extensions.get().cloned());
-    asking.extensions.get().cloned().unwrap_or_else(of_headers)
-}
-
 /// Describes the session and this node.
 async fn session_now(
     State(api): State<Api>,
@@ -273,23 +205,13 @@ async fn session_now(
     headers: HeaderMap,
 ) -> Result<Json<Value>, ApiError> {
     let edge = api.edge()?;
-    let asked = asking::asked(&api, &edge, &headers, &peer);
+    let asked = asking::asked(&api.admission, &edge, &headers, &peer);
     let told = describe_session(&edge, &asked.asking, asked.session.as_ref());
     let shows_nothing = asked.session.is_none() && !asked.asking.headers.contains_key(AUTHORIZATION);
     told.map(Json).map_err(|error| match error.is_of_nobody() && shows_nothing {
         true => ApiError::nobody(errors::session_over()),
         false => error,
     })
-}
-
-/// The user of a request; `None` without access control. A disabled user cannot have a session.
-fn known(edge: &Broker, asking: &Asking) -> Result<Option<User>, ApiError> {
-    let catalog = edge.facts.catalog();
-    let user = edge.access.authorizer.identify(&catalog, &caller(asking)).map_err(|fault| fault.grpc())?;
-    match user.as_ref().is_some_and(|user| !user.enabled) {
-        true => Err(ApiError::disabled()),
-        false => Ok(user.map(Cow::into_owned)),
-    }
 }
 
 /// The session and the node, as JSON.
@@ -385,8 +307,8 @@ async fn end_session(api: &Api, headers: &HeaderMap) -> Result<bool, ApiError> {
     let Some(session) = key.and_then(|key| Session::to_log_out(headers, key, clock::now_ms())) else {
         return Ok(true);
     };
-    let deadline = tokio::time::Instant::now() + crate::limits::SESSION_CONFIRM_WAIT_MAX;
-    let ended = edge.access.log_out(&asking::decided(api, &session), deadline).await;
+    let deadline = tokio::time::Instant::now() + SESSION_CONFIRM_WAIT_MAX;
+    let ended = edge.access.log_out(&asking::decided(&api.admission, &session), deadline).await;
     ended.map_err(|_| ApiError::outcome_unknown(errors::logout_unconfirmed()))
 }
 
@@ -396,7 +318,7 @@ async fn events_of(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let edge = api.edge()?;
-    let asked = asking::asked(&api, &edge, &headers, &peer);
+    let asked = asking::asked(&api.admission, &edge, &headers, &peer);
     known(&edge, &asked.asking)?;
     // Without this header nginx keeps the events back until its buffer is full.
     let unbuffered = [("x-accel-buffering", "no")];

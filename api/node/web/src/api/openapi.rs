@@ -1,6 +1,7 @@
 //! The OpenAPI 3.1 document of the HTTP API, generated from the calls and from `admin.proto` with its comments.
 
 mod generators;
+mod queue;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -10,10 +11,10 @@ use prost_reflect::{
 };
 use prost_types::FieldOptions;
 use serde_json::{Map, Value, json};
+use web_port::ROOT;
 
 use super::calls::{CALLS, Call};
 use super::transcode::method;
-use super::{ROOT, queue};
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(made);
 
@@ -32,7 +33,7 @@ fn made() -> Value {
     for (path, verb, operation) in by_hand() {
         paths.entry(path.to_owned()).or_default().insert(verb.to_owned(), operation);
     }
-    for (path, operation) in queue::openapi::operations() {
+    for (path, operation) in queue::operations() {
         paths.entry(path.to_owned()).or_default().insert("post".to_owned(), operation);
     }
     let mut described = schemas.0;
@@ -93,7 +94,7 @@ fn operation(call: &Call, schemas: &mut Schemas) -> Value {
 }
 
 /// The responses of an operation whose answer has this schema.
-pub(super) fn answers(schema: &Value) -> Value {
+fn answers(schema: &Value) -> Value {
     let error = json!({ "$ref": "#/components/responses/error" });
     json!({
         "200": { "description": "Done.", "content": { "application/json": { "schema": schema } } },

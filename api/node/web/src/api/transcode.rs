@@ -11,9 +11,9 @@ use prost_reflect::{
     MethodDescriptor, SerializeOptions, ServiceDescriptor,
 };
 use serde_json::{Map, Value, json};
+use web_port::Exact;
 
 use super::calls::Verb;
-use super::meaning::json::Exact;
 
 /// The descriptor of the admin service.
 static ADMIN: LazyLock<ServiceDescriptor> = LazyLock::new(|| {

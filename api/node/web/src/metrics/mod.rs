@@ -19,7 +19,7 @@ mod scrape;
 mod tier;
 mod waiting;
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::extract::{ConnectInfo, State};
@@ -28,11 +28,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use prometheus_client::encoding::{prometheus_text, text};
 use prometheus_client::registry::Registry;
+use web_port::RunningEdge;
 
 use crate::limits::SCRAPES_MAX;
+use broker::NodeFacts;
 use broker::connections::Peer;
 use broker::connections::turns::Turns;
-use broker::{Broker, NodeFacts};
 use grpc::Edge;
 use names::KnownNames;
 use scrape::Scrape;
@@ -72,7 +73,7 @@ pub struct Exporter {
     name: String,
     started_s: f64,
     names: KnownNames,
-    edge: OnceLock<Weak<Broker>>,
+    pub(crate) edge: RunningEdge,
     scrapes: Turns,
 }
 
@@ -86,19 +87,14 @@ impl Exporter {
             name: name.to_owned(),
             started_s,
             names: KnownNames::default(),
-            edge: OnceLock::new(),
+            edge: RunningEdge::default(),
             scrapes: Turns::new(SCRAPES_MAX),
         })
     }
 
     /// Adds the metrics of this edge while it runs. Only the first call has an effect.
     pub fn watch(&self, edge: &Edge) {
-        let _ = self.edge.set(edge.state.clone());
-    }
-
-    /// The edge, if it is running.
-    pub fn edge(&self) -> Option<Arc<Broker>> {
-        self.edge.get().and_then(Weak::upgrade)
+        self.edge.set(edge.state.clone());
     }
 
     /// Writes all metrics.
@@ -110,7 +106,7 @@ impl Exporter {
         let measures = self.node.metrics().await;
         let catalog = self.node.catalog();
         let names = self.names.of(&catalog);
-        let edge = self.edge();
+        let edge = self.edge.get();
         self.node.forget_counts(|topic| names.topic(topic).is_none());
         if let Some(edge) = &edge {
             edge.counts.forget(|topic| names.topic(topic).is_none());

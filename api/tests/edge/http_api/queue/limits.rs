@@ -6,7 +6,7 @@ use testkit::BEFORE_TIMERS;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use web::limits::HTTP_CONNECTIONS_MAX;
+use web_port::limits::HTTP_CONNECTIONS_MAX;
 
 use super::super::calls::eventually;
 use super::Scene;

@@ -8,9 +8,9 @@ use credentials::secrets_key::SecretsKey;
 use reqwest::Url;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
+use web_port::cookie::SealedCookie;
+use web_port::error::ApiError;
 
-use crate::api::cookie::SealedCookie;
-use crate::api::error::ApiError;
 use crate::limits::{SIGN_IN_ORIGIN_BYTES_MAX, SIGN_IN_PAGE_BYTES_MAX, SIGN_IN_TIME_MAX};
 
 const COOKIE: SealedCookie = SealedCookie {

@@ -32,10 +32,11 @@ use raft::clock;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use web_port::error::ApiError;
+use web_port::session::{IdentityProvider, Session, SignIn};
+use web_port::{asking, browser};
 
-use super::error::ApiError;
-use super::session::{Session, SignIn};
-use super::{Api, LOGIN_WAIT_MAX, asking, browser, describe_session, whole};
+use super::{Api, LOGIN_WAIT_MAX, describe_session, whole};
 use crate::limits::{SESSION_GROUPS_BYTES_MAX, SIGN_IN_BYTES_MAX};
 use attempt::Attempt;
 use claims::Claims;
@@ -88,21 +89,6 @@ impl Oidc {
         Ok(Oidc { provider: Provider::new(&options)?, options })
     }
 
-    /// The session under the options of now, which may allow less time. `None` if it began elsewhere, or has expired.
-    pub(super) fn adopt(&self, mut session: Session) -> Option<Session> {
-        let sign_in = session.sign_in.as_mut().filter(|it| it.issuer == self.options.issuer)?;
-        sign_in.age_max_ms = sign_in.age_max_ms.min(self.options.session.as_millis() as u64);
-        (clock::now_ms() < session.ends_ms()).then_some(session)
-    }
-
-    /// The person of a session, with the users that their groups are mapped to now. `None` if the session began elsewhere.
-    pub(super) fn person(&self, session: &Session) -> Option<Person> {
-        let SignIn { groups, .. } = session.sign_in.as_ref().filter(|it| it.issuer == self.options.issuer)?;
-        let mapped = self.options.users_by_group.iter().filter(|(group, _)| groups.contains(group));
-        let users: BTreeSet<_> = mapped.map(|(_, user)| user.clone()).collect();
-        Some(Person { name: session.user.clone(), users: users.into_iter().collect() })
-    }
-
     /// A session for the person with these claims. It has only the mapped groups: a cookie is too small for all.
     fn session(&self, claims: &Claims) -> Result<Session, ApiError> {
         let OidcOptions { issuer, name_claim, groups_claim, users_by_group, session, .. } = &self.options;
@@ -129,6 +115,21 @@ impl Oidc {
         }
         let sign_in = SignIn { issuer: issuer.clone(), groups, age_max_ms: session.as_millis() as u64 };
         Ok(Session::of_person(format!("{NAME_PREFIX}{name}"), sign_in, clock::now_ms()))
+    }
+}
+
+impl IdentityProvider for Oidc {
+    fn adopt(&self, mut session: Session) -> Option<Session> {
+        let sign_in = session.sign_in.as_mut().filter(|it| it.issuer == self.options.issuer)?;
+        sign_in.age_max_ms = sign_in.age_max_ms.min(self.options.session.as_millis() as u64);
+        (clock::now_ms() < session.ends_ms()).then_some(session)
+    }
+
+    fn person(&self, session: &Session) -> Option<Person> {
+        let SignIn { groups, .. } = session.sign_in.as_ref().filter(|it| it.issuer == self.options.issuer)?;
+        let mapped = self.options.users_by_group.iter().filter(|(group, _)| groups.contains(group));
+        let users: BTreeSet<_> = mapped.map(|(_, user)| user.clone()).collect();
+        Some(Person { name: session.user.clone(), users: users.into_iter().collect() })
     }
 }
 
@@ -216,7 +217,8 @@ async fn sign_in(
     let session = oidc.session(&claims)?.begun_with(&edge.facts.catalog(), is_tls);
     let person = oidc.person(&session).expect("the session is of this provider");
     let (user, users) = (person.name, person.users.join(","));
-    let described = describe_session(&edge, &asking::of_session(api, &session, peer), Some(&session))?;
+    let described =
+        describe_session(&edge, &asking::of_session(&api.admission, &session, peer), Some(&session))?;
     let cookies = [session.set_cookie(key, is_tls)?, attempt::no_cookie(is_tls)];
     let source = peer.address.ip().to_canonical();
     tracing::info!(target: "audit", user, subject = claims.subject(), users, %source, "signed in");

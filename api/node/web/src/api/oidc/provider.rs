@@ -18,13 +18,13 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
+use web_port::error::ApiError;
 
 use super::OidcOptions;
 use super::attempt::Attempt;
 use super::claims::Claims;
 use super::token::{self, Expected, Keys};
 use super::turns::{Sender, Turns};
-use crate::api::error::ApiError;
 use crate::limits::{
     PROVIDER_ANSWER_BYTES_MAX, PROVIDER_CALL_TIMEOUT, PROVIDER_METADATA_AGE_MAX, PROVIDER_TEXT_CHARS_MAX,
 };

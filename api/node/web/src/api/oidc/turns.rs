@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use axum::http::HeaderMap;
 use broker::connections::Peer;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use web_port::browser;
 
-use crate::api::browser;
 use crate::limits::{
     PROVIDER_CALLS_MAX, PROVIDER_CALLS_PER_ADDRESS_MAX, PROVIDER_CALLS_PER_CLIENT_MAX,
     SIGN_INS_PER_CLIENT_MAX,

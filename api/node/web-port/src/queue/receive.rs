@@ -23,7 +23,7 @@ use super::call::{Call, invalid};
 use super::delivered::Pieces;
 use super::duration::WithUnit;
 use crate::answers::Uncounted;
-use crate::api::error::ApiError;
+use crate::error::ApiError;
 
 /// The lease of a receive that asks for none.
 const DEFAULT_LEASE: Duration = Duration::from_secs(30);

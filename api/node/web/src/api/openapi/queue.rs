@@ -2,11 +2,10 @@
 
 use broker::limits::{ACK_ENTRIES_MAX, READ_BYTES_MAX, RECEIVE_BATCH_MAX, SEND_BATCH_MAX, SMALL_BATCH_MAX};
 use serde_json::{Value, json};
-
-use super::{ROUTES, Route};
+use web_port::queue::{ROUTES, Route};
 
 /// The path and the operation of each route.
-pub(in crate::api) fn operations() -> impl Iterator<Item = (&'static str, Value)> {
+pub(super) fn operations() -> impl Iterator<Item = (&'static str, Value)> {
     ROUTES.into_iter().map(|(path, route)| {
         let operation = match route {
             Route::Send => send(),
@@ -34,7 +33,7 @@ fn operation(id: &str, summary: &str, (name, what): (&str, &str), request: Value
         "tags": ["queue"],
         "parameters": [{ "name": name, "in": "path", "required": true, "description": what, "schema": { "type": "string" } }],
         "requestBody": { "required": true, "content": { "application/json": { "schema": request } } },
-        "responses": crate::api::openapi::answers(&answer),
+        "responses": super::answers(&answer),
     })
 }
 

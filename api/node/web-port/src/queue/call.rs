@@ -16,12 +16,13 @@ use serde::de::DeserializeOwned;
 use wire::limits::INBOUND_MESSAGE_BYTES_MAX;
 
 use super::Route;
-use crate::api::error::ApiError;
-use crate::api::meaning::CLIENT_ID;
-use crate::api::request_room::RequestRoom;
-use crate::api::{Api, asking, caller, known};
+use crate::Admission;
+use crate::asking::{self, caller, known};
 use crate::connection::HttpConnection;
+use crate::error::ApiError;
 use crate::limits::{CLIENT_ID_BYTES_MAX, QUEUE_CALL_TIMEOUT};
+use crate::meaning::CLIENT_ID;
+use crate::request_room::RequestRoom;
 
 /// An admitted request of a known user. Its permissions are not checked yet.
 pub struct Call {
@@ -44,18 +45,18 @@ pub fn invalid(why: impl Into<ErrorText>) -> ApiError {
 impl Call {
     /// Checks the credentials first: only a known user gets one of the broker's connections.
     pub(super) fn admit(
-        api: &Api,
+        admission: &Admission,
         connection: &HttpConnection,
         peer: &Peer,
         headers: &HeaderMap,
         route: Route,
     ) -> Result<Call, ApiError> {
-        let broker = api.edge()?;
+        let broker = admission.edge()?;
         // The polls of a stopping node end at once. A worker that got empty answers would spin, and stay with this node.
         if broker.closing.is_cancelled() {
             return Err(Fault::from(RequestError::Stopping).into());
         }
-        let asking = asking::asked(api, &broker, headers, peer).asking;
+        let asking = asking::asked(admission, &broker, headers, peer).asking;
         known(&broker, &asking)?;
         let peer = connection.join(&broker)?;
         let _request = broker.usage.reserve(Some(&peer), LimitedResource::Requests, 1)?;

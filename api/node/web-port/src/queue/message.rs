@@ -15,7 +15,7 @@ use wire::properties::TIMER_KEY;
 use wire::values::parse_duration;
 
 use super::duration::WithUnit;
-use crate::api::meaning::json;
+use crate::meaning::json;
 
 /// The fields of a message. The broker checks their values. All errors here are texts for people.
 #[derive(Debug, Default, Deserialize)]

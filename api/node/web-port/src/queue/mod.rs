@@ -8,7 +8,6 @@ mod delivered;
 mod duration;
 mod leases;
 mod message;
-pub(super) mod openapi;
 mod receive;
 mod send;
 
@@ -22,24 +21,31 @@ use axum::routing::post;
 use axum::{Extension, Router};
 use broker::connections::Peer;
 
-use super::Api;
-use super::error::ApiError;
+use crate::Admission;
 use crate::connection::HttpConnection;
+use crate::error::ApiError;
 use call::Call;
-pub(super) use call::invalid;
+pub(crate) use call::invalid;
 
 /// A route. All have the method POST.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Route {
+pub enum Route {
+    /// Sends one message.
     Send,
+    /// Sends several messages.
     SendBatch,
+    /// Leases messages.
     Receive,
+    /// Ends leases as done.
     Acknowledge,
+    /// Moves the end of a lease.
     Extend,
+    /// Ends a lease for another attempt.
     GiveBack,
 }
 
-const ROUTES: [(&str, Route); 6] = [
+/// The path of each route, below the API's root.
+pub const ROUTES: [(&str, Route); 6] = [
     ("/topics/{name}/send", Route::Send),
     ("/topics/{name}/send-batch", Route::SendBatch),
     ("/groups/{group}/receive", Route::Receive),
@@ -49,14 +55,14 @@ const ROUTES: [(&str, Route); 6] = [
 ];
 
 /// Adds the routes.
-pub(super) fn add_routes(router: Router<Api>) -> Router<Api> {
+pub(crate) fn add_routes(router: Router<Admission>) -> Router<Admission> {
     ROUTES
         .into_iter()
         .fold(router, |router, (path, route)| router.route(path, post(answer).layer(Extension(route))))
 }
 
 /// Whether a path below the API's root is one of these routes.
-pub(super) fn has_path(path: &str) -> bool {
+pub fn has_path(path: &str) -> bool {
     ROUTES.iter().any(|(pattern, _)| {
         let mut steps = path.split('/');
         let fits = |wanted: &str| steps.next().is_some_and(|step| step == wanted || wanted.starts_with('{'));
@@ -65,19 +71,19 @@ pub(super) fn has_path(path: &str) -> bool {
 }
 
 /// Whether a path is that of the route whose body is not JSON.
-pub(super) fn takes_bytes(path: &str) -> bool {
+pub(crate) fn takes_bytes(path: &str) -> bool {
     path.ends_with("/send") && has_path(path)
 }
 
 async fn answer(
-    State(api): State<Api>,
+    State(admission): State<Admission>,
     Extension(route): Extension<Route>,
     Extension(connection): Extension<Arc<HttpConnection>>,
     ConnectInfo(peer): ConnectInfo<Peer>,
     name: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Response {
-    match Call::admit(&api, &connection, &peer, request.headers(), route) {
+    match Call::admit(&admission, &connection, &peer, request.headers(), route) {
         Ok(call) => perform(&call, route, name, request).await.into_response(),
         // A refused worker tries again and again. Its connection must not keep a place of the port meanwhile.
         Err(error) => ([(CONNECTION, "close")], error).into_response(),
@@ -103,21 +109,13 @@ async fn perform(
 
 #[cfg(test)]
 mod tests {
-    use super::super::calls::CALLS;
     use super::*;
 
     #[test]
-    fn no_call_of_the_admin_service_counts_as_one_of_these_routes() {
+    fn only_a_whole_path_counts_as_one_of_these_routes() {
         assert!(has_path("/topics/jobs/send") && has_path("/groups/send/give-back"));
         for other in ["/topics/send", "/topics/jobs/send/more", "/groups/jobs/send", "/session", ""] {
             assert!(!has_path(other), "{other}");
-        }
-        for call in CALLS {
-            for (path, _) in ROUTES {
-                let last = path.rsplit('/').next().unwrap();
-                let steps = call.path.split('/').map(|step| if step.starts_with('{') { last } else { step });
-                assert!(!has_path(&steps.collect::<Vec<_>>().join("/")), "{call:?}");
-            }
         }
     }
 }

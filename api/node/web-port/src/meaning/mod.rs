@@ -19,8 +19,8 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::TryStreamExt;
 
-use super::error::ApiError;
-use super::queue;
+use crate::error::ApiError;
+use crate::queue;
 
 /// The id that a client gives itself.
 pub const CLIENT_ID: HeaderName = HeaderName::from_static("x-mq-client-id");
@@ -88,7 +88,7 @@ fn check_target(method: &Method, uri: &Uri) -> Result<(), ApiError> {
     if query.is_empty() || method.is_safe() {
         return Ok(());
     }
-    if path == super::OPENAPI || path == super::EVENTS || path.starts_with("/session") {
+    if path == crate::OPENAPI || path == crate::EVENTS || path.starts_with("/session") {
         return Err(queue::invalid("this call has no query parameters"));
     }
     match query.split('&').any(|parameter| !parameter.is_empty() && !parameter.contains('=')) {

@@ -12,9 +12,8 @@ use futures::StreamExt;
 use machine::request::RequestError;
 use tokio::time::timeout;
 
-use super::BODY_WAIT_MAX;
-use super::error::ApiError;
-use crate::limits::{BODY_FIRST_BYTES_MAX, BODY_UNCOUNTED_BYTES_MAX};
+use crate::error::ApiError;
+use crate::limits::{BODY_FIRST_BYTES_MAX, BODY_UNCOUNTED_BYTES_MAX, BODY_WAIT_MAX};
 
 /// The memory of one request, in the broker's limit.
 // A mutex, because the parts of a call share it. They run one after another.
@@ -46,7 +45,7 @@ impl RequestRoom {
     }
 
     /// Releases bytes that another limit counts from now on.
-    pub fn hand_over(&self, bytes: usize) {
+    pub(crate) fn hand_over(&self, bytes: usize) {
         self.room().shrink(bytes);
     }
 

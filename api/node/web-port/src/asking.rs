@@ -1,5 +1,6 @@
 //! Authenticates HTTP requests, and rejects requests that a page of another site made a browser send.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -10,20 +11,29 @@ use broker::caller::Credentials;
 use broker::connections::Peer;
 use broker::{Broker, Caller};
 use credentials::signature::{DATE_TIME, sign};
+use grpc::convert::status::ToStatus;
+use machine::access::User;
 use raft::clock;
 use tonic::Extensions;
 use tonic::metadata::MetadataMap;
 
-use super::calls::Asking;
-use super::error::ApiError;
-use super::session::{Session, has_cookie};
-use super::{Api, caller};
-use crate::guard;
+use crate::error::ApiError;
+use crate::session::{Session, has_cookie};
+use crate::{Admission, basic};
 
 /// The client id, which every call of the protocol has.
 const CLIENT_ID: &str = "x-mq-client-id";
 /// Set by browsers: whether a page of another site sent the request (W3C Fetch Metadata).
-pub const FETCH_SITE: &str = "sec-fetch-site";
+pub(crate) const FETCH_SITE: &str = "sec-fetch-site";
+
+/// The credentials and the connection of an HTTP request.
+#[derive(Clone, Debug)]
+pub struct Asking {
+    /// The headers that the authorizer checks.
+    pub headers: MetadataMap,
+    /// Data about the connection.
+    pub extensions: Extensions,
+}
 
 /// The credentials of a request, with its session if it has one.
 pub struct Asked {
@@ -34,28 +44,28 @@ pub struct Asked {
 }
 
 /// Reads the credentials from a cookie, Basic credentials or a signature. The authorizer checks them later.
-pub fn asked(api: &Api, edge: &Broker, headers: &HeaderMap, peer: &Peer) -> Asked {
-    let session = session(api, edge, headers);
+pub fn asked(admission: &Admission, edge: &Broker, headers: &HeaderMap, peer: &Peer) -> Asked {
+    let session = session(admission, edge, headers);
     let asking = match &session {
-        Some(session) => of_session(api, session, peer),
-        None => asking(guard::signed(headers).into_owned(), peer),
+        Some(session) => of_session(admission, session, peer),
+        None => asking(basic::signed(headers).into_owned(), peer),
     };
     Asked { asking, session }
 }
 
 /// The session of a request that has no other credentials. `None` if it is idle, or from a provider that this node does not use.
-pub fn session(api: &Api, edge: &Broker, headers: &HeaderMap) -> Option<Session> {
+pub(crate) fn session(admission: &Admission, edge: &Broker, headers: &HeaderMap) -> Option<Session> {
     let key = edge.access.authorizer.key().filter(|_| !headers.contains_key(AUTHORIZATION))?;
     let session = Session::of_headers(headers, key, clock::now_ms())?;
     match session.sign_in {
-        Some(_) => api.oidc.as_ref()?.adopt(session),
+        Some(_) => admission.provider.as_ref()?.adopt(session),
         None => Some(session),
     }
 }
 
 /// A session as the authorizer knows it.
-pub(super) fn decided(api: &Api, session: &Session) -> access::Session {
-    let owner = match api.oidc.as_ref().and_then(|oidc| oidc.person(session)) {
+pub fn decided(admission: &Admission, session: &Session) -> access::Session {
+    let owner = match admission.provider.as_ref().and_then(|provider| provider.person(session)) {
         Some(person) => Owner::Person(person),
         None => Owner::user(session.user.clone(), &session.secret),
     };
@@ -65,8 +75,8 @@ pub(super) fn decided(api: &Api, session: &Session) -> access::Session {
 
 /// The credentials of a session. They are an extension of the request, which no client can set. A session is not idle during
 /// its request, so only its age can end it by time.
-pub fn of_session(api: &Api, session: &Session, peer: &Peer) -> Asking {
-    let session = decided(api, session);
+pub fn of_session(admission: &Admission, session: &Session, peer: &Peer) -> Asking {
+    let session = decided(admission, session);
     let mut asking = asking(HeaderMap::new(), peer);
     let caller = Caller { credentials: Credentials::Session(Arc::new(session)), ..caller(&asking) };
     asking.extensions.insert(caller);
@@ -76,6 +86,22 @@ pub fn of_session(api: &Api, session: &Session, peer: &Peer) -> Asking {
 /// The credentials of a user with this secret.
 pub fn showing(user: &str, secret: &str, peer: &Peer) -> Asking {
     asking(signed_by(user, secret), peer)
+}
+
+/// The caller with these credentials.
+pub fn caller(asking: &Asking) -> Caller {
+    let of_headers = || grpc::caller::of_headers(asking.headers.as_ref(), asking.extensions.get().cloned());
+    asking.extensions.get().cloned().unwrap_or_else(of_headers)
+}
+
+/// The user of a request; `None` without access control. A disabled user cannot have a session.
+pub fn known(edge: &Broker, asking: &Asking) -> Result<Option<User>, ApiError> {
+    let catalog = edge.facts.catalog();
+    let user = edge.access.authorizer.identify(&catalog, &caller(asking)).map_err(|fault| fault.grpc())?;
+    match user.as_ref().is_some_and(|user| !user.enabled) {
+        true => Err(ApiError::disabled()),
+        false => Ok(user.map(Cow::into_owned)),
+    }
 }
 
 fn signed_by(user: &str, secret: &str) -> HeaderMap {
@@ -106,7 +132,7 @@ fn asking(headers: HeaderMap, peer: &Peer) -> Asking {
 ///
 /// # Errors
 /// [`ApiError`] if the request is rejected.
-pub fn is_own_page(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
+pub(crate) fn is_own_page(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
     is_not_cross_site(headers)?;
     match *method == Method::POST && !has_content_type(headers, "application/json") {
         true => Err(ApiError::with(
@@ -123,7 +149,7 @@ pub fn is_own_page(method: &Method, headers: &HeaderMap) -> Result<(), ApiError>
 ///
 /// # Errors
 /// [`ApiError`] if the request is rejected.
-pub fn is_own_page_or_program(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
+pub(crate) fn is_own_page_or_program(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
     let is_browser = has_cookie(headers)
         || [ORIGIN.as_str(), REFERER.as_str(), FETCH_SITE].iter().any(|name| headers.contains_key(*name));
     match is_browser && !has_content_type(headers, "application/octet-stream") {
@@ -149,7 +175,7 @@ fn has_content_type(headers: &HeaderMap, kind: &str) -> bool {
 ///
 /// # Errors
 /// [`ApiError`] if the request is rejected.
-pub fn is_own_name(headers: &HeaderMap) -> Result<(), ApiError> {
+pub(crate) fn is_own_name(headers: &HeaderMap) -> Result<(), ApiError> {
     let host = headers.get(HOST).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let name = match host.strip_prefix('[') {
         Some(rest) => rest.split(']').next().unwrap_or_default(),

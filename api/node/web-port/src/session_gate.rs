@@ -16,10 +16,14 @@ use machine::names::RaftGroupId;
 use raft::clock;
 use tokio::time::Instant;
 
-use super::error::ApiError;
-use super::session::Session;
-use super::{Api, BACKGROUND, EVENTS, asking, browser, caller};
+use crate::asking::{self, caller};
+use crate::error::ApiError;
 use crate::limits::{SESSION_CONFIRM_WAIT_MAX, SESSION_READ_WAIT_MAX};
+use crate::session::Session;
+use crate::{Admission, EVENTS, browser};
+
+/// Header of requests that a page sends without an action of its user. They do not extend the session.
+const BACKGROUND: &str = "x-ledgermq-background";
 
 /// This node's knowledge of ended sessions.
 #[derive(Debug)]
@@ -66,20 +70,22 @@ impl SessionGate {
 }
 
 /// Runs a request. If it has a session, it extends that session.
-pub async fn run(api: &Api, peer: &Peer, request: Request, next: Next) -> Response {
+pub async fn run(admission: &Admission, peer: &Peer, request: Request, next: Next) -> Response {
     let (method, path, headers) = (request.method(), request.uri().path(), request.headers());
-    let edge =
-        api.edge().ok().filter(|edge| edge.access.authorizer.is_closed() && !begins_or_ends(method, path));
+    let edge = admission
+        .edge()
+        .ok()
+        .filter(|edge| edge.access.authorizer.is_closed() && !begins_or_ends(method, path));
     let Some((edge, session)) =
-        edge.and_then(|edge| asking::session(api, &edge, headers).map(|it| (edge, it)))
+        edge.and_then(|edge| asking::session(admission, &edge, headers).map(|it| (edge, it)))
     else {
         return next.run(request).await;
     };
     let (extends, is_tls) = (shows_activity(path, headers), browser::uses_tls(headers, peer));
-    let caller = caller(&asking::of_session(api, &session, peer));
+    let caller = caller(&asking::of_session(admission, &session, peer));
     let lives = || edge.access.authorizer.knows(&edge.facts.catalog(), &caller);
     // The route itself refuses a session that is known to have ended.
-    if let Err(error) = api.gate.confirm(&edge, &session, method.is_safe()).await
+    if let Err(error) = admission.gate.confirm(&edge, &session, method.is_safe()).await
         && lives()
     {
         return error.into_response();

@@ -29,14 +29,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::answers;
-use crate::api::ROOT;
 use crate::connection::HttpConnection;
 use crate::limits::{
     HTTP_BUFFER_BYTES_MAX, HTTP_HEAD_BYTES_MAX, HTTP_HEADER_WAIT_MAX, HTTP_IDLE_MAX, LINGER_MAX,
     LINGER_SILENCE_MAX,
 };
-use crate::metrics::Exporter;
+use crate::{ROOT, RunningEdge, answers};
 
 /// Bytes that are read at once to drop them.
 const DROPPED_BYTES: usize = 16 << 10;
@@ -45,7 +43,7 @@ const DROPPED_BYTES: usize = 16 << 10;
 pub(crate) struct Port {
     pub routes: TowerToHyperService<Router>,
     /// Has the broker, whose limits count the answers of the API.
-    pub exporter: Arc<Exporter>,
+    pub edge: RunningEdge,
     /// The port's own limits. They count the other answers, so that the metrics can show that the broker's are used up.
     pub usage: Arc<ResourceUsage>,
 }
@@ -140,7 +138,7 @@ impl Served {
         let is_call = request.uri().path().strip_prefix(ROOT).is_some_and(|call| call != "/openapi.json");
         let request = request.map(|body| RequestBody { body, served: self.clone() });
         let response = self.port.routes.call(request).await?;
-        let mut response = match self.port.exporter.edge().filter(|_| is_call) {
+        let mut response = match self.port.edge.get().filter(|_| is_call) {
             Some(broker) => answers::counted(response, &broker.usage, self.connection.holder(&broker), kind),
             None => answers::counted(response, &self.port.usage, &self.peer.holder, kind),
         };

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::call::{Call, invalid};
 use super::duration::WithUnit;
-use crate::api::error::{ApiError, answer_each};
+use crate::error::{ApiError, answer_each};
 
 /// The body of the request.
 #[derive(Deserialize)]

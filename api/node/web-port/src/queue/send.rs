@@ -19,8 +19,8 @@ use wire::properties::ACKNOWLEDGE;
 
 use super::call::{Call, invalid};
 use super::message::{MessageFields, Origin};
-use crate::api::error::{ApiError, answer_each};
-use crate::api::meaning::json::Object;
+use crate::error::{ApiError, answer_each};
+use crate::meaning::json::Object;
 
 static IDS: LazyLock<MessageIds> = LazyLock::new(MessageIds::new);
 

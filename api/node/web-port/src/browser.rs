@@ -6,15 +6,15 @@ use axum::http::header::{ACCEPT_LANGUAGE, FORWARDED, ORIGIN, USER_AGENT};
 use axum::http::{HeaderMap, HeaderValue};
 use broker::connections::Peer;
 
-use super::asking::FETCH_SITE;
-use super::session;
-use crate::guard::BASIC_CHALLENGE;
+use crate::asking::FETCH_SITE;
+use crate::basic::BASIC_CHALLENGE;
+use crate::session;
 
 /// A browser answers `Basic` with its own box for a password, and keeps that password after a logout. It ignores this scheme.
 const SESSION_CHALLENGE: &str = "Session realm=\"LedgerMQ\"";
 
 /// The header `WWW-Authenticate` of a 401 to this request.
-pub fn challenge(headers: &HeaderMap) -> HeaderValue {
+pub(crate) fn challenge(headers: &HeaderMap) -> HeaderValue {
     // Without TLS, a browser's GET has neither of the first two headers. PowerShell also says Mozilla, but names no language.
     let is_browser = headers.contains_key(FETCH_SITE)
         || headers.contains_key(ORIGIN)

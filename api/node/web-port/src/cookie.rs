@@ -10,11 +10,13 @@ use credentials::secrets_key::SecretsKey;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::error::ApiError;
+use crate::error::ApiError;
 
 /// A kind of cookie.
 pub struct SealedCookie {
+    /// Its name in the headers.
     pub name: &'static str,
+    /// A browser sends it only to paths below this one.
     pub path: &'static str,
     /// The name that its encrypted value is bound to. It has a space, so a user's encrypted secret is never such a value.
     pub sealed_for: &'static str,
@@ -32,7 +34,7 @@ impl SealedCookie {
     }
 
     /// The encrypted values with this name. The cookies of others, such as a proxy, can have any bytes.
-    pub fn texts<'h>(&self, headers: &'h HeaderMap) -> impl Iterator<Item = &'h [u8]> + use<'h> {
+    pub(crate) fn texts<'h>(&self, headers: &'h HeaderMap) -> impl Iterator<Item = &'h [u8]> + use<'h> {
         let name = self.name.as_bytes();
         let cookies =
             headers.get_all(COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));

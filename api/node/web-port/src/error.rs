@@ -153,7 +153,7 @@ impl IntoResponse for ApiError {
 
 /// The answer to a call with a result for each entry. It has the status and the error of the first failure, so that a client
 /// which looks only at the status does not miss it.
-pub fn answer_each<T: Serialize>(results: &[T], error: Option<&ApiError>) -> Response {
+pub(crate) fn answer_each<T: Serialize>(results: &[T], error: Option<&ApiError>) -> Response {
     #[derive(Serialize)]
     struct Each<'a, T> {
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -168,7 +168,7 @@ fn answer(status: StatusCode, body: impl Serialize) -> Response {
 }
 
 /// Tells a client when to repeat a request that got 503. Every answer of the port passes here, also those of the health checks.
-pub async fn with_retry_after(mut response: Response) -> Response {
+pub(crate) async fn with_retry_after(mut response: Response) -> Response {
     if response.status() == StatusCode::SERVICE_UNAVAILABLE {
         response.headers_mut().entry(RETRY_AFTER).or_insert(HeaderValue::from_static("1"));
     }

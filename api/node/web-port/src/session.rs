@@ -12,13 +12,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::http::HeaderMap;
+use broker::access::person::Person;
 use credentials::secrets_key::SecretsKey;
 use machine::catalog::Catalog;
 use machine::names::ClusterId;
 use serde::{Deserialize, Serialize};
 
-use super::cookie::SealedCookie;
-use super::error::ApiError;
+use crate::cookie::SealedCookie;
+use crate::error::ApiError;
 
 /// A session ends after this time without a request.
 pub const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
@@ -46,15 +47,15 @@ pub struct Session {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sign_in: Option<SignIn>,
     /// The time of the login, in milliseconds since 1970.
-    pub(super) begun_ms: u64,
+    pub(crate) begun_ms: u64,
     /// The time of the last request, in milliseconds since 1970, up to [`RENEWED_AFTER`] too early.
     used_ms: u64,
     /// The version of the catalog before the login was checked.
     #[serde(default)]
-    pub(super) catalog_version: u64,
+    pub(crate) catalog_version: u64,
     /// The id of the cluster at the login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) cluster: Option<ClusterId>,
+    pub(crate) cluster: Option<ClusterId>,
     /// Whether the client used TLS at the login. Behind a proxy, later requests may not show that.
     #[serde(default)]
     is_tls: bool,
@@ -69,6 +70,15 @@ pub struct SignIn {
     pub groups: BTreeSet<String>,
     /// The session ends this long after the sign-in.
     pub age_max_ms: u64,
+}
+
+/// The identity provider of a node, as far as the requests of an open session need it.
+pub trait IdentityProvider: Send + Sync {
+    /// The session under the options of now, which may allow less time. `None` if it began elsewhere, or has expired.
+    fn adopt(&self, session: Session) -> Option<Session>;
+
+    /// The person of a session, with the users that their groups are mapped to now. `None` if the session began elsewhere.
+    fn person(&self, session: &Session) -> Option<Person>;
 }
 
 impl std::fmt::Debug for Session {
@@ -93,7 +103,7 @@ impl Session {
     }
 
     /// The session with the circumstances of its login.
-    pub(super) fn begun_with(self, catalog: &Catalog, is_tls: bool) -> Session {
+    pub fn begun_with(self, catalog: &Catalog, is_tls: bool) -> Session {
         Session { catalog_version: catalog.version, cluster: catalog.cluster_id, is_tls, ..self }
     }
 
@@ -108,7 +118,7 @@ impl Session {
     }
 
     /// As [`Session::of_headers`], but also if this cookie was idle for too long: a copy of it may have been renewed.
-    pub(super) fn to_log_out(headers: &HeaderMap, key: &SecretsKey, now_ms: u64) -> Option<Session> {
+    pub fn to_log_out(headers: &HeaderMap, key: &SecretsKey, now_ms: u64) -> Option<Session> {
         SESSION.read(headers, key).filter(|session: &Session| now_ms < session.last_ms())
     }
 
@@ -118,7 +128,7 @@ impl Session {
     }
 
     /// When it ends in spite of further requests, in milliseconds since 1970.
-    pub(super) fn last_ms(&self) -> u64 {
+    pub(crate) fn last_ms(&self) -> u64 {
         let age_ms = AGE_MAX.as_millis() as u64;
         self.begun_ms + self.sign_in.as_ref().map_or(age_ms, |sign_in| sign_in.age_max_ms.min(age_ms))
     }
@@ -136,7 +146,7 @@ impl Session {
 }
 
 /// Whether the headers have a cookie with the name of a session's, valid or not.
-pub fn has_cookie(headers: &HeaderMap) -> bool {
+pub(crate) fn has_cookie(headers: &HeaderMap) -> bool {
     SESSION.texts(headers).next().is_some()
 }
 

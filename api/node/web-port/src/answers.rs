@@ -11,11 +11,11 @@ use broker::connections::usage::{AddressUsage, Reservation, ResourceUsage};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 
-use crate::api::error::ApiError;
+use crate::error::ApiError;
 
 /// An extension of an answer that is not counted here: its route counts it, or all answers share its memory.
 #[derive(Clone, Copy)]
-pub(crate) struct Uncounted;
+pub struct Uncounted;
 
 /// The answer with a counted body, or the refusal if it has no room. A stream counts piece by piece.
 pub(crate) fn counted(
