@@ -319,3 +319,6 @@ pub const RAISE_AWAITED: Duration = Duration::from_secs(15);
 
 /// A pull or a heartbeat waits this long until the catalog knows that its consumer group reads. The next one tries again.
 pub const READ_NOTE_WAIT: Duration = Duration::from_secs(1);
+
+/// One command of `meta` notes at most this many subscriptions. The next round of retention notes the others.
+pub const SUBSCRIPTION_NOTES_AT_ONCE: usize = 4096;

@@ -217,10 +217,24 @@ fn a_mirror_does_not_continue_after_its_source_was_shorter() {
 }
 
 #[test]
-fn a_give_up_names_the_work_queues_that_lose_subscriptions() {
+fn the_subscriptions_to_a_work_queue_outlast_their_broker_group() {
     let mut machines = with_a_group_on_one_node();
-    machines.cli(1, &["topic", "create", "jobs", "--keep", "unacknowledged", "--broker-group", "g2"]).code(0);
+    let run = |machines: &Machines, line: &str| machines.cli(1, &line.split(' ').collect::<Vec<_>>());
+    run(&machines, "topic create jobs --keep unacknowledged --broker-group g2").code(0);
+    for group in ["named", "gone"] {
+        run(&machines, &format!("group create {group}")).code(0);
+        run(&machines, &format!("group subscribe {group} jobs")).code(0);
+    }
+    run(&machines, "group delete-subscription gone jobs --yes").code(0);
+    run(&machines, "send jobs --body old --timeout 60s").code(0);
+    run(&machines, "receive jobs --group reader --wait 60s").code(0);
     machines.kill(3);
-    let done = machines.cli(1, &["cluster", "give-up", "g2", "--yes"]).code(0);
-    assert!(done.out.contains("work queues: jobs.") && done.out.contains("group subscribe"), "{done:?}");
+    run(&machines, "cluster give-up g2 --yes").code(0);
+
+    run(&machines, "send jobs --body new --timeout 60s").code(0);
+    for (group, is_new, lag) in [("named", false, 1), ("reader", false, 1), ("gone", true, 0)] {
+        let answer =
+            run(&machines, &format!("group subscribe {group} jobs --from last -o json")).code(0).json();
+        assert_eq!((&answer["created"], &answer["lag"]), (&json!(is_new), &json!(lag)), "{group}");
+    }
 }

@@ -283,6 +283,10 @@ pub struct ConsumerGroup {
     /// Whether its retries and dead letters are kept, even if it subscribes to no topic with `keep`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_failures: bool,
+    /// Its subscriptions to topics with `keep`, which must outlast their cursors. `false` marks a deleted one: see
+    /// [`crate::rules::keeping::SubscriptionNote`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub subscribed: BTreeMap<TopicId, bool>,
 }
 
 impl ConsumerGroup {

@@ -120,7 +120,7 @@ impl FeatureLevel {
     /// A broker group forgets its oldest deletion first ([`crate::command::Command::Delete`]).
     pub const DELETION_TURNS: FeatureLevel = FeatureLevel(12);
     /// Kept messages outlast a first read, and kept dead letters outlast their topic ([`crate::MetaAction::NoteSkip`],
-    /// [`crate::MetaAction::KeepFailures`]).
+    /// [`crate::MetaAction::KeepFailures`]). Subscriptions outlast their broker group ([`crate::MetaAction::NoteSubscriptions`]).
     pub const LASTING_KEEPING: FeatureLevel = FeatureLevel(12);
     /// `node.json` and the manifest of a backup stop older programs before they replay a log.
     pub const GUARDED_DATA: FeatureLevel = FeatureLevel(12);

@@ -36,8 +36,15 @@ impl Kept {
                 Err(error) => subscriptions = Err(error),
             }
         }
-        if let Err(error) = &subscriptions {
-            tracing::warn!(%error, "acknowledged messages are kept until all broker groups name their readers");
+        match &mut subscriptions {
+            Ok(known) => {
+                // Only this catalog is confirmed (rule R6).
+                known.extend(keeping::noted(&catalog, |_| true));
+                requests.offsets().note_found(&catalog, known).await;
+            }
+            Err(error) => {
+                tracing::warn!(%error, "acknowledged messages are kept until all broker groups name their readers");
+            }
         }
         let known = subscriptions.as_ref().ok();
         let skipped = known.map(|known| keeping::skipped(&catalog, known)).unwrap_or_default();

@@ -9,7 +9,7 @@ use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{Query, QueuePlace};
 use machine::request::{Rejection, RequestError};
-use machine::rules::names;
+use machine::rules::{keeping, names};
 use tokio::time::Instant;
 
 use crate::latest::Latest;
@@ -234,6 +234,11 @@ impl<'a> Offsets<'a> {
             self.forget_cleared(consumer, topic, deadline).await?;
             // Otherwise it would count as new after its last subscription, and all topics would keep their messages for it.
             self.note_read(consumer, deadline).await?;
+            let catalog = self.router.catalog.latest();
+            let has_note = |it: &ConsumerGroup| it.id == consumer && it.subscribed.contains_key(&topic.id);
+            if keeping::notes_subscriptions(&catalog, topic) || catalog.consumers.values().any(has_note) {
+                self.note_subscription((consumer, topic.id), false, deadline).await?;
+            }
             let command = command::encode_delete_subscription(consumer, topic.id);
             self.router.submit_to_each(topic.groups(), command, deadline).await
         })

@@ -7,7 +7,7 @@ use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use machine::query::{Query, QueuePlace};
 use machine::request::RequestError;
-use machine::rules::keeping::Subscriptions;
+use machine::rules::keeping::{self, Subscriptions};
 use machine::{CursorLag, MachineFailure};
 use tokio::time::Instant;
 
@@ -54,7 +54,7 @@ impl<'a> Offsets<'a> {
         self.router.groups.get(group).is_none_or(|group| self.router.replica_readiness(group).is_ok())
     }
 
-    /// The topics in which a consumer group has a cursor, and that of its retries.
+    /// The topics to which a consumer group subscribes, and that of its retries.
     ///
     /// # Errors
     /// As [`Offsets::local_cursors`].
@@ -119,7 +119,8 @@ impl Requests {
         self.router.groups.get(group).is_some() || self.router.knows(FeatureLevel::SUBSCRIPTIONS)
     }
 
-    /// The subscriptions in a broker group, of one consumer group or of all.
+    /// The subscriptions in a broker group, of one consumer group or of all. They include those that the catalog notes for its
+    /// topics, because their cursors may be lost.
     pub(crate) async fn subscriptions(
         &self,
         group: RaftGroupId,
@@ -137,9 +138,12 @@ impl Requests {
             page.retain(|(consumer, _)| only.is_none_or(|only| only == *consumer));
             found.extend(&page);
             if page.len() < LAG_CURSORS_AT_ONCE {
-                return Ok(found);
+                break;
             }
         }
+        let noted = keeping::noted(&self.router.catalog.latest(), |topic| topic.queues.contains(&group));
+        found.extend(noted.into_iter().filter(|(consumer, _)| only.is_none_or(|only| only == *consumer)));
+        Ok(found)
     }
 }
 

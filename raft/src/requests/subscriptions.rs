@@ -8,11 +8,11 @@ use machine::command::encode_subscribe;
 use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, QueueKey, TopicId};
 use machine::request::RequestError;
-use machine::rules::keeping::{SkipNote, Subscriptions};
+use machine::rules::keeping::{self, SkipNote, SubscriptionNote, Subscriptions};
 use tokio::time::Instant;
 
 use crate::latest::Latest;
-use crate::limits::READ_NOTE_WAIT;
+use crate::limits::{READ_NOTE_WAIT, SUBSCRIPTION_NOTES_AT_ONCE};
 use crate::requests::ask::Source;
 use crate::requests::{Offsets, Requests};
 use crate::routing::Reply;
@@ -42,11 +42,13 @@ impl<'a> Offsets<'a> {
                 )));
             }
             let places = self.cursors(topic, Some(consumer.id), deadline).await?;
-            let is_new = places.iter().all(|place| !place.begun);
+            let has_cursor = places.iter().any(|place| place.begun);
+            let is_new = !has_cursor && !keeping::is_noted(consumer, topic);
             let mut start = from.unwrap_or(consumer.first_start());
-            if is_new {
+            if !has_cursor {
                 self.forget_cleared(consumer.id, topic, deadline).await?;
-            } else {
+            }
+            if !is_new {
                 // The queues without a cursor keep their messages from the consumer group's start on. None may be skipped.
                 start = std::cmp::min_by_key(start, consumer.first_start(), |start| start.time_ms());
             }
@@ -139,6 +141,45 @@ impl<'a> Offsets<'a> {
                 false => done(self.router.change(MetaAction::KeepFailures(consumers), deadline).await?),
             }
         })
+    }
+
+    /// Notes in the catalog that a subscription is made or deleted, and waits until this node shows it.
+    ///
+    /// # Errors
+    /// If `meta` had no leader until the deadline.
+    #[inline(never)]
+    pub fn note_subscription(
+        self,
+        (consumer, topic): (ConsumerGroupId, TopicId),
+        subscribes: bool,
+        deadline: Instant,
+    ) -> Reply<'a, ()> {
+        Box::pin(async move {
+            let note = if subscribes { SubscriptionNote::Made } else { SubscriptionNote::Deleted };
+            let action = MetaAction::NoteSubscriptions(note, Subscriptions::from([(consumer, topic)]));
+            done(self.router.change(action, deadline).await?)?;
+            // Another change can replace the note before this node shows it, so the wait is short.
+            let until = deadline.min(Instant::now() + READ_NOTE_WAIT);
+            let seen = self.router.until_catalog(until, |catalog| {
+                let group = catalog.consumers.values().find(|it| it.id == consumer);
+                group.is_none_or(|it| it.subscribed.get(&topic) == Some(&subscribes))
+            });
+            seen.await;
+            Ok(())
+        })
+    }
+
+    /// Notes some of the subscriptions that have only cursors. After a failure the next call tries again.
+    pub(crate) async fn note_found(self, catalog: &Catalog, subscriptions: &Subscriptions) {
+        let unnoted = keeping::unnoted(catalog, subscriptions);
+        if unnoted.is_empty() {
+            return;
+        }
+        let pairs = unnoted.into_iter().take(SUBSCRIPTION_NOTES_AT_ONCE).collect();
+        let action = MetaAction::NoteSubscriptions(SubscriptionNote::Found, pairs);
+        if let Err(error) = self.router.change(action, Instant::now() + READ_NOTE_WAIT).await {
+            tracing::debug!(%error, "cannot note the subscriptions in the catalog");
+        }
     }
 
     /// See [`MetaAction::NoteSkip`].

@@ -7,6 +7,7 @@ use proto::admin::{GiveUpBrokerGroupRequest, GiveUpBrokerGroupResponse, LostQueu
 use tokio::time::Instant;
 
 use crate::cluster::parse_group;
+use crate::subscriptions::{extend, soon};
 
 pub(super) async fn give_up(
     broker: &Administrator<'_>,
@@ -18,6 +19,7 @@ pub(super) async fn give_up(
     let mut answer = losses(&catalog, group);
     if !request.dry_run {
         answer.successor = cluster.give_up_group(group, deadline).await?.to_string();
+        restore_cursors(broker, &answer.topics, soon(deadline)).await;
     } else if let Some(successor) = catalog.successor_of(group) {
         answer.successor = successor.to_string();
     } else {
@@ -29,6 +31,16 @@ pub(super) async fn give_up(
         answer.raises_feature_level = remains.raises_level.map_or(0, |level| level.0);
     }
     Ok(answer)
+}
+
+/// The catalog keeps the jobs for the subscribers anyway, but only a cursor counts for the backlog.
+async fn restore_cursors(broker: &Administrator<'_>, lost: &[LostQueues], deadline: Instant) {
+    let catalog = broker.node.catalog();
+    for topic in lost.iter().filter_map(|lost| catalog.topics.get(&lost.topic)) {
+        if let Err(error) = extend(broker, topic, deadline).await {
+            tracing::warn!(topic = topic.name, %error, "the backlog of new queues counts a consumer group only from its next read on");
+        }
+    }
 }
 
 /// What the catalog knows of the contents of a broker group. Only the group itself knew how many messages it had.

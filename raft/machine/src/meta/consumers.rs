@@ -1,5 +1,7 @@
 //! Consumer groups in the catalog: creation (with a topic for their dead letters), changes and deletion.
 
+use std::collections::BTreeSet;
+
 use store::tables::TableStore;
 use store::tables::catalog::CatalogKey;
 
@@ -7,7 +9,7 @@ use crate::catalog::{ConsumerGroup, DEAD_LETTERS_PREFIX, Mapping, Topic, TopicTy
 use crate::meta::machine::MetaMachine;
 use crate::names::{ConsumerGroupId, TopicId};
 use crate::request::{NewConsumerGroup, Rejection};
-use crate::rules::keeping::SkipNote;
+use crate::rules::keeping::{SkipNote, SubscriptionNote, Subscriptions};
 use crate::settings::{GroupChange, GroupSettings, Rate, TopicSettings};
 
 impl<T: TableStore> MetaMachine<T> {
@@ -55,6 +57,7 @@ impl<T: TableStore> MetaMachine<T> {
             has_read: false,
             skips: Default::default(),
             keeps_failures: false,
+            subscribed: Default::default(),
         };
         Ok(self.put_consumer(consumer))
     }
@@ -74,6 +77,20 @@ impl<T: TableStore> MetaMachine<T> {
         note.apply(&mut consumer, topic);
         consumer.skips.retain(|topic, _| self.catalog.topic_by_id(*topic).is_some());
         self.put_consumer(consumer);
+    }
+
+    /// See [`crate::MetaAction::NoteSubscriptions`].
+    pub(crate) fn note_subscriptions(&mut self, note: SubscriptionNote, pairs: &Subscriptions) {
+        let topics: BTreeSet<TopicId> = self.catalog.topics.values().map(|topic| topic.id).collect();
+        let pairs_of = |id: ConsumerGroupId| pairs.range((id, TopicId(0))..=(id, TopicId(u32::MAX)));
+        let named = self.catalog.consumers.values().filter(|it| pairs_of(it.id).next().is_some());
+        for mut consumer in named.cloned().collect::<Vec<_>>() {
+            for (_, topic) in pairs_of(consumer.id) {
+                note.apply(&mut consumer, *topic);
+            }
+            consumer.subscribed.retain(|topic, _| topics.contains(topic));
+            self.put_consumer(consumer);
+        }
     }
 
     /// See [`crate::MetaAction::KeepFailures`].

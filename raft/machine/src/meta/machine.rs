@@ -25,6 +25,7 @@ use crate::names::{ClusterId, NodeId, RaftGroupId, TopicId};
 use crate::outcome::Outcome;
 use crate::progress::Progress;
 use crate::request::{NewConsumerGroup, NewTopic, Rejection};
+use crate::rules::keeping::{SubscriptionNote, Subscriptions};
 use crate::settings::{GroupChange, TopicSettings};
 use crate::{AppliedFrame, FrameContext, MachineFailure, StateMachine};
 
@@ -108,6 +109,8 @@ pub enum MetaAction {
         /// The change.
         note: crate::rules::keeping::SkipNote,
     },
+    /// Changes [`ConsumerGroup::subscribed`]. Needs [`FeatureLevel::LASTING_KEEPING`].
+    NoteSubscriptions(SubscriptionNote, Subscriptions),
     /// Sets [`ConsumerGroup::keeps_failures`]. Needs [`FeatureLevel::LASTING_KEEPING`].
     KeepFailures(Vec<crate::names::ConsumerGroupId>),
     /// Deletes a consumer group, but not its dead letters, and returns it.
@@ -361,6 +364,10 @@ impl<T: TableStore> MetaMachine<T> {
             }
             MetaAction::NoteSkip { consumer, topic, note } => {
                 self.note_skip(consumer, topic, note);
+                Ok(Outcome::Done)
+            }
+            MetaAction::NoteSubscriptions(note, pairs) => {
+                self.note_subscriptions(note, &pairs);
                 Ok(Outcome::Done)
             }
             MetaAction::KeepFailures(consumers) => {

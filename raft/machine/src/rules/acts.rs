@@ -357,6 +357,7 @@ impl Facts {
             has_read: false,
             skips: Default::default(),
             keeps_failures: false,
+            subscribed: Default::default(),
         };
         self.catalog.consumers.insert(name.to_owned(), group);
     }

@@ -1,8 +1,8 @@
 //! Decides which messages stay, whatever their age.
 //!
 //! A topic with `keep` keeps its messages for the consumer groups that subscribe to it: those with a cursor in one of its queues, in
-//! any broker group. If there is none, everything stays. A consumer group that has never read may be meant for this topic, so it
-//! counts, too.
+//! any broker group, or with a note in the catalog, which outlasts a lost broker group. If there is none, everything stays. A
+//! consumer group that has never read may be meant for this topic, so it counts, too.
 //!
 //! A message that failed is not done. So a consumer group that subscribes to such a topic keeps its retries, and its dead letters
 //! until an operator handles them. It still does when it has lost that topic. A reader of the dead letters ends none, unless their
@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{Catalog, ConsumerGroup, StartFrom, Topic};
+use crate::catalog::{Catalog, ConsumerGroup, StartFrom, Topic, TopicType};
 use crate::features::FeatureLevel;
 use crate::names::{ConsumerGroupId, TopicId};
 use crate::settings::TopicSettings;
 
-/// Pairs of a consumer group and a topic in which it has a cursor.
+/// Pairs of a consumer group and a topic to which it subscribes.
 pub type Subscriptions = BTreeSet<(ConsumerGroupId, TopicId)>;
 
 /// A consumer group, and its start in queues where it has no cursor.
@@ -54,6 +54,71 @@ impl SkipNote {
             SkipNote::Unsubscribed => _ = group.skips.remove(&topic),
         }
     }
+}
+
+/// A change of [`ConsumerGroup::subscribed`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SubscriptionNote {
+    /// A client or an operator subscribes.
+    Made,
+    /// A cursor has no note. It may have been deleted since, so this changes no existing note.
+    Found,
+    /// The cursors are deleted next.
+    Deleted,
+}
+
+impl SubscriptionNote {
+    pub(crate) fn apply(self, group: &mut ConsumerGroup, topic: TopicId) {
+        match self {
+            SubscriptionNote::Made => _ = group.subscribed.insert(topic, true),
+            SubscriptionNote::Found => _ = group.subscribed.entry(topic).or_insert(true),
+            SubscriptionNote::Deleted => _ = group.subscribed.insert(topic, false),
+        }
+    }
+}
+
+/// Whether the catalog notes the subscriptions to a topic. In a copy it does not, because the mirror creates and deletes the cursors.
+pub fn notes_subscriptions(catalog: &Catalog, topic: &Topic) -> bool {
+    topic.settings.keeps_unacknowledged()
+        && topic.kind != TopicType::Lite
+        && catalog.feature_level >= FeatureLevel::LASTING_KEEPING
+        && catalog.mirror_of(topic).is_none()
+}
+
+/// Whether a subscription needs a [`SubscriptionNote::Made`].
+pub fn needs_subscription_note(catalog: &Catalog, group: &ConsumerGroup, topic: &Topic) -> bool {
+    group.subscribed.get(&topic.id).map_or_else(|| notes_subscriptions(catalog, topic), |is_noted| !is_noted)
+}
+
+/// Whether a consumer group subscribes to a topic even without a cursor.
+pub fn is_noted(group: &ConsumerGroup, topic: &Topic) -> bool {
+    topic.settings.keeps_unacknowledged() && group.subscribed.get(&topic.id) == Some(&true)
+}
+
+/// The subscriptions for which [`is_noted`] holds, in the topics that `is_wanted` selects.
+pub fn noted(catalog: &Catalog, is_wanted: impl Fn(&Topic) -> bool) -> Subscriptions {
+    let kept = catalog.topics.values().filter(|it| it.settings.keeps_unacknowledged() && is_wanted(it));
+    let kept: BTreeSet<TopicId> = kept.map(|topic| topic.id).collect();
+    let mut found = Subscriptions::new();
+    for group in catalog.consumers.values() {
+        let own = group.subscribed.iter().filter(|&(topic, is_noted)| *is_noted && kept.contains(topic));
+        found.extend(own.map(|(topic, _)| (group.id, *topic)));
+    }
+    found
+}
+
+/// The subscriptions that need a [`SubscriptionNote::Found`]: they are older than the feature level, than their topic's `keep`, or
+/// than the promotion of its copy.
+pub fn unnoted(catalog: &Catalog, subscriptions: &Subscriptions) -> Subscriptions {
+    let topics = catalog.topics.values().filter(|topic| notes_subscriptions(catalog, topic));
+    let topics: BTreeSet<TopicId> = topics.map(|topic| topic.id).collect();
+    let mut found = Subscriptions::new();
+    for group in catalog.consumers.values() {
+        let own = subscriptions.range((group.id, TopicId(0))..=(group.id, TopicId(u32::MAX)));
+        found.extend(own.filter(|(_, it)| topics.contains(it) && !group.subscribed.contains_key(it)));
+    }
+    found
 }
 
 /// Whether a read needs a [`SkipNote::Read`] before it may create a cursor.

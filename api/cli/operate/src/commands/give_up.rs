@@ -5,14 +5,15 @@ use std::time::Instant;
 use clap::Args;
 use client::access::Broker;
 use doctor::cluster_view::ClusterView;
-use proto::admin::{GiveUpBrokerGroupRequest, GiveUpBrokerGroupResponse, LostQueues};
+use machine::features::FeatureLevel;
+use proto::admin::{ClusterStatusRequest, GiveUpBrokerGroupRequest, GiveUpBrokerGroupResponse, LostQueues};
 use serde_json::{Value, json};
 use terminal::ask;
 use terminal::exit::Failure;
 use terminal::output::ConfirmArgs;
 use wire::table::table;
 
-use super::nodes::{WaitArgs, view};
+use super::nodes::WaitArgs;
 use super::steps::Steps;
 
 /// Arguments of `cluster give-up`.
@@ -43,7 +44,9 @@ impl GiveUpArgs {
             });
             return Ok(());
         }
-        let list = list(group, &loss, &view(&broker).await?);
+        let status = ask!(broker.cluster_status(ClusterStatusRequest {}))?;
+        let level = FeatureLevel::of_wire(status.feature_level);
+        let list = list(group, &loss, &ClusterView::from(status), level);
         if self.dry_run {
             output.print(&value(group, &loss, ""), || format!("{list}\nNothing was changed."));
             return Ok(());
@@ -102,7 +105,7 @@ fn value(group: &str, loss: &GiveUpBrokerGroupResponse, successor: &str) -> Valu
 }
 
 /// The better ways, then what is lost, for people.
-fn list(group: &str, loss: &GiveUpBrokerGroupResponse, view: &ClusterView) -> String {
+fn list(group: &str, loss: &GiveUpBrokerGroupResponse, view: &ClusterView, level: FeatureLevel) -> String {
     let node = |id: u64| match view.nodes.iter().find(|node| node.id == id) {
         Some(node) => format!("node {id} ({})", node.name),
         None => format!("node {id}"),
@@ -145,7 +148,7 @@ fn list(group: &str, loss: &GiveUpBrokerGroupResponse, view: &ClusterView) -> St
     }
     let work_queues: Vec<&str> =
         loss.topics.iter().filter(|it| it.work_queue).map(|it| it.topic.as_str()).collect();
-    if !work_queues.is_empty() {
+    if !work_queues.is_empty() && level < FeatureLevel::LASTING_KEEPING {
         lines.push(format!(
             "The subscriptions in {group} to these work queues: {}. New jobs are not kept for a consumer group without a \
              subscription. Stop their workers first. Afterwards, before any worker starts, run for each subscriber: ledgermq \

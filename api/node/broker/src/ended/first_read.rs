@@ -6,18 +6,19 @@ use machine::request::RequestError;
 use machine::rules::acts::{Act, Ending, Part, SubscriptionChange};
 use machine::rules::keeping::{self, Need};
 use machine::rules::names;
+use raft::limits::READ_NOTE_WAIT;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Counter, end_of_count, log, name, note_skip};
 use crate::{Broker, Fault};
 
-/// Must precede each command that can begin a subscription, unless an operator decides about all queues with it. The first cursor in
-/// any queue ends the keeping of the messages before the consumer group's start, in every queue.
+/// Must precede each command of a client that can begin a subscription. The first cursor in any queue ends the keeping of the messages
+/// before the consumer group's start, in every queue. So does the note of the subscription, which therefore follows that of the skip.
 ///
 /// `is_first`: this node knows no earlier request of a client that could subscribe. `from_zero`: see [`note_skip`].
 ///
 /// # Errors
-/// As [`note_skip`].
+/// If `meta` had no leader until the deadline for a note that the subscription needs.
 pub async fn before_subscription(
     broker: &Broker,
     (group, topic): (&ConsumerGroup, &Topic),
@@ -31,7 +32,27 @@ pub async fn before_subscription(
     if keeping::needs_skip_note(&broker.node.catalog(), group, topic) {
         Box::pin(note_skip(broker, group, topic, from_zero, deadline)).await?;
     }
+    if keeping::needs_subscription_note(&broker.node.catalog(), group, topic) {
+        Box::pin(note_subscription(broker, group, topic, deadline)).await?;
+    }
     Ok(())
+}
+
+/// A new subscription needs its note. An existing one must not stop while `meta` has no leader, so its next read tries again.
+async fn note_subscription(
+    broker: &Broker,
+    group: &ConsumerGroup,
+    topic: &Topic,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    let offsets = broker.node.offsets();
+    let places = offsets.local_cursors(topic, Some(group.id), end_of_count(deadline)).await;
+    let exists = places.is_ok_and(|places| places.iter().any(|place| place.begun));
+    let until = if exists { end_of_count(deadline).min(Instant::now() + READ_NOTE_WAIT) } else { deadline };
+    match offsets.note_subscription((group.id, topic.id), true, until).await {
+        Err(error) if !exists => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Logs the messages that a read ends, if it is the consumer group's first one in `topic`. A broadcast consumer names no topic.

@@ -35,11 +35,20 @@ pub async fn logged<T, E: From<RequestError>>(
     }
     // The operator has decided nothing about the other queues.
     if let Act::Subscription { group, topic, change: SubscriptionChange::Reset(Some(_), _) } = act
-        && let Some(pair) = catalog.consumers.get(group).zip(catalog.topics.get(topic))
+        && let Some((group, topic)) = catalog.consumers.get(group).zip(catalog.topics.get(topic))
+        && keeping::needs_skip_note(&catalog, group, topic)
     {
-        before_subscription(broker, pair, false, false, deadline).await?;
+        Box::pin(note_skip(broker, group, topic, false, deadline)).await?;
     }
     let done = work.await?;
+    // This note follows the work, because a refused act must subscribe nobody.
+    if let Act::Subscription { group, topic, change } = act
+        && !matches!(change, SubscriptionChange::Delete)
+        && let Some((group, topic)) = catalog.consumers.get(group).zip(catalog.topics.get(topic))
+        && keeping::needs_subscription_note(&catalog, group, topic)
+    {
+        offsets.note_subscription((group.id, topic.id), true, deadline).await?;
+    }
     if let Some(note) = act.skip_note(&catalog) {
         offsets.note_skip(note, deadline).await?;
     }

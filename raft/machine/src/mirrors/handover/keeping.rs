@@ -39,6 +39,8 @@ impl GroupKeeping {
             has_read,
             // A mirror copies these with the cursors, because no cursor may arrive before its note.
             skips: _,
+            // A promoted copy gets these from its cursors.
+            subscribed: _,
             // See `FollowedGroup`, and the starts in `starts.rs`.
             name: _,
             fifo: _,
