@@ -214,7 +214,8 @@ fn a_first_subscription_with_a_later_start_counts_the_backlog() {
     assert!(refused.out.contains(ended), "{refused:?}");
     let shown = node.run(&apply(&format!("{late}[groups.z]\nsubscriptions = ['jobs']"), "--dry-run"));
     assert!(!shown.contains(ended), "{shown}");
-    node.run("ledgermq group create a --from last; ledgermq group create b --from last");
+    // `idle` keeps the messages only until it reads another topic.
+    node.run("ledgermq group create a --from last; ledgermq group create b --from last; ledgermq group create idle");
     let done = node.ends(0, "ledgermq group subscribe a jobs");
     assert!(done.err.contains(ended), "{done:?}");
 }

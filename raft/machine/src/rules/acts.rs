@@ -362,19 +362,6 @@ impl Facts {
         self.catalog.consumers.insert(name.to_owned(), group);
     }
 
-    /// The first reader of a topic goes to `to`. Consumer groups that have never read still keep the messages from their start on.
-    fn kept_from(&self, topic: TopicId, reader: ConsumerGroupId, to: OffsetTarget) -> OffsetTarget {
-        let Some((_, Need::Unacknowledged(all))) = self.kept().remove(&topic) else { return to };
-        let others = all.into_iter().filter(|(id, _)| *id != reader).map(|(_, start)| start);
-        match (others.min_by_key(|start| start.time_ms()), to) {
-            (Some(StartFrom::First), _) => OffsetTarget::Start(StartFrom::First),
-            (Some(other), OffsetTarget::Start(own)) if other.time_ms() < own.time_ms() => {
-                OffsetTarget::Start(other)
-            }
-            _ => to,
-        }
-    }
-
     /// Returns the messages that the consumer group skips.
     fn change_subscription(
         &mut self,
@@ -398,10 +385,11 @@ impl Facts {
         };
         self.subscriptions.insert((id, topic));
         let (topic, need) = before.get(&topic)?;
-        let (reader, to) = match need {
-            Need::Unacknowledged(readers) if readers.is_empty() => (None, self.kept_from(topic.id, id, to)),
+        let reader = match need {
+            // Consumer groups that have never read do not lower the number: they can stop keeping the messages at any time.
+            Need::Unacknowledged(readers) if readers.is_empty() => None,
             Need::Unacknowledged(readers) if !contains(readers, id) => return None,
-            Need::Unacknowledged(_) => (Some(id), to),
+            Need::Unacknowledged(_) => Some(id),
             Need::DeadLetters => return None,
         };
         Some(Ending { topic: topic.clone(), part: Part::Skipped { reader, queue, to } })

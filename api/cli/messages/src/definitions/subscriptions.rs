@@ -12,6 +12,7 @@ use super::cluster::{has_code, while_starting};
 use super::model::{Definitions, Difference, Subscriptions};
 use super::plan::{Inputs, Plan, Prunable};
 use super::step::{Step, Work};
+use crate::group::From as Start;
 
 /// The subscriptions that the caller may list. None in a cluster that is too old to subscribe in advance. `kept_only`: only
 /// those to topics with `keep`, so that other broker groups need not answer.
@@ -52,9 +53,13 @@ pub async fn read_wanted(
     Ok(None)
 }
 
-/// Adds a step for each subscription that the cluster lacks.
+/// Adds a step for each subscription that the cluster lacks. Those from the first message come first, so that they keep the messages
+/// that the others skip.
 pub fn plan(plan: &mut Plan, inputs: &Inputs<'_>) {
-    for (group, topic) in &inputs.wanted.subscriptions {
+    let mut wanted: Vec<&(String, String)> = inputs.wanted.subscriptions.iter().collect();
+    wanted
+        .sort_by_key(|(group, _)| inputs.wanted.groups.get(group).is_some_and(|it| it.from != Start::First));
+    for (group, topic) in wanted {
         if let Some(mirror) = inputs.cluster.mirror_of(topic) {
             plan.warnings.push(format!(
                 "consumer group {group} is not subscribed to topic {topic} here: mirror {mirror} copies its progress"
