@@ -287,6 +287,17 @@ fn the_right_to_create_skips_no_kept_message() {
     assert_eq!(run(deploy, "group subscribe first jobs -o json").code(0).json()["lag"], 1);
     run(deploy, "group subscribe late jobs").code(1);
 
+    // A dry run predicts the refusal.
+    admin("acl update deploy --resource * --actions create,list,get");
+    let file = local.data.path().join("late.toml");
+    std::fs::write(&file, "[groups.late]\nfrom = 'last'\nsubscriptions = ['jobs', 'empty']")
+        .expect("written");
+    let warned = run(deploy, &format!("apply -f {} --dry-run", file.display())).code(0).err;
+    assert!(
+        warned.contains("late to topic jobs for this user") && !warned.contains("topic empty"),
+        "{warned}"
+    );
+
     // An empty topic has nothing to skip, and a repeated subscription moves nothing.
     run(deploy, "group subscribe late empty").code(0);
     admin("send empty --body job");

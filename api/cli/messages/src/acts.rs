@@ -16,8 +16,11 @@ pub fn act(kind: act::Kind, group: &str, topic: &str) -> admin::Act {
 }
 
 /// The messages that acts would end, one after the other.
-pub async fn preview(broker: &Broker, acts: Vec<admin::Act>) -> Result<Vec<EndedMessages>, ClientError> {
-    Ok(ask!(broker.preview_acts(admin::PreviewActsRequest { acts }))?.ended)
+pub async fn preview(
+    broker: &Broker,
+    acts: Vec<admin::Act>,
+) -> Result<admin::PreviewActsResponse, ClientError> {
+    ask!(broker.preview_acts(admin::PreviewActsRequest { acts }))
 }
 
 /// Connects for a command that always needs a confirmation. `question` says what it does. With `--yes`, a warning has the numbers.
@@ -54,7 +57,7 @@ pub async fn ask_or_warn(broker: &Broker, confirm: ConfirmArgs, act: admin::Act)
 /// The effect of an act, as a sentence without its subject, and whether it can end messages that exist now. `None` if it has none.
 async fn ends(broker: &Broker, confirm: ConfirmArgs, act: admin::Act) -> Option<(String, bool)> {
     let (kind, topic) = (act.kind(), act.topic.clone());
-    match preview(broker, vec![act]).await {
+    match preview(broker, vec![act]).await.map(|preview| preview.ended) {
         Ok(ended) if ended.is_empty() => None,
         Ok(ended) => {
             let messages = listed(&ended);

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::convert::start_from;
 use super::offsets::target;
 use super::settings::topic_settings;
-use super::subscriptions::soon;
+use super::subscriptions::{lacks_reset_rights, soon};
 use crate::limits::PREVIEWED_ACTS_MAX;
 
 /// A preview is for users who may perform the act, and for those who review it.
@@ -45,7 +45,7 @@ pub(super) async fn preview(
     let catalog = broker.node.catalog();
     let counter = Counter { broker, catalog: &catalog, deadline: soon(deadline) };
     let mut facts = counter.facts().await?;
-    let mut ended = Vec::new();
+    let (mut ended, mut refused_subscriptions) = (Vec::new(), Vec::new());
     for (index, asked) in (0..).zip(&request.acts) {
         // Each act reads the whole catalog, with the topics and consumer groups that earlier acts have added.
         tokio::task::yield_now().await;
@@ -54,6 +54,15 @@ pub(super) async fn preview(
         }
         let settings = topic_settings(asked.settings.clone())?;
         let sets = matches!(asked.kind(), Kind::CreateTopic | Kind::UpdateTopic);
+        if asked.kind() == Kind::SubscribeGroup
+            && let Some(pair) =
+                facts.catalog.consumers.get(&asked.group).zip(facts.catalog.topics.get(&asked.topic))
+        {
+            let from = start_from(asked.to, asked.unix_ms)?;
+            if lacks_reset_rights(broker, caller, pair, from, counter.deadline).await? {
+                refused_subscriptions.push(index);
+            }
+        }
         let mut hidden = false;
         for ending in facts.perform(act(asked, &settings)?) {
             let messages = counter.count(&ending).await?;
@@ -72,7 +81,7 @@ pub(super) async fn preview(
             });
         }
     }
-    Ok(PreviewActsResponse { ended })
+    Ok(PreviewActsResponse { ended, refused_subscriptions })
 }
 
 /// An act without its names would need no permission.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use broker::access::permission;
 use broker::{Administrator, Caller, Fault, resolve};
 use machine::access::{Action, Target};
-use machine::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
+use machine::catalog::{ConsumerGroup, RETRIES_PREFIX, StartFrom, Topic, TopicType};
 use machine::features::FeatureLevel;
 use machine::mirrors::matches;
 use machine::names::QueueKey;
@@ -46,6 +46,29 @@ pub(super) async fn subscribe(
 
 /// A start after the first message of a topic that keeps messages needs the rights of a reset. Other consumer groups do not matter,
 /// because they can stop keeping the skipped messages at any time.
+pub(super) async fn lacks_reset_rights(
+    broker: &Administrator<'_>,
+    caller: &Caller,
+    (group, topic): (&ConsumerGroup, &Topic),
+    from: Option<StartFrom>,
+    deadline: Instant,
+) -> Result<bool, Fault> {
+    let start = from.unwrap_or(group.start);
+    let keeps = topic.settings.keeps_unacknowledged()
+        || topic.name.strip_prefix(RETRIES_PREFIX) == Some(group.name.as_str());
+    let may_reset = broker.access.may(caller, Action::Subscribe, Target::topic(&topic.name))
+        && broker.access.may(caller, Action::Update, Target::group(&group.name));
+    if !keeps || start == StartFrom::First || may_reset {
+        return Ok(false);
+    }
+    // A topic that a preview has created has no queues.
+    let places = broker.node.offsets().cursors(topic, Some(group.id), deadline).await?;
+    // A named start can end the messages that an existing subscription has skipped. A time can lie in the future.
+    let is_repeated = from.is_none() && !places.is_empty() && places.iter().all(|place| place.begun);
+    let skips_nothing = start == StartFrom::Last && places.iter().all(|place| place.state.messages() == 0);
+    Ok(!is_repeated && !skips_nothing)
+}
+
 async fn admit_start(
     broker: &Administrator<'_>,
     caller: &Caller,
@@ -54,20 +77,7 @@ async fn admit_start(
     from: Option<StartFrom>,
     deadline: Instant,
 ) -> Result<(), Fault> {
-    let start = from.unwrap_or(group.start);
-    let catalog = broker.node.catalog();
-    let keeps = topic.settings.keeps_unacknowledged()
-        || group.retries_in(&catalog).is_some_and(|retries| retries.id == topic.id);
-    let may_reset = broker.access.may(caller, Action::Subscribe, Target::topic(&topic.name))
-        && broker.access.may(caller, Action::Update, Target::group(&group.name));
-    if !keeps || start == StartFrom::First || may_reset {
-        return Ok(());
-    }
-    let places = broker.node.offsets().lags(topic, group, deadline).await?;
-    // A named start can end the messages that an existing subscription has skipped. A time can lie in the future.
-    let is_repeated = from.is_none() && places.iter().all(|place| place.begun);
-    let skips_nothing = start == StartFrom::Last && places.iter().all(|place| place.state.messages() == 0);
-    if is_repeated || skips_nothing {
+    if !lacks_reset_rights(broker, caller, (group, topic), from, deadline).await? {
         return Ok(());
     }
     let reset = [

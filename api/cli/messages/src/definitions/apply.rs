@@ -172,7 +172,8 @@ impl ApplyArgs {
             cluster.hidden(self.prune.contains(&Prunable::Topics), self.prune.contains(&Prunable::Groups)),
         );
         check::with_cluster(&broker, &mut plan.steps).await?;
-        keeping::add_losses(&broker, wanted, &cluster, &mut plan.steps).await;
+        let refusals = keeping::add_losses(&broker, wanted, &cluster, &mut plan.steps).await;
+        plan.warnings.extend(refusals);
         Ok((broker, plan))
     }
 

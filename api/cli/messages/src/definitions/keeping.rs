@@ -14,35 +14,56 @@ use super::step::{Step, Verb, Work};
 use crate::acts;
 use crate::group::From as Start;
 
-/// Adds to the losses of each step the messages that it ends, after the steps before it.
-pub async fn add_losses(broker: &Broker, wanted: &Definitions, cluster: &Cluster, steps: &mut [Step]) {
+/// Adds to the losses of each step the messages that it ends, after the steps before it. Returns a warning for each subscription that
+/// the broker would refuse. That is no obstacle, because a reviewer's dry run has fewer rights than the real run.
+pub async fn add_losses(
+    broker: &Broker,
+    wanted: &Definitions,
+    cluster: &Cluster,
+    steps: &mut [Step],
+) -> Vec<String> {
     let may_keep =
         cluster.hides_topics || cluster.has.topics.values().any(|it| it.settings.keeps_unacknowledged());
     // A new consumer group that starts at the first message can end nothing.
     let may_end =
         |step: &Step| is_risky(wanted, cluster, step) || cluster.has.groups.contains_key(&step.name);
-    let subscribes = may_keep && steps.iter().any(|it| matches!(it.work, Work::Subscribe(_)) && may_end(it));
-    let is_previewed = |step: &Step| match step.work {
+    let will_keep = may_keep || wanted.topics.values().any(|it| it.settings.keeps_unacknowledged());
+    let subscribes = will_keep && steps.iter().any(|it| matches!(it.work, Work::Subscribe(_)) && may_end(it));
+    let is_previewed = |step: &Step| match &step.work {
         Work::Subscribe(_) | Work::CreateGroup(_) => subscribes,
         Work::CreateTopic(_) => subscribes || is_risky(wanted, cluster, step),
+        Work::UpdateTopic { before, after }
+            if !before.settings.keeps_unacknowledged() && after.settings.keeps_unacknowledged() =>
+        {
+            subscribes || is_risky(wanted, cluster, step)
+        }
         _ => is_risky(wanted, cluster, step),
     };
     let previewed = steps.iter_mut().filter(|step| is_previewed(step));
     let (steps, acts): (Vec<&mut Step>, Vec<admin::Act>) =
         previewed.filter_map(|step| act(step).map(|act| (step, act))).unzip();
     if acts.is_empty() {
-        return;
+        return Vec::new();
     }
-    let ended = acts::preview(broker, acts).await;
-    for (index, step) in (0..).zip(steps) {
+    let (preview, mut warnings) = (acts::preview(broker, acts).await, Vec::new());
+    for (index, step) in (0u32..).zip(steps) {
+        if let Work::Subscribe(topic) = &step.work
+            && preview.as_ref().is_ok_and(|it| it.refused_subscriptions.contains(&index))
+        {
+            warnings.push(format!(
+                "the broker will refuse to subscribe consumer group {} to topic {topic} for this user. The subscription can skip kept \
+                 messages, so it needs `subscribe` on the topic and `update` on the consumer group",
+                step.name
+            ));
+        }
         let deletes = step.work.names().0 == Verb::Delete;
         // The first subscription of a consumer group ends its keeping in other topics, but not in those that it gets next.
         let stays = |ended: &EndedMessages| {
             matches!(&step.work, Work::Subscribe(topic) if *topic != ended.topic)
                 && wanted.subscriptions.contains(&(step.name.clone(), ended.topic.clone()))
         };
-        let loss = match &ended {
-            Ok(all) => {
+        let loss = match &preview {
+            Ok(admin::PreviewActsResponse { ended: all, .. }) => {
                 let own: Vec<EndedMessages> =
                     all.iter().filter(|it| it.act == index && !stays(it)).cloned().collect();
                 (!own.is_empty()).then(|| match deletes {
@@ -61,6 +82,7 @@ pub async fn add_losses(broker: &Broker, wanted: &Definitions, cluster: &Cluster
         };
         step.losses.extend(loss);
     }
+    warnings
 }
 
 /// Whether a step is taken to end messages if they cannot be counted.
