@@ -197,6 +197,8 @@ pub struct TopicRules {
     pub isolation: Isolation,
     /// From the size of the messages that the client has room for.
     pub size: BatchSize,
+    /// The node that sends the messages to the client, if it may [withdraw](ChangeKind::Withdraws) them later. Otherwise 0.
+    pub sender: u64,
 }
 
 /// How a retry is kept apart from other messages. If it then crashes its worker, no other message loses an attempt.
@@ -282,6 +284,9 @@ pub enum ChangeKind {
     Extends = 2,
     /// The client has one call for both. It extends the lease, unless that ends sooner than before.
     Moves = 3,
+    /// As `Postpones`, for a message that its node could not send. It is refused unless one [`TopicRules::sender`] alone has got the
+    /// lease, because another node may have sent the message. Needs [`crate::features::FeatureLevel::WITHDRAWALS`].
+    Withdraws = 4,
 }
 
 /// The result of sending a dead letter again.

@@ -181,14 +181,15 @@ impl<'a> Messages<'a> {
     }
 
     /// Releases leased messages that their client did not get, so that others can receive them at once. The deliveries
-    /// count as attempts only below [`FeatureLevel::RETRIES`].
+    /// count as attempts only below [`FeatureLevel::RETRIES`]. `kind` is [`ChangeKind::Postpones`], or [`ChangeKind::Withdraws`] if
+    /// the client may have repeated its attempt at another node.
     ///
     /// # Errors
     /// If a broker group had no leader until the deadline.
     #[inline(never)]
-    pub fn release(self, receipts: Vec<Receipt>, deadline: Instant) -> Reply<'a, ()> {
+    pub fn release(self, receipts: Vec<Receipt>, kind: ChangeKind, deadline: Instant) -> Reply<'a, ()> {
         Box::pin(async move {
-            let released = self.router.unless_stopped(self.release_receipts(&receipts, deadline)).await;
+            let released = self.router.unless_stopped(self.release_receipts(&receipts, kind, deadline)).await;
             released.unwrap_or(Err(RequestError::Stopping))
         })
     }
@@ -199,9 +200,9 @@ impl<'a> Messages<'a> {
     /// # Errors
     /// As [`Messages::release`].
     #[inline(never)]
-    pub fn release_unanswered(self, receive: Receive, deadline: Instant) -> Reply<'a, ()> {
+    pub fn release_unanswered(self, receive: Receive, kind: ChangeKind, deadline: Instant) -> Reply<'a, ()> {
         Box::pin(async move {
-            let released = self.router.unless_stopped(self.release_attempt(receive, deadline)).await;
+            let released = self.router.unless_stopped(self.release_attempt(receive, kind, deadline)).await;
             released.unwrap_or(Err(RequestError::Stopping))
         })
     }
@@ -241,11 +242,16 @@ impl<'a> Messages<'a> {
         }
     }
 
-    async fn release_receipts(&self, receipts: &[Receipt], deadline: Instant) -> Result<(), RequestError> {
-        let command = |receipt: &Receipt| (receipt.group, self.change(receipt, 0, ChangeKind::Postpones));
+    async fn release_receipts(
+        &self,
+        receipts: &[Receipt],
+        kind: ChangeKind,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
+        let command = |receipt: &Receipt| (receipt.group, self.change(receipt, 0, kind));
         for outcome in self.router.submit_by_group(receipts.iter().map(command).collect(), deadline).await {
             match outcome? {
-                // A lease that has ended needs no release.
+                // A lease that has ended needs no release, and a refused withdrawal leaves the message with its client.
                 Outcome::Changed { .. } | Outcome::Rejected(Rejection::InvalidReceipt) => {}
                 other => return Err(unexpected(other)),
             }
@@ -253,10 +259,16 @@ impl<'a> Messages<'a> {
         Ok(())
     }
 
-    async fn release_attempt(&self, receive: Receive, deadline: Instant) -> Result<(), RequestError> {
+    async fn release_attempt(
+        &self,
+        receive: Receive,
+        kind: ChangeKind,
+        deadline: Instant,
+    ) -> Result<(), RequestError> {
         // The same attempt gets the same messages, and without room no others. This command follows the unanswered one in the
-        // log, so it finds all leases of that one.
-        let again = Receive { in_flight_max: Some(0), rules: TopicRules::default(), ..receive };
+        // log, so it finds all leases of that one. A lease that another node has got then has two senders, and cannot be withdrawn.
+        let rules = TopicRules { sender: receive.rules.sender, ..TopicRules::default() };
+        let again = Receive { in_flight_max: Some(0), rules, ..receive };
         // Only the leader knows the queues of lite topics. So their first command has none: when it is applied, the unanswered one
         // is applied, too. Then the leader finds the leases of the attempt.
         let queues = if again.lite.is_some() { Vec::new() } else { again.queues.clone() };
@@ -271,6 +283,6 @@ impl<'a> Messages<'a> {
                 self.receive(again, Instant::now(), deadline).await?.iter().map(|it| it.receipt).collect()
             }
         };
-        self.release_receipts(&receipts, deadline).await
+        self.release_receipts(&receipts, kind, deadline).await
     }
 }

@@ -8,7 +8,9 @@ use machine::catalog::TopicType;
 use machine::hash::id_hash;
 use machine::names::{NodeId, QueueKey, RaftGroupId};
 use machine::query::{By, Pull};
-use machine::request::{Filter, Publish, PublishOptions, Published, Receive, RequestError};
+use machine::request::{
+    ChangeKind, Filter, Publish, PublishOptions, Published, Receive, RequestError, TopicRules,
+};
 use raft::node::MessageQuery;
 use store::record::MessageRecord;
 use testkit::{Cluster, test_deadline};
@@ -174,7 +176,11 @@ async fn the_messages_of_an_unanswered_receive_are_released_and_no_others_are_le
     assert_eq!(leased.expect("a batch").len(), 2);
     for node in [2, 3] {
         // The second time there is nothing to release.
-        let released = cluster.node(node).messages().release_unanswered(unanswered.clone(), test_deadline());
+        let released = cluster.node(node).messages().release_unanswered(
+            unanswered.clone(),
+            ChangeKind::Postpones,
+            test_deadline(),
+        );
         released.await.expect("released");
     }
     let next = receive(&topic, &consumer, RaftGroupId(1), 2);
@@ -182,6 +188,30 @@ async fn the_messages_of_an_unanswered_receive_are_released_and_no_others_are_le
     let batch = batch.expect("a batch");
     let attempts: Vec<_> = batch.iter().map(|delivered| (id_of(delivered), delivered.attempt)).collect();
     assert_eq!(attempts, ["a", "b", "c"].map(|id| (id.to_owned(), 1)), "a lost delivery counts as none");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_withdraws_no_message_that_another_node_has_got_for_the_same_attempt() {
+    let cluster = Cluster::start(3, 1).await;
+    let topic = cluster.topic("orders", TopicType::Normal, 1).await;
+    let consumer = cluster.consumer("workers", false).await;
+    for id in ["at 2", "at 1"] {
+        publish(cluster.any(), &topic, id, test_deadline()).await.expect("committed");
+    }
+    let call = |attempt, sender| Receive {
+        max: 1,
+        rules: TopicRules { sender, ..TopicRules::default() },
+        ..receive(&topic, &consumer, RaftGroupId(1), attempt)
+    };
+    let batch = |request| cluster.node(1).messages().receive(request, test_deadline(), test_deadline());
+    for (attempt, sender) in [(1, 2), (2, 1)] {
+        assert_eq!(batch(call(attempt, sender)).await.expect("a batch").len(), 1);
+        let messages = cluster.node(1).messages();
+        let withdrawn = messages.release_unanswered(call(attempt, 1), ChangeKind::Withdraws, test_deadline());
+        withdrawn.await.expect("an answer");
+    }
+    let next = batch(call(3, 1)).await.expect("a batch");
+    assert_eq!((id_of(&next[0]).as_str(), next[0].attempt), ("at 1", 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -202,7 +232,11 @@ async fn the_messages_of_an_unanswered_receive_from_lite_topics_are_released() {
     assert_eq!(batch(1).await.expect("a batch").len(), 1);
     for node in [2, 3] {
         // The second time there is nothing to release.
-        let released = cluster.node(node).messages().release_unanswered(of_attempt(1), test_deadline());
+        let released = cluster.node(node).messages().release_unanswered(
+            of_attempt(1),
+            ChangeKind::Postpones,
+            test_deadline(),
+        );
         released.await.expect("released");
     }
     let next = batch(2).await.expect("a batch");

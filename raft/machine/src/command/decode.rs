@@ -7,8 +7,8 @@ use store::tables::queues::deleted::Deleted;
 
 use super::encode::{
     FLAG_AUTO_RENEW, FLAG_BY_PRIORITY, FLAG_FIFO, FLAG_FILTER, FLAG_IN_FLIGHT, FLAG_INTERVAL,
-    FLAG_LONE_RETRIES, FLAG_TTL, HAS_TURN, LAST_FLAG_BYTES, LAST_FLAG_LARGE, START_FIRST, START_LAST,
-    START_TIME, TO_OFFSET,
+    FLAG_LONE_RETRIES, FLAG_TTL, HAS_TURN, LAST_FLAG_BYTES, LAST_FLAG_LARGE, LAST_FLAG_SENDER, START_FIRST,
+    START_LAST, START_TIME, TO_OFFSET,
 };
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
@@ -184,6 +184,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
                 1 => ChangeKind::Answers,
                 2 => ChangeKind::Extends,
                 3 => ChangeKind::Moves,
+                4 => ChangeKind::Withdraws,
                 _ => return None,
             },
             is_exact: kind == Kind::ExactChange,
@@ -327,7 +328,7 @@ fn receive(reader: &mut Reader<'_>) -> Option<Receive> {
 fn with_last_flags(mut receive: Receive, verdicts: Vec<Verdict>, reader: &mut Reader<'_>) -> Option<Command> {
     if !reader.is_empty() {
         let flags = reader.u8().filter(|flags| *flags != 0)?;
-        let isolation = flags & !(LAST_FLAG_BYTES | LAST_FLAG_LARGE);
+        let isolation = flags & !(LAST_FLAG_BYTES | LAST_FLAG_LARGE | LAST_FLAG_SENDER);
         let isolations = [Isolation::None, Isolation::Receive, Isolation::Client];
         receive.rules.isolation = isolations.into_iter().find(|it| *it as u8 == isolation)?;
         if flags & LAST_FLAG_BYTES != 0 {
@@ -339,6 +340,9 @@ fn with_last_flags(mut receive: Receive, verdicts: Vec<Verdict>, reader: &mut Re
                 bytes: reader.varint32()?,
                 one_in: reader.varint()?.try_into().ok()?,
             });
+        }
+        if flags & LAST_FLAG_SENDER != 0 {
+            receive.rules.sender = reader.varint()?;
         }
     }
     Some(Command::Receive(ReceiveCommand { receive, verdicts }))

@@ -17,6 +17,7 @@ use crate::request::{BatchSize, ChangeKind, Filter, Publish, PublishOptions, Rec
 /// The optional last flags of a receive. The two bits below them are its isolation.
 pub(super) const LAST_FLAG_BYTES: u8 = 4;
 pub(super) const LAST_FLAG_LARGE: u8 = 8;
+pub(super) const LAST_FLAG_SENDER: u8 = 16;
 
 /// Space for the options of most messages.
 const USUAL_EXTRAS_BYTES: usize = 32;
@@ -105,9 +106,11 @@ pub fn encode_receive_with_verdicts(receive: &Receive, verdicts: &[Verdict]) -> 
 
 fn finish_receive(mut out: Vec<u8>, receive: &Receive) -> Bytes {
     let BatchSize { bytes_max, large } = receive.rules.size;
+    let sender = Some(receive.rules.sender).filter(|sender| *sender != 0);
     let flags = receive.rules.isolation as u8
         | bytes_max.map_or(0, |_| LAST_FLAG_BYTES)
-        | large.map_or(0, |_| LAST_FLAG_LARGE);
+        | large.map_or(0, |_| LAST_FLAG_LARGE)
+        | sender.map_or(0, |_| LAST_FLAG_SENDER);
     out.extend((flags != 0).then_some(flags));
     if let Some(bytes_max) = bytes_max {
         put_varint(&mut out, bytes_max.into());
@@ -116,6 +119,9 @@ fn finish_receive(mut out: Vec<u8>, receive: &Receive) -> Bytes {
         put_varint(&mut out, large.max.into());
         put_varint(&mut out, large.bytes.into());
         put_varint(&mut out, large.one_in.into());
+    }
+    if let Some(sender) = sender {
+        put_varint(&mut out, sender);
     }
     finish(out)
 }

@@ -51,6 +51,8 @@ impl<T: TableStore> Machine<T> {
         let kind = match kind {
             ChangeKind::Moves if extends => ChangeKind::Extends,
             ChangeKind::Moves => ChangeKind::Answers,
+            ChangeKind::Withdraws if slot.is_some_and(|slot| slot.sender != 0) => ChangeKind::Postpones,
+            ChangeKind::Withdraws => return Ok(invalid),
             known => known,
         };
         let revision = match is_exact {

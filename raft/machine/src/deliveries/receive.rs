@@ -135,6 +135,7 @@ impl<T: TableStore> Machine<T> {
     fn lease_same_attempt(&mut self, key: CursorKey, batch: &mut Batch<'_>) -> Result<(), MachineFailure> {
         let cursor = &self.cursors[&key];
         let mut given = BTreeSet::new();
+        let mut shared = Vec::new();
         for (offset, slot) in cursor.granted(batch.command.attempt) {
             // Skip a message if the one before it was nacked meanwhile, because it would overtake that one.
             let overtakes = cursor
@@ -144,9 +145,18 @@ impl<T: TableStore> Machine<T> {
                 continue;
             }
             given.insert(offset);
+            if slot.sender != 0 && slot.sender != batch.command.rules.sender {
+                shared.push(offset);
+            }
             if let Some((entry, stored_ms)) = self.queues.entry(self.progress.tables(), key.queue, offset)? {
                 batch.messages.push(leased(key.queue, offset, &slot, &entry, stored_ms));
             }
+        }
+        // Neither of two nodes knows whether the answer of the other one has arrived, so neither may withdraw the lease.
+        for offset in shared {
+            let cursor = self.cursors.get_mut(&key).expect("reading has begun");
+            cursor.change(offset, |slot| slot.sender = 0);
+            self.changed_cursors.insert(key);
         }
         Ok(())
     }
@@ -345,6 +355,7 @@ impl Batch<'_> {
             renew_until_ms: if self.command.auto_renew { renew_until_ms } else { 0 },
             client: self.command.client,
             request: self.command.attempt,
+            sender: self.command.rules.sender,
             is_retried: false,
         }
     }

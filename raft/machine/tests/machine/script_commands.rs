@@ -103,6 +103,7 @@ pub fn command(line: &str) -> Bytes {
             };
             encode_failure(&receipts(&words)[0], words.time_ms("invisible", 0), kind, reason)
         }
+        "withdraw" => encode_failure(&receipts(&words)[0], 0, machine::request::ChangeKind::Withdraws, ""),
         "change" => encode_change_lease(&receipts(&words)[0], words.time_ms("invisible", 0)),
         "postpone" => encode_postpone(&receipts(&words)[0], words.time_ms("invisible", 0)),
         "bury-late" => encode_late_dead_letter(&receipts(&words)[0], dead_letters(&words)),
@@ -274,6 +275,7 @@ pub fn receive(words: &Words) -> Receive {
             by_priority: words.has("by-priority"),
             ttl_ms: words.time_ms("ttl", 0),
             lone_retries: words.has("lone-retries"),
+            sender: words.number("sender", 0),
             isolation: match words.text("isolate") {
                 None => machine::request::Isolation::None,
                 Some("receive") => machine::request::Isolation::Receive,

@@ -4,13 +4,14 @@
 //! key: 21 | u32 consumer | u32 topic | u32 queue | u64 block       (big endian; block = offset / 64)
 //! value: for each unacked offset, ascending:
 //!   u8 offset within the block
-//!   u8 flags: 1 order hash, 2 the same order hash as before, 4 leased, 8 like the lease before, 16 retried
+//!   u8 flags: 1 order hash, 2 the same order hash as before, 4 leased, 8 like the lease before, 16 retried,
+//!             32 sender
 //!   u64 order hash if flag 1
 //!   if flag 4: zigzag distance of the lease from the one before (from 0 for the first), and, without
 //!     flag 8: varint revision | varint attempt | varint until_ms | varint renew_until_ms
-//!             | u64 client | u64 request
+//!             | u64 client | u64 request | varint sender if flag 32
 //! ```
-//! Without flag 4, the message was never delivered: it waits for others of its message group. Flag 16 needs feature level 12.
+//! Without flag 4, the message was never delivered: it waits for others of its message group. The flags from 16 on need feature level 12.
 
 use super::cursor::{CursorNumbers, cursor_key, cursor_numbers};
 use crate::coding::{Reader, put_varint, put_zigzag};
@@ -25,6 +26,7 @@ const SAME_ORDER: u8 = 2;
 const LEASED: u8 = 4;
 const LIKE_BEFORE: u8 = 8;
 const RETRIED: u8 = 16;
+const HAS_SENDER: u8 = 32;
 
 /// An unacked message. It was delivered, or it waits for its message group: then all fields except the order hash and
 /// `is_retried` are 0.
@@ -46,6 +48,8 @@ pub struct UnackedMessage {
     pub client: u64,
     /// Hash of the attempt id of the receive request.
     pub request: u64,
+    /// The only node that has got this lease for its client. 0: several have, or the receive named no node.
+    pub sender: u64,
     /// Whether it is a retried dead letter, which no reset or commit may erase.
     pub is_retried: bool,
 }
@@ -99,7 +103,8 @@ fn put_slots(block: u64, slots: impl Iterator<Item = (u64, UnackedMessage)>, val
         let like = if slot.is_like(&before) { LIKE_BEFORE } else { 0 };
         let leased = if slot.is_leased() { LEASED | like } else { 0 };
         let retried = if slot.is_retried { RETRIED } else { 0 };
-        value.push(order | leased | retried);
+        let sender = if slot.sender != 0 { HAS_SENDER } else { 0 };
+        value.push(order | leased | retried | sender);
         if order == HAS_ORDER {
             value.extend_from_slice(&slot.order_hash.to_le_bytes());
         }
@@ -122,6 +127,9 @@ fn put_lease(slot: &UnackedMessage, before: &UnackedMessage, like_before: bool, 
     put_varint(value, slot.renew_until_ms);
     value.extend_from_slice(&slot.client.to_le_bytes());
     value.extend_from_slice(&slot.request.to_le_bytes());
+    if slot.sender != 0 {
+        put_varint(value, slot.sender);
+    }
 }
 
 /// Decodes a row: its cursor and the unacked offsets. `None` if it is malformed.
@@ -153,6 +161,7 @@ pub fn read_row(key: &[u8], value: &[u8]) -> Option<(CursorNumbers, Vec<(u64, Un
             before.renew_until_ms = reader.varint()?;
             before.client = reader.u64()?;
             before.request = reader.u64()?;
+            before.sender = if flags & HAS_SENDER == 0 { 0 } else { reader.varint()? };
         }
         slots.push((offset, UnackedMessage { is_retried, ..before }));
     }
@@ -185,10 +194,10 @@ mod tests {
     use crate::tables::{Batch, Operation};
 
     fn slot() -> impl Strategy<Value = UnackedMessage> {
-        let hashes = (0u64..3, 0u64..3, 0u64..3);
+        let hashes = (0u64..3, 0u64..3, 0u64..3, 0u64..2);
         (hashes, 0u64..9, 0u32..2, 0u16..3, 0u64..3, 0u64..2, any::<bool>()).prop_map(
             |(
-                (order_hash, client, request),
+                (order_hash, client, request, sender),
                 lease,
                 revision,
                 attempt,
@@ -206,6 +215,7 @@ mod tests {
                     renew_until_ms,
                     client,
                     request,
+                    sender,
                     is_retried,
                 },
             },
@@ -234,6 +244,7 @@ mod tests {
             renew_until_ms: 0,
             client: 6,
             request: 7,
+            sender: 0,
             is_retried: false,
         };
         let next = UnackedMessage { lease: 9, ..lease };

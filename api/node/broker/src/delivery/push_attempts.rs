@@ -3,6 +3,9 @@
 //! The official clients differ. Those for Python, Node.js and C++ repeat an attempt id after any error. Those for C#, and for Java
 //! up to 5.2.1, repeat it only after their own timeout. That for Go makes a new id for every call, and that for Rust sends none. But
 //! each makes one receive at a time for an assignment. So a receive with another id shows that the earlier attempt is over.
+//!
+//! The client may have repeated that attempt at another node in between. Only the state machine knows that, so it decides: see
+//! [`machine::request::ChangeKind::Withdraws`].
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

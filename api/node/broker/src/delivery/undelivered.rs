@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use machine::request::{Delivered, Receive, RequestError};
+use machine::request::{ChangeKind, Delivered, Receive, RequestError};
 
 use crate::delivery::push_attempts::{Assignment, Call, Undelivered};
 use crate::session::clients::ConnectedClients;
@@ -29,7 +29,7 @@ pub struct Poller {
 
 impl Poller {
     /// Begins a poll, and releases the broken attempts that it follows. Only an attempt with an id has an `attempt`, and only a push
-    /// consumer has an `assignment`.
+    /// consumer has an `assignment`. Its receives must name this node as their sender.
     pub fn begin(
         clients: Arc<ConnectedClients>,
         attempt: Option<u64>,
@@ -39,7 +39,7 @@ impl Poller {
             assignment.zip(attempt).map(|(assignment, attempt)| clients.attempts.begin(assignment, attempt));
         let (call, over) = begun.unzip();
         let poller = Poller { clients, can_repeat: attempt.is_some(), call };
-        over.into_iter().flatten().for_each(|leases| poller.release(leases));
+        over.into_iter().flatten().for_each(|leases| poller.release(leases, ChangeKind::Withdraws));
         Arc::new(poller)
     }
 
@@ -48,15 +48,15 @@ impl Poller {
         match &self.call {
             Some(call) => self.clients.attempts.keep(call, leases),
             None if self.can_repeat => {}
-            None => self.release(leases),
+            None => self.release(leases, ChangeKind::Postpones),
         }
     }
 
-    fn release(&self, leases: Undelivered) {
+    fn release(&self, leases: Undelivered, kind: ChangeKind) {
         match leases {
-            Undelivered::Unsent(receipts) => self.clients.release_unsent(receipts),
+            Undelivered::Unsent(receipts) => self.clients.release_unsent(receipts, kind),
             Undelivered::Unanswered(receives) => {
-                receives.into_iter().for_each(|receive| self.clients.release_unanswered(receive));
+                receives.into_iter().for_each(|receive| self.clients.release_unanswered(receive, kind));
             }
         }
     }
@@ -108,7 +108,7 @@ impl Unsent {
         let rest = std::mem::replace(&mut self.messages, kept.into_iter());
         let receipts: Vec<_> = rest.map(|delivered| delivered.receipt).collect();
         if !receipts.is_empty() {
-            self.poller.clients.release_unsent(receipts);
+            self.poller.clients.release_unsent(receipts, ChangeKind::Postpones);
         }
     }
 }
@@ -156,7 +156,8 @@ impl Unanswered {
     /// The client gets an answer without these messages. Releases those whose leases would not end by themselves.
     pub fn answered(mut self) {
         let renewed = self.receives.0.extract_if(.., |(receive, _)| receive.auto_renew);
-        renewed.for_each(|(receive, _)| self.poller.clients.release_unanswered(receive));
+        renewed
+            .for_each(|(receive, _)| self.poller.clients.release_unanswered(receive, ChangeKind::Postpones));
     }
 
     /// Notes the answer to a receive.

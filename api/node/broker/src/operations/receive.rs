@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use machine::catalog::{ConsumerGroup, Topic, TopicType};
+use machine::features::FeatureLevel;
 use machine::hash::hash64;
 use machine::request::{Delivered, Isolation, LargeBatch, Receive, RequestError, TopicRules};
 use tokio::time::Instant;
@@ -130,6 +131,10 @@ impl Consumer<'_> {
         let reading = broker.readers.begin(consumer.id, topic.id, subscribes);
         ended::before_subscription(broker, (&consumer, &topic), reading.is_first, false, deadline).await?;
 
+        let can_repeat = request.attempt_id.as_ref().is_some_and(|id| !id.is_empty());
+        let may_withdraw = can_repeat
+            && request.lease.is_none()
+            && broker.node.catalog().feature_level >= FeatureLevel::WITHDRAWALS;
         let wanted = Wanted {
             queue: polled_queue(&request, &topic, consumer.fifo),
             max: room.small,
@@ -139,6 +144,7 @@ impl Consumer<'_> {
             auto_renew: request.lease.is_none(),
             client: hash64(client_id.as_bytes()),
             attempt: attempt(request.attempt_id.as_deref()),
+            sender: if may_withdraw { broker.node.id().0 } else { 0 },
             filter: tags,
             // The command line handles one message at a time, but can keep its leases.
             isolation: match (consumer.settings.isolate_retries, request.shares_id || caller.wants_remarks) {
@@ -148,8 +154,7 @@ impl Consumer<'_> {
             },
         };
         let receives = receives(broker, &topic, &consumer, &wanted, deadline).await?;
-        let can_repeat = request.attempt_id.as_ref().is_some_and(|id| !id.is_empty());
-        let assignment = wanted.auto_renew.then(|| Assignment {
+        let assignment = may_withdraw.then(|| Assignment {
             client: wanted.client,
             consumer: consumer.id,
             topic: topic.id,
@@ -215,6 +220,7 @@ struct Wanted {
     auto_renew: bool,
     client: u64,
     attempt: u64,
+    sender: u64,
     filter: Filter,
     isolation: Isolation,
 }
@@ -285,6 +291,7 @@ async fn receives(
         // The node sets it if all nodes support it.
         lone_retries: false,
         isolation: wanted.isolation,
+        sender: wanted.sender,
         ..TopicRules::default()
     };
     let interval_ns = match consumer.settings.rate() {

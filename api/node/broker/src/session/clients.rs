@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use machine::hash::hash64;
-use machine::request::{Receipt, Receive, RequestError};
+use machine::request::{ChangeKind, Receipt, Receive, RequestError};
 use raft::node::Node;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -84,20 +84,20 @@ impl ConnectedClients {
     }
 
     /// Releases the leases of messages that were not sent to their client, in the background.
-    pub(crate) fn release_unsent(&self, receipts: Vec<Receipt>) {
+    pub(crate) fn release_unsent(&self, receipts: Vec<Receipt>, kind: ChangeKind) {
         let node = self.node.clone();
         self.release_undelivered(async move {
             let deadline = Instant::now() + UNDELIVERED_RELEASE_TIMEOUT;
-            node.messages().release(receipts, deadline).await
+            node.messages().release(receipts, kind, deadline).await
         });
     }
 
     /// Releases the messages that a receive without an answer may have leased, in the background.
-    pub(crate) fn release_unanswered(&self, receive: Receive) {
+    pub(crate) fn release_unanswered(&self, receive: Receive, kind: ChangeKind) {
         let node = self.node.clone();
         self.release_undelivered(async move {
             let deadline = Instant::now() + UNDELIVERED_RELEASE_TIMEOUT;
-            node.messages().release_unanswered(receive, deadline).await
+            node.messages().release_unanswered(receive, kind, deadline).await
         });
     }
 
