@@ -53,6 +53,7 @@ impl<T: TableStore> Machine<T> {
                 cursor.change(offset, |slot| {
                     slot.until_ms = step.moved(slot.until_ms);
                     slot.renew_until_ms = step.moved(slot.renew_until_ms);
+                    slot.changed_ms = step.moved(slot.changed_ms);
                 });
             }
             self.changed_cursors.insert(key);

@@ -27,18 +27,19 @@ pub struct StuckMessage {
     pub group: RaftGroupId,
     /// The message, and its last delivery.
     pub message: Unfinished,
-    /// Since when a client has had it, in milliseconds since 1970. `None` if no client has it, or if the leader does not
-    /// renew the lease: then the client itself chose how long it needs.
+    /// Since when a client has had it, in milliseconds since 1970. `None` if no client has it, or if the lease is neither
+    /// renewed nor extended: then it ends by itself.
     pub held_since_ms: Option<u64>,
     /// The first fields of its record; empty if the record cannot be read.
     pub head: RecordHead,
 }
 
 impl StuckMessage {
-    /// Whether it was delivered [`STUCK_ATTEMPTS`] times, or a client has had it for `long_ms`.
+    /// Whether it was delivered [`STUCK_ATTEMPTS`] times, or has been with a client or delayed its message group for `long_ms`.
     pub fn is_stuck(&self, now_ms: u64, long_ms: u64) -> bool {
+        let since_ms = self.held_since_ms.or(self.message.blocked_ms);
         self.message.attempt >= STUCK_ATTEMPTS
-            || self.held_since_ms.is_some_and(|since_ms| since_ms.saturating_add(long_ms) <= now_ms)
+            || since_ms.is_some_and(|since_ms| since_ms.saturating_add(long_ms) <= now_ms)
     }
 }
 
@@ -165,7 +166,7 @@ impl StuckSearch {
                 self.messages += 1;
                 count(&found);
             }
-            match (message.attempt, held_since_ms) {
+            match (message.attempt, held_since_ms.or(message.blocked_ms)) {
                 (2.., _) => self.failing.put(u64::from(u16::MAX - message.attempt), found),
                 (_, Some(since_ms)) => self.held.put(since_ms, found),
                 (_, None) => {}
@@ -323,6 +324,7 @@ mod tests {
             client: 7,
             until_ms: 90_000,
             leased_ms: held_since_ms,
+            blocked_ms: None,
             behind: 0,
         };
         StuckMessage { group: RaftGroupId(1), message, held_since_ms, head: RecordHead::default() }

@@ -3,7 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use machine::catalog::TopicType;
-use machine::names::RaftGroupId;
+use machine::names::{QueueKey, RaftGroupId};
+use machine::request::ChangeKind;
 use proto::admin::admin_client::AdminClient;
 use proto::admin::{
     CreateGroupRequest, DeadLetterPlace, DoctorRequest, ListDeadLettersRequest, ListStuckRequest,
@@ -13,7 +14,7 @@ use proto::v2::{
     EndTransactionRequest, MessageQueue, MessageType, ReceiveMessageRequest, TransactionResolution,
     UpdateOffsetRequest,
 };
-use testkit::PATIENCE;
+use testkit::{PATIENCE, test_deadline};
 use tokio::time::Instant;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -156,6 +157,32 @@ async fn a_message_group_is_blocked_by_a_message_that_fails() {
 
     client.ack("orders", "billing", &failing).await;
     mended(&mut admin, &default, "message_group_blocked").await;
+}
+
+#[tokio::test]
+async fn a_first_delivery_blocks_its_message_group_by_an_extension_or_by_a_long_pause() {
+    let server = Server::start().await;
+    let (client, mut admin) = (server.client("host@1").await, admin(&server).await);
+    for (topic, kind, says) in [
+        ("extended", ChangeKind::Extends, "has had it since"),
+        ("failed", ChangeKind::Answers, "The last client was"),
+    ] {
+        server.topic(topic, TopicType::Fifo, 1).await;
+        for text in ["0", "1"] {
+            client
+                .send(message_with(topic, text, |system| system.message_group = Some("customer-7".into())))
+                .await;
+        }
+        assert_eq!(client.bodies(receive(topic, "billing", 5_000)).await, ["0", "1"]);
+        let (catalog, messages) = (server.node.catalog(), server.node.messages());
+        let (consumer, read) = (catalog.consumers["billing"].id, &catalog.topics[topic]);
+        let queue = (read.queues[0], QueueKey { topic: read.id, number: 0 });
+        let first = messages.receipt(consumer, queue, 0, test_deadline()).await.expect("a lease");
+        messages.change_lease_as(first, 3_600_000, kind, "", test_deadline()).await.expect("changed");
+        let stuck = found(&mut admin, &at_once(), "message_group_blocked", |it| it.topic == topic).await;
+        assert!(stuck.attempt == 1 && stuck.cause.contains(says), "{stuck:?}");
+    }
+    assert_eq!(listed(&mut admin, &ListStuckRequest::default()).await, [], "both began a moment ago");
 }
 
 #[tokio::test]

@@ -72,6 +72,9 @@ impl<T: TableStore> Machine<T> {
         cursor.change(lease.offset.0, |slot| {
             slot.revision = revision;
             slot.until_ms = until_ms;
+            if is_exact && slot.changed_ms == 0 {
+                slot.changed_ms = log_time_ms;
+            }
             // From now on the client decides when the lease ends, so the leader does not renew it.
             slot.renew_until_ms = 0;
             slot.attempt -= u16::from(is_first && kind == ChangeKind::Postpones && slot.attempt > 0);

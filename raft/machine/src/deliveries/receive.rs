@@ -356,6 +356,7 @@ impl Batch<'_> {
             client: self.command.client,
             request: self.command.attempt,
             sender: self.command.rules.sender,
+            changed_ms: 0,
             is_retried: false,
         }
     }

@@ -3,12 +3,15 @@
 use store::tables::TableStore;
 
 use super::cursor::{Cursor, CursorKey};
+use super::isolation::is_unanswered;
+use super::lease::was_changed_by;
 use crate::limits::RENEWAL_MS_MAX;
 use crate::names::{ConsumerGroupId, QueueKey};
 use crate::query::MessagePlace;
+use crate::request::ChangeKind;
 use crate::{Machine, MachineFailure};
 
-/// An unacked message that was delivered more than once, or whose lease the leader renews.
+/// An unacked message that was delivered more than once, whose lease is renewed or extended, or whose retry delays its message group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unfinished {
     /// The consumer group.
@@ -23,8 +26,10 @@ pub struct Unfinished {
     pub client: u64,
     /// When the last lease ends or ended, in log time, in milliseconds since 1970.
     pub until_ms: u64,
-    /// When that lease started, if the leader renews it.
+    /// When that lease started, if the leader renews it. If its client extends it, the time of the first extension.
     pub leased_ms: Option<u64>,
+    /// If its message group waits for its retry: when the client first changed the lease of the failed attempt.
+    pub blocked_ms: Option<u64>,
     /// Later messages of its message group that the consumer group has read and not acknowledged.
     pub behind: u64,
 }
@@ -72,12 +77,18 @@ impl<T: TableStore> Machine<T> {
 impl Cursor {
     fn unfinished(&self, key: CursorKey, offset: u64) -> Option<Unfinished> {
         let slot = self.unacked.at(offset);
-        let is_renewed = slot.renew_until_ms != 0;
+        let changed_ms = Some(slot.changed_ms).filter(|at_ms| *at_ms != 0);
+        let leased_ms = match slot.renew_until_ms {
+            0 => changed_ms.filter(|_| is_unanswered(&slot)),
+            until_ms => Some(until_ms.saturating_sub(RENEWAL_MS_MAX)),
+        };
+        let behind = self.message_groups.get(&slot.order_hash).map_or(0, |offsets| offsets.len() as u64 - 1);
+        let blocked_ms =
+            changed_ms.filter(|_| behind > 0 && was_changed_by(slot.revision, ChangeKind::Answers));
         let is_first = self.before_in_order(offset, slot.order_hash).is_none();
-        if !is_first || (slot.attempt < 2 && !is_renewed) {
+        if !is_first || (slot.attempt < 2 && leased_ms.or(blocked_ms).is_none()) {
             return None;
         }
-        let message_group = self.message_groups.get(&slot.order_hash);
         Some(Unfinished {
             consumer: key.consumer,
             queue: key.queue,
@@ -85,8 +96,9 @@ impl Cursor {
             attempt: slot.attempt,
             client: slot.client,
             until_ms: slot.until_ms,
-            leased_ms: is_renewed.then(|| slot.renew_until_ms.saturating_sub(RENEWAL_MS_MAX)),
-            behind: message_group.map_or(0, |offsets| offsets.len() as u64 - 1),
+            leased_ms,
+            blocked_ms,
+            behind,
         })
     }
 }

@@ -5,11 +5,11 @@
 //! value: for each unacked offset, ascending:
 //!   u8 offset within the block
 //!   u8 flags: 1 order hash, 2 the same order hash as before, 4 leased, 8 like the lease before, 16 retried,
-//!             32 sender
+//!             32 sender, 64 changed
 //!   u64 order hash if flag 1
 //!   if flag 4: zigzag distance of the lease from the one before (from 0 for the first), and, without
 //!     flag 8: varint revision | varint attempt | varint until_ms | varint renew_until_ms
-//!             | u64 client | u64 request | varint sender if flag 32
+//!             | u64 client | u64 request | varint sender if flag 32 | varint changed_ms if flag 64
 //! ```
 //! Without flag 4, the message was never delivered: it waits for others of its message group. The flags from 16 on need feature level 12.
 
@@ -27,6 +27,7 @@ const LEASED: u8 = 4;
 const LIKE_BEFORE: u8 = 8;
 const RETRIED: u8 = 16;
 const HAS_SENDER: u8 = 32;
+const WAS_CHANGED: u8 = 64;
 
 /// An unacked message. It was delivered, or it waits for its message group: then all fields except the order hash and
 /// `is_retried` are 0.
@@ -50,6 +51,8 @@ pub struct UnackedMessage {
     pub request: u64,
     /// The only node that has got this lease for its client. 0: several have, or the receive named no node.
     pub sender: u64,
+    /// When its client first changed the end of this lease, in log time. 0: never, or below feature level 12.
+    pub changed_ms: u64,
     /// Whether it is a retried dead letter, which no reset or commit may erase.
     pub is_retried: bool,
 }
@@ -104,7 +107,8 @@ fn put_slots(block: u64, slots: impl Iterator<Item = (u64, UnackedMessage)>, val
         let leased = if slot.is_leased() { LEASED | like } else { 0 };
         let retried = if slot.is_retried { RETRIED } else { 0 };
         let sender = if slot.sender != 0 { HAS_SENDER } else { 0 };
-        value.push(order | leased | retried | sender);
+        let changed = if slot.changed_ms != 0 { WAS_CHANGED } else { 0 };
+        value.push(order | leased | retried | sender | changed);
         if order == HAS_ORDER {
             value.extend_from_slice(&slot.order_hash.to_le_bytes());
         }
@@ -127,8 +131,8 @@ fn put_lease(slot: &UnackedMessage, before: &UnackedMessage, like_before: bool, 
     put_varint(value, slot.renew_until_ms);
     value.extend_from_slice(&slot.client.to_le_bytes());
     value.extend_from_slice(&slot.request.to_le_bytes());
-    if slot.sender != 0 {
-        put_varint(value, slot.sender);
+    for number in [slot.sender, slot.changed_ms].into_iter().filter(|number| *number != 0) {
+        put_varint(value, number);
     }
 }
 
@@ -162,6 +166,7 @@ pub fn read_row(key: &[u8], value: &[u8]) -> Option<(CursorNumbers, Vec<(u64, Un
             before.client = reader.u64()?;
             before.request = reader.u64()?;
             before.sender = if flags & HAS_SENDER == 0 { 0 } else { reader.varint()? };
+            before.changed_ms = if flags & WAS_CHANGED == 0 { 0 } else { reader.varint()? };
         }
         slots.push((offset, UnackedMessage { is_retried, ..before }));
     }
@@ -194,10 +199,10 @@ mod tests {
     use crate::tables::{Batch, Operation};
 
     fn slot() -> impl Strategy<Value = UnackedMessage> {
-        let hashes = (0u64..3, 0u64..3, 0u64..3, 0u64..2);
+        let hashes = (0u64..3, 0u64..3, 0u64..3, 0u64..2, 0u64..2);
         (hashes, 0u64..9, 0u32..2, 0u16..3, 0u64..3, 0u64..2, any::<bool>()).prop_map(
             |(
-                (order_hash, client, request, sender),
+                (order_hash, client, request, sender, changed_ms),
                 lease,
                 revision,
                 attempt,
@@ -216,6 +221,7 @@ mod tests {
                     client,
                     request,
                     sender,
+                    changed_ms,
                     is_retried,
                 },
             },
@@ -245,6 +251,7 @@ mod tests {
             client: 6,
             request: 7,
             sender: 0,
+            changed_ms: 0,
             is_retried: false,
         };
         let next = UnackedMessage { lease: 9, ..lease };

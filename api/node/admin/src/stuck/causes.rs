@@ -231,7 +231,7 @@ pub(super) fn held(message: &HeldMessage, client: &str) -> Stuck {
         group: group.clone(),
         topic: topic.clone(),
         messages: message.behind + 1,
-        since_unix_ms: message.held_since_ms.unwrap_or(0) as i64,
+        since_unix_ms: message.held_since_ms.or(message.blocked_since_ms).unwrap_or(0) as i64,
         message_id: message.message_id.clone(),
         attempt: u32::from(message.attempt),
         client: client.to_owned(),
@@ -473,6 +473,7 @@ mod tests {
             attempt: 5,
             client: 1,
             held_since_ms: None,
+            blocked_since_ms: None,
             behind: 2,
         };
         let found = held(&message, "host@1");

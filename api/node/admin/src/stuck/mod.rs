@@ -102,7 +102,8 @@ async fn find(
 
     let messages = reports.iter().flat_map(|report| &report.messages);
     let is_stuck = |message: &&HeldMessage| {
-        let held_ms = message.held_since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
+        let since_ms = message.held_since_ms.or(message.blocked_since_ms);
+        let held_ms = since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
         message.attempt >= STUCK_ATTEMPTS || held_ms >= patience.lease_ms
     };
     let mut held: Vec<&HeldMessage> =

@@ -85,8 +85,10 @@ pub struct HeldMessage {
     pub attempt: u16,
     /// Hash of the client that got the last delivery.
     pub client: u64,
-    /// Since when that client has had it; `None` if it does not have it, or chose itself how long it needs.
+    /// Since when that client has had it; `None` if it does not have it, or if the lease is neither renewed nor extended.
     pub held_since_ms: Option<u64>,
+    /// Since when its message group has waited for its retry. An older node does not tell.
+    pub blocked_since_ms: Option<u64>,
     /// Messages of its message group that wait for it.
     pub behind: u64,
 }
@@ -243,6 +245,7 @@ fn held_message(names: &Names<'_>, found: &StuckMessage) -> Option<HeldMessage> 
         attempt: message.attempt,
         client: message.client,
         held_since_ms: found.held_since_ms,
+        blocked_since_ms: message.blocked_ms,
         behind: message.behind,
     })
 }
