@@ -153,6 +153,13 @@ pub const MIRROR_APPENDS_AT_ONCE: usize = 3;
 pub const MIRROR_RECORD_BYTES_MAX: usize = replication::limits::COMMAND_BYTES_MAX - 4096;
 /// Queues that a mirror reads with one call.
 pub const MIRROR_QUEUES_AT_ONCE: usize = 4096;
+/// Queues whose last messages a mirror compares with one call.
+pub const MIRROR_TAILS_AT_ONCE: usize = 128;
+/// Messages of a queue that a mirror compares when the history has changed. One is too few: after a failure, producers repeat their
+/// last sends, and a repeat can get its old offset.
+pub const MIRROR_TAIL_MESSAGES: u64 = 32;
+/// Bytes that a mirror requests for a compared message beyond its record. A source counts some overhead.
+pub const MIRROR_TAIL_SPARE_BYTES: u64 = 512;
 /// Queues whose cursors a mirror reads with one call.
 pub const MIRROR_CURSOR_QUEUES: usize = 256;
 /// Unacked messages in one answer about cursors. When it has that many, its further cursors are cut.

@@ -19,6 +19,12 @@ const KILLS: usize = 2;
 /// The distance of a node's name server from its first port, in `ledgermq local`.
 const NAME_SERVER: u16 = 3;
 
+/// The address at which a cluster is a source of the kind Apache RocketMQ.
+pub(super) fn name_server(source: &Local) -> String {
+    let (host, port) = source.endpoint.rsplit_once(':').expect("a port");
+    format!("rocketmq://{host}:{}", port.parse::<u16>().expect("a port") + NAME_SERVER)
+}
+
 /// The places of a consumer group in the queues of the topic.
 fn places(local: &Local, group: &str) -> Vec<[Value; 4]> {
     let offsets = local.client(&["group", "offsets", group, "orders", "-o", "json"]).code(0).json();
@@ -149,8 +155,7 @@ fn a_topic_moves_over_from_rocketmq() {
     let refused =
         target.client(&["mirror", "create", "old", "--from", "rocketmq://127.0.0.1", "--topics", "*"]);
     assert_eq!(refused.code, 2, "{refused:?}");
-    let (host, port) = source.endpoint.rsplit_once(':').expect("a port");
-    let name_server = format!("rocketmq://{host}:{}", port.parse::<u16>().expect("a port") + NAME_SERVER);
+    let name_server = name_server(&source);
     target.client(&["mirror", "create", "old", "--from", &name_server, "--topics", "orders"]).code(0);
     let promoted = target.client(&["mirror", "promote", "old", "--yes", "-o", "json"]).code(0).json();
     assert_eq!(copy(&promoted)["missing"], 0, "{promoted}");
@@ -173,8 +178,7 @@ fn a_promotion_over_rocketmq_lists_what_stays_at_ledgermq() {
     ] {
         run(&source, line).code(0);
     }
-    let (host, port) = source.endpoint.rsplit_once(':').expect("a port");
-    let name_server = format!("rocketmq://{host}:{}", port.parse::<u16>().expect("a port") + NAME_SERVER);
+    let name_server = name_server(&source);
     run(&target, &format!("mirror create old --from {name_server} --topics *")).code(0);
     let refused = run(&target, "mirror promote old --yes");
     assert!(refused.code == 1 && refused.err.contains("without rocketmq://"), "{refused:?}");

@@ -15,6 +15,7 @@ mod kill;
 mod life_cycle;
 mod log_level;
 mod marks;
+mod mirror_histories;
 mod mirrors;
 mod moves;
 mod names;

@@ -1,5 +1,6 @@
 //! The LedgerMQ admin service.
 
+use machine::features::FeatureLevel;
 use proto::admin::admin_client::AdminClient;
 use proto::admin::{
     ClusterStatusRequest, CompareTierRequest, CreateGroupRequest, CreateTopicRequest, DeleteGroupRequest,
@@ -211,5 +212,23 @@ async fn a_mirror_gets_no_more_bytes_and_no_newer_records_than_it_wants() {
         assert_eq!((queue.end_offset, queue.next_offset), (5, from + queue.records.len() as u64));
         assert!(queue.records.iter().all(|record| record[0] == expected_version), "from {from}");
         from = queue.next_offset;
+    }
+}
+
+#[tokio::test]
+async fn a_source_names_no_history_while_older_nodes_can_send_records_beyond_its_end() {
+    for (level, has_history) in [(FeatureLevel(11), false), (FeatureLevel::MIRROR_HISTORIES, true)] {
+        let server = Server::start_at(level).await;
+        let mut admin = admin(&server).await;
+        let (name, r#type) = ("events".to_owned(), TopicType::Normal as i32);
+        let create = CreateTopicRequest { name, r#type, queues: 1, ..CreateTopicRequest::default() };
+        admin.create_topic(create).await.unwrap();
+        server.client("c1").await.send(message("events", "first")).await;
+        let id = server.node.catalog().topics["events"].id.0;
+        let queue = SourceQueues { topic: "events".into(), id, queues: vec![0], offsets: vec![0] };
+        let read = ReadQueuesRequest { topics: vec![queue], ..ReadQueuesRequest::default() };
+        let read = admin.read_queues(read).await.unwrap().into_inner();
+        let queue = &read.topics[0].queues[0];
+        assert_eq!((queue.end_offset, queue.history != 0), (1, has_history), "{queue:?}");
     }
 }

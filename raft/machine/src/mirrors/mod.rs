@@ -114,12 +114,13 @@ pub struct QueueHistory {
     pub queue: u32,
     /// A number that changes whenever the source may use offsets of the queue again.
     pub history: u64,
-    /// Whether the queue ends at offset 0 here. Only such a queue can change to another history of the source.
-    pub is_empty: bool,
+    /// Whether the queue is empty here, or ends with the messages that the source has at those offsets. Only such a queue can change
+    /// to another history of the source.
+    pub is_continued: bool,
 }
 
 impl QueueHistory {
-    /// The history of a queue that was seen shorter at the source than here. No source names it, so the queue never continues.
+    /// The history of a queue that was seen shorter at the source than here, or with other messages. No source names it.
     pub const LOST: u64 = u64::MAX;
 }
 
@@ -268,9 +269,8 @@ impl Copied {
     pub fn takes_history(&self, note: &QueueHistory) -> bool {
         let known = self.history(note.queue);
         let may_change = match note.history {
-            // During a promotion, the copy can get messages that are in no queue of the source.
-            QueueHistory::LOST => self.state == CopyState::Copying,
-            _ => known == 0 || note.is_empty,
+            QueueHistory::LOST => self.is_written(),
+            _ => known == 0 || note.is_continued,
         };
         self.topic == note.topic && known != note.history && may_change
     }

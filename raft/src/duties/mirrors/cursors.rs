@@ -19,6 +19,7 @@ use super::source::{MirrorClient, SourceCursor, SourceProgress, SourceQueue};
 use super::{queues_of, sentence};
 use crate::duties::Duties;
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::{MIRROR_CURSOR_QUEUES, MIRROR_UNACKED_CUT};
 use crate::routing::submit::done;
 
@@ -87,7 +88,10 @@ impl Queues<'_> {
         }
         // Progress in another history would pass messages that only the copy has.
         let all: Vec<SourceQueue> = self.queues.iter().map(|(_, queue)| queue.clone()).collect();
-        let changed = super::histories::ask(self.client, self.mirror, all).await?.changed;
+        // A promotion has just noted the histories, so its own catalog is too old.
+        let catalog = self.duties.router.catalog.latest();
+        let mirror = catalog.mirrors.get(&self.mirror.link.name).unwrap_or(self.mirror);
+        let changed = super::histories::ask(self.client, mirror, all).await?;
         let mut queues = self.queues.to_vec();
         queues.retain(|(_, queue)| !changed.contains(&(queue.topic.clone(), queue.queue)));
         let unchanged = Queues { queues: &queues, ..*self };

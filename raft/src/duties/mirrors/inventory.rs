@@ -15,7 +15,7 @@ use super::cursors::{Copied, Queues};
 use super::source::{MirrorClient, OwedQueue, SourceQueue};
 use super::{by_group, deleted, histories, in_time, links, queues_of, sentence, settings};
 use crate::duties::Duties;
-use crate::limits::MIRROR_CURSOR_QUEUES;
+use crate::limits::{MIRROR_CURSOR_QUEUES, MIRROR_QUEUES_AT_ONCE};
 
 /// Copies of one mirror that are promoted together.
 pub(super) struct Promotion<'a> {
@@ -39,8 +39,8 @@ pub(super) struct Comparison {
     pub retries: Vec<OwedQueue>,
     /// Everything that neither the mirror nor the promotion can copy.
     pub left_behind: Vec<LeftBehind>,
-    /// See [`histories::Doubts::changed`].
-    pub changed: BTreeSet<(String, u32)>,
+    /// The queues that the source does not continue.
+    pub changed: histories::Changed,
 }
 
 /// A queue here and at the source.
@@ -111,6 +111,28 @@ pub(super) async fn look(
     in_time(deadline, Box::pin(work)).await
 }
 
+/// The queues that a promotion has begun to take over, each with its progress.
+pub(super) async fn taken(
+    duties: &Duties,
+    queues: &[(RaftGroupId, QueueKey)],
+    deadline: Instant,
+) -> Result<BTreeMap<QueueKey, Taken>, String> {
+    let mut all = BTreeMap::new();
+    if !duties.router.knows(FeatureLevel::HANDOVER) {
+        return Ok(all);
+    }
+    for (group, queues) in by_group(queues) {
+        let lanes: Vec<Lane> = queues.iter().copied().map(Lane::own).collect();
+        let found: Vec<Option<Taken>> = duties
+            .mirrors()
+            .ask_each(group, lanes, HandoverQuery::Taken, deadline)
+            .await
+            .map_err(sentence)?;
+        all.extend(queues.into_iter().zip(found).filter_map(|(queue, taken)| Some((queue, taken?))));
+    }
+    Ok(all)
+}
+
 impl Promotion<'_> {
     /// The end of a step that begins now.
     pub fn deadline(&self) -> Instant {
@@ -150,7 +172,7 @@ impl Promotion<'_> {
         }
         // The copies come first, so they are ahead only of a source that has lost messages.
         let ends = self.duties.mirrors().ends(&keys, self.deadline()).await.map_err(sentence)?;
-        let taken = self.taken(&keys).await?;
+        let taken = taken(self.duties, &keys, self.deadline()).await?;
         let inventory = in_time(self.deadline(), self.client.inventory(&self.mirror.link, &wanted)).await?;
         let mut found = Comparison {
             queues: BTreeMap::new(),
@@ -162,9 +184,15 @@ impl Promotion<'_> {
         let catalog =
             self.duties.requests.confirmed_catalog(self.deadline()).await.map_err(sentence)?.catalog;
         let mirror = catalog.mirrors.get(&self.mirror.link.name).unwrap_or(self.mirror);
-        let doubts = in_time(self.deadline(), histories::ask(self.client, mirror, wanted)).await?;
-        found.changed.clone_from(&doubts.changed);
-        doubts.add_to(&mut found.left_behind);
+        for ((_, key), queue) in keys.iter().zip(&mut wanted) {
+            queue.offset = ends.get(key).map_or(0, |place| place.state.end);
+        }
+        for (keys, wanted) in keys.chunks(MIRROR_QUEUES_AT_ONCE).zip(wanted.chunks(MIRROR_QUEUES_AT_ONCE)) {
+            let check =
+                histories::check(self.duties, self.client, mirror, keys, wanted, &mut found.left_behind);
+            let changed = in_time(self.deadline(), check).await?;
+            found.changed.extend(changed);
+        }
         let noted = &mirror.copies;
         for (name, copy) in self.copies.iter().filter_map(|it| noted.get_key_value(&it.name)) {
             found.left_behind.extend(copy.left_out.iter().map(|it| LeftBehind {
@@ -215,24 +243,6 @@ impl Promotion<'_> {
             found.left_behind.push(LeftBehind::new("", "", Cause::Settings(text)));
         }
         Ok(found)
-    }
-
-    async fn taken(&self, queues: &[(RaftGroupId, QueueKey)]) -> Result<BTreeMap<QueueKey, Taken>, String> {
-        let mut all = BTreeMap::new();
-        if self.catalog.feature_level < FeatureLevel::HANDOVER {
-            return Ok(all);
-        }
-        for (group, queues) in by_group(queues) {
-            let lanes: Vec<Lane> = queues.iter().copied().map(Lane::own).collect();
-            let found: Vec<Option<Taken>> = self
-                .duties
-                .mirrors()
-                .ask_each(group, lanes, HandoverQuery::Taken, self.deadline())
-                .await
-                .map_err(sentence)?;
-            all.extend(queues.into_iter().zip(found).filter_map(|(queue, taken)| Some((queue, taken?))));
-        }
-        Ok(all)
     }
 
     /// The progress of consumer groups that the copies cannot get. `copies_rest`: whether to copy all other progress.

@@ -19,6 +19,7 @@ mod serving;
 mod settings;
 mod skips;
 pub(crate) mod source;
+mod tails;
 mod take_over;
 
 use std::collections::BTreeMap;

@@ -17,7 +17,8 @@ use machine::outcome::Outcome;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::copying::{Appended, Appends, Copying, Failed, REST, ReadMessages};
-use super::{cursors, histories, is_followed, left_out, queues_of};
+use super::histories::Continuity;
+use super::{cursors, is_followed, left_out, queues_of};
 use crate::duties::Duties;
 use crate::group::Group;
 use crate::latest::Latest;
@@ -69,7 +70,7 @@ async fn follow(duties: &Duties, group: &Group, name: String) -> String {
     let Some(client) = duties.mirrors.client() else { return name };
     let messages = async {
         let (mut copying, mut appends) = (Copying::default(), Appends::new());
-        let mut shorter = BTreeSet::new();
+        let mut continuity = Continuity::default();
         let report = |copying: &Copying| duties.mirrors.set_copies(&name, group.id, copying.by_topic());
         while let Some(catalog) = active(duties, group, &name) {
             let Some(mirror) = catalog.mirrors.get(&name) else { break };
@@ -91,9 +92,9 @@ async fn follow(duties: &Duties, group: &Group, name: String) -> String {
                 true => Ok(Vec::new()),
                 false => {
                     let read = async {
-                        let mut found = client.read(&mirror.link, &wanted, max_bytes).await?;
-                        Box::pin(histories::admit(duties, mirror, &keys, &wanted, &mut found, &mut shorter))
-                            .await;
+                        let places: Vec<_> = keys.iter().map(|key| (group.id, *key)).collect();
+                        let read = continuity.read(duties, &**client, mirror, &places, &wanted, max_bytes);
+                        let (mut found, _) = Box::pin(read).await?;
                         for ((key, queue), read) in keys.iter().zip(&wanted).zip(&mut found) {
                             left_out::note(duties, &name, *key, queue.offset, read).await;
                         }

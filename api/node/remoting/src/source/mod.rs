@@ -1,8 +1,8 @@
 //! Apache RocketMQ as the source of a mirror: its topics move to this cluster with their offsets and consumer groups.
 //!
 //! It is read as by any consumer of version 4, through name servers and brokers, so nothing has to be installed there. RocketMQ has no
-//! ids for clusters and topics. So a mirror cannot notice that an address leads to another cluster, or that a topic was deleted and
-//! created again, unless its queues are shorter then.
+//! ids for clusters and topics. So a mirror notices another cluster, or a topic that was created again, only by the ends and
+//! the messages of its queues.
 
 mod connections;
 mod groups;

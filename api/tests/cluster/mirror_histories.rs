@@ -1,0 +1,84 @@
+//! A mirror continues a copy only if the source still has the last copied messages.
+
+use testkit::{Ended, Image, Local, Machines, ledgermq, until};
+
+use crate::cluster::recover::{arg, data_of};
+
+fn run(local: &Local, line: &str) -> Ended {
+    local.client(&line.split(' ').collect::<Vec<_>>())
+}
+
+fn until_copied(target: &Local, body: &str) {
+    until("the copy has the message", || run(target, "topic export events").out.contains(body));
+}
+
+/// A cluster with a copy of `events` that has the message `first`. The mirror is paused, so it never sees a shorter queue.
+fn paused_copy(from: &str) -> Local {
+    let (target, _) = Local::start(1, 1);
+    run(&target, &format!("mirror create dr --from {from} --topics events")).code(0);
+    until_copied(&target, "\"first\"");
+    run(&target, "mirror pause dr").code(0);
+    target
+}
+
+fn assert_stops(target: &Local) {
+    run(target, "mirror resume dr").code(0);
+    let refused = run(target, "mirror promote dr --yes").code(1);
+    assert!(refused.err.contains("has lost messages"), "{refused:?}");
+    until("the mirror notices", || run(target, "mirror status dr").out.contains("has lost messages"));
+    assert_eq!(run(target, "topic export events").code(0).out.lines().count(), 1);
+}
+
+#[test]
+fn a_mirror_stops_if_its_source_has_grown_again_from_a_snapshot() {
+    let mut machines = Machines::with_seeds(&[1]);
+    machines.start_all(&[1]);
+    machines.cli(1, &["topic", "create", "events", "--queues", "1"]).code(0);
+    until("an id", || machines.status(1)["cluster_id"].is_string());
+    machines.save(1, "image");
+    machines.cli(1, &["send", "events", "--body", "first"]).code(0);
+    let target = paused_copy(&machines.address(1, 0));
+
+    machines.kill(1);
+    machines.load(1, "image", Image::Disk);
+    machines.start_all(&[1]);
+    machines.cli(1, &["send", "events", "--body", "other", "--count", "2", "--timeout", "60s"]).code(0);
+    assert_stops(&target);
+}
+
+#[test]
+fn a_mirror_stops_if_a_topic_of_rocketmq_is_created_again() {
+    let (source, _) = Local::start(1, 1);
+    let create = "topic create events --type mixed --queues 1";
+    run(&source, create).code(0);
+    run(&source, "send events --body first").code(0);
+    let target = paused_copy(&super::mirrors::name_server(&source));
+
+    for line in ["topic delete events --yes", create, "send events --body other --count 2"] {
+        run(&source, line).code(0);
+    }
+    assert_stops(&target);
+}
+
+#[test]
+fn a_mirror_continues_after_a_recovery_that_lost_nothing() {
+    let (source, _) = Local::start(3, 1);
+    run(&source, "cluster remove-voter 1 --group g1 --yes").code(0);
+    run(&source, "topic create events --queues 1").code(0);
+    // Both remaining voters have every acknowledged message.
+    run(&source, "send events --body first --timeout 60s").code(0);
+    let target = paused_copy(&source.endpoint);
+
+    for node in ["3", "2"] {
+        source.local(&["kill", node]).code(0);
+    }
+    let data = data_of(&source, 2);
+    let recover = ["cluster", "recover", "--data", arg(&data), "--group", "g1", "--yes"];
+    ledgermq(&[&recover[..], &["--endpoint", source.endpoint.as_str()]].concat()).code(0);
+    source.local(&["restart", "2"]).code(0);
+    run(&source, "send events --body second --timeout 60s").code(0);
+
+    run(&target, "mirror resume dr").code(0);
+    until_copied(&target, "\"second\"");
+    until("nothing would stay behind", || run(&target, "mirror promote dr --dry-run").code == 0);
+}
