@@ -82,3 +82,14 @@ fn a_mirror_continues_after_a_recovery_that_lost_nothing() {
     until_copied(&target, "\"second\"");
     until("nothing would stay behind", || run(&target, "mirror promote dr --dry-run").code == 0);
 }
+
+#[test]
+fn a_consumer_group_that_the_source_lacks_is_reported_and_stops_no_promotion() {
+    let (source, _) = Local::start(1, 1);
+    let (target, _) = Local::start(1, 1);
+    run(&source, "topic create events --queues 1").code(0);
+    run(&target, &format!("mirror create dr --from {} --topics events --groups typo", source.endpoint))
+        .code(0);
+    until("the notice", || run(&target, "mirror status dr").out.contains("no consumer group typo"));
+    run(&target, "mirror promote dr --yes").code(0);
+}

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::deleted::{self, Trimmed};
 use super::reports::LinkReport;
-use super::source::{MirrorClient, SourceQueue};
+use super::source::{MirrorClient, SourceFacts, SourceQueue};
 use crate::clock;
 use crate::duties::Duties;
 use crate::group::Group;
@@ -36,6 +36,9 @@ struct Look {
 
 /// Topics that `meta` refused to copy, each with the reason and the catalog's version at that time.
 type Refused = BTreeMap<String, (u64, String)>;
+
+/// Entries for [`LinkReport::refused`] that stop no promotion.
+type Notices = Vec<(String, String)>;
 
 /// For copies, how many messages of the source they lack, or why that is unknown.
 type Behind = BTreeMap<TopicId, Result<u64, String>>;
@@ -71,10 +74,12 @@ async fn look_at(
 ) -> (String, Look) {
     let (name, at) = (&mirror.link.name, Instant::now());
     let work = async {
-        let (mut report, trimmed) = describe(duties, catalog, mirror, client, &mut refused).await?;
+        let (mut report, trimmed, mut absent) =
+            describe(duties, catalog, mirror, client, &mut refused).await?;
         let deleted =
             super::in_time(Instant::now() + WAIT_MAX, deleted::look(mirror, client, &trimmed)).await?;
         report.refused.extend(deleted.into_iter().map(|item| (item.topic, item.text)));
+        report.refused.append(&mut absent);
         let decisions = super::skips::follow_decisions(duties, catalog, mirror, client);
         let failure = super::in_time(Instant::now() + WAIT_MAX, Box::pin(decisions)).await.err();
         report.error = report.error.or(failure);
@@ -89,14 +94,14 @@ async fn look_at(
 }
 
 /// Asks the source for topics and consumer groups, and creates what is missing here. Also returns the copies that may have deleted
-/// too much.
+/// too much, and the result of [`absent_groups`].
 pub(super) async fn describe(
     duties: &Duties,
     catalog: &Catalog,
     mirror: &Mirror,
     client: &dyn MirrorClient,
     refused_before: &mut Refused,
-) -> Result<(LinkReport, Vec<Trimmed>), String> {
+) -> Result<(LinkReport, Vec<Trimmed>, Notices), String> {
     let link = &mirror.link;
     let facts = timeout(DESCRIBE_EVERY, client.describe(link)).await;
     let mut facts = facts.unwrap_or_else(|_| Err("the source does not answer".to_owned()))?;
@@ -183,7 +188,22 @@ pub(super) async fn describe(
         behind: known.collect(),
         read_ms: Some(clock::now_ms()),
     };
-    Ok((report, trimmed))
+    Ok((report, trimmed, absent_groups(&link.groups, &described)))
+}
+
+/// Reports the selected names of consumer groups that the source does not have. A notice names no topic, so it marks no copy.
+fn absent_groups(selected: &[String], facts: &SourceFacts) -> Notices {
+    let is_absent = |name: &&String| {
+        !name.ends_with('*')
+            && facts.groups.iter().all(|group| group.name != **name)
+            && facts.refused.iter().all(|(refused, _)| refused != *name)
+    };
+    let notice = |name: &String| {
+        let why =
+            format!("the source has no consumer group {name}, or the user of the mirror may not read it");
+        (String::new(), why)
+    };
+    selected.iter().filter(is_absent).map(notice).collect()
 }
 
 /// Whether nothing is to be done for the copy of a topic: it is as the original is now, or its promotion has begun.
