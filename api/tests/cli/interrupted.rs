@@ -134,3 +134,13 @@ fn no_repeat_after_the_deduplication_window_goes_unnoticed() {
         "{warning}"
     );
 }
+
+#[test]
+fn a_send_that_stops_within_a_call_counts_its_stored_messages() {
+    let shell = Shell::new();
+    let _node = shell.node("data");
+    shell.ends(0, "ledgermq topic create t --queues 1 --keep unacknowledged --max-backlog 2");
+    let stopped = shell.ends(1, "ledgermq send t --body '{i}' --count 3 --timeout 5s -o json");
+    assert!(stopped.err.contains("2 messages were sent before this"), "{stopped:?}");
+    assert_eq!(stopped.out.lines().count(), 2, "{stopped:?}");
+}

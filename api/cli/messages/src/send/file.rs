@@ -139,7 +139,8 @@ impl Load<'_> {
             match sent {
                 Some(sent) => {
                     self.done.add(from, line);
-                    self.sending.stored(&sent, Some(line)).await?;
+                    let number = self.sending.sent;
+                    self.sending.stored(&sent, number, Some(line)).await?;
                 }
                 None => {
                     first_missing.get_or_insert(line);
@@ -151,7 +152,7 @@ impl Load<'_> {
             from = line + 1;
         }
         let Some(error) = error else { return Ok(self.sending.sent) };
-        let failure = with_advice(error, content, |error| self.args.failure(error, 0));
+        let failure = with_advice(error, content, |error| self.args.failure(error));
         Err(match first_missing.filter(|_| self.args.receipts.is_empty()) {
             Some(line) => failure.reworded(|text| format!("line {line} of {}: {text}", self.input.name)),
             None => failure,

@@ -151,18 +151,14 @@ impl SendArgs {
         let most = self.batch_max(&body, count)?;
         let mut sending = Sending::open(&self, Some(count)).await?;
         let bar = progress(count, "sending");
-        while sending.sent < count {
+        let mut result = Ok(());
+        while result.is_ok() && sending.sent < count {
             let numbers = (sending.sent..count).take(most);
-            let messages = sending.messages(numbers.map(|number| self.record(&body, number)).collect());
-            let results = sending.producer.send(messages, self.timeout).await;
-            let all = results.map_err(|error| self.failure(error, sending.sent))?;
-            sending.look_for_doubles(all.iter()).await;
-            for sent in all {
-                sending.stored(&sent, None).await?;
-                bar.inc(1);
-            }
+            result = sending.send_numbered(numbers.map(|number| self.record(&body, number)).collect()).await;
+            bar.set_position(sending.sent);
         }
         bar.finish_and_clear();
+        result?;
         sending.finish();
         stdin::warn_of_greeting(self.body.as_deref());
         Ok(())

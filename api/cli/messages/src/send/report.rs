@@ -13,17 +13,27 @@ use wire::shell::word;
 
 use super::{SendArgs, TransactionEnd};
 
+/// Adds to a failure the number of messages that are stored, and of those without a known outcome.
+pub(super) fn with_counts(failure: Failure, sent: u64, unknown: usize) -> Failure {
+    let counts = match (sent, unknown) {
+        (0, 0) => return failure,
+        (0, _) => format!("{} may be stored", counted(unknown, "message")),
+        (_, 0) => format!("{} sent before this", counted_were(sent, "message")),
+        _ => format!("{} sent before this, and {unknown} more may be stored", counted_were(sent, "message")),
+    };
+    failure.reworded(|text| format!("{text} ({counts})"))
+}
+
 impl SendArgs {
-    /// The failure of a call, after `sent` messages.
-    pub(super) fn failure(&self, error: ClientError, sent: u64) -> Failure {
+    /// The failure of a call.
+    pub(super) fn failure(&self, error: ClientError) -> Failure {
         let is_lease = error.code() == Some(v2::Code::InvalidReceiptHandle);
         let failure = Failure::topic_error(error, &self.topic);
-        match sent {
-            0 if is_lease => failure
+        match is_lease {
+            true => failure
                 .reworded(|text| format!("{text}. This send stored and acknowledged nothing."))
                 .advise("Unless the message is acknowledged already, get a new receipt with `ledgermq receive --receipts`"),
-            0 => failure,
-            _ => failure.reworded(|text| format!("{text} ({} sent before this)", counted_were(sent, "message"))),
+            false => failure,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The connection and the counts of `send`, whether its messages come from its options or from a file.
 
 use client::access::{Broker, remark};
-use client::producer::{Producer, Sent};
+use client::producer::{Content, Producer, Sent, Unsent};
 use proto::v2;
 use terminal::exit::Failure;
 use terminal::output::{Format, line, note};
@@ -9,6 +9,7 @@ use wire::message_id::MessageIds;
 use wire::plural::counted;
 use wire::properties::{ACKNOWLEDGE, TIMER_KEY};
 
+use super::report::with_counts;
 use super::transaction::end_transaction;
 use super::{SendArgs, TransactionEnd};
 use crate::record::Record;
@@ -61,9 +62,27 @@ impl<'a> Sending<'a> {
         late_repeats::look_for_doubles(all, &self.broker, &self.args.topic).await;
     }
 
+    /// Sends the next messages of `--count` in one call. A call that fails can have stored some of them.
+    pub async fn send_numbered(&mut self, records: Vec<Record>) -> Result<(), Failure> {
+        let (args, first, messages) = (self.args, self.sent, self.messages(records));
+        let (stored, error, is_unknown): (Vec<_>, _, _) =
+            match self.producer.send_each(messages, Content::New, args.timeout).await {
+                Ok(all) => (all.into_iter().map(Some).collect(), None, false),
+                Err(Unsent { stored, error, is_unknown }) => (stored, Some(error), is_unknown),
+            };
+        self.look_for_doubles(stored.iter().flatten()).await;
+        for (number, sent) in (first..).zip(&stored) {
+            let Some(sent) = sent else { continue };
+            self.stored(sent, number, None).await.map_err(|failure| with_counts(failure, number, 0))?;
+        }
+        let Some(error) = error else { return Ok(()) };
+        let unknown = if is_unknown { stored.iter().filter(|sent| sent.is_none()).count() } else { 0 };
+        Err(with_counts(args.failure(error), self.sent, unknown))
+    }
+
     /// Counts a stored message, ends its transaction, and prints it. `input_line`: its line in a file.
-    pub async fn stored(&mut self, sent: &Sent, input_line: Option<u64>) -> Result<(), Failure> {
-        let (args, number) = (self.args, self.sent);
+    pub async fn stored(&mut self, sent: &Sent, number: u64, input_line: Option<u64>) -> Result<(), Failure> {
+        let args = self.args;
         self.sent += 1;
         self.repeats += u64::from(sent.is_repeat);
         if let Some(remark) = remark(sent.entry.status.as_ref())
