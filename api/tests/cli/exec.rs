@@ -271,6 +271,21 @@ fn a_worker_ends_without_losing_a_job_or_leaving_a_process() {
     assert!(node.attempts("killed", 1)[0].as_u64() > Some(1));
 }
 
+#[test]
+fn a_signal_ends_a_worker_whose_standard_error_is_blocked() {
+    let node = Node::start();
+    node.queue("blocked", 1, "blocked");
+    node.run("mkfifo errors");
+    let mut worker = node.worker("blocked", "--grace 100ms 2<>errors");
+    let process = node.started("blocked");
+    // It fails when the pipe is full.
+    node.ends(1, "dd if=/dev/zero of=errors bs=1 oflag=nonblock");
+    worker.signal("TERM");
+    assert_eq!(worker.exit_code(), Some(1));
+    until_ended(process);
+    assert_eq!(node.attempts("blocked", 1), [1]);
+}
+
 fn ctrl_c_lets_running_commands_finish(node: &Node) {
     node.queue("held", 1, "one two three");
     let mut worker = node.worker("held", "--concurrency 2 --lease 12s --grace 10m --send-to finished");

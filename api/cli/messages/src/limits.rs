@@ -69,6 +69,10 @@ pub const EXEC_KILLED_WAIT: Duration = Duration::from_secs(5);
 pub const EXEC_REAP_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum time to give jobs back after a second signal.
 pub const EXEC_GIVE_BACK_WITHIN: Duration = Duration::from_secs(5);
+/// The default of `--grace`.
+pub const EXEC_GRACE: Duration = Duration::from_secs(25);
+/// Maximum time from the end of the grace, or from a second signal, to the end of the process. It includes the release of the jobs.
+pub const EXEC_END_WITHIN: Duration = Duration::from_secs(10);
 
 /// Maximum time for the sizes, rates and lags of `topic list` and `top`. A node waits two seconds for a silent peer.
 pub const FIGURES_TIMEOUT: Duration = Duration::from_secs(3);

@@ -6,6 +6,7 @@ mod process_group;
 mod report;
 mod stopping;
 mod variables;
+mod watchdog;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,9 @@ use self::command::{Destination, JobCommand};
 use self::stopping::{Halt, Phase, Stopping};
 use super::interrupt::second_signal;
 use super::{ReceiveArgs, ReceiveFormat};
-use crate::limits::{EXEC_CONCURRENCY_MAX, EXEC_FILES_PER_JOB, EXEC_GIVE_BACK_WITHIN, EXEC_OWN_FILES};
+use crate::limits::{
+    EXEC_CONCURRENCY_MAX, EXEC_FILES_PER_JOB, EXEC_GIVE_BACK_WITHIN, EXEC_GRACE, EXEC_OWN_FILES,
+};
 
 const HEADING: &str = "Worker";
 
@@ -113,6 +116,7 @@ impl ReceiveArgs {
         reserve_open_files(self.concurrency())?;
         let worker = self.configured(self.target.client().await?.worker(&self.group, &self.topic));
         let mut signals = Signals::listen()?;
+        watchdog::start(self.grace());
         let stopping = Arc::new(Stopping::default());
         let is_json = self.output == ReceiveFormat::Json;
         // Signals must get through while a slow reader of the output blocks the worker.
@@ -142,11 +146,13 @@ impl ReceiveArgs {
         self.worker.concurrency.unwrap_or(1)
     }
 
+    fn grace(&self) -> Duration {
+        self.worker.grace.unwrap_or(EXEC_GRACE)
+    }
+
     fn configured(&self, worker: Worker) -> Worker {
-        let mut worker = worker.concurrency(self.concurrency() as usize).lease(self.invisible);
-        if let Some(grace) = self.worker.grace {
-            worker = worker.grace(grace);
-        }
+        let mut worker =
+            worker.concurrency(self.concurrency() as usize).lease(self.invisible).grace(self.grace());
         if let Some(jobs) = self.max {
             worker = worker.max_jobs(jobs);
         }

@@ -1,0 +1,27 @@
+//! Ends a worker that cannot obey its signals, because nobody reads its output.
+
+use std::time::Duration;
+
+use terminal::signals::Signals;
+use tokio::runtime::Builder;
+use tokio::time::{sleep, timeout};
+
+use crate::limits::EXEC_END_WITHIN;
+use crate::receive::interrupt::second_signal;
+
+/// Bounds the life of the process after a signal. The watchdog has its own thread and runtime, and prints nothing: a blocked
+/// standard error can stop every other thread.
+pub fn start(grace: Duration) {
+    std::thread::spawn(move || {
+        let Ok(runtime) = Builder::new_current_thread().enable_all().build() else { return };
+        runtime.block_on(watch(grace));
+    });
+}
+
+async fn watch(grace: Duration) {
+    let Ok(mut signals) = Signals::listen() else { return };
+    let first = signals.next().await;
+    let _ = timeout(grace, second_signal(&mut signals, first)).await;
+    sleep(EXEC_END_WITHIN).await;
+    std::process::exit(1);
+}
