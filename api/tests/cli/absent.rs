@@ -34,6 +34,13 @@ fn no_kind_of_absent_input_is_pruned() {
     node.run("ledgermq topic describe orders");
 
     node.run("rm team; mkdir -p team/secrets; touch team/secrets/shop; echo '[topics]' > team/own.toml");
+    node.run(r"printf 'topics:\n  orders: {}\n' > team/more.yaml");
+    node.fails(
+        2,
+        "ledgermq apply -f common.toml -f team --prune --yes",
+        &["more.yaml", "may define topic orders"],
+    );
+    node.run("echo 'name: orders' > team/more.yaml");
     node.run("ledgermq apply -f common.toml -f team --prune --yes");
     node.ends(1, "ledgermq topic describe orders");
 }

@@ -77,7 +77,7 @@ impl ApplyArgs {
 
     async fn execute(self) -> Result<(), Failure> {
         let only_shows = self.dry_run || self.check;
-        let wanted = files::read(&self.files, !self.prune.is_empty())?;
+        let (wanted, skipped) = files::read(&self.files, !self.prune.is_empty())?;
         let (secrets, unreadable) =
             if self.without_secrets { Default::default() } else { secrets::read(&wanted) };
         if !only_shows && !unreadable.is_empty() {
@@ -85,7 +85,9 @@ impl ApplyArgs {
         }
         // The review of a change often has no secrets.
         unreadable.iter().for_each(|problem| note(&format!("warning: {problem}; it is not compared")));
-        let (broker, Plan { steps, warnings, unknown }) = self.plan_when_reachable(&wanted, &secrets).await?;
+        let (broker, Plan { mut steps, warnings, unknown }) =
+            self.plan_when_reachable(&wanted, &secrets).await?;
+        skipped.iter().for_each(|file| file.protect(&mut steps));
         warnings.iter().chain(&unknown).for_each(|warning| note(&format!("warning: {warning}")));
         if self.check && steps.is_empty() && !(unknown.is_empty() && unreadable.is_empty()) {
             let next = match unreadable.is_empty() {

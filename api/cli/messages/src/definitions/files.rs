@@ -9,6 +9,7 @@ use terminal::output::note;
 
 use super::format::{self, Named};
 use super::model::Definitions;
+use super::skipped::Skipped;
 use super::{check, report};
 use crate::limits::{DEFINITIONS_BYTES_MAX, DEFINITIONS_DEPTH_MAX};
 
@@ -16,15 +17,15 @@ use crate::limits::{DEFINITIONS_BYTES_MAX, DEFINITIONS_DEPTH_MAX};
 const INPUT: &str = "-";
 
 /// Reads and checks all files. The failure lists every problem that was found. `prunes`: whether the command deletes what
-/// the files lack.
-pub fn read(paths: &[PathBuf], prunes: bool) -> Result<Definitions, Failure> {
+/// the files lack. Only then does it return the skipped files, too.
+pub fn read(paths: &[PathBuf], prunes: bool) -> Result<(Definitions, Vec<Skipped>), Failure> {
     let (mut joined, mut found) = (Joined::default(), Found::default());
     for path in paths {
         if let Err(error) = found.add(path, 0) {
             joined.problems.push(format!("cannot read {}: {error}", path.display()));
         }
     }
-    let Found { files, mut absent } = found;
+    let Found { files, yaml, mut absent } = found;
     for file in &files {
         let name = if file == Path::new(INPUT) { "standard input".into() } else { file.to_string_lossy() };
         match content(file) {
@@ -51,13 +52,15 @@ pub fn read(paths: &[PathBuf], prunes: bool) -> Result<Definitions, Failure> {
             false => note(&format!("warning: {input}")),
         }
     }
-    joined.finish()
+    let skipped = |file: &PathBuf| Skipped { name: file.display().to_string(), content: content(file).ok() };
+    Ok((joined.finish()?, yaml.iter().filter(|_| prunes).map(skipped).collect()))
 }
 
 /// The files below the paths of a command.
 #[derive(Default)]
 struct Found {
     files: Vec<PathBuf>,
+    yaml: Vec<PathBuf>,
     /// A sentence for each place whose definitions may be missing, such as a submodule of git that was not fetched.
     absent: Vec<String>,
 }
@@ -74,6 +77,7 @@ impl Found {
                 self.absent.push(format!("{} leads nowhere ({error})", path.display()));
             } else if matches!(extension.as_str(), "yaml" | "yml") {
                 note(&format!("warning: {} is not read: definitions are TOML or JSON", path.display()));
+                self.yaml.push(path.to_owned());
             }
             return Ok(());
         }

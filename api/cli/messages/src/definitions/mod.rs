@@ -17,6 +17,7 @@ mod pieces;
 mod plan;
 mod report;
 mod secrets;
+mod skipped;
 mod step;
 mod subscriptions;
 
