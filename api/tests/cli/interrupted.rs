@@ -144,3 +144,17 @@ fn a_send_that_stops_within_a_call_counts_its_stored_messages() {
     assert!(stopped.err.contains("2 messages were sent before this"), "{stopped:?}");
     assert_eq!(stopped.out.lines().count(), 2, "{stopped:?}");
 }
+
+#[test]
+fn a_spread_names_the_consumer_groups_that_it_waits_for() {
+    let shell = Shell::new();
+    let _node = shell.node("data");
+    let receive = "ledgermq receive t -g billing --wait 60s";
+    shell.ends(0, "ledgermq topic create t --type fifo --queues 1; ledgermq send t --body a --message-group a --count 2");
+    shell.ends(0, &format!("{receive}; ledgermq topic update t --queues 4"));
+    let spread = shell.command("exec ledgermq topic spread t --yes");
+    let mut spread = Process::logged(spread, shell.scratch.path().join("log"));
+    spread.until_logged("billing (1 message)");
+    shell.ends(0, receive);
+    assert_eq!(spread.exit_code(), Some(0));
+}

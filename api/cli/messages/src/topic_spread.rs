@@ -9,11 +9,14 @@ use serde_json::json;
 use terminal::CommonArgs;
 use terminal::ask;
 use terminal::exit::Failure;
-use terminal::output::{ConfirmArgs, progress, spinner};
+use terminal::output::{ConfirmArgs, note, progress, spinner};
+use wire::plural::counted;
 use wire::values::parse_duration;
 
 /// Time between two checks of the progress.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Time between two notes of the progress, where no bar shows it.
+const NOTE_EVERY: Duration = Duration::from_secs(10);
 /// Additional time for `meta` to end a step that timed out.
 const END_WAIT_MAX: Duration = Duration::from_secs(15);
 
@@ -44,6 +47,17 @@ pub struct SpreadArgs {
 }
 
 type Behind = Vec<admin::GroupBehindSpread>;
+
+fn waiting_for(behind: &Behind, until: Instant) -> String {
+    let left = until.saturating_duration_since(Instant::now()).as_secs();
+    let groups: Vec<String> =
+        behind.iter().map(|it| format!("{} ({})", it.group, counted(it.messages, "message"))).collect();
+    format!(
+        "note: the message groups are spread, and Ctrl-C does not undo that. Waiting up to {left} s until these consumer groups \
+         have acknowledged their older messages: {}",
+        groups.join(", ")
+    )
+}
 
 impl SpreadArgs {
     pub async fn run(self) -> Result<(), Failure> {
@@ -139,7 +153,12 @@ impl SpreadArgs {
         let (_, mut behind) = self.look(broker).await?;
         let total = sum(&behind);
         let bar = progress(total, "older messages acknowledged");
+        let mut noted: Option<Instant> = None;
         while !behind.is_empty() && Instant::now() < until {
+            if noted.is_none_or(|at| bar.is_hidden() && at.elapsed() >= NOTE_EVERY) {
+                noted = Some(Instant::now());
+                bar.suspend(|| note(&waiting_for(&behind, until)));
+            }
             tokio::time::sleep(LOOK_EVERY).await;
             (_, behind) = self.look(broker).await?;
             bar.set_position(total.saturating_sub(sum(&behind)));
