@@ -5,6 +5,8 @@ mod clients;
 mod processes;
 
 use std::collections::BTreeSet;
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::Path;
 
 use client::access::{Broker, Headers};
@@ -165,6 +167,19 @@ fn a_gateway_takes_a_new_authority_and_ignores_a_broken_file() {
         &secret,
     ])
     .code(0);
+}
+
+#[test]
+fn a_gateway_logs_that_a_certificate_has_another_name() {
+    let cluster = Cluster::start(true);
+    let gateway =
+        cluster.gateway(&["--tls-ca", &cluster.file("node.pem"), "--tls-server-name", "mq.example"]);
+    cluster.until_seen(1, &gateway);
+    let mut client = TcpStream::connect((LOOPBACK, gateway.port)).expect("a connection");
+    client.write_all(b"PRI").expect("written");
+    let names_cause =
+        |line: &str| line.contains("TLS with a node fails") && line.contains("not valid for name");
+    until("the cause is logged", || gateway.process.log().lines().any(names_cause));
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod older;
 mod protection;
 mod relay;
 mod room;
+mod throttle;
 mod watch;
 
 use std::io;

@@ -10,6 +10,7 @@ use greeting::{Dialled, Greeting, Purpose};
 use tokio::time::{sleep, timeout};
 
 use crate::limits;
+use crate::throttle::Throttle;
 
 /// The protocol of a client.
 #[derive(Clone, Debug)]
@@ -43,6 +44,8 @@ pub struct Linker<'a> {
     pub dialled: Dialled,
     /// The TLS that the gateway adds.
     pub tls: Option<&'a ClientTls>,
+    /// Limits the warnings about that TLS.
+    pub tls_failures: &'a Throttle,
 }
 
 /// No node has accepted a client in time; with the last reason, for people.
@@ -88,10 +91,15 @@ impl Linker<'_> {
                 "this address leads to several nodes: name the nodes, not a load balancer",
             ));
         }
-        match self.tls {
-            Some(tls) => Ok(Box::new(tls.encrypt(stream, &choice.node.name()).await?)),
-            None => Ok(Box::new(stream)),
-        }
+        let Some(tls) = self.tls else { return Ok(Box::new(stream)) };
+        let node = choice.node.name();
+        // The client sees only a delay, or nothing if another node serves it. Errors of TLS itself have this kind.
+        let encrypted = tls.encrypt(stream, &node).await.inspect_err(|error| {
+            if error.kind() == io::ErrorKind::InvalidData && self.tls_failures.admits() {
+                tracing::warn!(%node, %error, "TLS with a node fails: compare its certificate with --nodes, --tls-server-name and --tls-ca");
+            }
+        })?;
+        Ok(Box::new(encrypted))
     }
 
     fn why_none(&self) -> &'static str {

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::watch::Nodes;
@@ -10,11 +10,12 @@ use greeting::Dialled;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::RwLock;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::link::{Linker, NoNode, Protocol, dialled};
 use crate::protection::SharedProtection;
 use crate::room::{Resource, Room, Rooms};
+use crate::throttle::Throttle;
 use crate::{ListenError, limits, older, relay};
 
 /// The first byte of every TLS connection.
@@ -47,14 +48,21 @@ pub struct Clients {
     rooms: Rooms,
     /// Each connection has a read lock.
     open: Arc<RwLock<()>>,
-    /// When the log last had a refused client.
-    warned: Mutex<Option<Instant>>,
+    refusals: Throttle,
+    tls_failures: Throttle,
 }
 
 impl Clients {
     /// No client is connected yet.
     pub fn new(nodes: Arc<Nodes>, protection: SharedProtection) -> Clients {
-        Clients { nodes, protection, rooms: Rooms::default(), open: Arc::default(), warned: Mutex::default() }
+        Clients {
+            nodes,
+            protection,
+            rooms: Rooms::default(),
+            open: Arc::default(),
+            refusals: Throttle::default(),
+            tls_failures: Throttle::default(),
+        }
     }
 
     /// Waits until no client is connected.
@@ -63,9 +71,7 @@ impl Clients {
     }
 
     fn refused(&self, reason: &str) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        if warned.is_none_or(|at| at.elapsed() >= limits::WARN_EVERY) {
-            *warned = Some(Instant::now());
+        if self.refusals.admits() {
             tracing::warn!(reason, "cannot serve a client");
         }
     }
@@ -82,7 +88,7 @@ impl Clients {
         let protection = self.protection.get();
         let tls = protection.tls.as_ref().filter(|_| is_plain && is_local);
         let dialled = for_routes(client.local_addr()?, protocol);
-        let linker = Linker { nodes: &self.nodes, protocol, dialled, tls };
+        let linker = Linker { nodes: &self.nodes, protocol, dialled, tls, tls_failures: &self.tls_failures };
         match protocol {
             Protocol::Older { .. } if is_plain => older::serve(client, &linker, room).await,
             _ => relay::serve(client, linker.link().await?).await,
