@@ -131,3 +131,14 @@ fn who_waits_for_a_node_that_does_not_come_is_told_how_to_start_it() {
     let gone = machines.cli(1, &["cluster", "remove-node", "n9", "--yes"]).code(1);
     assert!(gone.err.contains("there is no node n9"), "{gone:?}");
 }
+
+#[test]
+fn new_broker_groups_warn_of_a_disk_that_was_not_checked() {
+    let mut machines = Machines::founded();
+    // The fourth node has no vote, so a broker group can begin without it.
+    machines.start(4);
+    machines.cli(1, &["cluster", "add-node", "n4"]).code(0);
+    machines.kill(4);
+    let added = machines.cli(1, &["cluster", "add-groups"]).code(0);
+    assert!(added.err.contains("node 4 (n4) does not answer, so its disk was not checked"), "{added:?}");
+}

@@ -10,7 +10,7 @@ use proto::admin;
 use serde::Serialize;
 use serde_json::json;
 use terminal::exit::Failure;
-use terminal::output::{ConfirmArgs, progress, spinner};
+use terminal::output::{ConfirmArgs, note, progress, spinner};
 use terminal::{CommonArgs, ask};
 use wire::values::parse_duration;
 
@@ -333,6 +333,10 @@ pub async fn add_groups(
         admin::AddBrokerGroupsRequest { count, nodes: nodes.clone(), replicas: replicas.unwrap_or(0) };
     let answer = ask!(broker.add_broker_groups(request), args.wait)?;
     bar.finish_and_clear();
+    // Named or chosen nodes must answer, so their disks were checked.
+    if nodes.is_empty() && replicas.is_none() {
+        warn_of_unchecked_disks(&broker).await;
+    }
     let place = if nodes.is_empty() { String::new() } else { format!(" on {}", nodes.join(", ")) };
     args.common.output.print(&json!({ "groups": answer.groups, "nodes": nodes }), || {
         format!(
@@ -342,6 +346,18 @@ pub async fn add_groups(
         )
     });
     Ok(())
+}
+
+/// Names the nodes that report no disk. Without a status there is no warning: the user may lack the permission for it.
+async fn warn_of_unchecked_disks(broker: &Broker) {
+    let Ok(status) = ask!(broker.cluster_status(admin::ClusterStatusRequest {})) else { return };
+    for node in status.nodes.iter().filter(|node| node.disk.is_none()) {
+        note(&format!(
+            "warning: node {} ({}) does not answer, so its disk was not checked. At its return it needs room for two segments \
+             of each new broker group",
+            node.id, node.name
+        ));
+    }
 }
 
 /// Transfers all leaderships of the node at the endpoint, and waits until other nodes lead.
