@@ -1,6 +1,6 @@
 //! A command whose first connection is closed, as by a node that stops at that moment.
 
-use std::io::{Read, copy};
+use std::io::{Read, Write, copy, sink};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -70,6 +70,41 @@ fn a_pull_fails_if_it_loses_its_node_before_the_end_of_a_queue() {
     let pull = "receive orders --pull --from-replica --max 1000 --wait 2s -o raw --endpoint";
     let ended = ledgermq(&pull.split(' ').chain([front.as_str()]).collect::<Vec<_>>());
     assert!(ended.code != 0 && !ended.out.is_empty(), "exit code {}: {}", ended.code, ended.err);
+}
+
+#[test]
+fn the_message_of_a_poll_without_an_answer_uses_no_attempt() {
+    const BODY: &[u8] = b"withheld";
+    let (local, _) = Local::start(1, 1);
+    local.client(&["topic", "create", "orders", "--queues", "1"]).code(0);
+    local.client(&["send", "orders", "--body", "withheld"]).code(0);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let front = listener.local_addr().unwrap().to_string();
+    let node = local.endpoint.clone();
+    thread::spawn(move || {
+        let has_withheld = Arc::new(AtomicBool::new(false));
+        for mut client in listener.incoming().flatten() {
+            let Ok(mut server) = TcpStream::connect(&node) else { return };
+            let (mut from, mut to) = (client.try_clone().unwrap(), server.try_clone().unwrap());
+            thread::spawn(move || copy(&mut from, &mut to));
+            let has_withheld = has_withheld.clone();
+            // The first connection with the message passes no further answer on.
+            thread::spawn(move || {
+                let mut bytes = [0; 4096];
+                loop {
+                    let read = server.read(&mut bytes)?;
+                    let has_message = bytes[..read].windows(BODY.len()).any(|part| part == BODY);
+                    if read == 0 || has_message && !has_withheld.swap(true, Ordering::SeqCst) {
+                        return copy(&mut server, &mut sink());
+                    }
+                    client.write_all(&bytes[..read])?;
+                }
+            });
+        }
+    });
+    let receive = ["receive", "orders", "--group", "shop", "-o", "json", "--wait"];
+    ledgermq(&[&receive[..], &["1s", "--endpoint", &front]].concat()).code(3);
+    assert_eq!(local.client(&[&receive[..], &["60s"]].concat()).code(0).json()["attempt"], 1);
 }
 
 #[test]

@@ -115,7 +115,7 @@ impl ReceiveArgs {
             if interrupt.has_come() || progress.has_timed_out {
                 progress.hold_unanswered(&router).await;
             }
-            give_back(&progress.leased, &router).await;
+            give_back(progress.leased.iter().map(|leased| leased.release(&router))).await;
         };
         tokio::select! {
             biased;
@@ -346,14 +346,16 @@ where
 
 /// Ends the leases of messages, so that they are delivered again at once. The calls run concurrently, to finish before the leases
 /// expire. Their order does not matter: a broker delivers no message before the earlier ones of its message group.
-async fn give_back(leased: &[Leased], router: &Arc<Router>) {
-    let (mut waiting, mut calls) = (leased.iter(), FuturesUnordered::new());
-    let (mut left, mut why) = (leased.len(), "no broker has answered in time".to_owned());
+async fn give_back(
+    mut waiting: impl ExactSizeIterator<Item = impl Future<Output = Result<(), ClientError>>>,
+) {
+    let mut calls = FuturesUnordered::new();
+    let (mut left, mut why) = (waiting.len(), "no broker has answered in time".to_owned());
     // Only a success moves the deadline: `--no-ack` can hold any number of messages, and one SIGTERM must end the command.
     let mut deadline = Instant::now() + INTERRUPTED_CALL_WAIT;
     loop {
         for next in waiting.by_ref().take(RELEASES_AT_ONCE - calls.len()) {
-            calls.push(next.release(router));
+            calls.push(next);
         }
         match tokio::time::timeout_at(deadline, calls.next()).await {
             Ok(Some(Ok(()))) => {
@@ -372,5 +374,27 @@ async fn give_back(leased: &[Leased], router: &Arc<Router>) {
         _ => note(&format!(
             "warning: {left} unacknowledged messages stay leased, and are redelivered later: {why}"
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use tokio::sync::Barrier;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_release_does_not_delay_the_others() {
+        // No call ends before the allowed number of calls has begun.
+        let (barrier, released) = (&Barrier::new(RELEASES_AT_ONCE), &Cell::new(0_usize));
+        let release = move |_: usize| async move {
+            barrier.wait().await;
+            released.set(released.get() + 1);
+            Ok::<(), ClientError>(())
+        };
+        give_back((0..2 * RELEASES_AT_ONCE).map(release)).await;
+        assert_eq!(released.get(), 2 * RELEASES_AT_ONCE);
     }
 }
