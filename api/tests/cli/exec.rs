@@ -227,6 +227,7 @@ fn a_fault_of_the_worker_uses_no_attempt(node: &Node) {
     node.queue("kept", 1, "a b c");
     let work = "ledgermq receive kept -g kept --concurrency 2";
     node.fails(1, &format!("{work} --exec ./missing"), &["cannot start", "not found"]);
+    node.fails(1, &format!("{work} --exec 'exec ./missing'"), &["cannot start", "not found"]);
     node.fails(1, &format!("touch plain; {work} --exec ./plain"), &["cannot start", "not executable"]);
     node.fails(2, &format!("{work} --exec 'touch ran\nif true'"), &["not a valid shell command"]);
     assert!(!node.scratch.path().join("ran").exists());

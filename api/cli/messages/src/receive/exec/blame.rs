@@ -57,10 +57,11 @@ impl Blame {
     }
 }
 
-/// The first word of a command, if it names a program whatever the job is.
+/// The first word of a command, or the word after `exec`, if it names a program whatever the job is.
 fn program(command: &str) -> Option<&str> {
-    let mut words = command.split_ascii_whitespace();
-    let first = words.next()?;
+    let mut words = command.trim_start().strip_prefix("exec ").unwrap_or(command).split_ascii_whitespace();
+    // Some shells have options for `exec`.
+    let first = words.next().filter(|word| !word.starts_with('-'))?;
     let is_literal = first.chars().all(|letter| letter.is_alphanumeric() || "/._-+".contains(letter));
     let defines_function = words.next().is_some_and(|second| second.starts_with('('));
     (is_literal && !defines_function).then_some(first)
