@@ -409,6 +409,16 @@ fn a_refused_reset_is_no_first_read() {
     assert!(causes.any(|it| it["reason"] == "skipped_at_start" && it["messages"] == 3), "{listed}");
 }
 
+#[tokio::test]
+async fn a_refused_commit_subscribes_nobody() {
+    let node = Node::logged();
+    node.run("ledgermq topic create jobs --keep unacknowledged --queues 1; ledgermq group create idle");
+    let mut client = Older::connect(([127, 0, 0, 1], node.port + BROKER).into(), "c").await;
+    let commit = [("consumerGroup", "idle"), ("topic", "jobs"), ("queueId", "7"), ("commitOffset", "0")];
+    client.call(code::COMMIT, &commit, b"").await;
+    assert_eq!(node.json("ledgermq group subscribe idle jobs")["created"], true);
+}
+
 #[test]
 fn the_reader_of_a_deleted_topic_does_not_count_as_new() {
     let node = node_with_a_dead_letter();

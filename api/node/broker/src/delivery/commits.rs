@@ -170,8 +170,11 @@ pub(crate) async fn write(
     {
         return Ok(());
     }
-    let is_first = !broker.readers.has_subscribed(consumer.id, topic.id);
-    ended::before_subscription(broker, (consumer, topic), is_first, false, deadline).await?;
+    // The commit for a queue that does not exist is refused, so it must subscribe nobody.
+    if (*queue as usize) < topic.queues.len() {
+        let is_first = !broker.readers.has_subscribed(consumer.id, topic.id);
+        ended::before_subscription(broker, (consumer, topic), is_first, false, deadline).await?;
+    }
     broker.node.offsets().commit(consumer, topic, *queue, offset, deadline).await
 }
 
