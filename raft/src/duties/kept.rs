@@ -39,7 +39,7 @@ impl Kept {
         match &mut subscriptions {
             Ok(known) => {
                 // Only this catalog is confirmed (rule R6).
-                known.extend(keeping::noted(&catalog, |_| true));
+                known.extend(keeping::noted(&catalog, None, |_| true));
                 requests.offsets().note_found(&catalog, known).await;
             }
             Err(error) => {

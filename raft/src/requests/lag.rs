@@ -141,8 +141,8 @@ impl Requests {
                 break;
             }
         }
-        let noted = keeping::noted(&self.router.catalog.latest(), |topic| topic.queues.contains(&group));
-        found.extend(noted.into_iter().filter(|(consumer, _)| only.is_none_or(|only| only == *consumer)));
+        let catalog = self.router.catalog.latest();
+        found.extend(keeping::noted(&catalog, only, |topic| topic.queues.contains(&group)));
         Ok(found)
     }
 }

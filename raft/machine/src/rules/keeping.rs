@@ -96,12 +96,19 @@ pub fn is_noted(group: &ConsumerGroup, topic: &Topic) -> bool {
     topic.settings.keeps_unacknowledged() && group.subscribed.get(&topic.id) == Some(&true)
 }
 
-/// The subscriptions for which [`is_noted`] holds, in the topics that `is_wanted` selects.
-pub fn noted(catalog: &Catalog, is_wanted: impl Fn(&Topic) -> bool) -> Subscriptions {
+/// The subscriptions for which [`is_noted`] holds, of one consumer group or of all, in the topics that `is_wanted` selects.
+pub fn noted(
+    catalog: &Catalog,
+    only: Option<ConsumerGroupId>,
+    is_wanted: impl Fn(&Topic) -> bool,
+) -> Subscriptions {
     let kept = catalog.topics.values().filter(|it| it.settings.keeps_unacknowledged() && is_wanted(it));
     let kept: BTreeSet<TopicId> = kept.map(|topic| topic.id).collect();
     let mut found = Subscriptions::new();
-    for group in catalog.consumers.values() {
+    if kept.is_empty() {
+        return found;
+    }
+    for group in catalog.consumers.values().filter(|it| only.is_none_or(|only| only == it.id)) {
         let own = group.subscribed.iter().filter(|&(topic, is_noted)| *is_noted && kept.contains(topic));
         found.extend(own.map(|(topic, _)| (group.id, *topic)));
     }
