@@ -213,8 +213,8 @@ pub(super) fn held(message: &HeldMessage, client: &str) -> Stuck {
         .with("messages", message.behind),
         (true, None) => LocalizedText::new(
             "stuck_group_failing",
-            "Message group {message_group} of {topic} waits for message {id}. The consumers of {group} got it {attempts} \
-             times, and have not acknowledged it. The last client was {client}. Later messages that wait: {messages}.",
+            "Message group {message_group} of {topic} waits for message {id}. The consumers of {group} have not \
+             acknowledged it after attempt {attempts}. The last client was {client}. Later messages that wait: {messages}.",
         )
         .with("group", group)
         .with("attempts", message.attempt)
@@ -481,8 +481,8 @@ mod tests {
         assert_eq!(found.next, "ledgermq message trace 01AB --topic orders");
         assert_eq!(
             found.cause,
-            "Message group customer-7 of orders waits for message 01AB. The consumers of billing got it 5 times, and have \
-             not acknowledged it. The last client was host@1. Later messages that wait: 2."
+            "Message group customer-7 of orders waits for message 01AB. The consumers of billing have not acknowledged it \
+             after attempt 5. The last client was host@1. Later messages that wait: 2."
         );
         let alone = HeldMessage { behind: 0, attempt: 1, held_since_ms: Some(0), ..message };
         let found = held(&HeldMessage { message_id: String::new(), ..alone }, "host@1");

@@ -66,7 +66,7 @@ pub(super) fn write(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
     )?;
     gauges(
         "ledgermq_consumer_stuck_messages",
-        "Messages with four deliveries or more, or that a client has had for 15 minutes, without an acknowledgement.",
+        "Messages with four deliveries or more, or that a client has had or whose retry has delayed their message group for 15 minutes.",
         &|lag| lag.stuck,
     )?;
     gauges(
