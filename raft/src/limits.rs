@@ -160,6 +160,8 @@ pub const MIRROR_TAILS_AT_ONCE: usize = 128;
 pub const MIRROR_TAIL_MESSAGES: u64 = 32;
 /// Bytes that a mirror requests for a compared message beyond its record. A source counts some overhead.
 pub const MIRROR_TAIL_SPARE_BYTES: u64 = 512;
+/// A mirror uses at most the bytes of a read divided by this for messages that it reads again.
+pub const MIRROR_OVERLAP_DIVISOR: u64 = 4;
 /// Queues whose cursors a mirror reads with one call.
 pub const MIRROR_CURSOR_QUEUES: usize = 256;
 /// Unacked messages in one answer about cursors. When it has that many, its further cursors are cut.

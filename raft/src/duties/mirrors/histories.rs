@@ -18,6 +18,7 @@ use machine::names::{QueueKey, RaftGroupId, TopicId};
 use tokio::time::Instant;
 
 use super::inventory::taken;
+use super::overlaps::Overlaps;
 use super::source::{MirrorClient, QueueRead, SourceQueue};
 use super::tails::{self, Mark, Tail, Verdict};
 use crate::duties::Duties;
@@ -39,6 +40,7 @@ pub(super) struct Continuity {
     last: BTreeMap<QueueKey, Mark>,
     /// The queues that were seen shorter, or with other messages. The source can hide that before `meta` is available.
     lost: BTreeSet<QueueKey>,
+    overlaps: Overlaps,
 }
 
 /// A queue of a copy, with the answer of the source for the offset at which the copy ends.
@@ -47,6 +49,8 @@ struct Answer<'a> {
     key: QueueKey,
     queue: &'a SourceQueue,
     read: QueueRead,
+    /// Whether the same answer had the last message of the copy.
+    has_last: bool,
     verdict: Verdict,
 }
 
@@ -80,16 +84,24 @@ impl Continuity {
         max_bytes: u64,
     ) -> Result<(Vec<QueueRead>, Changed), String> {
         self.forget_deleted(mirror);
-        let found = client.read(&mirror.link, wanted, max_bytes).await;
+        let overlaps = self.overlaps.plan(keys.iter().map(|it| it.1).zip(wanted), &self.last, max_bytes);
+        let mut asked = wanted.to_vec();
+        for (queue, overlap) in asked.iter_mut().zip(&overlaps) {
+            queue.offset = overlap.offset();
+        }
+        let found = client.read(&mirror.link, &asked, max_bytes).await;
         let found = found.inspect_err(|_| self.compared.clear())?;
         if found.len() != wanted.len() {
             return Err("the source answered for other queues".to_owned());
         }
+        self.overlaps.note(&overlaps, &found);
         let has_notes = duties.router.knows(FeatureLevel::MIRROR_HISTORIES);
         let mut answers = Vec::new();
-        for ((&(group, key), queue), read) in keys.iter().zip(wanted).zip(found) {
+        for (((&(group, key), queue), mut read), overlap) in keys.iter().zip(wanted).zip(found).zip(&overlaps)
+        {
+            let has_last = overlap.cut(&mut read);
             let read = QueueRead { history: if has_notes { read.history } else { 0 }, ..read };
-            answers.push(Answer { group, key, queue, read, verdict: Verdict::Unknown });
+            answers.push(Answer { group, key, queue, read, has_last, verdict: Verdict::Unknown });
         }
         self.compare(duties, client, mirror, &mut answers).await;
         self.find_losses(duties, mirror, &mut answers).await;
@@ -139,8 +151,8 @@ impl Continuity {
             }
             let (is_first, is_changed) =
                 (self.compared.insert(it.key), differs(read, self.known(mirror, it)));
-            if is_written(mirror, it.queue) && read.first < end && (is_first || is_changed || read.next > end)
-            {
+            let is_in_doubt = is_changed || (!it.has_last && (is_first || read.next > end));
+            if is_written(mirror, it.queue) && read.first < end && is_in_doubt {
                 asked.push(Tail {
                     group: it.group,
                     key: it.key,

@@ -12,6 +12,7 @@ mod histories;
 mod inventory;
 mod left_out;
 pub(crate) mod links;
+mod overlaps;
 pub(crate) mod promote;
 pub(crate) mod pull;
 pub(crate) mod reports;

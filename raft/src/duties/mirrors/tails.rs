@@ -27,10 +27,10 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// A message at its offset.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Mark {
-    offset: u64,
+    pub offset: u64,
     /// The hash of the message id, and the producer's time. The bytes of a record depend on the version that has converted it.
-    identity: (u64, u64),
-    bytes: u64,
+    pub identity: (u64, u64),
+    pub bytes: u64,
 }
 
 impl Mark {
@@ -185,13 +185,13 @@ impl Open<'_> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use machine::command::MirroredMessage;
     use machine::names::TopicId;
 
     use super::*;
 
-    fn message(offset: u64, id: &str) -> MirroredMessage {
+    pub fn message(offset: u64, id: &str) -> MirroredMessage {
         MirroredMessage {
             offset,
             dedup: 0,
