@@ -179,6 +179,7 @@ fn a_mirror_does_not_continue_in_offsets_that_its_source_uses_again() {
     until_shown(&["mirror", "status", "dr"], "may be the only one with the lost messages");
     let refused = target.client(&["mirror", "promote", "dr", "--yes"]).code(1);
     assert!(refused.err.contains("given up a broker group"), "{refused:?}");
+    until_shown(&["mirror", "promote", "dr", "--dry-run"], "an unknown number of messages of topic events");
     assert_eq!(target.client(&["topic", "export", "events"]).code(0).out.lines().count(), 1);
 
     // A delayed message makes a promotion read the rest of its queue.
@@ -186,6 +187,8 @@ fn a_mirror_does_not_continue_in_offsets_that_its_source_uses_again() {
     let promoted = target.client(&["mirror", "promote", "dr", "--yes", "--now", "-o", "json"]).code(0).json();
     let items = promoted["left_behind"].as_array().expect("items");
     assert!(items.iter().any(|it| it["kind"] == "delayed" && it["messages"] == 1), "{promoted}");
+    assert!(items.iter().any(|it| it["kind"] == "messages" && it["messages"].is_null()), "{promoted}");
+    assert!(promoted["copies"][0]["missing"].is_null(), "{promoted}");
     assert_eq!(target.client(&["topic", "export", "events"]).code(0).out.lines().count(), 1);
 }
 

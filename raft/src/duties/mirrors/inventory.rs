@@ -64,15 +64,14 @@ impl Comparison {
         self.changed.contains(&(pair.there.queue.topic.clone(), pair.there.queue.queue))
     }
 
-    /// The numbers of visible and of delayed messages that a copy lacks.
+    /// The numbers of visible and of delayed messages that a copy lacks, without [`Cause::Uncounted`].
     pub fn lacks(&self, copy: &Topic) -> (u64, u64) {
         self.queues.get(&copy.id).into_iter().flatten().fold((0, 0), |(visible, delayed), it| {
-            // The end of the copy says nothing about the delayed messages of another history.
-            let first_delayed =
-                if self.has_other_history(it) { it.there.end } else { it.next.max(it.there.end) };
+            // The end of the copy says nothing about the messages of another history.
+            let next = if self.has_other_history(it) { it.there.end } else { it.next };
             (
-                visible.saturating_add(it.there.end.saturating_sub(it.next)),
-                delayed.saturating_add(it.there.final_end().saturating_sub(first_delayed)),
+                visible.saturating_add(it.there.end.saturating_sub(next)),
+                delayed.saturating_add(it.there.final_end().saturating_sub(next.max(it.there.end))),
             )
         })
     }
@@ -223,12 +222,17 @@ impl Promotion<'_> {
                 }
                 continue;
             };
-            if pairs.iter().any(|it| it.next > if it.has_begun { it.there.final_end() } else { it.there.end })
-            {
+            let is_ahead = pairs
+                .iter()
+                .any(|it| it.next > if it.has_begun { it.there.final_end() } else { it.there.end });
+            if is_ahead {
                 let text = format!(
                     "the copy of topic {name} has messages that the source has lost or recalled, and may lack others"
                 );
                 found.left_behind.push(LeftBehind::new(name, "", Cause::Topic(text)));
+            }
+            if is_ahead || pairs.iter().any(|it| found.has_other_history(it)) {
+                found.left_behind.push(LeftBehind::new(name, "", Cause::Uncounted));
             }
             let firsts = pairs.iter().map(|it| {
                 (ends[&QueueKey { topic: copy.id, number: it.there.queue.queue }].state.first, &it.there)

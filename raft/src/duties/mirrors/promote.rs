@@ -286,8 +286,9 @@ impl Attempt<'_> {
                 .filter(|it| !it.is_warning() && promotion.concerns(it, &copy.name))
                 .collect();
             let own = items.iter().filter(|it| it.topic == copy.name).filter_map(|it| it.messages);
-            let missing =
-                Some(own.fold(0, u64::saturating_add)).filter(|count| *count > 0 || items.is_empty());
+            let is_counted = !items.iter().any(|it| it.is_uncounted());
+            let missing = Some(own.fold(0, u64::saturating_add))
+                .filter(|count| is_counted && (*count > 0 || items.is_empty()));
             tracing::info!(mirror = name, topic = copy.name, ?missing, "topic promoted");
             SealedCopy { topic: copy.id, missing, answered: !items.iter().any(|it| it.is_unknown()) }
         };

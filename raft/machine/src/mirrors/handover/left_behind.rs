@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
+const MESSAGES: &str = "messages";
 const UNKNOWN: &str = "unknown";
 const FINISHED_GROUP: &str = "finished_group";
 
@@ -27,6 +28,8 @@ pub struct LeftBehind {
 pub enum Cause {
     /// Messages in queues, which the mirror has not read.
     Messages(u64),
+    /// The same in queues that the source does not continue. Offsets of two histories give no number.
+    Uncounted,
     /// Delayed messages that are not due.
     Delayed(u64),
     /// Messages that a consumer group gets again from a topic for retries.
@@ -69,11 +72,16 @@ impl LeftBehind {
             if group.is_empty() { "a consumer group".to_owned() } else { format!("consumer group {group}") };
         let (kind, messages, text) = match cause {
             Cause::Messages(count) => (
-                "messages",
+                MESSAGES,
                 Some(count),
                 format!(
                     "{count} messages of {of} are not copied: stop its producers at the source, and read the messages there"
                 ),
+            ),
+            Cause::Uncounted => (
+                MESSAGES,
+                None,
+                format!("an unknown number of messages of {of} are not copied: read them at the source"),
             ),
             Cause::Delayed(count) => (
                 "delayed",
@@ -191,6 +199,11 @@ impl LeftBehind {
     /// Whether no message depends on it, so that it stops no promotion.
     pub fn is_warning(&self) -> bool {
         self.kind == FINISHED_GROUP
+    }
+
+    /// Whether its cause is [`Cause::Uncounted`].
+    pub fn is_uncounted(&self) -> bool {
+        self.kind == MESSAGES && self.messages.is_none()
     }
 
     /// Whether its cause is [`Cause::Unknown`].
