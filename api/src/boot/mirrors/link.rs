@@ -56,7 +56,14 @@ impl Link {
             access_key => {
                 let key = key.ok_or("this node has no secrets key: set access.secrets_key")?;
                 let secret = key.open(&secret_owner(&mirror.name), &source.secret);
-                let secret = String::from_utf8(secret.map_err(|error| error.to_string())?);
+                let secret = secret.map_err(|error| {
+                    format!(
+                        "{error}. If the key is lost, run `ledgermq mirror update {} --from-user {access_key} \
+                         --from-secret-file FILE`",
+                        mirror.name
+                    )
+                });
+                let secret = String::from_utf8(secret?);
                 let secret = secret.map_err(|_| "the secret of the mirror is not text".to_owned())?;
                 Some(Credentials { access_key: access_key.to_owned(), secret })
             }
@@ -209,6 +216,15 @@ pub(super) mod tests {
             topics: Vec::new(),
             groups: Vec::new(),
         }
+    }
+
+    #[test]
+    fn a_secret_under_a_lost_key_names_the_remedy() {
+        let mut mirror = mirror();
+        mirror.source.access_key = "reader".into();
+        mirror.source.secret = SecretsKey::of_bytes(&[1; 32]).seal(&secret_owner("dr"), b"secret").unwrap();
+        let why = Link::new(&mirror, Some(&SecretsKey::of_bytes(&[2; 32]))).err().unwrap();
+        assert!(why.contains("mirror update dr --from-user reader --from-secret-file FILE"), "{why}");
     }
 
     #[tokio::test]

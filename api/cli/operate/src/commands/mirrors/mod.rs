@@ -167,7 +167,7 @@ pub struct SourceAccessArgs {
     /// The file with that user's secret
     #[arg(long, value_name = "FILE", requires = "from_user")]
     from_secret_file: Option<PathBuf>,
-    /// Use TLS to the source, and trust the certificates (PEM) in this file
+    /// Use TLS to the source, and trust the certificates (PEM) in this file. It is read once: after a change, run `mirror update`
     #[arg(long, value_name = "FILE")]
     from_tls_ca: Option<PathBuf>,
     /// The name in the source's certificates, if it differs from the host
