@@ -19,7 +19,7 @@ use machine::command::encode_seal_mirrored;
 use machine::features::FeatureLevel;
 use machine::handover::{Cause, LeftBehind};
 use machine::limits::LEFT_BEHIND_MAX;
-use machine::mirrors::{CopyState, Mirror, SealedCopy};
+use machine::mirrors::{CopyState, Mirror, QueueHistory, SealedCopy};
 use machine::names::{RaftGroupId, TopicId};
 use machine::outcome::Outcome;
 use machine::query::Query;
@@ -268,8 +268,14 @@ impl Attempt<'_> {
         let last = duties.mirrors.reports().links.remove(name).unwrap_or_default().behind;
         let mut items = [&after.left_behind[..], &self.found].concat();
         for copy in &promotion.copies {
+            let noted = &promotion.mirror.copies[&copy.name];
+            let is_stopped = (0..copy.queues.len() as u32).any(|it| noted.history(it) == QueueHistory::LOST);
             let (visible, delayed) = match after.queues.contains_key(&copy.id) {
                 true => after.lacks(copy),
+                false if is_stopped => {
+                    items.push(LeftBehind::new(&copy.name, "", Cause::Uncounted));
+                    continue;
+                }
                 false => (last.get(&copy.name).copied().unwrap_or(0), 0),
             };
             let lacking = [Cause::Messages(visible), Cause::Delayed(delayed)]
