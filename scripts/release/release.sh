@@ -58,7 +58,10 @@ cp -r docs "$common/"
 cp -r deploy/{docker,grafana,helm,k8s,keda,prometheus,systemd} "$common/deploy/"
 # Links to what only the repository has.
 commit=$(git rev-parse HEAD 2>/dev/null || echo main)
-find "$common/docs" -name '*.md' -exec sed -Ei "s#\]\((\.\./)+(api|interop|jepsen)/#]($REPOSITORY/tree/$commit/\2/#g" {} +
+for entry in * deploy/*; do
+  [ -e "$common/$entry" ] ||
+    find "$common/docs" -name '*.md' -exec sed -Ei "s|\]\((\.\./)+$entry([/)#])|]($REPOSITORY/tree/$commit/$entry\2|g" {} +
+done
 
 tools=$(scripts/install/cargo-tool.sh cargo-cyclonedx "$CYCLONEDX_VERSION")
 # cargo-cyclonedx writes next to each manifest, so it gets a copy of the sources.
