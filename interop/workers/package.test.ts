@@ -86,6 +86,32 @@ test('a message refuses values of the wrong type', () => {
   for (const options of wrong) assert.throws(() => new Message('t', 'x', options), TypeError);
 });
 
+test('a message refuses half of an emoji', () => {
+  const half = '😀'.slice(0, 1);
+  const wrong: object[] = [{ properties: { n: half } }, { properties: { [half]: '1' } }, { keys: [half] }, { tag: half }];
+  for (const options of wrong) assert.throws(() => new Message('t', '😀', options), TypeError);
+  assert.throws(() => new Message('t', half), TypeError);
+});
+
+test('a message keeps copies of its arguments', async () => {
+  const body = Buffer.from('😀');
+  const options = { tag: '😀', keys: ['k'], properties: { n: '1' } };
+  const others = [new Map([['n', '1']]), new Headers({ n: '1' })].map((properties) => ({ ...options, properties }));
+  const messages = [options, ...others].map((each) => new Message('typescript-copies', body, each));
+  body.fill(0);
+  options.tag = options.keys[0] = options.properties.n = 'changed';
+  await client.sendAll(messages);
+  const arrived = (await drain('typescript-copies')).map((job) => [job.text, job.tag, job.keys, job.properties]);
+  assert.deepEqual(arrived, Array(3).fill(['😀', '😀', ['k'], { n: '1' }]));
+});
+
+test('a shared result is stored for each job unless its id was chosen', async () => {
+  const shared = [new Message('typescript-shared', 'each'), new Message('typescript-shared', 'once', { id: 'chosen' })];
+  await client.sendAll(['a', 'b'].map((body) => new Message('typescript-sharing', body)));
+  await client.worker(GROUP, 'typescript-sharing', { maxJobs: 2 }).run(() => shared);
+  assert.deepEqual((await drain('typescript-shared')).map((job) => job.text).sort(), ['each', 'each', 'once']);
+});
+
 test('refused results are logged once', async () => {
   for (const results of [[new Message('typescript-refused', '')], [new Message('a', 'x'), new Message('b', 'x')]]) {
     const topic = `typescript-refused-${results.length}`;

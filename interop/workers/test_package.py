@@ -128,6 +128,19 @@ class Package(unittest.TestCase):
         self.assertEqual((job.id, job.tag, job.keys, job.properties, job.message_group), (message.id, "t", ["k"], {"größe": "1"}, "g"))
         self.assertTrue(job.body == body)
 
+    def test_a_message_keeps_copies_of_its_arguments(self) -> None:
+        keys, properties = ["k"], {"n": "1"}
+        messages = [Message("python-copies", "x", keys=each, properties=properties) for each in (keys, iter(keys))]
+        keys[0] = properties["n"] = "changed"
+        client.send_all(messages)
+        self.assertEqual([(job.keys, job.properties) for job in drain("python-copies")], [(["k"], {"n": "1"})] * 2)
+
+    def test_a_shared_result_is_stored_for_each_job_unless_its_id_was_chosen(self) -> None:
+        shared = [Message("python-shared", "each"), Message("python-shared", "once", id="chosen")]
+        client.send_all(Message("python-sharing", "job") for _ in range(2))
+        client.worker(GROUP, "python-sharing", max_jobs=2).run(lambda _: shared)
+        self.assertEqual(sorted(job.text for job in drain("python-shared")), ["each", "each", "once"])
+
     def test_an_invalid_message_fails_alone(self):
         results = client.send_all(Message("python-many", "" if number == 7 else str(number)) for number in range(300))
         self.assertEqual([(place, each.kind) for place, each in enumerate(results) if isinstance(each, Error)], [(7, "invalid")])

@@ -11,6 +11,25 @@ use tokio::sync::{mpsc, oneshot};
 use super::{HOUR, bodies, connect, node, run, soon, stored};
 
 #[tokio::test]
+async fn a_shared_result_is_stored_for_each_job_unless_its_id_was_chosen() {
+    let machines = node(&["topic create jobs", "topic create results", "group create g"]);
+    let client = connect(&machines, 1).await;
+    for body in ["a", "b"] {
+        client.send(Message::new("jobs", body)).await.unwrap();
+    }
+    let shared = vec![Message::new("results", "each"), Message::new("results", "once").id("chosen")];
+    let worker = client.worker("g", "jobs").max_jobs(2).run(move |_| {
+        let results = shared.clone();
+        async move { Ok(results) }
+    });
+    assert_eq!(soon(worker).await.unwrap(), Summary { done: 2, ..Summary::default() });
+    let results = stored(&client, "results").await;
+    let mut results = bodies(&results);
+    results.sort_unstable();
+    assert_eq!(results, ["each", "each", "once"]);
+}
+
+#[tokio::test]
 async fn a_job_ends_as_its_handler_says() {
     let machines =
         node(&["topic create jobs", "topic create results", "group create g --max-attempts 2 --retry 100ms"]);

@@ -11,7 +11,7 @@ from typing import Literal
 
 from . import _limits as limits
 from ._errors import Error, Failure
-from ._messages import Job, Json, Message, Sent, duration_text, message_json, sent_of
+from ._messages import Job, Json, Message, Sent, duration_text, result_json, sent_of
 from ._nodes import Nodes, Refusal, route
 
 log = logging.getLogger("ledgermq")
@@ -62,7 +62,7 @@ class Lease:
             return Outcome("lease_lost")
         if any(result.topic != results[0].topic for result in results):
             return self._fail_for_results("the results of a job must have one topic")
-        messages = [message_json(result) for result in results]
+        messages = [result_json(result) for result in results]
         is_unknown = False
         while True:
             try:

@@ -57,15 +57,23 @@ class _Ids:
             return f"{self._head}{max(0, int(time.time()) - _ID_EPOCH):08X}{next(self._sequence) % 2**32:08X}"
 
 
+_IDS = _Ids()
+_NEW_ID: Any = object()
+
+
 @dataclass(frozen=True)
 class Message:
-    """A message to send. It gets its id here, so a second send of the same object is a repeat, and is stored once."""
+    """A message to send, with copies of its keys and properties.
+
+    It gets its id here, so a second send of the same object is a repeat, and is stored once. As the result of a handler it gets a
+    new id for each job, unless you chose the id.
+    """
 
     topic: str
     body: bytes | str
     """Text is sent as UTF-8."""
     _: KW_ONLY
-    id: str = field(default_factory=_Ids().next)
+    id: str = _NEW_ID
     tag: str | None = None
     keys: Sequence[str] = ()
     properties: Mapping[str, str] = field(default_factory=dict)
@@ -76,12 +84,19 @@ class Message:
     deliver_at: datetime | None = None
     timer_key: str | None = None
     """Replaces the waiting message of the topic that has this key. Needs `delay` or `deliver_at`."""
+    # An argument, so that `dataclasses.replace` passes it on with the id.
+    _generated_id: str | None = field(default=None, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         if not isinstance(self.body, (bytes, str)):
             raise TypeError(f"a body must be bytes or str, not {type(self.body).__name__}")
         if isinstance(self.keys, str):
             raise TypeError("keys must be a list of texts, not one text")
+        object.__setattr__(self, "keys", tuple(self.keys))
+        object.__setattr__(self, "properties", {**self.properties})
+        if self.id is _NEW_ID:
+            object.__setattr__(self, "id", _IDS.next())
+            object.__setattr__(self, "_generated_id", self.id)
         # Otherwise a send would find this out after it has stored other messages.
         options = (self.tag, self.message_group, self.lite_topic, self.timer_key)
         texts = [self.topic, self.id, *self.keys, *self.properties, *self.properties.values(), *(it for it in options if it is not None)]
@@ -106,6 +121,12 @@ def message_json(message: Message) -> Json:
         "at": None if message.deliver_at is None else str(unix_ms(message.deliver_at)),
     }
     return {name: value for name, value in fields.items() if value is not None}
+
+
+def result_json(message: Message) -> Json:
+    """A handler can return one object for many jobs. With one id, the broker would store only the first of these results."""
+    is_generated = message.id == message._generated_id  # pylint: disable=protected-access
+    return {**message_json(message), "message_id": _IDS.next() if is_generated else message.id}
 
 
 @dataclass(frozen=True)

@@ -19,7 +19,8 @@ static IDS: LazyLock<MessageIds> = LazyLock::new(MessageIds::new);
 
 /// A message to send.
 ///
-/// It gets its id when it is made. So a clone is a repeat, which the broker stores only once within ten minutes.
+/// It gets its id when it is made. So a clone is a repeat, which the broker stores only once within ten minutes. As the result
+/// of a worker's handler it gets a new id for each job, unless you chose one with [`Message::id`].
 ///
 /// ```
 /// use std::time::Duration;
@@ -37,18 +38,27 @@ pub struct Message {
     properties: HashMap<String, String>,
     system: Box<v2::SystemProperties>,
     delay: Option<Duration>,
+    is_id_chosen: bool,
 }
 
 impl Message {
     /// A message with a new id. An empty body is only for a compacted topic, where it deletes the key.
     pub fn new(topic: impl Into<String>, body: impl Into<Bytes>) -> Message {
         let system = Box::new(v2::SystemProperties { message_id: IDS.next(), ..Default::default() });
-        Message { topic: topic.into(), body: body.into(), properties: HashMap::new(), system, delay: None }
+        Message {
+            topic: topic.into(),
+            body: body.into(),
+            properties: HashMap::new(),
+            system,
+            delay: None,
+            is_id_chosen: false,
+        }
     }
 
     /// Replaces the id, so that another process can repeat the send. A used id with another content is a new message.
     pub fn id(mut self, id: impl Into<String>) -> Message {
         self.system.message_id = id.into();
+        self.is_id_chosen = true;
         self
     }
 
@@ -109,6 +119,14 @@ impl Message {
     /// The id of the message.
     pub fn message_id(&self) -> &str {
         &self.system.message_id
+    }
+
+    /// A handler can return clones of one message for many jobs. With one id, the broker would store only the first of these results.
+    pub(crate) fn into_result(mut self) -> Message {
+        if !self.is_id_chosen {
+            self.system.message_id = IDS.next();
+        }
+        self
     }
 
     /// The message of the protocol, as it is sent now. `is_half`: whether it begins a transaction.

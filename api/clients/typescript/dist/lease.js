@@ -2,7 +2,7 @@
 import { durationText, milliseconds } from './duration.js';
 import { ClientError, Failure } from './errors.js';
 import * as limits from './limits.js';
-import { jobOf, messageJson, Refusal, route, sentOf } from './wire.js';
+import { jobOf, Refusal, resultJson, route, sentOf } from './wire.js';
 export class Lease {
     job;
     #source;
@@ -31,7 +31,7 @@ export class Lease {
         const target = results[0]?.topic;
         if (results.some((result) => result.topic !== target))
             return this.#failForResults('the results of a job must have one topic');
-        const messages = results.map(messageJson);
+        const messages = results.map(resultJson);
         let isUnknown = false;
         for (;;) {
             const receipts = [this.#receipt];

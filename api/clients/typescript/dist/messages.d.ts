@@ -4,7 +4,8 @@ export interface MessageOptions {
     id?: string;
     tag?: string;
     keys?: readonly string[];
-    properties?: Readonly<Record<string, string>>;
+    /** An object, or pairs such as those of a `Map` or of `Headers`. */
+    properties?: Readonly<Record<string, string>> | Iterable<readonly [string, string]>;
     messageGroup?: string;
     priority?: number;
     liteTopic?: string;
@@ -13,12 +14,19 @@ export interface MessageOptions {
     /** Replaces the waiting message of the topic that has this key. Needs `delay` or `deliverAt`. */
     timerKey?: string;
 }
-/** A message to send. It gets its id here, so a second send of the same object is a repeat, and is stored once. */
+/**
+ * A message to send, with copies of its body and options.
+ *
+ * It gets its id here, so a second send of the same object is a repeat, and is stored once. As the result of a handler it gets a new id
+ * for each job, unless you chose the id.
+ */
 export declare class Message {
     readonly topic: string;
-    readonly body: Uint8Array | string;
-    readonly options: Readonly<MessageOptions>;
     readonly id: string;
+    readonly body: Uint8Array | string;
+    readonly options: Readonly<Omit<MessageOptions, 'properties'> & {
+        properties?: Readonly<Record<string, string>>;
+    }>;
     /** Text is sent as UTF-8. */
     constructor(topic: string, body: Uint8Array | string, options?: Readonly<MessageOptions>);
 }

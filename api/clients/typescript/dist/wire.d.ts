@@ -48,5 +48,7 @@ export declare class Refusal extends ClientError {
 }
 export declare function route(kind: 'topics' | 'groups', name: string, verb: string): string;
 export declare function messageJson({ id, body, options }: Message): MessageJson;
+/** A handler can return one object for many jobs. With one id, the broker would store only the first of these results. */
+export declare function resultJson(message: Message): MessageJson;
 export declare function sentOf(stored: Stored): Sent;
 export declare function jobOf(delivered: Delivered, leaseLost: AbortSignal): Job;

@@ -1,7 +1,7 @@
 // The JSON of the HTTP API.
 import { durationText, milliseconds } from './duration.js';
 import { ClientError } from './errors.js';
-import { unixMs } from './messages.js';
+import { nextId, unixMs } from './messages.js';
 const KINDS = {
     INVALID_RECEIPT_HANDLE: 'lease_lost',
     UNAUTHENTICATED: 'denied',
@@ -43,6 +43,10 @@ export function messageJson({ id, body, options }) {
         delay: options.delay && durationText(milliseconds(options.delay)),
         at: options.deliverAt && String(unixMs(options.deliverAt)),
     };
+}
+/** A handler can return one object for many jobs. With one id, the broker would store only the first of these results. */
+export function resultJson(message) {
+    return { ...messageJson(message), message_id: message.options.id ?? nextId() };
 }
 export function sentOf(stored) {
     return { id: stored.message_id, queue: stored.queue, offset: stored.offset, isRepeat: stored.repeat ?? false };

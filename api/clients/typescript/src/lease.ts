@@ -8,7 +8,7 @@ import type { Job, Message, Outcome } from './messages.js';
 import type { Nodes } from './nodes.js';
 import type { Pacer } from './pacer.js';
 import type { Slots } from './slots.js';
-import { type Delivered, jobOf, messageJson, Refusal, route, type Stored, sentOf } from './wire.js';
+import { type Delivered, jobOf, Refusal, resultJson, route, type Stored, sentOf } from './wire.js';
 
 /** The facts that the leases of one run of a worker share. */
 export interface Source {
@@ -55,7 +55,7 @@ export class Lease {
     const { nodes, group, topic, graceEnded, log } = this.#source;
     const target = results[0]?.topic;
     if (results.some((result) => result.topic !== target)) return this.#failForResults('the results of a job must have one topic');
-    const messages = results.map(messageJson);
+    const messages = results.map(resultJson);
     let isUnknown = false;
     for (;;) {
       const receipts = [this.#receipt];

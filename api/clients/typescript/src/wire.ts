@@ -2,7 +2,7 @@
 
 import { durationText, milliseconds } from './duration.js';
 import { ClientError, type ErrorKind } from './errors.js';
-import { type Job, type Message, type Sent, unixMs } from './messages.js';
+import { type Job, type Message, nextId, type Sent, unixMs } from './messages.js';
 
 export interface ErrorDetails {
   code: string;
@@ -87,6 +87,11 @@ export function messageJson({ id, body, options }: Message): MessageJson {
     delay: options.delay && durationText(milliseconds(options.delay)),
     at: options.deliverAt && String(unixMs(options.deliverAt)),
   };
+}
+
+/** A handler can return one object for many jobs. With one id, the broker would store only the first of these results. */
+export function resultJson(message: Message): MessageJson {
+  return { ...messageJson(message), message_id: message.options.id ?? nextId() };
 }
 
 export function sentOf(stored: Stored): Sent {

@@ -157,6 +157,7 @@ impl Crew {
 
     /// Repeats the step for as long as the lease can be kept: a full topic of results must not use up the attempts of the jobs.
     async fn step(&self, job: &Job, results: Vec<Message>) -> Outcome {
+        let results: Vec<Message> = results.into_iter().map(Message::into_result).collect();
         let patience = job.timeout().min(SEND_REPEATED_WITHIN);
         let (mut kept_at, mut is_unknown, mut has_warned) = (Instant::now(), false, false);
         loop {
