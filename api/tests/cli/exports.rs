@@ -311,3 +311,17 @@ fn an_export_that_no_topic_accepts_warns() {
         &["warning: only 1 of the 2 messages", "del(.priority)"],
     );
 }
+
+#[test]
+fn a_dash_after_out_means_standard_output() {
+    let node = Node::start();
+    node.run("ledgermq send demo --body x --count 2");
+    assert_eq!(node.run("ledgermq receive demo -g g --max 2 --out -"), "xx");
+    let names = node.run("ledgermq debug bundle --out - > bundle && tar -tzf bundle");
+    assert!(names.contains("about.json"), "{names}");
+    node.run("test ! -e ./-");
+
+    node.run("ledgermq send demo --body y");
+    node.fails(0, "ledgermq receive demo -g g --out - -o json", &["a file named `-`"]);
+    assert_eq!(node.run("cat ./-"), "y");
+}

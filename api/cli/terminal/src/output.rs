@@ -137,6 +137,15 @@ pub fn try_raw_line(bytes: &[u8]) -> std::io::Result<()> {
     write_whole(&out, &[bytes, b"\n"].concat())
 }
 
+/// Whether `--out` means standard output. Unless that `is_free` for the bytes, `-` names a file, with a warning.
+pub fn is_named_by(out: &std::path::Path, is_free: bool) -> bool {
+    let is_dash = out.as_os_str() == "-";
+    if is_dash && !is_free {
+        note("warning: standard output shows this command's report, so --out writes a file named `-`");
+    }
+    is_dash && is_free
+}
+
 /// Prints bytes as they are, also to a terminal.
 ///
 /// # Errors

@@ -125,12 +125,15 @@ pub struct ReceiveArgs {
     /// --invisible, also after the command ends
     #[arg(long, conflicts_with_all = ["no_ack", "nack", "pulling"])]
     receipts: bool,
-    /// Write the raw message bodies to this file, one after the other. The first body replaces what the file contains
+    /// Write the raw message bodies to this file, one after the other. The first body replaces what the file contains. With `-`,
+    /// standard output gets only the bodies
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Lease: how long other consumers do not get a message, unless it is acknowledged. 1s to 12h
     #[arg(long, visible_alias = "lease", default_value = "30s", value_name = "DURATION", value_parser = parse_duration)]
     invisible: Duration,
+    #[arg(skip)]
+    prints_bodies: bool,
     #[arg(skip)]
     written: OnceLock<File>,
     #[arg(skip)]
@@ -173,7 +176,7 @@ impl ReceiveArgs {
         Box::pin(self.execute())
     }
 
-    async fn execute(self) -> Result<(), Failure> {
+    async fn execute(mut self) -> Result<(), Failure> {
         let filter = self.filter()?;
         if let Some(command) = self.job_command()? {
             return self.work(command).await;
@@ -188,7 +191,9 @@ impl ReceiveArgs {
             return Err(Failure::Usage("-o raw prints no receipts".to_owned()).advise("use -o json"));
         }
         let broker = self.target.connect().await?;
-        if let Some(path) = &self.out {
+        let is_free = self.output == ReceiveFormat::Text && !self.receipts;
+        self.prints_bodies = self.out.as_deref().is_some_and(|out| output::is_named_by(out, is_free));
+        if let Some(path) = self.out.as_ref().filter(|_| !self.prints_bodies) {
             // The file may be the only copy of messages that an earlier command acknowledged. It stays until a message arrives.
             let opened = File::options().write(true).create(true).truncate(false).open(path);
             let created = opened.map(|file| self.written.set(file).expect("set once, here"));

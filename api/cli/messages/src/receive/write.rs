@@ -1,6 +1,6 @@
 //! Writes received messages to standard output, and their bodies to the file of `--out`.
 
-use std::io;
+use std::io::{self, IsTerminal};
 
 use proto::v2;
 use terminal::exit::Failure;
@@ -50,14 +50,21 @@ impl ReceiveArgs {
 
     /// Prints a message. Its body is written to the file before the message is acknowledged.
     pub(super) fn print(&self, message: &v2::Message) -> Result<(), Stop> {
+        if self.out.is_some() && is_compressed(message) {
+            self.warn_of_compression("--out writes it as it is stored, and -o raw decompresses it");
+        }
+        if self.prints_bodies {
+            let printed = match io::stdout().is_terminal() {
+                true => output::try_raw_line(&message.body),
+                false => output::try_bytes(&message.body),
+            };
+            return printed.map_err(Stop::Output);
+        }
         if let Some(file) = self.written.get() {
             if self.replaced.set(()).is_ok() && file.metadata().is_ok_and(|it| it.is_file()) {
                 file.set_len(0).map_err(|error| self.body_failure(&error))?;
             }
             write_whole(file, &message.body).map_err(|error| self.body_failure(&error))?;
-            if is_compressed(message) {
-                self.warn_of_compression("--out writes it as it is stored, and -o raw decompresses it");
-            }
         }
         let system = message.system_properties.as_ref();
         let output = match self.output {

@@ -41,15 +41,25 @@ impl Bundle {
         self.files.iter().map(|(name, _)| name.as_str()).collect()
     }
 
-    /// Writes a tar.gz with the directory `ledgermq-debug`, without secrets. Only its owner may read it.
+    /// Writes [`Bundle::packed`] to a file that only its owner may read.
     ///
     /// # Errors
     /// The file cannot be written.
     pub fn write(&self, to: &Path, redacted: &Redacted, unix_s: u64) -> io::Result<u64> {
         use std::os::unix::fs::OpenOptionsExt;
-        let file =
+        let mut file =
             std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(to)?;
-        let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
+        file.write_all(&self.packed(redacted, unix_s)?)?;
+        file.sync_all()?;
+        Ok(file.metadata()?.len())
+    }
+
+    /// A tar.gz with the directory `ledgermq-debug`, without secrets.
+    ///
+    /// # Errors
+    /// The name of a file is not valid in an archive.
+    pub fn packed(&self, redacted: &Redacted, unix_s: u64) -> io::Result<Vec<u8>> {
+        let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
         for (name, content) in &self.files {
             let content = redacted.clean(content);
             let mut header = tar::Header::new_gnu();
@@ -58,10 +68,7 @@ impl Bundle {
             header.set_mtime(unix_s);
             archive.append_data(&mut header, format!("ledgermq-debug/{name}"), content.as_bytes())?;
         }
-        let mut file = archive.into_inner()?.finish()?;
-        file.flush()?;
-        file.sync_all()?;
-        Ok(file.metadata()?.len())
+        archive.into_inner()?.finish()
     }
 }
 

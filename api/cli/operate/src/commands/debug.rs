@@ -1,5 +1,6 @@
 //! `ledgermq debug`
 
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -11,7 +12,7 @@ use proto::admin;
 use raft::node::DataLock;
 use serde_json::{Value, json};
 use terminal::exit::Failure;
-use terminal::output::{note, spinner};
+use terminal::output::{self, Format, note, spinner};
 use terminal::{CommonArgs, Running, ask};
 
 use super::doctor::{examine, status};
@@ -42,7 +43,7 @@ Examples:
 /// Arguments of `debug bundle`.
 #[derive(Debug, Args)]
 pub struct BundleArgs {
-    /// The file to write
+    /// The file to write, or `-` for standard output
     #[arg(long, value_name = "FILE.tar.gz")]
     out: PathBuf,
     /// Add the configuration of a node
@@ -100,8 +101,15 @@ impl BundleArgs {
         if let Some(data) = &self.data {
             bundle.add_json("log-heads.json", &log_heads(data));
         }
-        let written = bundle.write(&self.out, &redacted, unix_s);
         bar.finish_and_clear();
+        let is_free = self.common.output.output == Format::Text && !io::stdout().is_terminal();
+        if output::is_named_by(&self.out, is_free) {
+            let printed = bundle.packed(&redacted, unix_s).and_then(|packed| output::try_bytes(&packed));
+            printed.unwrap_or_else(|error| output::lost(&error));
+            note("note: check the bundle before you share it");
+            return Ok(());
+        }
+        let written = bundle.write(&self.out, &redacted, unix_s);
         let out = self.out.display();
         let bytes = written.map_err(|error| Failure::io(format!("write {out}"), &error))?;
         let value = json!({ "out": self.out, "bytes": bytes, "files": bundle.names() });
