@@ -93,7 +93,7 @@ impl FeatureLevel {
     pub const WHOLE_BATCHES: FeatureLevel = FeatureLevel(12);
     /// A change of a lease is a repeat only if it equals the first one ([`crate::command::encode_exact_change`]).
     pub const EXACT_CHANGES: FeatureLevel = FeatureLevel(12);
-    /// A lease names the node that sends its message ([`crate::request::ChangeKind::Withdraws`]).
+    /// A lease names the call that sends its message ([`crate::request::ChangeKind::Withdraws`]).
     pub const WITHDRAWALS: FeatureLevel = FeatureLevel(12);
     /// A step recognizes its own jobs by their records ([`crate::request::PublishOptions::must_be_new`]).
     pub const OWN_JOBS: FeatureLevel = FeatureLevel(12);

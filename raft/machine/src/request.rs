@@ -197,7 +197,7 @@ pub struct TopicRules {
     pub isolation: Isolation,
     /// From the size of the messages that the client has room for.
     pub size: BatchSize,
-    /// The node that sends the messages to the client, if it may [withdraw](ChangeKind::Withdraws) them later. Otherwise 0.
+    /// The number of the call that sends the messages to the client, if it may [withdraw](ChangeKind::Withdraws) them. Otherwise 0.
     pub sender: u64,
 }
 
@@ -285,7 +285,7 @@ pub enum ChangeKind {
     /// The client has one call for both. It extends the lease, unless that ends sooner than before.
     Moves = 3,
     /// As `Postpones`, for a message that its node could not send. It is refused unless one [`TopicRules::sender`] alone has got the
-    /// lease, because another node may have sent the message. Needs [`crate::features::FeatureLevel::WITHDRAWALS`].
+    /// lease, because another call may have sent the message. Needs [`crate::features::FeatureLevel::WITHDRAWALS`].
     Withdraws = 4,
 }
 

@@ -182,7 +182,7 @@ impl<'a> Messages<'a> {
 
     /// Releases leased messages that their client did not get, so that others can receive them at once. The deliveries
     /// count as attempts only below [`FeatureLevel::RETRIES`]. `kind` is [`ChangeKind::Postpones`], or [`ChangeKind::Withdraws`] if
-    /// the client may have repeated its attempt at another node.
+    /// the client may repeat its attempt.
     ///
     /// # Errors
     /// If a broker group had no leader until the deadline.
@@ -194,8 +194,8 @@ impl<'a> Messages<'a> {
         })
     }
 
-    /// As [`Messages::release`], for the messages that a receive may have leased although its caller got no answer. Call
-    /// this only if the attempt will not be repeated.
+    /// As [`Messages::release`], for the messages that a receive may have leased although its caller got no answer. If
+    /// the attempt may be repeated, `kind` must be [`ChangeKind::Withdraws`].
     ///
     /// # Errors
     /// As [`Messages::release`].
@@ -266,7 +266,7 @@ impl<'a> Messages<'a> {
         deadline: Instant,
     ) -> Result<(), RequestError> {
         // The same attempt gets the same messages, and without room no others. This command follows the unanswered one in the
-        // log, so it finds all leases of that one. A lease that another node has got then has two senders, and cannot be withdrawn.
+        // log, so it finds all leases of that one. A lease that another call has got then has two senders, and cannot be withdrawn.
         let rules = TopicRules { sender: receive.rules.sender, ..TopicRules::default() };
         let again = Receive { in_flight_max: Some(0), rules, ..receive };
         // Only the leader knows the queues of lite topics. So their first command has none: when it is applied, the unanswered one

@@ -103,14 +103,10 @@ pub const ACK_ENTRIES_MAX: usize = 4_096;
 pub const TIMER_KEY_BYTES_MAX: usize = 256;
 /// Time limit for releasing the leases of a client that disconnects.
 pub const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Clients whose leases are released at the same time. The same number of polls may release undelivered messages.
+/// Clients whose leases are released at the same time.
 pub const RELEASES_MAX: usize = 1_024;
 /// Time limit for releasing the leases of undelivered messages. The log may be slow, which is why they were not delivered.
 pub const UNDELIVERED_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Broken calls of push consumers whose unsent messages are kept until the next receive. The leases of further ones stay.
-pub const BROKEN_ATTEMPTS_MAX: usize = 4_096;
-/// Time for which such a call is kept. A client that is online receives again within seconds.
-pub const BROKEN_ATTEMPT_KEPT: Duration = Duration::from_secs(30);
 
 // Offsets.
 

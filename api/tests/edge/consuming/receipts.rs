@@ -159,11 +159,11 @@ async fn break_off(client: &Client, request: ReceiveMessageRequest) {
     drop(answer);
 }
 
-#[tokio::test]
-async fn messages_that_a_client_does_not_read_go_to_another_one() {
+/// Breaks off a push consumer's call, and waits until another client has the unsent messages.
+async fn unsent_messages_go_to_another_client(attempt_id: Option<String>) {
     let server = Server::start().await;
     let client = server.client("c1").await;
-    break_off(&client, push("demo", "g", 5_000)).await;
+    break_off(&client, ReceiveMessageRequest { attempt_id, ..push("demo", "g", 5_000) }).await;
     // The client stays online, so the node renews its leases.
     let (other, deadline) = (server.client("c2").await, test_deadline());
     let mut attempts = Vec::new();
@@ -173,6 +173,29 @@ async fn messages_that_a_client_does_not_read_go_to_another_one() {
         attempts.extend(messages.iter().map(|message| system(message).delivery_attempt));
     }
     assert!(attempts.iter().all(|attempt| *attempt == Some(1)), "{attempts:?}");
+}
+
+#[tokio::test]
+async fn messages_that_a_client_does_not_read_go_to_another_one() {
+    unsent_messages_go_to_another_client(None).await;
+}
+
+#[tokio::test]
+async fn messages_of_an_attempt_that_no_call_follows_go_to_another_client() {
+    unsent_messages_go_to_another_client(Some(message_id())).await;
+}
+
+/// The push consumer for Python repeats its attempt. The repeat comes before or after the withdrawal, and both must be safe.
+#[tokio::test]
+async fn a_repeat_of_a_broken_call_keeps_the_messages_that_it_gets() {
+    let server = Server::start().await;
+    let client = server.client("c1").await;
+    let attempt = || ReceiveMessageRequest { attempt_id: Some("a".into()), ..push("demo", "g", 5_000) };
+    break_off(&client, attempt()).await;
+    let (_, messages) = client.receive(attempt()).await;
+    assert!(!messages.is_empty());
+    assert!(messages.iter().all(|message| system(message).delivery_attempt == Some(1)));
+    assert_eq!(client.ack("demo", "g", &messages).await.status, Some(ok()));
 }
 
 /// The push consumer for Go makes a new id for every call.

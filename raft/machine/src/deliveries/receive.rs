@@ -152,7 +152,7 @@ impl<T: TableStore> Machine<T> {
                 batch.messages.push(leased(key.queue, offset, &slot, &entry, stored_ms));
             }
         }
-        // Neither of two nodes knows whether the answer of the other one has arrived, so neither may withdraw the lease.
+        // Neither of two calls knows whether the answer of the other one has arrived, so neither may withdraw the lease.
         for offset in shared {
             let cursor = self.cursors.get_mut(&key).expect("reading has begun");
             cursor.change(offset, |slot| slot.sender = 0);

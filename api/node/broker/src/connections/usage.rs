@@ -181,7 +181,7 @@ impl ResourceUsage {
     }
 
     /// The usage of a caller's address.
-    fn holder_of(&self, peer: Option<&Peer>) -> Arc<AddressUsage> {
+    pub(crate) fn holder_of(&self, peer: Option<&Peer>) -> Arc<AddressUsage> {
         match peer {
             Some(peer) => peer.holder.clone(),
             None => self.holder(Ipv4Addr::UNSPECIFIED.into()),

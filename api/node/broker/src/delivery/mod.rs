@@ -6,6 +6,5 @@ pub(crate) mod dead_letter_origin;
 pub mod filter;
 pub(crate) mod groups;
 pub mod long_poll;
-pub(crate) mod push_attempts;
 pub mod readers;
 pub(crate) mod undelivered;

@@ -4,73 +4,95 @@
 //! the poll is over. Then no client has the message, but the leader would renew its lease for hours while the client is online,
 //! and the rest of its message group would wait.
 //!
-//! A client can repeat an attempt that has an id, at any node, if the answer does not arrive. It then gets the same messages. No
-//! node knows which answers arrive, so the leases of such attempts stay. But a client that gets an answer may take a
-//! new id. So renewed leases that an answer does not name are released. If the client repeats the attempt after an error, as that
-//! for Python does, it can get such a message twice. If a push consumer's call breaks off, its next receive decides: see
-//! [`super::push_attempts`].
+//! A client can repeat an attempt that has an id, at any node, if the answer does not arrive. It then gets the same messages. But
+//! a client that gets an answer may take a new id. So renewed leases that an answer does not name are released. If the client repeats
+//! the attempt after an error, as that for Python does, it can get such a message twice.
+//!
+//! Not every push consumer repeats a call that breaks off, so its leases are withdrawn at once. The log orders the withdrawal and
+//! a repeat: either the repeat gets new leases, or the withdrawal is refused. See [`ChangeKind::Withdraws`].
 
 use std::sync::Arc;
 
-use machine::request::{ChangeKind, Delivered, Receive, RequestError};
+use futures::future::join_all;
+use machine::request::{ChangeKind, Delivered, Receipt, Receive, RequestError};
+use raft::node::Node;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
 
-use crate::delivery::push_attempts::{Assignment, Call, Undelivered};
-use crate::session::clients::ConnectedClients;
+use crate::connections::usage::{AddressUsage, LimitedResource, ResourceUsage};
+use crate::limits::UNDELIVERED_RELEASE_TIMEOUT;
+use crate::{Broker, Caller};
 
 /// The client of a poll.
 pub struct Poller {
-    /// Releases the leases.
-    clients: Arc<ConnectedClients>,
+    node: Node,
+    usage: Arc<ResourceUsage>,
+    address: Arc<AddressUsage>,
     /// Whether the client can repeat the attempt.
     can_repeat: bool,
-    /// The call of a push consumer that can repeat it. The leases of other clients end by themselves.
-    call: Option<Call>,
+    /// Whether the receives name this call as their sender.
+    may_withdraw: bool,
 }
 
 impl Poller {
-    /// Begins a poll, and releases the broken attempts that it follows. Only an attempt with an id has an `attempt`, and only a push
-    /// consumer has an `assignment`. Its receives must name this node as their sender.
-    pub fn begin(
-        clients: Arc<ConnectedClients>,
-        attempt: Option<u64>,
-        assignment: Option<Assignment>,
-    ) -> Arc<Poller> {
-        let begun =
-            assignment.zip(attempt).map(|(assignment, attempt)| clients.attempts.begin(assignment, attempt));
-        let (call, over) = begun.unzip();
-        let poller = Poller { clients, can_repeat: attempt.is_some(), call };
-        over.into_iter().flatten().for_each(|leases| poller.release(leases, ChangeKind::Withdraws));
-        Arc::new(poller)
+    /// With `may_withdraw`, the receives must have a sender that no other call has.
+    pub fn new(broker: &Broker, caller: &Caller, can_repeat: bool, may_withdraw: bool) -> Arc<Poller> {
+        let address = broker.usage.holder_of(caller.peer());
+        Arc::new(Poller {
+            node: broker.node.clone(),
+            usage: broker.usage.clone(),
+            address,
+            can_repeat,
+            may_withdraw,
+        })
     }
 
-    /// The call ends without the messages of these leases.
-    fn broke_off(&self, leases: Undelivered) {
-        match &self.call {
-            Some(call) => self.clients.attempts.keep(call, leases),
-            None if self.can_repeat => {}
-            None => self.release(leases, ChangeKind::Postpones),
+    /// The change for the leases of a call that breaks off. `None`: they stay for a repeat.
+    fn change_after_break(&self) -> Option<ChangeKind> {
+        match self.can_repeat {
+            true => self.may_withdraw.then_some(ChangeKind::Withdraws),
+            false => Some(ChangeKind::Postpones),
         }
     }
 
-    fn release(&self, leases: Undelivered, kind: ChangeKind) {
-        match leases {
-            Undelivered::Unsent(receipts) => self.clients.release_unsent(receipts, kind),
-            Undelivered::Unanswered(receives) => {
-                receives.into_iter().for_each(|receive| self.clients.release_unanswered(receive, kind));
+    fn release_unsent(&self, receipts: Vec<Receipt>, kind: ChangeKind) {
+        if receipts.is_empty() {
+            return;
+        }
+        let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
+        self.in_background(async move { node.messages().release(receipts, kind, deadline).await });
+    }
+
+    fn release_unanswered(&self, receives: Vec<Receive>, kind: ChangeKind) {
+        if receives.is_empty() {
+            return;
+        }
+        let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
+        self.in_background(async move {
+            let mut releases = Vec::new();
+            for receive in receives {
+                releases.push(node.messages().release_unanswered(receive, kind, deadline));
             }
-        }
+            join_all(releases).await.into_iter().collect::<Result<(), RequestError>>()
+        });
+    }
+
+    /// A release is never refused, because its leases would be renewed. It counts as a request of the client's address instead, so
+    /// an address with too many releases can begin no further call.
+    fn in_background(&self, release: impl Future<Output = Result<(), RequestError>> + Send + 'static) {
+        // A request can be dropped together with its runtime.
+        let Ok(runtime) = Handle::try_current() else { return };
+        let request = self.usage.keep(&self.address, LimitedResource::Requests, 1);
+        runtime.spawn(async move {
+            if let Err(error) = release.await {
+                tracing::debug!(%error, "cannot release the leases of undelivered messages");
+            }
+            drop(request);
+        });
     }
 }
 
-impl Drop for Poller {
-    fn drop(&mut self) {
-        if let Some(call) = &self.call {
-            self.clients.attempts.end(call);
-        }
-    }
-}
-
-/// Leased messages that were not sent yet. When this is dropped, the rest is released, unless the client can repeat the attempt.
+/// Leased messages that were not sent yet. When this is dropped, the rest is released, unless it stays for a repeat.
 pub struct Unsent {
     poller: Arc<Poller>,
     messages: std::vec::IntoIter<Delivered>,
@@ -106,10 +128,8 @@ impl Unsent {
     pub fn release_after(&mut self, count: usize) {
         let kept: Vec<_> = self.messages.by_ref().take(count).collect();
         let rest = std::mem::replace(&mut self.messages, kept.into_iter());
-        let receipts: Vec<_> = rest.map(|delivered| delivered.receipt).collect();
-        if !receipts.is_empty() {
-            self.poller.clients.release_unsent(receipts, ChangeKind::Postpones);
-        }
+        let receipts = rest.map(|delivered| delivered.receipt).collect();
+        self.poller.release_unsent(receipts, ChangeKind::Postpones);
     }
 }
 
@@ -123,15 +143,15 @@ impl Iterator for Unsent {
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        if !self.as_slice().is_empty() {
+        if let Some(kind) = self.poller.change_after_break() {
             let receipts = self.messages.by_ref().map(|delivered| delivered.receipt).collect();
-            self.poller.broke_off(Undelivered::Unsent(receipts));
+            self.poller.release_unsent(receipts, kind);
         }
     }
 }
 
 /// The receives of a poll that may have leased messages without an answer. When this is dropped, these messages are released,
-/// unless the client can repeat the attempt.
+/// unless they stay for a repeat.
 pub struct Unanswered {
     poller: Arc<Poller>,
     receives: Doubtful,
@@ -156,8 +176,8 @@ impl Unanswered {
     /// The client gets an answer without these messages. Releases those whose leases would not end by themselves.
     pub fn answered(mut self) {
         let renewed = self.receives.0.extract_if(.., |(receive, _)| receive.auto_renew);
-        renewed
-            .for_each(|(receive, _)| self.poller.clients.release_unanswered(receive, ChangeKind::Postpones));
+        let receives = renewed.map(|(receive, _)| receive).collect();
+        self.poller.release_unanswered(receives, ChangeKind::Postpones);
     }
 
     /// Notes the answer to a receive.
@@ -168,9 +188,9 @@ impl Unanswered {
 
 impl Drop for Unanswered {
     fn drop(&mut self) {
-        if !self.receives.0.is_empty() {
+        if let Some(kind) = self.poller.change_after_break() {
             let receives = self.receives.0.drain(..).map(|(receive, _)| receive).collect();
-            self.poller.broke_off(Undelivered::Unanswered(receives));
+            self.poller.release_unanswered(receives, kind);
         }
     }
 }

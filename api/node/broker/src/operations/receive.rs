@@ -21,7 +21,6 @@ use crate::delivery::dead_letter_origin;
 use crate::delivery::filter::{self, Expression};
 use crate::delivery::groups;
 use crate::delivery::long_poll::{PollBounds, Polling, polling};
-use crate::delivery::push_attempts::Assignment;
 use crate::delivery::undelivered::{Poller, Unanswered, Unsent};
 use crate::limits::{AUTO_RENEW_LEASE, INVISIBLE_MAX, INVISIBLE_MIN};
 use crate::message::publish::lite_group;
@@ -35,8 +34,6 @@ use machine::request::Filter;
 pub struct ReceiveRequest {
     /// The queue that it asks for. Most consumers read all queues even so.
     pub queue: Option<u32>,
-    /// The node that this queue has in the client's route, if the protocol names it.
-    pub node_name: Option<String>,
     /// Maximum number of messages.
     pub max: i32,
     /// Maximum bytes of their records, if the protocol limits an answer. It must have room for the longest record.
@@ -144,7 +141,8 @@ impl Consumer<'_> {
             auto_renew: request.lease.is_none(),
             client: hash64(client_id.as_bytes()),
             attempt: attempt(request.attempt_id.as_deref()),
-            sender: if may_withdraw { broker.node.id().0 } else { 0 },
+            // The number only has to differ between the calls of one attempt, and every lease stores it.
+            sender: if may_withdraw { u64::from(rand::random::<u32>().max(1)) } else { 0 },
             filter: tags,
             // The command line handles one message at a time, but can keep its leases.
             isolation: match (consumer.settings.isolate_retries, request.shares_id || caller.wants_remarks) {
@@ -154,14 +152,7 @@ impl Consumer<'_> {
             },
         };
         let receives = receives(broker, &topic, &consumer, &wanted, deadline).await?;
-        let assignment = may_withdraw.then(|| Assignment {
-            client: wanted.client,
-            consumer: consumer.id,
-            topic: topic.id,
-            queue: request.queue,
-            node: hash64(request.node_name.as_deref().unwrap_or_default().as_bytes()),
-        });
-        let poller = Poller::begin(broker.clients.clone(), can_repeat.then_some(wanted.attempt), assignment);
+        let poller = Poller::new(broker, caller, can_repeat, may_withdraw);
         let (mut unanswered, until) = (Unanswered::new(poller.clone()), (wait_until, deadline));
         let received = async {
             match topic.kind {

@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use machine::hash::hash64;
-use machine::request::{ChangeKind, Receipt, Receive, RequestError};
 use raft::node::Node;
-use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -14,8 +12,7 @@ use super::pending::Pending;
 use super::registry::Registry;
 use crate::Caller;
 use crate::connections::usage::ResourceUsage;
-use crate::delivery::push_attempts::PushAttempts;
-use crate::limits::{RELEASES_MAX, UNDELIVERED_RELEASE_TIMEOUT};
+use crate::limits::RELEASES_MAX;
 use crate::protocol::Protocols;
 
 /// The clients of this node.
@@ -29,10 +26,7 @@ pub struct ConnectedClients {
     pub(crate) pending: Pending,
     /// The protocols that know their clients themselves.
     pub protocols: Protocols,
-    /// The open and the broken calls of push consumers.
-    pub(crate) attempts: PushAttempts,
     releases: Arc<Semaphore>,
-    undelivered: Arc<Semaphore>,
 }
 
 impl ConnectedClients {
@@ -44,9 +38,7 @@ impl ConnectedClients {
             lite: LiteSubscriptions::new(usage.clone()),
             pending: Pending::default(),
             protocols: Protocols::default(),
-            attempts: PushAttempts::default(),
             releases: Arc::new(Semaphore::new(RELEASES_MAX)),
-            undelivered: Arc::new(Semaphore::new(RELEASES_MAX)),
         }
     }
 
@@ -59,7 +51,6 @@ impl ConnectedClients {
     /// Removes silent clients. Their leases are then not renewed.
     pub(crate) fn expire(&self, now: Instant) {
         self.lite.expire(now);
-        self.attempts.expire(now);
         for client_id in self.sessions.expire(now) {
             self.lite.remove(&client_id);
             self.node.messages().client_gone(hash64(client_id.as_bytes()));
@@ -81,37 +72,6 @@ impl ConnectedClients {
         });
         // The task ends by its deadline; the runtime reports a panic in it.
         let _ = releasing.await;
-    }
-
-    /// Releases the leases of messages that were not sent to their client, in the background.
-    pub(crate) fn release_unsent(&self, receipts: Vec<Receipt>, kind: ChangeKind) {
-        let node = self.node.clone();
-        self.release_undelivered(async move {
-            let deadline = Instant::now() + UNDELIVERED_RELEASE_TIMEOUT;
-            node.messages().release(receipts, kind, deadline).await
-        });
-    }
-
-    /// Releases the messages that a receive without an answer may have leased, in the background.
-    pub(crate) fn release_unanswered(&self, receive: Receive, kind: ChangeKind) {
-        let node = self.node.clone();
-        self.release_undelivered(async move {
-            let deadline = Instant::now() + UNDELIVERED_RELEASE_TIMEOUT;
-            node.messages().release_unanswered(receive, kind, deadline).await
-        });
-    }
-
-    /// If too many releases run at the same time, the leases end by themselves.
-    fn release_undelivered(&self, release: impl Future<Output = Result<(), RequestError>> + Send + 'static) {
-        // A request can be dropped together with its runtime.
-        let Ok(runtime) = Handle::try_current() else { return };
-        let Some(permit) = turn_to_release(&self.undelivered) else { return };
-        runtime.spawn(async move {
-            if let Err(error) = release.await {
-                tracing::debug!(%error, "cannot release the leases of undelivered messages: they end by themselves");
-            }
-            drop(permit);
-        });
     }
 }
 

@@ -146,7 +146,6 @@ pub(super) async fn receive(
     let lease = request.invisible_duration.as_ref().and_then(time::duration).unwrap_or_default();
     let wanted = ReceiveRequest {
         queue: number.try_into().ok(),
-        node_name: request.message_queue.as_ref().and_then(|queue| Some(queue.broker.as_ref()?.name.clone())),
         max: request.batch_size,
         lease: (!request.auto_renew).then_some(lease),
         attempt_id: request.attempt_id,

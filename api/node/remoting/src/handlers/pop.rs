@@ -55,7 +55,6 @@ pub async fn pop(
     let wait = Duration::from_millis(number::<i64>(fields, "pollTime")?.try_into().unwrap_or(0));
     let request = ReceiveRequest {
         queue: number::<i32>(fields, "queueId")?.try_into().ok(),
-        node_name: None,
         max: number(fields, "maxMsgNums")?,
         bytes_max: Some(POP_BYTES_MAX),
         lease: Some(Duration::from_millis(lease_ms)),
