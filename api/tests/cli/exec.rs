@@ -287,6 +287,23 @@ fn a_signal_ends_a_worker_whose_standard_error_is_blocked() {
     assert_eq!(node.attempts("blocked", 1), [1]);
 }
 
+#[test]
+fn a_worker_that_stops_at_a_full_backlog_uses_no_attempt() {
+    let node = Node::start();
+    node.queue("stopped", 1, "stopped");
+    node.run(
+        "ledgermq topic create full --queues 1 --keep unacknowledged --max-backlog 1
+         ledgermq group create next; ledgermq group subscribe next full; ledgermq send full --body first
+         touch go-stopped",
+    );
+    let mut worker = node.worker("stopped", "--send-to full --lease 10m --grace 2s");
+    node.started("stopped");
+    worker.signal("TERM");
+    assert_eq!(worker.exit_code(), Some(0));
+    assert_eq!(node.attempts("stopped", 1), [1]);
+    assert_eq!(node.bodies("full"), ["first"]);
+}
+
 fn ctrl_c_lets_running_commands_finish(node: &Node) {
     node.queue("held", 1, "one two three");
     let mut worker = node.worker("held", "--concurrency 2 --lease 12s --grace 10m --send-to finished");

@@ -159,6 +159,8 @@ pub const GRACE: Duration = Duration::from_secs(25);
 pub const RELEASE_WAIT: Duration = Duration::from_secs(5);
 /// Time for a cancelled handler to reach its next await.
 pub const CANCEL_WAIT: Duration = Duration::from_secs(1);
+/// Time for a step after the grace. The rest of [`RELEASE_WAIT`] is for the return of its job.
+pub const LAST_STEP_WAIT: Duration = Duration::from_secs(1);
 /// Pause of a loop whose call has ended early, or without a result.
 pub const LOOP_PAUSE: Duration = Duration::from_millis(100);
 

@@ -14,7 +14,7 @@ use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{CANCEL_WAIT, EXTENSIONS_PER_LEASE, LOOP_PAUSE, SEND_REPEATED_WITHIN};
+use crate::limits::{CANCEL_WAIT, EXTENSIONS_PER_LEASE, LAST_STEP_WAIT, LOOP_PAUSE, SEND_REPEATED_WITHIN};
 use crate::{Error, ErrorKind, Failure, Job, Message, Outcome};
 
 type Handled = Result<Vec<Message>, Failure>;
@@ -155,17 +155,30 @@ impl Crew {
         }
     }
 
+    /// Ends a step soon after the grace, while there is still time to return its job. The broker may have a call of that step.
+    async fn out_of_time(&self) -> Error {
+        self.cancelling.cancelled().await;
+        sleep(LAST_STEP_WAIT).await;
+        Error::new(ErrorKind::Unavailable, "no broker has confirmed the results before the end of the worker")
+            .unknown_if(true)
+    }
+
     /// Repeats the step for as long as the lease can be kept: a full topic of results must not use up the attempts of the jobs.
     async fn step(&self, job: &Job, results: Vec<Message>) -> Outcome {
         let results: Vec<Message> = results.into_iter().map(Message::into_result).collect();
         let patience = job.timeout().min(SEND_REPEATED_WITHIN);
         let (mut kept_at, mut is_unknown, mut has_warned) = (Instant::now(), false, false);
         loop {
-            let error =
-                match job.step(results.clone(), patience.min(job.lease() / EXTENSIONS_PER_LEASE)).await {
-                    Ok(sent) => return Outcome::Done(sent),
-                    Err(error) => error,
-                };
+            let step = job.step(results.clone(), patience.min(job.lease() / EXTENSIONS_PER_LEASE));
+            let answer = tokio::select! {
+                biased;
+                answer = step => answer,
+                error = self.out_of_time() => Err(error),
+            };
+            let error = match answer {
+                Ok(sent) => return Outcome::Done(sent),
+                Err(error) => error,
+            };
             is_unknown |= error.is_outcome_unknown();
             if !error.is_passing() {
                 return match self.refused(job, &error).await {
@@ -173,7 +186,7 @@ impl Crew {
                     outcome => outcome,
                 };
             }
-            if !std::mem::replace(&mut has_warned, true) {
+            if !self.cancelling.is_cancelled() && !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!(id = job.id(), %error, "cannot store the results of a job yet: trying again");
             }
             // An extension replaces the receipt. So it also proves that no earlier attempt has happened, or ever will.
