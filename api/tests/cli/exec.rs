@@ -124,6 +124,16 @@ fn one_signal_in_a_drain_doubles_no_message_and_uses_no_attempt() {
 }
 
 #[test]
+fn a_look_that_outlasts_its_lease_uses_no_attempt() {
+    let node = Node::start();
+    node.queue("seen", 1, "a b c");
+    let look = node.ends(0, "ledgermq receive seen -g seen --no-ack --max 4 --lease 4s --wait 6s -o raw");
+    assert_eq!(look.out, "a\nb\nc\n");
+    assert!(!look.err.contains("warning"), "{look:?}");
+    assert_eq!(node.attempts("seen", 3), [1, 1, 1]);
+}
+
+#[test]
 fn a_pull_without_a_wait_reads_each_queue_to_its_end() {
     let node = Node::start();
     node.run(

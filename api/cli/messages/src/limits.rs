@@ -19,6 +19,12 @@ pub const INTERRUPTED_POLL_WAIT: Duration = Duration::from_millis(500);
 pub const INTERRUPTED_CALL_WAIT: Duration = Duration::from_secs(8);
 /// Maximum concurrent calls that release messages at the end of a receive.
 pub const RELEASES_AT_ONCE: usize = 64;
+/// Maximum concurrent calls that extend the leases of unacknowledged messages.
+pub const EXTENSIONS_AT_ONCE: usize = 64;
+/// Such a lease is extended after this part of its time.
+pub const EXTEND_AFTER_PART_OF_LEASE: u32 = 3;
+/// Pause between a failed call of a receive and its next attempt.
+pub const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
 /// How long `--wait 0s` repeats a poll that the broker could not finish in time. A silent leader causes the same error.
 pub const UNFINISHED_POLL_REPEATED_WITHIN: Duration = Duration::from_secs(30);
 /// About the memory of a message beside its body.

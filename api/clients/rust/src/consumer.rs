@@ -230,6 +230,12 @@ impl Consumer {
         self.change(&system.message_id, system.receipt_handle(), change).await.map(drop)
     }
 
+    /// Lets the lease of a message end this long from now. Returns the receipt that is valid from now on.
+    pub async fn extend(&self, message: &v2::Message, lease: Duration) -> Result<String, ClientError> {
+        let system = message.system_properties.clone().unwrap_or_default();
+        self.change(&system.message_id, system.receipt_handle(), Change::Extend(lease)).await
+    }
+
     /// Changes a lease. Returns the receipt that is valid from now on.
     pub(crate) async fn change(
         &self,

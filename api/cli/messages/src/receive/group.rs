@@ -7,8 +7,6 @@ use client::access::{Broker, ClientError};
 use client::consumer::{AttemptId, Consumer, POLL_MARGIN, POLL_WAIT_MIN, Poll};
 use client::router::{Router, Tries, first_passing};
 use client::session::{Role, Session};
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use proto::v2;
 use terminal::exit::Failure;
 use terminal::output::note;
@@ -17,11 +15,12 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::handover::output_is_file;
+use super::held::{Held, at_any_node};
 use super::interrupt::Interrupt;
 use super::{ReceiveArgs, Stop};
 use crate::limits::{
-    INTERRUPTED_CALL_WAIT, INTERRUPTED_POLL_WAIT, QUICK_PART_OF_LEASE, READ_BATCH_FIRST, READ_BATCH_MAX,
-    RELEASES_AT_ONCE, UNFINISHED_POLL_REPEATED_WITHIN,
+    INTERRUPTED_CALL_WAIT, INTERRUPTED_POLL_WAIT, PAUSE_AFTER_FAILURE, QUICK_PART_OF_LEASE, READ_BATCH_FIRST,
+    READ_BATCH_MAX, UNFINISHED_POLL_REPEATED_WITHIN,
 };
 use crate::outage::Outage;
 
@@ -29,17 +28,14 @@ use crate::outage::Outage;
 const POLL_WAIT_MAX: Duration = Duration::from_secs(20);
 /// How late the answer to a short poll may arrive. Older nodes wait for 5 s, whatever the poll asks for.
 const SHORT_POLL_MARGIN: Duration = Duration::from_secs(2);
-/// Pause between a failure and the next attempt.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
 
 /// The state of a receive.
-#[derive(Default)]
 struct Progress {
     received: u64,
     /// Whether a message was printed. It is not received before it is acknowledged.
     has_printed: bool,
     /// Messages without an acknowledgement. At its end the command releases them for other consumers.
-    leased: Vec<Leased>,
+    held: Held,
     /// It stays until a poll has an answer: the repeat gets the messages that a lost answer had.
     attempt: AttemptId,
     /// The last poll of `attempt`, if there was one. It may have leased messages.
@@ -53,11 +49,16 @@ struct Progress {
 }
 
 impl Progress {
-    /// Notes messages for their release at the end.
-    fn hold(&mut self, consumer: &Arc<Consumer>, messages: &[v2::Message], counts: bool) {
-        let lease =
-            |message: &v2::Message| Leased { consumer: consumer.clone(), message: message.clone(), counts };
-        self.leased.extend(messages.iter().map(lease));
+    fn new(held: Held) -> Progress {
+        Progress {
+            received: 0,
+            has_printed: false,
+            held,
+            attempt: AttemptId::default(),
+            unanswered: None,
+            has_timed_out: false,
+            quick: 0,
+        }
     }
 
     /// Repeats a poll that has no answer, to learn its leases. The end of the session would count them as attempts.
@@ -67,30 +68,12 @@ impl Progress {
         let repeat =
             |broker: Arc<Broker>| async move { consumer.at(&broker).receive_as(poll, attempt).await };
         match tokio::time::timeout(INTERRUPTED_CALL_WAIT, at_any_node(router, repeat)).await {
-            Ok(Ok(messages)) => self.hold(consumer, &messages, false),
+            Ok(Ok(messages)) => self.held.add(consumer, &messages, false),
             Ok(Err(_)) | Err(_) => note(
                 "warning: the last receive has no answer. If it has leased messages, they use an attempt, and are \
                  redelivered later",
             ),
         }
-    }
-}
-
-/// A message that is not acknowledged.
-struct Leased {
-    consumer: Arc<Consumer>,
-    message: v2::Message,
-    /// Whether its delivery counts as an attempt.
-    counts: bool,
-}
-
-impl Leased {
-    /// Ends the lease. If its broker is gone, another one does it.
-    async fn release(&self, router: &Arc<Router>) -> Result<(), ClientError> {
-        let Leased { consumer, message, counts } = self;
-        let put_back =
-            |broker: Arc<Broker>| async move { consumer.at(&broker).put_back(message, *counts).await };
-        at_any_node(router, put_back).await
     }
 }
 
@@ -107,7 +90,7 @@ impl ReceiveArgs {
         };
         let mut signals = Signals::listen()?;
         let session = Session::begin(broker, role).await;
-        let mut progress = Progress::default();
+        let mut progress = Progress::new(Held::new(router.clone(), self.invisible));
         let interrupt = Interrupt::new();
         let mut result = Ok(());
         let work = async {
@@ -115,7 +98,7 @@ impl ReceiveArgs {
             if interrupt.has_come() || progress.has_timed_out {
                 progress.hold_unanswered(&router).await;
             }
-            give_back(progress.leased.iter().map(|leased| leased.release(&router))).await;
+            progress.held.release().await;
         };
         tokio::select! {
             biased;
@@ -268,19 +251,23 @@ impl ReceiveArgs {
         progress.attempt = AttemptId::default();
         progress.unanswered = None;
         if interrupt.has_come() {
-            progress.hold(&consumer, &messages, false);
+            progress.held.add(&consumer, &messages, false);
             return Ok(Some(0));
         }
         progress.has_printed |= !messages.is_empty();
+        if self.no_ack {
+            // The output can block for longer than a lease.
+            progress.held.add(&consumer, &messages, false);
+        }
         let acknowledges = !(self.no_ack || self.nack || self.receipts);
         let (written, printed) = match acknowledges {
             true => self.hand_over(&messages),
             false => (0, messages.iter().try_for_each(|message| self.print(message))),
         };
         let (written, others) = messages.split_at(written);
-        if printed.is_err() || !self.receipts {
+        if !self.no_ack && (printed.is_err() || !self.receipts) {
             // After an error, some messages were not printed. Then no delivery counts as an attempt.
-            progress.hold(&consumer, others, self.nack && printed.is_ok());
+            progress.held.add(&consumer, others, self.nack && printed.is_ok());
         }
         if !written.is_empty() {
             match interrupt.allow(INTERRUPTED_CALL_WAIT, self.acknowledge(&consumer, router, written)).await {
@@ -323,78 +310,5 @@ impl ReceiveArgs {
                 return result;
             }
         }
-    }
-}
-
-/// Makes a call, and repeats it at the other nodes while it gets no connection.
-async fn at_any_node<T, F>(
-    router: &Arc<Router>,
-    call: impl Fn(Arc<Broker>) -> F + Copy,
-) -> Result<T, ClientError>
-where
-    F: Future<Output = Result<T, ClientError>>,
-{
-    let mut result = router.attempt(call).await;
-    for _ in router.names() {
-        if !result.as_ref().is_err_and(ClientError::is_connection) {
-            break;
-        }
-        result = router.attempt(call).await;
-    }
-    result
-}
-
-/// Ends the leases of messages, so that they are delivered again at once. The calls run concurrently, to finish before the leases
-/// expire. Their order does not matter: a broker delivers no message before the earlier ones of its message group.
-async fn give_back(
-    mut waiting: impl ExactSizeIterator<Item = impl Future<Output = Result<(), ClientError>>>,
-) {
-    let mut calls = FuturesUnordered::new();
-    let (mut left, mut why) = (waiting.len(), "no broker has answered in time".to_owned());
-    // Only a success moves the deadline: `--no-ack` can hold any number of messages, and one SIGTERM must end the command.
-    let mut deadline = Instant::now() + INTERRUPTED_CALL_WAIT;
-    loop {
-        for next in waiting.by_ref().take(RELEASES_AT_ONCE - calls.len()) {
-            calls.push(next);
-        }
-        match tokio::time::timeout_at(deadline, calls.next()).await {
-            Ok(Some(Ok(()))) => {
-                left -= 1;
-                deadline = Instant::now() + INTERRUPTED_CALL_WAIT;
-            }
-            Ok(Some(Err(error))) => why = error.to_string(),
-            Ok(None) | Err(_) => break,
-        }
-    }
-    match left {
-        0 => {}
-        1 => {
-            note(&format!("warning: an unacknowledged message stays leased, and is redelivered later: {why}"))
-        }
-        _ => note(&format!(
-            "warning: {left} unacknowledged messages stay leased, and are redelivered later: {why}"
-        )),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::cell::Cell;
-
-    use tokio::sync::Barrier;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_slow_release_does_not_delay_the_others() {
-        // No call ends before the allowed number of calls has begun.
-        let (barrier, released) = (&Barrier::new(RELEASES_AT_ONCE), &Cell::new(0_usize));
-        let release = move |_: usize| async move {
-            barrier.wait().await;
-            released.set(released.get() + 1);
-            Ok::<(), ClientError>(())
-        };
-        give_back((0..2 * RELEASES_AT_ONCE).map(release)).await;
-        assert_eq!(released.get(), 2 * RELEASES_AT_ONCE);
     }
 }

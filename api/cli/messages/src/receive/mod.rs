@@ -3,6 +3,7 @@
 mod exec;
 mod group;
 mod handover;
+mod held;
 mod interrupt;
 mod look;
 mod write;
@@ -113,7 +114,7 @@ pub struct ReceiveArgs {
     /// Receive from this lite topic, in a topic of type lite; may be repeated
     #[arg(long = "lite", value_name = "NAME")]
     lite: Vec<String>,
-    /// Show messages without acknowledging them. When the command ends they are available again, and this does not
+    /// Show messages without acknowledging them. They stay leased until the command ends, and this does not
     /// count as a delivery attempt. It does not change which messages a topic with --keep unacknowledged keeps. The
     /// messages count against the consumer group's rate; those of `ledgermq message list` do not
     #[arg(long)]
