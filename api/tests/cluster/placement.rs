@@ -159,6 +159,7 @@ fn a_group_whose_only_node_is_down_is_reported_and_takes_no_other_node_out_of_se
         described["queues"][0]["broker_group"] == "g2"
     };
     let topic = ["a", "b", "c", "d"].into_iter().find(is_in_g2).expect("a topic in g2");
+    local.client(&["topic", "create", "both", "--queues", "2"]).code(0);
     local.local(&["kill", "3"]).code(0);
     let until = |path: &str, is_good: &dyn Fn(&str) -> bool| {
         let deadline = Instant::now() + PATIENCE;
@@ -183,6 +184,14 @@ fn a_group_whose_only_node_is_down_is_reported_and_takes_no_other_node_out_of_se
         received.code == 1 && received.err.contains("g2 has no leader")
     };
     assert!((0..6).any(is_told), "it says that there are no messages");
+    // The answers of g1 must not hide that g2 gives none.
+    for wait in ["1s", "6s"] {
+        let silent = local.client(&["receive", "both", "--group", "readers", "--wait", wait]).code(3);
+        assert!(
+            silent.err.contains("g2 has no leader") && !silent.err.contains("last receive"),
+            "{silent:?}"
+        );
+    }
 }
 
 #[test]

@@ -128,8 +128,38 @@ impl ReceiveArgs {
         }
     }
 
-    /// Polls until there are enough messages, none for `--wait`, or a signal.
+    /// As [`ReceiveArgs::until_silence`], but warns if a broker group does not answer at the end. A long poll ends without an error
+    /// while one broker group answers, and only a poll without a wait needs them all.
     async fn receive(
+        &self,
+        router: &Arc<Router>,
+        filter: &v2::FilterExpression,
+        interrupt: &Interrupt,
+        progress: &mut Progress,
+    ) -> Result<(), Stop> {
+        loop {
+            self.until_silence(router, filter, interrupt, progress).await?;
+            let is_silent = progress.received < self.most() && !interrupt.has_come();
+            // With `--wait 0s` no poll has waited. An older node, which names no level, waits in every poll.
+            if !is_silent || self.patience().is_zero() || router.level().is_none() {
+                return Ok(());
+            }
+            match self.poll(router, filter, Duration::ZERO, interrupt, progress).await {
+                Ok(None | Some(0)) => return Ok(()),
+                Ok(Some(messages)) => progress.received += messages,
+                Err(Stop::Broker(error)) if error.is_passing() => {
+                    note(&format!("warning: it is unknown whether messages are waiting: {error}"));
+                    // No further poll would learn the leases of an answer that was lost with its connection.
+                    progress.has_timed_out |= error.is_connection();
+                    return Ok(());
+                }
+                Err(stop) => return Err(stop),
+            }
+        }
+    }
+
+    /// Polls until there are enough messages, none for `--wait`, or a signal.
+    async fn until_silence(
         &self,
         router: &Arc<Router>,
         filter: &v2::FilterExpression,
@@ -148,9 +178,7 @@ impl ReceiveArgs {
                 break;
             }
             has_polled = true;
-            let batch = (2 * progress.quick).clamp(READ_BATCH_FIRST, READ_BATCH_MAX);
-            let max = (self.most() - progress.received).min(batch as u64) as usize;
-            match self.poll(router, filter, (max, left), interrupt, progress).await {
+            match self.poll(router, filter, left, interrupt, progress).await {
                 // The rest of the wait was too short for an answer. A lasting failure is still the last that is known.
                 Ok(None) => lost = lost.filter(|(since, _)| since.elapsed() >= POLL_WAIT_MIN),
                 Ok(Some(messages)) => {
@@ -214,7 +242,7 @@ impl ReceiveArgs {
         &self,
         router: &Arc<Router>,
         filter: &v2::FilterExpression,
-        (max, left): (usize, Duration),
+        left: Duration,
         interrupt: &Interrupt,
         progress: &mut Progress,
     ) -> Result<Option<u64>, Stop> {
@@ -222,10 +250,12 @@ impl ReceiveArgs {
         let open = link.run(self.open(link.broker(), filter));
         let Some(consumer) = interrupt.allow(Duration::ZERO, open).await else { return Ok(None) };
         let consumer = Arc::new(consumer?);
+        let batch = (2 * progress.quick).clamp(READ_BATCH_FIRST, READ_BATCH_MAX);
+        let max = (self.most() - progress.received).min(batch as u64) as usize;
         let poll = Poll { max, wait: left.min(POLL_WAIT_MAX), invisible: self.invisible };
         // An older node waits longer than requested if that is too short for it. Otherwise a late answer says why there are no messages.
-        // Scripts use `--wait 0s` to test for an empty queue, so it needs that answer.
-        let needs_answer = self.patience().is_zero();
+        // Scripts use `--wait 0s` to test for an empty queue, so a poll without a wait needs that answer.
+        let needs_answer = left.is_zero();
         let is_short = !needs_answer && left + PAUSE_AFTER_FAILURE < POLL_WAIT_MIN;
         let patience = left + if is_short { SHORT_POLL_MARGIN } else { POLL_MARGIN };
         progress.unanswered = Some((consumer.clone(), poll.clone()));
