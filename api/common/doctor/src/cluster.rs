@@ -387,4 +387,28 @@ mod tests {
         });
         assert!(lost.contains(&"bad voters g1".to_owned()), "{lost:?}");
     }
+
+    fn advice(status: &ClusterStatusResponse, check: &str, place: &str) -> String {
+        let found = findings(status).into_iter().find(|it| it.check == check && it.place == place);
+        found.expect("the check has a finding").advice.to_string()
+    }
+
+    #[test]
+    fn commands_that_need_meta_are_advised_only_while_it_has_a_leader() {
+        let mut status = sound();
+        status.groups[1].leader = 0;
+        assert!(advice(&status, "leader", "g1").contains("cluster give-up g1"));
+        status.groups[0].leader = 0;
+        assert!(advice(&status, "leader", "meta").contains("cluster recover --data DIR --dry-run"));
+        assert!(advice(&status, "leader", "g1").ends_with("follow the advice for meta first"));
+    }
+
+    #[test]
+    fn a_single_voter_with_learners_needs_votes_and_no_nodes() {
+        let mut status = sound();
+        status.groups[1].voters.truncate(1);
+        assert!(advice(&status, "voters", "g1").contains("cluster add-voter"));
+        status.groups[1].replicas.truncate(1);
+        assert!(advice(&status, "voters", "g1").starts_with("add nodes"));
+    }
 }

@@ -13,21 +13,29 @@ const LAG_WARN: u64 = 10_000;
 
 /// Runs all checks.
 pub(crate) fn findings(status: &ClusterStatusResponse, found: &mut Vec<Finding>) {
+    let is_meta_down = status.groups.iter().any(|group| group.name == "meta" && group.leader == 0);
     for group in &status.groups {
-        leader(group, found);
+        leader(group, is_meta_down, found);
         voters(status, group, found);
         replicas(status, group, found);
     }
     spread(status, found);
 }
 
-fn leader(group: &BrokerGroup, found: &mut Vec<Finding>) {
+fn leader(group: &BrokerGroup, is_meta_down: bool, found: &mut Vec<Finding>) {
     match group.leader {
         0 => {
             let advice = match group.name.as_str() {
                 "meta" => LocalizedText::new(
-                    "start_holders",
-                    "start the nodes of its replicas: a majority of its voters must run",
+                    "start_or_recover",
+                    "start the nodes of its replicas: a majority of its voters must run. If they are lost for good, stop the \
+                     remaining nodes, and run `ledgermq cluster recover --data DIR --dry-run` on each",
+                ),
+                // `recover --group` and `give-up` need a leader of `meta`.
+                _ if is_meta_down => LocalizedText::new(
+                    "start_or_see_meta",
+                    "start the nodes of its replicas: a majority of its voters must run. If they are lost for good, follow \
+                     the advice for meta first",
                 ),
                 name => LocalizedText::new(
                     "start_or_give_up",
@@ -67,6 +75,15 @@ fn voters(status: &ClusterStatusResponse, group: &BrokerGroup, found: &mut Vec<F
             LocalizedText::new(
                 "start_the_others",
                 "start the other voters: until then it neither stores nor delivers messages",
+            ),
+        )
+    } else if voters == 1 && group.replicas.len() > 1 {
+        (
+            Level::Warn,
+            LocalizedText::new("one_votes", "only one node votes"),
+            LocalizedText::new(
+                "add_voters",
+                "its failure stops the group: give votes to other nodes with `ledgermq cluster add-voter NODE`",
             ),
         )
     } else if voters == 1 {
