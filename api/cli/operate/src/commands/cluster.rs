@@ -228,8 +228,8 @@ Examples:
     /// Move replicas and votes so that the loss of one zone stops no group
     #[command(
         after_help = "Shows the moves, and does them with --yes, one at a time, while clients work. Nodes get their zones from \
-node.zone in their configuration. A group is left alone if it survives the loss of any zone already, if no distribution would, \
-or while one of its voters is down. If the command is interrupted, repeat it to continue.
+node.zone in their configuration. A group is left alone if it survives the loss of any zone already, or if no distribution would. \
+If a group must wait, for example for a voter that is down, --yes exits with 1. Then, or after an interruption, repeat the command.
 
 Examples:
   ledgermq cluster spread-zones

@@ -46,8 +46,18 @@ impl SpreadZonesArgs {
             true => idle(&now, &plan),
             false => text(&plan, self.yes, &flags),
         });
-        Ok(())
+        if self.yes { completed(&plan) } else { Ok(()) }
     }
+}
+
+/// Fails if the executed plan has skipped a group: the loss of one zone can still stop that group.
+fn completed(plan: &ZonePlan) -> Result<(), Failure> {
+    if plan.skipped.is_empty() {
+        return Ok(());
+    }
+    let groups: Vec<&str> = plan.skipped.iter().map(|skipped| skipped.group.as_str()).collect();
+    Err(Failure::Failed(format!("the loss of one zone can still stop {}", groups.join(", ")))
+        .advise("repeat the command when all voters run and have caught up, and no replica is moving"))
 }
 
 /// Adds to a failure how many moves were completed before it.
@@ -123,6 +133,7 @@ fn text(plan: &ZonePlan, done: bool, flags: &str) -> String {
     let mut text = table(["GROUP", "MOVES", "FROM", "TO"], &rows);
     text.push_str(&skipped(plan));
     match done {
+        true if !plan.skipped.is_empty() => {}
         true => text.push_str("\ndone: the loss of one zone stops none of these groups"),
         false => text.push_str(&format!("\nTo do these moves: ledgermq cluster spread-zones --yes{flags}")),
     }
@@ -182,5 +193,17 @@ mod tests {
         let later = ZonePlan { skipped: vec![SkippedGroup { group: "g1".into(), why }], ..nothing };
         let later = said(vec![node(1, "a")], vec![zone("a", &["g1"])], &later);
         assert!(later.starts_with("nothing can move now\ng1 is not changed: not all"), "{later}");
+    }
+
+    #[test]
+    fn a_plan_that_skips_a_group_is_not_done() {
+        let moves = vec![ZoneMove::TakeVote { group: "g1".into(), node: 2 }];
+        let mut plan = ZonePlan { moves, skipped: Vec::new() };
+        assert!(completed(&plan).is_ok() && text(&plan, true, "").contains("done:"));
+        let why = LocalizedText::new("not_whole", "not all of its voters are running and caught up");
+        plan.skipped.push(SkippedGroup { group: "g2".into(), why });
+        let failure = completed(&plan).expect_err("g2 is left");
+        assert!(failure.to_string().contains("can still stop g2"), "{failure}");
+        assert!(!text(&plan, true, "").contains("done:"));
     }
 }
