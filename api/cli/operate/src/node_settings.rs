@@ -28,7 +28,11 @@ impl NodeSettings {
             })
         };
         let text = file.map(read).transpose()?.unwrap_or_default();
-        Ok(NodeSettings::of(file.map(|path| path.display().to_string()), text, environment().collect()))
+        let variables: Vec<(String, String)> = environment().collect();
+        for warning in keys::ignored(&variables) {
+            tracing::warn!("{warning}");
+        }
+        Ok(NodeSettings::of(file.map(|path| path.display().to_string()), text, variables))
     }
 
     /// Settings from the text of a file, and from variables.

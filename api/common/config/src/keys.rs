@@ -1,6 +1,7 @@
 //! The known configuration keys, suggestions for misspelled ones, and overrides from environment variables.
 
 use toml::{Table, Value};
+use wire::old_names::CONFIGURATION_KEYS;
 
 use super::{Options, old_keys};
 
@@ -121,6 +122,25 @@ pub fn overlay(table: &mut Table, environment: impl IntoIterator<Item = (String,
                 }
             }
             None => sentences.push(sentence("variable", &name, &names, str::to_owned)),
+        }
+    }
+    sentences
+}
+
+/// A warning for every variable that has one underscore between a section and its key, unless the right variable is set, too.
+/// Only exact names count, because the command line and Kubernetes have similar variables with the same prefix.
+pub fn ignored(environment: &[(String, String)]) -> Vec<String> {
+    let is_set = |wanted: &str| environment.iter().any(|(name, _)| name == wanted);
+    let mut names: Vec<String> =
+        CONFIGURATION_KEYS.iter().map(|(section, _, old)| variable(section, old)).collect();
+    for (section, keys) in known() {
+        names.extend(keys.keys().map(|key| variable(&section, key)));
+    }
+    let mut sentences = Vec::new();
+    for right in names {
+        let wrong = right.replace("__", "_");
+        if is_set(&wrong) && !is_set(&right) {
+            sentences.push(format!("`{wrong}` is ignored: did you mean `{right}`, with two underscores?"));
         }
     }
     sentences
@@ -323,5 +343,21 @@ mod tests {
         assert_eq!(options.access.admin_secret.to_str(), Some("/run/secrets/admin"));
         assert_eq!(options.cluster.seeds, ["a:1", "b:2"]);
         assert_eq!(options.peer.tls_names, ["1001"]);
+    }
+
+    #[test]
+    fn only_a_key_with_one_underscore_gets_a_warning() {
+        let warnings = |names: &[&str]| {
+            let set = |name: &&str| (format!("{ENV_PREFIX}{name}"), "1".to_owned());
+            ignored(&names.iter().map(set).collect::<Vec<_>>())
+        };
+        let expected =
+            "`LEDGERMQ_NODE_ZONE` is ignored: did you mean `LEDGERMQ_NODE__ZONE`, with two underscores?";
+        assert_eq!(warnings(&["NODE_ZONE"]), [expected]);
+        assert_eq!(warnings(&["MESSAGING_DEFAULT_MAX_ATTEMPTS", "RETENTION_KEEP_MS"]).len(), 2);
+        assert!(warnings(&["NODE_ZONE", "NODE__ZONE"]).is_empty());
+        assert!(warnings(&["ACCESS_KEY", "ANY_NODE", "ENDPOINT", "TLS_CERT"]).is_empty());
+        // Kubernetes sets these for services such as `ledgermq-http`.
+        assert!(warnings(&["HTTP_PORT", "GRPC_PORT", "PEER_SERVICE_HOST", "PORT_8081_TCP"]).is_empty());
     }
 }
