@@ -311,6 +311,8 @@ fn questions_and_refused_messages_create_no_topic() {
 
     let waited = run(&["receive", "ordrs", "--group", "g", "--wait", "1s"]).code(3);
     assert!(waited.err.contains("topic ordrs does not exist yet"), "{waited:?}");
+    let mistyped = run(&["receive", "ordrs", "--group", "g", "--tag", "a|b", "--wait", "1s"]).code(3);
+    assert!(mistyped.err.contains("separate tags with ||"), "{mistyped:?}");
     run(&["send", "ordrs", "--tag", "a|b"]).code(1);
     assert_eq!(topics(), serde_json::json!([]));
 

@@ -17,6 +17,7 @@ pub mod ranges;
 pub mod shell;
 pub mod stored_message;
 pub mod table;
+pub mod tags;
 pub mod values;
 
 /// Header of a pull that any replica may answer: its value is `replica`.

@@ -97,6 +97,8 @@ pub const CULPRITS_NAMED_MAX: usize = 3;
 pub const LAG_MEASURED_EVERY: Duration = Duration::from_secs(60);
 /// Tags in one filter.
 pub const FILTER_TAGS_MAX: usize = 256;
+/// The shortest time between two lines of the log about mistyped filters.
+pub const FILTER_WARNING_EVERY: Duration = Duration::from_secs(60);
 /// Entries of one acknowledgement.
 pub const ACK_ENTRIES_MAX: usize = 4_096;
 /// Longest timer key.

@@ -274,7 +274,12 @@ impl ReceiveArgs {
 
     /// The filter from the arguments. Invalid SQL is reported with its position, before a broker is asked.
     fn filter(&self) -> Result<v2::FilterExpression, Failure> {
-        let Some(sql) = &self.sql else { return Ok(tag_filter(&self.tag)) };
+        let Some(sql) = &self.sql else {
+            if let Some(warning) = wire::tags::filter_warning(&self.tag) {
+                note(&format!("warning: {warning}"));
+            }
+            return Ok(tag_filter(&self.tag));
+        };
         match SqlFilter::parse(sql) {
             Ok(_) => Ok(sql_filter(sql)),
             Err(error) => {

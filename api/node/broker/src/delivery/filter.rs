@@ -1,12 +1,15 @@
 //! Message filters: tags or SQL92.
 
+use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
+
 use bytes::Bytes;
 use machine::filter::SqlFilter;
 use machine::hash::hash64;
 use machine::request::Filter;
 
 use crate::Fault;
-use crate::limits::FILTER_TAGS_MAX;
+use crate::limits::{FILTER_TAGS_MAX, FILTER_WARNING_EVERY};
 
 /// A filter as its client wrote it. The default matches all messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +29,22 @@ impl Expression {
     /// The filter of a [`kind`](Expression::kind).
     pub fn of_kind(kind: i32, text: &str) -> Expression {
         Expression { is_sql: kind == 2, text: text.to_owned() }
+    }
+
+    /// The warning for a filter that is valid, but probably mistyped.
+    pub fn warning(&self) -> Option<&'static str> {
+        if self.is_sql { None } else { wire::tags::filter_warning(&self.text) }
+    }
+
+    /// Logs the [`warning`](Expression::warning) about a consumer's filter. Every poll has the filter, so the lines are limited.
+    pub(crate) fn log_warning(&self, topic: &str, group: &str) {
+        static LOGGED: Mutex<Option<Instant>> = Mutex::new(None);
+        let Some(warning) = self.warning() else { return };
+        let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
+        if logged.is_none_or(|at| at.elapsed() >= FILTER_WARNING_EVERY) {
+            *logged = Some(Instant::now());
+            tracing::warn!(topic, group, "{warning}");
+        }
     }
 }
 

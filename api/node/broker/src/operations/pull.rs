@@ -147,6 +147,7 @@ impl Consumer<'_> {
         // The caller's time limit includes the search for the queue.
         let start = if caller.timeout.is_some() { queue.asked } else { Instant::now() };
         let (wait_until, deadline) = (start + wait, start + deadline);
+        filter.log_warning(&self.topic, &self.group);
         let filter = filter::parse(&filter)?;
         let _room = broker.usage.reserve(caller.peer(), LimitedResource::LongPolls, 1)?;
         let max_bytes = max_bytes.min(broker.usage.read_bytes(caller.peer())?);

@@ -105,6 +105,7 @@ impl Consumer<'_> {
         let (wait_until, deadline) = (start + wait, start + deadline);
         let invisible = invisible(&request, caller.is_worker())?;
         let tags = filter::parse(&request.filter)?;
+        request.filter.log_warning(&self.topic, &self.group);
         let _room = broker.usage.reserve(caller.peer(), LimitedResource::LongPolls, 1)?;
         let room = Room::of(broker, caller, request.max)?;
         self.client.seen();

@@ -60,6 +60,7 @@ pub async fn receive(call: &Call, group: &str, request: Receive) -> Result<Respo
         (None, Some(text)) => Expression { is_sql: true, text },
         (Some(_), Some(_)) => return Err(invalid("give either tags or sql, not both")),
     };
+    let warning = filter.warning();
     let wanted = ReceiveRequest {
         max: i32::try_from(max.unwrap_or(1)).unwrap_or(i32::MAX),
         lease: Some(lease.map_or(DEFAULT_LEASE, |lease| lease.0)),
@@ -71,6 +72,9 @@ pub async fn receive(call: &Call, group: &str, request: Receive) -> Result<Respo
     };
     let body = match consumer.receive(wanted).await {
         Ok(received) => body_of(received, call),
+        Err(Fault::NoMessage) if warning.is_some() => {
+            json!({ "messages": [], "warning": warning }).to_string().into()
+        }
         Err(Fault::NoMessage)
             if call.caller.is_own && call.broker.facts.catalog().topics.get(&topic).is_none() =>
         {

@@ -157,3 +157,14 @@ async fn a_receive_gets_more_than_32_messages() {
     crate::edge::operator::Operator::at(scene.server.address).send("jobs", &["job"; 200]).await;
     assert_eq!(scene.receive(json!({ "max": 5_000 })).await.len(), 200);
 }
+
+#[tokio::test]
+async fn a_filter_with_a_single_bar_gets_a_warning() {
+    let scene = Scene::start().await;
+    let mistyped = r#"{"topic": "jobs", "wait": "0", "tags": "paid|refunded"}"#;
+    let answer = scene.done("/groups/workers/receive", mistyped).await;
+    assert!(
+        answer["warning"].as_str().is_some_and(|text| text.contains("separate tags with ||")),
+        "{answer}"
+    );
+}

@@ -166,8 +166,10 @@ fn receive() -> Value {
         "sql": text("Only messages whose properties match this SQL92 filter."),
         "attempt_id": text("A receive that repeats it gets the same messages again."),
     });
-    let warning =
-        text("With the header x-ledgermq-worker: says that the topic does not exist yet. Otherwise absent.");
+    let warning = text(
+        "With an empty list: says that `tags` has a single |, or, with the header x-ledgermq-worker, that the topic does not \
+         exist yet. Otherwise absent.",
+    );
     let answer = object(
         &["messages"],
         json!({ "messages": { "type": "array", "items": delivered() }, "warning": warning }),
