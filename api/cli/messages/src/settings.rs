@@ -193,6 +193,29 @@ pub fn topic_settings(settings: &admin::TopicSettings) -> Map<String, Value> {
     all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
 }
 
+/// A value for each setting. It has no `..Default::default()`, so the test of `definitions export` covers a new setting.
+#[cfg(test)]
+pub(crate) fn every_topic_setting() -> admin::TopicSettings {
+    admin::TopicSettings {
+        retention_ms: Some(90_061_001),
+        retention_bytes: Some(10 << 30),
+        ttl_ms: Some(3_600_000),
+        max_messages_per_s: Some(u32::MAX),
+        max_bytes_per_s: Some(1_000_001),
+        dedup_window_ms: Some(30_000),
+        dedup_property: Some("a \"b\"\n\\ 订单".to_owned()),
+        lite_idle_ms: Some(1_000),
+        compact: Some(true),
+        compact_after_ms: Some(2_000),
+        deletes_kept_ms: Some(3_000),
+        tier: Some(true),
+        read_only: Some(true),
+        keep_unacknowledged: Some(true),
+        max_backlog: Some(u64::MAX),
+        broker_group: Some(2),
+    }
+}
+
 /// Formats the settings for the end of a sentence: `, name value` for each.
 pub fn listed(settings: &Map<String, Value>) -> String {
     let part = |(name, value): (&String, &Value)| {

@@ -158,27 +158,11 @@ mod tests {
 
     use super::*;
     use crate::definitions::format::parse;
+    use crate::settings::every_topic_setting;
 
-    /// Has no `..Default::default()` for settings: a new setting must get a value here, and then must survive both formats.
+    /// Has no `..Default::default()` for settings: a new setting must get a value, and then must survive both formats.
     fn with_every_setting() -> Definitions {
-        let settings = admin::TopicSettings {
-            retention_ms: Some(90_061_001),
-            retention_bytes: Some(10 << 30),
-            ttl_ms: Some(3_600_000),
-            max_messages_per_s: Some(u32::MAX),
-            max_bytes_per_s: Some(1_000_001),
-            dedup_window_ms: Some(30_000),
-            dedup_property: Some("a \"b\"\n\\ 订单".to_owned()),
-            lite_idle_ms: Some(1_000),
-            compact: Some(true),
-            compact_after_ms: Some(2_000),
-            deletes_kept_ms: Some(3_000),
-            tier: Some(true),
-            read_only: Some(true),
-            keep_unacknowledged: Some(true),
-            max_backlog: Some(u64::MAX),
-            broker_group: Some(2),
-        };
+        let settings = every_topic_setting();
         let kind = admin::TopicType::Fifo as i32;
         let topic = admin::Topic { r#type: kind, queues: 3, settings: Some(settings), ..Default::default() };
         let exponential = admin::ExponentialRetry { initial_ms: 10, max_ms: 60_000, multiplier_percent: 125 };
