@@ -88,6 +88,7 @@ fn nodes_of_two_versions_are_one_cluster_until_the_feature_level_is_raised() {
             local.restart_with(node, &[]);
             load.until_more();
         }
+        let held = local.client(&["cluster", "feature-level", "--raise", "--yes"]).code(0).err;
         *load.older_endpoint.lock().unwrap() = local.endpoint_of(2);
         local.restart_with(1, &[]);
         load.until_more();
@@ -97,6 +98,7 @@ fn nodes_of_two_versions_are_one_cluster_until_the_feature_level_is_raised() {
         println!("{before}, and after the upgrade {after}");
         load.until_more();
         if before["feature_level"] != after["feature_level"] {
+            assert!(held.contains("warning: node 1 (") && !held.contains("warning: node 2 ("), "{held}");
             restarted_by(&previous, &local, 3).code(1);
             let said = local.log_of(3);
             // Every node notes the level in node.json before the raise.

@@ -4,7 +4,7 @@ use clap::Args;
 use proto::admin;
 use serde_json::json;
 use terminal::exit::Failure;
-use terminal::output::ConfirmArgs;
+use terminal::output::{ConfirmArgs, note};
 use terminal::{CommonArgs, ask};
 
 /// Arguments of `cluster feature-level`.
@@ -51,7 +51,21 @@ impl FeatureLevelArgs {
                 false => format!("the feature level is still {}", answer.level),
             }
         });
+        if to == 0 {
+            warn_of_older_nodes(&status, answer.level);
+        }
         Ok(())
+    }
+}
+
+/// Names the nodes that keep the cluster at `level`, if another node supports a higher one.
+fn warn_of_older_nodes(status: &admin::ClusterStatusResponse, level: u32) {
+    let highest = status.nodes.iter().map(|node| node.max_feature_level).max().unwrap_or_default();
+    for node in status.nodes.iter().filter(|node| node.max_feature_level == level && level < highest) {
+        note(&format!(
+            "warning: node {} ({}) supports only feature level {level}: upgrade it, and raise the level again to reach {highest}",
+            node.id, node.name
+        ));
     }
 }
 
