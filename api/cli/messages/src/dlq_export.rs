@@ -40,7 +40,7 @@ pub struct ExportArgs {
     /// Include dead letters that were retried, resent or discarded
     #[arg(long)]
     include_resent: bool,
-    /// Write to this new file instead of standard output
+    /// Write to this new file, or with `-` to standard output [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]

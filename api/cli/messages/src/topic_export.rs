@@ -43,7 +43,7 @@ pub struct ExportArgs {
     /// The topic
     #[arg(value_name = "TOPIC")]
     name: String,
-    /// Write to this new file instead of standard output
+    /// Write to this new file, or with `-` to standard output [default: standard output]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Leave out delayed messages that are not due yet
