@@ -119,6 +119,8 @@ impl FeatureLevel {
     pub const TYPE_FENCES: FeatureLevel = FeatureLevel(12);
     /// A receive has limits in bytes, and can lease more small messages ([`crate::request::BatchSize`]).
     pub const LARGE_RECEIVES: FeatureLevel = FeatureLevel(12);
+    /// A batch takes all waiting messages of a message group ([`crate::request::TopicRules::takes_followers`]).
+    pub const FOLLOWERS_IN_BATCH: FeatureLevel = FeatureLevel(12);
     /// A broker group forgets its oldest deletion first ([`crate::command::Command::Delete`]).
     pub const DELETION_TURNS: FeatureLevel = FeatureLevel(12);
     /// Kept messages outlast a first read, and kept dead letters outlast their topic ([`crate::MetaAction::NoteSkip`],

@@ -72,11 +72,13 @@ impl<'a> Messages<'a> {
     ) -> Reply<'a, Vec<Delivered>> {
         Box::pin(async move {
             let lone_retries = self.router.knows(FeatureLevel::RETRIES);
+            let takes_followers = receive.fifo && self.router.knows(FeatureLevel::FOLLOWERS_IN_BATCH);
             let ttl_ms = match receive.rules.ttl_ms {
                 0 => 0,
                 _ => Box::pin(self.requests.time_to_live_ms(receive.topic, deadline)).await?.unwrap_or(0),
             };
-            let receive = &Receive { rules: TopicRules { lone_retries, ttl_ms, ..receive.rules }, ..receive };
+            let rules = TopicRules { lone_retries, takes_followers, ttl_ms, ..receive.rules };
+            let receive = &Receive { rules, ..receive };
             // The same attempt gets the same messages again, so a repeat is safe.
             let attempt = |leader| async move {
                 match leader {

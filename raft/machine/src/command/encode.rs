@@ -18,6 +18,7 @@ use crate::request::{BatchSize, ChangeKind, Filter, Publish, PublishOptions, Rec
 pub(super) const LAST_FLAG_BYTES: u8 = 4;
 pub(super) const LAST_FLAG_LARGE: u8 = 8;
 pub(super) const LAST_FLAG_SENDER: u8 = 16;
+pub(super) const LAST_FLAG_FOLLOWERS: u8 = 32;
 
 /// Space for the options of most messages.
 const USUAL_EXTRAS_BYTES: usize = 32;
@@ -110,7 +111,8 @@ fn finish_receive(mut out: Vec<u8>, receive: &Receive) -> Bytes {
     let flags = receive.rules.isolation as u8
         | bytes_max.map_or(0, |_| LAST_FLAG_BYTES)
         | large.map_or(0, |_| LAST_FLAG_LARGE)
-        | sender.map_or(0, |_| LAST_FLAG_SENDER);
+        | sender.map_or(0, |_| LAST_FLAG_SENDER)
+        | if receive.rules.takes_followers { LAST_FLAG_FOLLOWERS } else { 0 };
     out.extend((flags != 0).then_some(flags));
     if let Some(bytes_max) = bytes_max {
         put_varint(&mut out, bytes_max.into());

@@ -39,6 +39,15 @@ impl Cursor {
         self.message_groups.get(&order_hash)?.range(..offset).next_back().copied()
     }
 
+    /// The next message of the group after `offset`, if it has had no attempt and is not in flight.
+    pub(crate) fn follower(&self, offset: u64, now_ms: u64) -> Option<u64> {
+        let group = self.message_groups.get(&self.unacked.at(offset).order_hash)?;
+        group.range(offset + 1..).next().copied().filter(|next| {
+            let slot = self.unacked.at(*next);
+            slot.attempt == 0 && (!slot.is_leased() || slot.until_ms <= now_ms)
+        })
+    }
+
     /// Notes that an unacked message was added before others of its group, which are then not ready. A cursor that is read
     /// from its rows knows that, too, and both must deliver the same (rule R4). Two of them can be in `ready`: the
     /// redelivery of a group's first message leaves the second one there.

@@ -1,6 +1,9 @@
 //! Predicts which old messages a receive will lease. Their records may be in packs. The leader reads them before the leases
 //! start, because an object store can take seconds. A wrong prediction costs time, and nothing else.
 
+use std::collections::BTreeSet;
+use std::iter::successors;
+
 use store::position::LogPosition;
 use store::tables::TableStore;
 
@@ -55,13 +58,22 @@ impl<T: TableStore> Machine<T> {
                 Some(cursor) => {
                     let ended = cursor.deadlines.ending(0..=now_ms);
                     let granted = cursor.granted(receive.attempt).map(|(offset, _)| offset);
-                    let again = granted.chain(cursor.ready.iter().copied()).chain(ended);
-                    (again.take(room).collect::<Vec<_>>(), cursor.next)
+                    let returned = cursor.ready.iter().copied().chain(ended);
+                    let again = granted.chain(returned.flat_map(|first| {
+                        let slot = cursor.unacked.at(first);
+                        let is_followed = receive.rules.takes_followers
+                            && slot.attempt == 0
+                            && cursor.before_in_order(first, slot.order_hash).is_none();
+                        successors(Some(first), move |offset| {
+                            cursor.follower(*offset, now_ms).filter(|_| is_followed)
+                        })
+                    }));
+                    let mut seen = BTreeSet::new();
+                    (again.filter(|offset| seen.insert(*offset)).take(room).collect::<Vec<_>>(), cursor.next)
                 }
                 None => (Vec::new(), self.resolve(queue, OffsetTarget::Start(receive.start))?),
             };
             again.sort_unstable();
-            again.dedup();
             for offset in again {
                 let message = self.queues.peek(self.progress.tables(), queue, offset)?;
                 let old = message.filter(|(entry, _)| entry.position < self.floor);

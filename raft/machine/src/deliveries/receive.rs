@@ -173,9 +173,12 @@ impl<T: TableStore> Machine<T> {
         let cursor = self.cursors.get_mut(&key).expect("reading has begun");
         cursor.drain(batch.log_time_ms);
         let mut exhausted = Vec::new();
+        // Followers stay out of `ready`, because a cursor that is read from its rows would not have them there (rule R4).
+        let mut followers = BTreeSet::new();
         let mut at = 0;
         while !batch.fill.is_full() && batch.room > 0 && batch.scan > 0 {
-            let Some(offset) = cursor.ready.range(at..).next().copied() else { break };
+            let next = [&cursor.ready, &followers].map(|offsets| offsets.range(at..).next().copied());
+            let Some(offset) = next.into_iter().flatten().min() else { break };
             at = offset + 1;
             let slot = cursor.unacked.at(offset);
             if slot.lease >= first_lease {
@@ -197,6 +200,9 @@ impl<T: TableStore> Machine<T> {
             let entry = self.queues.entry(self.progress.tables(), key.queue, offset)?;
             if entry.is_some_and(|(entry, _)| !batch.fill.admits(entry.length)) {
                 break;
+            }
+            if batch.command.rules.takes_followers {
+                followers.extend(cursor.follower(offset, batch.log_time_ms));
             }
             self.changed_cursors.insert(key);
             cursor.remove(offset);

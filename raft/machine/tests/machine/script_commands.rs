@@ -275,6 +275,7 @@ pub fn receive(words: &Words) -> Receive {
             by_priority: words.has("by-priority"),
             ttl_ms: words.time_ms("ttl", 0),
             lone_retries: words.has("lone-retries"),
+            takes_followers: words.has("followers"),
             sender: words.number("sender", 0),
             isolation: match words.text("isolate") {
                 None => machine::request::Isolation::None,
