@@ -3,6 +3,7 @@
 //! [`node`] is the public face: it starts and stops a node. The work is done in private modules. From top to bottom
 //! these are `duties`, `membership`, `reports`, `requests` and `routing`. Each of these rooms has one type that owns
 //! its state, and holds only the types below it. `scripts/check/imports.py` fails for an import that points upwards.
+//! `mirrors` and `tier` each hold one subject. A module in them named `duties`, `reports` or `requests` belongs to that room.
 //!
 //! Below them are modules of the crate `replication`: `group` is a replica of a Raft group, `peers` are the other nodes.
 //! The crate `machine` has the state machine, the crate `store` the log and the tables. This crate uses no gRPC type
@@ -13,6 +14,7 @@ mod data_lock;
 mod duties;
 pub mod limits;
 mod membership;
+mod mirrors;
 pub mod node;
 mod offline;
 mod options;

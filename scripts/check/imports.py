@@ -19,8 +19,11 @@ COMMANDS = re.compile(r"\b(operate|messages|bench)::")
 # The modules of raft/src, from top to bottom. Each uses only those after it.
 ROOMS = [
     "simulation", "offline", "node", "duties", "membership", "reports", "requests", "routing",
-    "space", "segment_size", "options", "tier", "data_lock", "start_error", "condition_log", "whole_file", "limits",
+    "space", "segment_size", "options", "mirrors", "tier", "data_lock", "start_error", "condition_log", "whole_file", "limits",
 ]
+# Each of these folders has one subject. A module in it with the name of one of the inner rooms belongs to that room.
+SUBJECTS = ("mirrors", "tier")
+INNER_ROOMS = {"duties", "reports", "requests"}
 
 
 def documented() -> dict[str, set[str]]:
@@ -97,22 +100,36 @@ def named_at_root(code: str, depth: int) -> Iterator[str]:
         yield from re.findall(r"(?:^|,)\s*(\w+)", names)
 
 
+def named_in_paths(code: str) -> set[str]:
+    """The words in imports, and those before a `::`. A path into a subject's room has the room's name, however the path begins."""
+    imports = " ".join(re.findall(r"\buse [^;]*;", code))
+    return {*re.findall(r"\w+", imports), *re.findall(r"(\w+)::", code)}
+
+
+def from_room(module: tuple[str, ...]) -> tuple[str, ...]:
+    """The path of a module, from its room on."""
+    return module[1:] if module[0] in SUBJECTS and module[1] in INNER_ROOMS else module
+
+
 def faults_of_rooms(source: Path) -> Iterator[str]:
     """Where a room uses one above it. A method that it adds to a lower room's type would allow that without an import."""
     modules = {file: file.relative_to(source).with_suffix("").parts for file in sorted(source.rglob("*.rs"))}
     del modules[source / "lib.rs"]
+    rooms = {file: from_room(module)[0] for file, module in modules.items()}
     owners = {
-        name: file.parent.name
-        for file in source.glob("*/mod.rs")
+        name: rooms[file]
+        for file, module in modules.items()
+        if from_room(module)[1:] == ("mod",) or module[1:] == (rooms[file],)
         for name in re.findall(r"^pub\S* struct (\w+)", product_code(file), re.MULTILINE)
     }
     for file, module in modules.items():
-        room, code, shown = module[0], product_code(file), file.relative_to(ROOT)
+        room, code, shown = rooms[file], product_code(file), file.relative_to(ROOT)
         if room not in ROOMS:
             yield f"{shown} is in no room: add `{room}` to ROOMS in {Path(__file__).name}"
             continue
         depth = len(module) - (module[-1] == "mod")
-        for above in sorted(set(named_at_root(code, depth)) & set(ROOMS[:ROOMS.index(room)])):
+        named = set(named_at_root(code, depth)) | (named_in_paths(code) & INNER_ROOMS)
+        for above in sorted(named & set(ROOMS[:ROOMS.index(room)])):
             yield f"{shown} uses `{above}`, which is above `{room}`: move what both need into a room below them"
         for name in re.findall(r"^impl(?:<[^>]*>)? (?:\w+::)*(\w+)(?:<[^>]*>)? \{", code, re.MULTILINE):
             if owners.get(name, room) != room and not re.search(rf"\bstruct {name}\b", code):

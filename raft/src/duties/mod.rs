@@ -1,5 +1,5 @@
-//! Background tasks of a node: release timers, trim and compact queues, complete deletions, copy topics of other
-//! clusters, watch the disk, transfer leaderships away from a stalled disk, balance leaderships.
+//! Background tasks of a node: release timers, trim and compact queues, complete deletions, watch the disk, transfer
+//! leaderships away from a stalled disk, balance leaderships. [`crate::mirrors::duties`] and [`crate::tier::duties`] have more.
 
 pub(crate) mod balance;
 pub(crate) mod compaction;
@@ -9,7 +9,6 @@ mod kept;
 pub(crate) mod leftovers;
 pub(crate) mod lite_idle;
 pub(crate) mod log_time;
-pub(crate) mod mirrors;
 pub(crate) mod pinned;
 pub(crate) mod queue_bytes;
 mod reclaim;
@@ -20,8 +19,6 @@ pub(crate) mod spread_barrier;
 pub(crate) mod spread_driver;
 pub(crate) mod stall;
 pub(crate) mod tick;
-pub(crate) mod tier;
-mod tiered;
 pub(crate) mod timer_release;
 pub(crate) mod type_fences;
 pub(crate) mod undelivered_leases;
@@ -32,23 +29,15 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use crate::duties::mirrors::reports::MirrorState;
 use crate::duties::reclaim::turns::Turns;
 use crate::group::Group;
 use crate::membership::Membership;
+use crate::mirrors::duties::reports::MirrorState;
 use crate::options::{NodeOptions, Tuning};
 use crate::peers::clocks::PeerClocks;
 use crate::reports::Reports;
 use crate::requests::Requests;
 use crate::routing::Router;
-
-/// Mirrors: copies of other clusters' topics, and what other clusters read here for theirs.
-#[derive(Clone, Copy)]
-pub struct Mirrors<'a> {
-    router: &'a Router,
-    requests: &'a Requests,
-    duties: &'a Duties,
-}
 
 /// The state that background tasks share.
 pub(crate) struct Duties {
@@ -57,14 +46,14 @@ pub(crate) struct Duties {
     /// Held during a pass of compaction: one pass at a time.
     compacting: Semaphore,
     /// How this node reads other clusters, and how far it is.
-    mirrors: MirrorState,
+    pub(crate) mirrors: MirrorState,
     /// Which broker group frees a full disk next.
     turns: Turns,
-    tuning: Tuning,
+    pub(crate) tuning: Tuning,
     data: PathBuf,
-    router: Arc<Router>,
-    requests: Arc<Requests>,
-    reports: Arc<Reports>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) requests: Arc<Requests>,
+    pub(crate) reports: Arc<Reports>,
     membership: Arc<Membership>,
 }
 
@@ -90,13 +79,9 @@ impl Duties {
         }
     }
 
-    pub(crate) fn mirrors(&self) -> Mirrors<'_> {
-        Mirrors { router: &self.router, requests: &self.requests, duties: self }
-    }
-
     /// Runs `step` at an interval while this node leads `group` and serves (rule R8), and else `otherwise`. The state of the steps
     /// starts anew after a check that finds another leader. Returns when the node stops, even within a step.
-    async fn while_leading<S: Default>(
+    pub(crate) async fn while_leading<S: Default>(
         &self,
         group: &Group,
         every: Duration,

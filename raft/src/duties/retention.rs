@@ -5,7 +5,7 @@
 //! (`segments.rs`). A node whose disk is too full does all of this at once, even if another node leads.
 //!
 //! Tiered topics keep their messages for their whole time, however full a log or a disk is. The floor rises over those that
-//! are in packs (`tiered.rs`).
+//! are in packs (`tier/duties/retention.rs`).
 //!
 //! Some topics keep a message until it is acknowledged, whatever its age (`kept.rs`).
 //!
@@ -118,9 +118,9 @@ impl Confirmation {
     }
 }
 
-pub(super) struct RetentionPass {
-    pub(super) duties: Arc<Duties>,
-    pub(super) group: Group,
+pub(crate) struct RetentionPass {
+    pub(crate) duties: Arc<Duties>,
+    pub(crate) group: Group,
     sizes: Arc<Sizes>,
 }
 
@@ -158,7 +158,7 @@ impl RetentionPass {
         Ok(())
     }
 
-    pub(super) async fn blocking<T: Send + 'static>(
+    pub(crate) async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Group) -> Result<T, RetentionError> + Send + 'static,
     ) -> Result<T, RetentionError> {
@@ -166,7 +166,7 @@ impl RetentionPass {
         crate::platform::spawn_blocking(move || work(&group)).await.map_err(|_| RetentionError::Stopping)?
     }
 
-    pub(super) async fn submit(&self, commands: Vec<Bytes>) -> Result<Vec<Outcome>, RetentionError> {
+    pub(crate) async fn submit(&self, commands: Vec<Bytes>) -> Result<Vec<Outcome>, RetentionError> {
         let deadline = Instant::now() + DECISION_WAIT_MAX;
         let results = self.duties.router.submit_all(self.group.id, commands, deadline).await;
         Ok(results.into_iter().collect::<Result<_, _>>()?)
@@ -363,7 +363,7 @@ pub(super) fn stored_up_to(group: &Group, index: u64) -> Result<Option<u64>, Rea
 }
 
 /// The log time of an entry. Entries of Raft itself have none; then that of the last entry before it with one.
-pub(super) fn log_time_of(log: &CommitLog, index: u64) -> Result<Option<u64>, ReadError> {
+pub(crate) fn log_time_of(log: &CommitLog, index: u64) -> Result<Option<u64>, ReadError> {
     let first = log.segments()[0].base_index;
     for index in (first..=index).rev() {
         let frames = log.frames(index..index + 1, 0)?;

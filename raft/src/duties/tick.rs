@@ -9,11 +9,12 @@ use tokio::time::Instant;
 
 use crate::clock;
 use crate::duties::{
-    Duties, balance, compaction, exhausted, leftovers, lite_idle, mirrors, retention, segments, space,
-    spread_barrier, spread_driver, stall, tier, timer_release,
+    Duties, balance, compaction, exhausted, leftovers, lite_idle, retention, segments, space, spread_barrier,
+    spread_driver, stall, timer_release,
 };
 use crate::group::Group;
 use crate::requests::transactions;
+use crate::{mirrors, tier};
 
 /// How often the leader looks for leases to renew.
 const RENEW_EVERY: Duration = Duration::from_secs(5);
@@ -44,8 +45,8 @@ pub(crate) fn start_group(duties: &Arc<Duties>, group: &Group) {
     if group.id == RaftGroupId::META {
         router.spawn(balance::keep_balancing(duties.clone(), group.clone()));
         router.spawn(spread_driver::keep_spreading(router.clone(), group.clone()));
-        router.spawn(mirrors::links::keep_looking(duties.clone(), group.clone()));
-        router.spawn(mirrors::promote::keep_promoting(duties.clone(), group.clone()));
+        router.spawn(mirrors::duties::links::keep_looking(duties.clone(), group.clone()));
+        router.spawn(mirrors::duties::promote::keep_promoting(duties.clone(), group.clone()));
     } else {
         router.spawn(spread_barrier::keep_clearing(duties.clone(), group.clone()));
         router.spawn(keep_renewing(duties.clone(), group.clone()));
@@ -53,11 +54,11 @@ pub(crate) fn start_group(duties: &Arc<Duties>, group: &Group) {
         router.spawn(lite_idle::keep_expiring(duties.clone(), group.clone()));
         router.spawn(leftovers::keep_deleting(duties.clone(), group.clone()));
         router.spawn(super::type_fences::keep_opening(duties.clone(), group.clone()));
-        router.spawn(mirrors::pull::keep_pulling(duties.clone(), group.clone()));
-        router.spawn(mirrors::promote::keep_sealing(duties.clone(), group.clone()));
+        router.spawn(mirrors::duties::pull::keep_pulling(duties.clone(), group.clone()));
+        router.spawn(mirrors::duties::promote::keep_sealing(duties.clone(), group.clone()));
         router.spawn(compaction::keep_compacting(duties.clone(), group.clone()));
-        router.spawn(tier::keep_packing(duties.clone(), group.clone()));
-        router.spawn(tier::audit::keep_auditing(duties.clone(), group.clone()));
+        router.spawn(tier::duties::keep_packing(duties.clone(), group.clone()));
+        router.spawn(tier::duties::audit::keep_auditing(duties.clone(), group.clone()));
         router.spawn(exhausted::keep_dead_lettering(duties.clone(), group.clone()));
         router.spawn(transactions::keep_checking(duties.requests.clone(), group.clone()));
         // `meta` has no retention: its log grows by a few records a day.

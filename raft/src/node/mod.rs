@@ -23,19 +23,20 @@ use crate::routing::Router;
 use crate::spans::SpanSink;
 
 pub use crate::data_lock::DataLock;
-pub use crate::duties::Mirrors;
-pub use crate::duties::mirrors::reports::{CopyReport, LinkReport, MirrorReports};
-pub use crate::duties::mirrors::source::{
-    Inventory, MirrorClient, OwedQueue, QueueRead, Retentions, SourceCursor, SourceDelayed, SourceFacts,
-    SourceProgress, SourceQueue,
-};
 pub use crate::membership::Membership;
 pub use crate::membership::clock_file::ClockReport;
 pub use crate::membership::give_up::Remains;
 pub use crate::membership::moves::Move;
 pub use crate::membership::nodes::Removal;
 pub use crate::membership::voters::VoterChange;
+pub use crate::mirrors::duties::Mirrors;
+pub use crate::mirrors::duties::reports::{CopyReport, LinkReport, MirrorReports};
+pub use crate::mirrors::duties::source::{
+    Inventory, MirrorClient, OwedQueue, QueueRead, Retentions, SourceCursor, SourceDelayed, SourceFacts,
+    SourceProgress, SourceQueue,
+};
 pub use crate::options::{DiskMarks, NodeOptions, Retention, TransactionChecks, Tuning, WhenFull};
+pub use crate::reports::Reports;
 pub use crate::reports::backup::{CopyError, LogRange, ReplicaCopy};
 pub use crate::reports::cause::{Cause, Effect};
 pub use crate::reports::digest::{NodeDigest, ReplicaDigest};
@@ -44,9 +45,7 @@ pub use crate::reports::lag::{Lag, LagReport};
 pub use crate::reports::metrics::{BrokerMetrics, GroupMetrics, NodeMetrics, TransactionMetrics};
 pub use crate::reports::status::{ClusterStatus, GroupStatus, NodeStatus, ProgramStatus, ReplicaStatus};
 pub use crate::reports::stuck::{NewDeadLetters, OpenTransactions, OverdueTimers, Stuck, StuckMessage};
-pub use crate::reports::tier::TierComparison;
 pub use crate::reports::usage::TopicUsage;
-pub use crate::reports::{Reports, Tier};
 pub use crate::requests::catalog::Deletion;
 pub use crate::requests::find::{FoundMessage, MessagePage, MessageQuery};
 pub use crate::requests::newest::{NewestMessage, NewestPage, NewestQuery};
@@ -62,6 +61,7 @@ pub use crate::space::{DiskLevel, DiskStatus};
 pub use crate::start_error::StartError;
 pub use crate::tier::cache::TierCacheCounts;
 pub use crate::tier::options::TierOptions;
+pub use crate::tier::reports::{Tier, TierComparison};
 pub use crate::tier::store::{StoredObject, TierError, TierStore};
 pub use edges::EdgeHandler;
 

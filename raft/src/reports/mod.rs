@@ -10,7 +10,6 @@ pub(crate) mod lag;
 pub(crate) mod metrics;
 pub(crate) mod status;
 pub(crate) mod stuck;
-pub(crate) mod tier;
 pub(crate) mod usage;
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -24,14 +23,6 @@ use crate::reports::lag::LagCache;
 use crate::requests::Requests;
 use crate::routing::Router;
 
-/// Tiered storage, as the edge and operators see it.
-#[derive(Clone, Copy)]
-pub struct Tier<'a> {
-    router: &'a Router,
-    requests: &'a Requests,
-    reports: &'a Reports,
-}
-
 /// Metrics of this node, and the status of the cluster.
 pub struct Reports {
     /// Locked while the rows of a replica are read for a digest: one digest at a time.
@@ -43,8 +34,8 @@ pub struct Reports {
     joined: AtomicBool,
     reads_up_to: FeatureLevel,
     retention: Retention,
-    router: Arc<Router>,
-    requests: Arc<Requests>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) requests: Arc<Requests>,
 }
 
 impl Reports {
@@ -60,9 +51,5 @@ impl Reports {
             router: router.clone(),
             requests: requests.clone(),
         }
-    }
-
-    pub(crate) fn tier(&self) -> Tier<'_> {
-        Tier { router: &self.router, requests: &self.requests, reports: self }
     }
 }

@@ -17,6 +17,7 @@ use crate::clock;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::limits::{FRAME_BYTES_TARGET, PACKS_LISTED_AT_ONCE};
+use crate::mirrors::requests::cursor_places;
 use crate::peers::pool::Lane;
 use crate::requests::expected::{Expected, expected};
 use crate::requests::{Requests, transactions};
@@ -326,7 +327,7 @@ fn answer_at_once(group: &Group, catalog: &Catalog, question: Query) -> Result<A
             Ok(Answer::Places(places.collect()))
         }
         Query::Cursors { queues, consumers } => {
-            Ok(Answer::Cursors(super::mirrors::cursor_places(group, &queues, &consumers)))
+            Ok(Answer::Cursors(cursor_places(group, &queues, &consumers)))
         }
         Query::Sealed { mut topics } => {
             let replica = group.replica();

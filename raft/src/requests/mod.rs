@@ -29,7 +29,6 @@ pub(crate) mod leader_filter;
 pub(crate) mod leases;
 mod lines;
 mod load;
-pub(crate) mod mirrors;
 pub(crate) mod newest;
 pub(crate) mod old_messages;
 mod poll;
@@ -117,7 +116,7 @@ pub(crate) struct Requests {
     /// Receives the spans of traced requests, if tracing is on.
     spans: OnceLock<Arc<dyn SpanSink>>,
     transaction_checks: TransactionChecks,
-    router: Arc<Router>,
+    pub(crate) router: Arc<Router>,
 }
 
 impl Requests {

@@ -1,4 +1,4 @@
-//! Whether the objects of broker groups can be read, as far as this node knows. `duties/tier/audit.rs` finds it out.
+//! Whether the objects of broker groups can be read, as far as this node knows. `duties/audit.rs` finds it out.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

@@ -10,12 +10,21 @@ use machine::tier::{PackObject, TierGroup};
 use tokio::time::{Instant, timeout_at};
 
 use crate::limits::PACKS_LISTED_AT_ONCE;
-use crate::reports::{Reports, Tier};
-use crate::routing::Reply;
+use crate::reports::Reports;
+use crate::requests::Requests;
 use crate::routing::route::invalid;
+use crate::routing::{Reply, Router};
 use crate::tier::cache::TierCacheCounts;
 use crate::tier::reader::{TierReader, object_prefix};
 use crate::tier::store::{StoredObject, TierError};
+
+/// Tiered storage, as the edge and operators see it.
+#[derive(Clone, Copy)]
+pub struct Tier<'a> {
+    router: &'a Router,
+    requests: &'a Requests,
+    reports: &'a Reports,
+}
 
 /// The objects with a prefix, ascending by name.
 struct Objects<'a> {
@@ -119,8 +128,12 @@ impl<'a> Tier<'a> {
 }
 
 impl Reports {
+    pub(crate) fn tier(&self) -> Tier<'_> {
+        Tier { router: &self.router, requests: &self.requests, reports: self }
+    }
+
     /// The comparison, wherever the objects are.
-    pub(crate) async fn compare_packs(
+    pub(super) async fn compare_packs(
         &self,
         group: RaftGroupId,
         deadline: Instant,

@@ -26,7 +26,7 @@ const INDEX_WAIT_MAX: Duration = Duration::from_secs(5);
 impl RetentionPass {
     /// The position up to which the log may go, if the queues do not need it below `lowest`. Messages in packs also stay on
     /// the disk for a while, if there is room.
-    pub(super) async fn without_local(&self, lowest: LogPosition) -> Result<LogPosition, RetentionError> {
+    pub(crate) async fn without_local(&self, lowest: LogPosition) -> Result<LogPosition, RetentionError> {
         let tuning = &self.duties.tuning;
         let Some(tier) = &tuning.tier else { return Ok(lowest) };
         let is_pressed = self.duties.requests.space.own().level >= DiskLevel::Clean;
@@ -47,7 +47,7 @@ impl RetentionPass {
     }
 
     /// Notes which pinned records below `end` are in packs: the log may let them go.
-    pub(super) async fn pin_in_packs(&self, end: LogPosition) -> Result<(), RetentionError> {
+    pub(crate) async fn pin_in_packs(&self, end: LogPosition) -> Result<(), RetentionError> {
         let Some(tier) = &self.duties.requests.tier else { return Ok(()) };
         if !self.group.replica().broker().has_packs() {
             return Ok(());

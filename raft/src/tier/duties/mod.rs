@@ -2,7 +2,7 @@
 //!
 //! The leader of a broker group reads its log behind the last pack, and writes the records of tiered topics as the next one:
 //! when a pack is full. It writes a smaller one if that frees a segment that is half as old as messages stay on local disks,
-//! or if a disk is too full. Retention then lets the log go ([`super::retention`]). Each step is a command, so a new leader
+//! or if a disk is too full. Retention then lets the log go ([`retention`]). Each step is a command, so a new leader
 //! knows what was finished. It cancels the unfinished packs of earlier leaders, and starts again under a new number.
 
 pub(crate) mod audit;
@@ -10,6 +10,7 @@ mod expired;
 mod objects;
 mod place;
 mod ranges;
+mod retention;
 mod scan;
 mod shared;
 
@@ -31,12 +32,12 @@ use tokio::time::Instant;
 
 use self::objects::Objects;
 use self::ranges::{Range, ranges, retention_class};
+use self::retention::end_of_old;
 use self::scan::PackScan;
 use self::shared::Origin;
 use crate::clock;
 use crate::condition_log::ConditionLog;
 use crate::duties::Duties;
-use crate::duties::tiered::end_of_old;
 use crate::group::Group;
 use crate::latest::Latest;
 use crate::requests::ask::{AskError, blocking, cannot_read};

@@ -77,7 +77,7 @@ pub(super) async fn admit(
     }
 }
 
-/// See [`crate::duties::Mirrors::check_promotion`].
+/// See [`super::Mirrors::check_promotion`].
 pub(super) async fn check(
     duties: &Duties,
     name: &str,

@@ -11,8 +11,8 @@ use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::Query;
 use tokio::time::Instant;
 
+use super::Mirrors;
 use crate::clock;
-use crate::duties::Mirrors;
 use crate::limits::MIRROR_CURSOR_QUEUES;
 use crate::requests::expected::Expected;
 use crate::routing::Reply;

@@ -35,7 +35,7 @@ impl Requests {
 }
 
 /// Answers [`machine::query::Query::Cursors`]. With fewer than [`MIRROR_UNACKED_AT_ONCE`] unacked messages in all, no cursor is cut.
-pub(super) fn cursor_places(
+pub(crate) fn cursor_places(
     group: &Group,
     queues: &[QueueKey],
     consumers: &[ConsumerGroupId],

@@ -1,4 +1,4 @@
-//! Mirrors of other clusters: see [`machine::mirrors`].
+//! The background tasks of mirrors.
 //!
 //! The leader of `meta` looks at the sources and creates copies ([`links`]), and promotes them ([`promote`]). The leader of a
 //! broker group reads the messages for its queues ([`pull`]) and the cursors of consumer groups ([`cursors`]). So exactly one node works
@@ -6,7 +6,7 @@
 //! compares offsets.
 
 mod copying;
-pub(crate) mod cursors;
+mod cursors;
 mod deleted;
 mod histories;
 mod inventory;
@@ -38,10 +38,25 @@ use store::planted::{PlantedBug, planted};
 use tokio::time::Instant;
 
 use self::source::SourceQueue;
-use crate::duties::Mirrors;
-use crate::duties::mirrors::reports::MirrorReports;
-use crate::duties::mirrors::source::{MirrorClient, SourceFacts};
-use crate::routing::Reply;
+use crate::duties::Duties;
+use crate::mirrors::duties::reports::MirrorReports;
+use crate::mirrors::duties::source::{MirrorClient, SourceFacts};
+use crate::requests::Requests;
+use crate::routing::{Reply, Router};
+
+/// Mirrors: copies of other clusters' topics, and what other clusters read here for theirs.
+#[derive(Clone, Copy)]
+pub struct Mirrors<'a> {
+    router: &'a Router,
+    requests: &'a Requests,
+    duties: &'a Duties,
+}
+
+impl Duties {
+    pub(crate) fn mirrors(&self) -> Mirrors<'_> {
+        Mirrors { router: &self.router, requests: &self.requests, duties: self }
+    }
+}
 
 /// Whether a copy takes messages of its source.
 fn is_followed(copy: &Copied) -> bool {
