@@ -15,7 +15,6 @@ mod kill;
 mod life_cycle;
 mod log_level;
 mod marks;
-mod mirror_histories;
 mod mirrors;
 mod moves;
 mod names;

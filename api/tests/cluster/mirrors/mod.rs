@@ -1,5 +1,7 @@
 //! Two clusters: a mirror copies while the leaders on both sides are killed, and then the copies take over.
 
+mod histories;
+
 use std::collections::BTreeSet;
 use std::time::Instant;
 
@@ -20,7 +22,7 @@ const KILLS: usize = 2;
 const NAME_SERVER: u16 = 3;
 
 /// The address at which a cluster is a source of the kind Apache RocketMQ.
-pub(super) fn name_server(source: &Local) -> String {
+fn name_server(source: &Local) -> String {
     let (host, port) = source.endpoint.rsplit_once(':').expect("a port");
     format!("rocketmq://{host}:{}", port.parse::<u16>().expect("a port") + NAME_SERVER)
 }

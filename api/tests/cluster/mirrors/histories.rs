@@ -52,7 +52,7 @@ fn a_mirror_stops_if_a_topic_of_rocketmq_is_created_again() {
     let create = "topic create events --type mixed --queues 1";
     run(&source, create).code(0);
     run(&source, "send events --body first").code(0);
-    let target = paused_copy(&super::mirrors::name_server(&source));
+    let target = paused_copy(&super::name_server(&source));
 
     for line in ["topic delete events --yes", create, "send events --body other --count 2"] {
         run(&source, line).code(0);
