@@ -13,13 +13,13 @@
 
 use std::sync::Arc;
 
-use futures::future::join_all;
 use machine::request::{ChangeKind, Delivered, Receipt, Receive, RequestError};
 use raft::node::Node;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::connections::usage::{AddressUsage, LimitedResource, ResourceUsage};
+use crate::connections::usage::{AddressUsage, LimitedResource, Reservation, ResourceUsage};
 use crate::limits::UNDELIVERED_RELEASE_TIMEOUT;
 use crate::{Broker, Caller};
 
@@ -28,6 +28,7 @@ pub struct Poller {
     node: Node,
     usage: Arc<ResourceUsage>,
     address: Arc<AddressUsage>,
+    leaderless: Arc<Semaphore>,
     /// Whether the client can repeat the attempt.
     can_repeat: bool,
     /// Whether the receives name this call as their sender.
@@ -42,6 +43,7 @@ impl Poller {
             node: broker.node.clone(),
             usage: broker.usage.clone(),
             address,
+            leaderless: broker.clients.leaderless_releases.clone(),
             can_repeat,
             may_withdraw,
         })
@@ -60,36 +62,44 @@ impl Poller {
             return;
         }
         let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
-        self.in_background(async move { node.messages().release(receipts, kind, deadline).await });
+        in_background(self.request(), async move { node.messages().release(receipts, kind, deadline).await });
     }
 
     fn release_unanswered(&self, receives: Vec<Receive>, kind: ChangeKind) {
-        if receives.is_empty() {
-            return;
-        }
-        let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
-        self.in_background(async move {
-            let mut releases = Vec::new();
-            for receive in receives {
-                releases.push(node.messages().release_unanswered(receive, kind, deadline));
+        for receive in receives {
+            let has_leader = self.node.leader_of(receive.group).is_some();
+            let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
+            let release = async move { node.messages().release_unanswered(receive, kind, deadline).await };
+            // A node without a replica of a leaderless broker group has such a release after each poll. As requests, they would
+            // keep the client from the other broker groups.
+            if has_leader {
+                in_background(self.request(), release);
+            } else if let Ok(permit) = self.leaderless.clone().try_acquire_owned() {
+                in_background(permit, release);
             }
-            join_all(releases).await.into_iter().collect::<Result<(), RequestError>>()
-        });
+        }
     }
 
-    /// A release is never refused, because its leases would be renewed. It counts as a request of the client's address instead, so
-    /// an address with too many releases can begin no further call.
-    fn in_background(&self, release: impl Future<Output = Result<(), RequestError>> + Send + 'static) {
-        // A request can be dropped together with its runtime.
-        let Ok(runtime) = Handle::try_current() else { return };
-        let request = self.usage.keep(&self.address, LimitedResource::Requests, 1);
-        runtime.spawn(async move {
-            if let Err(error) = release.await {
-                tracing::debug!(%error, "cannot release the leases of undelivered messages");
-            }
-            drop(request);
-        });
+    /// Counts a release as a request of the client's address. It is not refused, because its leases would be renewed. Instead, an
+    /// address with too many releases can begin no further call.
+    fn request(&self) -> Reservation {
+        self.usage.keep(&self.address, LimitedResource::Requests, 1)
     }
+}
+
+/// Runs a release, and keeps its `place` until its end.
+fn in_background(
+    place: impl Send + 'static,
+    release: impl Future<Output = Result<(), RequestError>> + Send + 'static,
+) {
+    // A request can be dropped together with its runtime.
+    let Ok(runtime) = Handle::try_current() else { return };
+    runtime.spawn(async move {
+        if let Err(error) = release.await {
+            tracing::debug!(%error, "cannot release the leases of undelivered messages");
+        }
+        drop(place);
+    });
 }
 
 /// Leased messages that were not sent yet. When this is dropped, the rest is released, unless it stays for a repeat.

@@ -27,6 +27,8 @@ pub struct ConnectedClients {
     /// The protocols that know their clients themselves.
     pub protocols: Protocols,
     releases: Arc<Semaphore>,
+    /// Bounds the releases of unanswered receives that wait for a leader.
+    pub(crate) leaderless_releases: Arc<Semaphore>,
 }
 
 impl ConnectedClients {
@@ -39,6 +41,7 @@ impl ConnectedClients {
             pending: Pending::default(),
             protocols: Protocols::default(),
             releases: Arc::new(Semaphore::new(RELEASES_MAX)),
+            leaderless_releases: Arc::new(Semaphore::new(RELEASES_MAX)),
         }
     }
 
