@@ -8,7 +8,7 @@ use proto::v2::ReceiveMessageRequest;
 use testkit::{Local, PATIENCE, Printing, STEADY, command};
 use tonic::transport::Endpoint;
 
-use crate::edge::client::{Client, ok, push, system};
+use crate::edge::client::{Client, message, ok, push, system};
 
 /// A log file has no event for a new line.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
@@ -44,6 +44,36 @@ fn a_send_without_an_outcome_is_repeated_until_it_is_stored_once() {
     assert!(send.wait().expect("a child").success(), "{:?}", log.collect::<Vec<_>>());
     let stored = local.client(&["message", "list", "orders", "-o", "json"]).code(0).json();
     assert_eq!(stored["messages"].as_array().map(Vec::len), Some(1), "{stored}");
+}
+
+/// With the new queues, about half of the messages belong to a broker group that does not know their first send.
+#[tokio::test]
+async fn a_repeat_after_more_queues_is_stored_once_while_its_first_broker_group_is_silent() {
+    let (local, _) = Local::start_with(3, 2, &[STEADY]);
+    let at_first = |args: &[&str]| local.client_of(1, args).code(0);
+    at_first(&["topic", "create", "orders", "--queues", "1"]);
+    let topic = at_first(&["topic", "describe", "orders", "-o", "json"]).json();
+    let earlier = topic["queues"][0]["broker_group"].as_str().expect("a broker group");
+    for group in ["meta", "g1", "g2"] {
+        local.lead(group, if group == earlier { 3 } else { 1 });
+    }
+    let endpoint = Endpoint::from_shared(format!("http://{}", local.endpoint_of(1))).expect("a URI");
+    let client = Client::over(endpoint.connect().await.expect("the node listens"), "client");
+    let messages: Vec<_> = (0..16).map(|_| message("orders", "once")).collect();
+    for message in &messages {
+        client.send(message.clone()).await;
+    }
+    at_first(&["topic", "update", "orders", "--queues", "2"]);
+
+    let pid = local.status()["nodes"][2]["pid"].as_u64().expect("a process") as u32;
+    testkit::signal(pid, "STOP");
+    client.send_all(messages.clone()).await;
+    testkit::signal(pid, "CONT");
+    for message in &messages {
+        client.send(message.clone()).await;
+    }
+    let stored = at_first(&["message", "list", "orders", "-o", "json"]).json();
+    assert_eq!(stored["messages"].as_array().map(Vec::len), Some(messages.len()), "{stored}");
 }
 
 /// The connection of a frozen node stays open for seconds after the leader has given the node up.

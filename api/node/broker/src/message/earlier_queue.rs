@@ -1,8 +1,8 @@
 //! Leads a repeated send to its first queue after the topic got more queues.
 //!
 //! A message without a message group gets its queue by a hash. With more queues that can be in another broker group, which does
-//! not know the first send. So the earlier broker group is asked, for as long as it remembers. If it does not answer, the message
-//! goes to its new queue: a second copy is better than a failed send.
+//! not know the first send. So the earlier broker group is asked, for as long as it remembers. If it does not answer, the send
+//! fails, as it would have without the new queues: only that broker group can tell a repeat from a new message.
 //!
 //! An id that was made after the change is mostly new, but its client's clock may be ahead. Its first send is then a minute old. So this
 //! node's replica knows it, and new messages need not wait for the leader.
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use machine::catalog::Topic;
 use machine::limits::DEDUP_WINDOW_MS;
 use machine::names::RaftGroupId;
-use machine::request::Publish;
+use machine::request::{Publish, RequestError};
 use raft::clock;
 use raft::node::Node;
 use tokio::time::Instant;
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::id::{born_ms, tells_when_it_came};
 use super::new::NewMessage;
 use super::publish::{business_key_of_new, queue_by_hash};
-use crate::limits::{CLOCKS_APART_MS, GROUP_TRY_TIMEOUT};
+use crate::limits::CLOCKS_APART_MS;
 
 /// Broker groups, each with the indexes of the messages that it may have from an earlier send. True: their ids look new.
 pub(crate) type Candidates = BTreeMap<(RaftGroupId, bool), BTreeSet<usize>>;
@@ -53,21 +53,30 @@ pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
 }
 
 /// Gives each message that a candidate knows its queue there. The state machine then decides whether it is a repeat.
-pub(crate) async fn lead_back(node: &Node, topic: &Topic, candidates: Candidates, messages: &mut [Publish]) {
-    let (sent, deadline) = (&*messages, Instant::now() + GROUP_TRY_TIMEOUT);
+///
+/// # Errors
+/// If a candidate does not answer until the deadline.
+pub(crate) async fn lead_back(
+    node: &Node,
+    topic: &Topic,
+    candidates: Candidates,
+    messages: &mut [Publish],
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    let sent = &*messages;
     let asked = candidates.into_iter().map(|((group, looks_new), indexes)| async move {
         let ids = indexes.iter().map(|at| sent[*at].repeat_key()).collect();
-        let known =
-            node.messages().known((group, looks_new), topic.id, ids, deadline).await.unwrap_or_default();
-        (group, indexes.into_iter().zip(known))
+        let known = node.messages().known((group, looks_new), topic.id, ids, deadline).await;
+        known.map(|known| (group, indexes.into_iter().zip(known)))
     });
-    for (group, answers) in futures::future::join_all(asked).await {
+    for (group, answers) in futures::future::try_join_all(asked).await? {
         for (at, known) in answers {
             if let Some(known) = known {
                 (messages[at].group, messages[at].queue) = (group, known.queue);
             }
         }
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -190,7 +190,8 @@ impl Producer<'_> {
         let records = messages.into_iter().map(|message| message.record);
         let facts: Vec<_> = records.map(|it| (MessageKind::of(&it), it.message_id)).collect();
         if !earlier.is_empty() && receipts.is_empty() {
-            Box::pin(earlier_queue::lead_back(&broker.node, topic, earlier, &mut publishes)).await;
+            Box::pin(earlier_queue::lead_back(&broker.node, topic, earlier, &mut publishes, deadline))
+                .await?;
         }
         let results = match publishes.len() {
             _ if !receipts.is_empty() => {
