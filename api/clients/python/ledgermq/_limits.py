@@ -21,6 +21,7 @@ BATCH_MESSAGES_MAX = 256
 BATCH_BYTES_MAX = 4 << 20
 
 # The wait of a receive. A worker waits for its answer, or its jobs would lose an attempt. So a shutdown takes up to this long.
+# It must stay below 5 seconds for `until_idle`: only then does an empty answer need every broker group.
 POLL = 1.0
 RECEIVE_MAX = 1024
 LEASE_MIN, LEASE_MAX = 1.0, 12 * 3600.0

@@ -23,6 +23,7 @@ export const BLOCKED_MAX = 50;
 export const BATCH_MESSAGES_MAX = 256;
 export const BATCH_BYTES_MAX = 4 << 20;
 /** The wait of a receive. A worker waits for its answer, or its jobs would lose an attempt. So a shutdown takes up to this long. */
+// It must stay below 5 seconds for `untilIdle`: only then does an empty answer need every broker group.
 export const POLL = 1_000;
 export const RECEIVE_MAX = 1024;
 export const LEASE_MIN = 1_000;
