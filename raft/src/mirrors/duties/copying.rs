@@ -38,7 +38,7 @@ pub(super) struct Copying {
 
 pub(super) struct ReadMessages {
     pub append: MirrorAppend,
-    /// Messages before them that the source has deleted.
+    /// Messages before, between or after them that the source has deleted.
     pub missed: u64,
 }
 
@@ -58,7 +58,7 @@ pub(super) type Appends<'a> = FuturesUnordered<BoxFuture<'a, Appended>>;
 
 /// The end of an append.
 pub(super) struct Appended {
-    /// For each queue the number of offsets, and the messages before them that the source has deleted.
+    /// For each queue the number of offsets, and how many of them the source has deleted.
     pub queues: BTreeMap<QueueKey, (u64, u64)>,
     pub failed: Failed,
 }
@@ -144,7 +144,7 @@ impl Copying {
         if self.lost.contains(&key) {
             return;
         }
-        let (from, gap) = (wanted.offset, read.gap(wanted.offset));
+        let (from, gaps) = (wanted.offset, read.gaps(wanted.offset));
         let report = self.reports.entry(key).or_default();
         report.error = if read.refusal.is_some() {
             read.refusal
@@ -169,7 +169,7 @@ impl Copying {
         if report.error.is_some() {
             self.resting.insert(key, Instant::now() + REST);
         } else if read.next > from {
-            let missed = gap.end - gap.start;
+            let missed: u64 = gaps.iter().map(|gap| gap.end - gap.start).sum();
             if missed > 0 {
                 tracing::warn!(
                     topic = wanted.topic,
@@ -354,6 +354,21 @@ mod tests {
             compacted: None,
             record: Bytes::from(vec![0; bytes]),
         }
+    }
+
+    #[test]
+    fn only_deleted_offsets_without_a_message_are_missed() {
+        let missed = |from, offsets: &[u64], next| {
+            let (mut copying, (key, wanted)) = (Copying::default(), queue(0));
+            let messages = offsets.iter().map(|offset| message(*offset, 1)).collect();
+            let read = QueueRead { first: 10, end: 13, next, messages, ..QueueRead::default() };
+            copying.take(key, &SourceQueue { offset: from, ..wanted }, read);
+            copying.next_append()[&key].missed
+        };
+        assert_eq!(missed(5, &[5, 6, 7, 8, 9], 10), 0);
+        assert_eq!(missed(5, &[5, 6], 7), 0, "the next read decides about the rest");
+        assert_eq!(missed(5, &[6, 8, 10, 12], 13), 3, "5, 7 and 9 are deleted; 11 is compacted");
+        assert_eq!(missed(0, &[6, 7, 10], 11), 2, "a new copy begins with its first message");
     }
 
     #[test]

@@ -125,11 +125,24 @@ pub struct QueueRead {
 }
 
 impl QueueRead {
-    /// The offsets from `from` on that this read passes because the source has deleted them. A new copy has none: it begins where
-    /// the source does.
-    pub(super) fn gap(&self, from: u64) -> Range<u64> {
-        let passes = from > 0 && self.refusal.is_none();
-        from..if passes { self.first.min(self.next).max(from) } else { from }
+    /// The offsets from `from` on that this read passes because the source has deleted them, ascending. A source finds `first` apart
+    /// from the messages, so some of those can be below it. A new copy begins where the source does, and has no gap before that.
+    pub(super) fn gaps(&self, from: u64) -> Vec<Range<u64>> {
+        let end = self.first.min(self.next);
+        if self.refusal.is_some() || end <= from {
+            return Vec::new();
+        }
+        let copied = self.messages.iter().map(|message| message.offset);
+        let left_out = self.left_out.iter().map(|(offset, _)| *offset);
+        let found: BTreeSet<u64> = copied.chain(left_out).filter(|it| (from..end).contains(it)).collect();
+        let (mut gaps, mut start) = (Vec::new(), from);
+        for offset in found.into_iter().chain([end]) {
+            if start > 0 && start < offset {
+                gaps.push(start..offset);
+            }
+            start = offset.saturating_add(1);
+        }
+        gaps
     }
 
     /// Adds messages, each with its offset. One that cannot be copied stops its queue, and no other: the messages before it
