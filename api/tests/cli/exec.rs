@@ -134,6 +134,20 @@ fn a_look_that_outlasts_its_lease_uses_no_attempt() {
 }
 
 #[test]
+fn a_signal_ends_a_look_whose_output_is_blocked() {
+    let node = Node::start();
+    node.queue("stalled", 1, "a");
+    // No pipe has room for the second message.
+    node.run("mkfifo output; seq 300000 | tr -d '\\n' | ledgermq send stalled --lines");
+    let receive = "exec ledgermq receive stalled -g stalled --no-ack --follow -o raw 1<>output";
+    let mut look = Process::logged(node.shell(receive), node.scratch.path().join("stalled.log"));
+    node.run("head -c 100 output");
+    look.signal("TERM");
+    assert_eq!(look.exit_code(), Some(1));
+    assert_eq!(node.attempts("stalled", 2), [1, 1]);
+}
+
+#[test]
 fn a_pull_without_a_wait_reads_each_queue_to_its_end() {
     let node = Node::start();
     node.run(

@@ -17,6 +17,12 @@ pub const INTERRUPTED_POLL_WAIT: Duration = Duration::from_millis(500);
 /// Maximum time at the end of a receive for an acknowledgement, the repeat of a poll, or the next release. Older nodes wait 5 s in
 /// each empty poll.
 pub const INTERRUPTED_CALL_WAIT: Duration = Duration::from_secs(8);
+/// How long `--no-ack` waits after a signal for its output to take the rest of a message.
+pub const INTERRUPTED_PRINT_WAIT: Duration = Duration::from_secs(2);
+/// The grace of `--no-ack` after a signal. It is long, because the command may have many messages to release.
+pub const NO_ACK_GRACE: Duration = Duration::from_secs(50);
+/// Maximum time from the end of a grace, or from a second signal, to the end of the process. It includes the release of the jobs.
+pub const END_AFTER_GRACE_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum concurrent calls that release messages at the end of a receive.
 pub const RELEASES_AT_ONCE: usize = 64;
 /// Maximum concurrent calls that extend the leases of unacknowledged messages.
@@ -77,8 +83,6 @@ pub const EXEC_REAP_PAUSE: Duration = Duration::from_millis(100);
 pub const EXEC_GIVE_BACK_WITHIN: Duration = Duration::from_secs(5);
 /// The default of `--grace`.
 pub const EXEC_GRACE: Duration = Duration::from_secs(25);
-/// Maximum time from the end of the grace, or from a second signal, to the end of the process. It includes the release of the jobs.
-pub const EXEC_END_WITHIN: Duration = Duration::from_secs(10);
 
 /// Maximum time for the sizes, rates and lags of `topic list` and `top`. A node waits two seconds for a silent peer.
 pub const FIGURES_TIMEOUT: Duration = Duration::from_secs(3);

@@ -17,10 +17,10 @@ use tonic::Status;
 use super::handover::output_is_file;
 use super::held::{Held, at_any_node};
 use super::interrupt::Interrupt;
-use super::{ReceiveArgs, Stop};
+use super::{ReceiveArgs, Stop, watchdog};
 use crate::limits::{
-    INTERRUPTED_CALL_WAIT, INTERRUPTED_POLL_WAIT, PAUSE_AFTER_FAILURE, QUICK_PART_OF_LEASE, READ_BATCH_FIRST,
-    READ_BATCH_MAX, UNFINISHED_POLL_REPEATED_WITHIN,
+    INTERRUPTED_CALL_WAIT, INTERRUPTED_POLL_WAIT, NO_ACK_GRACE, PAUSE_AFTER_FAILURE, QUICK_PART_OF_LEASE,
+    READ_BATCH_FIRST, READ_BATCH_MAX, UNFINISHED_POLL_REPEATED_WITHIN,
 };
 use crate::outage::Outage;
 
@@ -79,7 +79,11 @@ impl Progress {
 
 impl ReceiveArgs {
     /// Receives as a member of the consumer group.
-    pub(super) async fn consume(&self, broker: Broker, filter: v2::FilterExpression) -> Result<(), Failure> {
+    pub(super) async fn consume(
+        self: &Arc<Self>,
+        broker: Broker,
+        filter: v2::FilterExpression,
+    ) -> Result<(), Failure> {
         let router = Router::of_command(&broker, &[], &self.topic);
         let remark = router.learn(POLL_WAIT_MAX).await;
         self.tell(remark.map_err(|error| Failure::topic_error(error, &self.topic))?);
@@ -89,6 +93,10 @@ impl ReceiveArgs {
             filter: filter.clone(),
         };
         let mut signals = Signals::listen()?;
+        if self.no_ack {
+            // A blocked standard error can stop this task, while other tasks extend the leases.
+            watchdog::start(NO_ACK_GRACE);
+        }
         let session = Session::begin(broker, role).await;
         let mut progress = Progress::new(Held::new(router.clone(), self.invisible));
         let interrupt = Interrupt::new();
@@ -131,7 +139,7 @@ impl ReceiveArgs {
     /// As [`ReceiveArgs::until_silence`], but warns if a broker group does not answer at the end. A long poll ends without an error
     /// while one broker group answers, and only a poll without a wait needs them all.
     async fn receive(
-        &self,
+        self: &Arc<Self>,
         router: &Arc<Router>,
         filter: &v2::FilterExpression,
         interrupt: &Interrupt,
@@ -160,7 +168,7 @@ impl ReceiveArgs {
 
     /// Polls until there are enough messages, none for `--wait`, or a signal.
     async fn until_silence(
-        &self,
+        self: &Arc<Self>,
         router: &Arc<Router>,
         filter: &v2::FilterExpression,
         interrupt: &Interrupt,
@@ -239,7 +247,7 @@ impl ReceiveArgs {
     /// Polls a broker once, and prints and acknowledges the messages. Returns their number, or `None` without an answer in time.
     /// Those that it does not acknowledge are added to `progress`.
     async fn poll(
-        &self,
+        self: &Arc<Self>,
         router: &Arc<Router>,
         filter: &v2::FilterExpression,
         left: Duration,
@@ -288,14 +296,15 @@ impl ReceiveArgs {
         if self.no_ack {
             // The output can block for longer than a lease.
             progress.held.add(&consumer, &messages, false);
+            self.print_until_signal(&messages, interrupt).await?;
+            return Ok(Some(messages.len() as u64));
         }
-        let acknowledges = !(self.no_ack || self.nack || self.receipts);
-        let (written, printed) = match acknowledges {
-            true => self.hand_over(&messages),
-            false => (0, messages.iter().try_for_each(|message| self.print(message))),
+        let (written, printed) = match self.nack || self.receipts {
+            true => (0, messages.iter().try_for_each(|message| self.print(message))),
+            false => self.hand_over(&messages),
         };
         let (written, others) = messages.split_at(written);
-        if !self.no_ack && (printed.is_err() || !self.receipts) {
+        if printed.is_err() || !self.receipts {
             // After an error, some messages were not printed. Then no delivery counts as an attempt.
             progress.held.add(&consumer, others, self.nack && printed.is_ok());
         }

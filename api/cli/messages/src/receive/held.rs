@@ -24,7 +24,7 @@ pub(super) struct Held {
     router: Arc<Router>,
     lease: Duration,
     leased: Vec<Arc<Leased>>,
-    /// The extensions have their own tasks, because a slow reader of the output blocks the task of the command.
+    /// The extensions have their own tasks, because a slow reader of standard error blocks the task of the command.
     keepers: JoinSet<()>,
     turns: Arc<Semaphore>,
 }

@@ -6,12 +6,13 @@ mod handover;
 mod held;
 mod interrupt;
 mod look;
+mod watchdog;
 mod write;
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -206,7 +207,7 @@ impl ReceiveArgs {
         if let Some(look) = self.look(&broker).await? {
             return self.pull(broker, &filter, Some(look)).await;
         }
-        self.consume(broker, filter).await
+        Arc::new(self).consume(broker, filter).await
     }
 
     /// The failure of the command. After an error of standard output the process ends here: see [`output::lost`].

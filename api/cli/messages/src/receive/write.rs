@@ -1,6 +1,7 @@
 //! Writes received messages to standard output, and their bodies to the file of `--out`.
 
 use std::io::{self, IsTerminal};
+use std::sync::Arc;
 
 use proto::v2;
 use terminal::exit::Failure;
@@ -8,8 +9,10 @@ use terminal::output::{self, Format, OutputArgs, note};
 use terminal::whole::write_whole;
 
 use super::handover::{Handover, Reader, sync_if_regular};
+use super::interrupt::Interrupt;
 use super::{ReceiveArgs, ReceiveFormat, Stop};
 use crate::body;
+use crate::limits::INTERRUPTED_PRINT_WAIT;
 use crate::received::{is_compressed, text, value};
 
 impl ReceiveArgs {
@@ -35,6 +38,26 @@ impl ReceiveArgs {
             Some(Err(stop)) => (0, Err(stop)),
             _ => (written, printed),
         }
+    }
+
+    /// Prints messages until a signal. Another thread writes them, so that a blocked output cannot hide the signal.
+    pub(super) async fn print_until_signal(
+        self: &Arc<Self>,
+        messages: &[v2::Message],
+        interrupt: &Interrupt,
+    ) -> Result<(), Stop> {
+        for message in messages {
+            let (args, message) = (self.clone(), message.clone());
+            let printing = tokio::task::spawn_blocking(move || args.print(&message));
+            let Some(printed) = interrupt.allow(INTERRUPTED_PRINT_WAIT, printing).await else {
+                return Err(Stop::Output(io::Error::other("its reader has stalled")));
+            };
+            printed.expect("a panic ends the process")?;
+            if interrupt.has_come() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn body_failure(&self, error: &io::Error) -> Stop {

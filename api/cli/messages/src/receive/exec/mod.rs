@@ -6,7 +6,6 @@ mod process_group;
 mod report;
 mod stopping;
 mod variables;
-mod watchdog;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +22,7 @@ use wire::values::parse_duration;
 use self::command::{Destination, JobCommand};
 use self::stopping::{Halt, Phase, Stopping};
 use super::interrupt::second_signal;
-use super::{ReceiveArgs, ReceiveFormat};
+use super::{ReceiveArgs, ReceiveFormat, watchdog};
 use crate::limits::{
     EXEC_CONCURRENCY_MAX, EXEC_FILES_PER_JOB, EXEC_GIVE_BACK_WITHIN, EXEC_GRACE, EXEC_OWN_FILES,
 };

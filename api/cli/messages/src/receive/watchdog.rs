@@ -1,4 +1,4 @@
-//! Ends a worker that cannot obey its signals, because nobody reads its output.
+//! Ends a receive that cannot obey its signals, because nobody reads its output.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use terminal::signals::Signals;
 use tokio::runtime::Builder;
 use tokio::time::{sleep, timeout};
 
-use crate::limits::EXEC_END_WITHIN;
-use crate::receive::interrupt::second_signal;
+use super::interrupt::second_signal;
+use crate::limits::END_AFTER_GRACE_WITHIN;
 
 /// Bounds the life of the process after a signal. The watchdog has its own thread and runtime, and prints nothing: a blocked
 /// standard error can stop every other thread.
@@ -22,6 +22,6 @@ async fn watch(grace: Duration) {
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
     let _ = timeout(grace, second_signal(&mut signals, first)).await;
-    sleep(EXEC_END_WITHIN).await;
+    sleep(END_AFTER_GRACE_WITHIN).await;
     std::process::exit(1);
 }
