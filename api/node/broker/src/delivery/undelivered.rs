@@ -10,6 +10,9 @@
 //!
 //! Not every push consumer repeats a call that breaks off, so its leases are withdrawn at once. The log orders the withdrawal and
 //! a repeat: either the repeat gets new leases, or the withdrawal is refused. See [`ChangeKind::Withdraws`].
+//!
+//! A fixed lease that a successful answer does not name is withdrawn, too, because its end would use an attempt. After an error or a
+//! break it stays for the repeat.
 
 use std::sync::Arc;
 
@@ -31,7 +34,7 @@ pub struct Poller {
     leaderless: Arc<Semaphore>,
     /// Whether the client can repeat the attempt.
     can_repeat: bool,
-    /// Whether the receives name this call as their sender.
+    /// Whether the leases are withdrawn if the call breaks off.
     may_withdraw: bool,
 }
 
@@ -65,18 +68,16 @@ impl Poller {
         in_background(self.request(), async move { node.messages().release(receipts, kind, deadline).await });
     }
 
-    fn release_unanswered(&self, receives: Vec<Receive>, kind: ChangeKind) {
-        for receive in receives {
-            let has_leader = self.node.leader_of(receive.group).is_some();
-            let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
-            let release = async move { node.messages().release_unanswered(receive, kind, deadline).await };
-            // A node without a replica of a leaderless broker group has such a release after each poll. As requests, they would
-            // keep the client from the other broker groups.
-            if has_leader {
-                in_background(self.request(), release);
-            } else if let Ok(permit) = self.leaderless.clone().try_acquire_owned() {
-                in_background(permit, release);
-            }
+    fn release_unanswered(&self, receive: Receive, kind: ChangeKind) {
+        let has_leader = self.node.leader_of(receive.group).is_some();
+        let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
+        let release = async move { node.messages().release_unanswered(receive, kind, deadline).await };
+        // A node without a replica of a leaderless broker group has such a release after each poll. As requests, they would
+        // keep the client from the other broker groups.
+        if has_leader {
+            in_background(self.request(), release);
+        } else if let Ok(permit) = self.leaderless.clone().try_acquire_owned() {
+            in_background(permit, release);
         }
     }
 
@@ -183,11 +184,11 @@ impl Unanswered {
         self.receives.begin(receive);
     }
 
-    /// The client gets an answer without these messages. Releases those whose leases would not end by themselves.
-    pub fn answered(mut self) {
-        let renewed = self.receives.0.extract_if(.., |(receive, _)| receive.auto_renew);
-        let receives = renewed.map(|(receive, _)| receive).collect();
-        self.poller.release_unanswered(receives, ChangeKind::Postpones);
+    /// The client gets an answer without these messages. Releases them, unless they stay for a repeat.
+    pub fn answered(mut self, is_success: bool) {
+        for (receive, kind) in self.receives.take_releases(is_success) {
+            self.poller.release_unanswered(receive, kind);
+        }
     }
 
     /// Notes the answer to a receive.
@@ -199,8 +200,9 @@ impl Unanswered {
 impl Drop for Unanswered {
     fn drop(&mut self) {
         if let Some(kind) = self.poller.change_after_break() {
-            let receives = self.receives.0.drain(..).map(|(receive, _)| receive).collect();
-            self.poller.release_unanswered(receives, kind);
+            for (receive, _) in self.receives.0.drain(..) {
+                self.poller.release_unanswered(receive, kind);
+            }
         }
     }
 }
@@ -228,6 +230,17 @@ impl Doubtful {
             Ok(_) | Err(_) if self.0[at].1 => {}
             Ok(_) | Err(_) => drop(self.0.swap_remove(at)),
         }
+    }
+
+    /// Removes the receives whose leases end with an answer to the client, and returns each with its change.
+    fn take_releases(&mut self, is_success: bool) -> Vec<(Receive, ChangeKind)> {
+        // Only a sender keeps a withdrawal from taking a message from a repeat.
+        let ends = |receive: &Receive| receive.auto_renew || (is_success && receive.rules.sender != 0);
+        let with_change = |(receive, _): (Receive, bool)| {
+            let kind = if receive.auto_renew { ChangeKind::Postpones } else { ChangeKind::Withdraws };
+            (receive, kind)
+        };
+        self.0.extract_if(.., |(receive, _)| ends(receive)).map(with_change).collect()
     }
 
     fn place(&self, receive: &Receive) -> Option<usize> {
@@ -304,6 +317,20 @@ mod tests {
         receives.begin(&fast);
         receives.end(&fast, &Err(RequestError::NoLeader { group: fast.group }));
         assert!(in_doubt(&receives).is_empty(), "nothing was proposed");
+    }
+
+    #[test]
+    fn a_successful_answer_withdraws_the_fixed_leases_that_it_does_not_name() {
+        let changes = |auto_renew: bool, sender: u64, is_success: bool| -> Vec<ChangeKind> {
+            let rules = TopicRules { sender, ..TopicRules::default() };
+            let mut receives = Doubtful::default();
+            receives.begin(&Receive { auto_renew, rules, ..receive(1) });
+            receives.take_releases(is_success).into_iter().map(|(_, kind)| kind).collect()
+        };
+        assert_eq!(changes(false, 5, true), [ChangeKind::Withdraws]);
+        assert!(changes(false, 5, false).is_empty(), "the client repeats its attempt");
+        assert!(changes(false, 0, true).is_empty(), "a repeat may have the messages");
+        assert_eq!(changes(true, 5, false), [ChangeKind::Postpones]);
     }
 
     #[test]

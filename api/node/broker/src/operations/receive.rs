@@ -130,9 +130,8 @@ impl Consumer<'_> {
         ended::before_subscription(broker, (&consumer, &topic), reading.is_first, false, deadline).await?;
 
         let can_repeat = request.attempt_id.as_ref().is_some_and(|id| !id.is_empty());
-        let may_withdraw = can_repeat
-            && request.lease.is_none()
-            && broker.node.catalog().feature_level >= FeatureLevel::WITHDRAWALS;
+        let has_sender = can_repeat && broker.node.catalog().feature_level >= FeatureLevel::WITHDRAWALS;
+        let may_withdraw = has_sender && request.lease.is_none();
         let wanted = Wanted {
             queue: polled_queue(&request, &topic, consumer.fifo),
             max: room.small,
@@ -143,7 +142,7 @@ impl Consumer<'_> {
             client: hash64(client_id.as_bytes()),
             attempt: attempt(request.attempt_id.as_deref()),
             // The number only has to differ between the calls of one attempt, and every lease stores it.
-            sender: if may_withdraw { u64::from(rand::random::<u32>().max(1)) } else { 0 },
+            sender: if has_sender { u64::from(rand::random::<u32>().max(1)) } else { 0 },
             filter: tags,
             // The command line handles one message at a time, but can keep its leases.
             isolation: match (consumer.settings.isolate_retries, request.shares_id || caller.wants_remarks) {
@@ -171,7 +170,7 @@ impl Consumer<'_> {
             // A stopping node ends its long polls; the clients use another node.
             () = broker.stopping.cancelled() => Ok(Vec::new()),
         };
-        unanswered.answered();
+        unanswered.answered(delivered.is_ok());
         let delivered = delivered?;
         if delivered.is_empty() {
             return Err(Fault::NoMessage);
