@@ -202,6 +202,9 @@ pub struct TopicRules {
     pub size: BatchSize,
     /// The number of the call that sends the messages to the client, if it may [withdraw](ChangeKind::Withdraws) them. Otherwise 0.
     pub sender: u64,
+    /// The receive gets only the leases that its attempt has, and does not count as a read: it creates and moves no cursor. Needs
+    /// [`crate::features::FeatureLevel::WITHDRAWALS`].
+    pub only_repeats: bool,
 }
 
 /// How a retry is kept apart from other messages. If it then crashes its worker, no other message loses an attempt.

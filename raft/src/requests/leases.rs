@@ -272,7 +272,9 @@ impl<'a> Messages<'a> {
         // Only the leader knows the queues of lite topics. So their first command has none: when it is applied, the unanswered one
         // is applied, too. Then the leader finds the leases of the attempt.
         let queues = if again.lite.is_some() { Vec::new() } else { again.queues.clone() };
-        let command = command::encode_receive(&Receive { queues, lite: None, ..again.clone() });
+        // The poll may have read nothing, as in a paused consumer group. Its release must not begin to read.
+        let rules = TopicRules { only_repeats: self.router.knows(FeatureLevel::WITHDRAWALS), ..rules };
+        let command = command::encode_receive(&Receive { queues, rules, lite: None, ..again.clone() });
         let leases = match self.router.submit(again.group, command, deadline).await? {
             Outcome::Received { messages, .. } => messages,
             other => return Err(unexpected(other)),

@@ -191,6 +191,17 @@ async fn the_messages_of_an_unanswered_receive_are_released_and_no_others_are_le
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_release_of_a_receive_that_has_read_nothing_creates_no_cursor() {
+    let cluster = Cluster::start(1, 1).await;
+    let topic = cluster.topic("orders", TopicType::Normal, 1).await;
+    let consumer = cluster.consumer("workers", false).await;
+    let (node, idle) = (cluster.node(1), receive(&topic, &consumer, RaftGroupId(1), 1));
+    node.messages().release_unanswered(idle, ChangeKind::Withdraws, test_deadline()).await.expect("released");
+    let places = node.offsets().cursors(&topic, Some(consumer.id), test_deadline()).await.expect("an answer");
+    assert!(!places[0].begun, "{places:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_withdraws_no_message_that_another_node_has_got_for_the_same_attempt() {
     let cluster = Cluster::start(3, 1).await;
     let topic = cluster.topic("orders", TopicType::Normal, 1).await;

@@ -8,7 +8,7 @@ use store::tables::queues::deleted::Deleted;
 use super::encode::{
     FLAG_AUTO_RENEW, FLAG_BY_PRIORITY, FLAG_FIFO, FLAG_FILTER, FLAG_IN_FLIGHT, FLAG_INTERVAL,
     FLAG_LONE_RETRIES, FLAG_TTL, HAS_TURN, LAST_FLAG_BYTES, LAST_FLAG_FOLLOWERS, LAST_FLAG_LARGE,
-    LAST_FLAG_SENDER, START_FIRST, START_LAST, START_TIME, TO_OFFSET,
+    LAST_FLAG_REPEATS, LAST_FLAG_SENDER, START_FIRST, START_LAST, START_TIME, TO_OFFSET,
 };
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
@@ -328,10 +328,16 @@ fn receive(reader: &mut Reader<'_>) -> Option<Receive> {
 fn with_last_flags(mut receive: Receive, verdicts: Vec<Verdict>, reader: &mut Reader<'_>) -> Option<Command> {
     if !reader.is_empty() {
         let flags = reader.u8().filter(|flags| *flags != 0)?;
-        let isolation = flags & !(LAST_FLAG_BYTES | LAST_FLAG_LARGE | LAST_FLAG_SENDER | LAST_FLAG_FOLLOWERS);
+        let isolation = flags
+            & !(LAST_FLAG_BYTES
+                | LAST_FLAG_LARGE
+                | LAST_FLAG_SENDER
+                | LAST_FLAG_FOLLOWERS
+                | LAST_FLAG_REPEATS);
         let isolations = [Isolation::None, Isolation::Receive, Isolation::Client];
         receive.rules.isolation = isolations.into_iter().find(|it| *it as u8 == isolation)?;
         receive.rules.takes_followers = flags & LAST_FLAG_FOLLOWERS != 0;
+        receive.rules.only_repeats = flags & LAST_FLAG_REPEATS != 0;
         if flags & LAST_FLAG_BYTES != 0 {
             receive.rules.size.bytes_max = Some(reader.varint32()?);
         }

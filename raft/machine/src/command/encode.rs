@@ -19,6 +19,7 @@ pub(super) const LAST_FLAG_BYTES: u8 = 4;
 pub(super) const LAST_FLAG_LARGE: u8 = 8;
 pub(super) const LAST_FLAG_SENDER: u8 = 16;
 pub(super) const LAST_FLAG_FOLLOWERS: u8 = 32;
+pub(super) const LAST_FLAG_REPEATS: u8 = 64;
 
 /// Space for the options of most messages.
 const USUAL_EXTRAS_BYTES: usize = 32;
@@ -112,7 +113,8 @@ fn finish_receive(mut out: Vec<u8>, receive: &Receive) -> Bytes {
         | bytes_max.map_or(0, |_| LAST_FLAG_BYTES)
         | large.map_or(0, |_| LAST_FLAG_LARGE)
         | sender.map_or(0, |_| LAST_FLAG_SENDER)
-        | if receive.rules.takes_followers { LAST_FLAG_FOLLOWERS } else { 0 };
+        | if receive.rules.takes_followers { LAST_FLAG_FOLLOWERS } else { 0 }
+        | if receive.rules.only_repeats { LAST_FLAG_REPEATS } else { 0 };
     out.extend((flags != 0).then_some(flags));
     if let Some(bytes_max) = bytes_max {
         put_varint(&mut out, bytes_max.into());

@@ -294,8 +294,17 @@ mod tests {
             let (by_priority, ttl_ms) = (bits & 4 != 0, if bits & 8 != 0 { 60_000 } else { 0 });
             let (lone_retries, sender) = (bits & 16 != 0, u64::from(bits % 3));
             let takes_followers = bits % 5 == 0;
-            let rules =
-                TopicRules { by_priority, ttl_ms, lone_retries, takes_followers, isolation, size, sender };
+            let only_repeats = bits % 7 == 0;
+            let rules = TopicRules {
+                by_priority,
+                ttl_ms,
+                lone_retries,
+                takes_followers,
+                isolation,
+                size,
+                sender,
+                only_repeats,
+            };
             let interval_ns = if bits & 32 != 0 { 20_000_000 } else { 0 };
             let sent =
                 Receive { in_flight_max, interval_ns, rules, group: RaftGroupId(0), ..receive(filter) };

@@ -88,6 +88,13 @@ impl<T: TableStore> Machine<T> {
         let mut keys = command.cursors().take(QUEUES_MAX as usize).collect::<Vec<_>>();
         let mut seen = BTreeSet::new();
         keys.retain(|key| seen.insert(*key) && !self.lite_is_gone(key.queue));
+        if command.rules.only_repeats {
+            keys.retain(|key| self.cursors.contains_key(key));
+            for key in keys {
+                self.lease_same_attempt(key, &mut batch)?;
+            }
+            return Ok(Outcome::Received { log_time_ms: batch.log_time_ms, messages: batch.messages });
+        }
         let mut turns = Vec::with_capacity(keys.len());
         for key in keys {
             // The leases after this one are those of this receive: they do not block other messages in it.

@@ -276,6 +276,7 @@ pub fn receive(words: &Words) -> Receive {
             ttl_ms: words.time_ms("ttl", 0),
             lone_retries: words.has("lone-retries"),
             takes_followers: words.has("followers"),
+            only_repeats: false,
             sender: words.number("sender", 0),
             isolation: match words.text("isolate") {
                 None => machine::request::Isolation::None,
