@@ -2,6 +2,7 @@
 
 mod absent;
 mod access;
+mod answers;
 mod bench;
 mod definitions;
 mod dev;

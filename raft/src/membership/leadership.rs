@@ -192,6 +192,17 @@ impl Membership {
         })
     }
 
+    /// The Raft groups whose only voter is this node. A drain cannot transfer them, and they stop with the node.
+    pub fn led_alone(&self) -> Vec<RaftGroupId> {
+        let mut alone = Vec::new();
+        for group in self.router.groups.values() {
+            if group.voters() == [self.router.id] {
+                alone.push(group.id);
+            }
+        }
+        alone
+    }
+
     /// Whether a node answers. Waits for one that has only just started.
     pub(super) async fn answers(&self, id: NodeId, deadline: Instant) -> bool {
         let until = deadline.min(Instant::now() + HEARD_OF_WITHIN);

@@ -50,7 +50,7 @@ pub struct NodeView {
     pub alive: bool,
     /// Whether it is joining: some of its replicas or votes are still missing.
     pub joining: bool,
-    /// Whether it is drained: it leads nothing, and is not elected for a minute.
+    /// Whether it is drained: it leads only groups without another voter, and is not elected for a minute.
     pub draining: bool,
     /// Its disk, if it answers.
     pub disk: Option<DiskView>,

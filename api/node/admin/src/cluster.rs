@@ -169,7 +169,8 @@ pub(super) async fn remove_node(
 
 pub(super) async fn drain(broker: &Administrator<'_>, deadline: Instant) -> Result<DrainNodeResponse, Fault> {
     let groups = broker.node.cluster().drain(deadline).await?;
-    Ok(DrainNodeResponse { groups: groups.iter().map(ToString::to_string).collect() })
+    let still_leads = broker.node.cluster().led_alone().iter().map(ToString::to_string).collect();
+    Ok(DrainNodeResponse { groups: groups.iter().map(ToString::to_string).collect(), still_leads })
 }
 
 pub(super) async fn raise_feature_level(

@@ -365,23 +365,45 @@ pub async fn drain(args: WaitArgs) -> Result<(), Failure> {
     args.common.target.single("`cluster drain`")?;
     let broker = args.common.target.connect().await?;
     let bar = spinner("transferring the leaderships of this node");
-    let groups = match ask!(broker.drain_node(admin::DrainNodeRequest {}), args.wait) {
+    let (groups, still_leads) = match ask!(broker.drain_node(admin::DrainNodeRequest {}), args.wait) {
         Err(error) if error.is_unknown_call() => {
             #[allow(deprecated, reason = "nodes of released versions know only this name")]
             let answer = ask!(broker.step_aside(admin::StepAsideRequest {}), args.wait)?;
-            answer.groups
+            (answer.groups, None)
         }
-        answer => answer?.groups,
+        answer => answer.map(|answer| (answer.groups, Some(answer.still_leads)))?,
     };
     bar.finish_and_clear();
-    args.common.output.print(&json!({ "transferred": groups }), || match groups.is_empty() {
-        true => "this node led no groups".to_owned(),
-        false => format!(
-            "other nodes lead {} now. This node is not elected for a minute: stop it meanwhile",
-            groups.join(", ")
-        ),
-    });
+    let value = json!({ "transferred": groups, "still_leads": still_leads });
+    args.common.output.print(&value, || drained_text(&groups, still_leads.as_deref()));
     Ok(())
+}
+
+/// The result of a drain, for people. `still_leads` is `None` if the node is too old to report it.
+fn drained_text(transferred: &[String], still_leads: Option<&[String]>) -> String {
+    let moved = match transferred {
+        [] => "no leadership was transferred".to_owned(),
+        groups => format!("other nodes lead {} now", groups.join(", ")),
+    };
+    match still_leads {
+        Some([]) if transferred.is_empty() => "this node led no groups".to_owned(),
+        Some([]) => format!("{moved}. This node is not elected for a minute: stop it meanwhile"),
+        Some(groups) => {
+            let stops = |group: &String| match group.as_str() {
+                "meta" => "\n  meta: changes of topics, consumer groups, users and nodes".to_owned(),
+                name => format!("\n  {name}: sends and receives in its queues"),
+            };
+            let stops: String = groups.iter().map(stops).collect();
+            format!(
+                "{moved}. This node still leads {}, as the only voter. These stop with it:{stops}",
+                groups.join(", ")
+            )
+        }
+        None => format!(
+            "{moved}. This node is not elected for a minute. A group stops with it if it is the only voter: see `ledgermq \
+             cluster status`"
+        ),
+    }
 }
 
 #[cfg(test)]
