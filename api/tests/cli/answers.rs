@@ -1,6 +1,7 @@
 //! A command that succeeds says what it has left undone, and what the user may not expect.
 
 use serde_json::json;
+use testkit::until;
 
 use super::shell::Node;
 
@@ -11,4 +12,17 @@ fn a_drain_names_the_groups_that_stop_with_their_only_voter() {
     assert!(said.contains("still leads") && said.contains("g1: sends and receives"), "{said}");
     let drained = node.json("ledgermq cluster drain");
     assert!(drained["still_leads"].as_array().expect("groups").contains(&json!("meta")), "{drained}");
+}
+
+#[test]
+fn a_resend_warns_of_a_read_only_topic_before_its_question() {
+    let node = Node::start();
+    node.run(
+        "ledgermq group create once --max-attempts 1
+         ledgermq send news --body news; ledgermq receive news -g once --wait 60s --nack",
+    );
+    until("the dead letter", || node.stored("%DLQ%once") == 1);
+    node.run("ledgermq topic update news --read-only");
+    node.fails(2, "ledgermq dlq resend once --all", &["warning: topic news is read-only", "--yes"]);
+    assert_eq!(node.json("ledgermq dlq resend once --all --yes")["resent"], 1);
 }

@@ -18,7 +18,7 @@ use wire::shell::word;
 use wire::table::table;
 
 use super::dlq_export::ExportArgs;
-use super::dlq_handle::{Action, handle};
+use super::dlq_handle::{Action, handle, resend};
 use super::{body, failures, times};
 
 /// Characters of a body that a table shows.
@@ -171,14 +171,7 @@ impl DlqCommand {
                 handle(Action::Discard, &letters, &common).await
             }
             DlqCommand::Export(args) => args.run().await,
-            DlqCommand::Resend { letters, confirm, common } => {
-                let group = &letters.group;
-                confirm.confirm(&format!(
-                    "This resends dead letters of consumer group {group} to all consumer groups of their topics. \
-                     `ledgermq dlq retry` would give them to {group} alone."
-                ))?;
-                handle(Action::Resend, &letters, &common).await
-            }
+            DlqCommand::Resend { letters, confirm, common } => resend(&letters, confirm, &common).await,
         }
     }
 }

@@ -8,7 +8,7 @@ use proto::admin::resend_result::Kind;
 use serde_json::{Value, json};
 use terminal::CommonArgs;
 use terminal::exit::Failure;
-use terminal::output::{note, progress};
+use terminal::output::{ConfirmArgs, note, progress};
 use terminal::target::ADMIN_TIMEOUT;
 use wire::plural::counted_were;
 
@@ -57,18 +57,51 @@ impl Action {
     }
 }
 
-/// Retries, resends or discards the selected dead letters, and prints their numbers.
+/// Retries or discards the selected dead letters, and prints their numbers.
 pub async fn handle(action: Action, selected: &LettersArgs, common: &CommonArgs) -> Result<(), Failure> {
-    let (broker, group, done) = (common.target.connect().await?, &selected.group, action.done());
+    apply(action, select(action, selected, common).await?, &selected.group, common).await
+}
+
+/// Resends the selected dead letters. The warnings about their topics come before the question.
+pub async fn resend(
+    selected: &LettersArgs,
+    confirm: ConfirmArgs,
+    common: &CommonArgs,
+) -> Result<(), Failure> {
+    let group = &selected.group;
+    // A missing --yes is reported even if no node answers.
+    let found = select(Action::Resend, selected, common).await;
+    if let Ok(found) = &found {
+        warn_of_topics(&found.broker, &found.letters).await;
+    }
+    confirm.confirm(&format!(
+        "This resends dead letters of consumer group {group} to all consumer groups of their topics. \
+         `ledgermq dlq retry` would give them to {group} alone."
+    ))?;
+    apply(Action::Resend, found?, group, common).await
+}
+
+/// The result of [`open_letters`], and the broker that listed them.
+struct Found {
+    broker: Broker,
+    letters: Vec<admin::DeadLetter>,
+    tally: Tally,
+}
+
+async fn select(action: Action, selected: &LettersArgs, common: &CommonArgs) -> Result<Found, Failure> {
+    let broker = common.target.connect().await?;
     match action {
         Action::Retry => work_queues::require(&broker, "`dlq retry`").await?,
         Action::Discard => work_queues::require(&broker, "`dlq discard`").await?,
         Action::Resend => {}
     }
-    let (letters, mut tally) = open_letters(&broker, selected).await?;
-    if action == Action::Resend {
-        warn_of_backlogs(&broker, &letters).await;
-    }
+    let (letters, tally) = open_letters(&broker, selected).await?;
+    Ok(Found { broker, letters, tally })
+}
+
+async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -> Result<(), Failure> {
+    let Found { broker, letters, mut tally } = found;
+    let done = action.done();
     let bar = progress(letters.len() as u64, done);
     for batch in letters.chunks(DEAD_LETTERS_AT_ONCE) {
         let results = action.call(&broker, group, batch).await.map_err(|error| {
@@ -84,16 +117,20 @@ pub async fn handle(action: Action, selected: &LettersArgs, common: &CommonArgs)
     tally.failure().filter(|_| action == Action::Retry).map_or(Ok(()), Err)
 }
 
-/// Warns of topics that these dead letters take above their maximum backlog. The broker has accepted them before, so it does not
-/// refuse them. A user who may not read a topic gets no warning.
-async fn warn_of_backlogs(broker: &Broker, letters: &[admin::DeadLetter]) {
+/// Warns of topics that are read-only, or that these dead letters take above their maximum backlog. The broker has accepted them
+/// before, so it does not refuse them. A user who may not read a topic gets no warning.
+async fn warn_of_topics(broker: &Broker, letters: &[admin::DeadLetter]) {
     let mut counts = BTreeMap::<&str, u64>::new();
     letters.iter().for_each(|letter| *counts.entry(&letter.topic).or_default() += 1);
     for (name, count) in counts.into_iter().filter(|(name, _)| !name.is_empty()) {
         let request =
             broker.headers.request(admin::DescribeTopicRequest { name: name.to_owned() }, ADMIN_TIMEOUT);
         let topic = broker.admin().describe_topic(request).await.ok().and_then(|it| it.into_inner().topic);
-        let Some(max @ 1..) = topic.and_then(|topic| topic.settings?.max_backlog) else { continue };
+        let Some(settings) = topic.and_then(|topic| topic.settings) else { continue };
+        if settings.read_only == Some(true) {
+            note(&format!("warning: topic {name} is read-only, but a resend appends to it"));
+        }
+        let Some(max @ 1..) = settings.max_backlog else { continue };
         let backlog = Jobs::ask(broker, name).await.ok().and_then(|jobs| jobs.backlog).unwrap_or(0) + count;
         if backlog > max {
             note(&format!(
