@@ -26,3 +26,20 @@ fn a_resend_warns_of_a_read_only_topic_before_its_question() {
     node.fails(2, "ledgermq dlq resend once --all", &["warning: topic news is read-only", "--yes"]);
     assert_eq!(node.json("ledgermq dlq resend once --all --yes")["resent"], 1);
 }
+
+#[test]
+fn a_deletion_says_whether_there_was_a_subscription() {
+    let node = Node::start();
+    node.run("ledgermq send news --body news; ledgermq receive news -g feed --wait 60s");
+    let delete = "ledgermq group delete-subscription feed news --yes";
+    for existed in [true, false] {
+        let answer = node.json(delete);
+        assert_eq!((&answer["deleted"], &answer["existed"]), (&json!(true), &json!(existed)), "{answer}");
+    }
+    assert!(node.run(delete).contains("had no subscription"));
+    node.fails(
+        1,
+        "ledgermq group delete-subscription feed typo --yes",
+        &["topic typo does not exist", "topic list"],
+    );
+}

@@ -1,7 +1,7 @@
 //! A consumer group's offsets in a topic: `ledgermq group offsets`, `reset-offset` and `delete-subscription`.
 
 use clap::Args;
-use client::access::{ClientError, resource};
+use client::access::{Broker, ClientError, resource};
 use proto::admin::act::Kind;
 use proto::{admin, v2};
 use serde_json::{Value, json};
@@ -133,6 +133,7 @@ impl DeleteSubscriptionArgs {
             format!("This deletes the progress and the leases of consumer group {name} in topic {topic}.");
         let act = acts::act(Kind::DeleteSubscription, name, topic);
         let broker = acts::confirmed(&self.common, self.confirm, &question, act).await?;
+        let existed = is_subscribed(&broker, name, topic).await;
         let request = v2::DeleteSubscriptionRequest {
             group: Some(resource(name)),
             topic: Some(resource(topic)),
@@ -140,13 +141,28 @@ impl DeleteSubscriptionArgs {
         };
         let request = broker.headers.request(request, ADMIN_TIMEOUT);
         let answer = broker.answer(broker.rocketmq_admin().delete_subscription(request).await)?;
-        ClientError::of_answer(answer.status)
-            .map_err(|error| Failure::group_in_topic_error(error, name, topic))?;
-        self.common.output.print(&json!({ "group": name, "topic": topic, "deleted": true }), || {
-            format!("deleted the subscription of consumer group {name} to topic {topic}")
+        ClientError::of_answer(answer.status).map_err(|error| Failure::deletion_error(error, name, topic))?;
+        // Scripts read `deleted` as "there is no subscription now".
+        let value = json!({ "group": name, "topic": topic, "deleted": true, "existed": existed });
+        self.common.output.print(&value, || match existed {
+            Some(true) => format!("deleted the subscription of consumer group {name} to topic {topic}"),
+            Some(false) => format!("consumer group {name} had no subscription to topic {topic}"),
+            None => format!("consumer group {name} has no subscription to topic {topic} now"),
         });
         Ok(())
     }
+}
+
+/// Whether a consumer group has a cursor in a topic. `None` if that is unknown: the user may lack the permission to ask, and the
+/// offsets leave out the cursors in lite topics.
+async fn is_subscribed(broker: &Broker, group: &str, topic: &str) -> Option<bool> {
+    let request = admin::GroupOffsetsRequest { group: group.to_owned(), topic: topic.to_owned() };
+    if ask!(broker.group_offsets(request)).ok()?.queues.iter().any(|queue| queue.has_cursor) {
+        return Some(true);
+    }
+    let request = admin::DescribeTopicRequest { name: topic.to_owned() };
+    let described = ask!(broker.describe_topic(request)).ok()?.topic?;
+    (described.r#type() != admin::TopicType::Lite).then_some(false)
 }
 
 fn print(common: &CommonArgs, queues: &[admin::GroupQueueStatus]) {

@@ -165,6 +165,20 @@ impl Failure {
             false => Failure::group_error(error, group),
         }
     }
+
+    /// As [`Failure::group_in_topic_error`], for a deletion: creating the missing one would not help.
+    pub fn deletion_error(error: ClientError, group: &str, topic: &str) -> Failure {
+        let is_absent =
+            is_missing(&error, Code::TopicNotFound) || is_missing(&error, Code::ConsumerGroupNotFound);
+        let failure = Failure::group_in_topic_error(error, group, topic);
+        match is_absent {
+            true => failure
+                .itself()
+                .clone()
+                .advise("`ledgermq group list` and `ledgermq topic list` show the names"),
+            false => failure,
+        }
+    }
 }
 
 fn is_missing(error: &ClientError, code: Code) -> bool {
