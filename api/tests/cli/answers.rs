@@ -43,3 +43,9 @@ fn a_deletion_says_whether_there_was_a_subscription() {
         &["topic typo does not exist", "topic list"],
     );
 }
+
+#[test]
+fn a_salvage_warns_that_a_dash_names_a_file() {
+    let said = Node::start().run("ledgermq log salvage missing --to - 2>&1 || true");
+    assert!(said.contains("--to writes a file named `-`"), "{said}");
+}

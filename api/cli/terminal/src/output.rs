@@ -139,11 +139,19 @@ pub fn try_raw_line(bytes: &[u8]) -> std::io::Result<()> {
 
 /// Whether `--out` means standard output. Unless that `is_free` for the bytes, `-` names a file, with a warning.
 pub fn is_named_by(out: &std::path::Path, is_free: bool) -> bool {
-    let is_dash = out.as_os_str() == "-";
-    if is_dash && !is_free {
-        note("warning: standard output shows this command's report, so --out writes a file named `-`");
+    if !is_free {
+        warn_of_dash("--out", out);
     }
-    is_dash && is_free
+    is_free && out.as_os_str() == "-"
+}
+
+/// Warns if `file`, the value of `flag`, is `-` although it cannot mean standard output.
+pub fn warn_of_dash(flag: &str, file: &std::path::Path) {
+    if file.as_os_str() == "-" {
+        note(&format!(
+            "warning: standard output shows this command's report, so {flag} writes a file named `-`"
+        ));
+    }
 }
 
 /// Prints bytes as they are, also to a terminal.

@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 use store::commit_log::Damage;
 use store::record::{BodyEncoding, MessageRecord};
 use terminal::exit::Failure;
-use terminal::output::{OutputArgs, spinner};
+use terminal::output::{OutputArgs, spinner, warn_of_dash};
 use terminal::target::OptionalTargetArgs;
 use tokio::sync::mpsc;
 use wire::hex::hex;
@@ -60,6 +60,9 @@ pub struct SalvageArgs {
 impl SalvageArgs {
     pub async fn run(self) -> Result<(), Failure> {
         // Report an unusable destination before anything is read.
+        if let Some(to) = &self.to {
+            warn_of_dash("--to", to);
+        }
         let broker = match &self.target.0 {
             None => None,
             Some(target) => Some(target.connect().await?),
