@@ -1,6 +1,6 @@
 //! `ledgermq cluster digest`
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -162,12 +162,20 @@ fn outcome(groups: &[GroupDigests]) -> Result<(), Failure> {
         groups.map(|group| group.group.as_str()).collect::<Vec<_>>().join(", ")
     };
     let (different, not_compared) = (named(Verdict::Different), named(Verdict::NotCompared));
+    let replicas = groups.iter().flat_map(|group| &group.replicas);
+    let silent: BTreeSet<u64> =
+        replicas.filter(|replica| replica.error.is_some()).map(|replica| replica.node).collect();
+    let silent = silent.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ");
     match (different.as_str(), not_compared.as_str()) {
         ("", "") => Ok(()),
-        ("", groups) => Err(Failure::Nothing(format!(
-            "not all replicas of {groups} could be compared: they are at different entries, or did not answer."
+        ("", groups) if !silent.is_empty() => Err(Failure::Nothing(format!(
+            "not all replicas of {groups} could be compared: {silent} sent no digest."
         ))
-        .advise("Try again when the cluster is less busy, or with a longer --wait or --timeout")),
+        .advise("Start a node that `ledgermq cluster status` shows as dead. A slow node needs a longer --timeout")),
+        ("", groups) => Err(Failure::Nothing(format!(
+            "not all replicas of {groups} could be compared: they are at different entries."
+        ))
+        .advise("Try again when the cluster is less busy, or with a longer --wait")),
         (groups, _) => Err(Failure::Failed(format!(
             "replicas of {groups} have different data after the same entries. This is a bug in LedgerMQ"
         ))
@@ -209,6 +217,8 @@ mod tests {
         let groups = compare(replicas.to_vec());
         assert!(text(&groups).contains("gone"), "{}", text(&groups));
         assert_eq!(outcome(&groups).unwrap_err().code(), ExitCode::from(3));
+        let said = outcome(&groups).unwrap_err().to_string();
+        assert!(said.contains("node 3 sent no digest") && !said.contains("less busy"), "{said}");
     }
 
     #[test]
