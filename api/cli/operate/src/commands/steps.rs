@@ -42,7 +42,7 @@ impl Steps {
         let since = *self.silent_since.get_or_insert_with(Instant::now);
         if !error.is_passing() || since.elapsed() >= SILENCE_MAX || Instant::now() >= self.until {
             self.bar.abandon();
-            return Err(error.into());
+            return Err(with_way_out(error.into()));
         }
         tracing::info!(%error, "a step has no answer: repeating it");
         tokio::time::sleep(PAUSE).await;
@@ -77,6 +77,17 @@ impl Steps {
         self.bar.finish_and_clear();
         self.begun.elapsed().as_millis() as u64
     }
+}
+
+/// Adds the next step if `meta` has no leader: no change of the cluster works without one.
+fn with_way_out(failure: Failure) -> Failure {
+    if !failure.to_string().contains(&errors::no_leader_now("meta").to_string()) {
+        return failure;
+    }
+    failure.advise(
+        "start a majority of its voters, and repeat the command. If they are lost for good, stop the remaining nodes, and run \
+         `ledgermq cluster recover --data DIR --dry-run` on each",
+    )
 }
 
 #[cfg(test)]
@@ -118,6 +129,9 @@ mod tests {
             assert_eq!(refused.unwrap_err().to_string(), "there is no node 9");
             let mut late = Steps::begin("g1", Instant::now());
             assert!(late.answer(no_leader()).await.is_err(), "it waits longer than --wait");
+            let no_meta = failed(Status::resource_exhausted("meta has no leader at the moment"));
+            let said = late.answer(no_meta).await.unwrap_err().to_string();
+            assert!(said.contains("start a majority") && said.contains("cluster recover"), "{said}");
         });
     }
 }
