@@ -59,12 +59,12 @@ async fn the_catalog_notes_an_older_subscription_and_keeps_messages_for_it_witho
     let (old, lost, jobs) = (&catalog.consumers["old"], &catalog.consumers["lost"], &catalog.topics["jobs"]);
     // One has only a cursor, as before an upgrade. The other has only a note, as after a recovery.
     offsets.subscribe(old, jobs, None, test_deadline()).await.expect("subscribed");
-    offsets.note_subscription((lost.id, jobs.id), true, test_deadline()).await.expect("noted");
+    offsets.note_subscription((lost.id, jobs.id), Some(0), test_deadline()).await.expect("noted");
     operator.send("jobs", &["job"]).await;
     operator.consume("jobs", "workers", 1).await;
     operator.until_retention_has_run("first").await;
     let deadline = test_deadline();
-    while server.node.catalog().consumers["old"].subscribed.get(&jobs.id) != Some(&true) {
+    while server.node.catalog().consumers["old"].noted_start_ms(jobs.id).is_none() {
         assert!(tokio::time::Instant::now() < deadline, "the catalog has no note");
         operator.stored("jobs").await;
     }
@@ -74,4 +74,60 @@ async fn the_catalog_notes_an_older_subscription_and_keeps_messages_for_it_witho
     assert_eq!(operator.stored("jobs").await, 1);
     operator.consume("jobs", "lost", 1).await;
     operator.until_stored("jobs", 0).await;
+}
+
+/// Leaves the consumer group `late`, whose own start is after the only job, with a subscription from the first message and no cursor.
+async fn lose_the_cursor_of_an_early_subscription(server: &Server, operator: &Operator) {
+    operator.topic("jobs", 1, keeping()).await;
+    operator.send("jobs", &["job"]).await;
+    let late = admin::CreateGroupRequest {
+        name: "late".into(),
+        start_from: admin::StartFrom::Time as i32,
+        start_unix_ms: raft::clock::now_ms() as i64 + 3_600_000,
+        ..Default::default()
+    };
+    operator.admin().create_group(late).await.expect("created");
+    let from_first = admin::SubscribeGroupRequest {
+        group: "late".into(),
+        topic: "jobs".into(),
+        start_from: admin::StartFrom::First as i32,
+        ..Default::default()
+    };
+    operator.admin().subscribe_group(from_first).await.expect("subscribed");
+    let (catalog, offsets) = (server.node.catalog(), server.node.offsets());
+    let (late, jobs) = (&catalog.consumers["late"], &catalog.topics["jobs"]);
+    let noted = late.noted_start_ms(jobs.id);
+    offsets.delete_subscription(late.id, jobs, test_deadline()).await.expect("deleted");
+    offsets.note_subscription((late.id, jobs.id), noted, test_deadline()).await.expect("noted");
+}
+
+#[tokio::test]
+async fn a_lost_cursor_restarts_where_its_subscription_began() {
+    let server = Server::start().await;
+    let operator = Operator::at(server.address);
+    lose_the_cursor_of_an_early_subscription(&server, &operator).await;
+    operator.consume("jobs", "workers", 1).await;
+    operator.until_retention_has_run("first").await;
+    assert_eq!(operator.stored("jobs").await, 1);
+    assert_eq!(operator.consume("jobs", "late", 1).await, ["job"]);
+}
+
+#[tokio::test]
+async fn a_mirror_gets_a_lost_cursor_at_the_start_of_its_subscription() {
+    let server = Server::start().await;
+    let operator = Operator::at(server.address);
+    lose_the_cursor_of_an_early_subscription(&server, &operator).await;
+    let request = admin::ReadCursorsRequest {
+        topics: vec![admin::SourceQueues {
+            topic: "jobs".into(),
+            id: server.node.catalog().topics["jobs"].id.0,
+            queues: vec![0],
+            ..Default::default()
+        }],
+        groups: vec!["late".into()],
+        ..Default::default()
+    };
+    let answer = operator.admin().read_cursors(request).await.expect("read").into_inner();
+    let cursors: Vec<_> = answer.cursors.iter().map(|it| (it.group.as_str(), it.next_offset)).collect();
+    assert_eq!(cursors, [("late", 0)]);
 }

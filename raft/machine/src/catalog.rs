@@ -283,10 +283,10 @@ pub struct ConsumerGroup {
     /// Whether its retries and dead letters are kept, even if it subscribes to no topic with `keep`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_failures: bool,
-    /// Its subscriptions to topics with `keep`, which must outlast their cursors. `false` marks a deleted one: see
-    /// [`crate::rules::keeping::SubscriptionNote`].
+    /// Its subscriptions to topics with `keep`, which must outlast their cursors. Each has its earliest start, in milliseconds since
+    /// 1970. `None` marks a deleted one: see [`crate::rules::keeping::SubscriptionNote`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub subscribed: BTreeMap<TopicId, bool>,
+    pub subscribed: BTreeMap<TopicId, Option<u64>>,
 }
 
 impl ConsumerGroup {
@@ -305,13 +305,29 @@ impl ConsumerGroup {
         catalog.topics.get(&format!("{RETRIES_PREFIX}{}", self.name))
     }
 
-    /// Where it starts in a queue. [`StartFrom::Last`] means the last message at the group's creation: the group also
+    /// Where a new subscription starts. [`StartFrom::Last`] means the last message at the group's creation: the group also
     /// gets the messages sent between its creation and its first receive.
     pub fn first_start(&self) -> StartFrom {
         match self.start {
             StartFrom::Last => StartFrom::Time(self.created_ms),
             start => start,
         }
+    }
+
+    /// Where it starts in a queue of this topic without a cursor. The cursor may be lost, so this is never later than the noted start
+    /// of the subscription.
+    pub fn start_in(&self, topic: TopicId) -> StartFrom {
+        let own = self.first_start();
+        match self.noted_start_ms(topic).filter(|noted_ms| *noted_ms < own.time_ms()) {
+            None => own,
+            Some(0) => StartFrom::First,
+            Some(noted_ms) => StartFrom::Time(noted_ms),
+        }
+    }
+
+    /// The earliest start of its subscription to a topic, if the catalog notes one.
+    pub fn noted_start_ms(&self, topic: TopicId) -> Option<u64> {
+        self.subscribed.get(&topic).copied().flatten()
     }
 }
 

@@ -213,7 +213,7 @@ impl<'a> Offsets<'a> {
                 return Ok(());
             }
             let command =
-                command::encode_subscribe(consumer.id, queue, consumer.first_start(), offset, commits);
+                command::encode_subscribe(consumer.id, queue, consumer.start_in(topic.id), offset, commits);
             self.router.submit_done(group, command, deadline).await
         })
     }
@@ -237,7 +237,7 @@ impl<'a> Offsets<'a> {
             let catalog = self.router.catalog.latest();
             let has_note = |it: &ConsumerGroup| it.id == consumer && it.subscribed.contains_key(&topic.id);
             if keeping::notes_subscriptions(&catalog, topic) || catalog.consumers.values().any(has_note) {
-                self.note_subscription((consumer, topic.id), false, deadline).await?;
+                self.note_subscription((consumer, topic.id), None, deadline).await?;
             }
             let command = command::encode_delete_subscription(consumer, topic.id);
             self.router.submit_to_each(topic.groups(), command, deadline).await

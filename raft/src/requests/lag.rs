@@ -101,7 +101,7 @@ impl<'a> Offsets<'a> {
         consumer: &ConsumerGroup,
         deadline: Instant,
     ) -> Result<Vec<QueuePlace>, RequestError> {
-        let (consumer, start) = (Some(consumer.id), Some(consumer.first_start()));
+        let (consumer, start) = (Some(consumer.id), Some(consumer.start_in(topic.id)));
         let mut places = BTreeMap::new();
         for group in topic.groups() {
             let question = Query::Places { queues: topic.queues_of(group).collect(), consumer, start };

@@ -44,13 +44,13 @@ impl<'a> Offsets<'a> {
             let places = self.cursors(topic, Some(consumer.id), deadline).await?;
             let has_cursor = places.iter().any(|place| place.begun);
             let is_new = !has_cursor && !keeping::is_noted(consumer, topic);
-            let mut start = from.unwrap_or(consumer.first_start());
+            let mut start = from.unwrap_or(consumer.start_in(topic.id));
             if !has_cursor {
                 self.forget_cleared(consumer.id, topic, deadline).await?;
             }
             if !is_new {
-                // The queues without a cursor keep their messages from the consumer group's start on. None may be skipped.
-                start = std::cmp::min_by_key(start, consumer.first_start(), |start| start.time_ms());
+                // The queues without a cursor keep their messages from the subscription's start on. None may be skipped.
+                start = std::cmp::min_by_key(start, consumer.start_in(topic.id), |start| start.time_ms());
             }
             let queues = (0..).zip(&topic.queues).zip(places).filter(|(_, place)| !place.begun);
             let commands = queues.map(|((number, group), _)| {
@@ -143,7 +143,7 @@ impl<'a> Offsets<'a> {
         })
     }
 
-    /// Notes in the catalog that a subscription is made or deleted, and waits until this node shows it.
+    /// Notes in the catalog the start of a subscription, or with `None` its deletion, and waits until this node shows it.
     ///
     /// # Errors
     /// If `meta` had no leader until the deadline.
@@ -151,18 +151,21 @@ impl<'a> Offsets<'a> {
     pub fn note_subscription(
         self,
         (consumer, topic): (ConsumerGroupId, TopicId),
-        subscribes: bool,
+        start_ms: Option<u64>,
         deadline: Instant,
     ) -> Reply<'a, ()> {
         Box::pin(async move {
-            let note = if subscribes { SubscriptionNote::Made } else { SubscriptionNote::Deleted };
+            let note = start_ms.map_or(SubscriptionNote::Deleted, SubscriptionNote::Made);
             let action = MetaAction::NoteSubscriptions(note, Subscriptions::from([(consumer, topic)]));
             done(self.router.change(action, deadline).await?)?;
             // Another change can replace the note before this node shows it, so the wait is short.
             let until = deadline.min(Instant::now() + READ_NOTE_WAIT);
             let seen = self.router.until_catalog(until, |catalog| {
                 let group = catalog.consumers.values().find(|it| it.id == consumer);
-                group.is_none_or(|it| it.subscribed.get(&topic) == Some(&subscribes))
+                group.is_none_or(|it| match start_ms {
+                    Some(start_ms) => it.noted_start_ms(topic).is_some_and(|noted_ms| noted_ms <= start_ms),
+                    None => it.subscribed.get(&topic) == Some(&None),
+                })
             });
             seen.await;
             Ok(())

@@ -85,6 +85,18 @@ pub enum SubscriptionChange {
     Delete,
 }
 
+impl SubscriptionChange {
+    /// The earliest place to which it can set a cursor of this consumer group. An offset has no time, so it counts as the first message.
+    pub fn start(self, group: &ConsumerGroup) -> Option<StartFrom> {
+        match self {
+            SubscriptionChange::Create(from) => Some(from.unwrap_or(group.first_start())),
+            SubscriptionChange::Reset(_, OffsetTarget::Start(to)) => Some(to),
+            SubscriptionChange::Reset(_, OffsetTarget::Offset(_)) => Some(StartFrom::First),
+            SubscriptionChange::Delete => None,
+        }
+    }
+}
+
 /// Messages that an act ends: it deletes them, or they are no longer kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {

@@ -60,9 +60,9 @@ impl SkipNote {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SubscriptionNote {
-    /// A client or an operator subscribes.
-    Made,
-    /// A cursor has no note. It may have been deleted since, so this changes no existing note.
+    /// A client or an operator subscribes, or moves the subscription, with this [`start_ms`]. The earliest start stays.
+    Made(u64),
+    /// A cursor has no note. It may have been deleted since, so this changes no existing note. The start is that of the consumer group.
     Found,
     /// The cursors are deleted next.
     Deleted,
@@ -70,10 +70,11 @@ pub enum SubscriptionNote {
 
 impl SubscriptionNote {
     pub(crate) fn apply(self, group: &mut ConsumerGroup, topic: TopicId) {
+        let known_ms = group.start_in(topic).time_ms();
         match self {
-            SubscriptionNote::Made => _ = group.subscribed.insert(topic, true),
-            SubscriptionNote::Found => _ = group.subscribed.entry(topic).or_insert(true),
-            SubscriptionNote::Deleted => _ = group.subscribed.insert(topic, false),
+            SubscriptionNote::Made(ms) => _ = group.subscribed.insert(topic, Some(ms.min(known_ms))),
+            SubscriptionNote::Found => _ = group.subscribed.entry(topic).or_insert(Some(known_ms)),
+            SubscriptionNote::Deleted => _ = group.subscribed.insert(topic, None),
         }
     }
 }
@@ -86,14 +87,28 @@ pub fn notes_subscriptions(catalog: &Catalog, topic: &Topic) -> bool {
         && catalog.mirror_of(topic).is_none()
 }
 
-/// Whether a subscription needs a [`SubscriptionNote::Made`].
-pub fn needs_subscription_note(catalog: &Catalog, group: &ConsumerGroup, topic: &Topic) -> bool {
-    group.subscribed.get(&topic.id).map_or_else(|| notes_subscriptions(catalog, topic), |is_noted| !is_noted)
+/// The start to note for a cursor that is set to `from` after `now_ms`. "Last" and a time in the future both mean the present end of
+/// the queue. A clock that is behind must not move that before the creation of the consumer group.
+pub fn start_ms(group: &ConsumerGroup, from: StartFrom, now_ms: u64) -> u64 {
+    from.time_ms().min(now_ms.max(group.created_ms))
+}
+
+/// Whether a subscription needs a [`SubscriptionNote::Made`] with this start.
+pub fn needs_subscription_note(
+    catalog: &Catalog,
+    group: &ConsumerGroup,
+    topic: &Topic,
+    start_ms: u64,
+) -> bool {
+    match group.subscribed.get(&topic.id) {
+        None => notes_subscriptions(catalog, topic),
+        Some(noted) => noted.is_none_or(|noted_ms| start_ms < noted_ms),
+    }
 }
 
 /// Whether a consumer group subscribes to a topic even without a cursor.
 pub fn is_noted(group: &ConsumerGroup, topic: &Topic) -> bool {
-    topic.settings.keeps_unacknowledged() && group.subscribed.get(&topic.id) == Some(&true)
+    topic.settings.keeps_unacknowledged() && group.noted_start_ms(topic.id).is_some()
 }
 
 /// The subscriptions for which [`is_noted`] holds, of one consumer group or of all, in the topics that `is_wanted` selects.
@@ -109,7 +124,7 @@ pub fn noted(
         return found;
     }
     for group in catalog.consumers.values().filter(|it| only.is_none_or(|only| only == it.id)) {
-        let own = group.subscribed.iter().filter(|&(topic, is_noted)| *is_noted && kept.contains(topic));
+        let own = group.subscribed.iter().filter(|&(topic, start)| start.is_some() && kept.contains(topic));
         found.extend(own.map(|(topic, _)| (group.id, *topic)));
     }
     found
@@ -191,7 +206,9 @@ pub fn needs(catalog: &Catalog, subscriptions: Option<&Subscriptions>) -> BTreeM
         if topics.peek().is_none() && !group.is_in_use() {
             waiting.push(reader(group));
         }
-        topics.for_each(|(_, topic)| subscribers.entry(*topic).or_default().push(reader(group)));
+        for (_, topic) in topics {
+            subscribers.entry(*topic).or_default().push((group.id, group.start_in(*topic)));
+        }
     }
 
     let (mut needs, mut workers) = (BTreeMap::new(), BTreeSet::new());

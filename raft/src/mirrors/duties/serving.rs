@@ -9,6 +9,7 @@ use machine::features::FeatureLevel;
 use machine::handover::{DeadLetterCount, DelayedPage, HandoverQuery, QueueOwed};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::Query;
+use machine::rules::keeping;
 use tokio::time::Instant;
 
 use super::Mirrors;
@@ -70,7 +71,13 @@ impl<'a> Mirrors<'a> {
     ) -> Reply<'a, BTreeSet<ConsumerGroupId>> {
         Box::pin(async move {
             self.router.needs(FeatureLevel::LASTING_KEEPING)?;
-            let mut found = BTreeSet::new();
+            // A subscription whose cursors are lost still has its note.
+            let wanted: Option<BTreeSet<_>> = topics.map(|all| all.iter().map(|it| it.id).collect());
+            let noted =
+                keeping::noted(catalog, None, |it| wanted.as_ref().is_none_or(|ids| ids.contains(&it.id)));
+            let noted: BTreeSet<_> = noted.into_iter().map(|(id, _)| id).collect();
+            let mut found: BTreeSet<_> = consumers.iter().copied().filter(|id| noted.contains(id)).collect();
+            consumers.retain(|id| !found.contains(id));
             for group in &catalog.groups {
                 let ids: Option<BTreeSet<_>> = topics
                     .map(|all| all.iter().filter(|it| it.queues.contains(group)).map(|it| it.id).collect());

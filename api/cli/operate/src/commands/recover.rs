@@ -166,11 +166,11 @@ impl RecoverArgs {
                 )
             }
         };
-        steps.push(
-            "Before the workers of work queues start, repeat recent subscriptions, which may be lost: ledgermq group subscribe \
-             GROUP TOPIC --from first"
-                .to_owned(),
-        );
+        let when = if self.group.is_some() { "and only below feature level 12, " } else { "" };
+        steps.push(format!(
+            "Before the workers of work queues start, {when}repeat recent subscriptions, which may be lost: ledgermq group \
+             subscribe GROUP TOPIC --from first"
+        ));
         let steps = (1..).zip(steps).map(|(number, step)| format!("\n  {number}. {step}"));
         format!("{done}. Until there are more voters, it has the only copy.{}", steps.collect::<String>())
     }

@@ -3,7 +3,7 @@
 //! No cursor may reach a copy before every fact that keeps the messages below it. So an answer with a cursor also has the note and the
 //! start that belong to it, even if other queues of the request cannot be read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker::{Administrator, Caller, Fault};
 use futures::future::join_all;
@@ -13,6 +13,7 @@ use machine::features::FeatureLevel;
 use machine::mirrors::matches;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use machine::query::CursorPlace;
+use machine::rules::keeping::is_noted;
 use proto::admin::{ReadCursorsRequest, ReadCursorsResponse, SourceCursor, SourceSkip};
 use raft::limits::MIRROR_UNACKED_AT_ONCE;
 use tokio::time::Instant;
@@ -48,7 +49,13 @@ pub(crate) async fn cursors(
     let soon = deadline.min(Instant::now() + SOURCE_ELECTION_WAIT_MAX);
     let asked = groups.values().map(|queues| broker.node.mirrors().cursors(queues, &ids, soon));
     // Cursors in a broker group without a leader follow later, and do not hold up the others.
-    let found = join_all(asked.collect::<Vec<_>>()).await;
+    let mut found = join_all(asked.collect::<Vec<_>>()).await;
+    for ((group, queues), answer) in groups.iter().zip(&mut found) {
+        if let Ok(places) = answer {
+            let queues: Vec<QueueKey> = queues.iter().map(|(_, queue)| *queue).collect();
+            Box::pin(selected.add_noted(broker, places, (*group, &queues), deadline)).await?;
+        }
+    }
     let complete = found.iter().all(Result::is_ok) && resolved.iter().all(|topic| topic.refusal.is_empty());
     let is_whole = |places: &Vec<CursorPlace>| {
         places.iter().map(|it| it.unacked.len()).sum::<usize>() < MIRROR_UNACKED_AT_ONCE
@@ -81,6 +88,40 @@ pub(crate) async fn cursors(
 }
 
 impl Selected<'_> {
+    /// Adds a cursor at the start of each noted subscription, in those of these queues where it has none. A copy knows a subscription
+    /// only by its cursors, and those may be lost here.
+    async fn add_noted(
+        &self,
+        broker: &Administrator<'_>,
+        places: &mut Vec<CursorPlace>,
+        (group, queues): (RaftGroupId, &[QueueKey]),
+        deadline: Instant,
+    ) -> Result<(), Fault> {
+        let begun: BTreeSet<_> = places.iter().map(|it| (it.consumer, it.queue)).collect();
+        for consumer in self.consumers.values() {
+            let missing = by_start(queues, |queue| {
+                let lacks_cursor =
+                    is_noted(consumer, self.topics[&queue.topic]) && !begun.contains(&(consumer.id, queue));
+                lacks_cursor.then(|| consumer.start_in(queue.topic))
+            });
+            for (start, queues) in missing {
+                let offsets = broker
+                    .node
+                    .mirrors()
+                    .starts((consumer.id, start), group, queues.clone(), deadline)
+                    .await?;
+                places.extend(queues.into_iter().zip(offsets).map(|(queue, next)| CursorPlace {
+                    consumer: consumer.id,
+                    queue,
+                    next,
+                    unacked: Vec::new(),
+                    retried: Vec::new(),
+                }));
+            }
+        }
+        Ok(())
+    }
+
     /// The starts in these queues of a broker group: of the consumer groups in `asked`, and of all skips. A consumer group that was
     /// created again has skipped other messages than the mirror knows.
     async fn starts(
@@ -98,7 +139,8 @@ impl Selected<'_> {
                 continue;
             }
             let own = asked.contains(&consumer.name).then(|| consumer.first_start());
-            for (start, queues) in by_start(consumer.id, own, skips, queues) {
+            let sorted = by_start(queues, |queue| skips.get(&(consumer.id, queue.topic)).copied().or(own));
+            for (start, queues) in sorted {
                 let offsets = broker
                     .node
                     .mirrors()
@@ -128,16 +170,14 @@ impl Selected<'_> {
     }
 }
 
-/// Sorts queues by the start that a copy needs in them: that of a skip, or else `own`.
+/// Sorts queues by the start that a copy needs in them, and leaves out those that need none.
 fn by_start(
-    consumer: ConsumerGroupId,
-    own: Option<StartFrom>,
-    skips: &Skips,
     queues: &[QueueKey],
+    start_of: impl Fn(QueueKey) -> Option<StartFrom>,
 ) -> Vec<(StartFrom, Vec<QueueKey>)> {
     let mut found: Vec<(StartFrom, Vec<QueueKey>)> = Vec::new();
     for queue in queues {
-        let Some(start) = skips.get(&(consumer, queue.topic)).copied().or(own) else { continue };
+        let Some(start) = start_of(*queue) else { continue };
         match found.iter_mut().find(|(other, _)| *other == start) {
             Some((_, same)) => same.push(*queue),
             None => found.push((start, vec![*queue])),

@@ -32,8 +32,9 @@ pub async fn before_subscription(
     if keeping::needs_skip_note(&broker.node.catalog(), group, topic) {
         Box::pin(note_skip(broker, group, topic, from_zero, deadline)).await?;
     }
-    if keeping::needs_subscription_note(&broker.node.catalog(), group, topic) {
-        Box::pin(note_subscription(broker, group, topic, deadline)).await?;
+    let start_ms = keeping::start_ms(group, group.first_start(), raft::clock::now_ms());
+    if keeping::needs_subscription_note(&broker.node.catalog(), group, topic, start_ms) {
+        Box::pin(note_subscription(broker, group, topic, start_ms, deadline)).await?;
     }
     Ok(())
 }
@@ -43,13 +44,14 @@ async fn note_subscription(
     broker: &Broker,
     group: &ConsumerGroup,
     topic: &Topic,
+    start_ms: u64,
     deadline: Instant,
 ) -> Result<(), RequestError> {
     let offsets = broker.node.offsets();
     let places = offsets.local_cursors(topic, Some(group.id), end_of_count(deadline)).await;
     let exists = places.is_ok_and(|places| places.iter().any(|place| place.begun));
     let until = if exists { end_of_count(deadline).min(Instant::now() + READ_NOTE_WAIT) } else { deadline };
-    match offsets.note_subscription((group.id, topic.id), true, until).await {
+    match offsets.note_subscription((group.id, topic.id), Some(start_ms), until).await {
         Err(error) if !exists => Err(error),
         _ => Ok(()),
     }

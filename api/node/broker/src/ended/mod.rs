@@ -40,14 +40,20 @@ pub async fn logged<T, E: From<RequestError>>(
     {
         Box::pin(note_skip(broker, group, topic, false, deadline)).await?;
     }
+    let now_ms = raft::clock::now_ms();
     let done = work.await?;
     // This note follows the work, because a refused act must subscribe nobody.
     if let Act::Subscription { group, topic, change } = act
-        && !matches!(change, SubscriptionChange::Delete)
         && let Some((group, topic)) = catalog.consumers.get(group).zip(catalog.topics.get(topic))
-        && keeping::needs_subscription_note(&catalog, group, topic)
+        && let Some(start_ms) = change.start(group).map(|from| keeping::start_ms(group, from, now_ms))
+        && keeping::needs_subscription_note(&catalog, group, topic, start_ms)
     {
-        offsets.note_subscription((group.id, topic.id), true, deadline).await?;
+        // An earlier start holds for every queue without a cursor, and the reset of one queue must not move the others.
+        let is_earlier = start_ms < group.start_in(topic.id).time_ms();
+        if is_earlier && matches!(change, SubscriptionChange::Reset(Some(_), _)) {
+            offsets.subscribe(group, topic, None, deadline).await?;
+        }
+        offsets.note_subscription((group.id, topic.id), Some(start_ms), deadline).await?;
     }
     if let Some(note) = act.skip_note(&catalog) {
         offsets.note_skip(note, deadline).await?;

@@ -65,6 +65,9 @@ pub async fn note_skip(
         // The note keeps the messages until every queue has its cursor.
         Ok(()) if skips && reads_all => {
             offsets.subscribe(group, topic, Some(StartFrom::First), deadline).await?;
+            if keeping::needs_subscription_note(&catalog, group, topic, 0) {
+                offsets.note_subscription((group.id, topic.id), Some(0), deadline).await?;
+            }
             offsets.note_skip((group.id, topic.id, SkipNote::Decided), deadline).await
         }
         // After a failure the next read tries again.

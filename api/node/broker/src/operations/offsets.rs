@@ -163,8 +163,10 @@ impl<'a> Consumer<'a> {
                     .values()
                     .any(|it| it.settings.keeps_unacknowledged() && read.contains(&it.id));
         }
-        let start =
-            catalog.consumers.get(&self.group).map_or(broker.options.default_start, |it| it.first_start());
+        let start = catalog
+            .consumers
+            .get(&self.group)
+            .map_or(broker.options.default_start, |it| it.start_in(topic.id));
         Ok(match start {
             StartFrom::First if is_kept => Some(first),
             StartFrom::Time(time_ms) if is_kept => Some(queue.offset_at(time_ms, deadline).await?),

@@ -313,7 +313,7 @@ async fn receives(
             attempt: wanted.attempt,
             filter: wanted.filter.clone(),
             max_attempts: consumer.max_attempts,
-            start: consumer.first_start(),
+            start: consumer.start_in(topic.id),
             dead_letters,
             in_flight_max: consumer.settings.in_flight_max,
             interval_ns,

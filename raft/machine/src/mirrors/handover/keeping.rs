@@ -39,7 +39,7 @@ impl GroupKeeping {
             has_read,
             // A mirror copies these with the cursors, because no cursor may arrive before its note.
             skips: _,
-            // A promoted copy gets these from its cursors.
+            // The source names these as cursors, from which a promoted copy gets its own notes.
             subscribed: _,
             // See `FollowedGroup`, and the starts in `starts.rs`.
             name: _,
