@@ -47,6 +47,52 @@ fn a_mirror_stops_if_its_source_has_grown_again_from_a_snapshot() {
 }
 
 #[test]
+fn progress_in_other_messages_is_not_copied() {
+    let mut machines = Machines::with_seeds(&[1]);
+    machines.start_all(&[1]);
+    let at_source = |machines: &Machines, line: &str| {
+        machines.cli(1, &line.split(' ').collect::<Vec<_>>()).code(0);
+    };
+    at_source(&machines, "group create billing");
+    // At the source, `shorter` will end before its copy, `longer` after it, and `intact` will lose nothing.
+    for topic in ["shorter", "longer", "intact"] {
+        at_source(&machines, &format!("topic create {topic} --queues 1"));
+    }
+    at_source(&machines, "send intact --body first");
+    until("an id", || machines.status(1)["cluster_id"].is_string());
+    machines.save(1, "image");
+    let (target, _) = Local::start(1, 1);
+    let from = machines.address(1, 0);
+    run(&target, &format!("mirror create dr --from {from} --topics shorter,longer,intact --groups billing"))
+        .code(0);
+    for topic in ["shorter", "longer"] {
+        at_source(&machines, &format!("send {topic} --body lost --count 2 --timeout 60s"));
+    }
+    for (topic, count) in [("shorter", 2), ("longer", 2), ("intact", 1)] {
+        let export = format!("topic export {topic}");
+        until("the copy has the messages", || run(&target, &export).out.lines().count() == count);
+    }
+    until("the consumer group", || run(&target, "group describe billing").code == 0);
+    run(&target, "mirror pause dr").code(0);
+
+    machines.kill(1);
+    machines.load(1, "image", Image::Disk);
+    machines.start_all(&[1]);
+    for (topic, count) in [("shorter", 1), ("longer", 3), ("intact", 1)] {
+        at_source(&machines, &format!("send {topic} --body other --count {count} --timeout 60s"));
+        at_source(&machines, &format!("receive {topic} --group billing --max {count}"));
+    }
+    run(&target, "mirror resume dr").code(0);
+    // The progress of all three queues is read and applied together.
+    until("the progress is copied", || run(&target, "group describe billing").out.contains("intact"));
+    run(&target, "mirror promote dr --now --yes").code(0);
+    for topic in ["shorter", "longer"] {
+        let received = run(&target, &format!("receive {topic} --group billing --max 2")).code(0);
+        assert_eq!(received.out.matches("lost").count(), 2, "{topic}: {received:?}");
+    }
+}
+
+#[test]
 fn a_mirror_stops_if_a_topic_of_rocketmq_is_created_again() {
     let (source, _) = Local::start(1, 1);
     let create = "topic create events --type mixed --queues 1";

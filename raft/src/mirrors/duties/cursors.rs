@@ -14,12 +14,12 @@ use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{CursorPlace, Query};
 use tokio::time::{Instant, sleep};
 
+use super::guard::{self, Withheld};
 use super::pull::active;
 use super::source::{MirrorClient, SourceCursor, SourceProgress, SourceQueue};
 use super::{queues_of, sentence};
 use crate::duties::Duties;
 use crate::group::Group;
-use crate::latest::Latest;
 use crate::limits::{MIRROR_CURSOR_QUEUES, MIRROR_UNACKED_CUT};
 use crate::routing::submit::done;
 
@@ -80,32 +80,15 @@ pub(super) async fn follow(duties: &Duties, group: &Group, name: &str, client: &
 }
 
 impl Queues<'_> {
-    /// Copies the progress once, as far as it is not in `copied`. Returns it.
-    pub async fn copy(&self, copied: &mut Copied) -> Result<SourceProgress, String> {
-        // Without consumer groups the source is not asked, so its silence is no error of the progress.
-        if self.mirror.link.groups.is_empty() {
-            return self.copy_all(copied).await;
-        }
-        // Progress in another history would pass messages that only the copy has.
-        let all: Vec<SourceQueue> = self.queues.iter().map(|(_, queue)| queue.clone()).collect();
-        // A promotion has just noted the histories, so its own catalog is too old.
-        let catalog = self.duties.router.catalog.latest();
-        let mirror = catalog.mirrors.get(&self.mirror.link.name).unwrap_or(self.mirror);
-        let changed = super::histories::ask(self.client, mirror, all).await?;
-        let mut queues = self.queues.to_vec();
-        queues.retain(|(_, queue)| !changed.contains(&(queue.topic.clone(), queue.queue)));
-        let unchanged = Queues { queues: &queues, ..*self };
-        unchanged.copy_all(copied).await
-    }
-
-    async fn copy_all(&self, copied: &mut Copied) -> Result<SourceProgress, String> {
+    /// Copies the progress once, as far as it is not in `copied`. Returns it, with an item for each queue that must wait for a
+    /// comparison.
+    pub async fn copy(&self, copied: &mut Copied) -> Result<(SourceProgress, Vec<LeftBehind>), String> {
         let is_whole = self.catalog.feature_level >= FeatureLevel::HANDOVER;
         let is_copied = |group: &ConsumerGroup, queue| {
             copied.starts.get(&(group.id, queue)).is_some_and(|(start, _)| *start == group.start)
         };
         let starts_of = if is_whole { self.without_start(is_copied) } else { Vec::new() };
         let progress = self.read(&starts_of).await?;
-        self.note_skips(&progress).await?;
         let (mut commands, mut new) = (Vec::new(), Copied::default());
         let floors = self.starts_after_skips(&progress).await?;
         for start in progress.starts.iter().filter(|_| is_whole) {
@@ -114,27 +97,51 @@ impl Queues<'_> {
             let value = (self.catalog.consumers[&start.group].start, place.next);
             if copied.starts.get(&key) != Some(&value) && floors.get(&key).is_none_or(|it| *it <= place.next)
             {
-                commands.push(encode_mirror_start(place.consumer, place.queue, place.next));
+                commands.push((key.1, encode_mirror_start(place.consumer, place.queue, place.next)));
                 new.starts.insert(key, value);
             }
         }
         for (place, fifo) in self.here(&progress.cursors) {
             let key = (place.consumer, place.queue);
             if copied.cursors.get(&key).and_then(Option::as_ref) != Some(&place) {
-                commands.push(encode_mirror_cursor(&place, fifo, self.catalog.feature_level));
+                commands.push((key.1, encode_mirror_cursor(&place, fifo, self.catalog.feature_level)));
                 new.cursors.insert(key, Some(place));
             }
         }
         for key in self.only_here(&progress).await? {
             if is_whole && copied.cursors.get(&key) != Some(&None) {
-                commands.push(encode_mirror_no_cursor(key.0, key.1));
+                commands.push((key.1, encode_mirror_no_cursor(key.0, key.1)));
                 new.cursors.insert(key, None);
             }
         }
-        self.submit(commands).await?;
-        copied.cursors.append(&mut new.cursors);
-        copied.starts.append(&mut new.starts);
-        Ok(progress)
+        let withheld = Box::pin(self.apply(&progress, commands)).await?;
+        copied.cursors.extend(new.cursors.into_iter().filter(|(key, _)| !withheld.contains_key(&key.1)));
+        copied.starts.extend(new.starts.into_iter().filter(|(key, _)| !withheld.contains_key(&key.1)));
+        let postponed = self.queues.iter().filter_map(|(key, queue)| match withheld.get(key)? {
+            Withheld::Stopped => None,
+            Withheld::Postponed(why) => Some(LeftBehind::unknown(&queue.topic, why)),
+        });
+        Ok((progress, postponed.collect()))
+    }
+
+    /// Writes the new skip notes and the commands for the queues that the source continues. Returns the other queues.
+    async fn apply(
+        &self,
+        progress: &SourceProgress,
+        mut commands: Vec<(QueueKey, Bytes)>,
+    ) -> Result<BTreeMap<QueueKey, Withheld>, String> {
+        let mut skips = self.new_skips(progress);
+        let keys: BTreeSet<QueueKey> = commands.iter().map(|(key, _)| *key).collect();
+        let mut changing = self.queues.to_vec();
+        changing.retain(|(key, _)| keys.contains(key) || skips.iter().any(|(_, topic)| *topic == key.topic));
+        let withheld = guard::withheld(self.duties, self.client, self.mirror, self.group, &changing).await?;
+        changing.retain(|(key, _)| !withheld.contains_key(key));
+        // A note only keeps messages, and the cursor of each continued queue needs it.
+        skips.retain(|(_, topic)| changing.iter().any(|(key, _)| key.topic == *topic));
+        self.note_skips(skips).await?;
+        commands.retain(|(key, _)| !withheld.contains_key(key));
+        self.submit(commands.into_iter().map(|(_, command)| command).collect()).await?;
+        Ok(withheld)
     }
 
     /// Reads the progress at the source.

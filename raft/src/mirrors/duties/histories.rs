@@ -258,26 +258,8 @@ pub(super) async fn check(
     Ok(changed)
 }
 
-/// The queues that are not in their noted history at the source.
-pub(super) async fn ask(
-    client: &dyn MirrorClient,
-    mirror: &Mirror,
-    mut queues: Vec<SourceQueue>,
-) -> Result<Changed, String> {
-    queues.retain(|queue| noted(mirror, queue) != 0);
-    if queues.is_empty() {
-        return Ok(Changed::new());
-    }
-    let found = client.read(&mirror.link, &queues, 0).await?;
-    let changed = queues.into_iter().zip(found).filter(|(queue, read)| {
-        let known = noted(mirror, queue);
-        known == QueueHistory::LOST || differs(read, known)
-    });
-    Ok(changed.map(|(queue, _)| (queue.topic, queue.queue)).collect())
-}
-
 /// The reason why a copy has stopped, with the remedy.
-fn refusal(topic: &str) -> String {
+pub(super) fn refusal(topic: &str) -> String {
     format!(
         "the source has lost messages, or has recovered or given up a broker group of topic {topic}, so its offsets may name other \
          messages now, and those queues are no longer copied. This copy may be the only one with the lost messages: promote it \
@@ -290,11 +272,12 @@ fn is_written(mirror: &Mirror, queue: &SourceQueue) -> bool {
     mirror.copies.get(&queue.topic).is_some_and(Copied::is_written)
 }
 
-fn noted(mirror: &Mirror, queue: &SourceQueue) -> u64 {
+/// The history that `meta` has noted for a queue; 0 for none.
+pub(super) fn noted(mirror: &Mirror, queue: &SourceQueue) -> u64 {
     mirror.copies.get(&queue.topic).map_or(0, |copy| copy.history(queue.queue))
 }
 
 /// Whether a read is from a history other than `known`. Older sources and Apache RocketMQ name none.
-fn differs(read: &QueueRead, known: u64) -> bool {
+pub(super) fn differs(read: &QueueRead, known: u64) -> bool {
     read.refusal.is_none() && (known == QueueHistory::LOST || (read.history != 0 && read.history != known))
 }

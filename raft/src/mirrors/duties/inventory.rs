@@ -260,11 +260,12 @@ impl Promotion<'_> {
             for some in all.chunks(MIRROR_CURSOR_QUEUES) {
                 let queues = Queues { duties, catalog, mirror, client, group: *group, queues: some };
                 let work = async {
-                    let progress = match copies_rest {
+                    let (progress, mut items) = match copies_rest {
                         true => queues.copy(&mut Copied::default()).await?,
-                        false => queues.read(&[]).await?,
+                        false => (queues.read(&[]).await?, Vec::new()),
                     };
-                    queues.left_behind(&progress).await
+                    items.extend(queues.left_behind(&progress).await?);
+                    Ok::<_, String>(items)
                 };
                 match in_time(self.deadline(), work).await {
                     Ok(items) => found.extend(items),

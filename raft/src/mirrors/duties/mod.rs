@@ -8,6 +8,7 @@
 mod copying;
 mod cursors;
 mod deleted;
+mod guard;
 mod histories;
 mod inventory;
 mod left_out;

@@ -15,25 +15,30 @@ use tokio::time::Instant;
 
 use super::cursors::{Queues, WAIT_MAX};
 use super::source::{MirrorClient, SourceProgress};
-use super::{queues_of, sentence};
+use super::{guard, queues_of, sentence};
 use crate::duties::Duties;
 use crate::limits::MIRROR_CURSOR_QUEUES;
 
 /// Pairs of a consumer group and a copy.
-type Notes = BTreeSet<(ConsumerGroupId, TopicId)>;
+pub(super) type Notes = BTreeSet<(ConsumerGroupId, TopicId)>;
 
 impl Queues<'_> {
-    /// Copies the notes of the source. The decision of an operator here stays.
-    pub async fn note_skips(&self, progress: &SourceProgress) -> Result<(), String> {
+    /// The notes of the source that are missing here. The decision of an operator here stays.
+    pub fn new_skips(&self, progress: &SourceProgress) -> Notes {
         if self.catalog.feature_level < FeatureLevel::LASTING_KEEPING {
-            return Ok(());
+            return Notes::new();
         }
-        for (group, topic) in &progress.skips {
-            let found = self.catalog.consumers.get(group).zip(self.catalog.topics.get(topic));
-            if let Some((group, topic)) = found.filter(|(group, topic)| !group.skips.contains_key(&topic.id))
-            {
-                note(self.duties, (group.id, topic.id), SkipNote::Read(true)).await?;
-            }
+        let new = progress.skips.iter().filter_map(|(group, topic)| {
+            let (group, topic) = (self.catalog.consumers.get(group)?, self.catalog.topics.get(topic)?);
+            (!group.skips.contains_key(&topic.id)).then_some((group.id, topic.id))
+        });
+        new.collect()
+    }
+
+    /// Writes notes of the source.
+    pub async fn note_skips(&self, skips: Notes) -> Result<(), String> {
+        for pair in skips {
+            note(self.duties, pair, SkipNote::Read(true)).await?;
         }
         Ok(())
     }
@@ -114,8 +119,18 @@ pub(super) async fn follow_decisions(
         }
     }
     // Without a subscription the source has decided nothing, and the note can be that of a read here.
-    for pair in ended.intersection(&subscribed) {
-        note(duties, *pair, SkipNote::Unsubscribed).await?;
+    ended.retain(|pair| subscribed.contains(pair));
+    // A decision ends messages in all queues of its topic, so the source must continue each of them.
+    for group in &catalog.groups {
+        let mut all = queues_of(catalog, mirror, *group);
+        all.retain(|(key, _)| ended.iter().any(|(_, topic)| *topic == key.topic));
+        for queues in all.chunks(MIRROR_CURSOR_QUEUES) {
+            let withheld = Box::pin(guard::withheld(duties, client, mirror, *group, queues)).await?;
+            ended.retain(|(_, topic)| withheld.keys().all(|key| key.topic != *topic));
+        }
+    }
+    for pair in ended {
+        note(duties, pair, SkipNote::Unsubscribed).await?;
     }
     Ok(())
 }

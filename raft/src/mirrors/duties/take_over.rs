@@ -18,7 +18,7 @@ use machine::request::NewTopic;
 
 use super::inventory::{Comparison, Promotion};
 use super::source::{SourceDelayed, SourceQueue};
-use super::{in_time, sentence};
+use super::{guard, in_time, sentence};
 use crate::latest::Latest;
 use crate::limits::{TAKE_OVER_BEHIND_MAX, TAKE_OVER_QUEUES_AT_ONCE};
 use crate::routing::submit::unexpected;
@@ -127,6 +127,9 @@ impl Promotion<'_> {
         let mut rest = Rest::new(queue, found.pop().flatten().ok_or("the topic was deleted here")?);
         let mut expected = rest.taken.next;
         while let Some(read) = rest.next(self).await? {
+            if copy.id == target.id {
+                self.confirm(group, lane.queue, queue).await?;
+            }
             let mut messages = Vec::new();
             for (mut message, due) in read {
                 if copy.id == target.id
@@ -141,6 +144,14 @@ impl Promotion<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Fails unless a queue of a copy may get the messages that were just read for it.
+    async fn confirm(&self, group: RaftGroupId, key: QueueKey, queue: &SourceQueue) -> Result<(), String> {
+        let queues = [(key, queue.clone())];
+        let compared = guard::withheld(self.duties, self.client, self.mirror, group, &queues);
+        let withheld = in_time(self.deadline(), Box::pin(compared)).await?;
+        withheld.get(&key).map_or(Ok(()), |why| Err(why.text(&queue.topic)))
     }
 
     /// Returns the next offset to take over.
