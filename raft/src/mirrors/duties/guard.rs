@@ -64,17 +64,23 @@ pub(super) async fn withheld(
     let mut asked = Vec::new();
     for ((&(key, _), queue), read) in queues.iter().zip(&wanted).zip(found) {
         let (known, end) = (noted(mirror, queue), queue.offset);
+        let tail = Tail { group, key, queue, from: end.saturating_sub(1), last: None, history: 0 };
         if let Some(why) = read.refusal {
             withheld.insert(key, Withheld::Postponed(why));
+            // Apache RocketMQ names no end while a master is down, but its replica can still prove the last message.
+            if known == 0 && end > 0 {
+                asked.push(tail);
+            }
         } else if read.end < end || (known != 0 && differs(&read, known)) {
             withheld.insert(key, Withheld::Stopped);
         } else if read.first < end {
-            asked.push(Tail { group, key, queue, from: end - 1, last: None, history: 0 });
+            asked.push(tail);
         }
     }
     for (key, verdict) in Box::pin(tails::compare(duties, client, &mirror.link, &asked)).await {
         match verdict {
-            Verdict::Same | Verdict::Unknown => {}
+            Verdict::Same => _ = withheld.remove(&key),
+            Verdict::Unknown => {}
             Verdict::Other => _ = withheld.insert(key, Withheld::Stopped),
             Verdict::Failed(why) => _ = withheld.insert(key, Withheld::Postponed(why)),
         }
