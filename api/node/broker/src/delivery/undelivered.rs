@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::connections::usage::{AddressUsage, LimitedResource, Reservation, ResourceUsage};
-use crate::limits::UNDELIVERED_RELEASE_TIMEOUT;
+use crate::limits::{RELEASES_MAX, UNDELIVERED_RELEASE_TIMEOUT};
 use crate::{Broker, Caller};
 
 /// The client of a poll.
@@ -70,6 +70,10 @@ impl Poller {
 
     fn release_unanswered(&self, receive: Receive, kind: ChangeKind) {
         let has_leader = self.node.leader_of(receive.group).is_some();
+        // A fixed lease ends by itself, and a renewed one does not. So half of the places stay free for renewed leases.
+        if !has_leader && !receive.auto_renew && self.leaderless.available_permits() <= RELEASES_MAX / 2 {
+            return;
+        }
         let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
         let release = async move { node.messages().release_unanswered(receive, kind, deadline).await };
         // A node without a replica of a leaderless broker group has such a release after each poll. As requests, they would
