@@ -103,8 +103,11 @@ fn the_message_of_a_poll_without_an_answer_uses_no_attempt() {
         }
     });
     let receive = ["receive", "orders", "--group", "shop", "-o", "json", "--wait"];
-    ledgermq(&[&receive[..], &["1s", "--endpoint", &front]].concat()).code(3);
-    assert_eq!(local.client(&[&receive[..], &["60s"]].concat()).code(0).json()["attempt"], 1);
+    // The command's last poll gets the message if a new connection is ready in time. Otherwise the next command does.
+    let first = ledgermq(&[&receive[..], &["1s", "--endpoint", &front]].concat());
+    let delivered = if first.code == 3 { local.client(&[&receive[..], &["60s"]].concat()) } else { first };
+    assert_eq!(delivered.code(0).json()["attempt"], 1);
+    local.client(&[&receive[..], &["0s"]].concat()).code(3);
 }
 
 #[test]
