@@ -62,6 +62,9 @@ pub async fn run(
         input_closed.await;
         "end of standard input"
     });
+    for warning in options.overruled_addresses() {
+        tracing::warn!("{warning}");
+    }
     let access = access::prepare(&options)?;
     let oidc = oidc::prepare(&options.oidc)?;
     let node = tokio::select! {

@@ -338,6 +338,20 @@ impl Options {
             && self.own_member().is_none()
     }
 
+    /// Warnings about `advertise` keys that this node's entry in `cluster.members` overrules.
+    pub fn overruled_addresses(&self) -> Vec<String> {
+        let Some(member) = self.own_member() else { return Vec::new() };
+        [("grpc", &self.grpc.advertise, &member.grpc), ("http", &self.http.advertise, &member.http)]
+            .into_iter()
+            .filter(|(_, advertised, listed)| !advertised.is_empty() && advertised != listed)
+            .map(|(port, advertised, listed)| {
+                format!(
+                    "{port}.advertise is {advertised}, but clients are sent to {listed}: change `{port}` of this node in cluster.members"
+                )
+            })
+            .collect()
+    }
+
     fn own_member(&self) -> Option<&Member> {
         self.cluster.members.iter().find(|member| member.id == self.node_id())
     }

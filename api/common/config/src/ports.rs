@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 pub struct GrpcSection {
     /// Address and port for clients. The port accepts both TLS and plaintext.
     pub bind: String,
-    /// `host:port` that clients connect to. Empty: the address in `cluster.members`, or `bind`; a single node names
-    /// the address that each client has dialled.
+    /// `host:port` that clients connect to. With `cluster.members`, set the address there instead. Empty: `bind`; a single node
+    /// names the address that each client has dialled.
     pub advertise: String,
     /// The `grpc.bind` of other nodes on this machine, on loopback. When one of them fails, this node serves its clients.
     pub takeover_binds: Vec<String>,
@@ -30,7 +30,7 @@ pub struct GrpcSection {
 pub struct HttpSection {
     /// Address and port for health checks, metrics, the HTTP API and the console.
     pub bind: String,
-    /// `host:port` that browsers and health checks connect to. Empty: `bind`.
+    /// `host:port` that browsers and health checks connect to. With `cluster.members`, set the address there instead. Empty: `bind`.
     pub advertise: String,
     /// Accept only TLS.
     pub tls_only: bool,

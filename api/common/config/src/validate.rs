@@ -310,6 +310,20 @@ mod tests {
     }
 
     #[test]
+    fn an_address_that_the_members_overrule_is_reported() {
+        let mut options = Options::default();
+        options.grpc.advertise = "proxy:443".into();
+        assert!(options.overruled_addresses().is_empty());
+        options.cluster.members = vec![member(1), member(2)];
+        options.http.advertise = member(1).http;
+        let warnings = options.overruled_addresses();
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(
+            warnings[0].starts_with("grpc.advertise is proxy:443, but clients are sent to 127.0.0.1:8091")
+        );
+    }
+
+    #[test]
     fn the_defaults_are_valid() {
         assert_eq!(Options::default().validate(), Ok(()));
     }
