@@ -148,6 +148,29 @@ fn a_signal_ends_a_look_whose_output_is_blocked() {
 }
 
 #[test]
+fn signals_end_every_receive_whose_output_is_blocked() {
+    let node = Node::start();
+    node.queue("stalled", 2, "a");
+    // No pipe has room for the second message.
+    node.run("mkfifo group pull; seq 300000 | tr -d '\\n' | ledgermq send stalled --lines");
+    let modes = [("group", "-g stalled --lease 10s"), ("pull", "--pull")];
+    let blocked = modes.map(|(pipe, how)| {
+        let receive = format!("exec ledgermq receive stalled {how} --max 2 --wait 60s -o raw 1<>{pipe}");
+        let process = Process::logged(node.shell(&receive), node.scratch.path().join(format!("{pipe}.log")));
+        node.run(&format!("head -c 100 {pipe}"));
+        process.signal("TERM");
+        process.signal("INT");
+        process
+    });
+    for mut process in blocked {
+        assert_eq!(process.exit_code(), Some(1));
+    }
+    // The message that was written in part is not acknowledged.
+    let again = node.run("ledgermq receive stalled -g stalled --max 2 --wait 5s -o raw");
+    assert!(again.contains("300000\n"));
+}
+
+#[test]
 fn a_pull_without_a_wait_reads_each_queue_to_its_end() {
     let node = Node::start();
     node.run(

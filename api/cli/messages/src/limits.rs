@@ -19,8 +19,8 @@ pub const INTERRUPTED_POLL_WAIT: Duration = Duration::from_millis(500);
 pub const INTERRUPTED_CALL_WAIT: Duration = Duration::from_secs(8);
 /// How long `--no-ack` waits after a signal for its output to take the rest of a message.
 pub const INTERRUPTED_PRINT_WAIT: Duration = Duration::from_secs(2);
-/// The grace of `--no-ack` after a signal. It is long, because the command may have many messages to release.
-pub const NO_ACK_GRACE: Duration = Duration::from_secs(50);
+/// The grace of a receive without `--exec` after a signal. It is long, because `--no-ack` may have many messages to release.
+pub const RECEIVE_GRACE: Duration = Duration::from_secs(50);
 /// Maximum time from the end of a grace, or from a second signal, to the end of the process. It includes the release of the jobs.
 pub const END_AFTER_GRACE_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum concurrent calls that release messages at the end of a receive.

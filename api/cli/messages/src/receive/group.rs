@@ -10,7 +10,6 @@ use client::session::{Role, Session};
 use proto::v2;
 use terminal::exit::Failure;
 use terminal::output::note;
-use terminal::signals::Signals;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -19,8 +18,8 @@ use super::held::{Held, at_any_node};
 use super::interrupt::Interrupt;
 use super::{ReceiveArgs, Stop, watchdog};
 use crate::limits::{
-    INTERRUPTED_CALL_WAIT, INTERRUPTED_POLL_WAIT, NO_ACK_GRACE, PAUSE_AFTER_FAILURE, QUICK_PART_OF_LEASE,
-    READ_BATCH_FIRST, READ_BATCH_MAX, UNFINISHED_POLL_REPEATED_WITHIN,
+    INTERRUPTED_CALL_WAIT, INTERRUPTED_POLL_WAIT, PAUSE_AFTER_FAILURE, QUICK_PART_OF_LEASE, READ_BATCH_FIRST,
+    READ_BATCH_MAX, RECEIVE_GRACE, UNFINISHED_POLL_REPEATED_WITHIN,
 };
 use crate::outage::Outage;
 
@@ -92,11 +91,7 @@ impl ReceiveArgs {
             topic: self.topic.clone(),
             filter: filter.clone(),
         };
-        let mut signals = Signals::listen()?;
-        if self.no_ack {
-            // A blocked standard error can stop this task, while other tasks extend the leases.
-            watchdog::start(NO_ACK_GRACE);
-        }
+        let mut signals = watchdog::listen(RECEIVE_GRACE)?;
         let session = Session::begin(broker, role).await;
         let mut progress = Progress::new(Held::new(router.clone(), self.invisible));
         let interrupt = Interrupt::new();

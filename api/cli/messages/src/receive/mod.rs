@@ -22,13 +22,13 @@ use machine::filter::SqlFilter;
 use proto::v2;
 use terminal::exit::Failure;
 use terminal::output::{self, note};
-use terminal::signals::Signals;
 use terminal::target::TargetArgs;
 use terminal::{OUTPUT, Running};
 use wire::values::parse_duration;
 
 use self::exec::ExecArgs;
 use self::look::Look;
+use crate::limits::RECEIVE_GRACE;
 use crate::pull::PullArgs;
 
 /// How long `--follow` waits for a message: 136 years.
@@ -236,7 +236,7 @@ impl ReceiveArgs {
         look: Option<Look>,
     ) -> Result<(), Failure> {
         let (about, until) = ((self.topic.as_str(), filter), (self.most(), self.patience()));
-        let mut signals = Signals::listen()?;
+        let mut signals = watchdog::listen(RECEIVE_GRACE)?;
         let mut received = 0_u64;
         let print = |message: &v2::Message| -> Result<(), Failure> {
             self.print(message).map_err(|stop| self.failure(stop))?;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use terminal::exit::Failure;
 use terminal::signals::Signals;
 use tokio::runtime::Builder;
 use tokio::time::{sleep, timeout};
@@ -9,13 +10,15 @@ use tokio::time::{sleep, timeout};
 use super::interrupt::second_signal;
 use crate::limits::END_AFTER_GRACE_WITHIN;
 
-/// Bounds the life of the process after a signal. The watchdog has its own thread and runtime, and prints nothing: a blocked
-/// standard error can stop every other thread.
-pub fn start(grace: Duration) {
+/// Takes over the signals, and bounds the life of the process after one. Every mode of `receive` must get its signals here.
+/// The watchdog has its own thread and runtime, and prints nothing: a blocked output can stop every other thread.
+pub fn listen(grace: Duration) -> Result<Signals, Failure> {
+    let signals = Signals::listen()?;
     std::thread::spawn(move || {
         let Ok(runtime) = Builder::new_current_thread().enable_all().build() else { return };
         runtime.block_on(watch(grace));
     });
+    Ok(signals)
 }
 
 async fn watch(grace: Duration) {

@@ -114,8 +114,7 @@ impl ReceiveArgs {
         command.check_syntax().await?;
         reserve_open_files(self.concurrency())?;
         let worker = self.configured(self.target.client().await?.worker(&self.group, &self.topic));
-        let mut signals = Signals::listen()?;
-        watchdog::start(self.grace());
+        let mut signals = watchdog::listen(self.grace())?;
         let stopping = Arc::new(Stopping::default());
         let is_json = self.output == ReceiveFormat::Json;
         // Signals must get through while a slow reader of the output blocks the worker.
