@@ -171,6 +171,36 @@ fn signals_end_every_receive_whose_output_is_blocked() {
 }
 
 #[test]
+fn a_hangup_is_a_first_signal_unless_it_is_ignored() {
+    let node = Node::start();
+    // The tests themselves may run under `nohup`.
+    let start = |hangup: &str, name: &str, options: &str| {
+        node.queue(name, 1, name);
+        let receive = format!("exec env --{hangup}-signal=HUP ledgermq receive {name} -g {name} {options}");
+        Process::logged(node.shell(&receive), node.scratch.path().join(format!("{name}.log")))
+    };
+    let look = start("default", "look", "--no-ack --follow -o json");
+    until("the message", || look.log().contains("attempt"));
+    assert_eq!(look.end("HUP"), Some(0));
+    assert_eq!(node.attempts("look", 1), [1]);
+
+    let mut worker = start("default", "work", &format!("--exec '{HOLDS}'"));
+    node.started("work");
+    worker.signal("HUP");
+    until("the drain", || worker.log().contains("SIGHUP: waiting"));
+    worker.signal("HUP");
+    node.run("touch go-work");
+    assert_eq!(worker.exit_code(), Some(0));
+
+    let mut deaf = start("ignore", "deaf", "--max 2 --wait 60s -o json");
+    until("the message", || deaf.log().contains("attempt"));
+    deaf.signal("HUP");
+    node.run("ledgermq send deaf --body afterwards");
+    assert_eq!(deaf.exit_code(), Some(0));
+    assert!(deaf.log().contains("afterwards"));
+}
+
+#[test]
 fn a_pull_without_a_wait_reads_each_queue_to_its_end() {
     let node = Node::start();
     node.run(

@@ -10,6 +10,7 @@ use crate::wait::until;
 #[track_caller]
 pub fn signal(process: u32, name: &str) {
     let signal = match name {
+        "HUP" => Signal::HUP,
         "INT" => Signal::INT,
         "TERM" => Signal::TERM,
         "KILL" => Signal::KILL,

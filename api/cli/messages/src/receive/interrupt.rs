@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use terminal::signals::Signals;
+use terminal::signals::{HANGUP, Signals};
 use tokio::sync::SetOnce;
 
 use crate::limits::SIGNAL_COPY_WITHIN;
@@ -46,7 +46,9 @@ pub async fn second_signal(signals: &mut Signals, first: &str) -> &'static str {
     let began = Instant::now();
     loop {
         let next = signals.next().await;
-        if next != first || began.elapsed() > SIGNAL_COPY_WITHIN {
+        // The end of a login session sends SIGTERM and SIGHUP together.
+        let is_alike = next == first || first == HANGUP;
+        if !is_alike || began.elapsed() > SIGNAL_COPY_WITHIN {
             return next;
         }
     }
