@@ -92,6 +92,11 @@ impl Cluster {
         ))
     }
 
+    /// Whether it is certain that the cluster has no such consumer group.
+    pub fn lacks_group(&self, name: &str) -> bool {
+        !self.hides_groups && !names::is_reserved_group(name) && !self.has.groups.contains_key(name)
+    }
+
     /// The mirror that writes a topic.
     pub fn mirror_of(&self, topic: &str) -> Option<&str> {
         let is_it = |copy: &admin::MirroredTopic| {

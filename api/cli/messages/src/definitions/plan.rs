@@ -71,6 +71,14 @@ impl Plan {
                 .warnings
                 .push(format!("topic {name} is a copy of mirror {mirror}, and is left as it is"));
         }
+        if let Some(group) = names::owner(name)
+            && !inputs.wanted.groups.contains_key(group)
+            && cluster.lacks_group(group)
+        {
+            self.warnings.push(format!(
+                "topic {name} belongs to consumer group {group}, which is neither in the definitions nor in the cluster"
+            ));
+        }
         // A new consumer group brings the topic of its dead letters along.
         let comes =
             name.strip_prefix(DEAD_LETTERS_PREFIX).is_some_and(|it| inputs.wanted.groups.contains_key(it));
@@ -353,6 +361,17 @@ mod tests {
             "Delete rule of user u that denies topic:x",
         ];
         assert_eq!(steps(&cluster, &rules("group"), &ALL, None), expected);
+    }
+
+    #[test]
+    fn a_topic_of_an_unknown_consumer_group_gets_a_warning() {
+        let cluster = &Cluster { has: defined("[groups.old]"), ..Cluster::default() };
+        for (topic, warnings) in [("%DLQ%old", 0), ("%DLQ%new", 0), ("%DLQ%odd", 1), ("%RETRY%odd", 1)] {
+            let (wanted, secrets) = (&defined(&format!("[groups.new]\n[topics.'{topic}']")), &Secrets::new());
+            let inputs =
+                Inputs { wanted, cluster, secrets, prune: &[], caller: None, default_retention_ms: None };
+            assert_eq!(Plan::new(&inputs).warnings.len(), warnings, "{topic}");
+        }
     }
 
     #[test]
