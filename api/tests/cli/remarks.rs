@@ -90,3 +90,12 @@ fn an_export_tells_a_cancelled_timer_from_one_whose_time_has_come() {
     node.run("(cat rows; echo) > $(echo file.*.partial); ledgermq timer cancel timeouts --key cancelled");
     node.fails(0, "ledgermq topic export timeouts --out file", &["warning: 1 timer was moved"]);
 }
+
+#[test]
+fn a_misspelled_delete_marker_gets_a_warning() {
+    let node = Node::start();
+    for (value, warns) in [("True", true), ("true", false), ("false", false)] {
+        let sent = node.ends(0, &format!("ledgermq send marked --body b --property DELETE_KEY={value}"));
+        assert_eq!(sent.err.contains("is no delete marker"), warns, "{sent:?}");
+    }
+}

@@ -12,8 +12,9 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, ValueEnum};
 use terminal::Running;
 use terminal::exit::Failure;
-use terminal::output::{OutputArgs, progress};
+use terminal::output::{OutputArgs, note, progress};
 use terminal::target::TargetArgs;
+use wire::properties::DELETE_KEY;
 use wire::values::parse_duration;
 
 use self::sending::Sending;
@@ -143,6 +144,7 @@ impl SendArgs {
     async fn execute(mut self) -> Result<(), Failure> {
         self.receipts.sort_unstable();
         self.receipts.dedup();
+        self.warn_of_odd_delete_marker();
         if let Some(path) = self.from_file.as_deref().or(self.lines.then_some(Path::new("-"))) {
             return file::run(&self, path).await;
         }
@@ -162,6 +164,16 @@ impl SendArgs {
         sending.finish();
         stdin::warn_of_greeting(self.body.as_deref());
         Ok(())
+    }
+
+    fn warn_of_odd_delete_marker(&self) {
+        for (name, value) in &self.properties {
+            if name == DELETE_KEY && !matches!(value.as_str(), "true" | "false") {
+                note(&format!(
+                    "warning: {name}={value} is no delete marker: write {name}=true to delete a key"
+                ));
+            }
+        }
     }
 
     /// An option that a node from before work queues would take for an ordinary property.
