@@ -312,6 +312,8 @@ pub const CALLED_POLL_WAIT: Duration = Duration::from_millis(5);
 pub const CLAIMED_POLL_WAIT: Duration = Duration::from_millis(250);
 /// After its wait, a receive begins no further step this close to its deadline. The rest is for the last step and the answer.
 pub const RECEIVE_LAST_STEP: Duration = Duration::from_secs(1);
+/// Ended calls that a leader remembers, to refuse their late receives. It forgets the oldest one first.
+pub const ENDED_CALLS_MAX: usize = 16 * 1024;
 /// A follower waits at most this long for leased records from its own log. Then it asks the leader for them.
 pub const OWN_LOG_WAIT_MAX: Duration = Duration::from_millis(500);
 

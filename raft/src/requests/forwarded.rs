@@ -49,6 +49,16 @@ impl Requests {
         Ok(outcome == Outcome::Done)
     }
 
+    /// Ends the call of a receive at another node. The receive must have `only_repeats`.
+    pub(super) async fn end_call_at(
+        &self,
+        leader: NodeId,
+        receive: &Receive,
+        deadline: Instant,
+    ) -> Result<(), ProposeError> {
+        self.ask_leader(leader, receive, Instant::now(), deadline, Asked::Wait).await.map(drop)
+    }
+
     /// Leases messages at another node. The result has all records.
     pub(super) async fn receive_at(
         &self,
@@ -154,6 +164,14 @@ impl Requests {
             None => (Err(ProposeError::NotLeader(None)), Vec::new()),
             Some(group) => match receive_in(&request, group.id) {
                 Err(reason) => (Ok(Outcome::Rejected(Rejection::Invalid(reason.into()))), Vec::new()),
+                // Only a release sends such a receive: see `ended_calls.rs`.
+                Ok(receive) if receive.rules.only_repeats => {
+                    self.ended_calls.end(&receive);
+                    match group.serves(self.router.id) {
+                        true => (Ok(Outcome::Done), Vec::new()),
+                        false => (Err(ProposeError::NotLeader(group.leader())), Vec::new()),
+                    }
+                }
                 Ok(receive) if request.only_wait => {
                     let ready = self.until_ready(group, &receive, wait_until).await;
                     (ready.map(|ready| if ready { Outcome::Done } else { received(Vec::new()) }), Vec::new())

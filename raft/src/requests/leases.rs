@@ -17,6 +17,8 @@ use tokio::time::Instant;
 use crate::clock;
 use crate::requests::Messages;
 use crate::routing::Reply;
+use crate::routing::on_leader::{AttemptError, Wait};
+use crate::routing::route::Leader;
 use crate::routing::submit::unexpected;
 
 impl<'a> Messages<'a> {
@@ -259,14 +261,30 @@ impl<'a> Messages<'a> {
         Ok(())
     }
 
+    /// Tells the leader to propose no further receive of this call.
+    async fn end_call(&self, lookup: &Receive, deadline: Instant) -> Result<(), RequestError> {
+        let requests = self.requests;
+        let attempt = |leader| async move {
+            match leader {
+                Leader::Here => {
+                    requests.ended_calls.end(lookup);
+                    Ok(())
+                }
+                Leader::At(id) => Ok(requests.end_call_at(id, lookup, deadline).await?),
+                Leader::Unknown => Err(AttemptError::NotLeader),
+            }
+        };
+        self.router.on_leader(lookup.group, deadline, Wait::Counted, attempt).await
+    }
+
     async fn release_attempt(
         &self,
         receive: Receive,
         kind: ChangeKind,
         deadline: Instant,
     ) -> Result<(), RequestError> {
-        // The same attempt gets the same messages, and without room no others. This command follows the unanswered one in the
-        // log, so it finds all leases of that one. A lease that another call has got then has two senders, and cannot be withdrawn.
+        // The same attempt gets the same messages, and without room no others. No receive of an ended call follows this command
+        // in the log, so it finds all their leases. A lease that another call has got then has two senders, and cannot be withdrawn.
         let rules = TopicRules { sender: receive.rules.sender, ..TopicRules::default() };
         let again = Receive { in_flight_max: Some(0), rules, ..receive };
         // Only the leader knows the queues of lite topics. So their first command has none: when it is applied, the unanswered one
@@ -274,7 +292,12 @@ impl<'a> Messages<'a> {
         let queues = if again.lite.is_some() { Vec::new() } else { again.queues.clone() };
         // The poll may have read nothing, as in a paused consumer group. Its release must not begin to read.
         let rules = TopicRules { only_repeats: self.router.knows(FeatureLevel::WITHDRAWALS), ..rules };
-        let command = command::encode_receive(&Receive { queues, rules, lite: None, ..again.clone() });
+        let lookup = Receive { queues, rules, lite: None, ..again.clone() };
+        // Below that level a leader could not tell the call from its repeat.
+        if lookup.rules.only_repeats {
+            self.end_call(&lookup, deadline).await?;
+        }
+        let command = command::encode_receive(&lookup);
         let leases = match self.router.submit(again.group, command, deadline).await? {
             Outcome::Received { messages, .. } => messages,
             other => return Err(unexpected(other)),

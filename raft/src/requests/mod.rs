@@ -14,6 +14,7 @@ pub(crate) mod cursors;
 pub(crate) mod cut;
 pub(crate) mod dead_letters;
 pub(crate) mod delivery_journal;
+mod ended_calls;
 pub(crate) mod expected;
 pub(crate) mod find;
 pub(crate) mod find_dead;
@@ -56,6 +57,7 @@ use proto::peer;
 use crate::options::{NodeOptions, TransactionChecks};
 use crate::platform;
 use crate::requests::claims::Claims;
+use crate::requests::ended_calls::EndedCalls;
 use crate::requests::flow::Marked;
 use crate::requests::lines::Lines;
 use crate::requests::read_grants::ReadGrants;
@@ -104,6 +106,7 @@ pub(crate) struct Requests {
     keeping: Marked<TopicId>,
     claims: Claims,
     lines: Lines,
+    ended_calls: EndedCalls,
     /// See [`receive::PollCounts`].
     looks: AtomicU64,
     relayed_records: AtomicU64,
@@ -128,6 +131,7 @@ impl Requests {
             keeping: Marked::keeping(),
             claims: Claims::default(),
             lines: Lines::default(),
+            ended_calls: EndedCalls::default(),
             looks: AtomicU64::new(0),
             relayed_records: AtomicU64::new(0),
             read_room: ReadRoom::new(),

@@ -187,7 +187,8 @@ impl Requests {
             let Some(ahead) = ahead.map_err(unknown)? else { return Ok(Found::default()) };
             // This call may be dropped before the log answers. Its repeat must then find the claim, and look again.
             self.lines.wake_repeats(receive.attempt);
-            let leases = lease(group, ahead.command.unwrap_or(command), deadline).await?;
+            let leased = self.lease(group, receive, ahead.command.unwrap_or(command), deadline).await?;
+            let Some(leases) = leased else { return Ok(Found::default()) };
             drop((claim, turn, arrival));
             if !leases.is_empty() {
                 self.lines.wake_repeats(receive.attempt);
@@ -200,15 +201,24 @@ impl Requests {
             return Ok(Found { leases, records, is_checked });
         }
     }
-}
 
-/// Proposes the command of a receive, and waits for its leases.
-async fn lease(group: &Group, command: Bytes, deadline: Instant) -> Result<Vec<LeasedMessage>, ProposeError> {
-    let proposed = group.proposer.propose(vec![command], spans::current())?;
-    match timeout_at(deadline, proposed).await {
-        Ok(Ok(mut answers)) => leases_of(answers.pop().expect("an answer to each command")?),
-        Ok(Err(_)) => Err(ProposeError::Unknown("the Raft group stopped".to_owned())),
-        Err(_) => Err(ProposeError::Unknown("the log did not answer in time".to_owned())),
+    /// Proposes the command of a receive, and waits for its leases. `None` if its call has ended.
+    async fn lease(
+        &self,
+        group: &Group,
+        receive: &Receive,
+        command: Bytes,
+        deadline: Instant,
+    ) -> Result<Option<Vec<LeasedMessage>>, ProposeError> {
+        let propose = || group.proposer.propose(vec![command], spans::current());
+        let Some(proposed) = self.ended_calls.unless_ended(receive, propose).transpose()? else {
+            return Ok(None);
+        };
+        match timeout_at(deadline, proposed).await {
+            Ok(Ok(mut answers)) => leases_of(answers.pop().expect("an answer to each command")?).map(Some),
+            Ok(Err(_)) => Err(ProposeError::Unknown("the Raft group stopped".to_owned())),
+            Err(_) => Err(ProposeError::Unknown("the log did not answer in time".to_owned())),
+        }
     }
 }
 

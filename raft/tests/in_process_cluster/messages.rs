@@ -191,6 +191,27 @@ async fn the_messages_of_an_unanswered_receive_are_released_and_no_others_are_le
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_receive_that_arrives_after_the_release_of_its_call_leases_nothing() {
+    let cluster = Cluster::start(3, 1).await;
+    let topic = cluster.topic("orders", TopicType::Normal, 1).await;
+    let consumer = cluster.consumer("workers", false).await;
+    publish(cluster.any(), &topic, "a", test_deadline()).await.expect("committed");
+    let call = |sender| Receive {
+        rules: TopicRules { sender, ..TopicRules::default() },
+        ..receive(&topic, &consumer, RaftGroupId(1), 1)
+    };
+    for (node, sender) in [(1, 1), (2, 2), (3, 3)] {
+        let messages = cluster.node(node).messages();
+        let released = messages.release_unanswered(call(sender), ChangeKind::Withdraws, test_deadline());
+        released.await.expect("released");
+        let late = messages.receive(call(sender), Instant::now(), test_deadline()).await;
+        assert!(late.expect("an answer").is_empty(), "through node {node}");
+    }
+    let repeat = cluster.node(1).messages().receive(call(4), test_deadline(), test_deadline()).await;
+    assert_eq!(repeat.expect("a batch").len(), 1, "a repeat of the attempt is another call");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_release_of_a_receive_that_has_read_nothing_creates_no_cursor() {
     let cluster = Cluster::start(1, 1).await;
     let topic = cluster.topic("orders", TopicType::Normal, 1).await;
