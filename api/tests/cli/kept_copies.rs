@@ -253,3 +253,22 @@ async fn a_first_pull_at_offset_0_of_a_copy_leaves_the_skipped_messages_kept() {
     until_retention_has_run(&copy, "newest");
     assert_eq!((copy.stored("jobs"), skipped(&copy)), (4, 3));
 }
+
+#[test]
+fn a_copied_start_does_not_replace_the_start_that_a_subscription_names() {
+    let source = node();
+    source.run(
+        "ledgermq topic create jobs --keep unacknowledged --retention 1h --queues 1; ledgermq send jobs --count 3
+         for group in early late own; do ledgermq group create $group --from last; done
+         ledgermq send jobs --body new",
+    );
+    let copy = copy_of(&source, "*");
+    copy.run("ledgermq mirror promote dr --yes");
+    let lag = |group: &str, from: &str| {
+        copy.run(&format!("ledgermq group subscribe {group} jobs {from} --yes"));
+        shown(&copy, &format!("group offsets {group} jobs"))["queues"][0]["lag"].as_u64()
+    };
+    assert_eq!(lag("early", "--from 2001-01-01T00:00:00Z"), Some(4));
+    assert_eq!(lag("late", "--from last"), Some(0));
+    assert_eq!(lag("own", ""), Some(1));
+}

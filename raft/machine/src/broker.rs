@@ -241,8 +241,8 @@ impl<T: TableStore> Machine<T> {
                 self.reset_offset(consumer, queue, to, dead_letters)
             }
             Command::Commit(commit) => self.commit_offset(commit),
-            Command::Subscribe { consumer, queue, start, offset, commits } => {
-                self.subscribe(CursorKey { consumer, queue }, start, offset, commits)
+            Command::Subscribe { consumer, queue, start, offset, commits, is_named } => {
+                self.subscribe(CursorKey { consumer, queue }, start, offset, commits, is_named)
             }
             Command::Trim { queue, first } => self.trim(queue, first),
             Command::Compact(command) => self.compact(&command),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use machine::MetaAction;
 use machine::catalog::{Catalog, ConsumerGroup, StartFrom, Topic, TopicType};
-use machine::command::encode_subscribe;
+use machine::command::{encode_subscribe, encode_subscribe_from};
 use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, QueueKey, TopicId};
 use machine::request::RequestError;
@@ -53,11 +53,23 @@ impl<'a> Offsets<'a> {
                 start = std::cmp::min_by_key(start, consumer.start_in(topic.id), |start| start.time_ms());
             }
             let queues = (0..).zip(&topic.queues).zip(places).filter(|(_, place)| !place.begun);
-            let commands = queues.map(|((number, group), _)| {
+            let missing: Vec<_> =
+                queues.map(|((number, group), place)| (number, *group, place.state.messages())).collect();
+            let is_named = start != consumer.first_start();
+            let mut commands = Vec::new();
+            for (number, group, messages) in missing {
                 let queue = QueueKey { topic: topic.id, number };
-                (*group, encode_subscribe(consumer.id, queue, start, u64::MAX, false))
-            });
-            let commands = commands.collect();
+                let command = match start {
+                    _ if is_named && is_new => encode_subscribe_from(consumer.id, queue, start),
+                    // The subscription also keeps the messages from a copied start on, so the lower offset counts.
+                    StartFrom::Time(time_ms) if is_named && messages > 0 => {
+                        let offset = self.offset_at(topic, number, time_ms, deadline).await?;
+                        encode_subscribe(consumer.id, queue, start, offset, false)
+                    }
+                    _ => encode_subscribe(consumer.id, queue, start, u64::MAX, false),
+                };
+                commands.push((group, command));
+            }
             let outcomes = self.router.submit_by_group(commands, deadline).await;
             outcomes.into_iter().try_for_each(|outcome| done(outcome?))?;
             Ok(is_new)

@@ -8,7 +8,8 @@ use store::tables::queues::deleted::Deleted;
 use super::encode::{
     FLAG_AUTO_RENEW, FLAG_BY_PRIORITY, FLAG_FIFO, FLAG_FILTER, FLAG_IN_FLIGHT, FLAG_INTERVAL,
     FLAG_LONE_RETRIES, FLAG_TTL, HAS_TURN, LAST_FLAG_BYTES, LAST_FLAG_FOLLOWERS, LAST_FLAG_LARGE,
-    LAST_FLAG_REPEATS, LAST_FLAG_SENDER, START_FIRST, START_LAST, START_TIME, TO_OFFSET,
+    LAST_FLAG_REPEATS, LAST_FLAG_SENDER, START_FIRST, START_LAST, START_TIME, SUBSCRIBE_COMMITS,
+    SUBSCRIBE_NAMED, TO_OFFSET,
 };
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
@@ -220,13 +221,12 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
             dead_letters: if reader.is_empty() { None } else { Some(queue(&mut reader)?) },
         },
         Kind::Commit => commit::payload(&mut reader)?,
-        Kind::Subscribe => Command::Subscribe {
-            consumer: ConsumerGroupId(reader.varint32()?),
-            queue: queue(&mut reader)?,
-            start: start_from(&mut reader)?,
-            offset: reader.varint()?,
-            commits: reader.u8()? != 0,
-        },
+        Kind::Subscribe => {
+            let (consumer, queue) = (ConsumerGroupId(reader.varint32()?), queue(&mut reader)?);
+            let (start, offset, flags) = (start_from(&mut reader)?, reader.varint()?, reader.u8()?);
+            let (commits, is_named) = (flags & SUBSCRIBE_COMMITS != 0, flags & SUBSCRIBE_NAMED != 0);
+            Command::Subscribe { consumer, queue, start, offset, commits, is_named }
+        }
         Kind::Trim => Command::Trim { queue: queue(&mut reader)?, first: reader.varint()? },
         Kind::ExpireLite => lite::payload(&mut reader)?,
         Kind::FenceType => type_fence::payload(&mut reader)?,

@@ -167,6 +167,10 @@ pub fn encode_exact_change(receipt: &Receipt, invisible_ms: u64, kind: ChangeKin
     finish(out)
 }
 
+/// The flags of a subscription.
+pub(super) const SUBSCRIBE_COMMITS: u8 = 1;
+pub(super) const SUBSCRIBE_NAMED: u8 = 2;
+
 /// See [`super::Command::Subscribe`].
 pub fn encode_subscribe(
     consumer: ConsumerGroupId,
@@ -175,12 +179,21 @@ pub fn encode_subscribe(
     offset: u64,
     commits: bool,
 ) -> Bytes {
+    subscribe(consumer, queue, start, offset, if commits { SUBSCRIBE_COMMITS } else { 0 })
+}
+
+/// As [`encode_subscribe`], in advance, and with another start than that of the consumer group.
+pub fn encode_subscribe_from(consumer: ConsumerGroupId, queue: QueueKey, start: StartFrom) -> Bytes {
+    subscribe(consumer, queue, start, u64::MAX, SUBSCRIBE_NAMED)
+}
+
+fn subscribe(consumer: ConsumerGroupId, queue: QueueKey, start: StartFrom, offset: u64, flags: u8) -> Bytes {
     let mut out = begin(Kind::Subscribe, 32);
     put_varint(&mut out, u64::from(consumer.0));
     put_queue(&mut out, queue);
     put_start(&mut out, start);
     put_varint(&mut out, offset);
-    out.push(u8::from(commits));
+    out.push(flags);
     finish(out)
 }
 

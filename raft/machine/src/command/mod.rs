@@ -42,7 +42,7 @@ pub use encode::{
     encode_late_dead_letter, encode_meta, encode_postpone, encode_publish, encode_publish_in,
     encode_raise_floor, encode_receive, encode_receive_with_verdicts, encode_release_client, encode_relocate,
     encode_renew_leases, encode_resend, encode_reset, encode_set_back, encode_set_offset,
-    encode_shorten_leases, encode_subscribe, encode_trim, publish_bytes,
+    encode_shorten_leases, encode_subscribe, encode_subscribe_from, encode_trim, publish_bytes,
 };
 pub use error::CommandError;
 pub use failure::{encode_failure, encode_last_failure};
@@ -320,6 +320,8 @@ pub enum Command {
         offset: u64,
         /// Whether the client is known to commit. Only then is the cursor marked as pulled.
         commits: bool,
+        /// Whether `start` replaces the consumer group's own start. An offset that a mirror has copied stands only for the latter.
+        is_named: bool,
     },
     /// Deletes the queues of a topic and all cursors in them, or the state of a consumer group.
     Delete {

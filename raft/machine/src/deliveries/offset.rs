@@ -31,8 +31,12 @@ impl<T: TableStore> Machine<T> {
             return Ok(cursor.last_lease);
         }
         let copied = self.copied_start(key.consumer, key.queue, start);
-        let next =
-            self.resolve(key.queue, copied.map_or(OffsetTarget::Start(start), OffsetTarget::Offset))?;
+        self.create_cursor(key, copied.map_or(OffsetTarget::Start(start), OffsetTarget::Offset))
+    }
+
+    /// Creates a cursor that does not exist. Returns the number of the consumer group's newest lease in the queue.
+    pub(super) fn create_cursor(&mut self, key: CursorKey, at: OffsetTarget) -> Result<u64, MachineFailure> {
+        let next = self.resolve(key.queue, at)?;
         let last_lease = self.deleted_subscriptions.last_lease(key);
         self.cursors.insert(key, Cursor::at(next, last_lease));
         self.changed_cursors.insert(key);

@@ -21,6 +21,7 @@ impl<T: TableStore> Machine<T> {
         start: StartFrom,
         offset: u64,
         commits: bool,
+        is_named: bool,
     ) -> Result<Outcome, MachineFailure> {
         if let Some(rejected) =
             self.consumer_is_gone(key.consumer).or_else(|| self.topic_is_gone(key.queue.topic))
@@ -28,7 +29,11 @@ impl<T: TableStore> Machine<T> {
             return Ok(rejected);
         }
         if !self.cursors.contains_key(&key) {
-            self.begin_reading(key, start)?;
+            if is_named {
+                self.create_cursor(key, OffsetTarget::Start(start))?;
+            } else {
+                self.begin_reading(key, start)?;
+            }
             let cursor = self.cursors.get_mut(&key).expect("reading has begun");
             cursor.next = cursor.next.min(offset.max(self.queues.bounds(key.queue).0));
         }
