@@ -86,7 +86,9 @@ fn progress_in_other_messages_is_not_copied() {
     // The progress of all three queues is read and applied together.
     until("the progress is copied", || run(&target, "group describe billing").out.contains("intact"));
     run(&target, "mirror promote dr --now --yes").code(0);
+    let described = run(&target, "group describe billing").code(0);
     for topic in ["shorter", "longer"] {
+        assert!(described.out.contains(topic), "a stopped queue gets its subscriber: {described:?}");
         let received = run(&target, &format!("receive {topic} --group billing --max 2")).code(0);
         assert_eq!(received.out.matches("lost").count(), 2, "{topic}: {received:?}");
     }

@@ -124,24 +124,44 @@ impl Queues<'_> {
         Ok((progress, postponed.collect()))
     }
 
-    /// Writes the new skip notes and the commands for the queues that the source continues. Returns the other queues.
+    /// Writes the new skip notes, and the commands for the queues that the source continues. Returns the other queues. The guard
+    /// withholds only facts that can end messages, so those queues still get their notes and their subscribers.
     async fn apply(
         &self,
         progress: &SourceProgress,
         mut commands: Vec<(QueueKey, Bytes)>,
     ) -> Result<BTreeMap<QueueKey, Withheld>, String> {
-        let mut skips = self.new_skips(progress);
+        self.note_skips(self.new_skips(progress)).await?;
         let keys: BTreeSet<QueueKey> = commands.iter().map(|(key, _)| *key).collect();
         let mut changing = self.queues.to_vec();
-        changing.retain(|(key, _)| keys.contains(key) || skips.iter().any(|(_, topic)| *topic == key.topic));
+        changing.retain(|(key, _)| keys.contains(key));
         let withheld = guard::withheld(self.duties, self.client, self.mirror, self.group, &changing).await?;
-        changing.retain(|(key, _)| !withheld.contains_key(key));
-        // A note only keeps messages, and the cursor of each continued queue needs it.
-        skips.retain(|(_, topic)| changing.iter().any(|(key, _)| key.topic == *topic));
-        self.note_skips(skips).await?;
         commands.retain(|(key, _)| !withheld.contains_key(key));
+        commands.extend(self.first_cursors(progress, &withheld).await?);
         self.submit(commands.into_iter().map(|(_, command)| command).collect()).await?;
         Ok(withheld)
+    }
+
+    /// The commands that create a cursor at the first message for each subscriber that has none in a withheld queue.
+    async fn first_cursors(
+        &self,
+        progress: &SourceProgress,
+        withheld: &BTreeMap<QueueKey, Withheld>,
+    ) -> Result<Vec<(QueueKey, Bytes)>, String> {
+        let mut missing: BTreeMap<_, _> = self
+            .here(&progress.cursors)
+            .filter(|(place, _)| withheld.contains_key(&place.queue))
+            .map(|(place, fifo)| ((place.consumer, place.queue), fifo))
+            .collect();
+        let consumers: BTreeSet<_> = missing.keys().map(|(consumer, _)| *consumer).collect();
+        for place in self.cursors_here(consumers.into_iter().collect()).await? {
+            missing.remove(&(place.consumer, place.queue));
+        }
+        let commands = missing.into_iter().map(|((consumer, queue), fifo)| {
+            let place = CursorPlace { consumer, queue, next: 0, unacked: Vec::new(), retried: Vec::new() };
+            (queue, encode_mirror_cursor(&place, fifo, self.catalog.feature_level))
+        });
+        Ok(commands.collect())
     }
 
     /// Reads the progress at the source.
