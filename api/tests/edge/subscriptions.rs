@@ -131,3 +131,14 @@ async fn a_mirror_gets_a_lost_cursor_at_the_start_of_its_subscription() {
     let cursors: Vec<_> = answer.cursors.iter().map(|it| (it.group.as_str(), it.next_offset)).collect();
     assert_eq!(cursors, [("late", 0)]);
 }
+
+#[tokio::test]
+async fn the_command_that_deletes_a_subscription_knows_one_without_a_cursor() {
+    let server = Server::start().await;
+    lose_the_cursor_of_an_early_subscription(&server, &Operator::at(server.address)).await;
+    let line = format!("group delete-subscription late jobs --yes -o json --endpoint {}", server.address);
+    // The node runs in this runtime.
+    let command = move || testkit::ledgermq(&line.split(' ').collect::<Vec<_>>());
+    let answer = tokio::task::spawn_blocking(command).await.expect("no panic").code(0).json();
+    assert_eq!(answer["existed"], true, "{answer}");
+}

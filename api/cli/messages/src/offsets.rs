@@ -153,7 +153,7 @@ impl DeleteSubscriptionArgs {
     }
 }
 
-/// Whether a consumer group has a cursor in a topic. `None` if that is unknown: the user may lack the permission to ask, and the
+/// Whether a consumer group subscribes to a topic. `None` if that is unknown: the user may lack the permission to ask, and the
 /// offsets leave out the cursors in lite topics.
 async fn is_subscribed(broker: &Broker, group: &str, topic: &str) -> Option<bool> {
     let request = admin::GroupOffsetsRequest { group: group.to_owned(), topic: topic.to_owned() };
@@ -162,7 +162,16 @@ async fn is_subscribed(broker: &Broker, group: &str, topic: &str) -> Option<bool
     }
     let request = admin::DescribeTopicRequest { name: topic.to_owned() };
     let described = ask!(broker.describe_topic(request)).ok()?.topic?;
-    (described.r#type() != admin::TopicType::Lite).then_some(false)
+    if described.r#type() == admin::TopicType::Lite {
+        return None;
+    }
+    if described.settings.and_then(|settings| settings.keep_unacknowledged) != Some(true) {
+        return Some(false);
+    }
+    // The catalog can note a subscription whose cursors are lost. The list hides names from some users, so it proves no absence.
+    let request = admin::ListSubscriptionsRequest { kept_only: true };
+    let listed = ask!(broker.list_subscriptions(request)).ok()?.subscriptions;
+    listed.iter().any(|it| it.group == group && it.topic == topic).then_some(true)
 }
 
 fn print(common: &CommonArgs, queues: &[admin::GroupQueueStatus]) {
