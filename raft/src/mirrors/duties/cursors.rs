@@ -37,6 +37,12 @@ pub(super) struct Copied {
     starts: BTreeMap<(ConsumerGroupId, QueueKey), (StartFrom, u64)>,
 }
 
+/// A queue whose progress must wait for a comparison.
+pub(super) struct Postponed {
+    pub topic: String,
+    pub why: String,
+}
+
 /// At most [`MIRROR_CURSOR_QUEUES`] queues of a mirror's copies in one broker group.
 pub(super) struct Queues<'a> {
     pub duties: &'a Duties,
@@ -65,14 +71,19 @@ pub(super) async fn follow(duties: &Duties, group: &Group, name: &str, client: &
                 let here = group.replica().broker().queue_place(*queue, Some(*consumer));
                 here.begun && place.as_ref().is_none_or(|place| place.next <= here.state.next)
             });
-            let mut error = None;
+            let mut reason = None;
             for queues in queues_of(catalog, mirror, group.id).chunks(MIRROR_CURSOR_QUEUES) {
                 let queues = Queues { duties, catalog, mirror, client, group: group.id, queues };
-                if let Err(why) = queues.copy(&mut copied).await {
-                    error = Some(format!("the progress of consumer groups is not copied: {why}"));
-                    break;
+                match queues.copy(&mut copied).await {
+                    // The other queues need not wait for a postponed one.
+                    Ok((_, postponed)) => reason = reason.or(postponed.into_iter().next().map(|it| it.why)),
+                    Err(why) => {
+                        reason = Some(why);
+                        break;
+                    }
                 }
             }
+            let error = reason.map(|why| format!("the progress of consumer groups is not copied: {why}"));
             duties.mirrors.set_cursor_error(name, group.id, error);
         }
         sleep(COPY_EVERY).await;
@@ -80,9 +91,8 @@ pub(super) async fn follow(duties: &Duties, group: &Group, name: &str, client: &
 }
 
 impl Queues<'_> {
-    /// Copies the progress once, as far as it is not in `copied`. Returns it, with an item for each queue that must wait for a
-    /// comparison.
-    pub async fn copy(&self, copied: &mut Copied) -> Result<(SourceProgress, Vec<LeftBehind>), String> {
+    /// Copies the progress once, as far as it is not in `copied`. Returns it, with the queues that must wait.
+    pub async fn copy(&self, copied: &mut Copied) -> Result<(SourceProgress, Vec<Postponed>), String> {
         let is_whole = self.catalog.feature_level >= FeatureLevel::HANDOVER;
         let is_copied = |group: &ConsumerGroup, queue| {
             copied.starts.get(&(group.id, queue)).is_some_and(|(start, _)| *start == group.start)
@@ -119,7 +129,7 @@ impl Queues<'_> {
         copied.starts.extend(new.starts.into_iter().filter(|(key, _)| !withheld.contains_key(&key.1)));
         let postponed = self.queues.iter().filter_map(|(key, queue)| match withheld.get(key)? {
             Withheld::Stopped => None,
-            Withheld::Postponed(why) => Some(LeftBehind::unknown(&queue.topic, why)),
+            Withheld::Postponed(why) => Some(Postponed { topic: queue.topic.clone(), why: why.clone() }),
         });
         Ok((progress, postponed.collect()))
     }

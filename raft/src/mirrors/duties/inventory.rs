@@ -260,10 +260,12 @@ impl Promotion<'_> {
             for some in all.chunks(MIRROR_CURSOR_QUEUES) {
                 let queues = Queues { duties, catalog, mirror, client, group: *group, queues: some };
                 let work = async {
-                    let (progress, mut items) = match copies_rest {
+                    let (progress, postponed) = match copies_rest {
                         true => queues.copy(&mut Copied::default()).await?,
                         false => (queues.read(&[]).await?, Vec::new()),
                     };
+                    let mut items: Vec<_> =
+                        postponed.into_iter().map(|it| LeftBehind::unknown(&it.topic, it.why)).collect();
                     items.extend(queues.left_behind(&progress).await?);
                     Ok::<_, String>(items)
                 };
