@@ -197,14 +197,21 @@ impl<'a> Messages<'a> {
     }
 
     /// As [`Messages::release`], for the messages that a receive may have leased although its caller got no answer. If
-    /// the attempt may be repeated, `kind` must be [`ChangeKind::Withdraws`].
+    /// its client `can_repeat` the attempt, `kind` must be [`ChangeKind::Withdraws`].
     ///
     /// # Errors
     /// As [`Messages::release`].
     #[inline(never)]
-    pub fn release_unanswered(self, receive: Receive, kind: ChangeKind, deadline: Instant) -> Reply<'a, ()> {
+    pub fn release_unanswered(
+        self,
+        receive: Receive,
+        can_repeat: bool,
+        kind: ChangeKind,
+        deadline: Instant,
+    ) -> Reply<'a, ()> {
         Box::pin(async move {
-            let released = self.router.unless_stopped(self.release_attempt(receive, kind, deadline)).await;
+            let released =
+                self.router.unless_stopped(self.release_attempt(receive, can_repeat, kind, deadline)).await;
             released.unwrap_or(Err(RequestError::Stopping))
         })
     }
@@ -280,6 +287,7 @@ impl<'a> Messages<'a> {
     async fn release_attempt(
         &self,
         receive: Receive,
+        can_repeat: bool,
         kind: ChangeKind,
         deadline: Instant,
     ) -> Result<(), RequestError> {
@@ -293,8 +301,9 @@ impl<'a> Messages<'a> {
         // The poll may have read nothing, as in a paused consumer group. Its release must not begin to read.
         let rules = TopicRules { only_repeats: self.router.knows(FeatureLevel::WITHDRAWALS), ..rules };
         let lookup = Receive { queues, rules, lite: None, ..again.clone() };
-        // Below that level a leader could not tell the call from its repeat.
-        if lookup.rules.only_repeats {
+        // A call that began below that level has no sender, so a leader could not tell it from its repeat.
+        let is_distinct = !can_repeat || lookup.rules.sender != 0;
+        if lookup.rules.only_repeats && is_distinct {
             self.end_call(&lookup, deadline).await?;
         }
         let command = command::encode_receive(&lookup);

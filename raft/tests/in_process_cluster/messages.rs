@@ -178,6 +178,7 @@ async fn the_messages_of_an_unanswered_receive_are_released_and_no_others_are_le
         // The second time there is nothing to release.
         let released = cluster.node(node).messages().release_unanswered(
             unanswered.clone(),
+            false,
             ChangeKind::Postpones,
             test_deadline(),
         );
@@ -202,13 +203,20 @@ async fn a_receive_that_arrives_after_the_release_of_its_call_leases_nothing() {
     };
     for (node, sender) in [(1, 1), (2, 2), (3, 3)] {
         let messages = cluster.node(node).messages();
-        let released = messages.release_unanswered(call(sender), ChangeKind::Withdraws, test_deadline());
+        let released =
+            messages.release_unanswered(call(sender), true, ChangeKind::Withdraws, test_deadline());
         released.await.expect("released");
         let late = messages.receive(call(sender), Instant::now(), test_deadline()).await;
         assert!(late.expect("an answer").is_empty(), "through node {node}");
     }
     let repeat = cluster.node(1).messages().receive(call(4), test_deadline(), test_deadline()).await;
     assert_eq!(repeat.expect("a batch").len(), 1, "a repeat of the attempt is another call");
+
+    let messages = || cluster.node(1).messages();
+    let released = messages().release_unanswered(call(0), true, ChangeKind::Postpones, test_deadline());
+    released.await.expect("released");
+    let repeat = messages().receive(call(0), test_deadline(), test_deadline()).await;
+    assert_eq!(repeat.expect("a batch").len(), 1, "a call without a sender does not end its repeat");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -217,7 +225,10 @@ async fn the_release_of_a_receive_that_has_read_nothing_creates_no_cursor() {
     let topic = cluster.topic("orders", TopicType::Normal, 1).await;
     let consumer = cluster.consumer("workers", false).await;
     let (node, idle) = (cluster.node(1), receive(&topic, &consumer, RaftGroupId(1), 1));
-    node.messages().release_unanswered(idle, ChangeKind::Withdraws, test_deadline()).await.expect("released");
+    node.messages()
+        .release_unanswered(idle, true, ChangeKind::Withdraws, test_deadline())
+        .await
+        .expect("released");
     let places = node.offsets().cursors(&topic, Some(consumer.id), test_deadline()).await.expect("an answer");
     assert!(!places[0].begun, "{places:?}");
 }
@@ -239,7 +250,8 @@ async fn a_node_withdraws_no_message_that_another_node_has_got_for_the_same_atte
     for (attempt, sender) in [(1, 2), (2, 1)] {
         assert_eq!(batch(call(attempt, sender)).await.expect("a batch").len(), 1);
         let messages = cluster.node(1).messages();
-        let withdrawn = messages.release_unanswered(call(attempt, 1), ChangeKind::Withdraws, test_deadline());
+        let withdrawn =
+            messages.release_unanswered(call(attempt, 1), true, ChangeKind::Withdraws, test_deadline());
         withdrawn.await.expect("an answer");
     }
     let next = batch(call(3, 1)).await.expect("a batch");
@@ -266,6 +278,7 @@ async fn the_messages_of_an_unanswered_receive_from_lite_topics_are_released() {
         // The second time there is nothing to release.
         let released = cluster.node(node).messages().release_unanswered(
             of_attempt(1),
+            false,
             ChangeKind::Postpones,
             test_deadline(),
         );

@@ -75,7 +75,9 @@ impl Poller {
             return;
         }
         let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
-        let release = async move { node.messages().release_unanswered(receive, kind, deadline).await };
+        let can_repeat = self.can_repeat;
+        let release =
+            async move { node.messages().release_unanswered(receive, can_repeat, kind, deadline).await };
         // A node without a replica of a leaderless broker group has such a release after each poll. As requests, they would
         // keep the client from the other broker groups.
         if has_leader {
