@@ -12,7 +12,7 @@
 //! a repeat: either the repeat gets new leases, or the withdrawal is refused. See [`ChangeKind::Withdraws`].
 //!
 //! A fixed lease that a successful answer does not name is withdrawn, too, because its end would use an attempt. After an error or a
-//! break it stays for the repeat. Without an attempt id there is no repeat, so every end of the call releases it.
+//! break it stays for the repeat.
 
 use std::sync::Arc;
 
@@ -192,7 +192,7 @@ impl Unanswered {
 
     /// The client gets an answer without these messages. Releases them, unless they stay for a repeat.
     pub fn answered(mut self, is_success: bool) {
-        for (receive, kind) in self.receives.take_releases(self.poller.can_repeat, is_success) {
+        for (receive, kind) in self.receives.take_releases(is_success) {
             self.poller.release_unanswered(receive, kind);
         }
     }
@@ -238,14 +238,12 @@ impl Doubtful {
         }
     }
 
-    /// Removes the receives whose leases end with an answer to the client, and returns each with its change. The answer names
-    /// none of these leases, because [`Doubtful::end`] removes the broker group of its messages.
-    fn take_releases(&mut self, can_repeat: bool, is_success: bool) -> Vec<(Receive, ChangeKind)> {
-        let always_ends = |receive: &Receive| receive.auto_renew || !can_repeat;
+    /// Removes the receives whose leases end with an answer to the client, and returns each with its change.
+    fn take_releases(&mut self, is_success: bool) -> Vec<(Receive, ChangeKind)> {
         // Only a sender keeps a withdrawal from taking a message from a repeat.
-        let ends = |receive: &Receive| always_ends(receive) || (is_success && receive.rules.sender != 0);
+        let ends = |receive: &Receive| receive.auto_renew || (is_success && receive.rules.sender != 0);
         let with_change = |(receive, _): (Receive, bool)| {
-            let kind = if always_ends(&receive) { ChangeKind::Postpones } else { ChangeKind::Withdraws };
+            let kind = if receive.auto_renew { ChangeKind::Postpones } else { ChangeKind::Withdraws };
             (receive, kind)
         };
         self.0.extract_if(.., |(receive, _)| ends(receive)).map(with_change).collect()
@@ -333,28 +331,12 @@ mod tests {
             let rules = TopicRules { sender, ..TopicRules::default() };
             let mut receives = Doubtful::default();
             receives.begin(&Receive { auto_renew, rules, ..receive(1) });
-            receives.take_releases(true, is_success).into_iter().map(|(_, kind)| kind).collect()
+            receives.take_releases(is_success).into_iter().map(|(_, kind)| kind).collect()
         };
         assert_eq!(changes(false, 5, true), [ChangeKind::Withdraws]);
         assert!(changes(false, 5, false).is_empty(), "the client repeats its attempt");
         assert!(changes(false, 0, true).is_empty(), "a repeat may have the messages");
         assert_eq!(changes(true, 5, false), [ChangeKind::Postpones]);
-    }
-
-    #[test]
-    fn every_answer_releases_the_leases_that_it_does_not_name_if_no_repeat_can_get_them() {
-        let fixed = |group: u32| Receive { auto_renew: false, ..receive(group) };
-        for is_success in [true, false] {
-            let mut receives = Doubtful::default();
-            for receive in [fixed(1), fixed(2)] {
-                receives.begin(&receive);
-                receives.end(&receive, &Err(RequestError::Unknown { reason: "no answer".into() }));
-            }
-            receives.end(&fixed(2), &Ok(one_message(&fixed(2))));
-            let releases = receives.take_releases(false, is_success);
-            let releases: Vec<_> = releases.into_iter().map(|(it, kind)| (it.group.0, kind)).collect();
-            assert_eq!(releases, [(1, ChangeKind::Postpones)]);
-        }
     }
 
     #[test]
