@@ -1,4 +1,4 @@
-//! A command that succeeds says what it has left undone, and what the user may not expect.
+//! A successful command reports unfinished work and unexpected effects.
 
 use serde_json::json;
 use testkit::until;

@@ -1,4 +1,4 @@
-//! Ends a receive that cannot obey its signals, because nobody reads its output.
+//! Ends a receive after a signal, even if a write to its output is blocked.
 
 use std::time::Duration;
 

@@ -170,7 +170,7 @@ pub(crate) async fn write(
     {
         return Ok(());
     }
-    // The commit for a queue that does not exist is refused, so it must subscribe nobody.
+    // The commit for a queue that does not exist is refused, so it must create no subscription.
     if (*queue as usize) < topic.queues.len() {
         let is_first = !broker.readers.has_subscribed(consumer.id, topic.id);
         ended::before_subscription(broker, (consumer, topic), is_first, false, deadline).await?;

@@ -42,7 +42,7 @@ pub async fn logged<T, E: From<RequestError>>(
     }
     let now_ms = raft::clock::now_ms();
     let done = work.await?;
-    // This note follows the work, because a refused act must subscribe nobody.
+    // This note follows the work, because a refused act must create no subscription.
     if let Act::Subscription { group, topic, change } = act
         && let Some((group, topic)) = catalog.consumers.get(group).zip(catalog.topics.get(topic))
         && let Some(start_ms) = change.start(group).map(|from| keeping::start_ms(group, from, now_ms))
