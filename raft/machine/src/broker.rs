@@ -27,6 +27,7 @@ use crate::deliveries::unacked_cursors::UnackedCursors;
 use crate::lite::fence::TypeFences;
 use crate::lite::topics::LiteTopics;
 use crate::messages::delete::Deletions;
+use crate::messages::growth_fence::GrowthFences;
 use crate::messages::keys::KeyIndex;
 use crate::messages::pinned::PinnedRecords;
 use crate::messages::queues::Queues;
@@ -63,6 +64,7 @@ pub struct Machine<T> {
     pub(crate) resolved: ResolvedWindow,
     pub(crate) lite: LiteTopics,
     pub(crate) type_fences: TypeFences,
+    pub(crate) growth_fences: GrowthFences,
     pub(crate) deleted_subscriptions: DeletedSubscriptions,
     pub(crate) spreads: Spreads,
     pub(crate) mirrored: MirroredTopics,
@@ -102,6 +104,7 @@ impl<T: TableStore> Machine<T> {
             journal: Journal::open(&tables)?,
             lite: LiteTopics::open(&tables)?,
             type_fences: TypeFences::open(&tables)?,
+            growth_fences: GrowthFences::open(&tables)?,
             deleted_subscriptions: DeletedSubscriptions::open(&tables)?,
             spreads: Spreads::open(&tables)?,
             mirrored: MirroredTopics::open(&tables)?,
@@ -254,6 +257,9 @@ impl<T: TableStore> Machine<T> {
                 self.expire_lite(topic, idle_ms, &name_hashes)
             }
             Command::FenceType(fence) => Ok(self.fence_type(fence)),
+            Command::FenceGrowth { topic, queues, until_ms } => {
+                Ok(self.fence_growth(topic, queues, until_ms))
+            }
             Command::FenceQueues { topic, generation, from, to } => {
                 Ok(self.fence_queues(topic, generation, from, to))
             }
@@ -361,7 +367,10 @@ impl<T: TableStore> StateMachine for Machine<T> {
         let mut commands = Commands::new(body);
         loop {
             while let Some((record_at, message)) = commands.next_plain_publish() {
-                outcomes.push(self.publish(&message, frame.position + (FRAME_HEADER_BYTES + record_at)));
+                outcomes.push(match self.has_stale_route(&message) {
+                    true => Outcome::Rejected(Rejection::Respread),
+                    false => self.publish(&message, frame.position + (FRAME_HEADER_BYTES + record_at)),
+                });
             }
             let Some(command) = commands.next() else { break };
             outcomes.push(match command {

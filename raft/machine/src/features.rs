@@ -115,6 +115,8 @@ impl FeatureLevel {
     pub const RATE_PERIODS: FeatureLevel = FeatureLevel(12);
     /// A topic remembers all changes of its number of queues for which a send can be repeated ([`crate::catalog::Growth`]).
     pub const ALL_GROWTHS: FeatureLevel = FeatureLevel(12);
+    /// The first attempt of a send is not stored after its repeat in another broker group ([`crate::command::Command::FenceGrowth`]).
+    pub const GROWTH_FENCES: FeatureLevel = FeatureLevel(12);
     /// The type of an empty topic can change to or from lite ([`crate::command::Command::FenceType`]).
     pub const TYPE_FENCES: FeatureLevel = FeatureLevel(12);
     /// A receive has limits in bytes, and can lease more small messages ([`crate::request::BatchSize`]).

@@ -76,6 +76,7 @@ impl<T: TableStore> Machine<T> {
             key_after(self.half_counts(), after),
             key_after(&self.spreads.by_topic, after),
             key_after(&self.type_fences.by_topic, after),
+            key_after(&self.growth_fences.by_topic, after),
             key_after(&self.mirrored.sealed, after),
             key_after(self.tiered_topics(), after),
         ];

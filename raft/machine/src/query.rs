@@ -252,6 +252,9 @@ pub enum Query {
         topic: TopicId,
         /// The generation of the spread.
         generation: u32,
+        /// The answer also needs a [`crate::command::Command::FenceGrowth`] for this many queues. 0: it needs none.
+        #[serde(default)]
+        queues: u32,
         /// Message ids, each with its deduplication window: see [`crate::request::PublishOptions`].
         ids: Vec<(u128, Option<u64>)>,
     },
@@ -329,7 +332,7 @@ pub enum Answer {
     /// To [`Query::Unsettled`], one for each consumer group; `None` if the queues here are not fenced for the spread
     /// yet.
     Unsettled(Option<Vec<UnackedCount>>),
-    /// To [`Query::Known`], one for each id; `None` if the queues here are not fenced for the spread yet.
+    /// To [`Query::Known`], one for each id; `None` if the queues here are not fenced yet.
     Known(Option<Vec<Option<KnownMessage>>>),
     /// To [`Query::Sealed`].
     Sealed(Vec<TopicId>),

@@ -62,8 +62,8 @@ pub struct PublishOptions {
     /// Hash of its lite topic's name. The message is stored in the lite topic's queue, and [`Publish::queue`] gives
     /// only the topic.
     pub lite_hash: Option<u64>,
-    /// The generation of the [`crate::catalog::Mapping`] that chose the queue of its message group. 0 without a message
-    /// group.
+    /// The generation of the [`crate::catalog::Mapping`] that chose the queue of its message group. For a message that
+    /// [moves with a growth](PublishOptions::moves_with_growth): the number of queues that its sender knows, or 0.
     pub generation: u32,
     /// Its key in a compacted topic. `None` in other topics.
     pub compacted: Option<CompactedKey>,

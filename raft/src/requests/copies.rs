@@ -6,6 +6,7 @@ use machine::outcome::Outcome;
 use machine::request::{Publish, RequestError};
 use tokio::time::Instant;
 
+use crate::latest::Latest;
 use crate::limits::COPIES_REFUSED_PERCENT;
 use crate::requests::Messages;
 use crate::routing::Reply;
@@ -22,6 +23,7 @@ impl<'a> Messages<'a> {
     pub fn publish_copy(self, topic: &'a Topic, copy: Publish, deadline: Instant) -> Reply<'a, ()> {
         Box::pin(async move {
             let mut copies = [copy];
+            copies[0].keep_route(self.router.catalog.latest().feature_level);
             let published = self.publish(topic, &mut copies, deadline).await.remove(0);
             if !matches!(published, Err(RequestError::DiskFull { .. })) || !self.has_reserve() {
                 return published.map(drop);

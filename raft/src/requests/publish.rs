@@ -33,7 +33,7 @@ use crate::requests::batch::belong_together;
 use crate::requests::by_queue;
 use crate::routing::Reply;
 use crate::routing::route::{SubmitLimits, invalid};
-use crate::routing::submit::unexpected;
+use crate::routing::submit::{done, unexpected};
 
 /// Rejected messages are sent again after this time, even if no new mapping is known.
 const MAPPING_LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -57,7 +57,8 @@ impl<'a> Messages<'a> {
 
     /// Appends messages of one topic to the log. Returns one result for each, in order. Retries through elections until
     /// the deadline; message ids identify repeats. If the message groups of the topic are spread over more queues
-    /// meanwhile, `messages` then names the new queues.
+    /// meanwhile, `messages` then names the new queues. The caller routes a message without a message group again if its result is
+    /// [`Rejection::Respread`].
     #[inline(never)]
     pub fn publish(
         self,
@@ -110,20 +111,66 @@ impl<'a> Messages<'a> {
     }
 
     /// Looks up message ids and business keys, each with its window, in the deduplication window of a broker group.
-    /// `at_replica`: this node's replica answers if there is one, which costs no call.
+    /// This node's replica answers if there is one, which costs no call.
     ///
     /// # Errors
     /// If its leader does not answer until the deadline.
     #[inline(never)]
     pub fn known(
         self,
-        (group, at_replica): (RaftGroupId, bool),
+        group: RaftGroupId,
         topic: TopicId,
         ids: Vec<(u128, Option<u64>)>,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Vec<Option<KnownMessage>>, RequestError>> {
-        let source = if at_replica { Source::Replica } else { Source::Leader };
-        Box::pin(async move { self.find_known((group, source), (topic, 0), ids, deadline).await })
+        Box::pin(async move { self.find_known((group, Source::Replica), (topic, 0), ids, deadline).await })
+    }
+
+    /// As [`Messages::known`] at the leader. Until `until_ms` the broker group then stores no message that was routed among fewer
+    /// queues than `topic` has. Only the first calls write to its log.
+    ///
+    /// # Errors
+    /// If its leader does not answer until the deadline.
+    #[inline(never)]
+    pub fn known_behind_fence(
+        self,
+        group: RaftGroupId,
+        topic: &'a Topic,
+        until_ms: u64,
+        ids: Vec<(u128, Option<u64>)>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Vec<Option<KnownMessage>>, RequestError>> {
+        Box::pin(async move {
+            let queues =
+                if self.router.knows(FeatureLevel::GROWTH_FENCES) { topic.queues.len() as u32 } else { 0 };
+            let question = Query::Known { topic: topic.id, generation: 0, queues, ids };
+            loop {
+                let (known, _): (Option<Vec<Option<KnownMessage>>>, _) = self
+                    .requests
+                    .ask_records(group, question.clone(), Source::Leader, deadline, deadline)
+                    .await?;
+                if let Some(known) = known {
+                    return Ok(known);
+                }
+                let fence = command::encode_fence_growth(topic.id, queues, until_ms);
+                done(self.router.submit(group, fence, deadline).await?)?;
+            }
+        })
+    }
+
+    /// The topic by which to route messages again after [`Rejection::Respread`]. Waits a while for a newer one than `before`.
+    ///
+    /// # Errors
+    /// That rejection if no time is left, and [`Rejection::TopicNotFound`].
+    #[inline(never)]
+    pub fn newer_routes(self, before: &'a Topic, deadline: Instant) -> Reply<'a, Topic> {
+        Box::pin(async move {
+            let topic = self.until_new_mapping(before, deadline).await;
+            if Instant::now() >= deadline || self.router.is_stopping() {
+                return Err(Rejection::Respread.into());
+            }
+            topic.ok_or_else(|| Rejection::TopicNotFound { name: before.name.clone() }.into())
+        })
     }
 
     /// Only its mirror writes a copy. A broker group learns that with the first copied message, so every send checks the catalog.
@@ -192,7 +239,11 @@ impl<'a> Messages<'a> {
             let mut moved = Vec::new();
             for (at, answer) in open.into_iter().zip(answers) {
                 match answer {
-                    Err(RequestError::Rejected(Rejection::Respread)) if !give_up => moved.push(at),
+                    Err(RequestError::Rejected(Rejection::Respread))
+                        if !give_up && is_ordered(&messages[at]) =>
+                    {
+                        moved.push(at)
+                    }
                     answer => results[at] = Some(answer),
                 }
             }
@@ -209,7 +260,7 @@ impl<'a> Messages<'a> {
         }
     }
 
-    /// Waits until the topic's mapping has another generation than in `before`, or for a while. Returns the topic as
+    /// Waits until the topic has another generation or other queues than in `before`, or for a while. Returns the topic as
     /// of then, or `None` if it was deleted.
     async fn until_new_mapping(&self, before: &Topic, deadline: Instant) -> Option<Topic> {
         let find = |catalog: &Catalog| {
@@ -217,7 +268,9 @@ impl<'a> Messages<'a> {
             found.filter(|topic| topic.id == before.id).cloned()
         };
         let changed = |catalog: &Catalog| {
-            find(catalog).is_none_or(|topic| topic.mapping.generation != before.mapping.generation)
+            find(catalog).is_none_or(|topic| {
+                topic.mapping.generation != before.mapping.generation || topic.queues != before.queues
+            })
         };
         self.router.until_catalog((Instant::now() + MAPPING_LOOK_EVERY).min(deadline), changed).await;
         find(&self.router.catalog.latest())
@@ -283,7 +336,7 @@ impl<'a> Messages<'a> {
         ids: Vec<(u128, Option<u64>)>,
         deadline: Instant,
     ) -> Result<Vec<Option<KnownMessage>>, RequestError> {
-        let question = Query::Known { topic, generation, ids };
+        let question = Query::Known { topic, generation, queues: 0, ids };
         loop {
             let (known, _): (Option<Vec<Option<KnownMessage>>>, _) =
                 self.requests.ask_records(group, question.clone(), source, deadline, deadline).await?;
@@ -313,12 +366,8 @@ fn is_ordered(message: &Publish) -> bool {
     is_named_order(message.order_hash) && message.options.lite_hash.is_none()
 }
 
-/// Assigns a message to the queue that the topic's mapping has for its message group. A message without one was only refused
-/// together with an earlier message of its batch.
+/// Assigns a message to the queue that the topic's mapping has for its message group.
 fn assign_queue(message: &mut Publish, topic: &Topic) {
-    if !is_ordered(message) {
-        return;
-    }
     let number = topic.queue_of(message.order_hash);
     message.queue.number = number;
     message.group = topic.queues[number as usize];

@@ -72,6 +72,8 @@ pub enum RowKind {
     Cleared = 0x71,
     /// The messages that a topic takes after a change to or from lite: see [`crate::tables::queues::type_fence`].
     TypeFence = 0x72,
+    /// The queues that a sender must know after a topic got more: see [`crate::tables::queues::growth_fence`].
+    GrowthFence = 0x73,
     /// The summary of a sparse block: see [`crate::tables::queues::sparse`].
     Sparse = 0x78,
     /// A message of a compacted topic, by its key: see [`crate::tables::queues::compaction`].
@@ -137,6 +139,7 @@ impl RowKind {
             RowKind::Spread => "spread",
             RowKind::Cleared => "cleared",
             RowKind::TypeFence => "type fence",
+            RowKind::GrowthFence => "growth fence",
             RowKind::Sparse => "sparse block",
             RowKind::Compaction => "compaction",
             RowKind::Mirrored => "mirrored topic",

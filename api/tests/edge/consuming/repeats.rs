@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use machine::catalog::TopicType;
-use machine::request::NewTopic;
+use broker::message::publish::{Accepting, publish};
+use machine::catalog::{Topic, TopicType};
+use machine::request::{NewTopic, Rejection, RequestError};
 use machine::settings::TopicSettings;
 use proto::v2::TransactionResolution::{Commit, Rollback};
 use proto::v2::{Code, Message};
+use store::record::MessageRecord;
 use testkit::test_deadline;
 
 use super::waiting::{delayed, end, half, now, recall, sent};
@@ -106,6 +108,52 @@ async fn a_repeat_is_recognized_after_the_topic_got_queues() {
         topics.update("demo", None, Some(queues), TopicSettings::default(), test_deadline()).await.unwrap();
     }
     assert_eq!(delivered(&client).await.len(), 40);
+}
+
+/// A topic with one queue in a cluster with two broker groups, and sends of which some move with a second queue.
+async fn before_growth() -> (Server, Topic, Vec<Message>) {
+    let server = Server::start_with(2, |_| {}).await;
+    server.topic("demo", TopicType::Mixed, 1).await;
+    let topic = server.node.catalog().topics.get("demo").cloned().expect("it was created");
+    let with_id =
+        |number: u32| message_with("demo", "once", |system| system.message_id = format!("id-{number}"));
+    (server, topic, (0..16).map(with_id).collect())
+}
+
+async fn grow(server: &Server) {
+    let grown =
+        server.node.topics().update("demo", None, Some(2), TopicSettings::default(), test_deadline()).await;
+    assert_eq!(grown.map(|topic| topic.groups().len()), Ok(2));
+}
+
+#[tokio::test]
+async fn a_first_attempt_is_not_stored_after_its_repeat_in_a_new_queue() {
+    let (server, before, sends) = before_growth().await;
+    let client = server.client("c1").await;
+    grow(&server).await;
+    assert_eq!(client.send_all(sends).await.status, Some(ok()));
+    let first_attempt = |number: u32| {
+        let record = MessageRecord { message_id: format!("id-{number}"), ..MessageRecord::default() };
+        publish(record.into(), &before, Accepting::default())
+    };
+    let late = server.node.messages().publish_to((0..16).map(first_attempt).collect(), test_deadline()).await;
+    assert!(late.contains(&Err(RequestError::Rejected(Rejection::Respread))), "{late:?}");
+    assert_eq!(delivered(&client).await.len(), 16);
+}
+
+#[tokio::test]
+async fn a_send_that_meets_the_fence_of_a_growth_is_routed_again() {
+    let (server, before, sends) = before_growth().await;
+    let (client, group) = (server.client("c1").await, before.queues[0]);
+    // The fence of a node that knows the second queue earlier than this one.
+    let wider = Topic { queues: vec![group; 2], ..before };
+    let fenced =
+        server.node.messages().known_behind_fence(group, &wider, u64::MAX, vec![(1, None)], test_deadline());
+    fenced.await.expect("the fence is set");
+    let (answer, ()) = tokio::join!(client.send_all(sends.clone()), grow(&server));
+    assert_eq!(answer.status, Some(ok()));
+    assert_eq!(client.send_all(sends).await.status, Some(ok()));
+    assert_eq!(delivered(&client).await.len(), 16);
 }
 
 #[tokio::test]

@@ -231,7 +231,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
         Kind::ExpireLite => lite::payload(&mut reader)?,
         Kind::FenceType => type_fence::payload(&mut reader)?,
         Kind::Compact => compact::payload(&mut reader)?,
-        Kind::FenceQueues | Kind::ClearSpread => spread::payload(kind, &mut reader)?,
+        Kind::FenceGrowth | Kind::FenceQueues | Kind::ClearSpread => spread::payload(kind, &mut reader)?,
         Kind::RaiseFloor => Command::RaiseFloor(LogPosition(reader.varint()?)),
         Kind::TierTopic | Kind::BeginPack | Kind::FinishPack | Kind::EndPack | Kind::PinInPack => {
             tier::payload(kind, &mut reader)?

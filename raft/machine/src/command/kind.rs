@@ -62,6 +62,7 @@ kinds! {
     ExactChange = 39,
     Commit = 42,
     FenceType = 43,
+    FenceGrowth = 44,
     Compact = 45,
     MirrorStart = 46,
     MirrorNoCursor = 47,

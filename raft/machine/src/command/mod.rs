@@ -57,7 +57,7 @@ pub(crate) use publish::NewMessage;
 pub use publish::{PublishCommand, QueuedMessage};
 pub use resent::{ResentCopy, encode_note_resent};
 pub use short_publish::encode_short_publish_in;
-pub use spread::{encode_clear_spread, encode_fence_queues};
+pub use spread::{encode_clear_spread, encode_fence_growth, encode_fence_queues};
 pub use tier::{
     BeginPack, PackEnd, encode_begin_pack, encode_end_pack, encode_finish_pack, encode_pin_in_pack,
     encode_tier_topic,
@@ -369,6 +369,15 @@ pub enum Command {
     },
     /// A step of a topic's change to or from lite. Needs [`crate::features::FeatureLevel::TYPE_FENCES`].
     FenceType(TypeFence),
+    /// Refuses the messages that were routed before a topic got more queues. Needs [`crate::features::FeatureLevel::GROWTH_FENCES`].
+    FenceGrowth {
+        /// The topic.
+        topic: TopicId,
+        /// Its new number of queues.
+        queues: u32,
+        /// The end of the fence, in log time.
+        until_ms: u64,
+    },
     /// Starts a spread of a topic's message groups over more queues. It fences the queues: from then on, messages with
     /// a message group are accepted only if they were sent under the new generation.
     FenceQueues {

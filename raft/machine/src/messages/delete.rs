@@ -63,6 +63,7 @@ impl<T: TableStore> Machine<T> {
     fn delete_topic(&mut self, topic: TopicId) -> Result<(), MachineFailure> {
         self.lite.delete_topic(topic, self.progress.batch());
         self.type_fences.forget_topic(topic, self.progress.batch());
+        self.growth_fences.forget_topic(topic, self.progress.batch());
         self.halves.delete_topic(topic, &mut self.pinned, self.progress.batch());
         for key in self.delete_cursors(|key| key.queue.topic == topic) {
             self.free(key.consumer);

@@ -7,6 +7,7 @@ mod business_keys;
 pub(crate) mod compaction;
 pub(crate) mod delete;
 pub(crate) mod find;
+pub(crate) mod growth_fence;
 pub(crate) mod keys;
 mod known_ids;
 mod needed;

@@ -19,13 +19,17 @@ use crate::{Machine, MachineFailure};
 pub(crate) const WRITTEN_BY_MIRROR: &str = "the topic is a copy of another cluster's, and takes no other messages until it is promoted (`ledgermq mirror promote`)";
 
 impl<T: TableStore> Machine<T> {
-    /// Stores the message of the command at `position`, unless its topic's backlog or its timer key forbids that.
+    /// Stores the message of the command at `position`, unless its route, its topic's backlog or its timer key forbids that.
     pub(crate) fn publish_command(
         &mut self,
         command: &PublishCommand,
         position: LogPosition,
     ) -> Result<Outcome, MachineFailure> {
         let (message, options) = (command.message(), &command.options);
+        // A step does not come here: its leases choose its broker group, whatever the number of queues.
+        if self.has_stale_route(&message) {
+            return Ok(Outcome::Rejected(Rejection::Respread));
+        }
         let has_condition = options.backlog_max != 0 || options.replaces != 0;
         if has_condition && !self.accepts_all && self.earlier(&message).is_none() {
             let replaced = self.timer_with_key(message.queue.topic, options.timer_key)?;

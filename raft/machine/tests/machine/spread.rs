@@ -1,12 +1,13 @@
 //! Message groups that are spread over more queues: fences and clearances in one broker group.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use machine::StateMachine;
 use machine::catalog::StartFrom;
 use machine::command::{
     OffsetTarget, encode_acknowledge, encode_clear_spread, encode_delete_consumer,
-    encode_delete_subscription, encode_delete_topic, encode_end_transaction, encode_fence_queues,
-    encode_postpone, encode_publish, encode_receive, encode_set_offset, encode_trim,
+    encode_delete_subscription, encode_delete_topic, encode_end_transaction, encode_fence_growth,
+    encode_fence_queues, encode_postpone, encode_publish, encode_receive, encode_set_offset,
+    encode_short_publish_in, encode_trim,
 };
 use machine::limits::CLEARED_AFTER_OFFSET_SET_MS;
 use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
@@ -267,4 +268,30 @@ fn a_repeated_attempt_waits_behind_a_returned_message() {
     broker.one(encode_postpone(&receipt, 60_000));
     assert!(broker.take(&again).is_empty());
     assert!(!broker.0.machine.would_deliver(&again, broker.0.now_ms), "the long poll waits");
+}
+
+#[test]
+fn a_late_attempt_that_was_routed_among_fewer_queues_is_refused_until_the_fence_ends() {
+    let mut broker = Broker::new();
+    assert_eq!(broker.send(&publish(0, 1, 0, 0)), Ok(false));
+    let until_ms = broker.0.now_ms + 60_000;
+    // The second command is late.
+    for queues in [3, 2] {
+        assert_eq!(broker.one(encode_fence_growth(TOPIC, queues, until_ms)), Outcome::Done);
+        broker.reopen();
+    }
+    assert_eq!(broker.send(&publish(0, 1, 0, 0)), Ok(true), "a stored message is a repeat");
+    for queues in [0, 2] {
+        let late = publish(0, 2, 0, queues);
+        for command in [encode_publish(&late), encode_short_publish_in(&mut BytesMut::new(), &late)] {
+            assert_eq!(broker.one(command), Outcome::Rejected(Rejection::Respread), "{queues} queues");
+        }
+    }
+    assert_eq!(broker.send(&publish(0, 2, 0, 3)), Ok(false));
+    assert_eq!(broker.send(&publish(0, 3, 5, 0)), Ok(false), "a message group keeps its queue");
+    broker.0.now_ms = until_ms + 1;
+    assert_eq!(broker.send(&publish(0, 4, 0, 0)), Ok(false));
+    broker.one(encode_delete_topic(TOPIC));
+    broker.reopen();
+    assert_eq!(broker.0.machine.fenced_queues(TOPIC), 0);
 }

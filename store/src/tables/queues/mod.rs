@@ -5,6 +5,7 @@ pub mod compaction;
 pub mod consume_queue;
 pub mod dedup;
 pub mod deleted;
+pub mod growth_fence;
 pub mod handover;
 pub mod key_index;
 pub mod mirrored;

@@ -2,14 +2,15 @@
 //!
 //! A message without a message group gets its queue by a hash. With more queues that can be in another broker group, which does
 //! not know the first send. So the earlier broker group is asked, for as long as it remembers. If it does not answer, the send
-//! fails, as it would have without the new queues: only that broker group can tell a repeat from a new message.
+//! fails, as it would have without the new queues: only that broker group can tell a repeat from a new message. It answers behind a
+//! fence, so it refuses a first attempt that is still on its way.
 //!
 //! An id that was made after the change is mostly new, but its client's clock may be ahead. Its first send is then a minute old. So this
 //! node's replica knows it, and new messages need not wait for the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use machine::catalog::Topic;
+use machine::catalog::{Growth, Topic};
 use machine::limits::DEDUP_WINDOW_MS;
 use machine::names::RaftGroupId;
 use machine::request::{Publish, RequestError};
@@ -25,12 +26,22 @@ use crate::limits::CLOCKS_APART_MS;
 /// Broker groups, each with the indexes of the messages that it may have from an earlier send. True: their ids look new.
 pub(crate) type Candidates = BTreeMap<(RaftGroupId, bool), BTreeSet<usize>>;
 
+/// The time until which repeats ask about sends from before a growth.
+fn asked_until_ms(growth: &Growth) -> u64 {
+    growth.at_ms + CLOCKS_APART_MS + DEDUP_WINDOW_MS
+}
+
+/// Whether a broker group may have a fence for the topic's last growth, even if its clock is behind.
+pub(super) fn may_be_fenced(topic: &Topic, now_ms: u64) -> bool {
+    topic.mapping.growths.last().is_some_and(|growth| now_ms <= asked_until_ms(growth) + CLOCKS_APART_MS)
+}
+
 /// Empty, unless the topic got queues in the last minutes.
 pub(crate) fn candidates(topic: &Topic, messages: &[NewMessage]) -> Candidates {
     let mut found = Candidates::new();
     for growth in &topic.mapping.growths {
         let (known_ms, now_ms) = (growth.at_ms + CLOCKS_APART_MS, clock::now_ms());
-        if known_ms + DEDUP_WINDOW_MS < now_ms {
+        if asked_until_ms(growth) < now_ms {
             continue;
         }
         for (at, message) in messages.iter().enumerate() {
@@ -64,9 +75,13 @@ pub(crate) async fn lead_back(
     deadline: Instant,
 ) -> Result<(), RequestError> {
     let sent = &*messages;
+    let until_ms = topic.mapping.growths.iter().map(asked_until_ms).max().unwrap_or(0);
     let asked = candidates.into_iter().map(|((group, looks_new), indexes)| async move {
         let ids = indexes.iter().map(|at| sent[*at].repeat_key()).collect();
-        let known = node.messages().known((group, looks_new), topic.id, ids, deadline).await;
+        let known = match looks_new {
+            true => node.messages().known(group, topic.id, ids, deadline).await,
+            false => node.messages().known_behind_fence(group, topic, until_ms, ids, deadline).await,
+        };
         known.map(|known| (group, indexes.into_iter().zip(known)))
     });
     for (group, answers) in futures::future::try_join_all(asked).await? {
@@ -81,7 +96,6 @@ pub(crate) async fn lead_back(
 
 #[cfg(test)]
 mod tests {
-    use machine::catalog::Growth;
     use wire::message_id::MessageIds;
 
     use super::*;

@@ -18,6 +18,7 @@ use crate::check::name::is_system_topic;
 use crate::handles::waiting::with_topic;
 use crate::limits::KEYS_INDEXED_MAX;
 use crate::message::content::{Contents, content_hash};
+use crate::message::earlier_queue::may_be_fenced;
 use crate::message::id::{business_key, dedup_key, index_hash, tells_when_it_came};
 use crate::message::new::NewMessage;
 use crate::message::order::with_queue_order;
@@ -127,7 +128,7 @@ fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_
         // They would grow for ever. The rows for compaction find the messages of a key.
         options.key_hashes.clear();
     }
-    Publish {
+    let mut publish = Publish {
         queue: QueueKey { topic: topic.id, number },
         group: topic.queues[number as usize],
         dedup,
@@ -135,7 +136,20 @@ fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_
         order_hash: with_queue_order(order_hash, record, node.level),
         options,
         record: Bytes::new(),
+    };
+    if node.level >= FeatureLevel::GROWTH_FENCES && may_be_fenced(topic, now_ms) {
+        publish.note_queues(queues);
     }
+    publish
+}
+
+/// Gives a refused message its queue in a newer form of its topic. `message` needs no body.
+pub(crate) fn route_again(publish: &mut Publish, message: &NewMessage, topic: &Topic, node: Accepting<'_>) {
+    let Publish { queue, group, options, .. } = without_record(message, topic, node, clock::now_ms());
+    (publish.queue, publish.group) = (queue, group);
+    (publish.options.generation, publish.options.backlog_max) = (options.generation, options.backlog_max);
+    // A fence can stand for longer than this node's clock suggests.
+    publish.note_queues(topic.queues.len() as u32);
 }
 
 /// The key of a message in a compacted topic.

@@ -89,6 +89,7 @@ impl Administrator<'_> {
         let message = NewMessage { queue: chosen, send_id: Some(hash128(&place.concat())), ..record.into() };
         let node = Accepting { store_host: self.store_host(), level, ..Accepting::default() };
         let mut messages = [publish(message, &plain, node)];
+        messages[0].keep_route(level);
         let sent = match self.node.messages().publish(topic, &mut messages, deadline).await.remove(0) {
             Ok(sent) => sent,
             Err(error) => return Err(self.refused_copy(caller, &topic.name, error).await),

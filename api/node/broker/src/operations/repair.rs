@@ -92,6 +92,7 @@ impl Administrator<'_> {
         let level = self.node.catalog().feature_level;
         let node = Accepting { store_host: self.store_host(), level, ..Accepting::default() };
         let mut copy = [publish(message, retries, node)];
+        copy[0].keep_route(level);
         self.node.messages().publish(retries, &mut copy, deadline).await.remove(0)?;
         let (offsets, action) = ([offset], LetterAction::NoteRetried);
         Ok(self

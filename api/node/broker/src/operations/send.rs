@@ -2,9 +2,12 @@
 
 use std::pin::pin;
 
+use bytes::Bytes;
 use machine::catalog::{Topic, TopicType};
 use machine::names::{QueueKey, RaftGroupId};
-use machine::request::{MessageLocation, Publish, Published, Receipt, RequestError, Timer, Transaction};
+use machine::request::{
+    MessageLocation, Publish, Published, Receipt, Rejection, RequestError, Timer, Transaction,
+};
 use raft::spans::within;
 use tokio::time::Instant;
 
@@ -15,11 +18,13 @@ use crate::connections::usage::LimitedResource;
 use crate::limits::{BROKER_BATCH_MAX, SEND_BATCH_MAX};
 use crate::message::earlier_queue;
 use crate::message::new::NewMessage;
-use crate::message::publish::{Accepting, publish_all};
+use crate::message::publish::{Accepting, publish_all, route_again};
 use crate::meters::counts::{Batch, MessageKind};
 use crate::quota::{ClientQuota, Load};
 use crate::traces::calls::{self, About};
 use crate::{Broker, Fault, check, resolve};
+
+type Answered = Result<Published, RequestError>;
 
 /// The result for one message of a send.
 pub struct SendResult {
@@ -187,13 +192,12 @@ impl Producer<'_> {
         let earlier = earlier_queue::candidates(topic, &messages);
         let mut publishes = publish_all(&mut messages, topic, node);
         // This drops the bodies, and with them the request's buffer.
-        let records = messages.into_iter().map(|message| message.record);
-        let facts: Vec<_> = records.map(|it| (MessageKind::of(&it), it.message_id)).collect();
+        messages.iter_mut().for_each(|message| message.record.body = Bytes::new());
         if !earlier.is_empty() && receipts.is_empty() {
             Box::pin(earlier_queue::lead_back(&broker.node, topic, earlier, &mut publishes, deadline))
                 .await?;
         }
-        let results = match publishes.len() {
+        let mut results: Vec<Answered> = match publishes.len() {
             _ if !receipts.is_empty() => {
                 let step = self.acknowledge_and_publish(receipts, topic, &mut publishes, deadline);
                 Box::pin(step).await?.into_iter().map(Ok).collect()
@@ -201,12 +205,17 @@ impl Producer<'_> {
             ..=SEND_BATCH_MAX => broker.node.messages().publish(topic, &mut publishes, deadline).await,
             _ => Box::pin(publish_in_parts(broker, topic, &mut publishes, deadline)).await,
         };
-        assert_eq!(results.len(), facts.len(), "publish answers each message");
+        assert_eq!(results.len(), messages.len(), "publish answers each message");
+        if results.iter().any(has_stale_route) {
+            Box::pin(publish_again(broker, topic, node, &messages, &mut publishes, &mut results, deadline))
+                .await;
+        }
 
         // The rates count every accepted message. The totals count a repeated one once.
         let (mut sent, mut new, mut accepted, mut accepted_bytes) =
-            (Vec::with_capacity(facts.len()), Batch::default(), 0, 0);
-        for (((kind, message_id), publish), result) in facts.into_iter().zip(&publishes).zip(results) {
+            (Vec::with_capacity(messages.len()), Batch::default(), 0, 0);
+        for ((message, publish), result) in messages.into_iter().zip(&publishes).zip(results) {
+            let (kind, message_id) = (MessageKind::of(&message.record), message.record.message_id);
             if result.as_ref().is_ok_and(|published| !published.duplicate) {
                 new.add(kind, publish.record.len() as u64);
             }
@@ -234,6 +243,58 @@ impl Producer<'_> {
     }
 }
 
+fn has_stale_route(result: &Answered) -> bool {
+    matches!(result, Err(RequestError::Rejected(Rejection::Respread)))
+}
+
+/// Publishes the messages with a stale route in the queues that the topic has now, and replaces their results. Such a refusal is
+/// final, so none of them is stored twice.
+async fn publish_again(
+    broker: &Broker,
+    topic: &Topic,
+    node: Accepting<'_>,
+    messages: &[NewMessage],
+    publishes: &mut [Publish],
+    results: &mut [Answered],
+    deadline: Instant,
+) {
+    let mut topic = topic.clone();
+    while results.iter().any(has_stale_route) {
+        let stale: Vec<usize> = (0..results.len()).filter(|at| has_stale_route(&results[*at])).collect();
+        let refused: Vec<NewMessage> = stale.iter().map(|at| messages[*at].clone()).collect();
+        let mut again: Vec<Publish> = stale.iter().map(|at| publishes[*at].clone()).collect();
+        topic = match route_by_newer(broker, &topic, node, &refused, &mut again, deadline).await {
+            Ok(newer) => newer,
+            Err(error) => {
+                stale.into_iter().for_each(|at| results[at] = Err(error.clone()));
+                return;
+            }
+        };
+        let answers = publish_in_parts(broker, &topic, &mut again, deadline).await;
+        for ((at, publish), answer) in stale.into_iter().zip(again).zip(answers) {
+            (publishes[at], results[at]) = (publish, answer);
+        }
+    }
+}
+
+/// Routes messages as a repeat of their send would be routed now. Returns the topic that it has used.
+async fn route_by_newer(
+    broker: &Broker,
+    before: &Topic,
+    node: Accepting<'_>,
+    messages: &[NewMessage],
+    publishes: &mut [Publish],
+    deadline: Instant,
+) -> Result<Topic, RequestError> {
+    let topic = broker.node.messages().newer_routes(before, deadline).await?;
+    for (publish, message) in publishes.iter_mut().zip(messages) {
+        route_again(publish, message, &topic, node);
+    }
+    let earlier = earlier_queue::candidates(&topic, messages);
+    earlier_queue::lead_back(&broker.node, &topic, earlier, publishes, deadline).await?;
+    Ok(topic)
+}
+
 /// Publishes a large batch in parts of [`SEND_BATCH_MAX`] messages, so that it cannot fill the node's queues. After a failed part
 /// the rest is not published: later messages must not overtake the failed ones.
 async fn publish_in_parts(
@@ -241,7 +302,7 @@ async fn publish_in_parts(
     topic: &Topic,
     publishes: &mut [Publish],
     deadline: Instant,
-) -> Vec<Result<Published, RequestError>> {
+) -> Vec<Answered> {
     let (count, mut results) = (publishes.len(), Vec::new());
     for part in publishes.chunks_mut(SEND_BATCH_MAX) {
         let published = broker.node.messages().publish(topic, part, deadline).await;
