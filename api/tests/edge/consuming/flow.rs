@@ -1,11 +1,14 @@
 //! Flow control: paused groups, limits of messages in flight, and quotas. Also deduplication by a property.
 
 use machine::catalog::{StartFrom, TopicType};
+use machine::names::RaftGroupId;
 use machine::request::{NewConsumerGroup, NewTopic};
-use machine::settings::{GroupChange, GroupSettings, TopicSettings};
+use machine::settings::{GroupChange, GroupSettings, Rate, TopicSettings};
 use proto::v2::{Code, Message, SendMessageResponse};
-use testkit::test_deadline;
+use testkit::{LOOK_EVERY, PATIENCE, test_deadline};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::pull::{pull, pulled};
 use crate::edge::support::*;
 
 pub(crate) async fn group(server: &Server, name: &str, settings: GroupSettings) {
@@ -87,6 +90,57 @@ async fn a_group_has_no_more_in_flight_than_its_bound() {
     assert_eq!(next.len(), 1);
     client.ack("t", "g", &held[1..]).await;
     assert_eq!(client.receive(receive("t", "g", 5_000)).await.1.len(), 1);
+}
+
+/// A server with two messages in the topic `t`, and the consumer group `g` with a rate of one a day. The client has no deadline.
+async fn at_daily_rate() -> (Server, Client) {
+    let server = Server::start_for_long_polls(1).await;
+    server.topic("t", TopicType::Mixed, 1).await;
+    let max_rate = Some(Rate { count: 1, period_s: 86_400 });
+    group(&server, "g", GroupSettings { max_rate, ..GroupSettings::default() }).await;
+    let client = Client { is_patient: false, ..server.client("c1").await };
+    client.send(message("t", "first")).await;
+    client.send(message("t", "second")).await;
+    (server, client)
+}
+
+/// Raises the rate of `g` as soon as `waits` holds.
+async fn raise_rate(server: &Server, waits: impl AsyncFn() -> bool) {
+    let deadline = test_deadline();
+    while !waits().await {
+        assert!(Instant::now() < deadline, "nothing waits for the rate");
+        sleep(LOOK_EVERY).await;
+    }
+    let change = GroupChange { max_per_s: Some(1_000), ..GroupChange::default() };
+    server.node.topics().update_group("g", change, test_deadline()).await.expect("the group is changed");
+}
+
+#[tokio::test]
+async fn a_waiting_receive_follows_a_raised_rate() {
+    let (server, client) = at_daily_rate().await;
+    let (_, first) = client.receive(receive("t", "g", HOUR_MS)).await;
+    assert_eq!((first.len(), client.ack("t", "g", &first).await.status), (1, Some(ok())));
+    let looks = || server.node.messages().poll_counts().looks;
+    let before = looks();
+    let waiting = timeout(PATIENCE, client.bodies(receive("t", "g", HOUR_MS)));
+    let (second, ()) = tokio::join!(waiting, raise_rate(&server, async || looks() > before));
+    assert_eq!(second.expect("the poll notices the rate"), ["second"]);
+}
+
+#[tokio::test]
+async fn a_pull_stops_waiting_for_a_rate_that_was_raised() {
+    let (server, client) = at_daily_rate().await;
+    assert_eq!(pulled(&client, pull("t", 0, 0, HOUR_MS)).await.1.len(), 1);
+    // A pull asks the log for its deliveries before it waits.
+    let applied = async || server.node.reports().replica_digest(RaftGroupId(1)).await.expect("a digest").0;
+    let before = applied().await;
+    let second = async {
+        let (_, messages, _) = pulled(&client, pull("t", 0, 1, HOUR_MS)).await;
+        if messages.is_empty() { pulled(&client, pull("t", 0, 1, HOUR_MS)).await.1 } else { messages }
+    };
+    let (second, ()) =
+        tokio::join!(timeout(PATIENCE, second), raise_rate(&server, async || applied().await > before));
+    assert_eq!(second.expect("the pull notices the rate").iter().map(body).collect::<Vec<_>>(), ["second"]);
 }
 
 fn status_of(answer: SendMessageResponse) -> (i32, String) {

@@ -15,7 +15,8 @@ use crate::limits::{GROUP_DOUBT_TIMEOUT, GROUP_TRY_TIMEOUT};
 
 /// Leases messages from the first of `receives` that has some. Tries them in order, then waits for all of them until
 /// `wait_until`. Returns an empty list if no message arrived. `is_short`: the wait may not outlast an election. Then the list is empty
-/// only if every broker group has answered, with a leader that its quorum follows.
+/// only if every broker group has answered, with a leader that its quorum follows. Returns `None` if `rate_changed` resolves during the
+/// wait: the receives are then outdated.
 ///
 /// # Errors
 /// When no broker group answers. A group without a leader does not block the messages of the others. With `is_short`, also when
@@ -26,9 +27,15 @@ pub async fn receive(
     receives: &[Receive],
     (wait_until, deadline): (Instant, Instant),
     is_short: bool,
-) -> Result<Vec<Delivered>, RequestError> {
-    let found = receive_any(node, unanswered, receives, (wait_until, deadline), is_short).await?;
-    if !is_short || !found.is_empty() {
+    rate_changed: impl Future<Output = ()>,
+) -> Result<Option<Vec<Delivered>>, RequestError> {
+    let until = (wait_until, deadline);
+    let found = match receives {
+        // This wait can lease at any moment, so it cannot be cancelled for another rate.
+        [only] if only.interval_ns == 0 => Some(lease(node, unanswered, only, until).await?),
+        _ => receive_unless(node, unanswered, receives, until, is_short, rate_changed).await?,
+    };
+    if !is_short || found.as_ref().is_none_or(|found| !found.is_empty()) {
         return Ok(found);
     }
     // A caller takes this answer for the end of its work. But a leader that is cut off finds nothing, however many messages its
@@ -38,23 +45,7 @@ pub async fn receive(
         Some(node.offsets().cursor_in(receive.group, queue, None, deadline))
     });
     try_join_all(confirmations).await?;
-    let again = lease_when_ready(node, unanswered, receives, (wait_until, deadline), is_short, pending());
-    Ok(Box::pin(again).await?.unwrap_or_default())
-}
-
-async fn receive_any(
-    node: &Node,
-    unanswered: &mut Unanswered,
-    receives: &[Receive],
-    (wait_until, deadline): (Instant, Instant),
-    is_short: bool,
-) -> Result<Vec<Delivered>, RequestError> {
-    if let [only] = receives {
-        return lease(node, unanswered, only, (wait_until, deadline)).await;
-    }
-    let until = (wait_until, deadline);
-    let found = receive_unless(node, unanswered, receives, until, is_short, pending()).await?;
-    Ok(found.unwrap_or_default())
+    Box::pin(lease_when_ready(node, unanswered, receives, until, is_short, pending())).await
 }
 
 /// As [`receive`], but returns `None` as soon as `changed` resolves: the receives are then outdated. Only the wait is

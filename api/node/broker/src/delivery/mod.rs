@@ -6,5 +6,6 @@ pub(crate) mod dead_letter_origin;
 pub mod filter;
 pub(crate) mod groups;
 pub mod long_poll;
+pub(crate) mod rate;
 pub mod readers;
 pub(crate) mod undelivered;

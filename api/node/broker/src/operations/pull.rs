@@ -19,6 +19,7 @@ use super::{Client, Consumer};
 use crate::connections::usage::{LimitedResource, Reservation};
 use crate::delivery::filter::{self, Expression};
 use crate::delivery::long_poll::{PollBounds, Polling, polling};
+use crate::delivery::rate;
 use crate::limits::RECEIVE_BATCH_MAX;
 use crate::{Broker, Fault, ended};
 
@@ -293,7 +294,12 @@ async fn within_rate(
         let mut allowed = 0;
         if count > 0 && !exhausted.contains(&group) {
             let until = (wait_until, deadline);
-            allowed = messages.allow_deliveries((group, consumer.id), interval_ns, count, until).await?;
+            allowed = tokio::select! {
+                biased;
+                allowed = messages.allow_deliveries((group, consumer.id), interval_ns, count, until) => allowed?,
+                // The client's next read has the new rate.
+                () = rate::changed(&broker.node, consumer) => 0,
+            };
             // Only the first queue waits.
             wait_until = Instant::now();
         }

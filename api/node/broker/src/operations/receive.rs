@@ -1,5 +1,6 @@
 //! Leases messages, after a wait if there are none.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::pin::pin;
 use std::time::Duration;
@@ -21,6 +22,7 @@ use crate::delivery::dead_letter_origin;
 use crate::delivery::filter::{self, Expression};
 use crate::delivery::groups;
 use crate::delivery::long_poll::{PollBounds, Polling, polling};
+use crate::delivery::rate;
 use crate::delivery::undelivered::{Poller, Unanswered, Unsent};
 use crate::limits::{AUTO_RENEW_LEASE, INVISIBLE_MAX, INVISIBLE_MIN};
 use crate::message::publish::lite_group;
@@ -151,16 +153,32 @@ impl Consumer<'_> {
                 (true, false) => Isolation::Client,
             },
         };
-        let receives = receives(broker, &topic, &consumer, &wanted, deadline).await?;
+        let mut receives = receives(broker, &topic, &consumer, &wanted, deadline).await?;
         let poller = Poller::new(broker, caller, can_repeat, may_withdraw);
         let (mut unanswered, until) = (Unanswered::new(poller.clone()), (wait_until, deadline));
         let received = async {
-            match topic.kind {
-                TopicType::Lite => {
-                    let whose = (client_id, &topic, &consumer);
-                    receive_lite(broker, &mut unanswered, whose, &receives, until).await
+            let mut consumer = Cow::Borrowed(&consumer);
+            loop {
+                let changed = rate::changed(&broker.node, &consumer);
+                let found = match topic.kind {
+                    TopicType::Lite => {
+                        let whose = (client_id, &topic, &*consumer);
+                        receive_lite(broker, &mut unanswered, whose, &receives, until, changed).await
+                    }
+                    _ => {
+                        groups::receive(&broker.node, &mut unanswered, &receives, until, is_short, changed)
+                            .await
+                    }
+                };
+                if let Some(found) = found.transpose() {
+                    return found;
                 }
-                _ => groups::receive(&broker.node, &mut unanswered, &receives, until, is_short).await,
+                let catalog = broker.node.catalog();
+                if let Some(present) = rate::present(&catalog, &consumer) {
+                    let interval_ns = broker.node.messages().interval_ns(present, &topic).await;
+                    receives.iter_mut().for_each(|receive| receive.interval_ns = interval_ns);
+                    consumer = Cow::Owned(present.clone());
+                }
             }
         };
         let delivered = tokio::select! {
@@ -327,27 +345,29 @@ async fn receives(
     Ok(groups.into_iter().zip(dead_letters).map(receive).collect())
 }
 
-/// Receives from the lite topics that the client subscribes to. A changed subscription applies at once.
+/// Receives from the lite topics that the client subscribes to. Returns `None` if the subscription or the rate changes
+/// during the wait.
 async fn receive_lite(
     broker: &Broker,
     unanswered: &mut Unanswered,
     (client_id, topic, consumer): (&str, &Topic, &ConsumerGroup),
     receives: &[Receive],
     until: (Instant, Instant),
-) -> Result<Vec<Delivered>, RequestError> {
-    loop {
-        let changes = broker.clients.lite.changes_of(client_id);
-        let changed = changes.notified();
-        tokio::pin!(changed);
-        changed.as_mut().enable();
-        let subscription = broker.clients.lite.of(client_id, topic.id, consumer.id);
-        let receives = of_lite_topics(topic, receives, &subscription);
-        if let Some(found) =
-            groups::receive_unless(&broker.node, unanswered, &receives, until, false, changed).await?
-        {
-            return Ok(found);
+    rate_changed: impl Future<Output = ()>,
+) -> Result<Option<Vec<Delivered>>, RequestError> {
+    let changes = broker.clients.lite.changes_of(client_id);
+    let mut resubscribed = pin!(changes.notified());
+    resubscribed.as_mut().enable();
+    let subscription = broker.clients.lite.of(client_id, topic.id, consumer.id);
+    let receives = of_lite_topics(topic, receives, &subscription);
+    let changed = async {
+        tokio::select! {
+            biased;
+            () = resubscribed => {}
+            () = rate_changed => {}
         }
-    }
+    };
+    groups::receive_unless(&broker.node, unanswered, &receives, until, false, changed).await
 }
 
 /// Limits the receives to the lite topics that the client subscribes to.
