@@ -262,6 +262,26 @@ fn subscriptions_and_previews_follow_the_permissions() {
 }
 
 #[test]
+fn a_read_without_a_consumer_group_needs_only_the_topic() {
+    let local = guarded(1);
+    let secret = admin_secret(&local);
+    let run = |user, line: &str| as_user(&local, 1, user, &line.split(' ').collect::<Vec<_>>());
+    let admin = |line: &str| run(("admin", &secret), line).code(0);
+    admin("topic create jobs");
+    admin("send jobs --body job");
+    let made = admin("user create ops -o json").json();
+    let ops = ("ops", made["secret_key"].as_str().expect("a secret"));
+    let pull = "receive jobs --pull --wait 60s -o raw";
+    admin("acl create ops --resource topic:jobs --actions get,publish");
+    assert!(run(ops, pull).code(1).err.contains("may not subscribe topic:jobs"));
+    admin("acl update ops --resource topic:jobs --actions get,subscribe");
+    assert_eq!(run(ops, pull).code(0).out.trim(), "job");
+    assert!(
+        run(ops, "topic export jobs --group other").code(1).err.contains("may not subscribe group:other")
+    );
+}
+
+#[test]
 fn the_right_to_create_skips_no_kept_message() {
     let local = guarded(1);
     let secret = admin_secret(&local);

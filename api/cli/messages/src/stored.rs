@@ -26,7 +26,7 @@ use super::record::Record;
 pub struct StoredTopic<'a> {
     pub name: &'a str,
     pub router: Arc<Router>,
-    /// The consumer group that pulls name. Access control needs one that the user may read.
+    /// The consumer group that pulls name. The access control of older nodes needs one that the user may read.
     group: Option<&'a str>,
     /// How long a failing call is repeated.
     timeout: Duration,
@@ -273,9 +273,8 @@ impl<'a> StoredTopic<'a> {
             puller.pull(broker, queue as i32, offset as i64, most, Duration::ZERO).await
         });
         pulled.await.map_err(|error| match error.code() {
-            Some(v2::Code::Forbidden) => {
-                Failure::from(error).advise("name a consumer group that the user may read with --group")
-            }
+            Some(v2::Code::Forbidden) => Failure::from(error)
+                .advise("the user needs subscribe on the topic; older nodes also need --group"),
             _ => Failure::topic_error(error, self.name),
         })
     }

@@ -83,7 +83,7 @@ impl ReaderBuilder {
         ReaderBuilder { filter: sql_filter(condition), ..self }
     }
 
-    /// Names a consumer group for access control, which wants `subscribe` on one. The reader does not change that group.
+    /// Names a consumer group for older nodes, whose access control wants `subscribe` on one. The reader does not change it.
     pub fn group(self, group: &str) -> ReaderBuilder {
         ReaderBuilder { group: Some(group.to_owned()), ..self }
     }

@@ -87,6 +87,17 @@ impl Broker {
         Ok(Consumer { client, topic, group })
     }
 
+    /// As [`Broker::consumer`], for a read by offset. A caller that only looks need not name a consumer group.
+    pub fn reader<'a>(
+        &'a self,
+        caller: &'a Caller,
+        topic: Cow<'a, str>,
+        group: Cow<'a, str>,
+    ) -> Result<Consumer<'a>, Fault> {
+        let client = self.admit(caller, &reading_by_offset(caller, &topic, &group))?;
+        Ok(Consumer { client, topic, group })
+    }
+
     /// A topic for its route. A topic that its first message may create already has one: see [`resolve::topic_or_plan`].
     pub async fn route(&self, caller: &Caller, topic: &str) -> Result<Topic, Fault> {
         self.access.admit(caller, &[permission::route(topic)])?;
@@ -99,6 +110,14 @@ impl Broker {
         needs: &[RequiredPermission<'_>],
     ) -> Result<Client<'a>, Fault> {
         Ok(Client { broker: self, caller, id: self.access.admit_client(caller, needs)? })
+    }
+}
+
+/// A look without a consumer group changes nothing, and shows the same messages as a search. So it needs only the topic.
+fn reading_by_offset<'a>(caller: &Caller, topic: &'a str, group: &'a str) -> Vec<RequiredPermission<'a>> {
+    match caller.only_looks && group.is_empty() {
+        true => vec![permission::topic(topic, &[Action::Subscribe])],
+        false => permission::reading(topic, group).into(),
     }
 }
 
@@ -119,6 +138,6 @@ impl<'a> Consumer<'a> {
         poll: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Fault> {
         let Client { broker, caller, .. } = self.client;
-        broker.access.while_admitted(caller, &permission::reading(&self.topic, &self.group), poll).await
+        broker.access.while_admitted(caller, &reading_by_offset(caller, &self.topic, &self.group), poll).await
     }
 }

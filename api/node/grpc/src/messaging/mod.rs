@@ -57,6 +57,17 @@ fn consumer<'a>(
     caller.client_id().and(Ok(consumer))
 }
 
+/// As [`consumer`], for a read by offset.
+fn reader<'a>(
+    broker: &'a Broker,
+    caller: &'a Caller,
+    topic: &'a Option<Resource>,
+    group: &'a Option<Resource>,
+) -> Result<Consumer<'a>, Fault> {
+    let consumer = broker.reader(caller, named(topic, caller), named(group, caller))?;
+    caller.client_id().and(Ok(consumer))
+}
+
 /// Implements the service. The error of a unary method becomes the status of an empty response; a response without a status is OK.
 macro_rules! service {
     (

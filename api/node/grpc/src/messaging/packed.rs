@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response};
 use wire::packed_message::HEAD_BYTES;
 
-use super::{Answer, Frames, Messaging, consumer, receive_message};
+use super::{Answer, Frames, Messaging, consumer, reader, receive_message};
 use crate::caller::split;
 use crate::convert::filter::expression;
 use crate::convert::packed::PieceWriter;
@@ -149,7 +149,7 @@ async fn read(
     request: &packed::ReadRequest,
     how: Reading,
 ) -> Result<(Vec<QueueRead>, Reservation), Fault> {
-    let consumer = consumer(broker, caller, &request.topic, &request.group)?;
+    let consumer = reader(broker, caller, &request.topic, &request.group)?;
     consumer.client().seen();
     let queue =
         consumer.queue(request.from.first().map_or(-1, |it| it.queue.into()), MissingTopic::Create).await?;

@@ -22,7 +22,7 @@ use proto::unary::Pieces;
 use proto::v2::pull_message_response::Content;
 use proto::v2::{MessageType, PullMessageRequest, PullMessageResponse, Status};
 
-use super::{Frames, consumer};
+use super::{Frames, reader};
 use crate::convert::assembled::Assembler;
 use crate::convert::delivered::{AskedTopic, queued};
 use crate::convert::digests::Digests;
@@ -144,7 +144,7 @@ async fn pull(
     request: PullMessageRequest,
 ) -> Result<Answer, Fault> {
     let (topic, number) = topic_and_number(&request.message_queue);
-    let consumer = consumer(broker, caller, topic, &request.group)?;
+    let consumer = reader(broker, caller, topic, &request.group)?;
     consumer.client().seen();
     let offset = asked_offset(request.offset)?;
     let queue = consumer.queue(number, MissingTopic::Create).await?;
