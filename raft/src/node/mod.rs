@@ -185,10 +185,17 @@ impl Node {
 
     /// The leader of a Raft group, as far as this node knows.
     pub fn leader_of(&self, group: RaftGroupId) -> Option<NodeId> {
-        match self.rooms.router.groups.get(group) {
+        let router = &self.rooms.router;
+        match router.groups.get(group) {
             Some(group) => group.leader(),
-            None => self.rooms.router.groups.remote_leaders.leader(group),
+            // Only a successor replaces the last known leader, and a broker group without a quorum elects none.
+            None => router.groups.remote_leaders.leader(group).filter(|id| router.presence.is_up(*id)),
         }
+    }
+
+    /// Whether the leader of a Raft group and a quorum of its voters answer this node.
+    pub fn seems_led(&self, group: RaftGroupId) -> bool {
+        self.rooms.router.seems_led(group)
     }
 
     /// A number that grows with each recovery of a Raft group: each one skips more terms than elections use. `None` while this node

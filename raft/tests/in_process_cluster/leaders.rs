@@ -215,6 +215,25 @@ async fn dead_letters_go_back_once_while_the_leader_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_a_replica_names_no_leader_that_is_down() {
+    let mut cluster = Cluster::start(3, 1).await;
+    let added = cluster.node(3).cluster().add_groups(1, Some(vec![NodeId(3)]), test_deadline()).await;
+    let group = added.expect("a broker group with a leader")[0];
+    let until_known = async |node: &raft::node::Node, leader: Option<NodeId>| {
+        let deadline = test_deadline();
+        while (node.leader_of(group), node.seems_led(group)) != (leader, leader.is_some()) {
+            assert!(Instant::now() < deadline, "the known leader is not {leader:?}");
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    };
+    until_known(cluster.node(1), Some(NodeId(3))).await;
+    cluster.stop(3).await;
+    until_known(cluster.node(1), None).await;
+    cluster.start_node(3).await;
+    until_known(cluster.node(1), Some(NodeId(3))).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_group_without_a_leader_completes_deletions_later() {
     let mut cluster = Cluster::start(3, 1).await;
     let added = cluster.node(3).cluster().add_groups(1, Some(vec![NodeId(3)]), test_deadline()).await;

@@ -69,7 +69,7 @@ impl Poller {
     }
 
     fn release_unanswered(&self, receive: Receive, kind: ChangeKind) {
-        let has_leader = self.node.leader_of(receive.group).is_some();
+        let has_leader = self.node.seems_led(receive.group);
         // A fixed lease ends by itself, and a renewed one does not. So half of the places stay free for renewed leases.
         if !has_leader && !receive.auto_renew && self.leaderless.available_permits() <= RELEASES_MAX / 2 {
             return;
