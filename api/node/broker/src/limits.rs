@@ -105,10 +105,13 @@ pub const ACK_ENTRIES_MAX: usize = 4_096;
 pub const TIMER_KEY_BYTES_MAX: usize = 256;
 /// Time limit for releasing the leases of a client that disconnects.
 pub const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Clients whose leases are released at the same time. The same number of unanswered receives may wait for a leader to be released.
+/// Clients whose leases are released at the same time. The same number of unanswered receives may wait for a leader to be released,
+/// and the same number of failed releases may wait to be repeated.
 pub const RELEASES_MAX: usize = 1_024;
 /// Time limit for releasing the leases of undelivered messages. The log may be slow, which is why they were not delivered.
 pub const UNDELIVERED_RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+/// After that time limit, the release of a renewed lease looks for a leader this often.
+pub const UNDELIVERED_RELEASE_PAUSE: Duration = Duration::from_secs(1);
 
 // Offsets.
 

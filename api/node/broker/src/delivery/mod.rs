@@ -8,4 +8,5 @@ pub(crate) mod groups;
 pub mod long_poll;
 pub(crate) mod rate;
 pub mod readers;
+pub(crate) mod release_pool;
 pub(crate) mod undelivered;

@@ -16,14 +16,15 @@
 
 use std::sync::Arc;
 
+use machine::names::RaftGroupId;
 use machine::request::{ChangeKind, Delivered, Receipt, Receive, RequestError};
 use raft::node::Node;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::connections::usage::{AddressUsage, LimitedResource, Reservation, ResourceUsage};
-use crate::limits::{RELEASES_MAX, UNDELIVERED_RELEASE_TIMEOUT};
+use crate::delivery::release_pool::ReleasePool;
 use crate::{Broker, Caller};
 
 /// The client of a poll.
@@ -31,24 +32,35 @@ pub struct Poller {
     node: Node,
     usage: Arc<ResourceUsage>,
     address: Arc<AddressUsage>,
-    leaderless: Arc<Semaphore>,
+    leaderless: Arc<ReleasePool>,
+    stopping: CancellationToken,
     /// Whether the client can repeat the attempt.
     can_repeat: bool,
     /// Whether the leases are withdrawn if the call breaks off.
     may_withdraw: bool,
+    /// Whether the leader renews the leases.
+    is_renewed: bool,
 }
 
 impl Poller {
     /// With `may_withdraw`, the receives must have a sender that no other call has.
-    pub fn new(broker: &Broker, caller: &Caller, can_repeat: bool, may_withdraw: bool) -> Arc<Poller> {
+    pub fn new(
+        broker: &Broker,
+        caller: &Caller,
+        can_repeat: bool,
+        may_withdraw: bool,
+        is_renewed: bool,
+    ) -> Arc<Poller> {
         let address = broker.usage.holder_of(caller.peer());
         Arc::new(Poller {
             node: broker.node.clone(),
             usage: broker.usage.clone(),
             address,
             leaderless: broker.clients.leaderless_releases.clone(),
+            stopping: broker.stopping.clone(),
             can_repeat,
             may_withdraw,
+            is_renewed,
         })
     }
 
@@ -61,29 +73,26 @@ impl Poller {
     }
 
     fn release_unsent(&self, receipts: Vec<Receipt>, kind: ChangeKind) {
-        if receipts.is_empty() {
-            return;
-        }
-        let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
-        in_background(self.request(), async move { node.messages().release(receipts, kind, deadline).await });
+        // The messages of one answer are in one broker group.
+        let Some(group) = receipts.first().map(|receipt| receipt.group) else { return };
+        self.in_background(self.request(), group, move |node: Node, deadline: Instant| {
+            let receipts = receipts.clone();
+            async move { node.messages().release(receipts, kind, deadline).await }
+        });
     }
 
     fn release_unanswered(&self, receive: Receive, kind: ChangeKind) {
-        let has_leader = self.node.seems_led(receive.group);
-        // A fixed lease ends by itself, and a renewed one does not. So half of the places stay free for renewed leases.
-        if !has_leader && !receive.auto_renew && self.leaderless.available_permits() <= RELEASES_MAX / 2 {
-            return;
-        }
-        let (node, deadline) = (self.node.clone(), Instant::now() + UNDELIVERED_RELEASE_TIMEOUT);
-        let can_repeat = self.can_repeat;
-        let release =
-            async move { node.messages().release_unanswered(receive, can_repeat, kind, deadline).await };
+        let (group, can_repeat) = (receive.group, self.can_repeat);
+        let release = move |node: Node, deadline: Instant| {
+            let receive = receive.clone();
+            async move { node.messages().release_unanswered(receive, can_repeat, kind, deadline).await }
+        };
         // A node without a replica of a leaderless broker group has such a release after each poll. As requests, they would
         // keep the client from the other broker groups.
-        if has_leader {
-            in_background(self.request(), release);
-        } else if let Ok(permit) = self.leaderless.clone().try_acquire_owned() {
-            in_background(permit, release);
+        if self.node.seems_led(group) {
+            self.in_background(self.request(), group, release);
+        } else if let Some(place) = self.leaderless.place(self.is_renewed) {
+            self.in_background(place, group, release);
         }
     }
 
@@ -92,21 +101,28 @@ impl Poller {
     fn request(&self) -> Reservation {
         self.usage.keep(&self.address, LimitedResource::Requests, 1)
     }
-}
 
-/// Runs a release, and keeps its `place` until its end.
-fn in_background(
-    place: impl Send + 'static,
-    release: impl Future<Output = Result<(), RequestError>> + Send + 'static,
-) {
-    // A request can be dropped together with its runtime.
-    let Ok(runtime) = Handle::try_current() else { return };
-    runtime.spawn(async move {
-        if let Err(error) = release.await {
-            tracing::debug!(%error, "cannot release the leases of undelivered messages");
-        }
-        drop(place);
-    });
+    /// Runs a release, and keeps its `place` during the first try.
+    fn in_background<F: Future<Output = Result<(), RequestError>> + Send + 'static>(
+        &self,
+        place: impl Send + 'static,
+        group: RaftGroupId,
+        release: impl Fn(Node, Instant) -> F + Send + Sync + 'static,
+    ) {
+        // A request can be dropped together with its runtime.
+        let Ok(runtime) = Handle::try_current() else { return };
+        let (node, pool) = (self.node.clone(), self.leaderless.clone());
+        let (stopping, is_renewed) = (self.stopping.clone(), self.is_renewed);
+        runtime.spawn(async move {
+            // A try at a node that has stopped ends the release.
+            let is_due = || node.seems_led(group) || stopping.is_cancelled();
+            let released =
+                pool.run(place, is_renewed, is_due, |deadline: Instant| release(node.clone(), deadline));
+            if let Err(error) = released.await {
+                tracing::debug!(%error, "cannot release the leases of undelivered messages");
+            }
+        });
+    }
 }
 
 /// Leased messages that were not sent yet. When this is dropped, the rest is released, unless it stays for a repeat.
@@ -257,7 +273,7 @@ impl Doubtful {
 #[cfg(test)]
 mod tests {
     use machine::catalog::StartFrom;
-    use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
+    use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, TopicId};
     use machine::request::{Filter, Receipt, TopicRules};
 
     use super::*;

@@ -154,7 +154,7 @@ impl Consumer<'_> {
             },
         };
         let mut receives = receives(broker, &topic, &consumer, &wanted, deadline).await?;
-        let poller = Poller::new(broker, caller, can_repeat, may_withdraw);
+        let poller = Poller::new(broker, caller, can_repeat, may_withdraw, wanted.auto_renew);
         let (mut unanswered, until) = (Unanswered::new(poller.clone()), (wait_until, deadline));
         let received = async {
             let mut consumer = Cow::Borrowed(&consumer);

@@ -12,6 +12,7 @@ use super::pending::Pending;
 use super::registry::Registry;
 use crate::Caller;
 use crate::connections::usage::ResourceUsage;
+use crate::delivery::release_pool::ReleasePool;
 use crate::limits::RELEASES_MAX;
 use crate::protocol::Protocols;
 
@@ -27,8 +28,8 @@ pub struct ConnectedClients {
     /// The protocols that know their clients themselves.
     pub protocols: Protocols,
     releases: Arc<Semaphore>,
-    /// Bounds the releases of unanswered receives that wait for a leader.
-    pub(crate) leaderless_releases: Arc<Semaphore>,
+    /// Bounds the releases of undelivered messages that wait for a leader.
+    pub(crate) leaderless_releases: Arc<ReleasePool>,
 }
 
 impl ConnectedClients {
@@ -41,7 +42,7 @@ impl ConnectedClients {
             pending: Pending::default(),
             protocols: Protocols::default(),
             releases: Arc::new(Semaphore::new(RELEASES_MAX)),
-            leaderless_releases: Arc::new(Semaphore::new(RELEASES_MAX)),
+            leaderless_releases: Arc::default(),
         }
     }
 
