@@ -350,6 +350,39 @@ fn a_worker_ends_without_losing_a_job_or_leaving_a_process() {
 }
 
 #[test]
+fn a_lost_output_does_not_shorten_the_grace() {
+    let node = Node::start();
+    // The output is larger than a pipe, so the command cannot end before the worker has tried to pass it on.
+    let work = |name: &str| {
+        node.queue(name, 1, name);
+        format!(
+            "exec ledgermq receive {name} -g {name} --grace 10m --exec '{HOLDS}; seq 100000; touch ended-{name}'"
+        )
+    };
+    let log = |name: &str| node.scratch.path().join(format!("{name}.log"));
+
+    let mut terminal = node.shell("exec script -qec \"echo \\$\\$ > worker; $WORK\" /dev/null");
+    terminal.env("WORK", work("closed")).env("SHELL", "/bin/sh");
+    let terminal = Process::logged(terminal, log("closed"));
+    node.started("closed");
+    terminal.kill();
+    node.run("touch go-closed");
+    until_ended(node.run("cat worker").trim().parse().unwrap());
+    node.run("test -e ended-closed");
+    node.ends(3, "ledgermq receive closed -g closed --wait 0s");
+
+    // A pipe may have led to a program that needs the output, so the job comes again.
+    let mut worker = Process::logged(node.shell(&format!("{} > >(true)", work("piped"))), log("piped"));
+    node.started("piped");
+    worker.signal("TERM");
+    worker.until_logged("waiting for running commands");
+    node.run("touch go-piped");
+    assert_eq!(worker.exit_code(), Some(0));
+    node.run("test -e ended-piped");
+    assert_eq!(node.attempts("piped", 1), [1]);
+}
+
+#[test]
 fn a_signal_ends_a_worker_whose_standard_error_is_blocked() {
     let node = Node::start();
     node.queue("blocked", 1, "blocked");

@@ -1,6 +1,6 @@
 //! Runs the command for one job, and turns its end into the job's result.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -30,10 +30,19 @@ const NOT_FOUND: i32 = 127;
 pub enum Destination {
     /// Through the worker, which must notice a closed pipe. Otherwise SIGPIPE would fail every job.
     StandardOutput,
+    /// The same, to a terminal. A job is done even if nobody has seen its output.
+    Terminal,
     /// The worker's standard output has only JSON.
     StandardError,
     /// It is the result of the job, or each of its lines is one.
     Topic { name: String, by_line: bool },
+}
+
+impl Destination {
+    /// The worker's standard output. Call it at the start: a terminal that was closed no longer says that it is one.
+    pub fn of_worker() -> Destination {
+        if io::stdout().is_terminal() { Destination::Terminal } else { Destination::StandardOutput }
+    }
 }
 
 /// The command of a worker.
@@ -91,7 +100,7 @@ impl JobCommand {
         let ended = tokio::select! {
             biased;
             () = stopping.reached(Phase::Killing) => return Err(client::Failure::give_back()),
-            ended = self.run(job, &mut errors) => ended,
+            ended = self.run(job, stopping, &mut errors) => ended,
             why = self.time_limit() => Err(Fault::Retry(why)),
         };
         ended.map_err(|fault| match fault {
@@ -112,7 +121,7 @@ impl JobCommand {
     }
 
     /// `errors` gets the end of the command's standard error.
-    async fn run(&self, job: &Job, errors: &mut Vec<u8>) -> Result<Vec<Message>, Fault> {
+    async fn run(&self, job: &Job, stopping: &Stopping, errors: &mut Vec<u8>) -> Result<Vec<Message>, Fault> {
         if job.is_compressed() {
             return Err(Fault::NeverRetry("the compressed body is damaged or too large".to_owned()));
         }
@@ -123,7 +132,7 @@ impl JobCommand {
         let mut group = ProcessGroup::new().map_err(not_started)?;
         let child = group.spawn(&mut command).map_err(not_started)?;
         let input = child.stdin.take().expect("piped");
-        let output = self.read_output(child.stdout.take().expect("piped"));
+        let output = self.read_output(child.stdout.take().expect("piped"), stopping);
         let errors = read_errors(child.stderr.take().expect("piped"), errors);
         // The job lasts until both pipes are closed: a process in the background can still be doing its work.
         let ended =
@@ -136,6 +145,7 @@ impl JobCommand {
             ended = ended => ended?,
             never = feeding => never,
         };
+        let output = output.map_err(|error| Fault::Worker(Halt::Output(error)))?;
         self.judge(job, status).await?;
         self.results(output)
     }
@@ -155,13 +165,29 @@ impl JobCommand {
         }
     }
 
-    /// Reads standard output to its end. Returns it if it is the result, and passes it on otherwise.
-    async fn read_output(&self, mut pipe: ChildStdout) -> Result<Vec<u8>, Fault> {
+    /// Reads standard output to its end. Returns it if it is the result, and passes it on otherwise. After the inner error,
+    /// the command can run to its end, but its job is not done.
+    async fn read_output(
+        &self,
+        mut pipe: ChildStdout,
+        stopping: &Stopping,
+    ) -> Result<io::Result<Vec<u8>>, Fault> {
         let mut result = Vec::new();
         while let Some(chunk) = next_chunk(&mut pipe).await? {
             match self.destination {
-                Destination::StandardOutput => {
-                    pass_on(try_bytes, chunk).await.map_err(|error| Fault::Worker(Halt::Output(error)))?;
+                Destination::StandardOutput => match pass_on(try_bytes, chunk).await {
+                    Ok(()) => {}
+                    // The signal of a terminal also ends the reader of a pipe, such as `tee`. That must not shorten the grace.
+                    Err(error) if stopping.is_signalled() => {
+                        while next_chunk(&mut pipe).await?.is_some() {}
+                        return Ok(Err(error));
+                    }
+                    Err(error) => return Err(Fault::Worker(Halt::Output(error))),
+                },
+                Destination::Terminal => {
+                    if let Err(error) = pass_on(try_bytes, chunk).await {
+                        stopping.halt(Halt::Output(error));
+                    }
                 }
                 Destination::StandardError => drop(pass_on(write_errors, chunk).await),
                 Destination::Topic { .. } => result.extend(chunk),
@@ -173,7 +199,7 @@ impl JobCommand {
                 )));
             }
         }
-        Ok(result)
+        Ok(Ok(result))
     }
 
     fn results(&self, output: Vec<u8>) -> Result<Vec<Message>, Fault> {

@@ -104,7 +104,7 @@ impl ReceiveArgs {
             (Some(topic), _) => Destination::Topic { name: topic.clone(), by_line: *lines },
             (None, true) => return refuse("--lines splits results".to_owned(), "add --send-to TOPIC"),
             (None, false) if self.output == ReceiveFormat::Json => Destination::StandardError,
-            (None, false) => Destination::StandardOutput,
+            (None, false) => Destination::of_worker(),
         };
         JobCommand::new(text, destination, *timeout).map(Some)
     }
@@ -203,7 +203,7 @@ async fn run(
 /// Begins the shutdown at the first signal, and returns the name of the second one that is no copy of the first.
 async fn until_second_signal(signals: &mut Signals, stopping: &Stopping) -> &'static str {
     let first = signals.next().await;
-    stopping.enter(Phase::Draining);
+    stopping.signal();
     // A blocked reader of standard error must not hide the second signal.
     tokio::task::spawn_blocking(move || {
         note(&format!("note: {first}: waiting for running commands. A second signal kills them"));

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
 
@@ -31,6 +32,7 @@ pub struct Stopping {
     phase: watch::Sender<Phase>,
     /// Jobs run on several threads.
     halt: Mutex<Option<Halt>>,
+    is_signalled: AtomicBool,
 }
 
 impl Stopping {
@@ -42,6 +44,16 @@ impl Stopping {
     /// Waits for a phase, or a later one.
     pub async fn reached(&self, phase: Phase) {
         self.phase.subscribe().wait_for(|now| *now >= phase).await.expect("the sender is in `self`");
+    }
+
+    /// Ends the worker because of a signal.
+    pub fn signal(&self) {
+        self.is_signalled.store(true, Ordering::Relaxed);
+        self.enter(Phase::Draining);
+    }
+
+    pub fn is_signalled(&self) -> bool {
+        self.is_signalled.load(Ordering::Relaxed)
     }
 
     /// Ends the worker because of a fault.
