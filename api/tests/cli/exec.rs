@@ -312,6 +312,14 @@ fn a_fault_of_the_worker_uses_no_attempt(node: &Node) {
     assert_eq!(node.run(&format!("set -o pipefail; {work} --exec yes | head -1")), "y\n");
     node.run("ledgermq topic create closed; ledgermq topic update closed --read-only");
     node.fails(1, &format!("{work} --exec cat --send-to closed"), &["closed"]);
+    for (name, options) in [("compacted", "--compact"), ("fifo", "--type fifo")] {
+        node.run(&format!("ledgermq topic create {name} {options}"));
+        node.fails(1, &format!("{work} --wait 0s --exec 'touch ran; cat' --send-to {name}"), &[name]);
+        assert!(!node.scratch.path().join("ran").exists());
+    }
+    // The topic appears after the worker's check.
+    let late = "--wait 0s --exec 'ledgermq topic create late --compact; cat' --send-to late";
+    node.fails(1, &format!("ledgermq receive kept -g kept {late}"), &["needs a key"]);
     node.fails(
         2,
         "ulimit -n 256; ledgermq receive kept -g kept --exec cat --concurrency 100",

@@ -210,12 +210,15 @@ impl Crew {
 const RELEASED_REFUSALS: [&str; 2] =
     ["only messages of its own broker group", "is a copy of another cluster's"];
 
+/// A compacted topic refuses a message without a key with the code for a malformed key, which concerns only that message.
+const NEEDS_KEY: &str = "is compacted: a message needs a key";
+
 /// Whether the cause of a refused step is the topic of the results, or the user, and not these messages.
 fn concerns_every_job(error: &Error) -> bool {
     let codes = [Code::IllegalTopic, Code::MessagePropertyConflictWithType].map(|code| Some(code as i32));
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Denied | ErrorKind::Unsupported)
         || codes.contains(&error.code())
-        || RELEASED_REFUSALS.iter().any(|part| error.to_string().contains(part))
+        || RELEASED_REFUSALS.iter().chain([&NEEDS_KEY]).any(|part| error.to_string().contains(part))
 }
 
 /// Moves this task to the end of the run queue. There another thread can take it if a handler blocks this thread, which is not so
@@ -280,6 +283,8 @@ mod tests {
             "a send can acknowledge only messages of its own broker group, and topics a and b are in different ones"
         ));
         assert!(invalid("the topic is a copy of another cluster's, and takes no other messages"));
+        assert!(invalid(&errors::compacted_key("a")));
+        assert!(!invalid(&errors::key_blank()));
         assert!(!invalid(&errors::body_empty()));
     }
 }

@@ -4,6 +4,7 @@ mod blame;
 mod command;
 mod process_group;
 mod report;
+mod results_topic;
 mod stopping;
 mod variables;
 
@@ -114,6 +115,9 @@ impl ReceiveArgs {
         command.check_syntax().await?;
         reserve_open_files(self.concurrency())?;
         let worker = self.configured(self.target.client().await?.worker(&self.group, &self.topic));
+        if let Some(topic) = &self.worker.send_to {
+            results_topic::check(&self.target, topic).await?;
+        }
         let mut signals = watchdog::listen(self.grace())?;
         let stopping = Arc::new(Stopping::default());
         let is_json = self.output == ReceiveFormat::Json;
