@@ -301,7 +301,7 @@ impl Cell<'_> {
     }
 
     /// `None` for an empty cell and for `null`. A JSON value that is no string is the text that the file has.
-    fn text(self) -> Result<Option<String>, Problem> {
+    pub fn text(self) -> Result<Option<String>, Problem> {
         match self {
             Cell::Csv(text) => Ok((!text.is_empty()).then(|| text.to_owned())),
             Cell::Json(value) if value.get().starts_with(['"', 'n']) => serde_json::from_str(value.get())

@@ -2,6 +2,7 @@
 
 mod columns;
 mod csv;
+mod deletion;
 mod fields;
 mod instructions;
 mod lines;
@@ -28,6 +29,7 @@ use wire::printable::one_line;
 
 use self::columns::ColumnArgs;
 use self::csv::Quotes;
+pub use self::deletion::odd_marker;
 pub use self::instructions::Purpose;
 use self::lines::Encoding;
 use self::ranges::LineRanges;

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::columns::{Cell, Cells, Doubled, check_body};
 use super::csv::{Table, Values};
+use super::deletion;
 use super::fields::Fields;
 use super::lines::{Encoding, Lines, text};
 use super::printed::{has, is_always_exported, left_out};
@@ -151,6 +152,10 @@ impl<'a> Rows<'a> {
                 true => format!("note: each row is sent as a JSON object with {}", listed.join(", ")),
                 false => format!("note: these columns are sent as properties: {}", listed.join(", ")),
             });
+        }
+        if let Some(why) = deletion::unmet(&record, cells, is_whole) {
+            let line = self.lines.number;
+            self.remarks.add("deletion", || format!("warning: first in line {line}, {why}"));
         }
         if let Some(Doubled { field, column }) = doubled {
             let line = self.lines.number;

@@ -68,6 +68,21 @@ fn a_spreadsheet_can_delete_a_key() {
 }
 
 #[test]
+fn a_row_deletes_its_key_or_the_file_gets_one_warning() {
+    for (format, text, warnings) in [
+        (Csv, "id,price,DELETE_KEY\na,5,true\nb,6,TRUE", 1),
+        (Csv, "key,body,DELETE_KEY\na,v,1\nb,v,yes", 1),
+        (Csv, "key,body,Delete Key\na,v,true", 1),
+        (Jsonl, r#"{"key": "a", "body": "v", "properties": {"DELETE_KEY": "TRUE"}}"#, 1),
+        (Jsonl, r#"{"key": "a", "properties": {"DELETE_KEY": true}}"#, 1),
+        (Csv, "id,price,DELETE_KEY\na,5,FALSE\nb,6,", 0),
+        (Csv, "key,body,DELETE_KEY\na,,TRUE\nb,v,FALSE\nc,v,", 0),
+    ] {
+        assert_eq!(remarks(format, text).matches("warning: ").count(), warnings, "{text}");
+    }
+}
+
+#[test]
 fn an_exported_record_is_read_again() {
     let record = Record {
         body: vec![0xff, 0, b'\n'],

@@ -14,11 +14,10 @@ use terminal::Running;
 use terminal::exit::Failure;
 use terminal::output::{OutputArgs, note, progress};
 use terminal::target::TargetArgs;
-use wire::properties::DELETE_KEY;
 use wire::values::parse_duration;
 
 use self::sending::Sending;
-use crate::input::InputArgs;
+use crate::input::{InputArgs, odd_marker};
 use crate::limits::{ACKNOWLEDGING_MESSAGES_MAX, BODY_BYTES_MAX, SEND_BATCH_BYTES_MAX, SEND_BATCH_MAX};
 use crate::record::{Due, Record};
 use crate::times;
@@ -144,7 +143,9 @@ impl SendArgs {
     async fn execute(mut self) -> Result<(), Failure> {
         self.receipts.sort_unstable();
         self.receipts.dedup();
-        self.warn_of_odd_delete_marker();
+        if let Some(why) = self.properties.iter().find_map(|(name, value)| odd_marker(name, value)) {
+            note(&format!("warning: {why}"));
+        }
         if let Some(path) = self.from_file.as_deref().or(self.lines.then_some(Path::new("-"))) {
             return file::run(&self, path).await;
         }
@@ -164,16 +165,6 @@ impl SendArgs {
         sending.finish();
         stdin::warn_of_greeting(self.body.as_deref());
         Ok(())
-    }
-
-    fn warn_of_odd_delete_marker(&self) {
-        for (name, value) in &self.properties {
-            if name == DELETE_KEY && !matches!(value.as_str(), "true" | "false") {
-                note(&format!(
-                    "warning: {name}={value} is no delete marker: write {name}=true to delete a key"
-                ));
-            }
-        }
     }
 
     /// An option that a node from before work queues would take for an ordinary property.
