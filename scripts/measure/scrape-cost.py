@@ -48,19 +48,20 @@ def cost_of_a_scrape(scraper, node, windows, seconds):
     """The processor seconds per second for one scrape a second, in addition to those of an idle node."""
     costs = []
     for _ in range(windows):
-        used = node.cpu_seconds()
+        used = node.exact_cpu_seconds()
         time.sleep(seconds)
-        idle = node.cpu_seconds() - used
-        used = node.cpu_seconds()
+        idle = node.exact_cpu_seconds() - used
+        used = node.exact_cpu_seconds()
         with scraper:
             time.sleep(seconds)
-        costs.append((node.cpu_seconds() - used - idle) / seconds)
+        costs.append((node.exact_cpu_seconds() - used - idle) / seconds)
     return statistics.median(costs)
 
 
 def main():
     arguments = pairs.parser(__doc__, rounds=20, seconds=5)
     arguments.add_argument("--topics", type=int, default=0, help="additional topics, each with a message and a consumer group")
+    arguments.add_argument("--window", type=int, default=20, help="seconds of each of the ten measurements without load")
     options = arguments.parse_args()
     with tempfile.TemporaryDirectory(prefix="ledgermq-scrape-cost-") as data:
         with MeasuredCluster(options.binary, f"{data}/node", options.port) as node:
@@ -71,7 +72,7 @@ def main():
             scraper = Scraper(f"http://127.0.0.1:{node.base_port + 1}/metrics")
             pairs.load(node, options.seconds)
             pairs.compare("scrapes", options.rounds, lambda scrapes: round_of(node, options.seconds, scraper if scrapes else None))
-            scrape = cost_of_a_scrape(scraper, node, 5, 20)
+            scrape = cost_of_a_scrape(scraper, node, 5, options.window)
     print(f"one scrape per second takes {scrape * 1000:.2f} ms of processor time per second: {scrape * 100:.2f} % of one core")
     print(f"the page has {scraper.bytes} bytes")
 
