@@ -32,7 +32,7 @@ endif
 .DEFAULT_GOAL := help
 .PHONY: $(COMMANDS) $(foreach command,$(WITH_SUITES),$(addprefix $(command)-,$(call suites,$(command))))
 .PHONY: about-run proof-push proof-planted install test-tools broker upgrade-test format planted interop-checks peers-checks oracle-checks runner-checks
-.PHONY: model simulate kubernetes statefulset machines peers
+.PHONY: model simulate kubernetes statefulset machines peers benchmarks
 
 help: ## List the commands and their suites
 	@for command in $(COMMANDS); do \
@@ -173,6 +173,10 @@ measure-peers: peers-checks ## Measure Kafka and NATS beside LedgerMQ (ARGS="--q
 	@$(if $(findstring --binary,$(ARGS)),true,$(MAKE) --no-print-directory build >&2)
 	@python3 -B scripts/measure/peers/run.py --binary $(LEDGERMQ) $(ARGS)
 
+measure-benchmarks: ## Take the figures of docs/internals/benchmarks.md in one run: an hour (ARGS="--binary FILE --out DIR"; "--list")
+	@$(if $(findstring --binary,$(ARGS))$(findstring --list,$(ARGS)),true,$(MAKE) --no-print-directory build >&2)
+	@python3 -B scripts/measure/benchmarks.py --binary $(LEDGERMQ) $(ARGS)
+
 measure-machines: build ## Measure the pauses of clients while one of three machines fails (root; ARGS="--rounds 15")
 	@python3 -B interop/machines/measure.py --binary $(LEDGERMQ) $(ARGS)
 
@@ -230,9 +234,10 @@ runner-checks:
 	@cd scripts/check && python3 -B -m unittest -q runner.test_runner test_build_flags
 	@cd scripts && python3 -B -m unittest -q testbench.test_free_ports
 
-# Earlier names, which scripts may still use.
+# Short and earlier names, which scripts may use.
 model: proof-model
 simulate: proof-simulation
 kubernetes statefulset: check-kubernetes
 machines: measure-machines
 peers: measure-peers
+benchmarks: measure-benchmarks
