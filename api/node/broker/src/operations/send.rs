@@ -306,7 +306,7 @@ async fn publish_in_parts(
     let (count, mut results) = (publishes.len(), Vec::new());
     for part in publishes.chunks_mut(SEND_BATCH_MAX) {
         let published = broker.node.messages().publish(topic, part, deadline).await;
-        let failed = published.iter().find(|result| result.is_err()).cloned();
+        let failed = failure_of_rest(&published).cloned();
         results.extend(published);
         if let Some(failed) = failed {
             results.resize(count, failed);
@@ -314,6 +314,11 @@ async fn publish_in_parts(
         }
     }
     results
+}
+
+/// The result for the messages after a part that has failed. With a stale route they are sent again, so any other failure comes first.
+fn failure_of_rest(part: &[Answered]) -> Option<&Answered> {
+    part.iter().filter(|result| result.is_err()).min_by_key(|result| has_stale_route(result))
 }
 
 /// The most messages in a send.
@@ -365,4 +370,17 @@ pub(super) fn check_all(broker: &Broker, topic: &Topic, messages: &[NewMessage])
         check::compacted::message(&message.record, topic)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rest_of_a_batch_is_not_sent_again_behind_a_message_that_has_failed() {
+        let part: [Answered; 2] =
+            [Err(Rejection::Respread.into()), Err(RequestError::Unknown { reason: "no answer".into() })];
+        assert_eq!(failure_of_rest(&part), Some(&part[1]));
+        assert_eq!(failure_of_rest(&part[..1]), Some(&part[0]));
+    }
 }
