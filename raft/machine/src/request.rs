@@ -201,6 +201,7 @@ pub struct TopicRules {
     /// From the size of the messages that the client has room for.
     pub size: BatchSize,
     /// The number of the call that sends the messages to the client, if it may [withdraw](ChangeKind::Withdraws) them. Otherwise 0.
+    /// A later call has a higher number, and the highest bit is 0.
     pub sender: u64,
     /// The receive gets only the leases that its attempt has, and does not count as a read: it creates and moves no cursor. Needs
     /// [`crate::features::FeatureLevel::WITHDRAWALS`].
@@ -283,16 +284,18 @@ pub struct Receipt {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeKind {
     /// The message is given back, and its delivery is no attempt.
-    Postpones = 0,
+    Postpones,
     /// The attempt has failed, or the protocol does not say whether the client still works.
-    Answers = 1,
+    Answers,
     /// The client still works on the message.
-    Extends = 2,
+    Extends,
     /// The client has one call for both. It extends the lease, unless that ends sooner than before.
-    Moves = 3,
+    Moves,
     /// As `Postpones`, for a message that its node could not send. It is refused unless one [`TopicRules::sender`] alone has got the
     /// lease, because another call may have sent the message. Needs [`crate::features::FeatureLevel::WITHDRAWALS`].
-    Withdraws = 4,
+    Withdraws,
+    /// As `Withdraws`, but refused only if a later [`TopicRules::sender`] than this one has got the lease.
+    WithdrawsUpTo(u64),
 }
 
 /// The result of sending a dead letter again.

@@ -183,8 +183,8 @@ impl<'a> Messages<'a> {
     }
 
     /// Releases leased messages that their client did not get, so that others can receive them at once. The deliveries
-    /// count as attempts only below [`FeatureLevel::RETRIES`]. `kind` is [`ChangeKind::Postpones`], or [`ChangeKind::Withdraws`] if
-    /// the client may repeat its attempt.
+    /// count as attempts only below [`FeatureLevel::RETRIES`]. `kind` is [`ChangeKind::Postpones`], or a withdrawal if the call has a
+    /// [`TopicRules::sender`].
     ///
     /// # Errors
     /// If a broker group had no leader until the deadline.
@@ -197,7 +197,7 @@ impl<'a> Messages<'a> {
     }
 
     /// As [`Messages::release`], for the messages that a receive may have leased although its caller got no answer. If
-    /// its client `can_repeat` the attempt, `kind` must be [`ChangeKind::Withdraws`].
+    /// its client `can_repeat` the attempt, only a withdrawal spares the leases of a repeat.
     ///
     /// # Errors
     /// As [`Messages::release`].
@@ -292,7 +292,7 @@ impl<'a> Messages<'a> {
         deadline: Instant,
     ) -> Result<(), RequestError> {
         // The same attempt gets the same messages, and without room no others. No receive of an ended call follows this command
-        // in the log, so it finds all their leases. A lease that another call has got then has two senders, and cannot be withdrawn.
+        // in the log, so it finds all their leases. A lease that another call has got then has two senders: see `ChangeKind`.
         let rules = TopicRules { sender: receive.rules.sender, ..TopicRules::default() };
         let again = Receive { in_flight_max: Some(0), rules, ..receive };
         // Only the leader knows the queues of lite topics. So their first command has none: when it is applied, the unanswered one

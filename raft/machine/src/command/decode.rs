@@ -186,6 +186,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
                 2 => ChangeKind::Extends,
                 3 => ChangeKind::Moves,
                 4 => ChangeKind::Withdraws,
+                5 => ChangeKind::WithdrawsUpTo(reader.varint()?),
                 _ => return None,
             },
             is_exact: kind == Kind::ExactChange,

@@ -163,8 +163,25 @@ pub fn encode_exact_change(receipt: &Receipt, invisible_ms: u64, kind: ChangeKin
     let mut out = begin(Kind::ExactChange, 32);
     put_lease(&mut out, &LeaseRef::from(receipt));
     put_varint(&mut out, invisible_ms);
-    out.push(kind as u8);
+    out.push(kind.code());
+    if let ChangeKind::WithdrawsUpTo(call) = kind {
+        put_varint(&mut out, call);
+    }
     finish(out)
+}
+
+impl ChangeKind {
+    /// Its number in commands and revisions.
+    pub(crate) fn code(self) -> u8 {
+        match self {
+            ChangeKind::Postpones => 0,
+            ChangeKind::Answers => 1,
+            ChangeKind::Extends => 2,
+            ChangeKind::Moves => 3,
+            ChangeKind::Withdraws => 4,
+            ChangeKind::WithdrawsUpTo(_) => 5,
+        }
+    }
 }
 
 /// The flags of a subscription.

@@ -59,6 +59,8 @@ mod tests {
     fn the_bytes_are_part_of_the_format() {
         let change = encode_failure(&RECEIPT, 7, ChangeKind::Answers, "no");
         assert_eq!(change[..], [12, 0, 0, 0, 39, 3, 1, 2, 4, 5, 6, 7, 1, 2, b'n', b'o']);
+        let withdrawal = encode_exact_change(&RECEIPT, 0, ChangeKind::WithdrawsUpTo(9));
+        assert_eq!(withdrawal[..], [10, 0, 0, 0, 39, 3, 1, 2, 4, 5, 6, 0, 5, 9]);
         let last = encode_last_failure(&RECEIPT, QUEUE, "no");
         assert_eq!(last[..], [12, 0, 0, 0, 5, 3, 1, 2, 4, 5, 6, 1, 2, 2, b'n', b'o']);
         assert_eq!(encode_last_failure(&RECEIPT, QUEUE, ""), encode_dead_letter(&RECEIPT, QUEUE));

@@ -17,12 +17,20 @@ use crate::{Machine, MachineFailure};
 /// the kind of the change. Never 0, and low enough for a later change that counts up.
 fn exact_revision(before: u32, invisible_ms: u64, kind: ChangeKind) -> u32 {
     let change = [u64::from(before), invisible_ms].map(u64::to_be_bytes);
-    ((hash64(change.as_flattened()) >> 35) as u32) << 2 | (kind as u32 + 1)
+    ((hash64(change.as_flattened()) >> 35) as u32) << 2 | (u32::from(kind.code()) + 1)
 }
 
 /// Whether the last change of a lease was of this kind. Only exact changes tell that.
 pub(super) fn was_changed_by(revision: u32, kind: ChangeKind) -> bool {
-    revision % 4 == kind as u32 + 1
+    revision % 4 == u32::from(kind.code()) + 1
+}
+
+/// The bit in the sender of a lease that several calls have got. The other bits name the latest of them.
+const SHARED: u64 = 1 << 63;
+
+/// The sender of a lease after a receive of `call` has got it again.
+pub(super) fn sender_after_repeat(sender: u64, call: u64) -> u64 {
+    if sender == call { sender } else { (sender & !SHARED).max(call) | SHARED }
 }
 
 impl<T: TableStore> Machine<T> {
@@ -48,11 +56,13 @@ impl<T: TableStore> Machine<T> {
             // The end has moved already, so a repeat must take the meaning of the first call.
             false => was_changed_by(slot.revision, ChangeKind::Extends),
         });
+        let sender = slot.map_or(0, |slot| slot.sender);
         let kind = match kind {
             ChangeKind::Moves if extends => ChangeKind::Extends,
             ChangeKind::Moves => ChangeKind::Answers,
-            ChangeKind::Withdraws if slot.is_some_and(|slot| slot.sender != 0) => ChangeKind::Postpones,
-            ChangeKind::Withdraws => return Ok(invalid),
+            ChangeKind::Withdraws if (1..SHARED).contains(&sender) => ChangeKind::Postpones,
+            ChangeKind::WithdrawsUpTo(call) if (sender & !SHARED) <= call => ChangeKind::Postpones,
+            ChangeKind::Withdraws | ChangeKind::WithdrawsUpTo(_) => return Ok(invalid),
             known => known,
         };
         let revision = match is_exact {

@@ -11,6 +11,7 @@ use store::tables::queues::consume_queue::{Block, Entry};
 use super::batch_size::Fill;
 use super::cursor::{Cursor, CursorKey};
 use super::isolation::AttemptLimit;
+use super::lease::sender_after_repeat;
 use crate::command::{ReceiveCommand, Verdict};
 use crate::limits::{PARKED_MAX, QUEUES_MAX, RECEIVE_SCAN_MAX, RENEWAL_MS_MAX, UNACKED_MAX};
 use crate::names::{QueueKey, QueueOffset};
@@ -152,17 +153,18 @@ impl<T: TableStore> Machine<T> {
                 continue;
             }
             given.insert(offset);
-            if slot.sender != 0 && slot.sender != batch.command.rules.sender {
-                shared.push(offset);
+            let sender = sender_after_repeat(slot.sender, batch.command.rules.sender);
+            if sender != slot.sender {
+                shared.push((offset, sender));
             }
             if let Some((entry, stored_ms)) = self.queues.entry(self.progress.tables(), key.queue, offset)? {
                 batch.messages.push(leased(key.queue, offset, &slot, &entry, stored_ms));
             }
         }
-        // Neither of two calls knows whether the answer of the other one has arrived, so neither may withdraw the lease.
-        for offset in shared {
+        // A withdrawal must not take the lease from another call whose answer may have arrived.
+        for (offset, sender) in shared {
             let cursor = self.cursors.get_mut(&key).expect("reading has begun");
-            cursor.change(offset, |slot| slot.sender = 0);
+            cursor.change(offset, |slot| slot.sender = sender);
             self.changed_cursors.insert(key);
         }
         Ok(())

@@ -103,7 +103,13 @@ pub fn command(line: &str) -> Bytes {
             };
             encode_failure(&receipts(&words)[0], words.time_ms("invisible", 0), kind, reason)
         }
-        "withdraw" => encode_failure(&receipts(&words)[0], 0, machine::request::ChangeKind::Withdraws, ""),
+        "withdraw" => {
+            let kind = match words.number("upto", 0) {
+                0 => machine::request::ChangeKind::Withdraws,
+                call => machine::request::ChangeKind::WithdrawsUpTo(call),
+            };
+            encode_failure(&receipts(&words)[0], 0, kind, "")
+        }
         "change" => encode_change_lease(&receipts(&words)[0], words.time_ms("invisible", 0)),
         "postpone" => encode_postpone(&receipts(&words)[0], words.time_ms("invisible", 0)),
         "bury-late" => encode_late_dead_letter(&receipts(&words)[0], dead_letters(&words)),

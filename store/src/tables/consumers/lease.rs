@@ -49,7 +49,7 @@ pub struct UnackedMessage {
     pub client: u64,
     /// Hash of the attempt id of the receive request.
     pub request: u64,
-    /// The only call that has got this lease for its client. 0: several have, or the receive named no call.
+    /// The latest call that has got this lease for its client, with the highest bit set if several have. 0: no receive named a call.
     pub sender: u64,
     /// When its client first changed the end of this lease, in log time. 0: never, or below feature level 12.
     pub changed_ms: u64,

@@ -1,6 +1,7 @@
 //! Delivers messages to consumers: filters, long polls, receives from several broker groups, and messages that do not arrive.
 
 pub(crate) mod batch_size;
+pub(crate) mod call;
 pub mod commits;
 pub(crate) mod dead_letter_origin;
 pub mod filter;

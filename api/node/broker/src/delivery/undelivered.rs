@@ -4,26 +4,19 @@
 //! the poll is over. Then no client has the message, but the leader would renew its lease for hours while the client is online,
 //! and the rest of its message group would wait.
 //!
-//! A client can repeat an attempt that has an id, at any node, if the answer does not arrive. It then gets the same messages. But
-//! a client that gets an answer may take a new id. So renewed leases that an answer does not name are released. If the client repeats
-//! the attempt after an error, as that for Python does, it can get such a message twice.
-//!
-//! Not every push consumer repeats a call that breaks off, so its leases are withdrawn at once. The log orders the withdrawal and
-//! a repeat: either the repeat gets new leases, or the withdrawal is refused. See [`ChangeKind::Withdraws`].
-//!
-//! A fixed lease that a successful answer does not name is withdrawn, too, because its end would use an attempt. After an error or a
-//! break it stays for the repeat.
+//! [`Call::change`] decides which of these leases end.
 
 use std::sync::Arc;
 
 use machine::names::RaftGroupId;
-use machine::request::{ChangeKind, Delivered, Receipt, Receive, RequestError};
+use machine::request::{Delivered, Receipt, Receive, RequestError};
 use raft::node::Node;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::connections::usage::{AddressUsage, LimitedResource, Reservation, ResourceUsage};
+use crate::delivery::call::{Call, Ending};
 use crate::delivery::release_pool::ReleasePool;
 use crate::{Broker, Caller};
 
@@ -34,23 +27,12 @@ pub struct Poller {
     address: Arc<AddressUsage>,
     leaderless: Arc<ReleasePool>,
     stopping: CancellationToken,
-    /// Whether the client can repeat the attempt.
-    can_repeat: bool,
-    /// Whether the leases are withdrawn if the call breaks off.
-    may_withdraw: bool,
-    /// Whether the leader renews the leases.
-    is_renewed: bool,
+    call: Call,
 }
 
 impl Poller {
-    /// With `may_withdraw`, the receives must have a sender that no other call has.
-    pub fn new(
-        broker: &Broker,
-        caller: &Caller,
-        can_repeat: bool,
-        may_withdraw: bool,
-        is_renewed: bool,
-    ) -> Arc<Poller> {
+    /// The receives must have the sender of `call`.
+    pub fn new(broker: &Broker, caller: &Caller, call: Call) -> Arc<Poller> {
         let address = broker.usage.holder_of(caller.peer());
         Arc::new(Poller {
             node: broker.node.clone(),
@@ -58,21 +40,13 @@ impl Poller {
             address,
             leaderless: broker.clients.leaderless_releases.clone(),
             stopping: broker.stopping.clone(),
-            can_repeat,
-            may_withdraw,
-            is_renewed,
+            call,
         })
     }
 
-    /// The change for the leases of a call that breaks off. `None`: they stay for a repeat.
-    fn change_after_break(&self) -> Option<ChangeKind> {
-        match self.can_repeat {
-            true => self.may_withdraw.then_some(ChangeKind::Withdraws),
-            false => Some(ChangeKind::Postpones),
-        }
-    }
-
-    fn release_unsent(&self, receipts: Vec<Receipt>, kind: ChangeKind) {
+    fn release_unsent(&self, messages: impl Iterator<Item = Delivered>, ending: Ending) {
+        let Some(kind) = self.call.change(ending) else { return };
+        let receipts: Vec<Receipt> = messages.map(|delivered| delivered.receipt).collect();
         // The messages of one answer are in one broker group.
         let Some(group) = receipts.first().map(|receipt| receipt.group) else { return };
         self.in_background(self.request(), group, move |node: Node, deadline: Instant| {
@@ -81,8 +55,9 @@ impl Poller {
         });
     }
 
-    fn release_unanswered(&self, receive: Receive, kind: ChangeKind) {
-        let (group, can_repeat) = (receive.group, self.can_repeat);
+    fn release_unanswered(&self, receive: Receive, ending: Ending) {
+        let Some(kind) = self.call.change(ending) else { return };
+        let (group, can_repeat) = (receive.group, self.call.can_repeat);
         let release = move |node: Node, deadline: Instant| {
             let receive = receive.clone();
             async move { node.messages().release_unanswered(receive, can_repeat, kind, deadline).await }
@@ -91,7 +66,7 @@ impl Poller {
         // keep the client from the other broker groups.
         if self.node.seems_led(group) {
             self.in_background(self.request(), group, release);
-        } else if let Some(place) = self.leaderless.place(self.is_renewed) {
+        } else if let Some(place) = self.leaderless.place(self.call.is_renewed) {
             self.in_background(place, group, release);
         }
     }
@@ -112,7 +87,7 @@ impl Poller {
         // A request can be dropped together with its runtime.
         let Ok(runtime) = Handle::try_current() else { return };
         let (node, pool) = (self.node.clone(), self.leaderless.clone());
-        let (stopping, is_renewed) = (self.stopping.clone(), self.is_renewed);
+        let (stopping, is_renewed) = (self.stopping.clone(), self.call.is_renewed);
         runtime.spawn(async move {
             // A try at a node that has stopped ends the release.
             let is_due = || node.seems_led(group) || stopping.is_cancelled();
@@ -161,8 +136,7 @@ impl Unsent {
     pub fn release_after(&mut self, count: usize) {
         let kept: Vec<_> = self.messages.by_ref().take(count).collect();
         let rest = std::mem::replace(&mut self.messages, kept.into_iter());
-        let receipts = rest.map(|delivered| delivered.receipt).collect();
-        self.poller.release_unsent(receipts, ChangeKind::Postpones);
+        self.poller.release_unsent(rest, Ending::NoRoom);
     }
 }
 
@@ -176,10 +150,7 @@ impl Iterator for Unsent {
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        if let Some(kind) = self.poller.change_after_break() {
-            let receipts = self.messages.by_ref().map(|delivered| delivered.receipt).collect();
-            self.poller.release_unsent(receipts, kind);
-        }
+        self.poller.release_unsent(self.messages.by_ref(), Ending::Break);
     }
 }
 
@@ -198,7 +169,7 @@ impl Unanswered {
 
     /// Whether the client can repeat the attempt.
     pub fn can_repeat(&self) -> bool {
-        self.poller.can_repeat
+        self.poller.call.can_repeat
     }
 
     /// Notes a receive that may have leases from now on.
@@ -208,8 +179,12 @@ impl Unanswered {
 
     /// The client gets an answer without these messages. Releases them, unless they stay for a repeat.
     pub fn answered(mut self, is_success: bool) {
-        for (receive, kind) in self.receives.take_releases(is_success) {
-            self.poller.release_unanswered(receive, kind);
+        self.release(if is_success { Ending::Success } else { Ending::Error });
+    }
+
+    fn release(&mut self, ending: Ending) {
+        for (receive, _) in self.receives.0.drain(..) {
+            self.poller.release_unanswered(receive, ending);
         }
     }
 
@@ -221,11 +196,7 @@ impl Unanswered {
 
 impl Drop for Unanswered {
     fn drop(&mut self) {
-        if let Some(kind) = self.poller.change_after_break() {
-            for (receive, _) in self.receives.0.drain(..) {
-                self.poller.release_unanswered(receive, kind);
-            }
-        }
+        self.release(Ending::Break);
     }
 }
 
@@ -252,17 +223,6 @@ impl Doubtful {
             Ok(_) | Err(_) if self.0[at].1 => {}
             Ok(_) | Err(_) => drop(self.0.swap_remove(at)),
         }
-    }
-
-    /// Removes the receives whose leases end with an answer to the client, and returns each with its change.
-    fn take_releases(&mut self, is_success: bool) -> Vec<(Receive, ChangeKind)> {
-        // Only a sender keeps a withdrawal from taking a message from a repeat.
-        let ends = |receive: &Receive| receive.auto_renew || (is_success && receive.rules.sender != 0);
-        let with_change = |(receive, _): (Receive, bool)| {
-            let kind = if receive.auto_renew { ChangeKind::Postpones } else { ChangeKind::Withdraws };
-            (receive, kind)
-        };
-        self.0.extract_if(.., |(receive, _)| ends(receive)).map(with_change).collect()
     }
 
     fn place(&self, receive: &Receive) -> Option<usize> {
@@ -339,20 +299,6 @@ mod tests {
         receives.begin(&fast);
         receives.end(&fast, &Err(RequestError::NoLeader { group: fast.group }));
         assert!(in_doubt(&receives).is_empty(), "nothing was proposed");
-    }
-
-    #[test]
-    fn a_successful_answer_withdraws_the_fixed_leases_that_it_does_not_name() {
-        let changes = |auto_renew: bool, sender: u64, is_success: bool| -> Vec<ChangeKind> {
-            let rules = TopicRules { sender, ..TopicRules::default() };
-            let mut receives = Doubtful::default();
-            receives.begin(&Receive { auto_renew, rules, ..receive(1) });
-            receives.take_releases(is_success).into_iter().map(|(_, kind)| kind).collect()
-        };
-        assert_eq!(changes(false, 5, true), [ChangeKind::Withdraws]);
-        assert!(changes(false, 5, false).is_empty(), "the client repeats its attempt");
-        assert!(changes(false, 0, true).is_empty(), "a repeat may have the messages");
-        assert_eq!(changes(true, 5, false), [ChangeKind::Postpones]);
     }
 
     #[test]

@@ -18,6 +18,7 @@ use super::{Client, Consumer};
 use crate::check::Rules;
 use crate::connections::usage::{LimitedResource, Reservation};
 use crate::delivery::batch_size::{Room, size_in};
+use crate::delivery::call::{Call, next_sender};
 use crate::delivery::dead_letter_origin;
 use crate::delivery::filter::{self, Expression};
 use crate::delivery::groups;
@@ -91,6 +92,8 @@ impl Consumer<'_> {
 
     async fn poll(&self, request: ReceiveRequest, spans: Option<Deliveries>) -> Result<Received, Fault> {
         let (Client { broker, caller, .. }, client_id) = (&self.client, &*self.client.id);
+        // The steps before the first receive can wait, and a repeat can begin meanwhile.
+        let sender = next_sender();
         let is_strict = request.rules == Rules::Proxy;
         // Scripts for released versions may rely on the shortest poll when they ask for less.
         let is_exact =
@@ -133,7 +136,6 @@ impl Consumer<'_> {
 
         let can_repeat = request.attempt_id.as_ref().is_some_and(|id| !id.is_empty());
         let has_sender = can_repeat && broker.node.catalog().feature_level >= FeatureLevel::WITHDRAWALS;
-        let may_withdraw = has_sender && request.lease.is_none();
         let wanted = Wanted {
             queue: polled_queue(&request, &topic, consumer.fifo),
             max: room.small,
@@ -143,8 +145,7 @@ impl Consumer<'_> {
             auto_renew: request.lease.is_none(),
             client: hash64(client_id.as_bytes()),
             attempt: attempt(request.attempt_id.as_deref()),
-            // The number only has to differ between the calls of one attempt, and every lease stores it.
-            sender: if has_sender { u64::from(rand::random::<u32>().max(1)) } else { 0 },
+            sender: if has_sender { sender } else { 0 },
             filter: tags,
             // The command line handles one message at a time, but can keep its leases.
             isolation: match (consumer.settings.isolate_retries, request.shares_id || caller.wants_remarks) {
@@ -154,7 +155,8 @@ impl Consumer<'_> {
             },
         };
         let mut receives = receives(broker, &topic, &consumer, &wanted, deadline).await?;
-        let poller = Poller::new(broker, caller, can_repeat, may_withdraw, wanted.auto_renew);
+        let call = Call { can_repeat, sender: wanted.sender, is_renewed: wanted.auto_renew };
+        let poller = Poller::new(broker, caller, call);
         let (mut unanswered, until) = (Unanswered::new(poller.clone()), (wait_until, deadline));
         let received = async {
             let mut consumer = Cow::Borrowed(&consumer);
