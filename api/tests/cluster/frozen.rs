@@ -1,14 +1,16 @@
 //! Followers are frozen: they hold their connections, and do not answer.
 
 use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use proto::v2::ReceiveMessageRequest;
-use testkit::{Local, PATIENCE, Printing, STEADY, command};
+use testkit::{BROKER, Local, PATIENCE, Printing, STEADY, command};
 use tonic::transport::Endpoint;
 
 use crate::edge::client::{Client, message, ok, push, system};
+use crate::edge::rocketmq4::client::{Older, code, messages};
 
 /// A log file has no event for a new line.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
@@ -139,6 +141,37 @@ async fn a_receive_that_ends_with_an_error_keeps_no_lease() {
             assert_eq!(system(message).delivery_attempt, Some(1), "its lease ran out, and was not released");
             break;
         }
+        assert!(Instant::now() < deadline, "the message stays leased");
+    }
+}
+
+/// The log leases the message after the client was told that there is none. That lease would use an attempt.
+#[tokio::test]
+async fn a_pop_that_is_told_no_message_keeps_no_lease() {
+    let (local, _) = Local::start(3, 1);
+    local.client(&["group", "create", "g", "--from", "first"]).code(0);
+    local.client(&["send", "orders", "--body", "one"]).code(0);
+    let leader = local.leader("g1");
+    let mut address: SocketAddr = local.endpoint_of(leader).parse().expect("an address");
+    address.set_port(address.port() + BROKER);
+    let mut client = Older::connect(address, "client").await;
+    let pop = [
+        ("consumerGroup", "g"),
+        ("topic", "orders"),
+        ("queueId", "-1"),
+        ("maxMsgNums", "1"),
+        ("invisibleTime", "3600000"),
+        ("pollTime", "1000"),
+        ("attemptId", "first"),
+    ];
+
+    let signal = signal_others(&local, leader);
+    signal("STOP");
+    let answer = client.call(code::POP, &pop, b"").await;
+    signal("CONT");
+    assert_eq!(answer.code, 210, "{}", answer.remark);
+    let deadline = Instant::now() + PATIENCE;
+    while messages(client.pops("g", "orders", "3600000", "1000").await.body).is_empty() {
         assert!(Instant::now() < deadline, "the message stays leased");
     }
 }

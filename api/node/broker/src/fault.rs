@@ -92,6 +92,16 @@ impl From<Rejection> for Fault {
 }
 
 impl Fault {
+    /// Whether a broker group has not answered, so that a later request can succeed.
+    pub fn is_outage(&self) -> bool {
+        matches!(
+            self,
+            Fault::Request(
+                RequestError::NoLeader { .. } | RequestError::Unknown { .. } | RequestError::Stopping
+            )
+        )
+    }
+
     /// The text for the caller, with its code. It is short, however much of a request it repeats.
     pub fn text(&self) -> ErrorText {
         self.whole_text().redacted(shortened_error)

@@ -54,6 +54,8 @@ pub struct ReceiveRequest {
     pub rules: Rules,
     /// Whether other workers may have the same client id.
     pub shares_id: bool,
+    /// Whether the protocol answers an [outage](Fault::is_outage) with "no message". The client then does not repeat its attempt.
+    pub hides_outage: bool,
 }
 
 impl Consumer<'_> {
@@ -190,7 +192,8 @@ impl Consumer<'_> {
             // A stopping node ends its long polls; the clients use another node.
             () = broker.stopping.cancelled() => Ok(Vec::new()),
         };
-        unanswered.answered(delivered.is_ok());
+        let seems_empty = request.hides_outage && delivered.as_ref().is_err_and(Fault::is_outage);
+        unanswered.answered(delivered.is_ok() || seems_empty);
         let delivered = delivered?;
         if delivered.is_empty() {
             return Err(Fault::NoMessage);

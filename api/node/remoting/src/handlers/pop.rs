@@ -15,7 +15,6 @@ use broker::operations::offsets::MissingTopic;
 use broker::operations::receive::ReceiveRequest;
 use broker::operations::received::Delivery;
 use broker::{Caller, Fault};
-use machine::request::RequestError;
 use raft::clock;
 
 use super::{Handler, offsets};
@@ -63,6 +62,7 @@ pub async fn pop(
         filter,
         rules: Rules::Broker,
         shares_id: false,
+        hides_outage: true,
     };
     let received = tokio::select! {
         received = consumer.receive(request) => received,
@@ -71,12 +71,9 @@ pub async fn pop(
     match received {
         Ok(received) => Ok(popped(handler, client, text(fields, "topic")?, lease_ms, received.collect())),
         // As an empty topic: clients ask again, wherever the leader is then.
-        Err(
-            Fault::NoMessage
-            | Fault::Request(
-                RequestError::NoLeader { .. } | RequestError::Unknown { .. } | RequestError::Stopping,
-            ),
-        ) => Ok(Reply { code: Code::PollingTimeout, ..leased(clock::now_ms(), lease_ms) }),
+        Err(fault) if matches!(fault, Fault::NoMessage) || fault.is_outage() => {
+            Ok(Reply { code: Code::PollingTimeout, ..leased(clock::now_ms(), lease_ms) })
+        }
         Err(fault) => Err(fault.into()),
     }
 }
