@@ -4,8 +4,9 @@
 //! release can reach the log after that repeat, and must not end its leases. The log orders the two: either the repeat gets new
 //! leases, or the withdrawal is refused.
 //!
-//! A client that gets an answer may take a new id. So a call that answers also withdraws the leases of earlier calls. After an error,
-//! a fixed lease stays for the repeat, because it ends by itself. After a success it is withdrawn, because its end would use an attempt.
+//! A client that gets an answer may take a new id. So a call that answers also withdraws the renewed leases of earlier calls. That
+//! relies on the clocks of the nodes, and a fixed lease is not worth the risk, because it ends by itself. After an error it stays for
+//! the repeat. After a success it is withdrawn if no other call has got it, because its end would use an attempt.
 //!
 //! Not every push consumer repeats a call that breaks off, so its leases are withdrawn at once. But a node that has stood still can
 //! begin such a call after its repeat. So it withdraws only the leases that no other call has got.
@@ -50,9 +51,8 @@ impl Call {
             _ if !can_repeat => Some(ChangeKind::Postpones),
             Ending::Break => (is_renewed && sender != 0).then_some(ChangeKind::Withdraws),
             Ending::Error if !is_renewed => None,
+            Ending::Success if !is_renewed => (sender != 0).then_some(ChangeKind::Withdraws),
             _ if sender != 0 => Some(ChangeKind::WithdrawsUpTo(sender)),
-            // Without a sender the release can hit a repeat, and a fixed lease is not worth that.
-            Ending::Success if !is_renewed => None,
             _ => Some(ChangeKind::Postpones),
         }
     }
@@ -71,7 +71,7 @@ mod tests {
     fn a_call_with_a_sender_spares_the_leases_of_later_calls() {
         let up_to = Some(ChangeKind::WithdrawsUpTo(5));
         assert_eq!(changes(true, 5, true), [Some(ChangeKind::Withdraws), up_to, up_to, up_to]);
-        assert_eq!(changes(true, 5, false), [None, None, up_to, up_to]);
+        assert_eq!(changes(true, 5, false), [None, None, Some(ChangeKind::Withdraws), up_to]);
     }
 
     #[test]
