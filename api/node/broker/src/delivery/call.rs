@@ -56,6 +56,16 @@ impl Call {
             _ => Some(ChangeKind::Postpones),
         }
     }
+
+    /// The change for the later tries of a failed release. `None`: there are none. They can come hours after the call, so they
+    /// must spare the leases of a repeat whatever the clocks say.
+    pub fn later_change(self) -> Option<ChangeKind> {
+        match self.can_repeat {
+            _ if !self.is_renewed => None,
+            true => (self.sender != 0).then_some(ChangeKind::Withdraws),
+            false => Some(ChangeKind::Postpones),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -80,5 +90,14 @@ mod tests {
         assert_eq!(changes(false, 0, false), [postpones; 4]);
         assert_eq!(changes(true, 0, true), [None, postpones, postpones, postpones]);
         assert_eq!(changes(true, 0, false), [None, None, None, postpones]);
+    }
+
+    #[test]
+    fn a_release_is_repeated_only_if_it_cannot_end_the_lease_of_another_call() {
+        let later = |can_repeat, sender, is_renewed| Call { can_repeat, sender, is_renewed }.later_change();
+        assert_eq!(later(true, 5, true), Some(ChangeKind::Withdraws));
+        assert_eq!(later(false, 0, true), Some(ChangeKind::Postpones));
+        assert_eq!(later(true, 0, true), None);
+        assert_eq!(later(true, 5, false), None, "a fixed lease ends by itself");
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::limits::RENEWAL_MS_MAX;
-use machine::request::RequestError;
+use machine::request::{ChangeKind, RequestError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep};
 
@@ -42,29 +42,28 @@ impl ReleasePool {
         self.first.clone().try_acquire_owned().ok()
     }
 
-    /// Tries `release` with a deadline, and keeps `place` meanwhile. Repeats a failed release of renewed leases whenever
-    /// `is_due` holds, for as long as a lease can be renewed.
+    /// Tries `release` with the change `first` and a deadline, and keeps `place` meanwhile. Repeats a failed release with the change
+    /// `later`, if there is one, whenever `is_due` holds, for as long as a lease can be renewed.
     ///
     /// # Errors
     /// The error of the last try.
     pub async fn run<F: Future<Output = Result<(), RequestError>>>(
         &self,
         place: impl Send,
-        is_renewed: bool,
+        first: ChangeKind,
+        later: Option<ChangeKind>,
         is_due: impl Fn() -> bool,
-        release: impl Fn(Instant) -> F,
+        release: impl Fn(ChangeKind, Instant) -> F,
     ) -> Result<(), RequestError> {
-        let mut result = release(Instant::now() + UNDELIVERED_RELEASE_TIMEOUT).await;
+        let mut result = release(first, Instant::now() + UNDELIVERED_RELEASE_TIMEOUT).await;
         drop(place);
-        if !is_renewed || is_final(&result) {
-            return result;
-        }
+        let Some(later) = later.filter(|_| !is_final(&result)) else { return result };
         let Ok(_place) = self.later.try_acquire() else { return result };
         let until = Instant::now() + Duration::from_millis(RENEWAL_MS_MAX);
         while !is_final(&result) && Instant::now() < until {
             sleep(self.pause).await;
             if is_due() {
-                result = release(Instant::now() + UNDELIVERED_RELEASE_TIMEOUT).await;
+                result = release(later, Instant::now() + UNDELIVERED_RELEASE_TIMEOUT).await;
             }
         }
         result
@@ -83,6 +82,7 @@ mod tests {
 
     use futures::FutureExt;
     use machine::names::RaftGroupId;
+    use machine::request::ChangeKind::{Postpones, Withdraws};
 
     use super::*;
 
@@ -105,9 +105,12 @@ mod tests {
         let pool = ReleasePool { pause: Duration::ZERO, ..ReleasePool::default() };
         let (looks, tries) = (Cell::new(0), Cell::new(0));
         let is_led = || looks.replace(looks.get() + 1) >= 3;
-        let release =
-            |_: Instant| ready(if tries.replace(tries.get() + 1) == 0 { no_leader() } else { Ok(()) });
-        assert_eq!(pool.run(pool.place(true), true, is_led, release).await, Ok(()));
+        let release = |kind: ChangeKind, _: Instant| {
+            let is_first = tries.replace(tries.get() + 1) == 0;
+            assert_eq!(kind, if is_first { Postpones } else { Withdraws });
+            ready(if is_first { no_leader() } else { Ok(()) })
+        };
+        assert_eq!(pool.run(pool.place(true), Postpones, Some(Withdraws), is_led, release).await, Ok(()));
         assert_eq!((looks.get(), tries.get()), (4, 2));
     }
 
@@ -115,7 +118,8 @@ mod tests {
     async fn only_a_limited_number_of_releases_wait_after_their_first_try() {
         let pool = ReleasePool::default();
         let run = |is_renewed: bool| {
-            Box::pin(pool.run(pool.place(is_renewed), is_renewed, || false, |_| ready(no_leader())))
+            let later = is_renewed.then_some(Withdraws);
+            Box::pin(pool.run(pool.place(is_renewed), Postpones, later, || false, |_, _| ready(no_leader())))
         };
         assert_eq!(run(false).now_or_never(), Some(no_leader()), "a fixed lease ends by itself");
         let mut waiting: Vec<_> = (0..RELEASES_MAX).map(|_| run(true)).collect();

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 
 use machine::names::RaftGroupId;
-use machine::request::{Delivered, Receipt, Receive, RequestError};
+use machine::request::{ChangeKind, Delivered, Receipt, Receive, RequestError};
 use raft::node::Node;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -49,25 +49,30 @@ impl Poller {
         let receipts: Vec<Receipt> = messages.map(|delivered| delivered.receipt).collect();
         // The messages of one answer are in one broker group.
         let Some(group) = receipts.first().map(|receipt| receipt.group) else { return };
-        self.in_background(self.request(), group, move |node: Node, deadline: Instant| {
-            let receipts = receipts.clone();
-            async move { node.messages().release(receipts, kind, deadline).await }
-        });
+        self.in_background(
+            self.request(),
+            group,
+            kind,
+            move |node: Node, kind: ChangeKind, deadline: Instant| {
+                let receipts = receipts.clone();
+                async move { node.messages().release(receipts, kind, deadline).await }
+            },
+        );
     }
 
     fn release_unanswered(&self, receive: Receive, ending: Ending) {
         let Some(kind) = self.call.change(ending) else { return };
         let (group, can_repeat) = (receive.group, self.call.can_repeat);
-        let release = move |node: Node, deadline: Instant| {
+        let release = move |node: Node, kind: ChangeKind, deadline: Instant| {
             let receive = receive.clone();
             async move { node.messages().release_unanswered(receive, can_repeat, kind, deadline).await }
         };
         // A node without a replica of a leaderless broker group has such a release after each poll. As requests, they would
         // keep the client from the other broker groups.
         if self.node.seems_led(group) {
-            self.in_background(self.request(), group, release);
+            self.in_background(self.request(), group, kind, release);
         } else if let Some(place) = self.leaderless.place(self.call.is_renewed) {
-            self.in_background(place, group, release);
+            self.in_background(place, group, kind, release);
         }
     }
 
@@ -82,18 +87,18 @@ impl Poller {
         &self,
         place: impl Send + 'static,
         group: RaftGroupId,
-        release: impl Fn(Node, Instant) -> F + Send + Sync + 'static,
+        kind: ChangeKind,
+        release: impl Fn(Node, ChangeKind, Instant) -> F + Send + Sync + 'static,
     ) {
         // A request can be dropped together with its runtime.
         let Ok(runtime) = Handle::try_current() else { return };
         let (node, pool) = (self.node.clone(), self.leaderless.clone());
-        let (stopping, is_renewed) = (self.stopping.clone(), self.call.is_renewed);
+        let (stopping, later) = (self.stopping.clone(), self.call.later_change());
         runtime.spawn(async move {
             // A try at a node that has stopped ends the release.
             let is_due = || node.seems_led(group) || stopping.is_cancelled();
-            let released =
-                pool.run(place, is_renewed, is_due, |deadline: Instant| release(node.clone(), deadline));
-            if let Err(error) = released.await {
+            let release = |kind: ChangeKind, deadline: Instant| release(node.clone(), kind, deadline);
+            if let Err(error) = pool.run(place, kind, later, is_due, release).await {
                 tracing::debug!(%error, "cannot release the leases of undelivered messages");
             }
         });
