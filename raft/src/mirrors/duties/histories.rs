@@ -261,9 +261,9 @@ pub(super) async fn check(
 /// The reason why a copy has stopped, with the remedy.
 pub(super) fn refusal(topic: &str) -> String {
     format!(
-        "the source has lost messages, or has recovered or given up a broker group of topic {topic}, so its offsets may name other \
-         messages now, and those queues are no longer copied. This copy may be the only one with the lost messages: promote it \
-         with --now, or save it with `ledgermq topic export {topic}` and delete it to copy it again"
+        "the mirror has stopped a queue of topic {topic}. Either the source has lost messages, or it has recovered or given up a \
+         broker group. This copy may be the only one with the lost messages: promote it with --now, or save it with \
+         `ledgermq topic export {topic}` and delete it to copy it again"
     )
 }
 
