@@ -272,3 +272,15 @@ fn a_copied_start_does_not_replace_the_start_that_a_subscription_names() {
     assert_eq!(lag("late", "--from last"), Some(0));
     assert_eq!(lag("own", ""), Some(1));
 }
+
+#[test]
+fn a_copy_refuses_a_subscription_until_its_promotion() {
+    let source = node();
+    source.run(SKIPPING);
+    let copy = copy_of(&source, "late");
+    let subscribe = "ledgermq group subscribe own jobs";
+    copy.run("ledgermq group create own");
+    copy.fails(1, subscribe, &["subscribe at the source, or after the promotion"]);
+    copy.run(&format!("ledgermq mirror promote dr --now --yes; {subscribe}"));
+    assert!(subscribes(&copy, "own"));
+}

@@ -24,7 +24,7 @@ impl<'a> Offsets<'a> {
     /// the consumer group's start. Returns whether the subscription is new.
     ///
     /// # Errors
-    /// Below the feature level, for a topic of the type lite, and as [`Offsets::cursors`]. A repeat completes the subscription.
+    /// Below the feature level, for a topic of the type lite or a copy, and as [`Offsets::cursors`]. A repeat completes the subscription.
     #[inline(never)]
     pub fn subscribe(
         self,
@@ -38,6 +38,13 @@ impl<'a> Offsets<'a> {
             if topic.kind == TopicType::Lite {
                 return Err(invalid(errors::text!(
                     "topic {} has lite topics, to which only clients subscribe",
+                    topic.name
+                )));
+            }
+            // A mirror deletes the cursors that its source lacks, and it can select any consumer group later.
+            if self.router.catalog.latest().mirror_of(topic).is_some() {
+                return Err(invalid(errors::text!(
+                    "topic {} is the copy of a mirror: subscribe at the source, or after the promotion",
                     topic.name
                 )));
             }
