@@ -3,20 +3,22 @@
 //! A source that has lost messages uses their offsets again. So a task first reads the state, then calls [`withheld`] for the queues
 //! that would change, and then changes only the others. An earlier comparison proves nothing: the loss can follow it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use machine::catalog::Catalog;
 use machine::mirrors::Mirror;
-use machine::names::{QueueKey, RaftGroupId};
+use machine::names::{QueueKey, RaftGroupId, TopicId};
 use tokio::time::Instant;
 
 use super::histories::{differs, noted, refusal};
 use super::inventory::taken;
-use super::sentence;
 use super::source::{MirrorClient, SourceQueue};
 use super::tails::{self, Tail, Verdict};
+use super::{queues_of, sentence};
 use crate::duties::Duties;
 use crate::latest::Latest;
+use crate::limits::MIRROR_CURSOR_QUEUES;
 
 /// Timeout of the questions to this cluster.
 const WAIT_MAX: Duration = Duration::from_secs(10);
@@ -86,6 +88,25 @@ pub(super) async fn withheld(
         }
     }
     Ok(withheld)
+}
+
+/// As [`withheld`], for all queues of these copies.
+pub(super) async fn withheld_in(
+    duties: &Duties,
+    client: &dyn MirrorClient,
+    catalog: &Catalog,
+    mirror: &Mirror,
+    copies: &BTreeSet<TopicId>,
+) -> Result<BTreeMap<QueueKey, Withheld>, String> {
+    let mut found = BTreeMap::new();
+    for group in &catalog.groups {
+        let mut all = queues_of(catalog, mirror, *group);
+        all.retain(|(key, _)| copies.contains(&key.topic));
+        for queues in all.chunks(MIRROR_CURSOR_QUEUES) {
+            found.append(&mut Box::pin(withheld(duties, client, mirror, *group, queues)).await?);
+        }
+    }
+    Ok(found)
 }
 
 /// The queues at the source, each with the offset after the message to compare. It is 0 for a queue that has taken over timers:

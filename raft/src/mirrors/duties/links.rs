@@ -157,7 +157,7 @@ pub(super) async fn describe(
             Err(error) => return Err(error.to_string()),
         }
     }
-    super::settings::follow(duties, &link.name, &described).await.map_err(|error| error.to_string())?;
+    refused.extend(Box::pin(super::settings::follow(duties, client, &link.name, &described)).await?);
     // With the copies and queues of this look.
     let catalog = duties.router.catalog.latest();
     let mirror = catalog.mirrors.get(&link.name).unwrap_or(mirror);

@@ -1,5 +1,6 @@
 //! Lets copies and consumer groups follow the settings of the source, and lists those that cannot.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
@@ -11,7 +12,8 @@ use machine::settings::{Rate, TopicSettings};
 use machine::{MetaAction, MirrorAction};
 use tokio::time::Instant;
 
-use super::source::{Retentions, SourceFacts};
+use super::source::{MirrorClient, Retentions, SourceFacts};
+use super::{guard, sentence};
 use crate::duties::Duties;
 use crate::limits::MIRROR_SETTINGS_AT_ONCE;
 use crate::routing::submit::done;
@@ -38,10 +40,58 @@ pub(super) fn within_level(facts: &mut SourceFacts, level: FeatureLevel) {
     }
 }
 
-/// Applies the changes of the source's settings.
-pub(super) async fn follow(duties: &Duties, name: &str, facts: &SourceFacts) -> Result<(), RequestError> {
-    let catalog = duties.requests.confirmed_catalog(Instant::now() + WAIT_MAX).await?.catalog;
-    let Some(mirror) = catalog.mirrors.get(name) else { return Ok(()) };
+/// Applies the changes of the source's settings. Returns the copies that make some of them wait, each with the reason.
+pub(super) async fn follow(
+    duties: &Duties,
+    client: &dyn MirrorClient,
+    name: &str,
+    facts: &SourceFacts,
+) -> Result<Vec<(String, String)>, String> {
+    let catalog =
+        duties.requests.confirmed_catalog(Instant::now() + WAIT_MAX).await.map_err(sentence)?.catalog;
+    let Some(mirror) = catalog.mirrors.get(name) else { return Ok(Vec::new()) };
+    let mut changed = changes(duties, &catalog, mirror, facts).await.map_err(sentence)?;
+    if catalog.feature_level < FeatureLevel::HANDOVER {
+        return Ok(Vec::new());
+    }
+    // The first note of a consumer group changes no setting. It must not wait for the source, because it sets the start.
+    let mut first = Followed::default();
+    for (group, source) in &changed.groups {
+        if !was_equal(mirror, &catalog.consumers[group]) {
+            first.groups.insert(group.clone(), FollowedGroup { reads_elsewhere: false, ..source.clone() });
+        }
+    }
+    changed.groups.retain(|group, source| first.groups.get(group) != Some(&*source));
+    note(duties, name, first).await?;
+
+    // A setting can end messages, so the source must continue the copies that it concerns. A consumer group concerns all of them.
+    let mut copies: Vec<&Topic> =
+        facts.topics.iter().filter_map(|it| copy_of(&catalog, mirror, it)).collect();
+    copies.retain(|copy| !changed.groups.is_empty() || changed.topics.contains_key(&copy.name));
+    let ids: BTreeSet<_> = copies.iter().map(|copy| copy.id).collect();
+    let withheld = guard::withheld_in(duties, client, &catalog, mirror, &ids).await?;
+    let mut waiting = Vec::new();
+    for copy in copies {
+        if let Some((_, why)) = withheld.iter().find(|(key, _)| key.topic == copy.id) {
+            changed.topics.remove(&copy.name);
+            changed.groups.clear();
+            waiting.push((
+                copy.name.clone(),
+                format!("changed settings are not copied: {}", why.text(&copy.name)),
+            ));
+        }
+    }
+    note(duties, name, changed).await?;
+    Ok(waiting)
+}
+
+/// The settings of the source that have changed. Those that only keep more messages are applied at once.
+async fn changes(
+    duties: &Duties,
+    catalog: &Catalog,
+    mirror: &Mirror,
+    facts: &SourceFacts,
+) -> Result<Followed, RequestError> {
     let keeping = facts.keeping.iter().filter(|(_, it)| it.keeps_failures);
     let keeping = keeping.filter_map(|(name, _)| catalog.consumers.get(name));
     let unmarked: Vec<_> = keeping.filter(|here| !here.keeps_failures).map(|here| here.id).collect();
@@ -52,7 +102,7 @@ pub(super) async fn follow(duties: &Duties, name: &str, facts: &SourceFacts) -> 
     let mut changed = Followed::default();
     for original in &facts.topics {
         let Some(retentions) = &facts.retentions else { break };
-        let Some(copy) = copy_of(&catalog, mirror, original) else { continue };
+        let Some(copy) = copy_of(catalog, mirror, original) else { continue };
         let source = topic_at_source(duties, copy, original, retentions);
         let retention_ms = source.copying.retention_ms;
         if !follows && retention_ms.is_some() && copy.settings.retention_ms.is_none() {
@@ -80,13 +130,17 @@ pub(super) async fn follow(duties: &Duties, name: &str, facts: &SourceFacts) -> 
             changed.groups.insert(group.name.clone(), source);
         }
     }
-    while follows && !changed.is_empty() {
+    Ok(changed)
+}
+
+async fn note(duties: &Duties, name: &str, mut changed: Followed) -> Result<(), String> {
+    while !changed.is_empty() {
         let source = Followed {
             topics: std::iter::from_fn(|| changed.topics.pop_first()).take(MIRROR_SETTINGS_AT_ONCE).collect(),
             groups: std::iter::from_fn(|| changed.groups.pop_first()).take(MIRROR_SETTINGS_AT_ONCE).collect(),
         };
         let action = MirrorAction::Follow { name: name.to_owned(), source };
-        duties.requests.change_mirror(action, Instant::now() + WAIT_MAX).await?;
+        duties.requests.change_mirror(action, Instant::now() + WAIT_MAX).await.map_err(sentence)?;
     }
     Ok(())
 }

@@ -121,14 +121,9 @@ pub(super) async fn follow_decisions(
     // Without a subscription the source has decided nothing, and the note can be that of a read here.
     ended.retain(|pair| subscribed.contains(pair));
     // A decision ends messages in all queues of its topic, so the source must continue each of them.
-    for group in &catalog.groups {
-        let mut all = queues_of(catalog, mirror, *group);
-        all.retain(|(key, _)| ended.iter().any(|(_, topic)| *topic == key.topic));
-        for queues in all.chunks(MIRROR_CURSOR_QUEUES) {
-            let withheld = Box::pin(guard::withheld(duties, client, mirror, *group, queues)).await?;
-            ended.retain(|(_, topic)| withheld.keys().all(|key| key.topic != *topic));
-        }
-    }
+    let decided: BTreeSet<_> = ended.iter().map(|(_, topic)| *topic).collect();
+    let withheld = guard::withheld_in(duties, client, catalog, mirror, &decided).await?;
+    ended.retain(|(_, topic)| withheld.keys().all(|key| key.topic != *topic));
     for pair in ended {
         note(duties, pair, SkipNote::Unsubscribed).await?;
     }
