@@ -284,3 +284,14 @@ fn a_copy_refuses_a_subscription_until_its_promotion() {
     copy.run(&format!("ledgermq mirror promote dr --now --yes; {subscribe}"));
     assert!(subscribes(&copy, "own"));
 }
+
+#[test]
+fn a_namesake_at_the_source_does_not_replace_an_earlier_start() {
+    let (source, copy) = (node(), node());
+    source.run(SKIPPING);
+    copy.run("ledgermq group create late --from 2001-01-01T00:00:00Z");
+    mirror(&source, &copy, "*");
+    copy.fails(1, "ledgermq mirror promote dr --yes", &["late has another --from"]);
+    copy.run("ledgermq mirror promote dr --now --yes");
+    assert_eq!(copy.run("ledgermq receive jobs -g late --max 4 --wait 60s -o raw").lines().count(), 4);
+}

@@ -141,3 +141,44 @@ fn a_consumer_group_that_the_source_lacks_is_reported_and_stops_no_promotion() {
     until("the notice", || run(&target, "mirror status dr").out.contains("no consumer group typo"));
     run(&target, "mirror promote dr --yes").code(0);
 }
+
+#[test]
+fn a_stopped_copy_keeps_its_settings_and_its_starts() {
+    let mut machines = Machines::with_seeds(&[1]);
+    machines.start_all(&[1]);
+    let at_source = |machines: &Machines, line: &str| {
+        machines.cli(1, &line.split(' ').collect::<Vec<_>>()).code(0);
+    };
+    at_source(&machines, "topic create events --queues 1");
+    at_source(&machines, "send events --body old");
+    at_source(&machines, "group create known --from last");
+    at_source(&machines, "group create unknown --from last");
+    until("an id", || machines.status(1)["cluster_id"].is_string());
+    machines.save(1, "image");
+    at_source(&machines, "topic update events --keep unacknowledged --yes");
+    at_source(&machines, "send events --body lost --timeout 60s");
+    let (target, _) = Local::start(1, 1);
+    let from = machines.address(1, 0);
+    run(&target, &format!("mirror create dr --from {from} --topics events --groups known")).code(0);
+    until_copied(&target, "\"lost\"");
+    until("the start", || {
+        let shown = run(&target, "group offsets known events -o json");
+        shown.code == 0 && shown.json()["queues"][0]["lag"] == 1
+    });
+    run(&target, "mirror pause dr").code(0);
+
+    machines.kill(1);
+    machines.load(1, "image", Image::Disk);
+    machines.start_all(&[1]);
+    at_source(&machines, "send events --body other --count 2 --timeout 60s");
+    at_source(&machines, "receive events --group known --max 2 --wait 60s");
+    run(&target, "mirror update dr --groups known,unknown").code(0);
+    run(&target, "mirror resume dr").code(0);
+    until("the consumer group", || run(&target, "group describe unknown").code == 0);
+    run(&target, "mirror promote dr --now --yes").code(0);
+    assert!(run(&target, "topic describe events -o json").code(0).out.contains("unacknowledged"));
+    let received =
+        |group: &str| run(&target, &format!("receive events --group {group} --max 2 -o raw")).code(0).out;
+    assert_eq!(received("known").trim(), "lost");
+    assert!(received("unknown").contains("lost"));
+}

@@ -1,5 +1,8 @@
 //! Copies the progress of consumer groups: their cursors, the deletions of cursors, and their starts. Offsets are equal here and at
 //! the source, so they need no translation.
+//!
+//! A copied consumer group never starts later than at the source. A namesake that does not follow the source never starts later than
+//! its own start, either. In doubt, a copy delivers messages again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,10 +15,13 @@ use machine::handover::{Cause, HandoverQuery, LeftBehind};
 use machine::mirrors::{Mirror, matches};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{CursorPlace, Query};
+use machine::rules::keeping::Reader;
 use tokio::time::{Instant, sleep};
 
 use super::guard::{self, Withheld};
 use super::pull::active;
+use super::settings::was_equal;
+use super::skips::acked_below;
 use super::source::{MirrorClient, SourceCursor, SourceProgress, SourceQueue};
 use super::{queues_of, sentence};
 use crate::duties::Duties;
@@ -33,8 +39,8 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(10);
 pub(super) struct Copied {
     /// `None`: the source has no cursor.
     cursors: BTreeMap<(ConsumerGroupId, QueueKey), Option<CursorPlace>>,
-    /// The start of the consumer group at that time, and the offset.
-    starts: BTreeMap<(ConsumerGroupId, QueueKey), (StartFrom, u64)>,
+    /// The start of the consumer group at that time, whether it followed the source, and the offset.
+    starts: BTreeMap<(ConsumerGroupId, QueueKey), (StartFrom, bool, u64)>,
 }
 
 /// A queue whose progress must wait for a comparison.
@@ -95,19 +101,22 @@ impl Queues<'_> {
     pub async fn copy(&self, copied: &mut Copied) -> Result<(SourceProgress, Vec<Postponed>), String> {
         let is_whole = self.catalog.feature_level >= FeatureLevel::HANDOVER;
         let is_copied = |group: &ConsumerGroup, queue| {
-            copied.starts.get(&(group.id, queue)).is_some_and(|(start, _)| *start == group.start)
+            let now = (group.start, was_equal(self.mirror, group));
+            copied.starts.get(&(group.id, queue)).is_some_and(|(start, follows, _)| (*start, *follows) == now)
         };
         let starts_of = if is_whole { self.without_start(is_copied) } else { Vec::new() };
         let progress = self.read(&starts_of).await?;
         let (mut commands, mut new) = (Vec::new(), Copied::default());
         let floors = self.starts_after_skips(&progress).await?;
+        let own = if is_whole { self.own_starts(&progress).await? } else { BTreeMap::new() };
         for start in progress.starts.iter().filter(|_| is_whole) {
             let Some((place, _)) = place_here(self.catalog, start) else { continue };
             let key = (place.consumer, place.queue);
-            let value = (self.catalog.consumers[&start.group].start, place.next);
-            if copied.starts.get(&key) != Some(&value) && floors.get(&key).is_none_or(|it| *it <= place.next)
-            {
-                commands.push((key.1, encode_mirror_start(place.consumer, place.queue, place.next)));
+            let group = &self.catalog.consumers[&start.group];
+            let offset = own.get(&key).map_or(place.next, |own| place.next.min(*own));
+            let value = (group.start, was_equal(self.mirror, group), offset);
+            if copied.starts.get(&key) != Some(&value) && floors.get(&key).is_none_or(|it| *it <= offset) {
+                commands.push((key.1, encode_mirror_start(place.consumer, place.queue, offset)));
                 new.starts.insert(key, value);
             }
         }
@@ -152,7 +161,49 @@ impl Queues<'_> {
         Ok(withheld)
     }
 
-    /// The commands that create a cursor at the first message for each subscriber that has none in a withheld queue.
+    /// The present starts of the namesakes that do not follow the source. Skipped messages are kept only below the source's start, so
+    /// a consumer group with a skip note is left out.
+    async fn own_starts(
+        &self,
+        progress: &SourceProgress,
+    ) -> Result<BTreeMap<(ConsumerGroupId, QueueKey), u64>, String> {
+        let mut wanted = Vec::new();
+        for start in &progress.starts {
+            let Some((place, _)) = place_here(self.catalog, start) else { continue };
+            let group = &self.catalog.consumers[&start.group];
+            let has_skipped = progress.skips.contains(&(start.group.clone(), start.topic.clone()));
+            if !was_equal(self.mirror, group) && !has_skipped {
+                wanted.push(((group.id, group.first_start()), place.queue));
+            }
+        }
+        self.starts_here(wanted).await
+    }
+
+    /// The offsets at which consumer groups start in queues of this cluster. `wanted` has one start for each consumer group.
+    async fn starts_here(
+        &self,
+        wanted: Vec<(Reader, QueueKey)>,
+    ) -> Result<BTreeMap<(ConsumerGroupId, QueueKey), u64>, String> {
+        let mut by_consumer: BTreeMap<ConsumerGroupId, (StartFrom, Vec<QueueKey>)> = BTreeMap::new();
+        for ((consumer, start), queue) in wanted {
+            by_consumer.entry(consumer).or_insert_with(|| (start, Vec::new())).1.push(queue);
+        }
+        let mut starts = BTreeMap::new();
+        for (consumer, (start, queues)) in by_consumer {
+            let asked = self.duties.mirrors().starts(
+                (consumer, start),
+                self.group,
+                queues.clone(),
+                Instant::now() + WAIT_MAX,
+            );
+            let offsets = asked.await.map_err(sentence)?;
+            starts.extend(queues.into_iter().map(|queue| (consumer, queue)).zip(offsets));
+        }
+        Ok(starts)
+    }
+
+    /// The commands that create a cursor for each subscriber that has none in a withheld queue. It is at the start that was copied
+    /// before, or else at the first message, and never beyond the cursor of the source.
     async fn first_cursors(
         &self,
         progress: &SourceProgress,
@@ -161,14 +212,23 @@ impl Queues<'_> {
         let mut missing: BTreeMap<_, _> = self
             .here(&progress.cursors)
             .filter(|(place, _)| withheld.contains_key(&place.queue))
-            .map(|(place, fifo)| ((place.consumer, place.queue), fifo))
+            .map(|(place, fifo)| ((place.consumer, place.queue), (acked_below(&place), fifo)))
             .collect();
         let consumers: BTreeSet<_> = missing.keys().map(|(consumer, _)| *consumer).collect();
         for place in self.cursors_here(consumers.into_iter().collect()).await? {
             missing.remove(&(place.consumer, place.queue));
         }
-        let commands = missing.into_iter().map(|((consumer, queue), fifo)| {
-            let place = CursorPlace { consumer, queue, next: 0, unacked: Vec::new(), retried: Vec::new() };
+        let has_starts = self.catalog.feature_level >= FeatureLevel::HANDOVER;
+        let mut wanted = Vec::new();
+        for group in self.catalog.consumers.values().filter(|it| has_starts && it.start != StartFrom::First) {
+            // Every message is later than this time, so only a copied start gives an offset after the first one.
+            let reader = (group.id, StartFrom::Time(1));
+            wanted.extend(missing.keys().filter(|key| key.0 == group.id).map(|key| (reader, key.1)));
+        }
+        let starts = self.starts_here(wanted).await?;
+        let commands = missing.into_iter().map(|((consumer, queue), (there, fifo))| {
+            let next = starts.get(&(consumer, queue)).map_or(0, |start| there.min(*start));
+            let place = CursorPlace { consumer, queue, next, unacked: Vec::new(), retried: Vec::new() };
             (queue, encode_mirror_cursor(&place, fifo, self.catalog.feature_level))
         });
         Ok(commands.collect())

@@ -194,6 +194,11 @@ pub(super) fn differences(
                 "consumer group {name} is FIFO in only one of the clusters: delete the consumer group here, and the mirror \
                  creates it again"
             )
+        } else if !was_equal(mirror, here) && here.start != group.start {
+            format!(
+                "consumer group {name} has another --from at the source: delete the consumer group here, and the mirror creates \
+                 it again"
+            )
         } else if !is_followed(mirror, here, group) {
             format!(
                 "consumer group {name} has other settings at the source: set them here with `ledgermq group update`, or delete the \
@@ -256,6 +261,7 @@ fn is_followed(mirror: &Mirror, here: &ConsumerGroup, group: &NewConsumerGroup) 
         && (was_equal(mirror, here) || FollowedGroup::of(here) == group_at_source(here, group))
 }
 
-fn was_equal(mirror: &Mirror, here: &ConsumerGroup) -> bool {
+/// Whether a consumer group has had the settings of the source, and follows them.
+pub(super) fn was_equal(mirror: &Mirror, here: &ConsumerGroup) -> bool {
     mirror.followed.groups.get(&here.name).is_some_and(|before| before.id == here.id)
 }

@@ -139,6 +139,7 @@ async fn note(
     duties.requests.offsets().note_skip((consumer, topic, note), deadline).await.map_err(sentence)
 }
 
-fn acked_below(place: &CursorPlace) -> u64 {
+/// The first unfinished offset of a cursor.
+pub(super) fn acked_below(place: &CursorPlace) -> u64 {
     place.unacked.first().map_or(place.next, |first| place.next.min(*first))
 }
