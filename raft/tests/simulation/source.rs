@@ -10,7 +10,7 @@ use machine::catalog::{StartFrom, TopicType};
 use machine::command::MirroredMessage;
 use machine::hash::hash128;
 use machine::mirrors::{MirrorSource, NewMirror, Original};
-use machine::names::ClusterId;
+use machine::names::{ClusterId, QueueKey};
 use machine::request::NewConsumerGroup;
 use machine::settings::TopicSettings;
 use raft::node::{
@@ -259,7 +259,12 @@ impl MirrorClient for Source {
         unreachable!("its inventory has no delayed messages")
     }
 
-    fn adopt_retry(&self, _link: &NewMirror, _message: &mut MirroredMessage) -> Result<String, String> {
+    fn adopt_retry(
+        &self,
+        _link: &NewMirror,
+        _shared: &[(QueueKey, u64)],
+        _message: &mut MirroredMessage,
+    ) -> Result<String, String> {
         unreachable!("its inventory has no retries")
     }
 }

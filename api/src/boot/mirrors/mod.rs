@@ -16,7 +16,7 @@ use machine::catalog::Catalog;
 use machine::command::MirroredMessage;
 use machine::handover::LeftBehind;
 use machine::mirrors::NewMirror;
-use machine::names::ClusterId;
+use machine::names::{ClusterId, QueueKey};
 use proto::admin::{
     ReadCursorsRequest, ReadDelayedRequest, ReadInventoryRequest, ReadQueuesRequest, ReadTopic, SourceQueues,
 };
@@ -274,10 +274,16 @@ impl MirrorClient for Sources {
         })
     }
 
-    fn adopt_retry(&self, link: &NewMirror, message: &mut MirroredMessage) -> Result<String, String> {
+    fn adopt_retry(
+        &self,
+        link: &NewMirror,
+        shared: &[(QueueKey, u64)],
+        message: &mut MirroredMessage,
+    ) -> Result<String, String> {
         let catalog = self.catalog.latest();
         let mirror = catalog.mirrors.get(&link.name).ok_or("the mirror was deleted")?;
-        remoting::source::retries::adopt(mirror, &mut message.record).map_err(|error| error.to_string())
+        remoting::source::retries::adopt(mirror, shared, &mut message.record)
+            .map_err(|error| error.to_string())
     }
 }
 

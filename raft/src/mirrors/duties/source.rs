@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use machine::command::{Due, MirroredMessage};
 use machine::handover::{GroupKeeping, LeftBehind};
 use machine::mirrors::{NewMirror, Original};
-use machine::names::ClusterId;
+use machine::names::{ClusterId, QueueKey};
 use machine::request::NewConsumerGroup;
 
 /// Reads other clusters. An error is a sentence for people. Only the source itself may answer calls other than
@@ -51,8 +51,14 @@ pub trait MirrorClient: Send + Sync {
         last: (u64, u64),
     ) -> BoxFuture<'a, Result<SourceDelayed, String>>;
 
-    /// Makes a retry of the source refer to the copy of its original. Returns the name of that topic; empty if it names none.
-    fn adopt_retry(&self, link: &NewMirror, message: &mut MirroredMessage) -> Result<String, String>;
+    /// Makes a retry of the source refer to the copy of its original, if that is below the end of a queue in `shared`. Returns the
+    /// name of the original's topic; empty if it names none.
+    fn adopt_retry(
+        &self,
+        link: &NewMirror,
+        shared: &[(QueueKey, u64)],
+        message: &mut MirroredMessage,
+    ) -> Result<String, String>;
 }
 
 /// A source and what a mirror copies from it.

@@ -73,7 +73,7 @@ impl Promotion<'_> {
         let names: BTreeSet<&str> = self.copies.iter().map(|copy| copy.name.as_str()).chain([""]).collect();
         while let Some(messages) = rest.next(self).await? {
             for (mut message, _) in messages {
-                let topic = self.client.adopt_retry(&self.mirror.link, &mut message)?;
+                let topic = self.client.adopt_retry(&self.mirror.link, &[], &mut message)?;
                 if names.contains(topic.as_str()) {
                     *counts.entry(topic).or_default() += 1;
                 }
@@ -127,13 +127,16 @@ impl Promotion<'_> {
         let mut rest = Rest::new(queue, found.pop().flatten().ok_or("the topic was deleted here")?);
         let mut expected = rest.taken.next;
         while let Some(read) = rest.next(self).await? {
-            if copy.id == target.id {
+            let shared = if copy.id == target.id {
                 self.confirm(group, lane.queue, queue).await?;
-            }
+                Vec::new()
+            } else {
+                in_time(self.deadline(), Box::pin(self.shared(copy))).await?
+            };
             let mut messages = Vec::new();
             for (mut message, due) in read {
                 if copy.id == target.id
-                    || self.client.adopt_retry(&self.mirror.link, &mut message)? == copy.name
+                    || self.client.adopt_retry(&self.mirror.link, &shared, &mut message)? == copy.name
                 {
                     messages.push((message, due));
                 }
@@ -152,6 +155,19 @@ impl Promotion<'_> {
         let compared = guard::withheld(self.duties, self.client, self.mirror, group, &queues);
         let withheld = in_time(self.deadline(), Box::pin(compared)).await?;
         withheld.get(&key).map_or(Ok(()), |why| Err(why.text(&queue.topic)))
+    }
+
+    /// The queues of a copy that the source continues, with their ends. Any other offset may name another message here.
+    async fn shared(&self, copy: &Topic) -> Result<Vec<(QueueKey, u64)>, String> {
+        let ids = BTreeSet::from([copy.id]);
+        let withheld = guard::withheld_in(self.duties, self.client, self.catalog, self.mirror, &ids).await?;
+        let mut keys = Vec::new();
+        for (number, group) in (0..).zip(&copy.queues) {
+            keys.push((*group, QueueKey { topic: copy.id, number }));
+        }
+        keys.retain(|(_, key)| !withheld.contains_key(key));
+        let ends = self.duties.mirrors().ends(&keys, self.deadline()).await.map_err(sentence)?;
+        Ok(ends.into_iter().map(|(key, place)| (key, place.state.end)).collect())
     }
 
     /// Returns the next offset to take over.

@@ -14,18 +14,39 @@ use crate::message::stored::property;
 ///
 /// # Errors
 /// The record is damaged.
-pub fn adopt(mirror: &Mirror, record: &mut Bytes) -> Result<String, RecordError> {
+pub fn adopt(mirror: &Mirror, shared: &[(QueueKey, u64)], record: &mut Bytes) -> Result<String, RecordError> {
     let mut message = MessageRecord::decode(record)?;
     let topic = property(&message, names::RETRY_TOPIC).unwrap_or_default().to_owned();
     let first = property(&message, names::PLACE).and_then(|number| queued(number.parse().ok()?));
     message.properties.retain(|(name, _)| name != names::PLACE);
     if let Some((queue, offset)) = first
         && let Some(copy) = mirror.copies.get(&topic).filter(|copy| copy.original == queue.topic.0)
+        && let Some(number) = number_here(shared, QueueKey { topic: copy.topic, ..queue }, offset)
     {
-        let number = of_queued(QueueKey { topic: copy.topic, ..queue }, offset);
         message.properties.push((names::PLACE.to_owned(), number.to_string()));
         message.properties.sort_unstable();
     }
     *record = message.encode();
     Ok(topic)
+}
+
+/// The number of a message, if the copy has the source's message at its offset. A retry without one becomes the dead letter itself.
+fn number_here(shared: &[(QueueKey, u64)], queue: QueueKey, offset: u64) -> Option<u64> {
+    shared.iter().any(|(key, end)| *key == queue && offset < *end).then(|| of_queued(queue, offset))
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::names::TopicId;
+
+    use super::*;
+
+    #[test]
+    fn a_retry_names_only_a_message_that_both_clusters_have() {
+        let [continued, stopped] = [0, 1].map(|number| QueueKey { topic: TopicId(7), number });
+        let shared = [(continued, 5)];
+        assert_eq!(number_here(&shared, continued, 4).and_then(queued), Some((continued, 4)));
+        assert_eq!(number_here(&shared, continued, 5), None);
+        assert_eq!(number_here(&shared, stopped, 4), None);
+    }
 }
