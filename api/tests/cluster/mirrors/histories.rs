@@ -182,3 +182,33 @@ fn a_stopped_copy_keeps_its_settings_and_its_starts() {
     assert_eq!(received("known").trim(), "lost");
     assert!(received("unknown").contains("lost"));
 }
+
+#[test]
+fn a_promoted_copy_that_loses_a_cursor_keeps_the_named_start() {
+    let (source, _) = Local::start(1, 1);
+    for line in [
+        "topic create jobs --keep unacknowledged --queues 1",
+        "send jobs --body old",
+        "group create late --from last",
+    ] {
+        run(&source, line).code(0);
+    }
+    let mut machines = Machines::with_seeds(&[1]);
+    machines.start_all(&[1, 2]);
+    let at_copy = |machines: &Machines, line: &str| machines.cli(1, &line.split(' ').collect::<Vec<_>>());
+    at_copy(&machines, "cluster add-groups --nodes n2").code(0);
+    at_copy(&machines, &format!("mirror create dr --from {} --topics jobs --groups late", source.endpoint))
+        .code(0);
+    until("the consumer group", || at_copy(&machines, "group describe late").code == 0);
+    at_copy(&machines, "mirror promote dr --yes").code(0);
+    machines.save(2, "image");
+    at_copy(&machines, "group subscribe late jobs --from 2001-01-01T00:00:00Z --yes").code(0);
+
+    machines.kill(2);
+    machines.load(2, "image", Image::Disk);
+    ledgermq(&["cluster", "repair", "2", "--data", &machines.data(2), "--trust", "--yes"]).code(0);
+    machines.start_all(&[2]);
+    let shown = at_copy(&machines, "group offsets late jobs -o json").code(0).json();
+    assert_eq!(shown["queues"][0]["has_cursor"], false, "{shown}");
+    assert_eq!(shown["queues"][0]["lag"], 1, "{shown}");
+}

@@ -7,7 +7,8 @@ mod skipped;
 
 pub use count::Counter;
 pub(crate) use first_read::{before_first_read, before_subscription};
-use machine::catalog::Catalog;
+use machine::catalog::{Catalog, ConsumerGroup, StartFrom, Topic};
+use machine::names::QueueKey;
 use machine::request::RequestError;
 use machine::rules::acts::{Act, Ending, SubscriptionChange, can_end};
 use machine::rules::{keeping, names};
@@ -45,7 +46,7 @@ pub async fn logged<T, E: From<RequestError>>(
     // This note follows the work, because a refused act must create no subscription.
     if let Act::Subscription { group, topic, change } = act
         && let Some((group, topic)) = catalog.consumers.get(group).zip(catalog.topics.get(topic))
-        && let Some(start_ms) = change.start(group).map(|from| keeping::start_ms(group, from, now_ms))
+        && let Some(start_ms) = Box::pin(start_to_note(broker, group, topic, change, now_ms, deadline)).await
         && keeping::needs_subscription_note(&catalog, group, topic, start_ms)
     {
         // An earlier start holds for every queue without a cursor, and the reset of one queue must not move the others.
@@ -60,6 +61,46 @@ pub async fn logged<T, E: From<RequestError>>(
     }
     log(name(act), counted);
     Ok(done)
+}
+
+/// The start to note for a changed subscription. In a promoted copy, a queue without a cursor starts at the copied offset for every
+/// time. If that is beyond a named time, or may be, only a note of the first message keeps the messages between them.
+async fn start_to_note(
+    broker: &Administrator<'_>,
+    group: &ConsumerGroup,
+    topic: &Topic,
+    change: SubscriptionChange,
+    now_ms: u64,
+    deadline: Instant,
+) -> Option<u64> {
+    let from = change.start(group)?;
+    if let StartFrom::Time(time_ms) = from
+        && from != group.first_start()
+        && keeping::needs_subscription_note(&broker.node.catalog(), group, topic, 0)
+        && !matches!(is_before_copied_start(broker, group, topic, time_ms, deadline).await, Ok(false))
+    {
+        return Some(0);
+    }
+    Some(keeping::start_ms(group, from, now_ms))
+}
+
+async fn is_before_copied_start(
+    broker: &Administrator<'_>,
+    group: &ConsumerGroup,
+    topic: &Topic,
+    time_ms: u64,
+    deadline: Instant,
+) -> Result<bool, RequestError> {
+    for (number, holder) in (0..).zip(&topic.queues) {
+        let (reader, queue) = ((group.id, StartFrom::Time(time_ms)), QueueKey { topic: topic.id, number });
+        // This comes first: without a copied start, new messages can only raise the second answer.
+        let starts = broker.node.mirrors().starts(reader, *holder, vec![queue], deadline).await?;
+        let named = broker.node.offsets().offset_at(topic, number, time_ms, deadline).await?;
+        if starts.iter().any(|start| *start > named) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// `counted` is `None` if the numbers are unknown.
