@@ -295,3 +295,16 @@ fn a_namesake_at_the_source_does_not_replace_an_earlier_start() {
     copy.run("ledgermq mirror promote dr --now --yes");
     assert_eq!(copy.run("ledgermq receive jobs -g late --max 4 --wait 60s -o raw").lines().count(), 4);
 }
+
+#[test]
+fn a_reset_in_a_copy_without_messages_is_the_own_progress_of_the_consumer_group() {
+    let source = node();
+    source.run("ledgermq topic create jobs --keep unacknowledged --queues 1; ledgermq group create own");
+    let copy = copy_of(&source, "*");
+    until("the consumer group", || !shown(&copy, "group describe own").is_null());
+    copy.run("ledgermq group reset-offset own jobs --from first --yes");
+    source.run("ledgermq send jobs --body job");
+    until("the message", || end(&copy) == Some(1));
+    copy.run("ledgermq mirror promote dr --yes");
+    assert!(subscribes(&copy, "own"));
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use machine::catalog::{ConsumerGroup, StartFrom, Topic};
 use machine::command;
-use machine::command::{Commit, OffsetTarget};
+use machine::command::{Commit, MirrorAppend, OffsetTarget};
 use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{Query, QueuePlace};
@@ -114,6 +114,7 @@ impl<'a> Offsets<'a> {
         Box::pin(async move {
             topic.check_reset()?;
             self.forget_cleared(consumer.id, topic, deadline).await?;
+            self.mark_copy(topic, topic.groups(), deadline).await?;
             let of_group = |group| {
                 let (to, dead_letters) = (OffsetTarget::Start(to), self.letters_of_retried(consumer, group));
                 let set = move |queue| command::encode_reset(consumer.id, queue, to, dead_letters);
@@ -141,9 +142,30 @@ impl<'a> Offsets<'a> {
         Box::pin(async move {
             let (group, queue) = queue_of(topic, number)?;
             self.forget_cleared(consumer.id, topic, deadline).await?;
+            self.mark_copy(topic, vec![group], deadline).await?;
             let command =
                 command::encode_reset(consumer.id, queue, to, self.letters_of_retried(consumer, group));
             self.router.submit_done(group, command, deadline).await
+        })
+    }
+
+    /// A broker group learns from the first append that a topic is a copy. Only then does a reset count as the consumer group's own
+    /// progress, which the mirror leaves alone. So an append without messages comes first.
+    fn mark_copy(self, topic: &'a Topic, groups: Vec<RaftGroupId>, deadline: Instant) -> Reply<'a, ()> {
+        Box::pin(async move {
+            if self.router.catalog.latest().mirror_of(topic).is_none() {
+                return Ok(());
+            }
+            let (nothing, mut commands) =
+                (MirrorAppend { expected: 0, end: 0, messages: Vec::new() }, Vec::new());
+            for group in groups {
+                if let Some(queue) = topic.queues_of(group).next() {
+                    commands.push((group, command::encode_mirror_append(queue, &nothing)));
+                }
+            }
+            // A copy that has messages or is sealed stays as it is, so every outcome will do.
+            let outcomes = self.router.submit_by_group(commands, deadline).await;
+            outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))
         })
     }
 
