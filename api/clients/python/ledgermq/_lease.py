@@ -174,7 +174,5 @@ def _hits_every_job(error: Error) -> bool:
         return True
     if not isinstance(error, Refusal):
         return False
-    if error.sentence in ("topics_apart", "topic_is_copy", "needs_level", "compacted_key"):
-        return True
     # Released nodes have no code for the copy of a mirror. Their text cannot change any more.
-    return "is a copy of another" in error.message
+    return error.sentence in ("topics_apart", "topic_is_copy", "needs_level") or "is a copy of another" in error.message

@@ -171,7 +171,7 @@ function hitsEveryJob(error: ClientError): boolean {
   if (['config', 'not_found', 'denied', 'unsupported'].includes(error.kind)) return true;
   if (error.code === 'ILLEGAL_TOPIC' || error.code === 'MESSAGE_PROPERTY_CONFLICT_WITH_TYPE') return true;
   const sentence = error instanceof Refusal ? error.sentence : undefined;
-  if (sentence === 'topics_apart' || sentence === 'topic_is_copy' || sentence === 'needs_level' || sentence === 'compacted_key') return true;
+  if (sentence === 'topics_apart' || sentence === 'topic_is_copy' || sentence === 'needs_level') return true;
   // Released nodes have no code for the copy of a mirror. Their text cannot change any more.
   return error.message.includes('is a copy of another');
 }

@@ -25,6 +25,8 @@ pub type Observer = Box<dyn Fn(&Job, &Outcome) + Send + Sync>;
 pub struct Crew {
     pub handler: Handler,
     pub observer: Observer,
+    /// See [`Worker::results_have_no_keys`](super::Worker::results_have_no_keys).
+    pub is_keyless: bool,
     /// No further handler starts.
     pub stopping: CancellationToken,
     /// The time for running handlers is over.
@@ -146,7 +148,7 @@ impl Crew {
         match error.kind() {
             ErrorKind::LeaseLost => Outcome::LeaseLost,
             // Every job would fail in this way, and all of them would become dead letters.
-            _ if concerns_every_job(error) => {
+            _ if concerns_every_job(error, self.is_keyless) => {
                 self.refusal.get_or_init(|| error.clone());
                 self.stopping.cancel();
                 fail(job, Failure::give_back()).await
@@ -210,15 +212,17 @@ impl Crew {
 const RELEASED_REFUSALS: [&str; 2] =
     ["only messages of its own broker group", "is a copy of another cluster's"];
 
-/// A compacted topic refuses a message without a key with the code for a malformed key, which concerns only that message.
+/// A compacted topic refuses a message without a key with the code for a malformed key, so only the text tells them apart.
 const NEEDS_KEY: &str = "is compacted: a message needs a key";
 
-/// Whether the cause of a refused step is the topic of the results, or the user, and not these messages.
-fn concerns_every_job(error: &Error) -> bool {
+/// Whether the cause of a refused step is the topic of the results, or the user, and not these messages. A missing key can
+/// depend on the data of one job, unless the worker `is_keyless`.
+fn concerns_every_job(error: &Error, is_keyless: bool) -> bool {
     let codes = [Code::IllegalTopic, Code::MessagePropertyConflictWithType].map(|code| Some(code as i32));
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::Denied | ErrorKind::Unsupported)
         || codes.contains(&error.code())
-        || RELEASED_REFUSALS.iter().chain([&NEEDS_KEY]).any(|part| error.to_string().contains(part))
+        || RELEASED_REFUSALS.iter().any(|part| error.to_string().contains(part))
+        || (is_keyless && error.to_string().contains(NEEDS_KEY))
 }
 
 /// Moves this task to the end of the run queue. There another thread can take it if a handler blocks this thread, which is not so
@@ -278,12 +282,12 @@ mod tests {
 
     #[test]
     fn the_refusal_of_a_released_node_concerns_every_job() {
-        let invalid = |text: &str| concerns_every_job(&Error::new(ErrorKind::Invalid, text));
+        let invalid = |text: &str| concerns_every_job(&Error::new(ErrorKind::Invalid, text), false);
         assert!(invalid(
             "a send can acknowledge only messages of its own broker group, and topics a and b are in different ones"
         ));
         assert!(invalid("the topic is a copy of another cluster's, and takes no other messages"));
-        assert!(invalid(&errors::compacted_key("a")));
+        assert!(!invalid(&errors::compacted_key("a")));
         assert!(!invalid(&errors::key_blank()));
         assert!(!invalid(&errors::body_empty()));
     }

@@ -107,6 +107,7 @@ pub struct Worker {
     max_jobs: u64,
     idle: Option<Duration>,
     observer: Observer,
+    is_keyless: bool,
 }
 
 impl fmt::Debug for Worker {
@@ -118,7 +119,16 @@ impl fmt::Debug for Worker {
 impl Worker {
     pub(crate) fn of(consumer: Consumer) -> Worker {
         let (shutdown, observer) = (std::future::pending().boxed(), Box::new(|_: &Job, _: &Outcome| {}));
-        Worker { consumer, concurrency: 1, grace: GRACE, shutdown, max_jobs: u64::MAX, idle: None, observer }
+        Worker {
+            consumer,
+            concurrency: 1,
+            grace: GRACE,
+            shutdown,
+            max_jobs: u64::MAX,
+            idle: None,
+            observer,
+            is_keyless: false,
+        }
     }
 
     /// The number of jobs at the same time. The worker never leases more, so it keeps no job from other workers. Default: 1.
@@ -169,6 +179,12 @@ impl Worker {
         Worker { observer: Box::new(observer), ..self }
     }
 
+    /// Declares that the handler cannot give a result a key. A topic that needs one then ends the worker, instead of failing every job.
+    #[doc(hidden)]
+    pub fn results_have_no_keys(self) -> Worker {
+        Worker { is_keyless: true, ..self }
+    }
+
     /// Runs `handler` for each job, in a task of its own, until the worker shuts down.
     ///
     /// `Ok` acknowledges the job, together with its [`Results`]. A [`Failure`] or a panic uses an attempt. If the
@@ -192,7 +208,8 @@ impl Worker {
     }
 
     async fn work(self, handler: Handler) -> Result<Summary, Error> {
-        let Worker { consumer, concurrency, grace, mut shutdown, max_jobs, idle, observer } = self;
+        let Worker { consumer, concurrency, grace, mut shutdown, max_jobs, idle, observer, is_keyless } =
+            self;
         if concurrency == 0 {
             return Err(Error::new(ErrorKind::Invalid, "the concurrency of a worker must be at least 1"));
         }
@@ -201,6 +218,7 @@ impl Worker {
         let crew = Arc::new(Crew {
             handler,
             observer,
+            is_keyless,
             stopping: stopping.clone(),
             cancelling: cancelling.clone(),
             leaving: leaving.clone(),

@@ -190,6 +190,7 @@ async fn run(
     let of_shutdown = stopping.clone();
     let of_outcomes = stopping.clone();
     worker
+        .results_have_no_keys()
         .shutdown(async move { of_shutdown.reached(Phase::Draining).await })
         .on_outcome(move |job, outcome| {
             if let Err(error) = report::outcome(job, outcome, is_json) {
