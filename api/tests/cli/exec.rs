@@ -388,6 +388,14 @@ fn a_lost_output_does_not_shorten_the_grace() {
     assert_eq!(worker.exit_code(), Some(0));
     node.run("test -e ended-piped");
     assert_eq!(node.attempts("piped", 1), [1]);
+
+    // The worker can notice the closed pipe before any signal.
+    let mut worker = Process::logged(node.shell(&format!("{} > >(true)", work("unread"))), log("unread"));
+    node.started("unread");
+    node.run("touch go-unread");
+    assert_eq!(worker.exit_code(), Some(0));
+    node.run("test -e ended-unread");
+    assert_eq!(node.attempts("unread", 1), [1]);
 }
 
 #[test]

@@ -75,6 +75,8 @@ pub const EXEC_OWN_FILES: u64 = 128;
 pub const EXEC_UNSTARTED_JOBS_MAX: usize = 3;
 /// Maximum bytes that it reads from a command at once.
 pub const EXEC_CHUNK_BYTES: usize = 64 << 10;
+/// Maximum bytes that a command can print after its output was lost, unless the worker has got a signal.
+pub const EXEC_DISCARDED_BYTES_MAX: u64 = 4 << 20;
 /// Maximum time that the worker waits for a killed process that it has started.
 pub const EXEC_KILLED_WAIT: Duration = Duration::from_secs(5);
 /// Pause between two looks for the killed orphans of a job.

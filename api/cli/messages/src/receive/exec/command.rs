@@ -17,7 +17,7 @@ use super::blame::Blame;
 use super::process_group::{ProcessGroup, SHELL};
 use super::stopping::{Halt, Phase, Stopping};
 use super::variables;
-use crate::limits::{ACKNOWLEDGING_MESSAGES_MAX, BODY_BYTES_MAX, EXEC_CHUNK_BYTES};
+use crate::limits::{ACKNOWLEDGING_MESSAGES_MAX, BODY_BYTES_MAX, EXEC_CHUNK_BYTES, EXEC_DISCARDED_BYTES_MAX};
 
 /// The exit status for "never retry": EX_DATAERR of sysexits.h.
 const NEVER_RETRY: i32 = 65;
@@ -62,6 +62,8 @@ enum Fault {
     NeverRetry(String),
     /// The worker cannot do any job.
     Worker(Halt),
+    /// Its output had no reader. The worker has already been halted.
+    OutputLost,
 }
 
 impl JobCommand {
@@ -110,6 +112,7 @@ impl JobCommand {
                 stopping.halt(halt);
                 client::Failure::give_back()
             }
+            Fault::OutputLost => client::Failure::give_back(),
         })
     }
 
@@ -145,7 +148,7 @@ impl JobCommand {
             ended = ended => ended?,
             never = feeding => never,
         };
-        let output = output.map_err(|error| Fault::Worker(Halt::Output(error)))?;
+        let output = output.ok_or(Fault::OutputLost)?;
         self.judge(job, status).await?;
         self.results(output)
     }
@@ -165,25 +168,23 @@ impl JobCommand {
         }
     }
 
-    /// Reads standard output to its end. Returns it if it is the result, and passes it on otherwise. After the inner error,
+    /// Reads standard output to its end. Returns it if it is the result, and passes it on otherwise. `None` if it was lost:
     /// the command can run to its end, but its job is not done.
     async fn read_output(
         &self,
         mut pipe: ChildStdout,
         stopping: &Stopping,
-    ) -> Result<io::Result<Vec<u8>>, Fault> {
+    ) -> Result<Option<Vec<u8>>, Fault> {
         let mut result = Vec::new();
         while let Some(chunk) = next_chunk(&mut pipe).await? {
             match self.destination {
-                Destination::StandardOutput => match pass_on(try_bytes, chunk).await {
-                    Ok(()) => {}
-                    // The signal of a terminal also ends the reader of a pipe, such as `tee`. That must not shorten the grace.
-                    Err(error) if stopping.is_signalled() => {
-                        while next_chunk(&mut pipe).await?.is_some() {}
-                        return Ok(Err(error));
+                Destination::StandardOutput => {
+                    if let Err(error) = pass_on(try_bytes, chunk).await {
+                        stopping.halt(Halt::Output(error));
+                        discard(&mut pipe, stopping).await?;
+                        return Ok(None);
                     }
-                    Err(error) => return Err(Fault::Worker(Halt::Output(error))),
-                },
+                }
                 Destination::Terminal => {
                     if let Err(error) = pass_on(try_bytes, chunk).await {
                         stopping.halt(Halt::Output(error));
@@ -199,7 +200,7 @@ impl JobCommand {
                 )));
             }
         }
-        Ok(Ok(result))
+        Ok(Some(result))
     }
 
     fn results(&self, output: Vec<u8>) -> Result<Vec<Message>, Fault> {
@@ -256,6 +257,19 @@ async fn next_chunk(pipe: &mut (impl AsyncRead + Unpin)) -> Result<Option<Vec<u8
     let mut chunk = Vec::with_capacity(EXEC_CHUNK_BYTES);
     let bytes = pipe.read_buf(&mut chunk).await.map_err(lost_command)?;
     Ok((bytes > 0).then_some(chunk))
+}
+
+/// Reads the rest of a lost output, so that the command can finish within the grace. The signal of a terminal also ends the reader
+/// of a pipe, such as `tee`, and the worker can notice that first. Without a signal, an endless output ends the command early.
+async fn discard(pipe: &mut ChildStdout, stopping: &Stopping) -> Result<(), Fault> {
+    let mut bytes = 0;
+    while let Some(chunk) = next_chunk(pipe).await? {
+        bytes += chunk.len() as u64;
+        if bytes > EXEC_DISCARDED_BYTES_MAX && !stopping.is_signalled() {
+            return Err(Fault::OutputLost);
+        }
+    }
+    Ok(())
 }
 
 /// Passes standard error on, and keeps its end in `tail`.
