@@ -38,6 +38,12 @@ pub fn named<'a>(resource: &'a Option<Resource>, caller: &Caller) -> Cow<'a, str
     resource.as_ref().map_or(Cow::Borrowed(""), |resource| full_name(resource, &caller.namespace))
 }
 
+/// The full name of an optional resource. An empty name means no resource, also in a namespace.
+pub fn optional_name<'a>(resource: &'a Option<Resource>, header_namespace: &str) -> Cow<'a, str> {
+    let given = resource.as_ref().filter(|it| !it.name.is_empty());
+    given.map_or(Cow::Borrowed(""), |it| full_name(it, header_namespace))
+}
+
 /// The topic and the number of a queue in a request.
 pub fn topic_and_number(queue: &Option<MessageQueue>) -> (&Option<Resource>, i64) {
     queue.as_ref().map_or((&None, -1), |queue| (&queue.topic, queue.id.into()))
@@ -58,6 +64,12 @@ mod tests {
         assert_eq!(full_name(&resource("shop", "orders"), ""), "shop%orders");
         assert_eq!(full_name(&resource("", "orders"), "shop"), "shop%orders");
         assert_eq!(full_name(&resource("shop", "%DLQ%g"), ""), "%DLQ%shop%g");
+    }
+
+    #[test]
+    fn an_empty_optional_name_has_no_namespace() {
+        assert_eq!(optional_name(&Some(resource("", "")), "shop"), "");
+        assert_eq!(optional_name(&Some(resource("", "g")), "shop"), "shop%g");
     }
 
     #[test]

@@ -28,7 +28,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::told::Told;
 use crate::caller::split;
-use crate::convert::name::{full_name, named};
+use crate::convert::name::{named, optional_name};
 use crate::convert::status::{ToStatus, ok};
 
 /// The messaging service of this node.
@@ -41,8 +41,7 @@ type Frames<T> = BoxStream<'static, Result<T, Status>>;
 
 /// The permit for the session of a request. A producer has no consumer group; that for Java sends one with an empty name.
 fn client<'a>(broker: &'a Broker, caller: &'a Caller, group: &Option<Resource>) -> Result<Client<'a>, Fault> {
-    let group = group.as_ref().filter(|it| !it.name.is_empty()).map(|it| full_name(it, &caller.namespace));
-    let client = broker.client(caller, &group.unwrap_or_default())?;
+    let client = broker.client(caller, &optional_name(group, &caller.namespace))?;
     caller.client_id().and(Ok(client))
 }
 
@@ -64,7 +63,11 @@ fn reader<'a>(
     topic: &'a Option<Resource>,
     group: &'a Option<Resource>,
 ) -> Result<Consumer<'a>, Fault> {
-    let consumer = broker.reader(caller, named(topic, caller), named(group, caller))?;
+    let group = match caller.only_looks {
+        true => optional_name(group, &caller.namespace),
+        false => named(group, caller),
+    };
+    let consumer = broker.reader(caller, named(topic, caller), group)?;
     caller.client_id().and(Ok(consumer))
 }
 
