@@ -40,11 +40,6 @@ impl Publish {
         let by_id = (self.dedup, self.options.dedup_window_ms);
         self.options.business_key.map_or(by_id, |key| (key.hash, Some(key.window_ms)))
     }
-
-    /// As [`Publish::repeat_key`], if the id of this message belonged to another message when it was first sent.
-    pub fn variant_key(&self) -> (u128, Option<u64>) {
-        (crate::messages::repeats::variant_id(self.dedup, self.options.content), self.options.dedup_window_ms)
-    }
 }
 
 /// Optional fields of a publish command. Most messages have none.

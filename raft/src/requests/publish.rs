@@ -300,7 +300,7 @@ impl<'a> Messages<'a> {
         by_group.retain(|_, places| !places.is_empty());
         let sent: &[Publish] = messages;
         let asked = by_group.into_iter().map(|(group, places)| async move {
-            let ids = places.iter().flat_map(|at| [sent[*at].repeat_key(), sent[*at].variant_key()]);
+            let ids = places.iter().flat_map(|at| sent[*at].lookup_keys());
             let known = self
                 .find_known(
                     (group, Source::Leader),
@@ -315,11 +315,8 @@ impl<'a> Messages<'a> {
             match known {
                 Err(error) => places.into_iter().for_each(|at| results[at] = Some(Err(error.clone()))),
                 Ok(known) => {
-                    for (at, found) in places.into_iter().zip(known.chunks(2)) {
-                        let content = messages[at].options.content;
-                        let is_same =
-                            |found: &KnownMessage| [0, content].contains(&found.content) || content == 0;
-                        let Some(found) = found.iter().flatten().copied().find(is_same) else { continue };
+                    for (at, found) in places.into_iter().zip(known.chunks(Publish::LOOKUP_KEYS)) {
+                        let Some(found) = messages[at].repeated_among(found) else { continue };
                         (messages[at].queue, messages[at].group) = (found.queue, group);
                         results[at] = Some(Ok(found.into()));
                     }

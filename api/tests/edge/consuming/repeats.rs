@@ -142,6 +142,27 @@ async fn a_first_attempt_is_not_stored_after_its_repeat_in_a_new_queue() {
 }
 
 #[tokio::test]
+async fn a_half_message_with_a_key_is_stored_once_if_it_is_repeated_after_more_queues() {
+    let server = Server::start_with(2, |_| {}).await;
+    server.topic("demo", TopicType::Mixed, 2).await;
+    let client = server.client("c1").await;
+    let halves: Vec<Message> = (0..16).map(|key| keyed(&format!("k{key}"), half("once"))).collect();
+    let mut open = Vec::new();
+    for queues in [None, Some(3)] {
+        let settings = TopicSettings { dedup_property: Some("KEYS".into()), ..TopicSettings::default() };
+        let topic = server.node.topics().update("demo", None, queues, settings, test_deadline()).await;
+        assert_eq!(topic.map(|topic| topic.groups().len()), Ok(2));
+        for message in &halves {
+            open.push(sent(&client, message.clone()).await);
+        }
+    }
+    for entry in &open {
+        assert_eq!(end(&client, entry, Commit).await, Code::Ok);
+    }
+    assert_eq!(delivered(&client).await.len(), 16);
+}
+
+#[tokio::test]
 async fn a_send_that_meets_the_fence_of_a_growth_is_routed_again() {
     let (server, before, sends) = before_growth().await;
     let (client, group) = (server.client("c1").await, before.queues[0]);

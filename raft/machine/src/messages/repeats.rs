@@ -18,7 +18,8 @@ use crate::command::NewMessage;
 use crate::hash::{born_ms, mix};
 use crate::limits::{DEDUP_BORN_APART_MS, DEDUP_IDS_AGED_AT_ONCE, DEDUP_IDS_MAX};
 use crate::names::{QueueKey, TopicId};
-use crate::request::MessageLocation;
+use crate::query::KnownMessage;
+use crate::request::{MessageLocation, Publish};
 
 /// For how long a broker group recognizes a repeated send, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +47,7 @@ impl Repeats {
     ) -> Option<(QueueKey, MessageLocation)> {
         let topic = message.queue.topic;
         let first = self.find(topic, message.dedup, window);
-        let same = first.filter(|first| is_same(first, message.content));
+        let same = first.filter(|first| is_same(first.content, message.content));
         if let Some(known) =
             same.or_else(|| self.general.get(topic, variant_id(message.dedup, message.content), window))
         {
@@ -84,7 +85,8 @@ impl Repeats {
     pub(crate) fn put_known(&mut self, known: Known, id: u128, window: Window) -> bool {
         let first = || self.find(known.queue.topic, id, window);
         // The first message keeps the id, because its producer may repeat it, too.
-        let is_taken = known.content != 0 && first().is_some_and(|first| !is_same(&first, known.content));
+        let is_taken =
+            known.content != 0 && first().is_some_and(|first| !is_same(first.content, known.content));
         self.general.put(known, if is_taken { variant_id(id, known.content) } else { id }, window);
         is_taken
     }
@@ -173,9 +175,30 @@ impl Repeats {
     }
 }
 
+impl Publish {
+    /// The number of [`Publish::lookup_keys`].
+    pub const LOOKUP_KEYS: usize = 3;
+
+    /// The keys and windows to ask an earlier broker group for: the id, the id's variant for this content, and the business key.
+    /// The business key alone misses a half message, which takes it only at its commit.
+    pub fn lookup_keys(&self) -> [(u128, Option<u64>); Publish::LOOKUP_KEYS] {
+        let window_ms = self.options.dedup_window_ms;
+        [
+            (self.dedup, window_ms),
+            (variant_id(self.dedup, self.options.content), window_ms),
+            self.repeat_key(),
+        ]
+    }
+
+    /// The message that this one repeats, among the answers to [`Publish::lookup_keys`].
+    pub fn repeated_among(&self, found: &[Option<KnownMessage>]) -> Option<KnownMessage> {
+        found.iter().flatten().copied().find(|known| is_same(known.content, self.options.content))
+    }
+}
+
 /// A message without a hash of its content is known by its id alone.
-fn is_same(first: &Known, content: u32) -> bool {
-    first.content == content || first.content == 0 || content == 0
+fn is_same(first: u32, content: u32) -> bool {
+    first == content || first == 0 || content == 0
 }
 
 /// Whether the answer to a repeat can do without the first message. A transaction or a recall needs its number, and a topic's own

@@ -77,16 +77,16 @@ pub(crate) async fn lead_back(
     let sent = &*messages;
     let until_ms = topic.mapping.growths.iter().map(asked_until_ms).max().unwrap_or(0);
     let asked = candidates.into_iter().map(|((group, looks_new), indexes)| async move {
-        let ids = indexes.iter().map(|at| sent[*at].repeat_key()).collect();
+        let ids = indexes.iter().flat_map(|at| sent[*at].lookup_keys()).collect();
         let known = match looks_new {
             true => node.messages().known(group, topic.id, ids, deadline).await,
             false => node.messages().known_behind_fence(group, topic, until_ms, ids, deadline).await,
         };
-        known.map(|known| (group, indexes.into_iter().zip(known)))
+        known.map(|known| (group, indexes, known))
     });
-    for (group, answers) in futures::future::try_join_all(asked).await? {
-        for (at, known) in answers {
-            if let Some(known) = known {
+    for (group, indexes, answers) in futures::future::try_join_all(asked).await? {
+        for (at, found) in indexes.into_iter().zip(answers.chunks(Publish::LOOKUP_KEYS)) {
+            if let Some(known) = messages[at].repeated_among(found) {
                 (messages[at].group, messages[at].queue) = (group, known.queue);
             }
         }
