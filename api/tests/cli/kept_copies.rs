@@ -279,8 +279,13 @@ fn a_copy_refuses_a_subscription_until_its_promotion() {
     source.run(SKIPPING);
     let copy = copy_of(&source, "late");
     let subscribe = "ledgermq group subscribe own jobs";
-    copy.run("ledgermq group create own");
-    copy.fails(1, subscribe, &["subscribe at the source, or after the promotion"]);
+    copy.run(
+        "ledgermq group create own; ledgermq topic create other --keep unacknowledged
+         ledgermq group create reader; ledgermq group subscribe reader other; ledgermq send other --body kept",
+    );
+    let refusal = copy.ends(1, subscribe).err;
+    assert!(refusal.contains("subscribe at the source, or after the promotion"), "{refusal}");
+    assert!(!refusal.contains("first subscription"), "{refusal}");
     copy.run(&format!("ledgermq mirror promote dr --now --yes; {subscribe}"));
     assert!(subscribes(&copy, "own"));
 }

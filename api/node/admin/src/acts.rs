@@ -63,6 +63,12 @@ pub(super) async fn preview(
                 refused_subscriptions.push(index);
             }
         }
+        // A copy refuses a subscription, which then ends nothing.
+        let is_copy =
+            catalog.topics.get(&asked.topic).is_some_and(|topic| catalog.mirror_of(topic).is_some());
+        if asked.kind() == Kind::SubscribeGroup && is_copy {
+            continue;
+        }
         let mut hidden = false;
         for ending in facts.perform(act(asked, &settings)?) {
             let messages = counter.count(&ending).await?;
