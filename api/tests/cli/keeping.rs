@@ -138,6 +138,16 @@ fn send_says_how_many_messages_were_repeats() {
 }
 
 #[test]
+fn a_change_of_the_deduplication_property_warns_in_several_broker_groups() {
+    let node = Node::logged_with(&[("LEDGERMQ_CLUSTER__BROKER_GROUPS", "2")]);
+    node.run("ledgermq topic create wide --queues 2; ledgermq topic create narrow --queues 1");
+    node.fails(0, "ledgermq topic update wide --dedup-property p", &["Stop the producers"]);
+    assert_eq!(node.ends(0, "ledgermq topic update wide --dedup-property p").err, "");
+    assert_eq!(node.ends(0, "ledgermq topic update narrow --dedup-property p").err, "");
+    node.fails(0, "ledgermq topic update wide --dedup-property none", &["Stop the producers"]);
+}
+
+#[test]
 fn a_subscription_in_advance_has_a_lag_and_is_never_moved() {
     let node = Node::start();
     node.run(

@@ -8,6 +8,7 @@
 pub mod acl;
 mod acts;
 mod body;
+mod dedup_property;
 pub mod definitions;
 pub mod dlq;
 pub mod dlq_export;

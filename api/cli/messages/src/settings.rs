@@ -43,7 +43,7 @@ pub struct TopicSettingsArgs {
     /// Detect repeated messages within this time, 10s to 10m, or `none` for the default, 10m
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     dedup_window: Option<u64>,
-    /// Detect repeated messages by this property instead of the message id (`KEYS`: the first key), or `none`
+    /// Also detect repeated messages by this property (`KEYS`: the first key), or `none`
     #[arg(long, value_name = "NAME", value_parser = text)]
     dedup_property: Option<String>,
     /// Delete a lite topic after this long without a new message (30m), even if it has unread messages, but keep

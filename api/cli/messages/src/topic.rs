@@ -27,7 +27,7 @@ use super::topic_get::GetArgs;
 use super::topic_import::ImportArgs;
 use super::topic_purge::PurgeArgs;
 use super::topic_spread::SpreadArgs;
-use super::{acts, work_queues};
+use super::{acts, dedup_property, work_queues};
 
 /// `ledgermq topic ...`
 #[derive(Debug, Subcommand)]
@@ -289,6 +289,11 @@ impl TopicCommand {
                 let broker = common.target.connect().await?;
                 if let Some(option) = new_option {
                     work_queues::require(&broker, option).await?;
+                }
+                if let Some(wanted) = &settings.dedup_property
+                    && let Some(warning) = dedup_property::change_warning(&broker, &name, wanted).await
+                {
+                    note(&format!("warning: {warning}"));
                 }
                 check_keeping(&broker, confirm, Kind::UpdateTopic, &name, &settings).await?;
                 let change = admin::UpdateTopicRequest {

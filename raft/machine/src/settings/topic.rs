@@ -78,7 +78,7 @@ topic_settings! {
     max_bytes_per_s: u64, needs FeatureLevel::FIRST;
     /// Deduplication window, in milliseconds; at most [`crate::limits::DEDUP_WINDOW_MS`].
     dedup_window_ms: u64, needs FeatureLevel::FIRST;
-    /// The property that identifies a message for deduplication, instead of the message id.
+    /// The property that identifies a message for deduplication, in addition to the message id.
     dedup_property: String, needs FeatureLevel::FIRST;
     /// A lite topic is deleted after this time without a new message, read or not. In milliseconds of log time. If
     /// unset, it is deleted when it has no messages.

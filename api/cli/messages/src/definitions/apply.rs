@@ -16,8 +16,9 @@ use super::model::Definitions;
 use super::plan::{Inputs, Plan, Prunable};
 use super::report::{self, Progress};
 use super::secrets::{self, Secrets};
-use super::step::Step;
+use super::step::{Step, Work};
 use super::{check, files, keeping, subscriptions};
+use crate::dedup_property;
 
 /// The pause between two attempts to reach the cluster.
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
@@ -176,6 +177,13 @@ impl ApplyArgs {
         check::with_cluster(&broker, &mut plan.steps).await?;
         let refusals = keeping::add_losses(&broker, wanted, &cluster, &mut plan.steps).await;
         plan.warnings.extend(refusals);
+        for step in &plan.steps {
+            if let Some(wanted) = step.work.topic_change().dedup_property
+                && matches!(step.work, Work::UpdateTopic { .. })
+            {
+                plan.warnings.extend(dedup_property::change_warning(&broker, &step.name, &wanted).await);
+            }
+        }
         Ok((broker, plan))
     }
 
