@@ -313,3 +313,17 @@ fn a_reset_in_a_copy_without_messages_is_the_own_progress_of_the_consumer_group(
     copy.run("ledgermq mirror promote dr --yes");
     assert!(subscribes(&copy, "own"));
 }
+
+#[test]
+fn a_mirror_leaves_the_start_of_a_consumer_group_in_a_local_topic() {
+    let source = node();
+    source.run(SKIPPING);
+    let copy = copy_of(&source, "other");
+    copy.run(
+        "ledgermq topic create local --retention 1h --queues 1; ledgermq send local --body old
+         ledgermq mirror update dr --groups late",
+    );
+    until("the consumer group", || !shown(&copy, "group offsets late jobs")["queues"].is_null());
+    copy.run("ledgermq mirror promote dr --now --yes; ledgermq send local --body new");
+    assert_eq!(copy.run("ledgermq receive local -g late --wait 60s -o raw").trim(), "new");
+}

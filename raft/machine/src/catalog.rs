@@ -265,8 +265,7 @@ pub struct ConsumerGroup {
     pub start: StartFrom,
     /// The topic of its dead letters: one queue in each broker group.
     pub dead_letters: TopicId,
-    /// Log time of its creation, in milliseconds since 1970. One that follows a source with [`StartFrom::Last`] is at least as old as
-    /// its mirror.
+    /// Log time of its creation, in milliseconds since 1970.
     pub created_ms: u64,
     /// Number of changes.
     #[serde(default, skip_serializing_if = "is_zero")]

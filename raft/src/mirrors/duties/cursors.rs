@@ -2,7 +2,7 @@
 //! the source, so they need no translation.
 //!
 //! A copied consumer group never starts later than at the source. A namesake that does not follow the source never starts later than
-//! its own start, either. In doubt, a copy delivers messages again.
+//! its own start, either. In doubt, a copy delivers messages again. A mirror changes a start only in its own copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -144,7 +144,7 @@ impl Queues<'_> {
     }
 
     /// Writes the new skip notes, and the commands for the queues that the source continues. Returns the other queues. The guard
-    /// withholds only facts that can end messages, so those queues still get their notes and their subscribers.
+    /// withholds only facts that can end messages, so those queues still get their notes, their subscribers and early starts.
     async fn apply(
         &self,
         progress: &SourceProgress,
@@ -158,7 +158,39 @@ impl Queues<'_> {
         commands.retain(|(key, _)| !withheld.contains_key(key));
         commands.extend(self.first_cursors(progress, &withheld).await?);
         self.submit(commands.into_iter().map(|(_, command)| command).collect()).await?;
+        Box::pin(self.start_early(withheld.keys().copied().collect())).await?;
         Ok(withheld)
+    }
+
+    /// Lets each followed consumer group with [`StartFrom::Last`] start at the first message of these queues, where it has neither a
+    /// cursor nor a copied start. Its creation here can be later than messages that it needs. A start of the source replaces this one.
+    pub async fn start_early(&self, queues: Vec<QueueKey>) -> Result<(), String> {
+        let is_late =
+            |group: &&ConsumerGroup| group.start == StartFrom::Last && was_equal(self.mirror, group);
+        let consumers: Vec<_> = self.catalog.consumers.values().filter(is_late).map(|it| it.id).collect();
+        if queues.is_empty() || consumers.is_empty() {
+            return Ok(());
+        }
+        let mut without_cursor = BTreeSet::new();
+        for consumer in &consumers {
+            without_cursor.extend(queues.iter().map(|queue| (*consumer, *queue)));
+        }
+        for place in self.cursors_here(consumers).await? {
+            without_cursor.remove(&(place.consumer, place.queue));
+        }
+        let wanted = |start: StartFrom| -> Vec<(Reader, QueueKey)> {
+            without_cursor.iter().map(|(consumer, queue)| ((*consumer, start), *queue)).collect()
+        };
+        // A copied start is the answer to both questions. It grows with its queue, so the end is asked for first.
+        let latest = self.starts_here(wanted(StartFrom::Last)).await?;
+        let earliest = self.starts_here(wanted(StartFrom::Time(1))).await?;
+        let mut commands = Vec::new();
+        for (key, first) in earliest {
+            if latest.get(&key).is_some_and(|end| first < *end) {
+                commands.push(encode_mirror_start(key.0, key.1, 0));
+            }
+        }
+        self.submit(commands).await
     }
 
     /// The present starts of the namesakes that do not follow the source. Skipped messages are kept only below the source's start, so

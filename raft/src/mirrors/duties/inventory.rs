@@ -277,4 +277,27 @@ impl Promotion<'_> {
         }
         found
     }
+
+    /// Calls [`Queues::start_early`] for all queues, without a question to the source. Removes the copies for which that fails: the
+    /// next attempt repeats it.
+    pub async fn start_early(&mut self) {
+        let Promotion { duties, catalog, mirror, client, .. } = *self;
+        let topics: BTreeSet<TopicId> = self.copies.iter().map(|copy| copy.id).collect();
+        for group in &catalog.groups {
+            let mut all = queues_of(catalog, mirror, *group);
+            all.retain(|(key, _)| topics.contains(&key.topic));
+            for some in all.chunks(MIRROR_CURSOR_QUEUES) {
+                let queues = Queues { duties, catalog, mirror, client, group: *group, queues: some };
+                let keys: Vec<QueueKey> = some.iter().map(|(key, _)| *key).collect();
+                if let Err(why) = Box::pin(queues.start_early(keys)).await {
+                    tracing::warn!(
+                        mirror = mirror.link.name,
+                        why,
+                        "copies lack the starts of consumer groups"
+                    );
+                    self.copies.retain(|copy| some.iter().all(|(key, _)| key.topic != copy.id));
+                }
+            }
+        }
+    }
 }

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use store::tables::TableStore;
 
 use crate::catalog::{ConsumerGroup, StartFrom, Topic, TopicType};
-use crate::features::FeatureLevel;
 use crate::meta::machine::MetaMachine;
 use crate::mirrors::Mirror;
 use crate::names::{ConsumerGroupId, TopicId};
@@ -97,14 +96,6 @@ impl<T: TableStore> MetaMachine<T> {
             let has_read = before.as_ref().is_some_and(|before| before.reads_elsewhere);
             if has_read != new.reads_elsewhere {
                 group.has_read = new.reads_elsewhere;
-                self.put_consumer(group.clone());
-            }
-            // All messages of the copies have arrived since the mirror's creation. So a queue without a copied start skips none.
-            if new.start == StartFrom::Last
-                && group.created_ms > mirror.created_ms
-                && self.catalog.feature_level >= FeatureLevel::LASTING_KEEPING
-            {
-                group.created_ms = mirror.created_ms;
                 self.put_consumer(group.clone());
             }
             let Some(before) = before else { continue };
