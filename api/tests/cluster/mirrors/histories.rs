@@ -151,15 +151,16 @@ fn a_stopped_copy_keeps_its_settings_and_its_starts() {
     };
     at_source(&machines, "topic create events --queues 1");
     at_source(&machines, "send events --body old");
-    at_source(&machines, "group create known --from last");
+    at_source(&machines, "group create known --from last --max-attempts 5");
     at_source(&machines, "group create unknown --from last");
+    at_source(&machines, "group create fewer --max-attempts 5");
     until("an id", || machines.status(1)["cluster_id"].is_string());
     machines.save(1, "image");
     at_source(&machines, "topic update events --keep unacknowledged --yes");
     at_source(&machines, "send events --body lost --timeout 60s");
     let (target, _) = Local::start(1, 1);
     let from = machines.address(1, 0);
-    run(&target, &format!("mirror create dr --from {from} --topics events --groups known")).code(0);
+    run(&target, &format!("mirror create dr --from {from} --topics events --groups known,fewer")).code(0);
     until_copied(&target, "\"lost\"");
     until("the start", || {
         let shown = run(&target, "group offsets known events -o json");
@@ -172,11 +173,21 @@ fn a_stopped_copy_keeps_its_settings_and_its_starts() {
     machines.start_all(&[1]);
     at_source(&machines, "send events --body other --count 2 --timeout 60s");
     at_source(&machines, "receive events --group known --max 2 --wait 60s");
-    run(&target, "mirror update dr --groups known,unknown").code(0);
+    at_source(&machines, "topic update events --retention 30d");
+    at_source(&machines, "group update known --max-attempts 20");
+    at_source(&machines, "group update fewer --max-attempts 1");
+    run(&target, "mirror update dr --groups known,unknown,fewer").code(0);
     run(&target, "mirror resume dr").code(0);
     until("the consumer group", || run(&target, "group describe unknown").code == 0);
+    until("the notice", || {
+        run(&target, "mirror status dr -o json").out.contains("consumer group fewer that")
+    });
     run(&target, "mirror promote dr --now --yes").code(0);
     assert!(run(&target, "topic describe events -o json").code(0).out.contains("unacknowledged"));
+    assert_eq!(run(&target, "topic describe events -o json").json()["settings"]["retention"], "30d");
+    for (group, attempts) in [("known", 20), ("fewer", 5)] {
+        assert_eq!(run(&target, &format!("group describe {group} -o json")).json()["max_attempts"], attempts);
+    }
     let received =
         |group: &str| run(&target, &format!("receive events --group {group} --max 2 -o raw")).code(0).out;
     assert_eq!(received("known").trim(), "lost");

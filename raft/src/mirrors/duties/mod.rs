@@ -17,6 +17,7 @@ mod overlaps;
 pub(crate) mod promote;
 pub(crate) mod pull;
 pub(crate) mod reports;
+mod safer;
 mod serving;
 mod settings;
 mod skips;

@@ -12,6 +12,7 @@ use machine::settings::{Rate, TopicSettings};
 use machine::{MetaAction, MirrorAction};
 use tokio::time::Instant;
 
+use super::safer::safer;
 use super::source::{MirrorClient, Retentions, SourceFacts};
 use super::{guard, sentence};
 use crate::duties::Duties;
@@ -40,7 +41,8 @@ pub(super) fn within_level(facts: &mut SourceFacts, level: FeatureLevel) {
     }
 }
 
-/// Applies the changes of the source's settings. Returns the copies that make some of them wait, each with the reason.
+/// Applies the changes of the source's settings. Returns a reason for each one that must wait, with the name of its copy. The name
+/// is empty for a consumer group, because that concerns every copy.
 pub(super) async fn follow(
     duties: &Duties,
     client: &dyn MirrorClient,
@@ -54,17 +56,14 @@ pub(super) async fn follow(
     if catalog.feature_level < FeatureLevel::HANDOVER {
         return Ok(Vec::new());
     }
-    // The first note of a consumer group changes no setting. It must not wait for the source, because it sets the start.
-    let mut first = Followed::default();
-    for (group, source) in &changed.groups {
-        if !was_equal(mirror, &catalog.consumers[group]) {
-            first.groups.insert(group.clone(), FollowedGroup { reads_elsewhere: false, ..source.clone() });
-        }
-    }
-    changed.groups.retain(|group, source| first.groups.get(group) != Some(&*source));
-    note(duties, name, first).await?;
+    let mut safe = safer(&mirror.followed, &changed, duties.mirrors().default_retention_ms());
+    changed.topics.retain(|topic, source| safe.topics.get(topic) != Some(&*source));
+    changed.groups.retain(|group, source| safe.groups.get(group) != Some(&*source));
+    safe.topics.retain(|topic, source| mirror.followed.topics.get(topic) != Some(&*source));
+    safe.groups.retain(|group, source| mirror.followed.groups.get(group) != Some(&*source));
+    note(duties, name, safe).await?;
 
-    // A setting can end messages, so the source must continue the copies that it concerns. A consumer group concerns all of them.
+    // The rest can end messages, so the source must continue the copies that it concerns. A consumer group concerns all of them.
     let mut copies: Vec<&Topic> =
         facts.topics.iter().filter_map(|it| copy_of(&catalog, mirror, it)).collect();
     copies.retain(|copy| !changed.groups.is_empty() || changed.topics.contains_key(&copy.name));
@@ -72,13 +71,14 @@ pub(super) async fn follow(
     let withheld = guard::withheld_in(duties, client, &catalog, mirror, &ids).await?;
     let mut waiting = Vec::new();
     for copy in copies {
-        if let Some((_, why)) = withheld.iter().find(|(key, _)| key.topic == copy.id) {
-            changed.topics.remove(&copy.name);
-            changed.groups.clear();
-            waiting.push((
-                copy.name.clone(),
-                format!("changed settings are not copied: {}", why.text(&copy.name)),
-            ));
+        let Some((_, why)) = withheld.iter().find(|(key, _)| key.topic == copy.id) else { continue };
+        let why = why.text(&copy.name);
+        if changed.topics.remove(&copy.name).is_some() {
+            waiting.push((copy.name.clone(), format!("settings that keep less are not copied: {why}")));
+        }
+        for group in std::mem::take(&mut changed.groups).into_keys() {
+            let text = format!("settings of consumer group {group} that keep less are not copied: {why}");
+            waiting.push((String::new(), text));
         }
     }
     note(duties, name, changed).await?;
