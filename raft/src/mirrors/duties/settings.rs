@@ -41,8 +41,8 @@ pub(super) fn within_level(facts: &mut SourceFacts, level: FeatureLevel) {
     }
 }
 
-/// Applies the changes of the source's settings. Returns a reason for each one that must wait, with the name of its copy. The name
-/// is empty for a consumer group, because that concerns every copy.
+/// Applies the changes of the source's settings. Returns a reason for each one that must wait, with the name of the copy that
+/// holds it back. A change that waits would only keep less, so it need not stop the promotion of other copies.
 pub(super) async fn follow(
     duties: &Duties,
     client: &dyn MirrorClient,
@@ -78,7 +78,7 @@ pub(super) async fn follow(
         }
         for group in std::mem::take(&mut changed.groups).into_keys() {
             let text = format!("settings of consumer group {group} that keep less are not copied: {why}");
-            waiting.push((String::new(), text));
+            waiting.push((copy.name.clone(), text));
         }
     }
     note(duties, name, changed).await?;
