@@ -7,9 +7,14 @@ use machine::settings::{ACKNOWLEDGED_KEPT_MS, DELETES_KEPT_MS, GroupSettings, To
 
 /// The `changed` settings, with the `noted` value of each field that would keep less. `default_ms` is the retention of this cluster.
 pub(super) fn safer(noted: &Followed, changed: &Followed, default_ms: u64) -> Followed {
-    let (mut safe, unset) = (Followed::default(), TopicSettings::default());
+    let mut safe = Followed::default();
     for (name, new) in &changed.topics {
         let old = noted.topics.get(name).filter(|old| old.id == new.id);
+        // A copy is created with the keep mode of its original.
+        let unset = TopicSettings {
+            keep_unacknowledged: new.copying.keep_unacknowledged,
+            ..TopicSettings::default()
+        };
         let copying = of_topic(old.map_or(&unset, |old| &old.copying), &new.copying, default_ms);
         let promoted = of_topic(old.map_or(&unset, |old| &old.promoted), &new.promoted, default_ms);
         safe.topics.insert(name.clone(), FollowedTopic { id: new.id, kind: new.kind, copying, promoted });
@@ -27,15 +32,19 @@ pub(super) fn safer(noted: &Followed, changed: &Followed, default_ms: u64) -> Fo
 
 fn of_topic(old: &TopicSettings, new: &TopicSettings, default_ms: u64) -> TopicSettings {
     let keeping = if old.keeps_unacknowledged() { old } else { new };
-    let unset_retention_ms = if new.is_compacted() {
-        u64::MAX
-    } else if keeping.keeps_unacknowledged() {
-        ACKNOWLEDGED_KEPT_MS
-    } else {
-        default_ms
+    let unset_ms = |mode: &TopicSettings| {
+        if new.is_compacted() {
+            u64::MAX
+        } else if mode.keeps_unacknowledged() {
+            ACKNOWLEDGED_KEPT_MS
+        } else {
+            default_ms
+        }
     };
+    // An unset retention can be shorter in the new keep mode, so its old value becomes explicit.
+    let old_ms = old.retention_ms.or(Some(unset_ms(old)).filter(|ms| *ms > unset_ms(keeping)));
     TopicSettings {
-        retention_ms: larger(old.retention_ms, new.retention_ms, unset_retention_ms),
+        retention_ms: larger(old_ms, new.retention_ms, unset_ms(keeping)),
         retention_bytes: larger(old.retention_bytes, new.retention_bytes, u64::MAX),
         ttl_ms: larger(old.ttl_ms, new.ttl_ms, u64::MAX),
         lite_idle_ms: larger(old.lite_idle_ms, new.lite_idle_ms, u64::MAX),
@@ -65,4 +74,19 @@ fn of_group(old: &FollowedGroup, new: &FollowedGroup) -> FollowedGroup {
 /// The larger of two limits. A limit that is not set counts as `unset`.
 fn larger(old: Option<u64>, new: Option<u64>, unset: u64) -> Option<u64> {
     if old.unwrap_or(unset) > new.unwrap_or(unset) { old } else { new }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_keep_mode_does_not_shorten_an_unset_retention() {
+        let (unset, default_ms) = (TopicSettings::default(), 100 * ACKNOWLEDGED_KEPT_MS);
+        let keeping = TopicSettings { keep_unacknowledged: Some(true), ..TopicSettings::default() };
+        let safe = of_topic(&unset, &keeping, default_ms);
+        assert_eq!(safe, TopicSettings { retention_ms: Some(default_ms), ..keeping.clone() });
+        assert_eq!(of_topic(&safe, &keeping, default_ms), safe);
+        assert_eq!(of_topic(&keeping, &keeping, default_ms), keeping);
+    }
 }
