@@ -315,7 +315,7 @@ impl ConsumerGroup {
     }
 
     /// Where it starts in a queue of this topic without a cursor. The cursor may be lost, so this is never later than the noted start
-    /// of the subscription.
+    /// of the subscription. A read uses [`Catalog::start_of`], which also knows copies.
     pub fn start_in(&self, topic: TopicId) -> StartFrom {
         let own = self.first_start();
         match self.noted_start_ms(topic).filter(|noted_ms| *noted_ms < own.time_ms()) {

@@ -306,7 +306,7 @@ fn walk(router: &Router, known: Known) -> (LagReport, Known) {
                 each_lag(
                     group,
                     &catalog,
-                    (consumer.id, consumer.start_in(topic.id)),
+                    (consumer.id, catalog.start_of(consumer, topic)),
                     Some(topic),
                     &queues,
                     now_ms,

@@ -234,8 +234,8 @@ impl<'a> Offsets<'a> {
                 }
                 return Ok(());
             }
-            let command =
-                command::encode_subscribe(consumer.id, queue, consumer.start_in(topic.id), offset, commits);
+            let start = self.router.catalog.latest().start_of(consumer, topic);
+            let command = command::encode_subscribe(consumer.id, queue, start, offset, commits);
             self.router.submit_done(group, command, deadline).await
         })
     }

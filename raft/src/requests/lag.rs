@@ -101,7 +101,8 @@ impl<'a> Offsets<'a> {
         consumer: &ConsumerGroup,
         deadline: Instant,
     ) -> Result<Vec<QueuePlace>, RequestError> {
-        let (consumer, start) = (Some(consumer.id), Some(consumer.start_in(topic.id)));
+        let start = Some(self.router.catalog.latest().start_of(consumer, topic));
+        let consumer = Some(consumer.id);
         let mut places = BTreeMap::new();
         for group in topic.groups() {
             let question = Query::Places { queues: topic.queues_of(group).collect(), consumer, start };

@@ -198,7 +198,7 @@ async fn plan(
     Ok(PlanLookResponse {
         pulls: true,
         queues: topic.queues.len() as u32,
-        start_unix_ms: group.start_in(topic.id).time_ms() as i64,
+        start_unix_ms: catalog.start_of(&group, topic).time_ms() as i64,
         paused: group.settings.paused,
         cursors,
     })

@@ -199,25 +199,26 @@ pub fn applies(catalog: &Catalog) -> bool {
 /// The topics that keep messages. If the subscriptions are not known, all messages stay that could be needed.
 pub fn needs(catalog: &Catalog, subscriptions: Option<&Subscriptions>) -> BTreeMap<TopicId, Need> {
     let reader = |group: &ConsumerGroup| (group.id, group.first_start());
-    let (mut subscribers, mut waiting) = (BTreeMap::<TopicId, Vec<Reader>>::new(), Vec::new());
+    let (mut subscribers, mut waiting) = (BTreeMap::<TopicId, Vec<&ConsumerGroup>>::new(), Vec::new());
     for group in catalog.consumers.values() {
         let own = (group.id, TopicId(0))..=(group.id, TopicId(u32::MAX));
         let mut topics = subscriptions.into_iter().flat_map(|all| all.range(own.clone())).peekable();
         if topics.peek().is_none() && !group.is_in_use() {
-            waiting.push(reader(group));
+            waiting.push(group);
         }
         for (_, topic) in topics {
-            subscribers.entry(*topic).or_default().push((group.id, group.start_in(*topic)));
+            subscribers.entry(*topic).or_default().push(group);
         }
     }
 
     let (mut needs, mut workers) = (BTreeMap::new(), BTreeSet::new());
     for topic in catalog.topics.values().filter(|topic| topic.settings.keeps_unacknowledged()) {
-        let mut readers = subscribers.remove(&topic.id).unwrap_or_default();
-        workers.extend(readers.iter().map(|(id, _)| *id));
-        if !readers.is_empty() {
-            readers.extend(&waiting);
+        let mut groups = subscribers.remove(&topic.id).unwrap_or_default();
+        workers.extend(groups.iter().map(|group| group.id));
+        if !groups.is_empty() {
+            groups.extend_from_slice(&waiting);
         }
+        let readers = groups.into_iter().map(|group| (group.id, catalog.start_of(group, topic))).collect();
         needs.insert(topic.id, Need::Unacknowledged(readers));
     }
     let is_worker = |group: &&ConsumerGroup| {

@@ -144,7 +144,7 @@ impl Queues<'_> {
     }
 
     /// Writes the new skip notes, and the commands for the queues that the source continues. Returns the other queues. The guard
-    /// withholds only facts that can end messages, so those queues still get their notes, their subscribers and early starts.
+    /// withholds only facts that can end messages, so those queues still get their notes and their subscribers.
     async fn apply(
         &self,
         progress: &SourceProgress,
@@ -158,12 +158,11 @@ impl Queues<'_> {
         commands.retain(|(key, _)| !withheld.contains_key(key));
         commands.extend(self.first_cursors(progress, &withheld).await?);
         self.submit(commands.into_iter().map(|(_, command)| command).collect()).await?;
-        Box::pin(self.start_early(withheld.keys().copied().collect())).await?;
         Ok(withheld)
     }
 
     /// Lets each followed consumer group with [`StartFrom::Last`] start at the first message of these queues, where it has neither a
-    /// cursor nor a copied start. Its creation here can be later than messages that it needs. A start of the source replaces this one.
+    /// cursor nor a copied start. This preserves the result of [`Catalog::start_in_copy`] beyond a promotion.
     pub async fn start_early(&self, queues: Vec<QueueKey>) -> Result<(), String> {
         let is_late =
             |group: &&ConsumerGroup| group.start == StartFrom::Last && was_equal(self.mirror, group);

@@ -132,14 +132,18 @@ impl Selected<'_> {
         (group, queues): (RaftGroupId, &[QueueKey]),
         deadline: Instant,
     ) -> Result<Vec<SourceCursor>, Fault> {
-        let mut starts = Vec::new();
+        let (catalog, mut starts) = (broker.node.catalog(), Vec::new());
         for consumer in self.consumers.values() {
             // A start in the future has no offset yet.
             if matches!(consumer.start, StartFrom::Time(ms) if ms > raft::clock::now_ms()) {
                 continue;
             }
-            let own = asked.contains(&consumer.name).then(|| consumer.first_start());
-            let sorted = by_start(queues, |queue| skips.get(&(consumer.id, queue.topic)).copied().or(own));
+            let is_asked = asked.contains(&consumer.name);
+            let sorted = by_start(queues, |queue| {
+                let in_copy = catalog.start_in_copy(consumer, self.topics[&queue.topic]);
+                let own = is_asked.then_some(in_copy.unwrap_or(consumer.first_start()));
+                skips.get(&(consumer.id, queue.topic)).copied().or(own)
+            });
             for (start, queues) in sorted {
                 let offsets = broker
                     .node

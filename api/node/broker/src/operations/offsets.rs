@@ -166,7 +166,7 @@ impl<'a> Consumer<'a> {
         let start = catalog
             .consumers
             .get(&self.group)
-            .map_or(broker.options.default_start, |it| it.start_in(topic.id));
+            .map_or(broker.options.default_start, |it| catalog.start_of(it, topic));
         Ok(match start {
             StartFrom::First if is_kept => Some(first),
             StartFrom::Time(time_ms) if is_kept => Some(queue.offset_at(time_ms, deadline).await?),

@@ -312,6 +312,7 @@ async fn receives(
         None => 0,
         Some(_) => broker.node.messages().interval_ns(consumer, topic).await,
     };
+    let start = broker.node.catalog().start_of(consumer, topic);
     let receive = |(group, dead_letters)| {
         let mut queues: Vec<u32> = match wanted.queue {
             Some(number) => vec![number],
@@ -336,7 +337,7 @@ async fn receives(
             attempt: wanted.attempt,
             filter: wanted.filter.clone(),
             max_attempts: consumer.max_attempts,
-            start: consumer.start_in(topic.id),
+            start,
             dead_letters,
             in_flight_max: consumer.settings.in_flight_max,
             interval_ns,

@@ -7,10 +7,25 @@ use store::tables::TableStore;
 use store::tables::queues::handover::CopiedStartRow;
 
 use crate::Machine;
-use crate::catalog::StartFrom;
+use crate::catalog::{Catalog, ConsumerGroup, StartFrom, Topic};
 use crate::deliveries::cursor::CursorKey;
 use crate::names::{ConsumerGroupId, QueueKey};
 use crate::outcome::Outcome;
+
+impl Catalog {
+    /// Where a consumer group reads a queue of this topic without a cursor. See [`ConsumerGroup::start_in`] and
+    /// [`Catalog::start_in_copy`].
+    pub fn start_of(&self, group: &ConsumerGroup, topic: &Topic) -> StartFrom {
+        self.start_in_copy(group, topic).unwrap_or_else(|| group.start_in(topic.id))
+    }
+
+    /// The start in an unpromoted copy, if the consumer group follows the source with [`StartFrom::Last`]. Its creation here can be
+    /// later than messages that it needs. A copied start overrules every time, and without one this time means the first message.
+    pub fn start_in_copy(&self, group: &ConsumerGroup, topic: &Topic) -> Option<StartFrom> {
+        let followed = self.mirror_of(topic)?.followed.groups.get(&group.name)?;
+        (followed.id == group.id && group.start == StartFrom::Last).then_some(StartFrom::Time(0))
+    }
+}
 
 impl<T: TableStore> Machine<T> {
     /// See [`crate::command::Command::MirrorStart`].

@@ -1,9 +1,12 @@
 //! Delayed messages, starts and settings come over from the source.
 
+use std::sync::Arc;
+
+use machine::catalog::{Catalog, ConsumerGroup};
 use machine::command::{
     Due, TakeOver, encode_mirror_no_cursor, encode_mirror_start, encode_release_due, encode_take_over,
 };
-use machine::handover::{Followed, FollowedTopic, Lane, Taken};
+use machine::handover::{Followed, FollowedGroup, FollowedTopic, Lane, Taken};
 
 use super::*;
 use crate::rig::EPOCH_MS;
@@ -157,4 +160,38 @@ fn a_reset_at_the_source_is_found_after_the_group_has_received_here() {
     target.one(encode_delete_topic(QUEUE.topic));
     target.stored(0);
     assert_eq!(skipped(&target, 0, &[]), 0);
+}
+
+#[test]
+fn a_followed_group_without_a_copied_start_reads_a_copy_from_its_first_message() {
+    let mut meta = Meta::with_groups(&[1]);
+    meta.act(mirror());
+    meta.act(copy(original("orders", 5, 3)));
+    let mut catalog = Catalog::clone(&meta.machine.catalog());
+    let topic = catalog.topics["orders"].clone();
+    let group = ConsumerGroup {
+        id: ConsumerGroupId(1),
+        name: "late".into(),
+        fifo: false,
+        max_attempts: 3,
+        start: StartFrom::Last,
+        dead_letters: TopicId(99),
+        created_ms: 7,
+        revision: 0,
+        settings: Default::default(),
+        has_read: false,
+        skips: Default::default(),
+        keeps_failures: false,
+        subscribed: Default::default(),
+    };
+    assert_eq!(catalog.start_of(&group, &topic), StartFrom::Time(7), "a local group keeps its start");
+    Arc::make_mut(&mut catalog.mirrors)
+        .get_mut("dr")
+        .unwrap()
+        .followed
+        .groups
+        .insert("late".into(), FollowedGroup::of(&group));
+    assert_eq!(catalog.start_of(&group, &topic), StartFrom::Time(0));
+    Arc::make_mut(&mut catalog.mirrors).get_mut("dr").unwrap().copies.clear();
+    assert_eq!(catalog.start_of(&group, &topic), StartFrom::Time(7), "the topic is no copy");
 }
