@@ -4,7 +4,7 @@ use serde_json::Value;
 use testkit::{BROKER, until};
 
 use super::shell::Node;
-use crate::edge::rocketmq4::client::Older;
+use crate::edge::rocketmq4::client::{Older, code};
 
 /// Three messages before the start of `late`, and one after it.
 const SKIPPING: &str = "ledgermq topic create jobs --keep unacknowledged --retention 1s --queues 1
@@ -252,6 +252,27 @@ async fn a_first_pull_at_offset_0_of_a_copy_leaves_the_skipped_messages_kept() {
     assert_eq!(copy.run("ledgermq receive jobs -g late --wait 60s -o raw").trim(), "new");
     until_retention_has_run(&copy, "newest");
     assert_eq!((copy.stored("jobs"), skipped(&copy)), (4, 3));
+}
+
+#[tokio::test]
+async fn a_pull_consumer_without_an_offset_begins_at_the_copied_start() {
+    let source = node();
+    source.run(
+        "ledgermq topic create jobs --keep unacknowledged --retention 1s --queues 1; ledgermq group create mail
+         ledgermq group subscribe mail jobs; ledgermq send jobs --body done",
+    );
+    let copy = copy_of(&source, "*");
+    // In a queue that still has offset 0, such a consumer begins there.
+    source.run("ledgermq receive jobs -g mail --wait 60s");
+    until("the retention", || copy.stored("jobs") == 0);
+    source.run("ledgermq send jobs --body old; ledgermq group create late --from last; ledgermq send jobs --body new");
+    until("the messages", || end(&copy) == Some(3));
+    until("the consumer group", || !shown(&copy, "group describe late").is_null());
+    until_starts_are_copied(&source, &copy, "probe");
+
+    let mut client = Older::connect(([127, 0, 0, 1], copy.port + BROKER).into(), "c").await;
+    let queue = [("consumerGroup", "late"), ("topic", "jobs"), ("queueId", "0")];
+    assert_eq!(client.call(code::COMMITTED, &queue, b"").await.ok().field("offset"), "2");
 }
 
 #[test]

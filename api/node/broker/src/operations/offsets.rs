@@ -3,6 +3,7 @@
 use machine::access::Action::{Get, Subscribe};
 use machine::catalog::{StartFrom, Topic};
 use machine::command::OffsetTarget;
+use machine::features::FeatureLevel;
 use machine::names::QueueKey;
 use machine::query::QueuePlace;
 use machine::request::{DeadLetter, DeadLettersWanted, QueueState, RequestError};
@@ -163,13 +164,23 @@ impl<'a> Consumer<'a> {
                     .values()
                     .any(|it| it.settings.keeps_unacknowledged() && read.contains(&it.id));
         }
-        let start = catalog
-            .consumers
-            .get(&self.group)
-            .map_or(broker.options.default_start, |it| catalog.start_of(it, topic));
-        Ok(match start {
-            StartFrom::First if is_kept => Some(first),
-            StartFrom::Time(time_ms) if is_kept => Some(queue.offset_at(time_ms, deadline).await?),
+        let group = catalog.consumers.get(&self.group);
+        let start = group.map_or(broker.options.default_start, |it| catalog.start_of(it, topic));
+        Ok(match (start, group) {
+            (StartFrom::First, _) if is_kept => Some(first),
+            // A start that a mirror has copied overrules the time, also after the promotion.
+            (StartFrom::Time(_), Some(group))
+                if is_kept && catalog.feature_level >= FeatureLevel::HANDOVER =>
+            {
+                let holder = topic.queues[queue.number as usize];
+                let starts = broker
+                    .node
+                    .mirrors()
+                    .starts((group.id, start), holder, vec![queue.key()], deadline)
+                    .await;
+                starts.map_err(|error| queue.noted(error))?.first().copied()
+            }
+            (StartFrom::Time(time_ms), _) if is_kept => Some(queue.offset_at(time_ms, deadline).await?),
             _ => None,
         })
     }
