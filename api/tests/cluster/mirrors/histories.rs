@@ -154,13 +154,19 @@ fn a_stopped_copy_keeps_its_settings_and_its_starts() {
     at_source(&machines, "group create known --from last --max-attempts 5");
     at_source(&machines, "group create unknown --from last");
     at_source(&machines, "group create fewer --max-attempts 5");
+    at_source(&machines, "group create again");
+    at_source(&machines, "topic create healthy --queues 1");
     until("an id", || machines.status(1)["cluster_id"].is_string());
     machines.save(1, "image");
     at_source(&machines, "topic update events --keep unacknowledged --yes");
     at_source(&machines, "send events --body lost --timeout 60s");
     let (target, _) = Local::start(1, 1);
     let from = machines.address(1, 0);
-    run(&target, &format!("mirror create dr --from {from} --topics events --groups known,fewer")).code(0);
+    run(
+        &target,
+        &format!("mirror create dr --from {from} --topics events,healthy --groups known,fewer,again"),
+    )
+    .code(0);
     until_copied(&target, "\"lost\"");
     until("the start", || {
         let shown = run(&target, "group offsets known events -o json");
@@ -176,12 +182,18 @@ fn a_stopped_copy_keeps_its_settings_and_its_starts() {
     at_source(&machines, "topic update events --retention 30d");
     at_source(&machines, "group update known --max-attempts 20");
     at_source(&machines, "group update fewer --max-attempts 1");
-    run(&target, "mirror update dr --groups known,unknown,fewer").code(0);
+    at_source(&machines, "group delete again --yes");
+    at_source(&machines, "group create again --from last");
+    run(&target, "mirror update dr --groups known,unknown,fewer,again").code(0);
     run(&target, "mirror resume dr").code(0);
     until("the consumer group", || run(&target, "group describe unknown").code == 0);
     until("the notice", || {
         run(&target, "mirror status dr -o json").out.contains("consumer group fewer that")
     });
+    // With its old start, `again` would get finished messages of the healthy copy, too. More attempts harm no copy.
+    let plan = run(&target, "mirror promote dr --topic healthy --dry-run");
+    let plan = format!("{}{}", plan.out, plan.err);
+    assert!(plan.contains("consumer group again that") && !plan.contains("consumer group fewer"), "{plan}");
     run(&target, "mirror promote dr --now --yes").code(0);
     assert!(run(&target, "topic describe events -o json").code(0).out.contains("unacknowledged"));
     assert_eq!(run(&target, "topic describe events -o json").json()["settings"]["retention"], "30d");

@@ -92,6 +92,10 @@ pub(super) async fn look(
         let mirror = catalog.mirrors.get(&mirror.link.name).unwrap_or(mirror);
         let mut found = settings::differences(duties, &catalog, mirror, &facts);
         for (name, mut why) in refused {
+            if name.is_empty() {
+                found.push(LeftBehind::new("", "", Cause::Settings(why)));
+                continue;
+            }
             if !mirror.copies.contains_key(&name) {
                 let is_in_the_way =
                     catalog.topics.contains_key(&name) && facts.topics.iter().any(|it| it.name == name);

@@ -42,7 +42,7 @@ pub(super) fn within_level(facts: &mut SourceFacts, level: FeatureLevel) {
 }
 
 /// Applies the changes of the source's settings. Returns a reason for each one that must wait, with the name of the copy that
-/// holds it back. A change that waits would only keep less, so it need not stop the promotion of other copies.
+/// holds it back. The name is empty for a consumer group's start, because every copy would deliver more with the old start.
 pub(super) async fn follow(
     duties: &Duties,
     client: &dyn MirrorClient,
@@ -59,6 +59,12 @@ pub(super) async fn follow(
     let mut safe = safer(&mirror.followed, &changed, duties.mirrors().default_retention_ms());
     changed.topics.retain(|topic, source| safe.topics.get(topic) != Some(&*source));
     changed.groups.retain(|group, source| safe.groups.get(group) != Some(&*source));
+    let old_starts: BTreeSet<String> = changed
+        .groups
+        .iter()
+        .filter(|(group, source)| safe.groups.get(*group).is_some_and(|kept| kept.start != source.start))
+        .map(|(group, _)| group.clone())
+        .collect();
     safe.topics.retain(|topic, source| mirror.followed.topics.get(topic) != Some(&*source));
     safe.groups.retain(|group, source| mirror.followed.groups.get(group) != Some(&*source));
     note(duties, name, safe).await?;
@@ -78,7 +84,8 @@ pub(super) async fn follow(
         }
         for group in std::mem::take(&mut changed.groups).into_keys() {
             let text = format!("settings of consumer group {group} that keep less are not copied: {why}");
-            waiting.push((copy.name.clone(), text));
+            let topic = if old_starts.contains(&group) { String::new() } else { copy.name.clone() };
+            waiting.push((topic, text));
         }
     }
     note(duties, name, changed).await?;
