@@ -145,7 +145,7 @@ async fn a_receive_that_ends_with_an_error_keeps_no_lease() {
     }
 }
 
-/// The log leases the message after the client was told that there is none. That lease would use an attempt.
+/// The log leases the message after the client got an empty answer. That lease would use an attempt.
 #[tokio::test]
 async fn a_pop_that_is_told_no_message_keeps_no_lease() {
     let (local, _) = Local::start(3, 1);

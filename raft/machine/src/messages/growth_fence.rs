@@ -5,7 +5,7 @@
 //! senders knew fewer, and these route them again.
 //!
 //! A message names the number of queues only after the topic got more, so a message that names none is refused, too. The fence ends
-//! when no repeat asks any more. Later messages need not name the number.
+//! with the deduplication window. Later messages need not name the number.
 
 use std::collections::BTreeMap;
 

@@ -29,9 +29,9 @@ pub struct Call {
 pub enum Ending {
     /// The client gets no complete answer.
     Break,
-    /// The client is told of an error.
+    /// The client gets an error.
     Error,
-    /// The client gets other messages, or is told that there are none.
+    /// The client gets other messages, or an empty answer.
     Success,
     /// The node has the message, but no room to send it.
     NoRoom,

@@ -30,7 +30,7 @@ const NOT_FOUND: i32 = 127;
 pub enum Destination {
     /// Through the worker, which must notice a closed pipe. Otherwise SIGPIPE would fail every job.
     StandardOutput,
-    /// The same, to a terminal. A job is done even if nobody has seen its output.
+    /// The same, to a terminal. A job is done even if its output was not shown.
     Terminal,
     /// The worker's standard output has only JSON.
     StandardError,
