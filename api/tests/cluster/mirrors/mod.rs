@@ -231,6 +231,26 @@ fn a_promotion_copies_or_lists_everything() {
 }
 
 #[test]
+fn a_promotion_without_its_source_counts_no_copied_message_as_missing() {
+    let (source, _) = Local::start(1, 1);
+    let (target, _) = Local::start(1, 1);
+    let run = |local: &Local, line: &str| local.client(&line.split(' ').collect::<Vec<_>>());
+    run(&source, "topic create orders --queues 2").code(0);
+    run(&source, "send orders --body early --count 5").code(0);
+    // The look at the source that creates the copy finds it empty.
+    run(&target, &format!("mirror create dr --from {} --topics orders", source.endpoint)).code(0);
+    testkit::until("the copy has all messages", || {
+        run(&target, "topic export orders").out.lines().count() == 5
+    });
+    source.local(&["kill", "1"]).code(0);
+
+    let promoted = run(&target, "mirror promote dr --yes --now -o json").code(0).json();
+    let items = promoted["left_behind"].as_array().expect("items");
+    assert!(!items.is_empty() && items.iter().all(|it| it["kind"] == "unknown"), "{promoted}");
+    assert_eq!(copy(&promoted)["missing"], Value::Null, "{promoted}");
+}
+
+#[test]
 fn a_star_takes_light_queues_along() {
     let (source, _) = Local::start(1, 1);
     let (target, _) = Local::start(1, 1);

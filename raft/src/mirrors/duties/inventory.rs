@@ -253,6 +253,27 @@ impl Promotion<'_> {
         Ok(found)
     }
 
+    /// For the copies that `comparison` lacks, the number of messages between their ends and the last known ends of the source.
+    /// The lag of that time would be too high: the mirror can have copied more before it lost the source.
+    pub async fn last_known_lacks(&self, comparison: &Comparison) -> Result<BTreeMap<TopicId, u64>, String> {
+        let there =
+            self.duties.mirrors.reports().links.remove(&self.mirror.link.name).unwrap_or_default().ends;
+        let mut keys = Vec::new();
+        for copy in self.copies.iter().filter(|copy| !comparison.queues.contains_key(&copy.id)) {
+            for (number, group) in (0..).zip(&copy.queues) {
+                keys.push((*group, QueueKey { topic: copy.id, number }));
+            }
+        }
+        keys.retain(|(_, key)| there.contains_key(key));
+        let here = self.duties.mirrors().ends(&keys, self.deadline()).await.map_err(sentence)?;
+        let mut lacks = BTreeMap::<TopicId, u64>::new();
+        for (key, place) in here {
+            let sum = lacks.entry(key.topic).or_default();
+            *sum = sum.saturating_add(there[&key].saturating_sub(place.state.end));
+        }
+        Ok(lacks)
+    }
+
     /// The progress of consumer groups that the copies cannot get. `copies_rest`: whether to copy all other progress.
     pub async fn progress(&self, copies_rest: bool) -> Vec<LeftBehind> {
         let Promotion { duties, catalog, mirror, client, .. } = *self;

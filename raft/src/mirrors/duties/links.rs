@@ -8,7 +8,7 @@ use futures::future::join_all;
 use machine::MirrorAction;
 use machine::catalog::{Catalog, DEAD_LETTERS_PREFIX, RETRIES_PREFIX, Topic};
 use machine::mirrors::{CopyState, Mirror, Original};
-use machine::names::TopicId;
+use machine::names::{QueueKey, TopicId};
 use machine::request::RequestError;
 use tokio::time::{Instant, timeout};
 
@@ -166,7 +166,7 @@ pub(super) async fn describe(
         Some((topic, copy.original))
     });
     let written: Vec<(&Topic, u32)> = written.collect();
-    let (behind, mut trimmed) = behind(duties, mirror, &written, client).await?;
+    let (behind, ends, mut trimmed) = behind(duties, mirror, &written, client).await?;
     // RocketMQ's inventory takes many requests, so only a promotion asks for it.
     trimmed.retain(|_| described.retentions.is_some());
     let mut error = None;
@@ -186,6 +186,7 @@ pub(super) async fn describe(
         refused,
         waiting: facts.waiting,
         behind: known.collect(),
+        ends,
         read_ms: Some(clock::now_ms()),
     };
     Ok((report, trimmed, absent_groups(&link.groups, &described)))
@@ -218,14 +219,14 @@ fn is_current(catalog: &Catalog, mirror: &Mirror, original: &Original) -> bool {
     copy.state != CopyState::Copying || topic.is_some_and(is_same)
 }
 
-/// How many messages of the source copies lack at their ends, and the copies that begin later than the source. The topics have the
-/// numbers of their originals.
+/// How many messages of the source copies lack at their ends, [`LinkReport::ends`], and the copies that begin later than the source.
+/// The topics have the numbers of their originals.
 async fn behind(
     duties: &Duties,
     mirror: &Mirror,
     topics: &[(&Topic, u32)],
     client: &dyn MirrorClient,
-) -> Result<(Behind, Vec<Trimmed>), String> {
+) -> Result<(Behind, BTreeMap<QueueKey, u64>, Vec<Trimmed>), String> {
     let (mut queues, mut copies, mut firsts) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (topic, original) in topics {
         // A replica here may lag behind its leader. Then the copy lacks less than this says.
@@ -238,7 +239,7 @@ async fn behind(
         }
         firsts.insert(topic.id, places.iter().map(|place| place.state.first).collect::<Vec<_>>());
     }
-    let (mut behind, mut later) = (Behind::new(), BTreeSet::new());
+    let (mut behind, mut ends, mut later) = (Behind::new(), BTreeMap::new(), BTreeSet::new());
     for (queues, copies) in queues.chunks(MIRROR_QUEUES_AT_ONCE).zip(copies.chunks(MIRROR_QUEUES_AT_ONCE)) {
         let found = client.read(&mirror.link, queues, 0).await?;
         if found.len() != queues.len() {
@@ -247,6 +248,9 @@ async fn behind(
         for ((queue, copy), read) in queues.iter().zip(copies).zip(found) {
             if firsts[&copy.id][queue.queue as usize] > read.first {
                 later.insert(copy.id);
+            }
+            if read.refusal.is_none() && read.end > queue.offset {
+                ends.insert(QueueKey { topic: copy.id, number: queue.queue }, read.end);
             }
             let lacks = match read.refusal {
                 Some(why) => Err(why),
@@ -271,5 +275,5 @@ async fn behind(
             firsts: firsts[&copy.id].clone(),
         })
         .collect();
-    Ok((behind, trimmed))
+    Ok((behind, ends, trimmed))
 }

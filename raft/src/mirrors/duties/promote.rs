@@ -268,7 +268,8 @@ impl Attempt<'_> {
     async fn finish(&self, after: &Comparison) {
         let promotion = &self.promotion;
         let (duties, name) = (promotion.duties, &promotion.mirror.link.name);
-        let last = duties.mirrors.reports().links.remove(name).unwrap_or_default().behind;
+        // A failure stops no promotion: an item already says that these copies may lack messages.
+        let last = promotion.last_known_lacks(after).await.unwrap_or_default();
         let mut items = [&after.left_behind[..], &self.found].concat();
         for copy in &promotion.copies {
             let noted = &promotion.mirror.copies[&copy.name];
@@ -279,7 +280,7 @@ impl Attempt<'_> {
                     items.push(LeftBehind::new(&copy.name, "", Cause::Uncounted));
                     continue;
                 }
-                false => (last.get(&copy.name).copied().unwrap_or(0), 0),
+                false => (last.get(&copy.id).copied().unwrap_or(0), 0),
             };
             let lacking = [Cause::Messages(visible), Cause::Delayed(delayed)]
                 .map(|it| LeftBehind::new(&copy.name, "", it));

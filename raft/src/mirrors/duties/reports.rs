@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use machine::names::{RaftGroupId, TopicId};
+use machine::names::{QueueKey, RaftGroupId, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::source::MirrorClient;
@@ -22,6 +22,9 @@ pub struct LinkReport {
     pub waiting: Option<u64>,
     /// For each copy, by name, how many messages of the source it lacked.
     pub behind: BTreeMap<String, u64>,
+    /// The end at the source of each queue that lacked messages. Only this node's promotions need it, so it is not sent.
+    #[serde(skip)]
+    pub ends: BTreeMap<QueueKey, u64>,
     /// When the source said all this, in milliseconds since 1970.
     pub read_ms: Option<u64>,
 }
