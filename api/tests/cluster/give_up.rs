@@ -178,7 +178,7 @@ fn a_mirror_does_not_continue_in_offsets_that_its_source_uses_again() {
 
     until_shown(&["mirror", "status", "dr"], "may be the only one with the lost messages");
     let refused = target.client(&["mirror", "promote", "dr", "--yes"]).code(1);
-    assert!(refused.err.contains("given up a broker group"), "{refused:?}");
+    assert!(refused.err.contains("`cluster give-up` at the source"), "{refused:?}");
     until_shown(&["mirror", "promote", "dr", "--dry-run"], "an unknown number of messages of topic events");
     assert_eq!(target.client(&["topic", "export", "events"]).code(0).out.lines().count(), 1);
 
@@ -210,12 +210,12 @@ fn a_mirror_does_not_continue_after_its_source_was_shorter() {
     machines.load(1, "image", Image::Disk);
     machines.start_all(&[1]);
     until("the mirror notices", || {
-        target.client(&["mirror", "status", "dr"]).out.contains("has lost messages")
+        target.client(&["mirror", "status", "dr"]).out.contains("may have lost messages")
     });
     machines.cli(1, &["send", "events", "--body", "new", "--count", "2", "--timeout", "60s"]).code(0);
 
     let refused = target.client(&["mirror", "promote", "dr", "--yes"]).code(1);
-    assert!(refused.err.contains("has lost messages"), "{refused:?}");
+    assert!(refused.err.contains("may have lost messages"), "{refused:?}");
     assert_eq!(target.client(&export).code(0).out.lines().count(), 1);
 }
 

@@ -24,8 +24,8 @@ fn paused_copy(from: &str) -> Local {
 fn assert_stops(target: &Local) {
     run(target, "mirror resume dr").code(0);
     let refused = run(target, "mirror promote dr --yes").code(1);
-    assert!(refused.err.contains("has lost messages"), "{refused:?}");
-    until("the mirror notices", || run(target, "mirror status dr").out.contains("has lost messages"));
+    assert!(refused.err.contains("may have lost messages"), "{refused:?}");
+    until("the mirror notices", || run(target, "mirror status dr").out.contains("may have lost messages"));
     assert_eq!(run(target, "topic export events").code(0).out.lines().count(), 1);
 }
 

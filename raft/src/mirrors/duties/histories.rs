@@ -261,9 +261,10 @@ pub(super) async fn check(
 /// The reason why a copy has stopped, with the remedy.
 pub(super) fn refusal(topic: &str) -> String {
     format!(
-        "the mirror has stopped a queue of topic {topic}. Either the source has lost messages, or it has recovered or given up a \
-         broker group. This copy may be the only one with the lost messages: promote it with --now, or save it with \
-         `ledgermq topic export {topic}` and delete it to copy it again"
+        "the mirror has stopped copying a queue of topic {topic}, because the source may have lost messages that were already \
+         copied. That can happen after a return to a snapshot, `cluster recover` or `cluster give-up` at the source. This copy may \
+         be the only one with the lost messages. To switch to the copy, promote it with --now. To copy the topic again, save the \
+         copy with `ledgermq topic export {topic}`, and then delete the copy"
     )
 }
 
