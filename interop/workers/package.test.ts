@@ -183,6 +183,14 @@ test('the copy of a signal is no second signal', () => {
   assert.deepEqual([shutdown.aborted, heard], [true, [true, true]]);
 });
 
+test('SIGHUP is only a first signal, and only if the program does not listen for it', () => {
+  const shutdown = shutdownSignal();
+  process.once('SIGHUP', () => {}).emit('SIGHUP', 'SIGHUP');
+  assert.equal(shutdown.aborted, false);
+  const heard = (['SIGHUP', 'SIGHUP'] as const).map((name) => process.emit(name, name));
+  assert.deepEqual([shutdown.aborted, heard], [true, [true, true]]);
+});
+
 test('a step whose answer is lost is stored once', async () => {
   const relay = await openRelay();
   await client.send(new Message('typescript-lost', 'x'));

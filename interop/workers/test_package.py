@@ -188,6 +188,22 @@ class Package(unittest.TestCase):
             signal.raise_signal(number)
         self.assertEqual((shutdown.is_set(), seen), (True, [signal.SIGINT]))
 
+    def test_sighup_is_only_a_first_signal_and_stays_ignored_under_nohup(self) -> None:
+        def hang_up(earlier: signal.Handlers) -> None:
+            signal.signal(signal.SIGHUP, earlier)
+            shutdown = shutdown_signal()
+            signal.raise_signal(signal.SIGHUP)
+            self.assertEqual(shutdown.is_set(), earlier == signal.SIG_DFL)
+            if not shutdown.is_set():
+                signal.raise_signal(signal.SIGTERM)
+            signal.raise_signal(signal.SIGHUP)
+
+        for earlier in (signal.SIG_DFL, signal.SIG_IGN):
+            child = multiprocessing.get_context("fork").Process(target=hang_up, args=(earlier,))
+            child.start()
+            child.join()
+            self.assertEqual(child.exitcode, 0)
+
     def test_a_forked_child_ends_at_sigterm(self) -> None:
         for number in (signal.SIGINT, signal.SIGTERM):
             self.addCleanup(signal.signal, number, signal.getsignal(number))

@@ -11,11 +11,15 @@ from time import monotonic
 from . import _limits as limits
 from ._errors import Error
 
-_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+_STOPS = (signal.SIGINT, signal.SIGTERM)
+# Windows has no SIGHUP.
+_HANGUP = getattr(signal, "SIGHUP", None)
+_SIGNALS = _STOPS if _HANGUP is None else (*_STOPS, _HANGUP)
 
 
 def shutdown_signal() -> threading.Event:
     """An event that SIGINT or SIGTERM sets. A second signal has its earlier effect, unless it repeats the first within half a second.
+    SIGHUP can be the first signal, unless it is ignored, as under `nohup`, or the program handles it. It is never the second.
     In a forked child, every signal has its earlier effect until a worker runs with the event. Call this in the main thread."""
     if hasattr(os, "register_at_fork"):
         _watch_forks()
@@ -39,7 +43,7 @@ class _SignalEvent(threading.Event):
 
     def listen(self) -> None:
         handler = _Handler(self)
-        for number in _SIGNALS:
+        for number in handler.earlier:
             signal.signal(number, handler)
         self.process = os.getpid()
 
@@ -47,13 +51,18 @@ class _SignalEvent(threading.Event):
 class _Handler:
     def __init__(self, event: threading.Event) -> None:
         self.event = event
-        self.earlier = {number: signal.getsignal(number) or signal.SIG_DFL for number in _SIGNALS}
+        self.earlier = {number: signal.getsignal(number) or signal.SIG_DFL for number in _STOPS}
+        if _HANGUP is not None and ((earlier := signal.getsignal(_HANGUP)) == signal.SIG_DFL or isinstance(earlier, _Handler)):
+            self.earlier[_HANGUP] = earlier
         self._first: tuple[int, float] | None = None
 
     def __call__(self, received: int, _: object) -> None:
         if self._first is None:
             self._first = received, monotonic()
             self.event.set()
+        elif received == _HANGUP:
+            # Both the shell and the kernel report a closed terminal.
+            return
         elif received != self._first[0] or monotonic() > self._first[1] + limits.SIGNAL_COPY:
             for number, handler in self.earlier.items():
                 signal.signal(number, handler)

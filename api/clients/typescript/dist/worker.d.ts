@@ -33,7 +33,10 @@ export interface Summary {
     lost: number;
     unknown: number;
 }
-/** Aborts at SIGINT or SIGTERM. A second signal has its usual effect, unless it repeats the first within half a second. */
+/**
+ * Aborts at SIGINT or SIGTERM. A second signal has its usual effect, unless it repeats the first within half a second.
+ * SIGHUP can be the first signal, unless the program listens for it. It is never the second. Node.js undoes the effect of `nohup`.
+ */
 export declare function shutdownSignal(): AbortSignal;
 export declare class Worker {
     #private;

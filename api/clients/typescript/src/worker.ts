@@ -45,15 +45,28 @@ export interface Summary {
   unknown: number;
 }
 
-/** Aborts at SIGINT or SIGTERM. A second signal has its usual effect, unless it repeats the first within half a second. */
+/** The listeners of this package for SIGHUP. */
+const hangupListeners = new WeakSet<object>();
+
+/**
+ * Aborts at SIGINT or SIGTERM. A second signal has its usual effect, unless it repeats the first within half a second.
+ * SIGHUP can be the first signal, unless the program listens for it. It is never the second. Node.js undoes the effect of `nohup`.
+ */
 export function shutdownSignal(): AbortSignal {
   const controller = new AbortController();
   const abort = (name: string): void => {
-    process.off(name === 'SIGINT' ? 'SIGTERM' : 'SIGINT', abort);
-    setTimeout(() => process.off(name, abort), limits.SIGNAL_COPY).unref();
+    for (const stop of ['SIGINT', 'SIGTERM']) {
+      if (stop === name) setTimeout(() => process.off(stop, abort), limits.SIGNAL_COPY).unref();
+      else process.off(stop, abort);
+    }
     controller.abort();
   };
-  process.on('SIGINT', abort).on('SIGTERM', abort);
+  // It stays, because both the shell and the kernel report a closed terminal.
+  const hangUp = (): void => {
+    if (!controller.signal.aborted && process.listeners('SIGHUP').every((it) => hangupListeners.has(it))) abort('SIGHUP');
+  };
+  hangupListeners.add(hangUp);
+  process.on('SIGINT', abort).on('SIGTERM', abort).prependListener('SIGHUP', hangUp);
   return controller.signal;
 }
 
