@@ -20,6 +20,7 @@ declare! {
     transactions_full(most) "this broker group has {most} open transactions, which is the maximum"
     type_changing() "the type of the topic is changing: send the message again in a moment"
     spreading_now() "the message groups of the topic are being spread over more queues: try again"
+    queues_unknown(name) "topic {name} has got more queues, and this node does not know them yet: send again, at another node"
     queues_fewer(name, before, wanted) "topic {name} has {before} queues; it can get more, not fewer ({wanted})"
     queues_count(most, queues) "a topic has 1 to {most} queues, not {queues}"
     priority_apart(name) "the queues of topic {name} lie in several broker groups; those of a priority topic must lie in one: \

@@ -171,6 +171,10 @@ async fn a_send_that_meets_the_fence_of_a_growth_is_routed_again() {
     let fenced =
         server.node.messages().known_behind_fence(group, &wider, u64::MAX, vec![(1, None)], test_deadline());
     fenced.await.expect("the fence is set");
+    let hasty = Client { is_patient: false, ..server.client("c2").await };
+    let refusal = hasty.send_all(sends.clone()).await.status.expect("a status");
+    assert_eq!(refusal.code, Code::TooManyRequests as i32, "{refusal:?}");
+    assert!(refusal.message.contains("this node does not know them yet"), "{refusal:?}");
     let (answer, ()) = tokio::join!(client.send_all(sends.clone()), grow(&server));
     assert_eq!(answer.status, Some(ok()));
     assert_eq!(client.send_all(sends).await.status, Some(ok()));

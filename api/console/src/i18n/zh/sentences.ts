@@ -218,6 +218,7 @@ const sentences: Readonly<Record<string, string>> = {
   transactions_full: "此 Broker 组已有 {most} 个未结束的事务，达到上限",
   type_changing: "主题的类型正在变更：请稍后重新发送",
   spreading_now: "该主题的消息组正在分布到更多队列，请重试",
+  queues_unknown: "主题 {name} 已增加队列，但本节点尚未获知，请通过其他节点重新发送",
   queues_fewer: "主题 {name} 有 {before} 个队列，只能增加，不能减少到 {wanted} 个",
   queues_count: "主题可有 1 到 {most} 个队列，不能是 {queues} 个",
   priority_apart: "主题 {name} 的队列位于多个 Broker 组，而优先级主题的队列必须位于同一组：请新建主题",

@@ -259,11 +259,14 @@ async fn publish_again(
     deadline: Instant,
 ) {
     let mut topic = topic.clone();
+    // This node may be cut off from the catalog. The client then needs the rest of its time for another node.
+    let now = Instant::now();
+    let until = (now + deadline.saturating_duration_since(now) / 2, deadline);
     while results.iter().any(has_stale_route) {
         let stale: Vec<usize> = (0..results.len()).filter(|at| has_stale_route(&results[*at])).collect();
         let refused: Vec<NewMessage> = stale.iter().map(|at| messages[*at].clone()).collect();
         let mut again: Vec<Publish> = stale.iter().map(|at| publishes[*at].clone()).collect();
-        topic = match route_by_newer(broker, &topic, node, &refused, &mut again, deadline).await {
+        topic = match route_by_newer(broker, &topic, node, &refused, &mut again, until).await {
             Ok(newer) => newer,
             Err(error) => {
                 stale.into_iter().for_each(|at| results[at] = Err(error.clone()));
@@ -284,9 +287,17 @@ async fn route_by_newer(
     node: Accepting<'_>,
     messages: &[NewMessage],
     publishes: &mut [Publish],
-    deadline: Instant,
+    (wait_until, deadline): (Instant, Instant),
 ) -> Result<Topic, RequestError> {
-    let topic = broker.node.messages().newer_routes(before, deadline).await?;
+    let topic = match broker.node.messages().newer_routes(before, wait_until).await {
+        // The fence of a growth has the same rejection as a spread, which does not concern these messages.
+        Err(RequestError::Rejected(Rejection::Respread))
+            if publishes.iter().all(|it| it.options.moves_with_growth(it.order_hash)) =>
+        {
+            return Err(Rejection::Full(errors::queues_unknown(&before.name)).into());
+        }
+        newer => newer?,
+    };
     for (publish, message) in publishes.iter_mut().zip(messages) {
         route_again(publish, message, &topic, node);
     }
