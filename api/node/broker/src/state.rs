@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use machine::catalog::NodeInfo;
 use raft::latest::Latest;
 use raft::node::Node;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -17,6 +18,7 @@ use crate::connections::usage::ResourceUsage;
 use crate::creating::Creating;
 use crate::delivery::commits::Commits;
 use crate::delivery::readers::Readers;
+use crate::delivery::settings;
 use crate::facts::NodeFacts;
 use crate::holds::{Culprits, Refusals};
 use crate::limits::{LAG_MEASURED_EVERY, SEARCHES_MAX, SESSION_SWEEP_INTERVAL};
@@ -42,6 +44,8 @@ pub struct Broker {
     pub clients: Arc<ConnectedClients>,
     /// The consumer groups that read through this node.
     pub readers: Readers,
+    /// Wakes the waiting receives: see [`settings::announce`].
+    pub(crate) changed_settings: watch::Sender<()>,
     /// Cancelled when a shutdown starts: the listeners close.
     pub closing: CancellationToken,
     /// Cancelled when the last listener is closed: long polls, streams and connections end, and clients that reconnect reach
@@ -94,6 +98,7 @@ impl Broker {
             node,
             options,
             readers: Readers::new(Instant::now()),
+            changed_settings: watch::Sender::new(()),
             closing: CancellationToken::new(),
             stopping: CancellationToken::new(),
             quotas: Quotas::default(),
@@ -115,6 +120,7 @@ impl Broker {
         let advertised =
             self.live_nodes().iter().find(|it| it.id == self.node.id()).map(|it| it.grpc.clone());
         self.store_host.set(advertised.unwrap_or_else(|| address.to_string())).expect("set once, here");
+        tokio::spawn(settings::announce(self.clone()));
         tokio::spawn(sweep(self));
     }
 

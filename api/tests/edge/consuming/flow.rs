@@ -127,6 +127,38 @@ async fn a_waiting_receive_follows_a_raised_rate() {
     assert_eq!(second.expect("the poll notices the rate"), ["second"]);
 }
 
+/// The bodies for a receive from `t` that already waits when `change` begins.
+async fn received_across(server: &Server, client: &Client, change: impl Future<Output = ()>) -> Vec<String> {
+    let looks = || server.node.messages().poll_counts().looks;
+    let before = looks();
+    let changing = async {
+        while looks() == before {
+            sleep(LOOK_EVERY).await;
+        }
+        change.await;
+    };
+    let both = async { tokio::join!(client.bodies(receive("t", "g", HOUR_MS)), changing) };
+    timeout(PATIENCE, both).await.expect("the poll notices the change").0
+}
+
+#[tokio::test]
+async fn a_waiting_receive_follows_a_raised_bound_and_a_first_rate() {
+    let server = Server::start_for_long_polls(1).await;
+    server.topic("t", TopicType::Mixed, 1).await;
+    group(&server, "g", GroupSettings { in_flight_max: Some(1), ..GroupSettings::default() }).await;
+    let client = Client { is_patient: false, ..server.client("c1").await };
+    client.send_all(["a", "b", "c", "d", "e"].map(|text| message("t", text)).into()).await;
+    assert_eq!(client.bodies(receive("t", "g", HOUR_MS)).await, ["a"]);
+    let update = async |change: GroupChange| {
+        server.node.topics().update_group("g", change, test_deadline()).await.expect("the group is changed");
+    };
+    let raise = GroupChange { in_flight_max: Some(2), ..GroupChange::default() };
+    assert_eq!(received_across(&server, &client, update(raise)).await, ["b"]);
+    let max_rate = Some(Rate { count: 1, period_s: 86_400 });
+    let limit = GroupChange { in_flight_max: Some(100), max_rate, ..GroupChange::default() };
+    assert_eq!(received_across(&server, &client, update(limit)).await, ["c"]);
+}
+
 #[tokio::test]
 async fn a_pull_stops_waiting_for_a_rate_that_was_raised() {
     let (server, client) = at_daily_rate().await;

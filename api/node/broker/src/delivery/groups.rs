@@ -15,7 +15,7 @@ use crate::limits::{GROUP_DOUBT_TIMEOUT, GROUP_TRY_TIMEOUT};
 
 /// Leases messages from the first of `receives` that has some. Tries them in order, then waits for all of them until
 /// `wait_until`. Returns an empty list if no message arrived. `is_short`: the wait may not outlast an election. Then the list is empty
-/// only if every broker group has answered, with a leader that its quorum follows. Returns `None` if `rate_changed` resolves during the
+/// only if every broker group has answered, with a leader that its quorum follows. Returns `None` if `changed` resolves during the
 /// wait: the receives are then outdated.
 ///
 /// # Errors
@@ -27,13 +27,12 @@ pub async fn receive(
     receives: &[Receive],
     (wait_until, deadline): (Instant, Instant),
     is_short: bool,
-    rate_changed: impl Future<Output = ()>,
+    changed: impl Future<Output = ()>,
 ) -> Result<Option<Vec<Delivered>>, RequestError> {
     let until = (wait_until, deadline);
     let found = match receives {
-        // This wait can lease at any moment, so it cannot be cancelled for another rate.
-        [only] if only.interval_ns == 0 => Some(lease(node, unanswered, only, until).await?),
-        _ => receive_unless(node, unanswered, receives, until, is_short, rate_changed).await?,
+        [only] if only.interval_ns == 0 => lease_unless(node, unanswered, only, until, changed).await?,
+        _ => receive_unless(node, unanswered, receives, until, is_short, changed).await?,
     };
     if !is_short || found.as_ref().is_none_or(|found| !found.is_empty()) {
         return Ok(found);
@@ -102,8 +101,9 @@ async fn lease_when_ready(
             }
         };
         let ready = tokio::select! {
-            ready = wait => ready?,
+            biased;
             () = &mut changed => return Ok(None),
+            ready = wait => ready?,
         };
         // A late lease could miss the deadline, and a long poll must end without an error.
         let Some(ready) = ready.filter(|_| is_short || !is_late()) else { return Ok(Some(Vec::new())) };
@@ -152,6 +152,24 @@ async fn lease(
         note_silence(node, unanswered, receive);
     }
     answer
+}
+
+/// As [`lease`], but returns `None` as soon as `changed` resolves. The leader may be leasing messages at that moment, so the outcome
+/// is unknown: a repeat of the attempt gets these messages, or they are released at the end of the poll.
+async fn lease_unless(
+    node: &Node,
+    unanswered: &mut Unanswered,
+    receive: &Receive,
+    until: (Instant, Instant),
+    changed: impl Future<Output = ()>,
+) -> Result<Option<Vec<Delivered>>, RequestError> {
+    tokio::select! {
+        biased;
+        found = lease(node, unanswered, receive, until) => return found.map(Some),
+        () = changed => {}
+    }
+    unanswered.end(receive, &Err(RequestError::Unknown { reason: "the settings have changed".to_owned() }));
+    Ok(None)
 }
 
 /// A broker group that does not answer may have leases from an earlier call with this attempt.

@@ -10,4 +10,5 @@ pub mod long_poll;
 pub(crate) mod rate;
 pub mod readers;
 pub(crate) mod release_pool;
+pub(crate) mod settings;
 pub(crate) mod undelivered;

@@ -1,4 +1,4 @@
-//! Tells a waiting read that the delivery rate of its consumer group has changed.
+//! Tells a waiting pull that the delivery rate of its consumer group has changed.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
 //! Leases messages, after a wait if there are none.
 
-use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::pin::pin;
 use std::time::Duration;
@@ -23,7 +22,7 @@ use crate::delivery::dead_letter_origin;
 use crate::delivery::filter::{self, Expression};
 use crate::delivery::groups;
 use crate::delivery::long_poll::{PollBounds, Polling, polling};
-use crate::delivery::rate;
+use crate::delivery::settings;
 use crate::delivery::undelivered::{Poller, Unanswered, Unsent};
 use crate::limits::{AUTO_RENEW_LEASE, INVISIBLE_MAX, INVISIBLE_MIN};
 use crate::message::publish::lite_group;
@@ -116,9 +115,10 @@ impl Consumer<'_> {
         let _room = broker.usage.reserve(caller.peer(), LimitedResource::LongPolls, 1)?;
         let room = Room::of(broker, caller, request.max)?;
         self.client.seen();
+        let mut announced = broker.changed_settings.subscribe();
         let subscribed = self.subscribe(deadline).await?;
         self.note_worker(Some(&request.filter));
-        let (topic, consumer) = match subscribed {
+        let (mut topic, mut consumer) = match subscribed {
             (topic, Some(consumer)) if !resolve::is_planned(&topic) => (topic, consumer),
             _ => {
                 let created = resolve::created_topic(broker, &self.topic, wait_until);
@@ -138,17 +138,23 @@ impl Consumer<'_> {
 
         let can_repeat = request.attempt_id.as_ref().is_some_and(|id| !id.is_empty());
         let has_sender = can_repeat && broker.node.catalog().feature_level >= FeatureLevel::WITHDRAWALS;
-        let wanted = Wanted {
-            queue: polled_queue(&request, &topic, consumer.fifo),
+        let call = Call {
+            can_repeat,
+            sender: if has_sender { sender } else { 0 },
+            is_renewed: request.lease.is_none(),
+        };
+        let attempt = attempt(request.attempt_id.as_deref());
+        let wanted_in = |topic: &Topic, consumer: &ConsumerGroup| Wanted {
+            queue: polled_queue(&request, topic, consumer.fifo),
             max: room.small,
-            large: room.large(&topic, &consumer, &tags, request.lease.is_none()),
+            large: room.large(topic, consumer, &tags, call.is_renewed),
             bytes_max: request.bytes_max,
             invisible,
-            auto_renew: request.lease.is_none(),
+            auto_renew: call.is_renewed,
             client: hash64(client_id.as_bytes()),
-            attempt: attempt(request.attempt_id.as_deref()),
-            sender: if has_sender { sender } else { 0 },
-            filter: tags,
+            attempt,
+            sender: call.sender,
+            filter: &tags,
             // The command line handles one message at a time, but can keep its leases.
             isolation: match (consumer.settings.isolate_retries, request.shares_id || caller.wants_remarks) {
                 (false, _) => Isolation::None,
@@ -156,17 +162,16 @@ impl Consumer<'_> {
                 (true, false) => Isolation::Client,
             },
         };
-        let mut receives = receives(broker, &topic, &consumer, &wanted, deadline).await?;
-        let call = Call { can_repeat, sender: wanted.sender, is_renewed: wanted.auto_renew };
         let poller = Poller::new(broker, caller, call);
         let (mut unanswered, until) = (Unanswered::new(poller.clone()), (wait_until, deadline));
         let received = async {
-            let mut consumer = Cow::Borrowed(&consumer);
             loop {
-                let changed = rate::changed(&broker.node, &consumer);
+                let wanted = wanted_in(&topic, &consumer);
+                let receives = receives(broker, &topic, &consumer, &wanted, deadline).await?;
+                let changed = settings::changed(&broker.node, &mut announced, (&topic, &consumer), until);
                 let found = match topic.kind {
                     TopicType::Lite => {
-                        let whose = (client_id, &topic, &*consumer);
+                        let whose = (client_id, &topic, &consumer);
                         receive_lite(broker, &mut unanswered, whose, &receives, until, changed).await
                     }
                     _ => {
@@ -174,14 +179,11 @@ impl Consumer<'_> {
                             .await
                     }
                 };
-                if let Some(found) = found.transpose() {
-                    return found;
+                if let Some(found) = found? {
+                    return Ok::<_, Fault>(found);
                 }
-                let catalog = broker.node.catalog();
-                if let Some(present) = rate::present(&catalog, &consumer) {
-                    let interval_ns = broker.node.messages().interval_ns(present, &topic).await;
-                    receives.iter_mut().for_each(|receive| receive.interval_ns = interval_ns);
-                    consumer = Cow::Owned(present.clone());
+                if let Some(present) = settings::present(&broker.node, &topic, &consumer) {
+                    (topic, consumer) = present;
                 }
             }
         };
@@ -225,7 +227,7 @@ impl Consumer<'_> {
 }
 
 /// The request of a consumer to each broker group.
-struct Wanted {
+struct Wanted<'a> {
     queue: Option<u32>,
     max: u16,
     large: Option<LargeBatch>,
@@ -235,7 +237,7 @@ struct Wanted {
     client: u64,
     attempt: u64,
     sender: u64,
-    filter: Filter,
+    filter: &'a Filter,
     isolation: Isolation,
 }
 
@@ -289,7 +291,7 @@ async fn receives(
     broker: &Broker,
     topic: &Topic,
     consumer: &ConsumerGroup,
-    wanted: &Wanted,
+    wanted: &Wanted<'_>,
     deadline: Instant,
 ) -> Result<Vec<Receive>, Fault> {
     let mut groups = match wanted.queue {
@@ -351,7 +353,7 @@ async fn receives(
     Ok(groups.into_iter().zip(dead_letters).map(receive).collect())
 }
 
-/// Receives from the lite topics that the client subscribes to. Returns `None` if the subscription or the rate changes
+/// Receives from the lite topics that the client subscribes to. Returns `None` if the subscription or a setting changes
 /// during the wait.
 async fn receive_lite(
     broker: &Broker,
@@ -359,7 +361,7 @@ async fn receive_lite(
     (client_id, topic, consumer): (&str, &Topic, &ConsumerGroup),
     receives: &[Receive],
     until: (Instant, Instant),
-    rate_changed: impl Future<Output = ()>,
+    settings_changed: impl Future<Output = ()>,
 ) -> Result<Option<Vec<Delivered>>, RequestError> {
     let changes = broker.clients.lite.changes_of(client_id);
     let mut resubscribed = pin!(changes.notified());
@@ -370,7 +372,7 @@ async fn receive_lite(
         tokio::select! {
             biased;
             () = resubscribed => {}
-            () = rate_changed => {}
+            () = settings_changed => {}
         }
     };
     groups::receive_unless(&broker.node, unanswered, &receives, until, false, changed).await
