@@ -348,3 +348,22 @@ fn a_mirror_leaves_the_start_of_a_consumer_group_in_a_local_topic() {
     copy.run("ledgermq mirror promote dr --now --yes; ledgermq send local --body new");
     assert_eq!(copy.run("ledgermq receive local -g late --wait 60s -o raw").trim(), "new");
 }
+
+/// Lets the mirror create `late`, and deselects it at once. Its start follows up to ten seconds later, so it is mostly missing.
+fn copy_without_start(source: &Node) -> Node {
+    let copy = copy_of(source, "other");
+    copy.run("ledgermq mirror update dr --groups late");
+    until("the consumer group", || !shown(&copy, "group describe late").is_null());
+    copy.run("ledgermq mirror update dr --groups other");
+    copy
+}
+
+#[test]
+fn messages_that_an_early_read_of_a_copy_gets_are_not_reported_as_skipped() {
+    let source = node();
+    source.run(&SKIPPING.replace("--retention 1s", "--retention 1h"));
+    let copy = copy_without_start(&source);
+    let received = copy.run("ledgermq receive jobs -g late --max 4 --wait 60s -o raw");
+    assert!(received.contains("new"), "{received}");
+    assert_eq!(received.lines().count() as u64 + skipped(&copy), 4, "{received}");
+}

@@ -306,18 +306,16 @@ impl ConsumerGroup {
     }
 
     /// Where a new subscription starts. [`StartFrom::Last`] means the last message at the group's creation: the group also
-    /// gets the messages sent between its creation and its first receive.
-    pub fn first_start(&self) -> StartFrom {
+    /// gets the messages sent between its creation and its first receive. This ignores copies: see [`Catalog::first_start_of`].
+    pub(crate) fn first_start(&self) -> StartFrom {
         match self.start {
             StartFrom::Last => StartFrom::Time(self.created_ms),
             start => start,
         }
     }
 
-    /// Where it starts in a queue of this topic without a cursor. The cursor may be lost, so this is never later than the noted start
-    /// of the subscription. A read uses [`Catalog::start_of`], which also knows copies.
-    pub fn start_in(&self, topic: TopicId) -> StartFrom {
-        let own = self.first_start();
+    /// The earlier of `own` and the noted start of its subscription to a topic.
+    pub(crate) fn or_noted(&self, own: StartFrom, topic: TopicId) -> StartFrom {
         match self.noted_start_ms(topic).filter(|noted_ms| *noted_ms < own.time_ms()) {
             None => own,
             Some(0) => StartFrom::First,

@@ -42,7 +42,8 @@ impl<'a> Offsets<'a> {
                 )));
             }
             // A mirror deletes the cursors that its source lacks, and it can select any consumer group later.
-            if self.router.catalog.latest().mirror_of(topic).is_some() {
+            let catalog = self.router.catalog.latest();
+            if catalog.mirror_of(topic).is_some() {
                 return Err(invalid(errors::text!(
                     "topic {} is the copy of a mirror: subscribe at the source, or after the promotion",
                     topic.name
@@ -51,18 +52,19 @@ impl<'a> Offsets<'a> {
             let places = self.cursors(topic, Some(consumer.id), deadline).await?;
             let has_cursor = places.iter().any(|place| place.begun);
             let is_new = !has_cursor && !keeping::is_noted(consumer, topic);
-            let mut start = from.unwrap_or(consumer.start_in(topic.id));
+            let mut start = from.unwrap_or(catalog.start_of(consumer, topic));
             if !has_cursor {
                 self.forget_cleared(consumer.id, topic, deadline).await?;
             }
             if !is_new {
                 // The queues without a cursor keep their messages from the subscription's start on. None may be skipped.
-                start = std::cmp::min_by_key(start, consumer.start_in(topic.id), |start| start.time_ms());
+                start =
+                    std::cmp::min_by_key(start, catalog.start_of(consumer, topic), |start| start.time_ms());
             }
             let queues = (0..).zip(&topic.queues).zip(places).filter(|(_, place)| !place.begun);
             let missing: Vec<_> =
                 queues.map(|((number, group), place)| (number, *group, place.state.messages())).collect();
-            let is_named = start != consumer.first_start();
+            let is_named = start != catalog.first_start_of(consumer, topic);
             let mut commands = Vec::new();
             for (number, group, messages) in missing {
                 let queue = QueueKey { topic: topic.id, number };

@@ -70,7 +70,7 @@ pub enum SubscriptionNote {
 
 impl SubscriptionNote {
     pub(crate) fn apply(self, group: &mut ConsumerGroup, topic: TopicId) {
-        let known_ms = group.start_in(topic).time_ms();
+        let known_ms = group.or_noted(group.first_start(), topic).time_ms();
         match self {
             SubscriptionNote::Made(ms) => _ = group.subscribed.insert(topic, Some(ms.min(known_ms))),
             SubscriptionNote::Found => _ = group.subscribed.entry(topic).or_insert(Some(known_ms)),

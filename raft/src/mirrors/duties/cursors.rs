@@ -162,7 +162,7 @@ impl Queues<'_> {
     }
 
     /// Lets each followed consumer group with [`StartFrom::Last`] start at the first message of these queues, where it has neither a
-    /// cursor nor a copied start. This preserves the result of [`Catalog::start_in_copy`] beyond a promotion.
+    /// cursor nor a copied start. This preserves the result of [`Catalog::start_of`] beyond a promotion.
     pub async fn start_early(&self, queues: Vec<QueueKey>) -> Result<(), String> {
         let is_late =
             |group: &&ConsumerGroup| group.start == StartFrom::Last && was_equal(self.mirror, group);
@@ -204,7 +204,8 @@ impl Queues<'_> {
             let group = &self.catalog.consumers[&start.group];
             let has_skipped = progress.skips.contains(&(start.group.clone(), start.topic.clone()));
             if !was_equal(self.mirror, group) && !has_skipped {
-                wanted.push(((group.id, group.first_start()), place.queue));
+                let own = self.catalog.first_start_of(group, &self.catalog.topics[&start.topic]);
+                wanted.push(((group.id, own), place.queue));
             }
         }
         self.starts_here(wanted).await

@@ -97,12 +97,13 @@ impl Selected<'_> {
         (group, queues): (RaftGroupId, &[QueueKey]),
         deadline: Instant,
     ) -> Result<(), Fault> {
+        let catalog = broker.node.catalog();
         let begun: BTreeSet<_> = places.iter().map(|it| (it.consumer, it.queue)).collect();
         for consumer in self.consumers.values() {
             let missing = by_start(queues, |queue| {
-                let lacks_cursor =
-                    is_noted(consumer, self.topics[&queue.topic]) && !begun.contains(&(consumer.id, queue));
-                lacks_cursor.then(|| consumer.start_in(queue.topic))
+                let topic = self.topics[&queue.topic];
+                let lacks_cursor = is_noted(consumer, topic) && !begun.contains(&(consumer.id, queue));
+                lacks_cursor.then(|| catalog.start_of(consumer, topic))
             });
             for (start, queues) in missing {
                 let offsets = broker
@@ -140,8 +141,7 @@ impl Selected<'_> {
             }
             let is_asked = asked.contains(&consumer.name);
             let sorted = by_start(queues, |queue| {
-                let in_copy = catalog.start_in_copy(consumer, self.topics[&queue.topic]);
-                let own = is_asked.then_some(in_copy.unwrap_or(consumer.first_start()));
+                let own = is_asked.then(|| catalog.first_start_of(consumer, self.topics[&queue.topic]));
                 skips.get(&(consumer.id, queue.topic)).copied().or(own)
             });
             for (start, queues) in sorted {

@@ -32,8 +32,9 @@ pub async fn before_subscription(
     if keeping::needs_skip_note(&broker.node.catalog(), group, topic) {
         Box::pin(note_skip(broker, group, topic, from_zero, deadline)).await?;
     }
-    let start_ms = keeping::start_ms(group, group.first_start(), raft::clock::now_ms());
-    if keeping::needs_subscription_note(&broker.node.catalog(), group, topic, start_ms) {
+    let catalog = broker.node.catalog();
+    let start_ms = keeping::start_ms(group, catalog.first_start_of(group, topic), raft::clock::now_ms());
+    if keeping::needs_subscription_note(&catalog, group, topic, start_ms) {
         Box::pin(note_subscription(broker, group, topic, start_ms, deadline)).await?;
     }
     Ok(())

@@ -50,7 +50,7 @@ pub async fn logged<T, E: From<RequestError>>(
         && keeping::needs_subscription_note(&catalog, group, topic, start_ms)
     {
         // An earlier start holds for every queue without a cursor, and the reset of one queue must not move the others.
-        let is_earlier = start_ms < group.start_in(topic.id).time_ms();
+        let is_earlier = start_ms < catalog.start_of(group, topic).time_ms();
         if is_earlier && matches!(change, SubscriptionChange::Reset(Some(_), _)) {
             offsets.subscribe(group, topic, None, deadline).await?;
         }
@@ -73,10 +73,10 @@ async fn start_to_note(
     now_ms: u64,
     deadline: Instant,
 ) -> Option<u64> {
-    let from = change.start(group)?;
+    let (catalog, from) = (broker.node.catalog(), change.start(group)?);
     if let StartFrom::Time(time_ms) = from
-        && from != group.first_start()
-        && keeping::needs_subscription_note(&broker.node.catalog(), group, topic, 0)
+        && from != catalog.first_start_of(group, topic)
+        && keeping::needs_subscription_note(&catalog, group, topic, 0)
         && !matches!(is_before_copied_start(broker, group, topic, time_ms, deadline).await, Ok(false))
     {
         return Some(0);

@@ -53,7 +53,8 @@ pub async fn note_skip(
     // If one of these queries fails, the read counts as skipping, so that the messages stay.
     let skips = !places.is_ok_and(|places| places.iter().any(|place| place.begun))
         && !offsets.subscriptions_to(&topics, counter.deadline).await.is_ok_and(|all| !all.is_empty())
-        && counter.count(&before(topic, vec![(group.id, group.first_start())])).await != Ok(0);
+        && counter.count(&before(topic, vec![(group.id, catalog.first_start_of(group, topic))])).await
+            != Ok(0);
     // A mirror can delete the cursor of a read that gets nothing. The next read is then a first one, with more messages before it.
     if !skips && is_copy {
         return Ok(());

@@ -2,6 +2,9 @@
 //!
 //! A start is a time, and the messages of a copy have the times of their arrival. So the source names the offset. It is not stored
 //! as a cursor: the consumer group may never read the topic, and must have no lag there.
+//!
+//! **A copied consumer group never starts later in a copy than at the source.** While that offset is unknown, it starts early: it may
+//! get messages again, but it skips none. Other crates get a start only from [`Catalog::start_of`] and [`Catalog::first_start_of`].
 
 use store::tables::TableStore;
 use store::tables::queues::handover::CopiedStartRow;
@@ -13,17 +16,22 @@ use crate::names::{ConsumerGroupId, QueueKey};
 use crate::outcome::Outcome;
 
 impl Catalog {
-    /// Where a consumer group reads a queue of this topic without a cursor. See [`ConsumerGroup::start_in`] and
-    /// [`Catalog::start_in_copy`].
+    /// Where a consumer group reads a queue of this topic without a cursor. The cursor may be lost, so this is never later than the
+    /// noted start of the subscription.
     pub fn start_of(&self, group: &ConsumerGroup, topic: &Topic) -> StartFrom {
-        self.start_in_copy(group, topic).unwrap_or_else(|| group.start_in(topic.id))
+        group.or_noted(self.first_start_of(group, topic), topic.id)
     }
 
-    /// The start in an unpromoted copy, if the consumer group follows the source with [`StartFrom::Last`]. Its creation here can be
-    /// later than messages that it needs. A copied start overrules every time, and without one this time means the first message.
-    pub fn start_in_copy(&self, group: &ConsumerGroup, topic: &Topic) -> Option<StartFrom> {
-        let followed = self.mirror_of(topic)?.followed.groups.get(&group.name)?;
-        (followed.id == group.id && group.start == StartFrom::Last).then_some(StartFrom::Time(0))
+    /// Where a new subscription to this topic starts. A copied start overrules every time: see [`Machine::copied_start`].
+    ///
+    /// [`StartFrom::Last`] means the creation of the consumer group. A copied one is created later than its original, so in an
+    /// unpromoted copy it starts at a time before all messages.
+    pub fn first_start_of(&self, group: &ConsumerGroup, topic: &Topic) -> StartFrom {
+        let followed = self.mirror_of(topic).and_then(|mirror| mirror.followed.groups.get(&group.name));
+        match group.start {
+            StartFrom::Last if followed.is_some_and(|it| it.id == group.id) => StartFrom::Time(0),
+            _ => group.first_start(),
+        }
     }
 }
 
