@@ -128,6 +128,8 @@ impl FeatureLevel {
     /// Kept messages outlast a first read, and kept dead letters outlast their topic ([`crate::MetaAction::NoteSkip`],
     /// [`crate::MetaAction::KeepFailures`]). Subscriptions outlast their broker group ([`crate::MetaAction::NoteSubscriptions`]).
     pub const LASTING_KEEPING: FeatureLevel = FeatureLevel(12);
+    /// One command creates a consumer group and notes that it follows a source ([`crate::MirrorAction::CopyGroup`]).
+    pub const COPIED_GROUPS: FeatureLevel = FeatureLevel(12);
     /// `node.json` and the manifest of a backup stop older programs before they replay a log.
     pub const GUARDED_DATA: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.

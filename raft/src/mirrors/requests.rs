@@ -70,6 +70,7 @@ fn is_done(action: &MirrorAction, catalog: &Catalog) -> bool {
         MirrorAction::Copy { mirror: name, original } => {
             mirror(name).is_none_or(|mirror| mirror.copies.contains_key(&original.name))
         }
+        MirrorAction::CopyGroup { group, .. } => catalog.consumers.contains_key(&group.name),
         MirrorAction::Promote { name, topic, .. } => {
             mirror(name).is_none_or(|mirror| is_promoted(mirror, topic))
         }

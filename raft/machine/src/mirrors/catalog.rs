@@ -11,11 +11,11 @@ use crate::catalog::{Mapping, Topic};
 use crate::limits::{LEFT_BEHIND_MAX, MIRROR_COPIES_MAX, MIRROR_HOPS_MAX, MIRROR_PATTERNS_MAX, MIRRORS_MAX};
 use crate::meta::machine::MetaMachine;
 use crate::meta::topics::topic_not_found;
-use crate::mirrors::handover::{Followed, LeftBehind};
+use crate::mirrors::handover::{Followed, FollowedGroup, LeftBehind};
 use crate::mirrors::{Copied, CopyState, Mirror, NewMirror, Original, QueueHistory, SealedCopy};
 use crate::names::TopicId;
 use crate::outcome::Outcome;
-use crate::request::Rejection;
+use crate::request::{NewConsumerGroup, Rejection};
 use crate::settings::TopicSettings;
 
 /// A change of a mirror. A repeated change has no effect.
@@ -45,6 +45,14 @@ pub enum MirrorAction {
         mirror: String,
         /// The original.
         original: Original,
+    },
+    /// Creates a consumer group that follows the source from its first moment. An existing one does not change. Needs
+    /// [`crate::features::FeatureLevel::COPIED_GROUPS`].
+    CopyGroup {
+        /// The mirror's name.
+        mirror: String,
+        /// The consumer group, as the source has it.
+        group: NewConsumerGroup,
     },
     /// Applies the settings that have changed at the source. Needs [`crate::features::FeatureLevel::HANDOVER`].
     Follow {
@@ -135,6 +143,7 @@ impl<T: TableStore> MetaMachine<T> {
             MirrorAction::Copy { mirror, original } => {
                 self.copy_topic(&mirror, original).map(|topic| Outcome::Topic(topic.into()))
             }
+            MirrorAction::CopyGroup { mirror, group } => self.copy_group(&mirror, group),
             MirrorAction::Promote { name, topic, now } => self.promote(&name, topic.as_deref(), now),
             MirrorAction::Promoted { name, copies, left_behind } => {
                 self.promoted(&name, &copies, left_behind)
@@ -261,6 +270,16 @@ impl<T: TableStore> MetaMachine<T> {
                 Ok(topic)
             }
         }
+    }
+
+    fn copy_group(&mut self, name: &str, new: NewConsumerGroup) -> Result<Outcome, Rejection> {
+        let mut mirror = self.mirror(name)?;
+        if !self.catalog.consumers.contains_key(&new.name) {
+            let group = self.create_consumer_group(new)?;
+            mirror.followed.groups.insert(group.name.clone(), FollowedGroup::of(&group));
+            self.put_mirror(mirror);
+        }
+        Ok(Outcome::Done)
     }
 
     fn check_copy(&self, mirror: &Mirror, original: &Original) -> Result<(), Rejection> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use machine::MirrorAction;
 use machine::catalog::{Catalog, DEAD_LETTERS_PREFIX, RETRIES_PREFIX, Topic};
+use machine::features::FeatureLevel;
 use machine::mirrors::{CopyState, Mirror, Original};
 use machine::names::{QueueKey, TopicId};
 use machine::request::RequestError;
@@ -148,8 +149,15 @@ pub(super) async fn describe(
             continue;
         }
         let name = group.name.clone();
-        match duties.requests.topics().create_group(group, Instant::now() + WAIT_MAX).await {
-            Ok(_) => {}
+        let deadline = Instant::now() + WAIT_MAX;
+        let created = if catalog.feature_level >= FeatureLevel::COPIED_GROUPS {
+            let copy = MirrorAction::CopyGroup { mirror: link.name.clone(), group };
+            duties.requests.change_mirror(copy, deadline).await
+        } else {
+            duties.requests.topics().create_group(group, deadline).await.map(|_| ())
+        };
+        match created {
+            Ok(()) => {}
             Err(RequestError::Rejected(rejection)) => {
                 let why = format!("consumer group {name}: {rejection}");
                 refused.push((name, why));

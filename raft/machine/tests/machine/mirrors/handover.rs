@@ -7,6 +7,7 @@ use machine::command::{
     Due, TakeOver, encode_mirror_no_cursor, encode_mirror_start, encode_release_due, encode_take_over,
 };
 use machine::handover::{Followed, FollowedGroup, FollowedTopic, Lane, Taken};
+use machine::request::NewConsumerGroup;
 
 use super::*;
 use crate::rig::EPOCH_MS;
@@ -194,4 +195,28 @@ fn a_followed_group_without_a_copied_start_reads_a_copy_from_its_first_message()
     assert_eq!(catalog.start_of(&group, &topic), StartFrom::Time(0));
     Arc::make_mut(&mut catalog.mirrors).get_mut("dr").unwrap().copies.clear();
     assert_eq!(catalog.start_of(&group, &topic), StartFrom::Time(7), "the topic is no copy");
+}
+
+#[test]
+fn a_copied_group_starts_early_from_its_creation_on() {
+    let mut meta = Meta::with_groups(&[1]);
+    meta.act(mirror());
+    meta.act(copy(original("orders", 5, 3)));
+    let new = |name: &str| NewConsumerGroup {
+        name: name.into(),
+        fifo: false,
+        max_attempts: 3,
+        start: StartFrom::Last,
+        if_not_exists: true,
+        settings: Default::default(),
+    };
+    meta.act(MetaAction::CreateConsumer(new("local")));
+    for name in ["local", "copied"] {
+        let action = MirrorAction::CopyGroup { mirror: "dr".into(), group: new(name) };
+        assert_eq!(meta.act(MetaAction::Mirror(action)), Outcome::Done);
+    }
+    let catalog = meta.machine.catalog();
+    let followed: Vec<_> = catalog.mirrors["dr"].followed.groups.keys().collect();
+    assert_eq!(followed, ["copied"]);
+    assert_eq!(catalog.start_of(&catalog.consumers["copied"], &catalog.topics["orders"]), StartFrom::Time(0));
 }
