@@ -367,3 +367,12 @@ fn messages_that_an_early_read_of_a_copy_gets_are_not_reported_as_skipped() {
     assert!(received.contains("new"), "{received}");
     assert_eq!(received.lines().count() as u64 + skipped(&copy), 4, "{received}");
 }
+
+#[test]
+fn a_deselected_consumer_group_skips_nothing_after_a_planned_promotion() {
+    let source = node();
+    source.run(&SKIPPING.replace("--keep unacknowledged --retention 1s", "--retention 1h"));
+    let copy = copy_without_start(&source);
+    copy.run("ledgermq mirror promote dr --yes");
+    assert!(copy.run("ledgermq receive jobs -g late --max 4 --wait 60s -o raw").contains("new"));
+}

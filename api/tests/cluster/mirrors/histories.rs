@@ -156,6 +156,8 @@ fn a_stopped_copy_keeps_its_settings_and_its_starts() {
     at_source(&machines, "group create fewer --max-attempts 5");
     at_source(&machines, "group create again");
     at_source(&machines, "topic create healthy --queues 1");
+    at_source(&machines, "send healthy --body early");
+    at_source(&machines, "group create sooner --from last");
     until("an id", || machines.status(1)["cluster_id"].is_string());
     machines.save(1, "image");
     at_source(&machines, "topic update events --keep unacknowledged --yes");
@@ -164,14 +166,18 @@ fn a_stopped_copy_keeps_its_settings_and_its_starts() {
     let from = machines.address(1, 0);
     run(
         &target,
-        &format!("mirror create dr --from {from} --topics events,healthy --groups known,fewer,again"),
+        &format!("mirror create dr --from {from} --topics events,healthy --groups known,fewer,again,sooner"),
     )
     .code(0);
     until_copied(&target, "\"lost\"");
-    until("the start", || {
-        let shown = run(&target, "group offsets known events -o json");
-        shown.code == 0 && shown.json()["queues"][0]["lag"] == 1
-    });
+    let until_lag = |reader: &str, lag: u64| {
+        until("the start", || {
+            let shown = run(&target, &format!("group offsets {reader} -o json"));
+            shown.code == 0 && shown.json()["queues"][0]["lag"] == lag
+        });
+    };
+    until_lag("known events", 1);
+    until_lag("sooner events", 1);
     run(&target, "mirror pause dr").code(0);
 
     machines.kill(1);
@@ -184,12 +190,16 @@ fn a_stopped_copy_keeps_its_settings_and_its_starts() {
     at_source(&machines, "group update fewer --max-attempts 1");
     at_source(&machines, "group delete again --yes");
     at_source(&machines, "group create again --from last");
-    run(&target, "mirror update dr --groups known,unknown,fewer,again").code(0);
+    at_source(&machines, "group delete sooner --yes");
+    at_source(&machines, "group create sooner --from 2001-01-01T00:00:00Z");
+    run(&target, "mirror update dr --groups known,unknown,fewer,again,sooner").code(0);
     run(&target, "mirror resume dr").code(0);
     until("the consumer group", || run(&target, "group describe unknown").code == 0);
     until("the notice", || {
         run(&target, "mirror status dr -o json").out.contains("consumer group fewer that")
     });
+    until_lag("sooner healthy", 1);
+    until_lag("sooner events", 2);
     // With its old start, `again` would get finished messages of the healthy copy, too. More attempts harm no copy.
     let plan = run(&target, "mirror promote dr --topic healthy --dry-run");
     let plan = format!("{}{}", plan.out, plan.err);

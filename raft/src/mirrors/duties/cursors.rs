@@ -1,8 +1,8 @@
 //! Copies the progress of consumer groups: their cursors, the deletions of cursors, and their starts. Offsets are equal here and at
 //! the source, so they need no translation.
 //!
-//! A copied consumer group never starts later than at the source. A namesake that does not follow the source never starts later than
-//! its own start, either. In doubt, a copy delivers messages again. A mirror changes a start only in its own copies.
+//! The starts keep the rule of [`Catalog::start_of`] true: never later than at the source. A namesake that does not follow the source
+//! never starts later than its own start, either. A mirror changes a start only in its own copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use machine::catalog::{Catalog, ConsumerGroup, StartFrom};
 use machine::command::{encode_mirror_cursor, encode_mirror_no_cursor, encode_mirror_start};
 use machine::features::FeatureLevel;
 use machine::handover::{Cause, HandoverQuery, LeftBehind};
-use machine::mirrors::{Mirror, matches};
+use machine::mirrors::{Mirror, QueueHistory, matches};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{CursorPlace, Query};
 use machine::rules::keeping::Reader;
@@ -100,9 +100,13 @@ impl Queues<'_> {
     /// Copies the progress once, as far as it is not in `copied`. Returns it, with the queues that must wait.
     pub async fn copy(&self, copied: &mut Copied) -> Result<(SourceProgress, Vec<Postponed>), String> {
         let is_whole = self.catalog.feature_level >= FeatureLevel::HANDOVER;
+        // A stopped copy holds back the settings of consumer groups, so they do not show that a start has changed at the source.
+        let mut written = self.mirror.copies.values().filter(|copy| copy.is_written());
+        let is_held = written.any(|copy| copy.histories.contains(&QueueHistory::LOST));
         let is_copied = |group: &ConsumerGroup, queue| {
             let now = (group.start, was_equal(self.mirror, group));
-            copied.starts.get(&(group.id, queue)).is_some_and(|(start, follows, _)| (*start, *follows) == now)
+            let before = copied.starts.get(&(group.id, queue));
+            !is_held && before.is_some_and(|(start, follows, _)| (*start, *follows) == now)
         };
         let starts_of = if is_whole { self.without_start(is_copied) } else { Vec::new() };
         let progress = self.read(&starts_of).await?;
@@ -134,6 +138,13 @@ impl Queues<'_> {
             }
         }
         let withheld = Box::pin(self.apply(&progress, commands)).await?;
+        let mut limits = BTreeMap::new();
+        for (key, (start, _, offset)) in &new.starts {
+            if withheld.contains_key(&key.1) && *start != StartFrom::First {
+                limits.insert(*key, *offset);
+            }
+        }
+        Box::pin(self.lower_starts(limits)).await?;
         copied.cursors.extend(new.cursors.into_iter().filter(|(key, _)| !withheld.contains_key(&key.1)));
         copied.starts.extend(new.starts.into_iter().filter(|(key, _)| !withheld.contains_key(&key.1)));
         let postponed = self.queues.iter().filter_map(|(key, queue)| match withheld.get(key)? {
@@ -166,27 +177,40 @@ impl Queues<'_> {
     pub async fn start_early(&self, queues: Vec<QueueKey>) -> Result<(), String> {
         let is_late =
             |group: &&ConsumerGroup| group.start == StartFrom::Last && was_equal(self.mirror, group);
-        let consumers: Vec<_> = self.catalog.consumers.values().filter(is_late).map(|it| it.id).collect();
-        if queues.is_empty() || consumers.is_empty() {
-            return Ok(());
+        let mut limits = BTreeMap::new();
+        for group in self.catalog.consumers.values().filter(is_late) {
+            limits.extend(queues.iter().map(|queue| ((group.id, *queue), u64::MAX)));
         }
-        let mut without_cursor = BTreeSet::new();
-        for consumer in &consumers {
-            without_cursor.extend(queues.iter().map(|queue| (*consumer, *queue)));
+        self.lower_starts(limits).await
+    }
+
+    /// Stores the present start of each consumer group without a cursor, or its limit if that is lower. No start moves forward, so
+    /// this ends no messages, and needs no comparison with the source.
+    async fn lower_starts(
+        &self,
+        mut limits: BTreeMap<(ConsumerGroupId, QueueKey), u64>,
+    ) -> Result<(), String> {
+        let consumers: BTreeSet<_> = limits.keys().map(|(consumer, _)| *consumer).collect();
+        for place in self.cursors_here(consumers.iter().copied().collect()).await? {
+            limits.remove(&(place.consumer, place.queue));
         }
-        for place in self.cursors_here(consumers).await? {
-            without_cursor.remove(&(place.consumer, place.queue));
+        let (mut at_end, mut at_start) = (Vec::new(), Vec::new());
+        for group in self.catalog.consumers.values().filter(|it| consumers.contains(&it.id)) {
+            for (queue, source) in self.queues {
+                if limits.contains_key(&(group.id, *queue)) {
+                    let start = self.catalog.start_of(group, &self.catalog.topics[&source.topic]);
+                    at_end.push(((group.id, StartFrom::Last), *queue));
+                    at_start.push(((group.id, start), *queue));
+                }
+            }
         }
-        let wanted = |start: StartFrom| -> Vec<(Reader, QueueKey)> {
-            without_cursor.iter().map(|(consumer, queue)| ((*consumer, start), *queue)).collect()
-        };
         // A copied start is the answer to both questions. It grows with its queue, so the end is asked for first.
-        let latest = self.starts_here(wanted(StartFrom::Last)).await?;
-        let earliest = self.starts_here(wanted(StartFrom::Time(1))).await?;
+        let latest = self.starts_here(at_end).await?;
         let mut commands = Vec::new();
-        for (key, first) in earliest {
-            if latest.get(&key).is_some_and(|end| first < *end) {
-                commands.push(encode_mirror_start(key.0, key.1, 0));
+        for (key, present) in self.starts_here(at_start).await? {
+            let offset = present.min(limits[&key]);
+            if latest.get(&key).is_some_and(|latest| offset < *latest) {
+                commands.push(encode_mirror_start(key.0, key.1, offset));
             }
         }
         self.submit(commands).await

@@ -215,9 +215,7 @@ impl Attempt<'_> {
             failures.retain(|it| !sealed.contains(&mirror.copies[&it.topic].topic));
             self.wait_for(failures, &begun);
         }
-        if self.now {
-            self.promotion.start_early().await;
-        }
+        self.promotion.start_early().await;
         seal(duties, &mirror.link.name, &mut self.promotion.copies).await;
         if self.promotion.copies.is_empty() {
             return;

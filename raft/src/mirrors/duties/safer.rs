@@ -59,6 +59,8 @@ fn of_group(old: &FollowedGroup, new: &FollowedGroup) -> FollowedGroup {
     let start = match (old.start, new.start) {
         (_, StartFrom::First) => StartFrom::First,
         (StartFrom::Time(old_ms), StartFrom::Time(new_ms)) => StartFrom::Time(old_ms.min(new_ms)),
+        (StartFrom::Time(old_ms), StartFrom::Last) if old_ms > crate::clock::now_ms() => StartFrom::Last,
+        // The other pairs have no order. The copies get the offsets of the new start all the same.
         (start, _) => start,
     };
     let isolate_retries = old.settings.isolate_retries || new.settings.isolate_retries;
