@@ -101,8 +101,11 @@ impl Queues<'_> {
     pub async fn copy(&self, copied: &mut Copied) -> Result<(SourceProgress, Vec<Postponed>), String> {
         let is_whole = self.catalog.feature_level >= FeatureLevel::HANDOVER;
         // A stopped copy holds back the settings of consumer groups, so they do not show that a start has changed at the source.
-        let mut written = self.mirror.copies.values().filter(|copy| copy.is_written());
-        let is_held = written.any(|copy| copy.histories.contains(&QueueHistory::LOST));
+        let is_held = self
+            .mirror
+            .copies
+            .values()
+            .any(|it| it.is_written() && it.histories.contains(&QueueHistory::LOST));
         let is_copied = |group: &ConsumerGroup, queue| {
             let now = (group.start, was_equal(self.mirror, group));
             let before = copied.starts.get(&(group.id, queue));
