@@ -245,8 +245,11 @@ impl Case<'_> {
         if let Some(sentence) = self.excluded() {
             return reason("filtered", sentence);
         }
+        // Without a copied start, a consumer group can begin earlier in a copy than its settings say.
+        let start_ms = self.broker.node.catalog().start_of(&self.group, &self.topic).time_ms();
+        let is_before = state.is_before_start.unwrap_or(self.message.place.stored_ms < start_ms);
         if state.delivery == Delivery::NotReadYet
-            && let Some(sentence) = self.before_start(state.is_before_start)
+            && let Some(sentence) = self.before_start(Some(is_before))
         {
             return reason("before_start", sentence);
         }
@@ -444,12 +447,11 @@ impl Case<'_> {
     /// Explains a message from before the start of the consumer group. In a copy, `is_before` decides instead of the time.
     fn before_start(&self, is_before: Option<bool>) -> Option<LocalizedText> {
         let stored_ms = self.message.place.stored_ms;
-        let start_ms = self.broker.node.catalog().first_start_of(&self.group, &self.topic).time_ms();
         let sentence = match self.group.start {
             // There the client's subscription names the start.
             _ if self.topic.kind == TopicType::Lite => return None,
             StartFrom::First => return None,
-            StartFrom::Last if !is_before.unwrap_or(stored_ms < start_ms) => return None,
+            StartFrom::Last if !is_before.unwrap_or(stored_ms < self.group.created_ms) => return None,
             StartFrom::Time(from_ms) if !is_before.unwrap_or(stored_ms < from_ms) => return None,
             StartFrom::Last => LocalizedText::new(
                 "before_group",
