@@ -122,6 +122,21 @@ impl<'a> Messages<'a> {
         has_leases.then_some(again)
     }
 
+    /// Waits until the leader has applied the commands that it has proposed for a cancelled receive. A repeat of the attempt then
+    /// finds their leases at its first look. Leases nothing.
+    ///
+    /// # Errors
+    /// Below [`FeatureLevel::WITHDRAWALS`], and if the log did not answer until the deadline.
+    #[inline(never)]
+    pub fn until_applied(self, receive: &Receive, deadline: Instant) -> Reply<'a, ()> {
+        let rules = TopicRules { sender: receive.rules.sender, only_repeats: true, ..TopicRules::default() };
+        let lookup = Receive { in_flight_max: Some(0), rules, ..receive.clone() };
+        Box::pin(async move {
+            self.router.needs(FeatureLevel::WITHDRAWALS)?;
+            self.router.submit(lookup.group, command::encode_receive(&lookup), deadline).await.map(drop)
+        })
+    }
+
     /// Moves a leased message to the dead letters. From [`machine::features::FeatureLevel::RETRIES`] on, its lease
     /// may have ended, unless another client has leased the message or it was acknowledged.
     ///

@@ -4,6 +4,7 @@ use std::future::pending;
 
 use futures::future::try_join_all;
 use futures::stream::{FuturesUnordered, StreamExt};
+use machine::features::FeatureLevel;
 use machine::names::QueueKey;
 use machine::request::{Delivered, Receive, RequestError};
 use raft::limits::RECEIVE_LAST_STEP;
@@ -155,7 +156,8 @@ async fn lease(
 }
 
 /// As [`lease`], but returns `None` as soon as `changed` resolves. The leader may be leasing messages at that moment, so the outcome
-/// is unknown: a repeat of the attempt gets these messages, or they are released at the end of the poll.
+/// is unknown: a repeat of the attempt gets these messages, or they are released at the end of the poll. That release needs
+/// [`FeatureLevel::WITHDRAWALS`], so below that level the wait keeps its settings.
 async fn lease_unless(
     node: &Node,
     unanswered: &mut Unanswered,
@@ -163,12 +165,18 @@ async fn lease_unless(
     until: (Instant, Instant),
     changed: impl Future<Output = ()>,
 ) -> Result<Option<Vec<Delivered>>, RequestError> {
+    let can_cancel = node.catalog().feature_level >= FeatureLevel::WITHDRAWALS;
     tokio::select! {
         biased;
         found = lease(node, unanswered, receive, until) => return found.map(Some),
-        () = changed => {}
+        () = changed, if can_cancel => {}
     }
     unanswered.end(receive, &Err(RequestError::Unknown { reason: "the settings have changed".to_owned() }));
+    // Under stricter settings the repeat proposes nothing, and nothing would wake it when the log leases these messages.
+    let deadline = until.1.min(Instant::now() + GROUP_DOUBT_TIMEOUT);
+    if let Err(error) = node.messages().until_applied(receive, deadline).await {
+        tracing::debug!(%error, "cannot await the leases of a cancelled receive");
+    }
     Ok(None)
 }
 
