@@ -291,8 +291,9 @@ def _process(world: World, group: Group, delivery: Delivery, copy: Copy, then: s
     verdict = _verdict(then, copy.entry)
     if verdict == "dead":
         world.broker.client4.send_back(group.name, delivery, give_up=True)
-        # The broker cannot distinguish this from a repeated request, if the message was given up before.
-        is_repeat = copy.entry in group.abandoned and not copy.is_fresh
+        # The broker cannot distinguish this from a repeated request, while an earlier dead letter of the message is open.
+        is_open = any(letter.entry.message.body == delivery.body for letter in world.model.dead_letters[group.name])
+        is_repeat = (is_open or not world.has_level(SUBSCRIPTIONS)) and copy.entry in group.abandoned and not copy.is_fresh
         world.model.dead_letters[group.name].append(Copy(copy.entry, copy.is_optional or is_repeat))
         group.abandoned.add(copy.entry)
     elif verdict in ("fail", "nack"):

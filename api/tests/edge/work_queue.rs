@@ -163,6 +163,23 @@ async fn give_up(client: &mut Older, message: &Pulled) {
 }
 
 #[tokio::test]
+async fn a_send_back_is_a_repeat_only_while_its_dead_letter_is_open() {
+    let (server, operator) = start(1).await;
+    let remoting = serve(&server).await;
+    operator.topic("jobs", 1, TopicSettings::default()).await;
+    let mut client = Older::connect(remoting.broker, "c").await;
+    client.joins("g", "jobs", "*").await.ok();
+    client.sends("jobs", "charge", &[("UNIQ_KEY", "ID1")]).await.ok();
+    let failed = client.pulls("g", "jobs", 0).await.remove(0);
+    for _ in 0..2 {
+        give_up(&mut client, &failed).await;
+        give_up(&mut client, &failed).await;
+        let letters = operator.letters("g", "charge").await;
+        assert_eq!(operator.retry(&letters).await, [Kind::Resent]);
+    }
+}
+
+#[tokio::test]
 async fn a_consumer_group_of_rocketmq_4_gets_its_dead_letter_as_a_retry() {
     let (server, operator) = start(1).await;
     let remoting = serve(&server).await;

@@ -132,6 +132,8 @@ impl FeatureLevel {
     pub const COPIED_GROUPS: FeatureLevel = FeatureLevel(12);
     /// `node.json` and the manifest of a backup stop older programs before they replay a log.
     pub const GUARDED_DATA: FeatureLevel = FeatureLevel(12);
+    /// A send-back is a repeat only while its dead letter is open ([`crate::command::Abandoned::while_open`]).
+    pub const OPEN_REPEATS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

@@ -21,6 +21,9 @@ pub struct Abandoned {
     pub attempts: u16,
     /// The queue of dead letters, in the same broker group.
     pub dead_letters: QueueKey,
+    /// Whether the command is a repeat only while the earlier dead letter is open. Needs
+    /// [`crate::features::FeatureLevel::OPEN_REPEATS`].
+    pub while_open: bool,
 }
 
 impl Abandoned {
@@ -33,7 +36,7 @@ impl Abandoned {
 
 /// The command that moves such a message to the dead letters.
 pub fn encode_abandon(message: &Abandoned) -> Bytes {
-    let Abandoned { consumer, queue, offset, attempts, dead_letters } = *message;
+    let Abandoned { consumer, queue, offset, attempts, dead_letters, while_open } = *message;
     let mut out = begin(Kind::Abandon, 32);
     for number in [consumer.0, queue.topic.0, queue.number] {
         put_varint(&mut out, u64::from(number));
@@ -42,6 +45,9 @@ pub fn encode_abandon(message: &Abandoned) -> Bytes {
     put_varint(&mut out, u64::from(attempts));
     put_varint(&mut out, u64::from(dead_letters.topic.0));
     put_varint(&mut out, u64::from(dead_letters.number));
+    if while_open {
+        put_varint(&mut out, 1);
+    }
     finish(out)
 }
 
@@ -53,6 +59,7 @@ pub(super) fn payload(reader: &mut Reader<'_>) -> Option<Command> {
         offset: QueueOffset(reader.varint()?),
         attempts: reader.varint()?.try_into().ok()?,
         dead_letters: QueueKey { topic: TopicId(reader.varint32()?), number: reader.varint32()? },
+        while_open: if reader.is_empty() { false } else { (reader.varint()? == 1).then_some(true)? },
     }))
 }
 
@@ -69,10 +76,16 @@ mod tests {
             offset: QueueOffset(300),
             attempts: 16,
             dead_letters: QueueKey { topic: TopicId(4), number: 5 },
+            while_open: false,
         };
         let bytes = encode_abandon(&message);
         let hex = bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         assert_eq!(hex, "0900000034010203ac02100405");
         assert_eq!(decode(&bytes), Ok(Command::Abandon(message)));
+
+        let message = Abandoned { while_open: true, ..message };
+        let newer = encode_abandon(&message);
+        assert_eq!(newer[4..], [&bytes[4..], &[1]].concat());
+        assert_eq!(decode(&newer), Ok(Command::Abandon(message)));
     }
 }

@@ -75,15 +75,17 @@ impl<T: TableStore> Machine<T> {
     }
 
     /// Moves a message to the dead letters of a consumer group whose clients read by offset. A repeated command has no
-    /// effect.
+    /// effect. After a reset of the offset the same command reports a new failure, so only an open dead letter can stand for it.
     pub(crate) fn abandon(&mut self, message: &Abandoned) -> Result<Outcome, MachineFailure> {
-        let Abandoned { consumer, queue, offset, attempts, dead_letters } = *message;
+        let Abandoned { consumer, queue, offset, attempts, dead_letters, while_open } = *message;
         if let Some(rejected) = self.topic_is_gone(dead_letters.topic) {
             return Ok(rejected);
         }
         let (id, now_ms) = (message.id(), self.progress.log_time_ms());
         let window = Window { now_ms, length_ms: None };
-        if self.dedup.get(dead_letters.topic, id, window).is_some() {
+        if let Some((earlier, MessageLocation::Queued(at))) = self.dedup.get(dead_letters.topic, id, window)
+            && (!while_open || self.is_open_letter(earlier, at.0)?)
+        {
             return Ok(Outcome::Done);
         }
         let Some((entry, _)) = self.queues.entry(self.progress.tables(), queue, offset.0)? else {
@@ -93,6 +95,12 @@ impl<T: TableStore> Machine<T> {
         let at = self.add_dead_letter(key, offset.0, (entry, attempts), dead_letters)?;
         self.dedup.put(dead_letters, MessageLocation::Queued(QueueOffset(at)), id, window);
         Ok(Outcome::Done)
+    }
+
+    /// Whether a dead letter is in its queue, and was not handled. The tables can still have the row of a deleted one.
+    fn is_open_letter(&self, queue: QueueKey, offset: u64) -> Result<bool, MachineFailure> {
+        Ok(offset >= self.queues.bounds(queue).0
+            && self.dead_letter_at(queue, offset)?.is_some_and(|row| row.resent.is_none()))
     }
 
     /// Appends the entry to the queue of dead letters, and returns its offset. The caller has removed the message from

@@ -120,6 +120,7 @@ pub fn command(line: &str) -> Bytes {
             offset: QueueOffset(words.number("offset", 0)),
             attempts: words.number("attempts", 1) as u16,
             dead_letters: dead_letters(&words),
+            while_open: words.has("while-open"),
         }),
         "resend" => {
             let offsets = words.plain[1..].iter().map(|offset| offset.parse().unwrap()).collect::<Vec<_>>();

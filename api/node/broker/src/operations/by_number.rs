@@ -61,6 +61,7 @@ impl Broker {
             offset: QueueOffset(offset),
             attempts: u16::try_from(attempts).unwrap_or(u16::MAX),
             dead_letters: queues[0],
+            while_open: self.node.catalog().feature_level >= FeatureLevel::OPEN_REPEATS,
         };
         match self.node.messages().abandon(holder, message, deadline).await {
             Ok(is_moved) => Ok(is_moved),

@@ -104,7 +104,8 @@ impl Administrator<'_> {
     }
 }
 
-/// A retry without attempts. It does not name its original either: that one has become a dead letter, and would not do so twice.
+/// A retry without attempts. It does not name its original either: the copy can fail before its dead letter is marked, and that
+/// failure would count as a repeat.
 fn fresh_retry(mut record: MessageRecord) -> MessageRecord {
     record.properties.retain(|(name, _)| name != RECONSUME_TIMES && name != PLACE);
     if !record.properties.iter().any(|(name, _)| name == RETRY_TOPIC) {
