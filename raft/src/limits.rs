@@ -168,6 +168,8 @@ pub const MIRROR_CURSOR_QUEUES: usize = 256;
 pub const MIRROR_UNACKED_AT_ONCE: usize = 1 << 20;
 /// Unacked messages of a cursor that is cut. The later ones count as unread. Versions before feature level 12 cut every cursor.
 pub const MIRROR_UNACKED_CUT: usize = 4096;
+/// How long a promotion counts the retries that this cluster has already. After that it warns without a number.
+pub const OLD_RETRIES_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Topics, and consumer groups, whose settings a mirror changes with one command.
 pub const MIRROR_SETTINGS_AT_ONCE: usize = 256;
 /// Queues whose delayed messages or retries a promotion takes over at the same time.

@@ -1,10 +1,11 @@
 //! Consumer groups in the copy of a mirror.
 
 use serde_json::Value;
-use testkit::{Local, until, until_ok};
+use testkit::{BROKER, Local, until, until_ok};
 
 use super::lost_connection::after_losses;
 use super::shell::Node;
+use crate::edge::rocketmq4::client::{Older, code};
 
 fn copy_of(source: &Node) -> Node {
     let copy = Node::start();
@@ -88,4 +89,54 @@ fn a_promotion_waits_until_a_fifo_group_has_finished_the_messages_before_a_sprea
     source.run(receive);
     copy.run("ledgermq mirror promote dr --yes");
     assert_eq!(copy.run(&format!("{receive} -o raw")).trim(), "late");
+}
+
+#[tokio::test]
+async fn a_failback_warns_of_the_retries_that_have_outlived_their_topic() {
+    let old = Node::start();
+    let mut client = Older::connect(([127, 0, 0, 1], old.port + BROKER).into(), "c").await;
+    for topic in ["orders", "other"] {
+        old.run(&format!(
+            "ledgermq topic create {topic} --queues 1 --type mixed; ledgermq send {topic} --body a"
+        ));
+        client.joins("billing", topic, "*").await.ok();
+        let number = client.pulls("billing", topic, 0).await.remove(0).number.to_string();
+        let fields = [
+            ("group", "billing"),
+            ("offset", number.as_str()),
+            ("delayLevel", "18"),
+            ("maxReconsumeTimes", "16"),
+        ];
+        client.call(code::SEND_BACK, &fields, b"").await.ok();
+    }
+    drop(client);
+    let new = copy_of(&old);
+    until("the message", || {
+        new.run("ledgermq mirror promote dr --dry-run || true").contains("leave nothing")
+    });
+    let promoted = new.json("ledgermq mirror promote dr --yes");
+    assert_eq!(promoted["left_behind"], serde_json::json!([]), "the retries of the source are not old");
+
+    old.run(&format!(
+        "ledgermq topic delete orders --yes
+         ledgermq mirror create back --from 127.0.0.1:{} --topics orders --groups '*'",
+        new.port
+    ));
+    until_ok(|| {
+        let listed = old.run("ledgermq mirror promote back --dry-run || true");
+        let parts = [
+            "has 1 retries of an earlier topic orders",
+            "topic delete %RETRY%billing",
+            "its 1 other retries",
+        ];
+        parts.iter().all(|part| listed.contains(part)).then_some(()).ok_or(listed)
+    });
+    let promoted = old.json("ledgermq mirror promote back --yes");
+    let item = &promoted["left_behind"][0];
+    assert_eq!(
+        (item["kind"].as_str(), item["messages"].as_u64()),
+        (Some("old_retries"), Some(1)),
+        "{promoted}"
+    );
+    assert!(!item.to_string().contains("topic delete"), "that would now end the retry of the source: {item}");
 }

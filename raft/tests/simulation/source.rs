@@ -10,7 +10,7 @@ use machine::catalog::{StartFrom, TopicType};
 use machine::command::MirroredMessage;
 use machine::hash::hash128;
 use machine::mirrors::{MirrorSource, NewMirror, Original};
-use machine::names::{ClusterId, QueueKey};
+use machine::names::{ClusterId, QueueKey, TopicId};
 use machine::request::NewConsumerGroup;
 use machine::settings::TopicSettings;
 use raft::node::{
@@ -266,6 +266,10 @@ impl MirrorClient for Source {
         _message: &mut MirroredMessage,
     ) -> Result<String, String> {
         unreachable!("its inventory has no retries")
+    }
+
+    fn retry_origin(&self, _record: &Bytes) -> Result<(String, Option<TopicId>), String> {
+        Ok((String::new(), None))
     }
 }
 

@@ -10,13 +10,14 @@ use std::time::{Duration, Instant};
 use admin::mirrors::keeping::group_keeping;
 use admin::mirrors::source::{consumer_group, original};
 use broker::message::mirrored::{delayed, mirrored};
+use bytes::Bytes;
 use credentials::secrets_key::SecretsKey;
 use futures::future::BoxFuture;
 use machine::catalog::Catalog;
 use machine::command::MirroredMessage;
 use machine::handover::LeftBehind;
 use machine::mirrors::NewMirror;
-use machine::names::{ClusterId, QueueKey};
+use machine::names::{ClusterId, QueueKey, TopicId};
 use proto::admin::{
     ReadCursorsRequest, ReadDelayedRequest, ReadInventoryRequest, ReadQueuesRequest, ReadTopic, SourceQueues,
 };
@@ -284,6 +285,10 @@ impl MirrorClient for Sources {
         let mirror = catalog.mirrors.get(&link.name).ok_or("the mirror was deleted")?;
         remoting::source::retries::adopt(mirror, shared, &mut message.record)
             .map_err(|error| error.to_string())
+    }
+
+    fn retry_origin(&self, record: &Bytes) -> Result<(String, Option<TopicId>), String> {
+        remoting::source::retries::origin(record).map_err(|error| error.to_string())
     }
 }
 

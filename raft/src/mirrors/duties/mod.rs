@@ -13,6 +13,7 @@ mod histories;
 mod inventory;
 mod left_out;
 pub(crate) mod links;
+mod old_retries;
 mod overlaps;
 pub(crate) mod promote;
 pub(crate) mod pull;

@@ -109,6 +109,7 @@ pub(super) async fn check(
         };
         found.extend(promotion.compare().await.left_behind);
         found.extend(promotion.progress(false).await);
+        found.extend(promotion.old_retries(true).await);
         Ok(promotion.relevant(found))
     };
     in_time(deadline, work).await.unwrap_or_else(|why| vec![LeftBehind::unknown("", why)])
@@ -224,6 +225,7 @@ impl Attempt<'_> {
             true => self.promotion.compare().await,
             false => Comparison { left_behind: before.left_behind.clone(), ..Comparison::default() },
         };
+        self.found.extend(self.promotion.old_retries(false).await);
         let retries = self.promotion.take_retries(&after).await;
         after.left_behind.extend(retries);
         begun.extend(self.promotion.copies.iter().map(|copy| copy.id));

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::Range;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use machine::command::{Due, MirroredMessage};
 use machine::handover::{GroupKeeping, LeftBehind};
 use machine::mirrors::{NewMirror, Original};
-use machine::names::{ClusterId, QueueKey};
+use machine::names::{ClusterId, QueueKey, TopicId};
 use machine::request::NewConsumerGroup;
 
 /// Reads other clusters. An error is a sentence for people. Only the source itself may answer calls other than
@@ -59,6 +60,9 @@ pub trait MirrorClient: Send + Sync {
         shared: &[(QueueKey, u64)],
         message: &mut MirroredMessage,
     ) -> Result<String, String>;
+
+    /// For a retry in this cluster, the name of its original's topic, and the id of that topic if the retry names a message.
+    fn retry_origin(&self, record: &Bytes) -> Result<(String, Option<TopicId>), String>;
 }
 
 /// A source and what a mirror copies from it.

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use machine::mirrors::Mirror;
-use machine::names::QueueKey;
+use machine::names::{QueueKey, TopicId};
 use store::record::{MessageRecord, RecordError};
 
 use crate::message::names;
@@ -16,8 +16,7 @@ use crate::message::stored::property;
 /// The record is damaged.
 pub fn adopt(mirror: &Mirror, shared: &[(QueueKey, u64)], record: &mut Bytes) -> Result<String, RecordError> {
     let mut message = MessageRecord::decode(record)?;
-    let topic = property(&message, names::RETRY_TOPIC).unwrap_or_default().to_owned();
-    let first = property(&message, names::PLACE).and_then(|number| queued(number.parse().ok()?));
+    let (topic, first) = first_message(&message);
     message.properties.retain(|(name, _)| name != names::PLACE);
     if let Some((queue, offset)) = first
         && let Some(copy) = mirror.copies.get(&topic).filter(|copy| copy.original == queue.topic.0)
@@ -30,6 +29,21 @@ pub fn adopt(mirror: &Mirror, shared: &[(QueueKey, u64)], record: &mut Bytes) ->
     Ok(topic)
 }
 
+/// See [`raft::node::MirrorClient::retry_origin`].
+///
+/// # Errors
+/// The record is damaged.
+pub fn origin(record: &Bytes) -> Result<(String, Option<TopicId>), RecordError> {
+    let (topic, first) = first_message(&MessageRecord::decode(record)?);
+    Ok((topic, first.map(|(queue, _)| queue.topic)))
+}
+
+/// The name of the topic of a retry's first message, and its place if the retry has one.
+fn first_message(retry: &MessageRecord) -> (String, Option<(QueueKey, u64)>) {
+    let topic = property(retry, names::RETRY_TOPIC).unwrap_or_default().to_owned();
+    (topic, property(retry, names::PLACE).and_then(|number| queued(number.parse().ok()?)))
+}
+
 /// The number of a message, if the copy has the source's message at its offset. A retry without one becomes the dead letter itself.
 fn number_here(shared: &[(QueueKey, u64)], queue: QueueKey, offset: u64) -> Option<u64> {
     shared.iter().any(|(key, end)| *key == queue && offset < *end).then(|| of_queued(queue, offset))
@@ -37,8 +51,6 @@ fn number_here(shared: &[(QueueKey, u64)], queue: QueueKey, offset: u64) -> Opti
 
 #[cfg(test)]
 mod tests {
-    use machine::names::TopicId;
-
     use super::*;
 
     #[test]

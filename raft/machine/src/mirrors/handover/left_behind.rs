@@ -4,9 +4,12 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
+use crate::catalog::RETRIES_PREFIX;
+
 const MESSAGES: &str = "messages";
 const UNKNOWN: &str = "unknown";
 const FINISHED_GROUP: &str = "finished_group";
+const OLD_RETRIES: &str = "old_retries";
 
 /// Something that the source has and a copy does not get. It stops a planned promotion, unless it is only a warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +37,15 @@ pub enum Cause {
     Delayed(u64),
     /// Messages that a consumer group gets again from a topic for retries.
     Retries(u64),
+    /// Retries in this cluster that have outlived an earlier topic with the name of the copy.
+    OldRetries {
+        /// Their number.
+        count: u64,
+        /// The other retries that a deletion of their topic would end. `None`: it would also end those of the source.
+        others: Option<u64>,
+    },
+    /// Such retries could not be counted.
+    UncountedOldRetries(String),
     /// Half messages.
     Transactions(u64),
     /// Dead letters that were not sent again.
@@ -95,6 +107,27 @@ impl LeftBehind {
                 Some(count),
                 format!(
                     "{count} retries of {reader} are not copied: let its consumers finish them at the source"
+                ),
+            ),
+            Cause::OldRetries { count, others } => {
+                let remedy = match others {
+                    Some(others) => format!(
+                        "to prevent that, run `ledgermq topic delete {RETRIES_PREFIX}{group}` here before the promotion. That also \
+                         ends its {others} other retries"
+                    ),
+                    None => "its consumers must expect these repeats".to_owned(),
+                };
+                let text = format!(
+                    "{reader} still has {count} retries of an earlier {of} in this cluster, and gets them even if the source has \
+                     them too, or has finished them: {remedy}"
+                );
+                (OLD_RETRIES, Some(count), text)
+            }
+            Cause::UncountedOldRetries(why) => (
+                OLD_RETRIES,
+                None,
+                format!(
+                    "consumer groups may still have retries of earlier topics in this cluster, and get them again: {why}"
                 ),
             ),
             Cause::Transactions(count) => (
@@ -196,9 +229,9 @@ impl LeftBehind {
         LeftBehind::new(topic, "", Cause::Unknown(why.to_string()))
     }
 
-    /// Whether no message depends on it, so that it stops no promotion.
+    /// Whether no message is lost by it, so that it stops no promotion.
     pub fn is_warning(&self) -> bool {
-        self.kind == FINISHED_GROUP
+        self.kind == FINISHED_GROUP || self.kind == OLD_RETRIES
     }
 
     /// Whether its cause is [`Cause::Uncounted`].
