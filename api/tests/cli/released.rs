@@ -80,6 +80,12 @@ fn only_a_consumer_group_with_lag_stops_a_promotion() {
         (&promoted["copies"][0]["missing"], &promoted["left_behind"][0]["group"]),
         (&json!(0), &json!("billing"))
     );
+
+    copy.run("ledgermq group create billing");
+    let advice = promoted["left_behind"][0]["text"].as_str().expect("a text");
+    let commands: Vec<_> = advice.split('`').skip(1).step_by(2).collect();
+    copy.run(&format!("{} --yes; ledgermq send orders --body new", commands.join("; ")));
+    assert_eq!(copy.run(&format!("{receive} -o raw")).trim(), "new");
 }
 
 #[test]

@@ -166,14 +166,15 @@ impl LeftBehind {
                      allow the user of the mirror to get it, or delete its subscription at the source"
                 ),
             ),
-            Cause::FinishedGroup => (
-                FINISHED_GROUP,
-                None,
-                format!(
-                    "{reader} has finished {of}, and its progress is not copied: it starts anew here, so create it with --from \
-                     last unless it should get the copied messages again"
-                ),
-            ),
+            Cause::FinishedGroup => {
+                let name = if group.is_empty() { "GROUP" } else { group };
+                let text = format!(
+                    "{reader} has finished {of}, and its progress is not copied: unless it should get the copied messages again, \
+                     run `ledgermq group create {name} --if-not-exists` and `ledgermq group reset-offset {name} {topic} --from last` \
+                     here, after the promotion and before the producers start"
+                );
+                (FINISHED_GROUP, None, text)
+            }
             Cause::BehindSpread => (
                 "group",
                 None,
