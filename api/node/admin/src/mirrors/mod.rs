@@ -1,6 +1,7 @@
 //! Creates, pauses, promotes, deletes and lists mirrors: copies of other clusters' topics. The modules below serve the mirrors
 //! of other clusters.
 
+mod certificates;
 pub(crate) mod cursors;
 pub mod inventory;
 pub mod keeping;
@@ -48,7 +49,7 @@ pub(super) async fn create(
         endpoints: request.from,
         access_key: request.access_key,
         secret: encrypted(broker, &name, &request.secret)?,
-        tls_ca: request.tls_ca,
+        tls_ca: certificates::only(&request.tls_ca),
         tls_server_name: request.tls_server_name,
     };
     check_access(&source)?;
@@ -138,7 +139,7 @@ fn with_changes(
     }
     replace(&mut source.access_key, &request.access_key, String::is_empty);
     replace(&mut source.endpoints, &request.from, Vec::is_empty);
-    replace(&mut source.tls_ca, &request.tls_ca, String::is_empty);
+    replace(&mut source.tls_ca, &certificates::only(&request.tls_ca), String::is_empty);
     replace(&mut source.tls_server_name, &request.tls_server_name, String::is_empty);
     replace(&mut link.topics, &request.topics, Vec::is_empty);
     replace(&mut link.groups, &request.groups, Vec::is_empty);
