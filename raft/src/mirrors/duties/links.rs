@@ -8,7 +8,7 @@ use futures::future::join_all;
 use machine::MirrorAction;
 use machine::catalog::{Catalog, DEAD_LETTERS_PREFIX, RETRIES_PREFIX, Topic};
 use machine::features::FeatureLevel;
-use machine::mirrors::{CopyState, Mirror, Original};
+use machine::mirrors::{CopyState, Mirror, NewMirror, Original};
 use machine::names::{QueueKey, TopicId};
 use machine::request::RequestError;
 use tokio::time::{Instant, timeout};
@@ -32,6 +32,7 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// The last look at a source.
 struct Look {
     at: Instant,
+    link: NewMirror,
     refused: Refused,
 }
 
@@ -58,7 +59,7 @@ async fn look_at_all(duties: &Duties, _meta: &Group, looks: &mut BTreeMap<String
     let mut due = Vec::new();
     for mirror in catalog.mirrors.values().filter(|mirror| !mirror.paused && !mirror.ended) {
         let before = looks.get(&mirror.link.name);
-        if before.is_none_or(|look| look.at.elapsed() >= DESCRIBE_EVERY) {
+        if before.is_none_or(|look| look.link != mirror.link || look.at.elapsed() >= DESCRIBE_EVERY) {
             let refused = looks.remove(&mirror.link.name).map(|look| look.refused).unwrap_or_default();
             due.push(look_at(duties, &catalog, mirror, &**client, refused));
         }
@@ -87,11 +88,11 @@ async fn look_at(
         Ok(report)
     };
     let found = work.await;
-    duties.mirrors.link(name, |report| match found {
+    duties.mirrors.link(&mirror.link, |report| match found {
         Ok(found) => *report = found,
         Err(why) => report.error = Some(why),
     });
-    (name.clone(), Look { at, refused })
+    (name.clone(), Look { at, link: mirror.link.clone(), refused })
 }
 
 /// Asks the source for topics and consumer groups, and creates what is missing here. Also returns the copies that may have deleted

@@ -42,6 +42,7 @@ use tokio::time::Instant;
 
 use self::source::SourceQueue;
 use crate::duties::Duties;
+use crate::latest::Latest;
 use crate::mirrors::duties::reports::MirrorReports;
 use crate::mirrors::duties::source::{MirrorClient, SourceFacts};
 use crate::requests::Requests;
@@ -170,7 +171,10 @@ impl<'a> Mirrors<'a> {
 
     /// What this node knows about the mirrors that it works for.
     pub fn reports(self) -> MirrorReports {
-        self.duties.mirrors.reports()
+        let catalog = self.router.catalog.latest();
+        self.duties
+            .mirrors
+            .current_reports(|link| catalog.mirrors.get(&link.name).is_some_and(|it| it.link == *link))
     }
 }
 

@@ -175,7 +175,7 @@ async fn promote(
     };
     let mut attempt = Attempt { promotion, now, found: looked.unwrap_or_default(), hindrances: Vec::new() };
     attempt.run(&before, seen).await;
-    duties.mirrors.link(name, |report| report.error = summary(&attempt.hindrances));
+    duties.mirrors.link(&mirror.link, |report| report.error = summary(&attempt.hindrances));
     Some(before.queues)
 }
 

@@ -12,6 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use machine::catalog::Catalog;
 use machine::command::{MirrorAppend, encode_mirror_append};
+use machine::mirrors::NewMirror;
 use machine::names::{QueueKey, RaftGroupId};
 use machine::outcome::Outcome;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -67,13 +68,40 @@ pub(super) fn active(duties: &Duties, group: &Group, name: &str) -> Option<Arc<C
 /// Works for a mirror until it is paused, it has nothing to copy, or this node does not lead the broker group. Returns the
 /// mirror's name.
 async fn follow(duties: &Duties, group: &Group, name: String) -> String {
-    let Some(client) = duties.mirrors.client() else { return name };
+    while let Some(link) =
+        active(duties, group, &name).and_then(|it| Some(it.mirrors.get(&name)?.link.clone()))
+    {
+        duties.mirrors.begin_copies(&link, group.id);
+        // New settings apply at once, and no call with the earlier ones reports an error after that.
+        tokio::select! {
+            () = copy(duties, group, &name) => break,
+            () = until_changed(duties, &link) => {}
+        }
+    }
+    duties.mirrors.forget_copies(&name, group.id);
+    name
+}
+
+/// Waits until a mirror has other settings, or is deleted.
+async fn until_changed(duties: &Duties, link: &NewMirror) {
+    let mut changes = duties.router.catalog.clone();
+    while duties.router.catalog.latest().mirrors.get(&link.name).is_some_and(|it| it.link == *link) {
+        if changes.changed().await.is_err() {
+            // `meta` has stopped, so no change can follow.
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+/// Copies messages and cursors while the mirror is [`active`].
+async fn copy(duties: &Duties, group: &Group, name: &str) {
+    let Some(client) = duties.mirrors.client() else { return };
     let messages = async {
         let (mut copying, mut appends) = (Copying::default(), Appends::new());
         let mut continuity = Continuity::default();
-        let report = |copying: &Copying| duties.mirrors.set_copies(&name, group.id, copying.by_topic());
-        while let Some(catalog) = active(duties, group, &name) {
-            let Some(mirror) = catalog.mirrors.get(&name) else { break };
+        let report = |copying: &Copying| duties.mirrors.set_copies(name, group.id, copying.by_topic());
+        while let Some(catalog) = active(duties, group, name) {
+            let Some(mirror) = catalog.mirrors.get(name) else { break };
             while appends.len() >= MIRROR_APPENDS_AT_ONCE
                 && let Some(done) = appends.next().await
             {
@@ -96,7 +124,7 @@ async fn follow(duties: &Duties, group: &Group, name: String) -> String {
                         let read = continuity.read(duties, &**client, mirror, &places, &wanted, max_bytes);
                         let (mut found, _) = Box::pin(read).await?;
                         for ((key, queue), read) in keys.iter().zip(&wanted).zip(&mut found) {
-                            left_out::note(duties, &name, *key, queue.offset, read).await;
+                            left_out::note(duties, name, *key, queue.offset, read).await;
                         }
                         Ok::<_, String>(found)
                     };
@@ -122,10 +150,8 @@ async fn follow(duties: &Duties, group: &Group, name: String) -> String {
     };
     tokio::select! {
         () = messages => {}
-        () = cursors::follow(duties, group, &name, &**client) => {}
+        () = cursors::follow(duties, group, name, &**client) => {}
     }
-    duties.mirrors.forget_copies(&name, group.id);
-    name
 }
 
 /// Appends messages to the queues of a broker group.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use machine::mirrors::NewMirror;
 use machine::names::{QueueKey, RaftGroupId, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,14 @@ pub struct LinkReport {
     pub read_ms: Option<u64>,
 }
 
+impl LinkReport {
+    /// Drops the verdicts of earlier settings. Without a time, the health of the mirror is unknown.
+    fn outdate(&mut self) {
+        (self.error, self.read_ms) = (None, None);
+        self.refused.clear();
+    }
+}
+
 /// How far the queues of a copy are, as the leaders of their broker groups know.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyReport {
@@ -45,6 +54,13 @@ pub struct CopyReport {
 }
 
 impl CopyReport {
+    /// Drops an error of earlier settings. The copy is then unknown until the source answers.
+    fn outdate(&mut self) {
+        if self.error.take().is_some() {
+            self.read_ms = None;
+        }
+    }
+
     /// Adds other queues of the copy.
     pub fn add(&mut self, other: &CopyReport) {
         self.behind = self.behind.zip(other.behind).map(|(one, other)| one.saturating_add(other));
@@ -76,6 +92,8 @@ pub(crate) struct MirrorState {
     links: Mutex<BTreeMap<String, LinkReport>>,
     copies: Mutex<Copies>,
     cursor_errors: Mutex<BTreeMap<(String, RaftGroupId), String>>,
+    /// The settings that the reports belong to: those on a broker group, or without one that on the source.
+    settings: Mutex<BTreeMap<(String, Option<RaftGroupId>), NewMirror>>,
 }
 
 impl MirrorState {
@@ -103,14 +121,51 @@ impl MirrorState {
         MirrorReports { links: self.links.lock().unwrap_or_else(PoisonError::into_inner).clone(), copies }
     }
 
-    /// Changes the report on a mirror's source.
-    pub(super) fn link(&self, mirror: &str, change: impl FnOnce(&mut LinkReport)) {
+    /// The reports without the verdicts of settings that an operator has changed since.
+    pub(super) fn current_reports(&self, is_current: impl Fn(&NewMirror) -> bool) -> MirrorReports {
+        let settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_old =
+            |name: &str, group| settings.get(&(name.to_owned(), group)).is_some_and(|it| !is_current(it));
+        let mut reports = self.reports();
+        for (name, report) in &mut reports.links {
+            if is_old(name, None) {
+                report.outdate();
+            }
+        }
+        for (name, group, _, report) in &mut reports.copies {
+            if is_old(name, Some(*group)) {
+                report.outdate();
+            }
+        }
+        reports
+    }
+
+    /// Changes the report on a mirror's source, with the result of these settings.
+    pub(super) fn link(&self, link: &NewMirror, change: impl FnOnce(&mut LinkReport)) {
+        let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-        change(links.entry(mirror.to_owned()).or_default());
+        let report = links.entry(link.name.clone()).or_default();
+        if settings.insert((link.name.clone(), None), link.clone()).as_ref() != Some(link) {
+            report.outdate();
+        }
+        change(report);
+    }
+
+    /// Notes that the work in a broker group begins with these settings.
+    pub(super) fn begin_copies(&self, link: &NewMirror, group: RaftGroupId) {
+        let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
+        settings.insert((link.name.clone(), Some(group)), link.clone());
+        self.set_cursor_error(&link.name, group, None);
+        let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(reports) = copies.get_mut(&(link.name.clone(), group)) {
+            reports.values_mut().for_each(CopyReport::outdate);
+        }
     }
 
     /// Deletes the reports on the sources of mirrors that this node does not look at.
     pub(super) fn keep_links(&self, looks_at: impl Fn(&str) -> bool) {
+        let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
+        settings.retain(|(mirror, group), _| group.is_some() || looks_at(mirror));
         self.links.lock().unwrap_or_else(PoisonError::into_inner).retain(|mirror, _| looks_at(mirror));
     }
 
@@ -143,6 +198,10 @@ impl MirrorState {
 
     /// Deletes them: this node does not work for the mirror there.
     pub(super) fn forget_copies(&self, mirror: &str, group: RaftGroupId) {
+        self.settings
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&(mirror.to_owned(), Some(group)));
         self.set_cursor_error(mirror, group, None);
         self.copies.lock().unwrap_or_else(PoisonError::into_inner).remove(&(mirror.to_owned(), group));
     }
@@ -165,6 +224,27 @@ mod tests {
         assert_eq!(copy, queue(7, 10, 600));
         copy.add(&CopyReport { error: Some("lost".into()), ..CopyReport::default() });
         assert_eq!((copy.behind, copy.read_ms, copy.error.as_deref()), (None, None, Some("lost")));
+    }
+
+    #[test]
+    fn an_error_ends_with_its_settings_and_leaves_the_state_unknown() {
+        let (state, group) = (MirrorState::default(), RaftGroupId(1));
+        let link = NewMirror {
+            name: "dr".into(),
+            source: machine::mirrors::MirrorSource::default(),
+            cluster: machine::names::ClusterId(7),
+            topics: Vec::new(),
+            groups: Vec::new(),
+        };
+        state.link(&link, |report| (report.error, report.read_ms) = (Some("denied".into()), Some(1)));
+        state.begin_copies(&link, group);
+        state.set_cursor_error("dr", group, Some("denied".into()));
+        let copy = CopyReport { read_ms: Some(1), ..CopyReport::default() };
+        state.set_copies("dr", group, BTreeMap::from([(TopicId(1), copy)]));
+        assert_eq!(state.current_reports(|_| true), state.reports());
+        let changed = state.current_reports(|_| false);
+        assert_eq!(changed.links["dr"], LinkReport::default());
+        assert_eq!(changed.copies[0].3, CopyReport::default());
     }
 
     #[test]
