@@ -116,7 +116,7 @@ impl ReceiveArgs {
             session.end().await;
         }
         match result {
-            Ok(()) if !progress.has_printed && !self.follow => Err(self.nothing()),
+            Ok(()) if !progress.has_printed && !self.follow => Err(self.nothing(interrupt.has_come())),
             Ok(()) => Ok(()),
             Err(stop) => Err(self.failure(stop)),
         }

@@ -249,12 +249,12 @@ impl ReceiveArgs {
                 None => self.pulls.run(broker, about, until, print).await,
             }
         };
-        tokio::select! {
-            ended = reading => ended?,
-            _ = signals.next() => {}
-        }
+        let is_interrupted = tokio::select! {
+            ended = reading => ended.map(|()| false)?,
+            _ = signals.next() => true,
+        };
         match received {
-            0 if !self.follow => Err(self.nothing()),
+            0 if !self.follow => Err(self.nothing(is_interrupted)),
             _ => Ok(()),
         }
     }
@@ -269,8 +269,11 @@ impl ReceiveArgs {
         if self.follow { FOREVER } else { self.wait.unwrap_or(WAIT) }
     }
 
-    fn nothing(&self) -> Failure {
-        Failure::Nothing(format!("no message arrived within {} s", self.patience().as_secs_f32()))
+    fn nothing(&self, is_interrupted: bool) -> Failure {
+        Failure::Nothing(match is_interrupted {
+            true => "no message arrived before the signal".to_owned(),
+            false => format!("no message arrived within {} s", self.patience().as_secs_f32()),
+        })
     }
 
     /// The filter from the arguments. Invalid SQL is reported with its position, before a broker is asked.
