@@ -60,7 +60,7 @@ PARTS = (
     Part("scrape-cost", 1.0, "scrape-cost.py --rounds 2 --seconds 1 --topics 20 --window 5", "--topics 1 --window 1"),
     Part("threads", 0.7, "threads.py --pinned", "--seconds 1"),
     # The rates would take 2.5 minutes for each kind.
-    Part("scale", 1.2, "scale.py --data {temporary}/scale --no-rates half leases queues timers", "--count 500"),
+    Part("scale", 2.5, "scale.py --data {temporary}/scale --no-rates half leases queues timers lite", "--count 500"),
     Part("cost-at-rate", 0.5, "cost.py --rate 1000", "--rate 100 --seconds 1"),
     Part("idle-polls", 0.8, "cost.py --only idle", "--rounds 1"),
     Part("peers", 39, "peers/run.py --main --one-start --jvm-warm-up-max 150 --jvm-steady 60 -o json",
