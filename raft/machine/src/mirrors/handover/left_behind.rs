@@ -110,16 +110,15 @@ impl LeftBehind {
                 ),
             ),
             Cause::OldRetries { count, others } => {
-                let remedy = match others {
-                    Some(others) => format!(
-                        "to prevent that, run `ledgermq topic delete {RETRIES_PREFIX}{group}` here before the promotion. That also \
-                         ends its {others} other retries"
-                    ),
-                    None => "its consumers must expect these repeats".to_owned(),
-                };
+                let remedy = others.map_or_else(String::new, |others| {
+                    format!(
+                        ". If you are sure that they were copied, run `ledgermq topic delete {RETRIES_PREFIX}{group}` here before \
+                         the promotion. That also ends its {others} other retries"
+                    )
+                });
                 let text = format!(
-                    "{reader} still has {count} retries of an earlier {of} in this cluster, and gets them even if the source has \
-                     them too, or has finished them: {remedy}"
+                    "{reader} still has {count} retries of an earlier {of} in this cluster, and will get them. After a planned \
+                     switch from this cluster they can be repeats, but after --now they can be the only ones{remedy}"
                 );
                 (OLD_RETRIES, Some(count), text)
             }
