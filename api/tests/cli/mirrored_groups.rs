@@ -122,12 +122,14 @@ async fn a_failback_warns_of_the_retries_that_have_outlived_their_topic() {
          ledgermq mirror create back --from 127.0.0.1:{} --topics orders --groups '*'",
         new.port
     ));
+    old.run("ledgermq mirror update back --topics orders");
     until_ok(|| {
         let listed = old.run("ledgermq mirror promote back --dry-run || true");
         let parts = [
             "has 1 retries of an earlier topic orders",
             "topic delete %RETRY%billing",
             "its 1 other retries",
+            "after --now they can be the only ones",
         ];
         parts.iter().all(|part| listed.contains(part)).then_some(()).ok_or(listed)
     });

@@ -77,11 +77,11 @@ pub(super) async fn update(
     request: UpdateMirrorRequest,
     deadline: Instant,
 ) -> Result<MirrorResponse, Fault> {
-    let before = known(broker, &request.name)?.link;
-    let name = before.name.clone();
+    let name = known(broker, &request.name)?.link.name;
     check_patterns(&request.topics, &request.groups)?;
     check_user(&request.access_key, request.secret.as_bytes())?;
-    if with_changes(broker, before.clone(), &request)? == before {
+    // A request that sets the present values succeeds, so that a script can repeat it.
+    if request == (UpdateMirrorRequest { name: request.name.clone(), ..UpdateMirrorRequest::default() }) {
         return Err(Fault::BadRequest(errors::text!("specify what to change of mirror {name}")));
     }
     let request = &request;
