@@ -283,6 +283,9 @@ pub struct ConsumerGroup {
     /// Whether its retries and dead letters are kept, even if it subscribes to no topic with `keep`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_failures: bool,
+    /// Whether a mirror has created it: see [`crate::MirrorAction::CopyGroup`]. The mark outlasts that mirror.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_copied: bool,
     /// Its subscriptions to topics with `keep`, which must outlast their cursors. Each has its earliest start, in milliseconds since
     /// 1970. `None` marks a deleted one: see [`crate::rules::keeping::SubscriptionNote`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -214,6 +214,7 @@ mod tests {
             has_read: false,
             skips: Default::default(),
             keeps_failures: false,
+            is_copied: false,
             subscribed: Default::default(),
         }
     }

@@ -57,6 +57,7 @@ impl<T: TableStore> MetaMachine<T> {
             has_read: false,
             skips: Default::default(),
             keeps_failures: false,
+            is_copied: false,
             subscribed: Default::default(),
         };
         Ok(self.put_consumer(consumer))

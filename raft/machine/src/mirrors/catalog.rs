@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use store::tables::TableStore;
 use store::tables::catalog::CatalogKey;
 
-use crate::catalog::{Mapping, Topic};
+use crate::catalog::{ConsumerGroup, Mapping, Topic};
 use crate::limits::{LEFT_BEHIND_MAX, MIRROR_COPIES_MAX, MIRROR_HOPS_MAX, MIRROR_PATTERNS_MAX, MIRRORS_MAX};
 use crate::meta::machine::MetaMachine;
 use crate::meta::topics::topic_not_found;
@@ -277,6 +277,7 @@ impl<T: TableStore> MetaMachine<T> {
         if !self.catalog.consumers.contains_key(&new.name) {
             let group = self.create_consumer_group(new)?;
             mirror.followed.groups.insert(group.name.clone(), FollowedGroup::of(&group));
+            self.put_consumer(ConsumerGroup { is_copied: true, ..group });
             self.put_mirror(mirror);
         }
         Ok(Outcome::Done)

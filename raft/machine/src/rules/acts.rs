@@ -369,6 +369,7 @@ impl Facts {
             has_read: false,
             skips: Default::default(),
             keeps_failures: false,
+            is_copied: false,
             subscribed: Default::default(),
         };
         self.catalog.consumers.insert(name.to_owned(), group);

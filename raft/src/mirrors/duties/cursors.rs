@@ -175,13 +175,11 @@ impl Queues<'_> {
         Ok(withheld)
     }
 
-    /// Lets each followed consumer group with [`StartFrom::Last`] start at the first message of these queues, where it has neither a
+    /// Lets each consumer group of [`Mirror::starts_early`] start at the first message of these queues, where it has neither a
     /// cursor nor a copied start. This preserves the result of [`Catalog::start_of`] beyond a promotion.
     pub async fn start_early(&self, queues: Vec<QueueKey>) -> Result<(), String> {
-        let is_late =
-            |group: &&ConsumerGroup| group.start == StartFrom::Last && was_equal(self.mirror, group);
         let mut limits = BTreeMap::new();
-        for group in self.catalog.consumers.values().filter(is_late) {
+        for group in self.catalog.consumers.values().filter(|group| self.mirror.starts_early(group)) {
             limits.extend(queues.iter().map(|queue| ((group.id, *queue), u64::MAX)));
         }
         self.lower_starts(limits).await
@@ -220,7 +218,7 @@ impl Queues<'_> {
     }
 
     /// The present starts of the namesakes that do not follow the source. Skipped messages are kept only below the source's start, so
-    /// a consumer group with a skip note is left out.
+    /// a consumer group with a skip note is left out. One that starts early has no start of its own.
     async fn own_starts(
         &self,
         progress: &SourceProgress,
@@ -230,7 +228,7 @@ impl Queues<'_> {
             let Some((place, _)) = place_here(self.catalog, start) else { continue };
             let group = &self.catalog.consumers[&start.group];
             let has_skipped = progress.skips.contains(&(start.group.clone(), start.topic.clone()));
-            if !was_equal(self.mirror, group) && !has_skipped {
+            if !was_equal(self.mirror, group) && !self.mirror.starts_early(group) && !has_skipped {
                 let own = self.catalog.first_start_of(group, &self.catalog.topics[&start.topic]);
                 wanted.push(((group.id, own), place.queue));
             }

@@ -51,6 +51,7 @@ impl GroupKeeping {
             // Each cluster has its own.
             dead_letters: _,
             revision: _,
+            is_copied: _,
         } = group;
         let is_in = |found: &Option<BTreeSet<_>>| found.as_ref().map(|found| found.contains(id));
         let reads = is_in(&subscribers.of_any).zip(is_in(&subscribers.of_copied));

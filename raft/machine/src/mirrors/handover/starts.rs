@@ -12,8 +12,21 @@ use store::tables::queues::handover::CopiedStartRow;
 use crate::Machine;
 use crate::catalog::{Catalog, ConsumerGroup, StartFrom, Topic};
 use crate::deliveries::cursor::CursorKey;
+use crate::mirrors::{Mirror, matches};
 use crate::names::{ConsumerGroupId, QueueKey};
 use crate::outcome::Outcome;
+
+impl Mirror {
+    /// Whether a consumer group starts at the first message of this mirror's copies, unless it has a copied start.
+    ///
+    /// [`StartFrom::Last`] means the creation of the consumer group, and a copied one is created later than its original. Another mirror
+    /// may have created it, and then this one follows it only after its next look at the source.
+    pub fn starts_early(&self, group: &ConsumerGroup) -> bool {
+        let is_followed = self.followed.groups.get(&group.name).is_some_and(|it| it.id == group.id);
+        let is_selected_copy = group.is_copied && matches(&self.link.groups, &group.name);
+        group.start == StartFrom::Last && (is_followed || is_selected_copy)
+    }
+}
 
 impl Catalog {
     /// Where a consumer group reads a queue of this topic without a cursor. The cursor may be lost, so this is never later than the
@@ -24,14 +37,12 @@ impl Catalog {
 
     /// Where a new subscription to this topic starts. A copied start overrules every time: see [`Machine::copied_start`].
     ///
-    /// [`StartFrom::Last`] means the creation of the consumer group. A copied one is created later than its original, so in an
-    /// unpromoted copy it starts at a time before all messages.
+    /// In an unpromoted copy, a consumer group that [starts early](Mirror::starts_early) gets a time before all messages.
     pub fn first_start_of(&self, group: &ConsumerGroup, topic: &Topic) -> StartFrom {
-        let followed = self.mirror_of(topic).and_then(|mirror| mirror.followed.groups.get(&group.name));
-        match group.start {
-            StartFrom::Last if followed.is_some_and(|it| it.id == group.id) => StartFrom::Time(0),
-            _ => group.first_start(),
+        if self.mirror_of(topic).is_some_and(|mirror| mirror.starts_early(group)) {
+            return StartFrom::Time(0);
         }
+        group.first_start()
     }
 }
 

@@ -183,6 +183,7 @@ fn a_followed_group_without_a_copied_start_reads_a_copy_from_its_first_message()
         has_read: false,
         skips: Default::default(),
         keeps_failures: false,
+        is_copied: false,
         subscribed: Default::default(),
     };
     assert_eq!(catalog.start_of(&group, &topic), StartFrom::Time(7), "a local group keeps its start");
@@ -197,26 +198,59 @@ fn a_followed_group_without_a_copied_start_reads_a_copy_from_its_first_message()
     assert_eq!(catalog.start_of(&group, &topic), StartFrom::Time(7), "the topic is no copy");
 }
 
-#[test]
-fn a_copied_group_starts_early_from_its_creation_on() {
-    let mut meta = Meta::with_groups(&[1]);
-    meta.act(mirror());
-    meta.act(copy(original("orders", 5, 3)));
-    let new = |name: &str| NewConsumerGroup {
+fn from_last(name: &str) -> NewConsumerGroup {
+    NewConsumerGroup {
         name: name.into(),
         fifo: false,
         max_attempts: 3,
         start: StartFrom::Last,
         if_not_exists: true,
         settings: Default::default(),
-    };
-    meta.act(MetaAction::CreateConsumer(new("local")));
+    }
+}
+
+#[test]
+fn a_copied_group_starts_early_from_its_creation_on() {
+    let mut meta = Meta::with_groups(&[1]);
+    meta.act(mirror());
+    meta.act(copy(original("orders", 5, 3)));
+    meta.act(MetaAction::CreateConsumer(from_last("local")));
     for name in ["local", "copied"] {
-        let action = MirrorAction::CopyGroup { mirror: "dr".into(), group: new(name) };
+        let action = MirrorAction::CopyGroup { mirror: "dr".into(), group: from_last(name) };
         assert_eq!(meta.act(MetaAction::Mirror(action)), Outcome::Done);
     }
     let catalog = meta.machine.catalog();
     let followed: Vec<_> = catalog.mirrors["dr"].followed.groups.keys().collect();
     assert_eq!(followed, ["copied"]);
     assert_eq!(catalog.start_of(&catalog.consumers["copied"], &catalog.topics["orders"]), StartFrom::Time(0));
+}
+
+#[test]
+fn a_copied_group_starts_early_in_the_copies_of_every_mirror_that_selects_it() {
+    let mut meta = Meta::with_groups(&[1]);
+    let MetaAction::Mirror(MirrorAction::Create(link)) = mirror() else { panic!("no mirror") };
+    for (name, groups) in [("creates", "*"), ("selects", "*"), ("omits", "other")] {
+        let link = NewMirror { name: name.into(), groups: vec![groups.into()], ..link.clone() };
+        meta.act(MetaAction::Mirror(MirrorAction::Create(link)));
+    }
+    for (name, id) in [("selects", 5), ("omits", 6)] {
+        let action = MirrorAction::Copy { mirror: name.into(), original: original(name, id, 3) };
+        meta.act(MetaAction::Mirror(action));
+    }
+    meta.act(MetaAction::CreateConsumer(from_last("local")));
+    for name in ["local", "copied"] {
+        let action = MirrorAction::CopyGroup { mirror: "creates".into(), group: from_last(name) };
+        meta.act(MetaAction::Mirror(action));
+    }
+    assert_eq!(meta.act(MetaAction::Mirror(MirrorAction::Delete { name: "creates".into() })), Outcome::Done);
+    meta.reopened();
+
+    let catalog = meta.machine.catalog();
+    let start =
+        |group: &str, topic: &str| catalog.start_of(&catalog.consumers[group], &catalog.topics[topic]);
+    let creation = |group: &str| StartFrom::Time(catalog.consumers[group].created_ms);
+    assert_ne!(creation("copied"), StartFrom::Time(0));
+    assert_eq!(start("copied", "selects"), StartFrom::Time(0));
+    assert_eq!(start("copied", "omits"), creation("copied"));
+    assert_eq!(start("local", "selects"), creation("local"));
 }
