@@ -274,8 +274,8 @@ impl<T: TableStore> Machine<T> {
                 let records_at = at as u64 + u64::from(records_at);
                 Ok(self.take_over(&command, frame.position + (FRAME_HEADER_BYTES + records_at)))
             }
-            Command::MirrorStart { consumer, queue, offset } => {
-                Ok(self.mirror_start(consumer, queue, offset))
+            Command::MirrorStart { consumer, queue, offset, for_ms } => {
+                Ok(self.mirror_start(consumer, queue, offset, for_ms))
             }
             Command::MirrorNoCursor { consumer, queue } => Ok(self.mirror_no_cursor(consumer, queue)),
             Command::SealMirrored(topic) => Ok(self.seal_mirrored(topic)),

@@ -72,9 +72,10 @@ fn start_in(
     if let Some(offset) = group.replica().broker().copied_start(consumer, queue, start) {
         return Ok(offset);
     }
-    super::pull::look(group, queue, 0, |view| match start {
+    let offset = super::pull::look(group, queue, 0, |view| match start {
         StartFrom::First => Ok(Ok(view.first)),
         StartFrom::Last => Ok(Ok(view.end)),
         StartFrom::Time(time_ms) => view.first_stored_at(time_ms),
-    })
+    })?;
+    Ok(offset.min(group.replica().broker().latest_start(consumer, queue)))
 }

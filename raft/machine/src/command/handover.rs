@@ -53,11 +53,19 @@ pub fn encode_take_over(command: &TakeOver) -> Bytes {
 }
 
 /// See [`Command::MirrorStart`].
-pub fn encode_mirror_start(consumer: ConsumerGroupId, queue: QueueKey, offset: u64) -> Bytes {
-    let mut out = begin(Kind::MirrorStart, 25);
+pub fn encode_mirror_start(
+    consumer: ConsumerGroupId,
+    queue: QueueKey,
+    offset: u64,
+    for_ms: Option<u64>,
+) -> Bytes {
+    let mut out = begin(Kind::MirrorStart, 35);
     put_varint(&mut out, u64::from(consumer.0));
     put_queue(&mut out, queue);
     put_varint(&mut out, offset);
+    if let Some(for_ms) = for_ms {
+        put_varint(&mut out, for_ms);
+    }
     finish(out)
 }
 
@@ -77,7 +85,11 @@ pub(super) fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Opt
     }
     let (consumer, queue) = (ConsumerGroupId(reader.varint32()?), mirror::queue(&mut reader)?);
     let command = match kind {
-        Kind::MirrorStart => Command::MirrorStart { consumer, queue, offset: reader.varint()? },
+        Kind::MirrorStart => {
+            let offset = reader.varint()?;
+            let for_ms = if reader.is_empty() { None } else { Some(reader.varint()?) };
+            Command::MirrorStart { consumer, queue, offset, for_ms }
+        }
         _ => Command::MirrorNoCursor { consumer, queue },
     };
     reader.is_empty().then_some(command)

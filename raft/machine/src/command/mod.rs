@@ -432,6 +432,8 @@ pub enum Command {
         queue: QueueKey,
         /// Its start at the source.
         offset: u64,
+        /// See [`crate::catalog::Catalog::copied_for_ms`].
+        for_ms: Option<u64>,
     },
     /// Deletes a cursor that the source does not have. Leaves the same cursors alone as [`Command::MirrorCursor`].
     MirrorNoCursor {

@@ -158,13 +158,14 @@ impl<T: TableStore> Machine<T> {
             return Ok(offset);
         }
         let (first, end) = self.queues.bounds(queue);
-        Ok(match start {
+        let offset = match start {
             StartFrom::First => first,
             StartFrom::Time(time_ms) if self.queues.newest_ms(queue) >= Some(time_ms) => {
                 self.view(queue, first).first_stored_at(time_ms)?.unwrap_or(first)
             }
             StartFrom::Time(_) | StartFrom::Last => end,
-        })
+        };
+        Ok(offset.min(self.latest_start(consumer, queue)))
     }
 
     /// When the first message from `offset` on was stored.

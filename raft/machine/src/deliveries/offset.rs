@@ -31,7 +31,10 @@ impl<T: TableStore> Machine<T> {
             return Ok(cursor.last_lease);
         }
         let copied = self.copied_start(key.consumer, key.queue, start);
-        self.create_cursor(key, copied.map_or(OffsetTarget::Start(start), OffsetTarget::Offset))
+        let offset =
+            self.resolve(key.queue, copied.map_or(OffsetTarget::Start(start), OffsetTarget::Offset))?;
+        let offset = offset.min(self.latest_start(key.consumer, key.queue));
+        self.create_cursor(key, OffsetTarget::Offset(offset))
     }
 
     /// Creates a cursor that does not exist. Returns the number of the consumer group's newest lease in the queue.

@@ -149,7 +149,7 @@ fn a_message_is_before_the_start_only_below_the_offset_that_the_source_named() {
         [0, 1, 2].map(|offset| broker.0.machine.delivery(CONSUMER, queue(0), offset, 0, 0).is_before_start)
     };
     assert_eq!(are_before(&broker), [None; 3]);
-    broker.one(encode_mirror_start(CONSUMER, queue(0), 1));
+    broker.one(encode_mirror_start(CONSUMER, queue(0), 1, None));
     assert_eq!(are_before(&broker), [true, false, false].map(Some));
 }
 

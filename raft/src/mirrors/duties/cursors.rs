@@ -123,7 +123,8 @@ impl Queues<'_> {
             let offset = own.get(&key).map_or(place.next, |own| place.next.min(*own));
             let value = (group.start, was_equal(self.mirror, group), offset);
             if copied.starts.get(&key) != Some(&value) && floors.get(&key).is_none_or(|it| *it <= offset) {
-                commands.push((key.1, encode_mirror_start(place.consumer, place.queue, offset)));
+                let for_ms = self.catalog.copied_for_ms(group);
+                commands.push((key.1, encode_mirror_start(place.consumer, place.queue, offset, for_ms)));
                 new.starts.insert(key, value);
             }
         }
@@ -195,8 +196,9 @@ impl Queues<'_> {
         for place in self.cursors_here(consumers.iter().copied().collect()).await? {
             limits.remove(&(place.consumer, place.queue));
         }
-        let (mut at_end, mut at_start) = (Vec::new(), Vec::new());
+        let (mut at_end, mut at_start, mut for_ms) = (Vec::new(), Vec::new(), BTreeMap::new());
         for group in self.catalog.consumers.values().filter(|it| consumers.contains(&it.id)) {
+            for_ms.insert(group.id, self.catalog.copied_for_ms(group));
             for (queue, source) in self.queues {
                 if limits.contains_key(&(group.id, *queue)) {
                     let start = self.catalog.start_of(group, &self.catalog.topics[&source.topic]);
@@ -205,13 +207,13 @@ impl Queues<'_> {
                 }
             }
         }
-        // A copied start is the answer to both questions. It grows with its queue, so the end is asked for first.
+        // A copied start limits the answers to both questions. It grows with its queue, so the end is asked for first.
         let latest = self.starts_here(at_end).await?;
         let mut commands = Vec::new();
         for (key, present) in self.starts_here(at_start).await? {
             let offset = present.min(limits[&key]);
             if latest.get(&key).is_some_and(|latest| offset < *latest) {
-                commands.push(encode_mirror_start(key.0, key.1, offset));
+                commands.push(encode_mirror_start(key.0, key.1, offset, for_ms[&key.0]));
             }
         }
         self.submit(commands).await
@@ -279,7 +281,7 @@ impl Queues<'_> {
         let mut wanted = Vec::new();
         for group in self.catalog.consumers.values().filter(|it| has_starts && it.start != StartFrom::First) {
             // Every message is later than this time, so only a copied start gives an offset after the first one.
-            let reader = (group.id, StartFrom::Time(1));
+            let reader = (group.id, StartFrom::Time(0));
             wanted.extend(missing.keys().filter(|key| key.0 == group.id).map(|key| (reader, key.1)));
         }
         let starts = self.starts_here(wanted).await?;

@@ -57,18 +57,23 @@ pub struct CopiedStartRow {
     pub queue: QueueNumbers,
     /// The first offset that the consumer group gets.
     pub offset: u64,
+    /// The time of the consumer group's start that the offset was copied for, in milliseconds since 1970. `None`: it is unknown.
+    pub for_ms: Option<u64>,
 }
 
 impl CopiedStartRow {
     /// Writes the row.
     pub fn put(&self, batch: &mut Batch) {
-        batch.put(&key(RowKind::CopiedStart, self.consumer, self.queue), &value(&[self.offset]));
+        let numbers: Vec<u64> = std::iter::once(self.offset).chain(self.for_ms).collect();
+        batch.put(&key(RowKind::CopiedStart, self.consumer, self.queue), &value(&numbers));
     }
 
     /// Decodes a row; `None` if it is malformed.
     pub fn read(key: &[u8], value: &[u8]) -> Option<CopiedStartRow> {
         let ((consumer, queue), mut reader) = (read_key(key)?, Reader::new(value));
-        let row = CopiedStartRow { consumer, queue, offset: reader.varint()? };
+        let offset = reader.varint()?;
+        let for_ms = if reader.is_empty() { None } else { Some(reader.varint()?) };
+        let row = CopiedStartRow { consumer, queue, offset, for_ms };
         reader.is_empty().then_some(row)
     }
 

@@ -63,8 +63,8 @@ pub async fn logged<T, E: From<RequestError>>(
     Ok(done)
 }
 
-/// The start to note for a changed subscription. In a promoted copy, a queue without a cursor starts at the copied offset for every
-/// time. If that is beyond a named time, or may be, only a note of the first message keeps the messages between them.
+/// The start to note for a changed subscription. In a promoted copy, a queue without a cursor can start at the copied offset instead
+/// of a time. If that is beyond a named time, or may be, only a note of the first message keeps the messages between them.
 async fn start_to_note(
     broker: &Administrator<'_>,
     group: &ConsumerGroup,
@@ -92,8 +92,9 @@ async fn is_before_copied_start(
     deadline: Instant,
 ) -> Result<bool, RequestError> {
     for (number, holder) in (0..).zip(&topic.queues) {
-        let (reader, queue) = ((group.id, StartFrom::Time(time_ms)), QueueKey { topic: topic.id, number });
-        // This comes first: without a copied start, new messages can only raise the second answer.
+        // With this time, only a copied start gives an offset after the first one.
+        let (reader, queue) = ((group.id, StartFrom::Time(0)), QueueKey { topic: topic.id, number });
+        // This comes first: without a copied start, a trim can only raise the second answer.
         let starts = broker.node.mirrors().starts(reader, *holder, vec![queue], deadline).await?;
         let named = broker.node.offsets().offset_at(topic, number, time_ms, deadline).await?;
         if starts.iter().any(|start| *start > named) {

@@ -168,7 +168,7 @@ impl<'a> Consumer<'a> {
         let start = group.map_or(broker.options.default_start, |it| catalog.start_of(it, topic));
         Ok(match (start, group) {
             (StartFrom::First, _) if is_kept => Some(first),
-            // A start that a mirror has copied overrules the time, also after the promotion.
+            // A start that a mirror has copied can overrule the time, also after the promotion.
             (StartFrom::Time(_), Some(group))
                 if is_kept && catalog.feature_level >= FeatureLevel::HANDOVER =>
             {

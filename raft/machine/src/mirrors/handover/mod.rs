@@ -56,7 +56,7 @@ pub enum HandoverQuery {
 #[derive(Default)]
 pub(crate) struct Handovers {
     taken: BTreeMap<Lane, Taken>,
-    starts: BTreeMap<(ConsumerGroupId, QueueKey), u64>,
+    starts: BTreeMap<(ConsumerGroupId, QueueKey), CopiedStartRow>,
     progress: BTreeMap<CursorKey, CopiedProgressRow>,
 }
 
@@ -72,7 +72,7 @@ impl Handovers {
         })?;
         each_row(tables, RowKind::CopiedStart, |key, value| {
             let row = CopiedStartRow::read(key, value)?;
-            all.starts.insert((ConsumerGroupId(row.consumer), queue(row.queue)), row.offset);
+            all.starts.insert((ConsumerGroupId(row.consumer), queue(row.queue)), row);
             Some(())
         })?;
         each_row(tables, RowKind::CopiedProgress, |key, value| {

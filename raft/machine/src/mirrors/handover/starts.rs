@@ -12,6 +12,7 @@ use store::tables::queues::handover::CopiedStartRow;
 use crate::Machine;
 use crate::catalog::{Catalog, ConsumerGroup, StartFrom, Topic};
 use crate::deliveries::cursor::CursorKey;
+use crate::features::FeatureLevel;
 use crate::mirrors::{Mirror, matches};
 use crate::names::{ConsumerGroupId, QueueKey};
 use crate::outcome::Outcome;
@@ -35,14 +36,23 @@ impl Catalog {
         group.or_noted(self.first_start_of(group, topic), topic.id)
     }
 
-    /// Where a new subscription to this topic starts. A copied start overrules every time: see [`Machine::copied_start`].
+    /// Where a new subscription to this topic starts. A copied start can overrule the time: see [`Machine::copied_start`].
     ///
     /// In an unpromoted copy, a consumer group that [starts early](Mirror::starts_early) gets a time before all messages.
     pub fn first_start_of(&self, group: &ConsumerGroup, topic: &Topic) -> StartFrom {
         if self.mirror_of(topic).is_some_and(|mirror| mirror.starts_early(group)) {
             return StartFrom::Time(0);
         }
-        group.first_start()
+        match group.first_start() {
+            // This time accepts every copied start, also one that was copied for a later time.
+            StartFrom::Time(0) => StartFrom::First,
+            start => start,
+        }
+    }
+
+    /// The time to store with a copied start of this consumer group. It is `None` below [`FeatureLevel::BOUND_STARTS`].
+    pub fn copied_for_ms(&self, group: &ConsumerGroup) -> Option<u64> {
+        (self.feature_level >= FeatureLevel::BOUND_STARTS).then(|| group.first_start().time_ms())
     }
 }
 
@@ -53,14 +63,15 @@ impl<T: TableStore> Machine<T> {
         consumer: ConsumerGroupId,
         queue: QueueKey,
         offset: u64,
+        for_ms: Option<u64>,
     ) -> Outcome {
         if let Some(rejected) = self.consumer_is_gone(consumer).or_else(|| self.topic_is_gone(queue.topic)) {
             return rejected;
         }
         if !self.is_sealed(queue.topic) {
-            self.handovers.starts.insert((consumer, queue), offset);
-            CopiedStartRow { consumer: consumer.0, queue: queue.numbers(), offset }
-                .put(self.progress.batch());
+            let row = CopiedStartRow { consumer: consumer.0, queue: queue.numbers(), offset, for_ms };
+            row.put(self.progress.batch());
+            self.handovers.starts.insert((consumer, queue), row);
         }
         Outcome::Done
     }
@@ -76,9 +87,25 @@ impl<T: TableStore> Machine<T> {
     }
 
     /// The offset at which a consumer group with this start begins, if the source of a copy has named it.
+    ///
+    /// The offset holds only for the time that it was copied for: the source can create the consumer group again with another start.
+    /// With another time, the consumer group begins at that time or at [`Machine::latest_start`], whichever is earlier.
+    /// [`StartFrom::Last`] and the time 0 accept every copied start.
     pub fn copied_start(&self, consumer: ConsumerGroupId, queue: QueueKey, start: StartFrom) -> Option<u64> {
-        let offset = *self.handovers.starts.get(&(consumer, queue)).filter(|_| start != StartFrom::First)?;
+        let row = self.handovers.starts.get(&(consumer, queue))?;
+        let holds = match start {
+            StartFrom::First => false,
+            StartFrom::Last | StartFrom::Time(0) => true,
+            // Beside a cursor the offset starts no read. It names the messages that the cursor has skipped, which must stay.
+            StartFrom::Time(_) if self.cursors.contains_key(&CursorKey { consumer, queue }) => true,
+            StartFrom::Time(time_ms) => row.for_ms.is_none_or(|for_ms| for_ms == time_ms),
+        };
         let (first, end) = self.queues.bounds(queue);
-        Some(offset.clamp(first, end))
+        holds.then(|| row.offset.clamp(first, end))
+    }
+
+    /// The latest offset at which a consumer group begins with any start: its copied start. Without one there is no limit.
+    pub fn latest_start(&self, consumer: ConsumerGroupId, queue: QueueKey) -> u64 {
+        self.copied_start(consumer, queue, StartFrom::Last).unwrap_or(u64::MAX)
     }
 }

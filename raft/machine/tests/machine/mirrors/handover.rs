@@ -78,13 +78,35 @@ fn without_a_cursor_at_the_source_a_group_starts_where_it_would_there() {
     let mut target = Target::new();
     target.append(0, &[0, 1, 2], 3);
     target.one(place(3, &[]));
-    target.one(encode_mirror_start(CONSUMER, QUEUE, 1));
+    target.one(encode_mirror_start(CONSUMER, QUEUE, 1, None));
     target.one(encode_mirror_no_cursor(CONSUMER, QUEUE));
     target.stored(0);
     assert!(target.0.machine.owed(QUEUE).readers.is_empty());
     assert_eq!(offsets(&target.receive_from(StartFrom::Time(EPOCH_MS + 1))), [1, 2]);
     target.one(encode_mirror_no_cursor(CONSUMER, QUEUE));
     assert_eq!(target.0.machine.owed(QUEUE).readers, [(CONSUMER, 1)], "it has received here");
+}
+
+#[test]
+fn a_copied_start_holds_only_for_the_time_that_it_was_copied_for() {
+    let (copied_ms, second_ms) = (EPOCH_MS - 1, EPOCH_MS + 1000);
+    for (time_ms, first) in [(copied_ms, 2), (0, 2), (copied_ms - 1, 0), (second_ms, 1), (second_ms + 1, 2)] {
+        let (mut target, start) = (Target::new(), StartFrom::Time(time_ms));
+        target.append(0, &[0], 1);
+        target.0.now_ms = second_ms;
+        target.append(1, &[1, 2], 3);
+        target.one(encode_mirror_start(CONSUMER, QUEUE, 2, Some(copied_ms)));
+        target.one(encode_seal_mirrored(QUEUE.topic));
+        target.stored(0);
+        let lag = target.0.machine.lag(CONSUMER, QUEUE, start, false, 0).unwrap();
+        assert_eq!(lag.place.state.settled, first, "the retention keeps the messages from {start:?} on");
+        assert_eq!(offsets(&target.receive_from(start)), (first..3).collect::<Vec<u64>>(), "{start:?}");
+        assert_eq!(
+            target.0.machine.copied_start(CONSUMER, QUEUE, start),
+            Some(2),
+            "it names the skipped messages"
+        );
+    }
 }
 
 #[test]
