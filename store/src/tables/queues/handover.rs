@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! key: 7d | u32 copy | u32 topic | u32 queue         value: varint next offset, due ms, number of a timer (all of the source)
-//! key: 7e | u32 consumer | u32 topic | u32 queue     value: varint offset
+//! key: 7e | u32 consumer | u32 topic | u32 queue     value: varint offset, and the time that it was copied for, if known
 //! key: 7f | u32 consumer | u32 topic | u32 queue     value: varint first unacked offset, next offset
 //! ```
 //! Keys are big endian.
