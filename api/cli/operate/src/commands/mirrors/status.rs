@@ -92,7 +92,7 @@ pub(super) fn text(mirror: &admin::Mirror) -> String {
         text += &format!("\nnot copied: {}", refused.why);
     }
     if !mirror.left_behind.is_empty() {
-        text += &format!("\nLeft at the source:{}", inventory::lines(&mirror.left_behind));
+        text += &format!("\nLeft at the source, and warnings:{}", inventory::lines(&mirror.left_behind));
         if mirror.left_behind.len() >= machine::limits::LEFT_BEHIND_MAX {
             text += "\nThere may be more: the log of the node that promoted has all";
         }

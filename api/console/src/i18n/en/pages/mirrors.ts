@@ -42,7 +42,7 @@ const mirrors = {
   notKnown: "It is unknown how much is missing",
   lastAnswer: "Last answer of the source:",
   incomplete: "incomplete",
-  leftBehind: "Left at the source",
+  leftBehind: "Left at the source, and warnings",
   notCopied: "These topics are not copied",
   waiting: (messages: number) =>
     `${plural(messages, "delayed message or open transaction waits", "delayed messages and open transactions wait")} at the source. Such a message is copied when it becomes visible there. It is missing if the source is lost earlier.`,

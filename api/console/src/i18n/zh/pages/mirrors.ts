@@ -44,7 +44,7 @@ const mirrors: Like<typeof en> = {
   notKnown: "无法确定缺失多少消息",
   lastAnswer: "源集群最近一次响应：",
   incomplete: "不完整",
-  leftBehind: "留在源集群的内容",
+  leftBehind: "留在源集群的内容及警告",
   notCopied: "以下主题未被复制",
   waiting: (messages: number) =>
     `源集群中有 ${number(messages)} 条定时消息和未结束的事务。它们在源端可见后才会被复制；若源集群在此之前丢失，这些消息也会丢失。`,
