@@ -203,8 +203,7 @@ fn a_hangup_is_a_first_signal_unless_it_is_ignored() {
 #[test]
 fn a_receive_that_a_signal_ends_does_not_claim_its_whole_wait() {
     let node = Node::start();
-    node.run("ledgermq topic create quiet");
-    let receive = node.shell("exec ledgermq receive quiet -g listener --wait 600s");
+    let receive = node.shell("ledgermq topic create t && exec ledgermq receive t -g listener --wait 600s");
     let mut waiting = Process::logged(receive, node.scratch.path().join("quiet.log"));
     // The receive creates its consumer group after it has taken over the signals.
     until("the consumer group", || node.run("ledgermq group list -o json || true").contains("listener"));
