@@ -2,7 +2,8 @@
 //! the source, so they need no translation.
 //!
 //! The starts keep the rule of [`Catalog::start_of`] true: never later than at the source. A namesake that does not follow the source
-//! never starts later than its own start, either. A mirror changes a start only in its own copies.
+//! never starts later than its own start, either. A mirror stores offsets only in its own copies, but a followed `--from` applies
+//! to all topics of the consumer group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
