@@ -292,6 +292,10 @@ pub enum ChangeKind {
     Withdraws,
     /// As `Withdraws`, but refused only if a later [`TopicRules::sender`] than this one has got the lease.
     WithdrawsUpTo(u64),
+    /// As `Postpones`, in a topic with this time to live in milliseconds. The pause ends when the message expires, if that is sooner.
+    PostponesWithin(u64),
+    /// As `PostponesWithin`, but the attempt has failed. The client must be known to work on the message no longer.
+    FailsWithin(u64),
 }
 
 /// The result of sending a dead letter again.

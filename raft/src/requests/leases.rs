@@ -259,7 +259,9 @@ impl<'a> Messages<'a> {
     fn change(&self, receipt: &Receipt, invisible_ms: u64, kind: ChangeKind) -> Bytes {
         if self.router.knows(FeatureLevel::EXACT_CHANGES) {
             command::encode_exact_change(receipt, invisible_ms, kind)
-        } else if kind == ChangeKind::Postpones && self.router.knows(FeatureLevel::RETRIES) {
+        } else if matches!(kind, ChangeKind::Postpones | ChangeKind::PostponesWithin(_))
+            && self.router.knows(FeatureLevel::RETRIES)
+        {
             command::encode_postpone(receipt, invisible_ms)
         } else {
             command::encode_change_lease(receipt, invisible_ms)

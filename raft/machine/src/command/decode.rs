@@ -187,6 +187,8 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
                 3 => ChangeKind::Moves,
                 4 => ChangeKind::Withdraws,
                 5 => ChangeKind::WithdrawsUpTo(reader.varint()?),
+                6 => ChangeKind::PostponesWithin(reader.varint()?),
+                7 => ChangeKind::FailsWithin(reader.varint()?),
                 _ => return None,
             },
             is_exact: kind == Kind::ExactChange,

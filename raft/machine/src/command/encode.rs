@@ -164,8 +164,11 @@ pub fn encode_exact_change(receipt: &Receipt, invisible_ms: u64, kind: ChangeKin
     put_lease(&mut out, &LeaseRef::from(receipt));
     put_varint(&mut out, invisible_ms);
     out.push(kind.code());
-    if let ChangeKind::WithdrawsUpTo(call) = kind {
-        put_varint(&mut out, call);
+    if let ChangeKind::WithdrawsUpTo(value)
+    | ChangeKind::PostponesWithin(value)
+    | ChangeKind::FailsWithin(value) = kind
+    {
+        put_varint(&mut out, value);
     }
     finish(out)
 }
@@ -180,6 +183,8 @@ impl ChangeKind {
             ChangeKind::Moves => 3,
             ChangeKind::Withdraws => 4,
             ChangeKind::WithdrawsUpTo(_) => 5,
+            ChangeKind::PostponesWithin(_) => 6,
+            ChangeKind::FailsWithin(_) => 7,
         }
     }
 }

@@ -61,6 +61,10 @@ mod tests {
         assert_eq!(change[..], [12, 0, 0, 0, 39, 3, 1, 2, 4, 5, 6, 7, 1, 2, b'n', b'o']);
         let withdrawal = encode_exact_change(&RECEIPT, 0, ChangeKind::WithdrawsUpTo(9));
         assert_eq!(withdrawal[..], [10, 0, 0, 0, 39, 3, 1, 2, 4, 5, 6, 0, 5, 9]);
+        for (kind, code) in [(ChangeKind::PostponesWithin(9), 6), (ChangeKind::FailsWithin(9), 7)] {
+            let pause = encode_exact_change(&RECEIPT, 7, kind);
+            assert_eq!(pause[..], [10, 0, 0, 0, 39, 3, 1, 2, 4, 5, 6, 7, code, 9]);
+        }
         let last = encode_last_failure(&RECEIPT, QUEUE, "no");
         assert_eq!(last[..], [12, 0, 0, 0, 5, 3, 1, 2, 4, 5, 6, 1, 2, 2, b'n', b'o']);
         assert_eq!(encode_last_failure(&RECEIPT, QUEUE, ""), encode_dead_letter(&RECEIPT, QUEUE));

@@ -45,7 +45,8 @@ impl<T: TableStore> Machine<T> {
         reason: String,
     ) -> Result<Outcome, MachineFailure> {
         let log_time_ms = self.progress.log_time_ms();
-        let until_ms = log_time_ms.saturating_add(invisible_ms);
+        let length_ms = invisible_ms.min(self.pause_ms_max(lease, kind)?);
+        let until_ms = log_time_ms.saturating_add(length_ms);
         let key = lease.cursor();
         let invalid = Outcome::Rejected(Rejection::InvalidReceipt);
         let Some(cursor) = self.cursors.get_mut(&key) else { return Ok(invalid) };
@@ -59,7 +60,8 @@ impl<T: TableStore> Machine<T> {
         let sender = slot.map_or(0, |slot| slot.sender);
         let kind = match kind {
             ChangeKind::Moves if extends => ChangeKind::Extends,
-            ChangeKind::Moves => ChangeKind::Answers,
+            ChangeKind::Moves | ChangeKind::FailsWithin(_) => ChangeKind::Answers,
+            ChangeKind::PostponesWithin(_) => ChangeKind::Postpones,
             ChangeKind::Withdraws if (1..SHARED).contains(&sender) => ChangeKind::Postpones,
             ChangeKind::WithdrawsUpTo(call) if (sender & !SHARED) <= call => ChangeKind::Postpones,
             ChangeKind::Withdraws | ChangeKind::WithdrawsUpTo(_) => return Ok(invalid),
@@ -90,7 +92,7 @@ impl<T: TableStore> Machine<T> {
             slot.attempt -= u16::from(is_first && kind == ChangeKind::Postpones && slot.attempt > 0);
         });
         let slot = cursor.unacked.at(lease.offset.0);
-        let about = (slot.attempt, slot.client, invisible_ms);
+        let about = (slot.attempt, slot.client, length_ms);
         self.journal.note(JournalEventKind::Changed, key, lease.offset.0, about);
         self.changed_cursors.insert(key);
         self.free(key.consumer);
@@ -99,6 +101,22 @@ impl<T: TableStore> Machine<T> {
             self.note_failure(key, lease.offset.0, attempt, reason)?;
         }
         Ok(Outcome::Changed { revision })
+    }
+
+    /// The longest pause that a change can start. No delivery follows the expiry of a message, so a longer pause would only block its
+    /// message group and keep it in flight.
+    fn pause_ms_max(&mut self, lease: &LeaseRef, kind: ChangeKind) -> Result<u64, MachineFailure> {
+        let (ChangeKind::PostponesWithin(ttl_ms) | ChangeKind::FailsWithin(ttl_ms)) = kind else {
+            return Ok(u64::MAX);
+        };
+        let slot = self.cursors.get(&lease.cursor()).and_then(|cursor| cursor.unacked.get(lease.offset.0));
+        // A retried dead letter outlasts the time to live.
+        if slot.is_none_or(|slot| slot.is_retried) {
+            return Ok(u64::MAX);
+        }
+        let entry = self.queues.entry(self.progress.tables(), lease.queue, lease.offset.0)?;
+        let expires_ms = entry.map_or(u64::MAX, |(_, stored_ms)| stored_ms.saturating_add(ttl_ms));
+        Ok(expires_ms.saturating_sub(self.progress.log_time_ms()))
     }
 
     /// Ends all leases of a client now.

@@ -95,7 +95,10 @@ pub fn command(line: &str) -> Bytes {
         },
         "ack" => encode_acknowledge(&receipts(&words)),
         name @ ("change" | "postpone" | "extend" | "move") if words.text("exact").is_some() => {
+            let ttl_ms = words.time_ms("ttl", 0);
             let kind = match name {
+                "change" if ttl_ms > 0 => machine::request::ChangeKind::FailsWithin(ttl_ms),
+                "postpone" if ttl_ms > 0 => machine::request::ChangeKind::PostponesWithin(ttl_ms),
                 "change" => machine::request::ChangeKind::Answers,
                 "postpone" => machine::request::ChangeKind::Postpones,
                 "move" => machine::request::ChangeKind::Moves,

@@ -107,6 +107,18 @@ impl LeaseChange {
     fn lease_ms(&self, retry: &RetryPolicy, attempt: u16) -> u64 {
         (self.duration.as_millis() as u64).max(if self.follows_policy { retry.pause_ms(attempt) } else { 0 })
     }
+
+    /// The time to live must not end the lease of a consumer that may still work on the message.
+    fn kind(&self, ttl_ms: Option<u64>) -> ChangeKind {
+        match ttl_ms.filter(|ttl_ms| *ttl_ms > 0) {
+            Some(ttl_ms) if self.postpones => ChangeKind::PostponesWithin(ttl_ms),
+            Some(ttl_ms) if self.gives_back => ChangeKind::FailsWithin(ttl_ms),
+            _ if self.postpones => ChangeKind::Postpones,
+            _ if self.extends => ChangeKind::Extends,
+            _ if self.moves => ChangeKind::Moves,
+            _ => ChangeKind::Answers,
+        }
+    }
 }
 
 impl Consumer<'_> {
@@ -182,12 +194,11 @@ impl Consumer<'_> {
             // No retry follows, so a pause would only delay the dead letter.
             let has_failed = is_last && change.gives_back && !change.postpones;
             let lease_ms = if has_failed { 0 } else { change.lease_ms(retry, handle.attempt) };
-            let kind = match change.postpones {
-                true => ChangeKind::Postpones,
-                false if change.extends => ChangeKind::Extends,
-                false if change.moves => ChangeKind::Moves,
-                false => ChangeKind::Answers,
-            };
+            // Without access control a request need not name its topic.
+            let topic =
+                catalog.topics.get(&self.topic).filter(|topic| topic.id == handle.receipt.queue.topic);
+            let topic = topic.or_else(|| catalog.topic_by_id(handle.receipt.queue.topic));
+            let kind = change.kind(topic.and_then(|topic| topic.settings.ttl_ms));
             let receipt = node
                 .messages()
                 .change_lease_as(handle.receipt, lease_ms, kind, &change.reason, deadline)
@@ -333,5 +344,18 @@ mod tests {
         assert_eq!(change(5, false).lease_ms(&levels, 3), 5);
         assert_eq!(change(40_000, true).lease_ms(&levels, 1), 40_000);
         assert_eq!(change(5, true).lease_ms(&RetryPolicy::Levels(vec![20]), 9), 20);
+    }
+
+    #[test]
+    fn the_time_to_live_ends_no_lease_of_a_consumer_that_may_still_work() {
+        for (change, kind) in [
+            (LeaseChange::default(), ChangeKind::Answers),
+            (LeaseChange { extends: true, ..LeaseChange::default() }, ChangeKind::Extends),
+            (LeaseChange { moves: true, ..LeaseChange::default() }, ChangeKind::Moves),
+            (LeaseChange { gives_back: true, ..LeaseChange::default() }, ChangeKind::FailsWithin(9)),
+            (LeaseChange { postpones: true, ..LeaseChange::default() }, ChangeKind::PostponesWithin(9)),
+        ] {
+            assert_eq!(change.kind(Some(9)), kind);
+        }
     }
 }
