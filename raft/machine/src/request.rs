@@ -189,8 +189,8 @@ pub struct TopicRules {
     /// A redelivered message is the only one of its message group in flight, until it is acknowledged. The node sets
     /// this from [`crate::features::FeatureLevel::RETRIES`] on.
     pub lone_retries: bool,
-    /// A parked or returned message is followed by those of its message group that have had no attempt. The node sets this from
-    /// [`crate::features::FeatureLevel::FOLLOWERS_IN_BATCH`] on.
+    /// A parked or returned message is followed by those of its message group that have had no attempt. With a single attempt, no
+    /// message is followed at all. The node sets this from [`crate::features::FeatureLevel::FOLLOWERS_IN_BATCH`] on.
     pub takes_followers: bool,
     /// From the setting of the consumer group: see [`GroupSettings::isolate_retries`].
     pub isolation: Isolation,

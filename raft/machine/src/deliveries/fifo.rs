@@ -2,21 +2,36 @@
 //! together with them in one batch.
 
 use super::cursor::Cursor;
+use crate::request::Receive;
+
+impl Receive {
+    /// The highest attempt of a message that later messages of its group can follow in a batch. If it fails, they lose an attempt
+    /// without a run. So with a single attempt no message follows another.
+    pub(super) fn followed_attempt_max(&self) -> u16 {
+        if self.rules.takes_followers && self.max_attempts <= 1 {
+            0
+        } else if self.rules.lone_retries {
+            1
+        } else {
+            u16::MAX
+        }
+    }
+}
 
 impl Cursor {
     /// Whether an earlier message of the same group blocks `offset`. Messages that the current receive has leased (from
-    /// `first_lease` on) do not block: they are delivered in the same batch, in order. With `lone_retries` a
-    /// redelivered one of them does block: if it fails again, no later message may have been processed.
+    /// `first_lease` on) do not block: they are delivered in the same batch, in order. One of them with an attempt
+    /// above `followed_attempt_max` does block: if it fails, no later message may have been processed.
     pub(crate) fn is_blocked(
         &self,
         offset: u64,
         order_hash: u64,
         first_lease: u64,
-        lone_retries: bool,
+        followed_attempt_max: u16,
     ) -> bool {
         let Some(before) = self.before_in_order(offset, order_hash) else { return false };
         let before = self.unacked.at(before);
-        before.lease < first_lease || lone_retries && before.attempt > 1
+        before.lease < first_lease || before.attempt > followed_attempt_max
     }
 
     /// Whether `offset` is a retried dead letter that must wait, because a later message of its group is in flight.

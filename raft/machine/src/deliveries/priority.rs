@@ -74,7 +74,7 @@ impl<T: TableStore> Machine<T> {
         // `ready` may or may not contain blocked messages. The result must not depend on that (rule R4).
         while let Some(offset) = cursor.ready.first().copied() {
             let slot = cursor.unacked.at(offset);
-            if !cursor.is_blocked(offset, slot.order_hash, u64::MAX, false) {
+            if !cursor.is_blocked(offset, slot.order_hash, u64::MAX, u16::MAX) {
                 returned_ms = Some(slot.until_ms);
                 break;
             }

@@ -266,7 +266,7 @@ impl Cursor {
 
     /// Whether the message can be leased or parked. The number of parked messages is limited.
     fn has_room_for(&self, receive: &Receive, offset: u64, order_hash: u64) -> bool {
-        let blocked = receive.fifo && self.is_blocked(offset, order_hash, u64::MAX, false);
+        let blocked = receive.fifo && self.is_blocked(offset, order_hash, u64::MAX, u16::MAX);
         !(blocked && self.parked >= PARKED_MAX)
     }
 }

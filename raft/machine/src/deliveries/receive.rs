@@ -194,7 +194,7 @@ impl<T: TableStore> Machine<T> {
                 // This receive has leased it, for a duration of 0.
                 continue;
             }
-            if cursor.is_blocked(offset, slot.order_hash, first_lease, batch.command.rules.lone_retries) {
+            if cursor.is_blocked(offset, slot.order_hash, first_lease, batch.command.followed_attempt_max()) {
                 // It becomes ready again when the message before it is removed.
                 cursor.ready.remove(&offset);
                 continue;
@@ -316,8 +316,8 @@ impl Batch<'_> {
             }
             let order_hash = if self.command.fifo { entry.order_hash } else { 0 };
             let Some(wanted) = choice.wants(offset, entry.tag_hash) else { return false };
-            let blocked =
-                wanted && cursor.is_blocked(offset, order_hash, first_lease, self.command.rules.lone_retries);
+            let blocked = wanted
+                && cursor.is_blocked(offset, order_hash, first_lease, self.command.followed_attempt_max());
             if blocked && cursor.parked >= PARKED_MAX {
                 return false;
             }
