@@ -92,6 +92,13 @@ impl<T: TableStore> MetaMachine<T> {
             return refused(errors::priority_apart(name));
         }
         topic.settings.change(settings);
+        // No other type accepts an idle time, so exported definitions with one could not be applied.
+        if was_lite
+            && topic.kind != TopicType::Lite
+            && self.catalog.feature_level >= FeatureLevel::TYPE_FENCES
+        {
+            topic.settings.lite_idle_ms = None;
+        }
         self.check_settings(&topic)?;
         work_queue::check_broker_group(&topic, &self.catalog)?;
         // Below the level, the logs of version 0.2.0 have such changes.

@@ -10,6 +10,7 @@ use machine::features::FeatureLevel;
 use machine::names::{QueueKey, RaftGroupId, TopicId};
 use machine::outcome::{LeasedMessage, Outcome};
 use machine::request::{NewTopic, Publish, PublishOptions, Receipt, Rejection};
+use machine::settings::TopicSettings;
 
 use crate::metadata::Meta;
 use crate::spread::{Broker, FIFO, TOPIC, publish, queue, receive, settle};
@@ -142,4 +143,22 @@ fn meta_changes_the_type_only_at_the_revision_of_the_fences() {
         let topic = meta.machine.catalog().topics["t"].clone();
         assert_eq!((topic.kind, topic.revision), (kind, revision), "{action:?}");
     }
+}
+
+#[test]
+fn the_idle_time_ends_with_the_type_lite() {
+    let mut meta = Meta::with_groups(&[1]);
+    meta.act(MetaAction::RaiseFeatureLevel(FeatureLevel::TYPE_FENCES));
+    let settings = TopicSettings { lite_idle_ms: Some(60_000), ..TopicSettings::default() };
+    let new = NewTopic { name: "t".into(), kind: TopicType::Lite, queues: 1, if_not_exists: false, settings };
+    meta.act(MetaAction::CreateTopic(new));
+    meta.act(MetaAction::ChangeType {
+        name: "t".into(),
+        kind: TopicType::Normal,
+        queues: None,
+        settings: TopicSettings::default(),
+        closed: (TOPIC, 0),
+    });
+    let topic = meta.machine.catalog().topics["t"].clone();
+    assert_eq!((topic.kind, topic.settings.lite_idle_ms), (TopicType::Normal, None));
 }
