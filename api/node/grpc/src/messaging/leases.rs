@@ -64,6 +64,7 @@ pub async fn change(
             ));
         }
         let is_simple = matches!(kind, ClientType::SimpleConsumer | ClientType::LiteSimpleConsumer);
+        let is_push = matches!(kind, ClientType::PushConsumer | ClientType::LitePushConsumer);
         let change = LeaseChange {
             duration: match meaning {
                 Some(Meaning::Retry) => Duration::ZERO,
@@ -74,7 +75,7 @@ pub async fn change(
                 .map_or(ignores_retry_policy(caller.language, kind), |it| it == Meaning::Retry),
             postpones,
             // The broker renews the leases of a push consumer, so that never extends one.
-            gives_back: meaning.map_or(kind == ClientType::PushConsumer, |_| !extends),
+            gives_back: meaning.map_or(is_push, |_| !extends),
             extends,
             moves: meaning.is_none() && reason.is_empty() && !caller.wants_remarks && is_simple,
             reason,
