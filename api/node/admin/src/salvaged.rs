@@ -2,6 +2,8 @@
 //!
 //! A broker has accepted each of them once, so none is a repeat of another: not by its message id, and not by a property. The
 //! protocols of producers cannot say that, and the one of version 5 refuses much that RocketMQ 4 allows.
+//!
+//! Only the caller's word says that a message was accepted. So a caller that does not manage the topic is an ordinary producer.
 
 use broker::check::Rules;
 use broker::message::new::NewMessage;
@@ -26,10 +28,16 @@ pub(super) async fn store(
 ) -> Result<StoreSalvagedResponse, Fault> {
     let producer = broker.producer_with_retries(caller, request.topic.as_str().into())?;
     check_count(request.messages.len(), Rules::Proxy)?;
-    let mut messages: Vec<_> = request.messages.iter().map(new_message).collect::<Result<_, _>>()?;
+    let is_manager = broker.may_pass_limits(caller, &request.topic);
+    let mut messages: Vec<_> = request
+        .messages
+        .iter()
+        .map(|salvaged| new_message(salvaged, is_manager))
+        .collect::<Result<_, _>>()?;
     let mut counts = StoreSalvagedResponse::default();
     // An older command sends no times, and would not report a message that is left out.
-    if request.messages.iter().any(|salvaged| salvaged.stored_unix_ms.is_some()) {
+    // The counts would tell a producer which keys exist.
+    if is_manager && request.messages.iter().any(|salvaged| salvaged.stored_unix_ms.is_some()) {
         let topic = resolve::known_topic(broker.node, &request.topic, deadline).await?;
         let mut keys = Keys::new(broker.node, &topic, deadline);
         for (salvaged, mut message) in request.messages.iter().zip(std::mem::take(&mut messages)) {
@@ -50,7 +58,7 @@ pub(super) async fn store(
     Ok(counts)
 }
 
-fn new_message(message: &SalvagedMessage) -> Result<NewMessage, Fault> {
+fn new_message(message: &SalvagedMessage, was_accepted: bool) -> Result<NewMessage, Fault> {
     let mut record = MessageRecord::decode(&message.record)
         .map_err(|error| Fault::Corrupted(errors::text!("a salvaged record cannot be read: {error}")))?;
     // The number of a retry's original would name another message here.
@@ -62,7 +70,7 @@ fn new_message(message: &SalvagedMessage) -> Result<NewMessage, Fault> {
         queue: Some(message.queue),
         send_id: Some(hash128(&[message.place.as_bytes(), &message.record].concat())),
         rules: Rules::Broker,
-        was_accepted: true,
+        was_accepted,
         has_spent_timer_key: message.stored_unix_ms.is_none(),
         ..NewMessage::default()
     })

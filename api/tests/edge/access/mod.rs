@@ -3,6 +3,7 @@
 mod cases;
 mod matrix;
 mod reach;
+mod salvaged;
 pub mod support;
 mod users;
 mod waiting;

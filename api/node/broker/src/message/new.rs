@@ -26,7 +26,8 @@ pub struct NewMessage {
     pub delay: Option<Duration>,
     /// The limits that it must keep.
     pub rules: Rules,
-    /// Whether a broker has accepted it before. Then the topic's dedup property does not make it a repeat.
+    /// Whether a broker has accepted it before. Then it passes the topic's maximum backlog and dedup property, so the right to
+    /// publish must never be enough to set this.
     pub was_accepted: bool,
     /// For a dead letter from a file that returns to its own topic: its old id. See [`super::publish::business_key_of_new`].
     pub dead_letter_id: Option<String>,

@@ -3,6 +3,7 @@
 
 use std::ops::Deref;
 
+use machine::access::{Action, Target};
 use raft::node::Node;
 
 use crate::access::permission::RequiredPermission;
@@ -23,6 +24,16 @@ impl Deref for Administrator<'_> {
 
     fn deref(&self) -> &Broker {
         self.broker
+    }
+}
+
+impl Administrator<'_> {
+    /// Whether the caller's word that a message was accepted before exempts it from the limits of a topic. That needs more than the
+    /// right to publish, which the limits restrain. `create` is enough: `log salvage` does not ask for `update`, and would not notice
+    /// the messages that a dedup property drops.
+    pub fn may_pass_limits(&self, caller: &Caller, topic: &str) -> bool {
+        let may = |action| self.access.may(caller, action, Target::topic(topic));
+        may(Action::Create) || may(Action::Update)
     }
 }
 

@@ -82,7 +82,11 @@ impl Administrator<'_> {
             _ => return Ok(ResendResult::TopicGone),
         };
         // With its dedup property the topic could take the message for a repeat of the original.
-        let plain = Topic { settings: Default::default(), ..topic.clone() };
+        let mut plain = Topic { settings: Default::default(), ..topic.clone() };
+        // A consumer can write a copy itself, so a copy does not prove that the topic has accepted its message.
+        if !self.may_pass_limits(caller, &topic.name) {
+            plain.settings.max_backlog = topic.settings.max_backlog;
+        }
         let place = [group.0.into(), queue.topic.0.into(), queue.number.into(), offset].map(u64::to_be_bytes);
         // An older node chooses another queue, whose broker group would not recognize a repeated call.
         let chosen = first_queue.filter(|_| level >= FeatureLevel::PULL_SUBSCRIPTIONS);

@@ -1,0 +1,108 @@
+//! A salvage or a resent copy needs more than `publish` to pass the limits of a topic, or to learn its keys.
+
+use broker::operations::letter_copies::RETRY_TOPIC;
+use machine::access::Role;
+use machine::catalog::TopicType;
+use proto::admin::admin_client::AdminClient;
+use proto::admin::resend_result::Kind;
+use proto::admin::{
+    CreateTopicRequest, DeadLetterPlace, ResendDeadLettersRequest, SalvagedMessage, StoreSalvagedRequest,
+    StoreSalvagedResponse, TopicSettings,
+};
+use store::record::MessageRecord;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status};
+
+use super::support::{Guarded, SECRET, only, sign_as};
+use crate::edge::operator::keeping;
+
+fn signed<T>(user: &str, body: T) -> Request<T> {
+    let mut request = Request::new(body);
+    sign_as(request.metadata_mut(), Some((user, SECRET)));
+    request
+}
+
+/// Starts a server with the topic `jobs`. Each user may publish there, and has the right that is its name.
+async fn start(settings: TopicSettings) -> (Guarded, AdminClient<Channel>) {
+    let guarded = Guarded::start().await;
+    for user in ["publish", "create", "update"] {
+        let rights = [("publish", "topic:jobs"), (user, "topic:jobs"), ("update", "group:workers")];
+        guarded.user(user, Role::Normal, only(&rights)).await;
+    }
+    let uri = format!("http://{}", guarded.server.address);
+    let mut admin = AdminClient::connect(uri).await.expect("a connection");
+    let topic = CreateTopicRequest {
+        name: "jobs".into(),
+        r#type: TopicType::Normal as i32,
+        queues: 1,
+        settings: Some(settings),
+        ..Default::default()
+    };
+    admin.create_topic(signed("admin", topic)).await.expect("the topic is created");
+    (guarded, admin)
+}
+
+async fn salvage(
+    admin: &mut AdminClient<Channel>,
+    user: &str,
+    key: &str,
+    born_ms: u64,
+) -> Result<StoreSalvagedResponse, Status> {
+    let record = MessageRecord {
+        message_id: format!("ID{born_ms}"),
+        keys: vec![key.into()],
+        born_ms,
+        body: "x".into(),
+        ..Default::default()
+    };
+    let message =
+        SalvagedMessage { record: record.encode(), stored_unix_ms: Some(born_ms), ..Default::default() };
+    let request = StoreSalvagedRequest { topic: "jobs".into(), messages: vec![message] };
+    Ok(admin.store_salvaged(signed(user, request)).await?.into_inner())
+}
+
+#[tokio::test]
+async fn only_a_manager_of_the_topic_salvages_beyond_its_maximum_backlog() {
+    let (_guarded, mut admin) = start(TopicSettings { max_backlog: Some(1), ..keeping() }).await;
+    salvage(&mut admin, "publish", "a", 1).await.expect("the topic has room");
+    let refused = salvage(&mut admin, "publish", "b", 2).await.expect_err("the topic is full");
+    assert!(
+        refused.code() == Code::ResourceExhausted && refused.message().contains("maximum backlog"),
+        "{refused:?}"
+    );
+    salvage(&mut admin, "create", "c", 3).await.expect("it passes the maximum");
+    salvage(&mut admin, "update", "d", 4).await.expect("it passes the maximum");
+}
+
+#[tokio::test]
+async fn a_salvage_does_not_tell_a_producer_which_keys_exist() {
+    let (_guarded, mut admin) = start(TopicSettings { compact: Some(true), ..Default::default() }).await;
+    salvage(&mut admin, "create", "alice", 3_000).await.unwrap();
+    assert_eq!(salvage(&mut admin, "create", "alice", 2_000).await.unwrap().outdated, 1);
+    let answer = salvage(&mut admin, "publish", "alice", 1_000).await.unwrap();
+    assert_eq!(answer, StoreSalvagedResponse::default());
+}
+
+#[tokio::test]
+async fn only_a_manager_of_the_topic_resends_a_copy_beyond_its_maximum_backlog() {
+    let (guarded, mut admin) = start(TopicSettings { max_backlog: Some(1), ..keeping() }).await;
+    guarded.group("workers").await;
+    salvage(&mut admin, "publish", "a", 1).await.expect("the topic has room");
+    let copy = MessageRecord {
+        message_id: "COPY".into(),
+        properties: vec![(RETRY_TOPIC.into(), "jobs".into())],
+        body: "x".into(),
+        ..Default::default()
+    };
+    let messages = vec![SalvagedMessage { record: copy.encode(), ..Default::default() }];
+    let request = StoreSalvagedRequest { topic: "%DLQ%workers".into(), messages };
+    admin.store_salvaged(signed("admin", request)).await.expect("the copy is a dead letter");
+
+    let places = vec![DeadLetterPlace { queue: 0, offset: 0 }];
+    let request = ResendDeadLettersRequest { group: "workers".into(), places };
+    let refused =
+        admin.resend_dead_letters(signed("publish", request.clone())).await.expect_err("the topic is full");
+    assert!(refused.message().contains("maximum backlog"), "{refused:?}");
+    let answer = admin.resend_dead_letters(signed("update", request)).await.expect("it passes the maximum");
+    assert_eq!(answer.into_inner().results[0].kind(), Kind::Resent);
+}
