@@ -232,6 +232,23 @@ async fn a_client_without_a_right_on_a_topic_changes_neither_its_filter_nor_its_
 }
 
 #[tokio::test]
+async fn a_filter_ends_with_the_rights_of_its_user() {
+    let (guarded, remoting) = scene().await;
+    let mut twin = Older::connect_as(remoting.broker, "twin", "twin").await;
+    let mut shop = Older::connect_as(remoting.broker, "shop", "shop").await;
+    twin.joins("g", "orders", "other").await.ok();
+    shop.joins("g", "orders", "paid").await.ok();
+    for tag in ["other", "paid"] {
+        shop.sends("orders", tag, &[("TAGS", tag)]).await.ok();
+    }
+    guarded.disable("twin").await;
+    assert_eq!(shop.pulls("g", "orders", 0).await.len(), 2, "the client compares the tags itself");
+    shop.joins("g", "orders", "paid").await.ok();
+    let pulled = shop.pulls("g", "orders", 0).await;
+    assert_eq!(pulled.iter().map(|message| message.body.as_str()).collect::<Vec<_>>(), ["paid"]);
+}
+
+#[tokio::test]
 async fn a_client_of_a_disabled_user_does_not_keep_out_the_other_protocol() {
     let (guarded, remoting) = scene().await;
     let mut older = Older::connect_as(remoting.broker, "older", "shop").await;

@@ -115,7 +115,7 @@ async fn join(
         }
     }
     let member = Member { client: client.clone(), user: broker.access.user_of(caller) };
-    handler.members.join(name, client_id, member, manner, subscriptions);
+    handler.members.join(name, client_id, member, manner, subscriptions, &broker.facts.catalog());
     refused.map_or(Ok(()), |fault| Err(fault.into()))
 }
 

@@ -5,10 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use broker::access::known_user::KnownUser;
+use broker::access::known_user::{KnownUser, may};
 use broker::reports::stuck::Subscribed;
 use broker::session::report::ClientReport;
 use bytes::Bytes;
+use machine::access::{Action, Target};
+use machine::catalog::Catalog;
 use tokio::sync::Notify;
 
 use super::view::{GroupView, Subscription};
@@ -44,7 +46,8 @@ fn key(client_id: &str, user: Option<&KnownUser>) -> ClientKey {
 #[derive(Default)]
 struct Group {
     members: BTreeMap<ClientKey, Consumer>,
-    subscriptions: BTreeMap<String, Subscription>,
+    /// By topic, each with the user that has sent it.
+    subscriptions: BTreeMap<String, (Subscription, Option<KnownUser>)>,
     manner: Manner,
     /// Connections that read before their first heartbeat.
     strangers: Vec<(Weak<Client>, Option<KnownUser>)>,
@@ -54,6 +57,17 @@ impl Group {
     fn forget_strangers(&mut self) {
         let is_stranger = |client: Arc<Client>| client.id().is_none() && !client.gone.is_cancelled();
         self.strangers.retain(|(client, _)| client.upgrade().is_some_and(is_stranger));
+    }
+
+    /// The subscription to a topic. It counts only while its user has a client here, and may read the topic for the group `name`.
+    fn subscription(&self, name: &str, topic: &str, catalog: &Catalog) -> Option<&Subscription> {
+        let (subscription, user) = self.subscriptions.get(topic)?;
+        let counts = user.as_ref().is_none_or(|user| {
+            let reads = |target| may(Some(user), catalog, Action::Subscribe, target);
+            let is_member = self.members.keys().any(|(_, other)| other.as_ref() == Some(&user.name));
+            is_member && reads(Target::group(name)) && reads(Target::topic(topic))
+        });
+        counts.then_some(subscription)
     }
 
     fn is_empty(&self) -> bool {
@@ -134,6 +148,7 @@ impl Members {
         member: Member,
         manner: Manner,
         subscriptions: BTreeMap<String, Subscription>,
+        catalog: &Catalog,
     ) {
         let mut groups = self.lock();
         if member.client.gone.is_cancelled() {
@@ -142,7 +157,8 @@ impl Members {
         let known = groups.consumers.entry(group.to_owned()).or_default();
         known.manner = manner;
         let filters = subscriptions.iter().map(|(topic, it)| (topic.clone(), it.digest())).collect();
-        let key = key(client_id, member.user.as_ref());
+        let user = member.user.clone();
+        let key = key(client_id, user.as_ref());
         let is_new = known.members.insert(key, Consumer { member, filters }).is_none();
         let mut is_changed = false;
         if known.subscriptions.len() + subscriptions.len() > SUBSCRIPTIONS_MAX {
@@ -150,10 +166,10 @@ impl Members {
             known.subscriptions.retain(|topic, _| read.contains(topic));
         }
         for (topic, subscription) in subscriptions {
-            let before = known.subscriptions.entry(topic).or_default();
-            if before.version < subscription.version || before.expression.is_empty() {
-                is_changed |= before.expression != subscription.expression;
-                *before = subscription;
+            let before = known.subscription(group, &topic, catalog);
+            if before.is_none_or(|it| it.version < subscription.version || it.expression.is_empty()) {
+                is_changed |= before.map_or("", |it| it.expression.as_str()) != subscription.expression;
+                known.subscriptions.insert(topic, (subscription, user.clone()));
             }
         }
         if is_new || is_changed {
@@ -282,19 +298,21 @@ impl Members {
     }
 
     /// A consumer group, as this node knows it.
-    pub fn view(&self, group: &str) -> GroupView {
+    pub fn view(&self, name: &str, catalog: &Catalog) -> GroupView {
         let is_settled = self.is_settled.load(Ordering::Relaxed);
         let mut groups = self.lock();
-        let Some(group) = groups.consumers.get_mut(group) else {
+        let Some(group) = groups.consumers.get_mut(name) else {
             return GroupView { is_settled, ..GroupView::default() };
         };
         group.forget_strangers();
         let user = |((id, _), it): (&ClientKey, &Consumer)| Some((id.clone(), it.member.user.clone()?));
+        let in_force =
+            |topic: &String| Some((topic.clone(), group.subscription(name, topic, catalog)?.clone()));
         GroupView {
             members: group.members.keys().map(|(id, _)| id.clone()).collect(),
             users: group.members.iter().filter_map(user).collect(),
             strangers: group.strangers.iter().filter_map(|(_, user)| user.clone()).collect(),
-            subscriptions: group.subscriptions.clone(),
+            subscriptions: group.subscriptions.keys().filter_map(in_force).collect(),
             lacks_members: !group.strangers.is_empty(),
             is_settled,
         }
@@ -328,8 +346,8 @@ impl Members {
     }
 
     /// The subscription of a consumer group to a topic.
-    pub fn subscription(&self, group: &str, topic: &str) -> Option<Subscription> {
-        self.lock().consumers.get(group)?.subscriptions.get(topic).cloned()
+    pub fn subscription(&self, group: &str, topic: &str, catalog: &Catalog) -> Option<Subscription> {
+        self.lock().consumers.get(group)?.subscription(group, topic, catalog).cloned()
     }
 
     /// Notes a client of a producer group. A client in too many groups is not noted.

@@ -116,7 +116,7 @@ impl Handler {
             let mut targets = topics.iter().map(|topic| Target::topic(topic)).chain([Target::group(name)]);
             targets.all(|target| may(Some(user), &catalog, Action::Subscribe, target))
         };
-        let mut view = self.members.view(name).only_of(reads);
+        let mut view = self.members.view(name, &catalog).only_of(reads);
         let deadline = Instant::now() + NEIGHBOUR_WAIT;
         let told = ask_others(&self.broker, &Question::Group(name.to_owned()), deadline).await;
         let live: Vec<NodeId> = self.broker.live_nodes().iter().map(|node| node.id).collect();
@@ -152,7 +152,7 @@ impl Handler {
     pub(super) async fn tell(&self, question: Question) -> Told {
         match question {
             Question::Address => Told::Address(self.address.clone()),
-            Question::Group(name) => Told::Group(self.members.view(&name)),
+            Question::Group(name) => Told::Group(self.members.view(&name, &self.broker.facts.catalog())),
             Question::Lock(wish) => self.lock_as_leader(wish).await,
             Question::Locked(given) => {
                 self.locks.copy(&given, Instant::now());

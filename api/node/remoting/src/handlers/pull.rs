@@ -119,7 +119,7 @@ async fn subscription(handler: &Handler, header: &PullHeader) -> Result<Expressi
         let subscribed = handler.members.subscribed.notified();
         tokio::pin!(subscribed);
         subscribed.as_mut().enable();
-        let mut known = handler.members.subscription(group, topic);
+        let mut known = handler.members.subscription(group, topic, &handler.broker.facts.catalog());
         if known.is_none() && !has_asked {
             // The client may have sent its heartbeat to other nodes only.
             has_asked = true;
