@@ -95,7 +95,7 @@ fn main() {
     report("an hour later", begun);
     feed.time("renew the leases of a client", encode_renew_leases(&[CLIENT], u64::MAX, 60_000));
     let begun = Instant::now();
-    assert_eq!(feed.machine.expiring_auto_leases(u64::MAX), [CLIENT]);
+    assert_eq!(feed.machine.expiring_auto_leases(u64::MAX)[0].client, CLIENT);
     println!("{:<44} {:>9.3} ms", "look for leases to renew", begun.elapsed().as_secs_f64() * 1000.0);
     let begun = Instant::now();
     assert_eq!(feed.machine.in_flight(CONSUMER, feed.now_ms), 1);

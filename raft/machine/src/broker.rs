@@ -234,8 +234,8 @@ impl<T: TableStore> Machine<T> {
             Command::NoteResent(copy) => self.note_resent(&copy),
             Command::Resend { queue, offsets } => self.resend(queue, &offsets),
             Command::ReleaseClient { client } => Ok(self.release_client(client)),
-            Command::RenewLeases { clients, ending_by_ms, extend_ms } => {
-                Ok(self.renew_leases(clients, ending_by_ms, extend_ms))
+            Command::RenewLeases { clients, except, ending_by_ms, extend_ms } => {
+                Ok(self.renew_leases(clients, except, ending_by_ms, extend_ms))
             }
             Command::ShortenLeases { given_from_ms, end_within_ms } => {
                 Ok(self.shorten_leases(given_from_ms, end_within_ms))

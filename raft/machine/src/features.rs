@@ -139,6 +139,8 @@ impl FeatureLevel {
     pub const OPEN_REPEATS: FeatureLevel = FeatureLevel(12);
     /// A business key has the life of its message beside its window ([`crate::request::BusinessKey::life_ms`]).
     pub const KEY_LIVES: FeatureLevel = FeatureLevel(12);
+    /// A renewal leaves out the leases that their user may no longer read ([`crate::command::encode_renew_leases_except`]).
+    pub const PARTIAL_RENEWALS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

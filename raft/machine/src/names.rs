@@ -88,6 +88,17 @@ pub struct TopicId(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConsumerGroupId(pub u32);
 
+/// The leases of one client in one topic, for one consumer group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClientLeases {
+    /// Hash of the client id.
+    pub client: u64,
+    /// The consumer group.
+    pub consumer: ConsumerGroupId,
+    /// The topic.
+    pub topic: TopicId,
+}
+
 /// One queue of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QueueKey {

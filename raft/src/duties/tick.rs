@@ -1,9 +1,14 @@
 //! Periodic tasks of a node: renew leases, flush tables, create snapshots.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use machine::access::{Action, Asked, Target};
+use machine::catalog::Catalog;
 use machine::command;
+use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
 use tokio::time::Instant;
 
@@ -13,6 +18,7 @@ use crate::duties::{
     spread_driver, stall, timer_release,
 };
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::requests::transactions;
 use crate::{mirrors, tier};
 
@@ -82,17 +88,38 @@ async fn keep_renewing(duties: Arc<Duties>, group: Group) {
 
 async fn renew(duties: &Duties, group: &Group, (): &mut ()) {
     let ending_by_ms = clock::now_ms() + RENEW_AHEAD_MS;
-    let clients: Vec<u64> = {
-        let replica = group.replica();
-        let clients = replica.broker().expiring_auto_leases(ending_by_ms);
-        clients.into_iter().filter(|client| duties.router.presence.client_online(*client)).collect()
-    };
+    let expiring = group.replica().broker().expiring_auto_leases(ending_by_ms);
+    if expiring.is_empty() {
+        return;
+    }
+    let catalog = duties.router.catalog.latest();
+    let topics: BTreeMap<_, _> = catalog.topics.values().map(|it| (it.id, Target::topic(&it.name))).collect();
+    let groups: BTreeMap<_, _> =
+        catalog.consumers.values().map(|it| (it.id, Target::group(&it.name))).collect();
+    let (mut clients, mut except) = (Vec::new(), Vec::new());
+    for leases in expiring {
+        let Some(user) = duties.router.presence.online_user(leases.client) else { continue };
+        // A catalog that lags may lack a name. That must not end a lease.
+        let mut targets = topics.get(&leases.topic).into_iter().chain(groups.get(&leases.consumer));
+        if user.is_none_or(|user| targets.all(|target| may_read(&catalog, &user, *target))) {
+            clients.push(leases.client);
+        } else if duties.router.knows(FeatureLevel::PARTIAL_RENEWALS) {
+            except.push(leases);
+        }
+    }
+    clients.dedup();
+    except.retain(|leases| clients.binary_search(&leases.client).is_ok());
     if !clients.is_empty() {
-        let command = command::encode_renew_leases(&clients, ending_by_ms, RENEWAL_MS);
+        let command = command::encode_renew_leases_except(&clients, &except, ending_by_ms, RENEWAL_MS);
         if let Err(error) = duties.router.submit_done(group.id, command, Instant::now() + RENEW_EVERY).await {
             tracing::warn!(group = %group.id, %error, "cannot renew leases");
         }
     }
+}
+
+fn may_read(catalog: &Catalog, (name, source): &(String, IpAddr), target: Target<'_>) -> bool {
+    let asked = Asked { action: Action::Subscribe, target, source: *source };
+    catalog.users.get(name).is_some_and(|user| user.may(asked).is_allowed())
 }
 
 async fn keep_flushing(duties: Arc<Duties>, group: Group) {

@@ -2,6 +2,7 @@
 
 use std::convert::identity;
 use std::iter::repeat_n;
+use std::net::IpAddr;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -231,10 +232,10 @@ impl<'a> Messages<'a> {
         })
     }
 
-    /// Records that a client is connected to this node. While it is, leases with `auto_renew` are renewed. Kept in
-    /// memory only.
-    pub fn client_seen(self, client: u64) {
-        self.router.presence.client_seen(client);
+    /// Records that a client is connected to this node. While it is, leases with `auto_renew` are renewed where its `user` may read:
+    /// a name and an address, or `None` without access control. Kept in memory only.
+    pub fn client_seen(self, client: u64, user: Option<(String, IpAddr)>) {
+        self.router.presence.client_seen(client, user);
     }
 
     /// Records that a client has disconnected.

@@ -17,7 +17,7 @@ use super::{
     drop_timers, failure, lite, mirror, resent, short_publish, spread, tier, type_fence, waiting, work_queue,
 };
 use crate::catalog::StartFrom;
-use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
+use crate::names::{ClientLeases, ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
 use crate::request::{ChangeKind, Filter, Isolation, LargeBatch, PublishOptions, Receive, TopicRules};
 
 /// The options of a message that has none.
@@ -212,7 +212,15 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
             let (ending_by_ms, extend_ms) = (reader.varint()?, reader.varint()?);
             let count = reader.varint()?;
             let clients = (0..count).map(|_| reader.u64()).collect::<Option<_>>()?;
-            Command::RenewLeases { clients, ending_by_ms, extend_ms }
+            let mut except = Vec::new();
+            while !reader.is_empty() {
+                except.push(ClientLeases {
+                    client: reader.u64()?,
+                    consumer: ConsumerGroupId(reader.varint32()?),
+                    topic: TopicId(reader.varint32()?),
+                });
+            }
+            Command::RenewLeases { clients, except, ending_by_ms, extend_ms }
         }
         Kind::ShortenLeases => {
             Command::ShortenLeases { given_from_ms: reader.varint()?, end_within_ms: reader.varint()? }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::catalog::StartFrom;
 use crate::features::FeatureLevel;
-use crate::names::{ConsumerGroupId, QueueKey, TopicId};
+use crate::names::{ClientLeases, ConsumerGroupId, QueueKey, TopicId};
 use crate::request::{BatchSize, ChangeKind, Filter, Publish, PublishOptions, Receipt, Receive};
 
 /// The optional last flags of a receive. The two bits below them are its isolation.
@@ -255,12 +255,27 @@ pub fn encode_release_client(client: u64) -> Bytes {
 /// The command that renews leases of `clients`: those that end by `ending_by_ms` (log time) then end `extend_ms` from
 /// now.
 pub fn encode_renew_leases(clients: &[u64], ending_by_ms: u64, extend_ms: u64) -> Bytes {
-    let mut out = begin(Kind::RenewLeases, 16 + clients.len() * 8);
+    encode_renew_leases_except(clients, &[], ending_by_ms, extend_ms)
+}
+
+/// As [`encode_renew_leases`], without the leases in `except`. Any of those need [`FeatureLevel::PARTIAL_RENEWALS`].
+pub fn encode_renew_leases_except(
+    clients: &[u64],
+    except: &[ClientLeases],
+    ending_by_ms: u64,
+    extend_ms: u64,
+) -> Bytes {
+    let mut out = begin(Kind::RenewLeases, 16 + clients.len() * 8 + except.len() * 16);
     put_varint(&mut out, ending_by_ms);
     put_varint(&mut out, extend_ms);
     put_varint(&mut out, clients.len() as u64);
     for client in clients {
         out.extend_from_slice(&client.to_le_bytes());
+    }
+    for leases in except {
+        out.extend_from_slice(&leases.client.to_le_bytes());
+        put_varint(&mut out, u64::from(leases.consumer.0));
+        put_varint(&mut out, u64::from(leases.topic.0));
     }
     finish(out)
 }

@@ -41,8 +41,9 @@ pub use encode::{
     encode_delete_subscription, encode_delete_topic, encode_deletion, encode_exact_change,
     encode_late_dead_letter, encode_meta, encode_postpone, encode_publish, encode_publish_in,
     encode_raise_floor, encode_receive, encode_receive_with_verdicts, encode_release_client, encode_relocate,
-    encode_renew_leases, encode_resend, encode_reset, encode_set_back, encode_set_offset,
-    encode_shorten_leases, encode_subscribe, encode_subscribe_from, encode_trim, publish_bytes,
+    encode_renew_leases, encode_renew_leases_except, encode_resend, encode_reset, encode_set_back,
+    encode_set_offset, encode_shorten_leases, encode_subscribe, encode_subscribe_from, encode_trim,
+    publish_bytes,
 };
 pub use error::CommandError;
 pub use failure::{encode_failure, encode_last_failure};
@@ -77,7 +78,7 @@ use store::tables::queues::deleted::Deleted;
 use store::tables::waiting::timer::TimerKey;
 
 use crate::catalog::StartFrom;
-use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, TopicId};
+use crate::names::{ClientLeases, ConsumerGroupId, QueueKey, QueueOffset, TopicId};
 use crate::query::CursorPlace;
 use crate::request::{Receive, Resolution};
 
@@ -281,6 +282,8 @@ pub enum Command {
     RenewLeases {
         /// Only leases of these clients.
         clients: Vec<u64>,
+        /// Not these leases of theirs.
+        except: Vec<ClientLeases>,
         /// Only leases that end at this log time or earlier.
         ending_by_ms: u64,
         /// They then end this long from now.

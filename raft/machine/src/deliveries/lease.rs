@@ -9,6 +9,7 @@ use super::cursor::CursorKey;
 use crate::command::LeaseRef;
 use crate::hash::hash64;
 use crate::limits::RENEWAL_MS_MAX;
+use crate::names::ClientLeases;
 use crate::outcome::Outcome;
 use crate::request::{ChangeKind, Rejection};
 use crate::{Machine, MachineFailure};
@@ -138,11 +139,17 @@ impl<T: TableStore> Machine<T> {
         Outcome::Done
     }
 
-    /// Renews those automatically renewed leases of `clients` that would end by `ending_by_ms`.
-    pub(crate) fn renew_leases(&mut self, clients: Vec<u64>, ending_by_ms: u64, extend_ms: u64) -> Outcome {
+    /// Renews those automatically renewed leases of `clients` that would end by `ending_by_ms`, and are not in `except`.
+    pub(crate) fn renew_leases(
+        &mut self,
+        mut clients: Vec<u64>,
+        mut except: Vec<ClientLeases>,
+        ending_by_ms: u64,
+        extend_ms: u64,
+    ) -> Outcome {
         let log_time_ms = self.progress.log_time_ms();
-        let mut clients = clients;
         clients.sort_unstable();
+        except.sort_unstable();
         for key in self.keys_with_unacked() {
             let cursor = self.cursors.get_mut(&key).expect("a cursor with unacked messages");
             if cursor.renewed == 0 || ending_by_ms <= log_time_ms {
@@ -151,7 +158,11 @@ impl<T: TableStore> Machine<T> {
             let ending = cursor.deadlines.ending(log_time_ms + 1..=ending_by_ms);
             let offsets = ending.filter(|at| {
                 let slot = cursor.unacked.at(*at);
-                slot.renew_until_ms > slot.until_ms && clients.binary_search(&slot.client).is_ok()
+                let leases =
+                    ClientLeases { client: slot.client, consumer: key.consumer, topic: key.queue.topic };
+                slot.renew_until_ms > slot.until_ms
+                    && clients.binary_search(&slot.client).is_ok()
+                    && except.binary_search(&leases).is_err()
             });
             for offset in offsets.collect::<Vec<_>>() {
                 cursor.change(offset, |slot| {

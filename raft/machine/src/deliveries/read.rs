@@ -13,7 +13,7 @@ use crate::catalog::StartFrom;
 use crate::command::LeaseRef;
 use crate::limits::{PARKED_MAX, RECEIVE_SCAN_MAX, UNACKED_MAX};
 use crate::messages::queues::Queues;
-use crate::names::{ConsumerGroupId, QueueKey, QueueOffset, TopicId};
+use crate::names::{ClientLeases, ConsumerGroupId, QueueKey, QueueOffset, TopicId};
 use crate::request::{Filter, Receive};
 use crate::{Machine, MachineFailure};
 
@@ -204,21 +204,25 @@ impl<T: TableStore> Machine<T> {
         ends.min()
     }
 
-    /// The clients with automatically renewed leases that end by `before_ms`, ascending, each once.
-    pub fn expiring_auto_leases(&self, before_ms: u64) -> Vec<u64> {
+    /// The automatically renewed leases that end by `before_ms`, ascending by client, each once.
+    pub fn expiring_auto_leases(&self, before_ms: u64) -> Vec<ClientLeases> {
         let log_time_ms = self.progress.log_time_ms();
-        let mut clients = BTreeSet::new();
+        let mut expiring = BTreeSet::new();
         if before_ms > log_time_ms {
-            for cursor in self.cursors_with_unacked().filter(|cursor| cursor.renewed > 0) {
+            for key in self.keys_with_unacked() {
+                let Some(cursor) = self.cursors.get(&key).filter(|cursor| cursor.renewed > 0) else {
+                    continue;
+                };
+                let (consumer, topic) = (key.consumer, key.queue.topic);
                 for offset in cursor.deadlines.ending(log_time_ms + 1..=before_ms) {
                     let slot = cursor.unacked.at(offset);
                     if slot.renew_until_ms > slot.until_ms {
-                        clients.insert(slot.client);
+                        expiring.insert(ClientLeases { client: slot.client, consumer, topic });
                     }
                 }
             }
         }
-        clients.into_iter().collect()
+        expiring.into_iter().collect()
     }
 }
 

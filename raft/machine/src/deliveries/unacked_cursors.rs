@@ -46,11 +46,6 @@ impl<T: TableStore> Machine<T> {
         keys
     }
 
-    /// The cursors of all consumer groups that may have unacked messages.
-    pub(crate) fn cursors_with_unacked(&self) -> impl Iterator<Item = &Cursor> {
-        self.unacked_cursors.keys.union(&self.changed_cursors).filter_map(|key| self.cursors.get(key))
-    }
-
     /// The cursors of one consumer group that may have unacked messages.
     pub(crate) fn cursors_with_unacked_of(&self, consumer: ConsumerGroupId) -> impl Iterator<Item = &Cursor> {
         let of_it = keys_of(consumer);

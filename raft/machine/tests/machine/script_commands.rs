@@ -9,13 +9,13 @@ use machine::command::{
     encode_end_transaction, encode_end_transaction_at, encode_expire_lite, encode_failure,
     encode_handle_dead_letters, encode_last_failure, encode_late_dead_letter, encode_note_checks,
     encode_postpone, encode_publish, encode_publish_all, encode_purge, encode_recall, encode_receive,
-    encode_receive_with_verdicts, encode_release_client, encode_release_due, encode_renew_leases,
+    encode_receive_with_verdicts, encode_release_client, encode_release_due, encode_renew_leases_except,
     encode_resend, encode_reset, encode_set_back, encode_short_publish_in, encode_shorten_leases,
     encode_subscribe, encode_trim, encode_trim_acknowledged,
 };
 use machine::features::FeatureLevel;
 use machine::hash::{hash64, hash128};
-use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
+use machine::names::{ClientLeases, ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
 use machine::request::{
     BusinessKey, CompactedKey, Filter, Publish, PublishOptions, Receipt, Receive, Resolution, Timer,
     TopicRules, Transaction,
@@ -130,11 +130,17 @@ pub fn command(line: &str) -> Bytes {
             encode_resend(dead_letters(&words), &offsets)
         }
         "release" => encode_release_client(words.number("client", 7)),
-        "renew" => encode_renew_leases(
-            &[words.number("client", 7)],
-            EPOCH_MS + words.time_ms("by", 0),
-            words.time_ms("extend", 60_000),
-        ),
+        "renew" => {
+            let client = words.number("client", 7);
+            let leases = |topic: &str| ClientLeases {
+                client,
+                consumer,
+                topic: TopicId(topic.parse().expect("a topic")),
+            };
+            let except = Vec::from_iter(words.text("except").map(leases));
+            let ending_by_ms = EPOCH_MS + words.time_ms("by", 0);
+            encode_renew_leases_except(&[client], &except, ending_by_ms, words.time_ms("extend", 60_000))
+        }
         "doubt" => encode_shorten_leases(EPOCH_MS + words.time_ms("from", 0), words.time_ms("within", 0)),
         "move" => {
             let to = words.text("to").expect("move needs to=");

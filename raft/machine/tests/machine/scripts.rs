@@ -275,7 +275,8 @@ impl Script {
                 }
             }
             "expiring" => {
-                let clients = self.rig.machine.expiring_auto_leases(EPOCH_MS + words.time_ms("by", 0));
+                let expiring = self.rig.machine.expiring_auto_leases(EPOCH_MS + words.time_ms("by", 0));
+                let clients: Vec<u64> = expiring.iter().map(|leases| leases.client).collect();
                 let _ = writeln!(answers, "clients {clients:?}");
             }
             _ => {

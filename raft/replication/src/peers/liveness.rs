@@ -1,6 +1,7 @@
 //! Which nodes and clients are alive. Nodes are watched, clients send heartbeats. In memory only.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -18,24 +19,27 @@ const CLIENT_SILENCE_MAX: Duration = Duration::from_secs(75);
 /// Silent clients are searched at most this often: each search reads all clients.
 const SILENT_CLIENTS_EVERY: Duration = Duration::from_secs(1);
 
-/// When each client sent its last sign of life.
+/// The name of a client's user, and the address of its last request. `None` without access control.
+pub type ClientUser = Option<(String, IpAddr)>;
+
+/// When each client sent its last sign of life, and as which user.
 #[derive(Default)]
 struct SeenClients {
-    seen: HashMap<u64, Instant>,
+    seen: HashMap<u64, (Instant, ClientUser)>,
     /// When silent clients were last removed.
     searched: Option<Instant>,
 }
 
 impl SeenClients {
-    fn seen(&mut self, client: u64, now: Instant) {
+    fn seen(&mut self, client: u64, user: ClientUser, now: Instant) {
         let is_due = self.searched.is_none_or(|last| now.duration_since(last) >= SILENT_CLIENTS_EVERY);
         if self.seen.len() > CLIENTS_KEPT_MAX && is_due {
-            self.seen.retain(|_, seen| now.duration_since(*seen) < CLIENT_SILENCE_MAX);
+            self.seen.retain(|_, (seen, _)| now.duration_since(*seen) < CLIENT_SILENCE_MAX);
             self.searched = Some(now);
         }
         let has_room = self.seen.len() < CLIENTS_MAX || self.seen.contains_key(&client);
         if has_room {
-            self.seen.insert(client, now);
+            self.seen.insert(client, (now, user));
         } else if is_due {
             tracing::warn!(
                 limit = CLIENTS_MAX,
@@ -179,9 +183,9 @@ impl Presence {
     }
 
     /// A client sent a sign of life.
-    pub fn client_seen(&self, client: u64) {
+    pub fn client_seen(&self, client: u64, user: ClientUser) {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        clients.seen(client, Instant::now());
+        clients.seen(client, user, Instant::now());
     }
 
     /// A client has disconnected.
@@ -189,10 +193,11 @@ impl Presence {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner).seen.remove(&client);
     }
 
-    /// Whether a client sent a sign of life recently.
-    pub fn client_online(&self, client: u64) -> bool {
+    /// The user of a client, if the client sent a sign of life recently.
+    pub fn online_user(&self, client: u64) -> Option<ClientUser> {
         let clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        clients.seen.get(&client).is_some_and(|seen| seen.elapsed() < CLIENT_SILENCE_MAX)
+        let (seen, user) = clients.seen.get(&client)?;
+        (seen.elapsed() < CLIENT_SILENCE_MAX).then(|| user.clone())
     }
 }
 
@@ -206,10 +211,10 @@ mod tests {
         let after = |ms| start + Duration::from_millis(ms);
         // With a search at each call, this would take minutes.
         for client in 0..3 * CLIENTS_KEPT_MAX as u64 {
-            clients.seen(client, start);
+            clients.seen(client, None, start);
         }
         assert_eq!(clients.seen.len(), 3 * CLIENTS_KEPT_MAX, "an active client was removed");
-        clients.seen(0, after(75_000));
+        clients.seen(0, None, after(75_000));
         assert_eq!(clients.seen.len(), 1, "silent clients are still there");
     }
 
@@ -217,10 +222,10 @@ mod tests {
     fn r9_a_client_with_endless_ids_does_not_fill_the_memory() {
         let (mut clients, start) = (SeenClients::default(), Instant::now());
         for client in 0..CLIENTS_MAX as u64 + 10 {
-            clients.seen(client, start);
+            clients.seen(client, None, start);
         }
-        clients.seen(0, start + Duration::from_millis(1));
+        clients.seen(0, None, start + Duration::from_millis(1));
         assert_eq!(clients.seen.len(), CLIENTS_MAX);
-        assert!(clients.seen[&0] > start, "a known client is forgotten");
+        assert!(clients.seen[&0].0 > start, "a known client is forgotten");
     }
 }

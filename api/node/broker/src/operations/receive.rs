@@ -114,7 +114,7 @@ impl Consumer<'_> {
         request.filter.log_warning(&self.topic, &self.group);
         let _room = broker.usage.reserve(caller.peer(), LimitedResource::LongPolls, 1)?;
         let room = Room::of(broker, caller, request.max)?;
-        self.client.seen_receiving();
+        self.client.seen();
         let mut announced = broker.changed_settings.subscribe();
         let subscribed = self.subscribe(deadline).await?;
         self.note_worker(Some(&request.filter));

@@ -5,7 +5,6 @@ use machine::catalog::{StartFrom, TopicType};
 use tokio::time::Instant;
 
 use super::{Client, Consumer};
-use crate::access::known_user::may;
 use crate::access::permission::{self, RequiredPermission};
 use crate::delivery::filter::{self, Expression};
 use crate::limits::RELEASE_TIMEOUT;
@@ -16,25 +15,9 @@ use crate::session::report::ClientType;
 use crate::{Fault, check, remote, resolve};
 
 impl Client<'_> {
-    /// Records that the client is alive: this keeps its session, and its leases while its user may read.
+    /// Records that the client is alive: this keeps its session, and its leases where its user may read.
     pub fn seen(&self) {
-        self.broker.clients.seen(&self.id, self.caller, !self.is_revoked());
-    }
-
-    /// As [`Client::seen`], for an admitted receive. That proves a right, also on a topic that its stored role lacks.
-    pub(super) fn seen_receiving(&self) {
-        self.broker.clients.seen(&self.id, self.caller, true);
-    }
-
-    /// Whether its user may read nothing of its role. The leases of a client are renewed together, so one topic is enough: the
-    /// messages that it still processes must not go to another consumer.
-    fn is_revoked(&self) -> bool {
-        self.broker.access.authorizer.is_closed() && {
-            let catalog = self.broker.facts.catalog();
-            self.broker.clients.sessions.has_role(&self.id, |role| {
-                role.is_revoked(|target| may(role.user.as_ref(), &catalog, Subscribe, target))
-            })
-        }
+        self.broker.clients.seen(&self.id, self.caller, self.broker.access.user_of(self.caller));
     }
 
     /// The type in its role.

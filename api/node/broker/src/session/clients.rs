@@ -11,6 +11,7 @@ use super::lite::LiteSubscriptions;
 use super::pending::Pending;
 use super::registry::Registry;
 use crate::Caller;
+use crate::access::known_user::KnownUser;
 use crate::connections::usage::ResourceUsage;
 use crate::delivery::release_pool::ReleasePool;
 use crate::limits::RELEASES_MAX;
@@ -46,12 +47,11 @@ impl ConnectedClients {
         }
     }
 
-    /// Records a request of a client: this keeps its session alive, and its leases if it `may_read`.
-    pub(crate) fn seen(&self, client_id: &str, caller: &Caller, may_read: bool) {
+    /// Records a request of a client: this keeps its session alive, and its leases where its `user` may read.
+    pub(crate) fn seen(&self, client_id: &str, caller: &Caller, user: Option<KnownUser>) {
         self.sessions.seen(client_id, Instant::now(), || caller.facts());
-        if may_read {
-            self.node.messages().client_seen(hash64(client_id.as_bytes()));
-        }
+        let user = user.map(|user| (user.name, user.source));
+        self.node.messages().client_seen(hash64(client_id.as_bytes()), user);
     }
 
     /// Removes silent clients. Their leases are then not renewed.

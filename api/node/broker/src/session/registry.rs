@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, Once};
 
-use machine::access::Target;
 use machine::hash::hash64;
 use machine::request::RequestError;
 use tokio::sync::mpsc;
@@ -36,13 +35,6 @@ pub struct ClientRole {
 }
 
 impl ClientRole {
-    /// Whether it is a consumer that `may_read` none of its topics for its consumer group.
-    pub(crate) fn is_revoked(&self, may_read: impl Fn(Target<'_>) -> bool) -> bool {
-        let has_topic = || self.topics.is_empty() || self.topics.iter().any(|it| may_read(Target::topic(it)));
-        let reads = || may_read(Target::group(&self.group)) && has_topic();
-        !self.group.is_empty() && !reads()
-    }
-
     /// The places of a session with this role and these reads.
     fn places(&self, reads: &Reads) -> usize {
         let filters = self.filters.iter().flat_map(|(topic, filter)| [topic, &filter.text]);
@@ -249,11 +241,6 @@ impl Registry {
         Ok(())
     }
 
-    /// Whether a client is known, and its role matches.
-    pub(crate) fn has_role(&self, client_id: &str, matches: impl FnOnce(&ClientRole) -> bool) -> bool {
-        self.lock().get(client_id).is_some_and(|session| matches(&session.role))
-    }
-
     /// The type of a client, if it is known.
     pub fn kind(&self, client_id: &str) -> Option<ClientType> {
         self.lock().get(client_id).map(|session| session.role.kind)
@@ -346,15 +333,6 @@ mod tests {
     fn role(group: &str) -> ClientRole {
         let topics = vec!["t".into()];
         ClientRole { kind: ClientType::PushConsumer, group: group.into(), topics, ..ClientRole::default() }
-    }
-
-    #[test]
-    fn a_role_is_revoked_with_its_group_or_its_last_topic() {
-        let both = ClientRole { topics: vec!["t".into(), "u".into()], ..role("g") };
-        assert!(both.is_revoked(|target| target != Target::group("g")));
-        assert!(both.is_revoked(|target| target == Target::group("g")));
-        assert!(!both.is_revoked(|target| target != Target::topic("t")));
-        assert!(!ClientRole::default().is_revoked(|_| false));
     }
 
     #[tokio::test]
