@@ -32,6 +32,7 @@ ALLOWED: Rules = {
     # Messages.
     "added-properties": [Allowed(".*", PROPERTY + "DUP_INFO", rocketmq=None),
                          Allowed("(pop|light queues): .*", PROPERTY + "POP_CK", rocketmq=None),
+                         Allowed("send: names of a request / pull", PROPERTY + "REPLY_TO_CLIENT", "someone", "someone#asker=0"),
                          Allowed("retry: .*", PROPERTY + "DLQ_ORIGIN_(TOPIC|MESSAGE_ID)", rocketmq=None)],
     "internal-properties": [Allowed("(delay|retry|transaction): .*", ledgermq=None,
                                     field=PROPERTY + "(REAL_TOPIC|REAL_QID|TIMER_(ENQUEUE|DEQUEUE)_MS|__transactionId__)"),

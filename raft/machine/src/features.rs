@@ -141,6 +141,8 @@ impl FeatureLevel {
     pub const KEY_LIVES: FeatureLevel = FeatureLevel(12);
     /// A renewal leaves out the leases that their user may no longer read ([`crate::command::encode_renew_leases_except`]).
     pub const PARTIAL_RENEWALS: FeatureLevel = FeatureLevel(12);
+    /// A request message of RocketMQ 4 names its user beside its client, and every node reads that in a reply.
+    pub const STAMPED_REQUESTS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

@@ -53,8 +53,7 @@ pub const CONVERSIONS_MAX: usize = 4;
 pub const ZSTD_WINDOW_MAX: u64 = 8 << 20;
 /// Longest trace context that is passed on to older clients.
 pub const TRACE_CONTEXT_BYTES_MAX: usize = 1_024;
-/// Request messages of one connection that can get a reply with access control, or before a heartbeat. Up to twice as many are
-/// remembered.
+/// Request messages of one connection that can get a reply with access control. Up to twice as many are remembered.
 pub const AWAITED_REPLIES_MAX: usize = 16_384;
 /// The end of a transaction is repeated for this time. Nobody waits for it, and the producer does not repeat it.
 pub const TRANSACTION_END_WAIT: Duration = Duration::from_secs(30);

@@ -63,33 +63,28 @@ async fn a_forwarded_request_does_not_take_the_reply_from_its_client() {
     share_catalog(&servers).await;
     let (one, two) = (serve(&servers[0]).await, serve(&servers[1]).await);
     let mut answerer = Older::connect(one.broker, "answerer").await;
-    for (id, node) in [("near", &one), ("far", &two)] {
-        let marks = [("CORRELATION_ID", "c1"), ("REPLY_TO_CLIENT", id)];
+    answerer.joins("g", "questions", "*").await.ok();
+    let mut router = Older::connect(one.broker, "router").await;
+    for (offset, id, node) in [(0, "near", &one), (2, "far", &two)] {
+        let mut asker = Older::connect(node.broker, id).await;
+        asker
+            .sends("questions", "how many?", &[("CORRELATION_ID", "c1"), ("REPLY_TO_CLIENT", id)])
+            .await
+            .ok();
+        let question = answerer.pulls("g", "questions", offset).await.remove(0);
+        let marks = ["CORRELATION_ID", "REPLY_TO_CLIENT"].map(|name| (name, question.property(name)));
+        router.sends("questions", "how many?", &marks).await.ok();
         let properties = packed(&marks);
         let reply = fields("test_REPLY_TOPIC", "0", &properties);
-        let mut asker = Older::connect(node.broker, id).await;
-        let mut router = Older::connect(one.broker, "router").await;
-        asker.sends("questions", "how many?", &marks).await.ok();
-        router.sends("questions", "how many?", &marks).await.ok();
-        // Without heartbeats either of them can be the client.
         answerer.call(code::REPLY, &reply, b"five").await.ok();
         assert_eq!(&asker.asked(code::PUSH_REPLY).await.body[..], b"five");
-        assert_eq!(&router.asked(code::PUSH_REPLY).await.body[..], b"five");
 
-        asker.joins("g", "questions", "*").await.ok();
+        let mut reconnected = Older::connect(node.broker, id).await;
+        reconnected.joins("g", "questions", "*").await.ok();
         answerer.call(code::REPLY, &reply, b"six").await.ok();
-        assert_eq!(&asker.asked(code::PUSH_REPLY).await.body[..], b"six");
+        assert_eq!(&reconnected.asked(code::PUSH_REPLY).await.body[..], b"six");
         assert!(!router.was_asked(code::PUSH_REPLY).await);
     }
-
-    // A heartbeat with another id ends the guess.
-    let marks = [("CORRELATION_ID", "c2"), ("REPLY_TO_CLIENT", "gone")];
-    let mut router = Older::connect(one.broker, "router").await;
-    router.sends("questions", "how many?", &marks).await.ok();
-    router.joins("g", "questions", "*").await.ok();
-    let refused =
-        answerer.call(code::REPLY, &fields("test_REPLY_TOPIC", "0", &packed(&marks)), b"five").await;
-    assert_eq!(refused.code, 1);
 }
 
 #[tokio::test]

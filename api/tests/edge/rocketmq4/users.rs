@@ -329,20 +329,25 @@ async fn a_reply_goes_from_a_reader_of_the_request_to_its_sender() {
         assert_eq!(&asker.asked(code::PUSH_REPLY).await.body[..], b"five");
         assert!(!guest.was_asked(code::PUSH_REPLY).await);
     }
-    // Another user does not take the reply away by stating the id, and repeating the request.
-    let marks = [("CORRELATION_ID", "c2"), ("REPLY_TO_CLIENT", "asker")];
-    asker.sends("orders", "how many?", &marks).await.ok();
-    let mut later = Older::connect_as(both[0].broker, "asker", "twin").await;
-    later.joins("g", "orders", "*").await.ok();
-    later.sends("orders", "how many?", &marks).await.ok();
+    // Another user does not get the reply by stating the id and repeating the request, on any node.
     let mut reader = Older::connect_as(both[0].broker, "reader", "twin").await;
-    let properties = packed(&marks);
+    reader.joins("g", "orders", "*").await.ok();
+    let question = reader.pulls("g", "orders", 0).await.remove(0);
+    let copied = marks.map(|(name, _)| (name, question.property(name)));
+    let properties = packed(&copied);
     let second = reply.map(|(name, value)| (name, if name == "i" { properties.as_str() } else { value }));
-    reader.call(code::REPLY, &second, b"seven").await.ok();
-    assert_eq!(&asker.asked(code::PUSH_REPLY).await.body[..], b"seven");
+    for remoting in &both {
+        let mut later = Older::connect_as(remoting.broker, "asker", "twin").await;
+        later.joins("g", "orders", "*").await.ok();
+        later.sends("orders", "how many?", &marks).await.ok();
+        later.sends("orders", "how many?", &copied).await.ok();
+        later.call(code::REPLY, &second, b"seven").await.ok();
+        assert!(!later.was_asked(code::PUSH_REPLY).await);
+        assert_eq!(&asker.asked(code::PUSH_REPLY).await.body[..], b"seven");
+    }
 
     nodes[0].disable("shop").await;
-    assert_eq!(reader.call(code::REPLY, &reply, b"six").await.code, NO_PERMISSION);
+    assert_eq!(reader.call(code::REPLY, &second, b"six").await.code, NO_PERMISSION);
     assert!(!asker.was_asked(code::PUSH_REPLY).await);
 }
 

@@ -1,6 +1,5 @@
 //! The request messages of a connection whose replies may still come. With access control a reply goes only to the connection that
-//! has sent the request, and only from a user that may read it: anyone can name a client id. The first rule also holds
-//! for every connection without a heartbeat, so that a client with several of them gets each reply once.
+//! has sent the request, and only from a user that may read it: anyone can name a client id.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,20 +21,10 @@ pub struct AwaitedReplies(Mutex<Latest>);
 
 #[derive(Debug, Default)]
 struct Latest {
-    /// Their origins with access control, by a hash of their correlation id: the newer ones, and the older ones.
-    both: [HashMap<u64, Option<Origin>>; 2],
+    /// Their origins, by a hash of their correlation id: the newer ones, and the older ones.
+    both: [HashMap<u64, Origin>; 2],
     /// The last sender. Its request messages share one copy.
     sender: Option<Arc<KnownUser>>,
-}
-
-impl Latest {
-    fn insert(&mut self, properties: &str, origin: Option<Origin>) {
-        let [newer, older] = &mut self.both;
-        if newer.len() >= AWAITED_REPLIES_MAX {
-            *older = std::mem::take(newer);
-        }
-        newer.insert(key(properties), origin);
-    }
 }
 
 impl AwaitedReplies {
@@ -45,26 +34,18 @@ impl AwaitedReplies {
         let same = latest.sender.take().filter(|sender| **sender == *user);
         let sender = same.unwrap_or_else(|| Arc::new(user.clone()));
         latest.sender = Some(sender.clone());
-        latest.insert(properties, Some((topic, sender)));
-    }
-
-    /// Notes a request message with these properties, without access control.
-    pub fn note_anonymous(&self, properties: &str) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(properties, None);
-    }
-
-    /// Whether a reply with these properties answers one of the request messages.
-    pub fn contains(&self, properties: &str) -> bool {
-        let key = key(properties);
-        let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        latest.both.iter().any(|requests| requests.contains_key(&key))
+        let [newer, older] = &mut latest.both;
+        if newer.len() >= AWAITED_REPLIES_MAX {
+            *older = std::mem::take(newer);
+        }
+        newer.insert(key(properties), (topic, sender));
     }
 
     /// The topic and the sender of the request message that a reply with these properties answers.
     pub fn request_of(&self, properties: &str) -> Option<Origin> {
         let key = key(properties);
         let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        latest.both.iter().find_map(|requests| requests.get(&key)?.clone())
+        latest.both.iter().find_map(|requests| requests.get(&key).cloned())
     }
 }
 

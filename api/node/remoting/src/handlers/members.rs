@@ -99,7 +99,7 @@ pub struct Members {
 }
 
 impl Members {
-    /// Notes a connection that may wait for a reply. The id is a guess, because a forwarded request message names its first sender.
+    /// Notes a connection that has sent a request message, perhaps before its first heartbeat.
     pub fn waits_for_reply(&self, client_id: &str, client: &Arc<Client>) {
         if client.replies_to.get_or_init(|| client_id.to_owned()) == client_id {
             self.connected(client_id, client);
@@ -117,7 +117,7 @@ impl Members {
         }
     }
 
-    /// The connections that have named a client id, the newest last. A heartbeat with another id ends a guess.
+    /// The connections that have named a client id, the newest last. The id in a heartbeat replaces that of a request message.
     pub fn clients(&self, client_id: &str) -> Vec<Arc<Client>> {
         let groups = self.lock();
         let listed = groups.clients.get(client_id).into_iter().flatten();

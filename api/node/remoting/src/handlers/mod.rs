@@ -23,6 +23,7 @@ mod pop;
 mod pull;
 mod recall;
 pub mod reply;
+mod reply_to;
 mod retry;
 mod send;
 mod table;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::locks::{Given, Wish};
-use super::reply::{Answer, Identity};
+use super::reply::Answer;
 use super::view::GroupView;
 use super::{Handler, administration};
 use crate::limits::{NEIGHBOUR_WAIT, RECONNECT_WAIT};
@@ -39,8 +39,6 @@ pub enum Question {
     Client(String),
     /// To the node of a client: the answer to its request message.
     Answer(Answer),
-    /// As [`Question::Answer`], but only for a connection whose heartbeat has stated the id. Older nodes do not know it.
-    AnswerIfStated(Answer),
     /// For the tools of administrators.
     Administration(administration::Question),
 }
@@ -56,7 +54,7 @@ pub enum Told {
     Locked(Vec<(String, u32)>),
     /// To [`Question::Locks`].
     Locks(Vec<Given>),
-    /// To [`Question::Client`], [`Question::Answer`] and [`Question::AnswerIfStated`]: whether the client is connected.
+    /// To [`Question::Client`] and [`Question::Answer`]: whether the client is connected.
     Client(bool),
     /// The node has noted it.
     Noted,
@@ -168,10 +166,7 @@ impl Handler {
                 Told::Noted
             }
             Question::Client(id) => Told::Client(!self.members.clients(&id).is_empty()),
-            Question::Answer(answer) => Told::Client(
-                self.push_relayed(&answer, Identity::Stated) || self.push_relayed(&answer, Identity::Guessed),
-            ),
-            Question::AnswerIfStated(answer) => Told::Client(self.push_relayed(&answer, Identity::Stated)),
+            Question::Answer(answer) => Told::Client(self.push_relayed(&answer)),
             Question::Administration(question) => {
                 Told::Administration(administration::tell(self, question).await)
             }

@@ -1,14 +1,14 @@
 //! Request and reply: the answer to a request message goes back to the client that has sent it, on whichever node it is connected.
 //! Answers are not stored.
 
-use std::sync::Arc;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker::access::known_user::{KnownUser, may};
 use broker::access::permission::sending;
 use broker::{Caller, Fault};
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use machine::access::{Action, Target};
 use machine::names::NodeId;
 use raft::clock;
@@ -16,13 +16,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::Handler;
-use super::neighbours::{Question, Told, ask, ask_others};
+use super::neighbours::{Question, Told, ask};
+use super::reply_to::ReplyTo;
 use super::send::with_zlib;
 use crate::commands::send::{SendHeader, full_names};
 use crate::commands::{Code, Refusal, Reply, request};
 use crate::frame::{Fields, Frame};
 use crate::limits::NEIGHBOUR_WAIT;
-use crate::message::{REGION, names, properties};
+use crate::message::{REGION, names};
 use crate::server::client::Client;
 
 /// The end of the name of the topic that replies name. The cluster's name comes before it. There is no such topic.
@@ -31,6 +32,7 @@ const REPLY_TOPIC: &str = "_REPLY_TOPIC";
 /// An answer on its way to another node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Answer {
+    /// For older nodes. Newer ones read the return address in `fields`.
     client_id: String,
     fields: Fields,
     /// In base64.
@@ -38,15 +40,6 @@ pub struct Answer {
     /// The user that replies. `None` from a node without access control, or of version 0.2.0.
     #[serde(default)]
     user: Option<KnownUser>,
-}
-
-/// The source of the client id of a connection.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Identity {
-    /// A heartbeat has stated it.
-    Stated,
-    /// A request message has named it before any heartbeat. The connection may only have forwarded that message.
-    Guessed,
 }
 
 /// Whether replies name this topic. Clients put their namespace before it.
@@ -71,7 +64,7 @@ pub async fn reply(
         return Err(Fault::BodyTooLarge { bytes, max }.into());
     }
     let asked = with_zlib(handler, caller, &mut header, asked).await;
-    let asker = properties::get(&header.properties, names::REPLY_TO);
+    let asker = ReplyTo::of(&header.properties).map(|to| to.client_id);
     let asker =
         asker.ok_or_else(|| Refusal::illegal(format!("the reply has no property {}", names::REPLY_TO)))?;
     let mut fields = full_names(&asked);
@@ -84,7 +77,7 @@ pub async fn reply(
     fields.extend(place);
     let user = handler.broker.access.user_of(caller);
     let user = user.as_ref();
-    if !handler.deliver_reply(user, asker, &fields, &asked.body).await {
+    if !handler.push(user, &fields, &asked.body) && !handler.relay(user, asker, fields, &asked.body).await {
         return Err(match user {
             Some(KnownUser { name, .. }) => Refusal::Error(
                 Code::NoPermission,
@@ -107,116 +100,63 @@ pub async fn reply(
 }
 
 impl Handler {
-    /// Sends the answer of a user to the client that waits for it, on any node. Returns whether there is one.
-    ///
-    /// A stated id on any node outranks every guess. Any guess may be right, so all of them get the answer. With access
-    /// control, the guesses here also get it if one is older than all stated ids here: another user can state any id.
-    async fn deliver_reply(
-        &self,
-        user: Option<&KnownUser>,
-        client_id: &str,
-        fields: &Fields,
-        body: &Bytes,
-    ) -> bool {
-        let is_guess_first = user.is_some()
-            && self.waiting(user, client_id, fields).first().is_some_and(|it| it.id().is_none());
-        let mut is_sent = is_guess_first && self.push(user, client_id, Identity::Guessed, fields, body);
-        if !is_guess_first && self.push(user, client_id, Identity::Stated, fields, body) {
-            return true;
-        }
-        let (question, until) = (Question::Client(client_id.to_owned()), Instant::now() + NEIGHBOUR_WAIT);
-        let mut nodes = ask_others(&self.broker, &question, until).await;
-        nodes.retain(|_, told| matches!(told, Told::Client(true)));
-        let answer = Answer {
-            client_id: client_id.to_owned(),
-            fields: fields.clone(),
-            body: STANDARD.encode(body),
-            user: user.cloned(),
-        };
-        let (if_stated, to_any) = (Question::AnswerIfStated(answer.clone()), Question::Answer(answer));
-        let (mut guessing, mut older) = (Vec::new(), Vec::new());
-        for node in nodes.into_keys() {
-            match self.relay(node, &if_stated).await {
-                Some(true) => return true,
-                Some(false) => guessing.push(node),
-                None => older.push(node),
-            }
-        }
-        is_sent |= !is_guess_first && self.push(user, client_id, Identity::Guessed, fields, body);
-        for node in guessing {
-            is_sent |= self.relay(node, &to_any).await == Some(true);
-        }
-        // The client may have stated its id to all older nodes, and must not get the answer from each.
-        for node in older {
-            if self.relay(node, &to_any).await == Some(true) {
-                return true;
-            }
-        }
-        is_sent
-    }
-
-    /// The connections here that may get the answer of a user, the oldest first.
-    fn waiting(&self, user: Option<&KnownUser>, client_id: &str, fields: &Fields) -> Vec<Arc<Client>> {
+    /// Sends the answer of a user to the client that waits for it here. Returns whether there is one.
+    fn push(&self, user: Option<&KnownUser>, fields: &Fields, body: &Bytes) -> bool {
         let properties = fields.get("properties").unwrap_or_default();
+        let Some(to) = ReplyTo::of(properties) else { return false };
         let catalog = self.broker.facts.catalog();
         let has_asked = |client: &Client| {
-            let asked = client.awaited.request_of(properties);
-            let Some((id, asker)) = asked else { return false };
+            let Some((id, asker)) = client.awaited.request_of(properties) else { return false };
             let Some(topic) = catalog.topic_by_id(id) else { return false };
             let ([sends], topic) = (*sending(&topic.name), Target::topic(&topic.name));
             // The asker may have lost its right since its request.
-            may(user, &catalog, Action::Subscribe, topic) && may(Some(&*asker), &catalog, sends, topic)
+            to.admits(&asker)
+                && may(user, &catalog, Action::Subscribe, topic)
+                && may(Some(&*asker), &catalog, sends, topic)
         };
-        let mut clients = self.members.clients(client_id);
-        clients.retain(|client| user.is_none() || has_asked(client));
-        clients
-    }
-
-    /// Sends the answer of a user to the connections that wait for it here. Returns whether there is one.
-    fn push(
-        &self,
-        user: Option<&KnownUser>,
-        client_id: &str,
-        identity: Identity,
-        fields: &Fields,
-        body: &Bytes,
-    ) -> bool {
-        let properties = fields.get("properties").unwrap_or_default();
-        let send = |client: &Client| {
+        let clients = self.members.clients(to.client_id);
+        let client = match user {
+            Some(_) => clients.iter().find(|client| has_asked(client)),
+            // The client may have connected again since its request.
+            None => clients.last(),
+        };
+        client.is_some_and(|client| {
             client.request(request::PUSH_REPLY_MESSAGE_TO_CLIENT, fields.clone(), body.clone())
-        };
-        let mut clients = self.waiting(user, client_id, fields);
-        match identity {
-            Identity::Stated => {
-                clients.retain(|client| client.id().is_some());
-                // With access control a later connection must not take the answer by repeating the request.
-                let client = if user.is_some() { clients.first() } else { clients.last() };
-                client.is_some_and(|client| send(client))
-            }
-            Identity::Guessed => {
-                let mut is_sent = false;
-                for client in clients.iter().filter(|client| client.awaited.contains(properties)) {
-                    is_sent |= send(client);
-                }
-                is_sent
-            }
-        }
+        })
     }
 
-    /// Passes an answer to another node. Returns whether a client there has got it, or `None` if the node does not say.
-    async fn relay(&self, node: NodeId, answer: &Question) -> Option<bool> {
-        match ask(&self.broker, node, answer, Instant::now() + NEIGHBOUR_WAIT).await? {
-            Told::Client(is_sent) => Some(is_sent),
-            _ => None,
+    /// Passes an answer to the other nodes that know its client, until one has sent it. Returns whether one has.
+    ///
+    /// Nodes take turns in the order in which they respond, so a silent node delays no answer to a client of another node.
+    async fn relay(&self, user: Option<&KnownUser>, client_id: &str, fields: Fields, body: &Bytes) -> bool {
+        let question = Question::Client(client_id.to_owned());
+        let mut asked = FuturesUnordered::new();
+        for node in self.broker.live_nodes().iter().filter(|node| node.id != self.broker.facts.id()) {
+            asked.push(self.confirms(node.id, &question));
         }
+        let (client_id, body) = (client_id.to_owned(), STANDARD.encode(body));
+        let answer = Question::Answer(Answer { client_id, fields, body, user: user.cloned() });
+        while let Some(knowing) = asked.next().await {
+            if let Some(node) = knowing
+                && self.confirms(node, &answer).await.is_some()
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Asks a node about a client. Returns the node if it says yes.
+    async fn confirms(&self, node: NodeId, question: &Question) -> Option<NodeId> {
+        let told = ask(&self.broker, node, question, Instant::now() + NEIGHBOUR_WAIT).await;
+        matches!(told, Some(Told::Client(true))).then_some(node)
     }
 
     /// Sends an answer that another node has relayed.
-    pub(super) fn push_relayed(&self, answer: &Answer, identity: Identity) -> bool {
-        // Without access control this node notes no senders of request messages.
+    pub(super) fn push_relayed(&self, answer: &Answer) -> bool {
+        // Without access control this node notes no request messages.
         let user = answer.user.as_ref().filter(|_| self.broker.access.authorizer.is_closed());
-        let body = STANDARD.decode(&answer.body);
-        body.is_ok_and(|body| self.push(user, &answer.client_id, identity, &answer.fields, &body.into()))
+        STANDARD.decode(&answer.body).is_ok_and(|body| self.push(user, &answer.fields, &body.into()))
     }
 }
 

@@ -9,6 +9,7 @@ use broker::limits::{BROKER_BATCH_MAX, COPIED_BYTES_MAX};
 use broker::message::new::NewMessage;
 use broker::names::{DEAD_LETTERS, RETRIES};
 use broker::operations::send::SendResult;
+use machine::features::FeatureLevel;
 use machine::hash::hash64;
 use machine::request::MessageLocation;
 use raft::clock;
@@ -16,6 +17,7 @@ use store::record::MessageRecord;
 use tokio::task::spawn_blocking;
 use wire::properties::SHARDING_KEY;
 
+use super::reply_to::{ReplyTo, stamped};
 use super::{Handler, originals, own_topics, recall};
 use crate::commands::send::{BatchEntry, SendHeader, check_properties, is_batch, read_batch, topic};
 use crate::commands::{Refusal, Reply, check_length};
@@ -51,14 +53,15 @@ pub async fn send(
     if own_topics::is_own(&header.topic) {
         Box::pin(own_topics::create_for_send(handler, caller, &header.topic)).await?;
     }
-    // The client asks a question before its first heartbeat. Others may send a copy of a question.
-    let asker = properties::get(&header.properties, names::REPLY_TO);
+    // A client may ask before its first heartbeat. A forwarded request message has a stamp, or names another client.
+    let asker = ReplyTo::of(&header.properties)
+        .filter(|to| to.stamp.is_none() && client.id().is_none_or(|id| id == to.client_id));
     let awaiting = asker.and_then(|_| broker.access.user_of(caller));
-    if let Some(id) = asker.filter(|_| client.id().is_none()) {
-        check_length(names::REPLY_TO, id)?;
-        handler.members.waits_for_reply(id, client);
-        if awaiting.is_none() {
-            client.awaited.note_anonymous(&header.properties);
+    if let Some(ReplyTo { client_id, .. }) = asker {
+        check_length(names::REPLY_TO, client_id)?;
+        handler.members.waits_for_reply(client_id, client);
+        if broker.facts.catalog().feature_level >= FeatureLevel::STAMPED_REQUESTS {
+            header.properties = stamped(&header.properties, awaiting.as_ref());
         }
     }
     // The reply can be faster than the answer to this send.

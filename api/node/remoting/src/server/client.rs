@@ -57,9 +57,9 @@ pub struct Client {
     outgoing: mpsc::Sender<Outgoing>,
     /// The client's id, which its first heartbeat names.
     id: OnceLock<String>,
-    /// A guess of its id before a heartbeat, from its first request message.
+    /// The id in its first request message, which can come before a heartbeat.
     pub replies_to: OnceLock<String>,
-    /// Its request messages: all with access control, otherwise those before its first heartbeat.
+    /// Its request messages, with access control.
     pub awaited: AwaitedReplies,
     /// Its language and version, which every frame names.
     program: OnceLock<(String, i32)>,
