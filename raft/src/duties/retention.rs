@@ -130,8 +130,6 @@ struct PassState {
     reclaiming: Reclaiming,
     /// The last pass has freed dead bytes, and there may be more.
     is_freeing: bool,
-    /// The time up to which messages were last trimmed for `retention.log_bytes`.
-    trimmed_ms: Option<u64>,
 }
 
 impl RetentionPass {
@@ -146,20 +144,18 @@ impl RetentionPass {
             return trimmed;
         }
         // One ceiling serves both steps: the limit must not trim a segment that was not searched for dead bytes.
-        let (bytes, ceiling) = (self.duties.tuning.retention.log_bytes, self.ceiling().await?);
-        let beyond = move |group: &Group| Ok(log_time_beyond(group, bytes, ceiling)?);
-        let beyond_ms = self.blocking(beyond).await?;
-        let has_grown = beyond_ms.is_some() && beyond_ms != state.trimmed_ms;
-        let dead = match has_grown || !pressed {
-            true => self.free_dead(&mut state.reclaiming, ceiling, has_grown).await?,
+        let (begun, ceiling) = (Instant::now(), self.ceiling().await?);
+        let beyond = self.beyond_limit(&state.reclaiming, ceiling);
+        let dead = match beyond.is_some() || !pressed {
+            true => self.free_dead(&mut state.reclaiming, ceiling, beyond.is_some()).await?,
             false => DeadBytes::TooFew,
         };
         state.is_freeing = dead == DeadBytes::Freed;
         trimmed?;
         // The limit of the log costs messages only after the dead bytes, even if those cannot be freed now.
-        if let Some(before_ms) = beyond_ms.filter(|_| dead == DeadBytes::TooFew) {
-            self.trim(before_ms).await?;
-            (state.trimmed_ms, state.is_freeing) = (beyond_ms, has_grown);
+        if let Some(beyond) = beyond.filter(|_| dead == DeadBytes::TooFew) {
+            let dead = self.enforce_limit(&mut state.reclaiming, beyond, begun).await?;
+            state.is_freeing = dead == DeadBytes::Freed;
         }
         Ok(())
     }
@@ -352,20 +348,6 @@ impl RetentionPass {
 /// Whether the log below `at` is older than the newest `bytes` before its `end`; 0: unlimited.
 pub(crate) fn is_beyond(at: LogPosition, bytes: u64, end: LogPosition) -> bool {
     bytes > 0 && at.0.saturating_add(bytes) <= end.0
-}
-
-/// The time before which messages are older than the newest `bytes` of the log. `None` if the log is not longer.
-/// Only segments up to `ceiling` count: to delete the messages of later ones would free nothing.
-fn log_time_beyond(group: &Group, bytes: u64, ceiling: LogPosition) -> Result<Option<u64>, ReadError> {
-    let log = group.store.log();
-    // Messages are trimmed by time, not by position: in each queue log times ascend. Positions do not, once records were
-    // relocated.
-    let end = log.pointers().next_position;
-    let floor = group.replica().broker().floor();
-    let can_go = |at: LogPosition| floor < at && at <= ceiling && is_beyond(at, bytes, end);
-    let last = log.segments().into_iter().rfind(|segment| segment.end.is_some_and(can_go));
-    let Some(index) = last.and_then(|last| last.last_index) else { return Ok(None) };
-    Ok(stored_up_to(group, index)?.map(|log_time_ms| log_time_ms + 1))
 }
 
 /// The time up to which messages are not newer than an entry. Its header may have a time that was set back since.

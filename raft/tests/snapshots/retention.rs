@@ -198,6 +198,37 @@ async fn a_log_keeps_about_its_bytes() {
     assert_eq!(cluster.leader(RaftGroupId::META).await, 1);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_limit_of_a_log_deletes_messages_only_if_the_log_then_shrinks() {
+    let change = |tuning: &mut Tuning| {
+        eager(tuning);
+        tuning.retention.log_bytes = 2 << 20;
+    };
+    let cluster = Cluster::with_short_log(1, change).await;
+    let (jobs, unread) = (cluster.topic_at(1, "jobs").await, cluster.topic_at(1, "unread").await);
+    let (node, workers) = (cluster.node(1), cluster.consumer_at(1, "workers").await);
+    let keep = TopicSettings {
+        keep_unacknowledged: Some(true),
+        retention_ms: Some(86_400_000),
+        ..TopicSettings::default()
+    };
+    node.topics().update("jobs", None, None, keep, test_deadline()).await.expect("changed");
+    for round in 0..20 {
+        cluster.send(1, &jobs, round * 50..round * 50 + 50).await;
+        cluster.send(1, &unread, round..round + 1).await;
+    }
+    // When the second marker is deleted, a whole pass has seen the long log.
+    let markers = cluster.topic_at(1, "markers").await;
+    for number in 0..2 {
+        cluster.send(1, &markers, number..number + 1).await;
+        let_go(&cluster, &markers).await;
+    }
+    assert_eq!(state(&cluster, 1, &unread, &workers).await.first, 0, "deleted among kept messages");
+    // Acknowledged messages are not kept, so the limit applies before their retention ends.
+    read_all(node, &jobs, &workers, 0..1_000).await;
+    until_deleted(&cluster, 1..=1).await;
+}
+
 /// Stops a follower, and makes its peers delete all entries that it lacks. Returns the follower's id.
 pub async fn left_behind(cluster: &mut Cluster, topic: &Topic) -> u64 {
     let leader = cluster.leader(GROUP).await;

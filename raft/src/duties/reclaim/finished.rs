@@ -14,8 +14,8 @@ use store::position::LogPosition;
 use store::tables::pinned::PinOwner;
 use tokio::time::Instant;
 
-use super::plan::Step;
-use super::survey::unpinned;
+use super::plan::{Class, Step};
+use super::survey::{Classify, QueueClasses, unpinned};
 use crate::clock;
 use crate::duties::kept::Kept;
 use crate::duties::pinned::pinned_page;
@@ -78,6 +78,15 @@ impl Readers {
             trims.extend((first > group.replica().broker().bounds(queue).0).then_some((queue, first)));
         }
         Ok(trims)
+    }
+}
+
+impl Classify for Readers {
+    fn classes(&self, group: &Group, queue: QueueKey) -> Result<QueueClasses, RetentionError> {
+        Ok(match self.finished_below(group, queue)? {
+            Some(finished_below) => QueueClasses { finished_below, rest: Class::Unread },
+            None => QueueClasses::KEPT,
+        })
     }
 }
 

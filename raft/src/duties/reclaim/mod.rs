@@ -5,6 +5,7 @@
 //! One node relocates for a broker group: the first one with a full disk, or else the leader.
 
 mod finished;
+mod limit;
 mod moves;
 mod plan;
 mod survey;
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 
 use self::finished::Readers;
 use self::plan::{Class, Contents, Rule, Step};
+use self::survey::Classify;
 use crate::clock;
 use crate::condition_log::ConditionLog;
 use crate::duties::retention::{RetentionError, RetentionPass};
@@ -35,6 +37,7 @@ pub(super) struct Reclaiming {
     pinned: Rest,
     queued: Rest,
     full: Rest,
+    limit: Rest,
     /// Holds while the disk is full and nothing can be freed.
     stuck: ConditionLog,
 }
@@ -136,7 +139,8 @@ impl RetentionPass {
             return self.free_below(step.end).await;
         }
         let readers = Arc::new(self.readers().await?);
-        let segments = self.survey(ceiling, Some(readers.clone())).await?;
+        let classify: Arc<dyn Classify> = readers.clone();
+        let segments = self.survey(ceiling, Some(classify)).await?;
         let last = match WhenFull::of(self.duties.tuning.disk.when_full, &self.duties.router.catalog.latest())
         {
             WhenFull::Refuse => Rule::SCARCE,
@@ -188,7 +192,7 @@ impl RetentionPass {
     async fn survey(
         &self,
         ceiling: LogPosition,
-        readers: Option<Arc<Readers>>,
+        classify: Option<Arc<dyn Classify>>,
     ) -> Result<Vec<Contents>, RetentionError> {
         let floor = self.group.replica().broker().floor();
         let spans = self.group.store.log().segments();
@@ -196,7 +200,7 @@ impl RetentionPass {
         let Some(end) = end else { return Ok(Vec::new()) };
         self.pin_in_packs(end).await?;
         let can_pin = self.duties.router.knows(FeatureLevel::COMPACTION);
-        self.blocking(move |group| survey::survey(group, end, readers.as_deref(), can_pin)).await
+        self.blocking(move |group| survey::survey(group, end, classify.as_deref(), can_pin)).await
     }
 
     /// The position up to which the log can be freed: it is applied, and tiered topics do not need it.

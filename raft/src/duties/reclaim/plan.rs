@@ -78,7 +78,8 @@ impl Rule {
     pub(super) const FINISHED: Rule = Rule::of(Class::Finished, 8, RECORD_BYTES);
     /// The last choice of a node that refuses: much copying is better than no new messages.
     pub(super) const SCARCE: Rule = Rule::of(Class::Finished, 32, RECORD_BYTES);
-    /// The last choice of a node that deletes.
+    /// The last choice of a node that deletes, and the rule of `retention.log_bytes`. After its deletions the segments must be
+    /// worth a step of [`Rule::PINNED`].
     pub(super) const UNREAD: Rule = Rule::of(Class::Unread, 2, 0);
 
     const fn of(deletes: Class, one_in: i64, record_bytes: u64) -> Rule {
@@ -97,18 +98,32 @@ impl Rule {
         Some(Step { deletes: self.deletes, end: last.end, newest_ms: last.newest_ms })
     }
 
+    /// The steps with the best gain as one, if there is `room` for the first of them.
+    pub(super) fn all_steps(&self, segments: &[Contents], room: u64) -> Option<Step> {
+        self.step(segments, room)?;
+        let (_, count) = self.paying(segments).max()?;
+        let last = &segments[count - 1];
+        Some(Step { deletes: self.deletes, end: last.end, newest_ms: last.newest_ms })
+    }
+
     /// The number of segments to free: those with the best gain, or as few as possible if messages are deleted.
     fn worth(&self, segments: &[Contents]) -> Option<usize> {
-        let least = if self.needs_segment { segments.first()?.bytes as i64 / 8 * 7 } else { 0 };
-        let movable = segments.iter().take_while(|segment| segment.fixed <= self.deletes);
-        let gains = movable.scan(0, |gain, segment| {
+        let mut paying = self.paying(segments);
+        let chosen = if self.deletes == Class::Dead { paying.max() } else { paying.next() };
+        chosen.map(|(_, count)| count)
+    }
+
+    /// The gain and the number of the first segments, for each number that is worth freeing.
+    fn paying(&self, segments: &[Contents]) -> impl Iterator<Item = (i64, usize)> {
+        let first = segments.first().filter(|_| self.needs_segment);
+        let least = first.map_or(0, |first| first.bytes as i64 / 8 * 7);
+        let movable = segments.iter().take_while(move |segment| segment.fixed <= self.deletes);
+        let gains = movable.scan(0, move |gain, segment| {
             let bytes = segment.bytes as i64;
             *gain += (bytes - segment.cost(self) as i64) * self.one_in - bytes;
             Some(*gain)
         });
-        let mut paying = gains.zip(1..).filter(|(gain, _)| *gain >= least);
-        let chosen = if self.deletes == Class::Dead { paying.max() } else { paying.next() };
-        chosen.map(|(_, count)| count)
+        gains.zip(1..).filter(move |(gain, _)| *gain >= least)
     }
 }
 
@@ -167,6 +182,15 @@ mod tests {
         assert_eq!(ends(Class::Finished), [None, Some(1), Some(1), Some(1)]);
         assert_eq!(ends(Class::Unread), [None, None, None, Some(1)]);
         assert_eq!(ends(Class::Kept), [None; 4]);
+    }
+
+    #[test]
+    fn the_limit_of_a_log_ends_at_the_last_segment_that_pays() {
+        let all =
+            |kept: &[u64], room| Rule::UNREAD.all_steps(&log(Class::Kept, kept), room).map(|it| it.end.0);
+        assert_eq!(all(&[90, 0, 0, 90], u64::MAX), Some(3));
+        assert_eq!(all(&[90, 0, 0, 90], 0), None);
+        assert_eq!(all(&[90, 90], u64::MAX), None);
     }
 
     #[test]

@@ -2,13 +2,13 @@
 //!
 //! Long queues are sampled. A wrong estimate costs time, and no message: the state machine refuses a floor above one.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use machine::names::{QueueKey, TopicId};
 use store::position::LogPosition;
 use store::tables::pinned::PinOwner;
 
-use super::finished::Readers;
 use super::plan::{Class, Contents};
 use crate::duties::pinned::pinned_page;
 use crate::duties::retention::{RetentionError, stored_up_to};
@@ -16,25 +16,48 @@ use crate::group::Group;
 use crate::limits::{QUEUES_AT_ONCE, SURVEY_RUN, SURVEY_SAMPLES, SURVEY_SAMPLES_OF_QUEUE};
 use crate::requests::pull::look;
 
-/// The sealed segments above the floor that end at `ceiling` or before it. Without `readers` all messages count as kept.
+/// The classes of the messages in a queue.
+#[derive(Clone, Copy)]
+pub(super) struct QueueClasses {
+    /// The messages below this offset are [`Class::Finished`].
+    pub finished_below: u64,
+    /// The class of the others.
+    pub rest: Class,
+}
+
+impl QueueClasses {
+    pub(super) const KEPT: QueueClasses = QueueClasses { finished_below: 0, rest: Class::Kept };
+
+    fn at(self, offset: u64) -> Class {
+        if offset < self.finished_below { Class::Finished } else { self.rest }
+    }
+}
+
+/// Knows the messages that a full disk, or the limit of a log, may delete.
+pub(super) trait Classify: Send + Sync {
+    /// Blocks on the disk.
+    fn classes(&self, group: &Group, queue: QueueKey) -> Result<QueueClasses, RetentionError>;
+}
+
+/// The sealed segments above the floor that end at `ceiling` or before it. Without `classify` all messages count as kept.
 pub(super) fn survey(
     group: &Group,
     ceiling: LogPosition,
-    readers: Option<&Readers>,
+    classify: Option<&dyn Classify>,
     can_pin: bool,
 ) -> Result<Vec<Contents>, RetentionError> {
     let floor = group.replica().broker().floor();
     let mut segments = Vec::new();
     for span in group.store.log().segments() {
         let Some(end) = span.end.filter(|end| floor < *end && *end <= ceiling) else { continue };
-        let newest_ms = match readers.and(span.last_index) {
+        let newest_ms = match classify.and(span.last_index) {
             Some(last) => stored_up_to(group, last)?.unwrap_or(0),
             None => 0,
         };
         segments.push(Contents { end, bytes: end.bytes_since(span.base), newest_ms, ..Contents::default() });
     }
     let Some(end) = segments.last().map(|last| last.end) else { return Ok(segments) };
-    let mut survey = Survey { group, readers, can_pin, segments, end };
+    let mut survey = Survey { group, classify, known: BTreeMap::new(), can_pin, segments, end };
     survey.add_pinned()?;
     let length = |queue, from| group.replica().broker().bounds(queue).1.saturating_sub(from);
     let total: u64 = unpinned(group, end).map(|(queue, from)| length(queue, from)).sum();
@@ -54,7 +77,9 @@ pub(super) fn unpinned(group: &Group, end: LogPosition) -> impl Iterator<Item = 
 
 struct Survey<'a> {
     group: &'a Group,
-    readers: Option<&'a Readers>,
+    classify: Option<&'a dyn Classify>,
+    /// One entry for each queue, which can have millions of pinned records.
+    known: BTreeMap<QueueKey, QueueClasses>,
     can_pin: bool,
     segments: Vec<Contents>,
     end: LogPosition,
@@ -66,8 +91,14 @@ impl Survey<'_> {
         &mut self.segments[at]
     }
 
-    fn finished_below(&self, queue: QueueKey) -> Result<Option<u64>, RetentionError> {
-        self.readers.map_or(Ok(None), |readers| readers.finished_below(self.group, queue))
+    fn classes(&mut self, queue: QueueKey) -> Result<QueueClasses, RetentionError> {
+        let Some(classify) = self.classify else { return Ok(QueueClasses::KEPT) };
+        if let Some(known) = self.known.get(&queue) {
+            return Ok(*known);
+        }
+        let classes = classify.classes(self.group, queue)?;
+        self.known.insert(queue, classes);
+        Ok(classes)
     }
 
     fn add_pinned(&mut self) -> Result<(), RetentionError> {
@@ -90,7 +121,7 @@ impl Survey<'_> {
     fn class_of_pin(&mut self, position: LogPosition, owner: PinOwner) -> Result<Class, RetentionError> {
         let PinOwner::Entry { queue: (topic, number), offset } = owner else { return Ok(Class::Kept) };
         let queue = QueueKey { topic: TopicId(topic), number };
-        let class = class_at(offset, self.finished_below(queue)?);
+        let class = self.classes(queue)?.at(offset);
         if class != Class::Unread {
             return Ok(class);
         }
@@ -102,7 +133,7 @@ impl Survey<'_> {
 
     /// Adds the records of a queue that are not pinned. Reads runs of neighbours, each of which stands for `times` runs.
     fn add_queue(&mut self, queue: QueueKey, from: u64, times: u64) -> Result<(), RetentionError> {
-        let (finished, can_pin) = (self.finished_below(queue)?, self.can_pin);
+        let (classes, can_pin) = (self.classes(queue)?, self.can_pin);
         let (_, end) = self.group.replica().broker().bounds(queue);
         let run = if times == 1 { end } else { SURVEY_RUN };
         let (mut at, mut is_beyond) = (from, false);
@@ -114,8 +145,7 @@ impl Survey<'_> {
                         return ControlFlow::Break(());
                     }
                     if !entry.is_pinned {
-                        let (class, segment) =
-                            (class_at(place.offset, finished), self.segment(entry.position));
+                        let (class, segment) = (classes.at(place.offset), self.segment(entry.position));
                         segment.add(class, entry.length, times);
                         if !can_pin {
                             segment.fixed = segment.fixed.max(class);
@@ -127,13 +157,5 @@ impl Survey<'_> {
             at += run * times;
         }
         Ok(())
-    }
-}
-
-fn class_at(offset: u64, finished_below: Option<u64>) -> Class {
-    match finished_below {
-        None => Class::Kept,
-        Some(finished) if offset < finished => Class::Finished,
-        Some(_) => Class::Unread,
     }
 }
