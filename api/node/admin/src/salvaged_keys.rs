@@ -26,8 +26,8 @@ pub(super) struct Keys<'a> {
     node: &'a Node,
     topic: &'a Topic,
     deadline: Instant,
-    /// The fingerprint of the last admitted message of each key. No lookup finds it yet.
-    admitted: BTreeMap<String, u64>,
+    /// The last admitted message of each key. No lookup finds it yet.
+    admitted: BTreeMap<String, MessageRecord>,
     pub(super) counts: StoreSalvagedResponse,
 }
 
@@ -62,21 +62,22 @@ impl<'a> Keys<'a> {
         record: &MessageRecord,
         key: String,
     ) -> Result<bool, Fault> {
-        let holder = match self.admitted.get(&key).copied() {
+        let holder = match self.admitted.get(&key).cloned() {
             Some(holder) => Some(holder),
             None => {
                 let messages = self.node.messages();
                 let found = messages.timer_with_key(self.topic, timer_hash(&key), self.deadline).await?;
                 // A record that cannot be decoded holds its key, too.
-                found.map(|found| fingerprint(&MessageRecord::decode(&found.record).unwrap_or_default()))
+                found.map(|found| MessageRecord::decode(&found.record).unwrap_or_default())
             }
         };
-        let own = fingerprint(record);
-        if holder.is_some() && holder != salvaged.follows {
-            self.counts.timer_key_taken += u64::from(holder != Some(own));
+        if let Some(holder) = holder.filter(|holder| Some(fingerprint(holder)) != salvaged.follows) {
+            // A timer that was moved is still the same message, and keeps its new time.
+            let unmoved = MessageRecord { due_ms: record.due_ms, ..holder };
+            self.counts.timer_key_taken += u64::from(fingerprint(&unmoved) != fingerprint(record));
             return Ok(false);
         }
-        self.admitted.insert(key, own);
+        self.admitted.insert(key, record.clone());
         Ok(true)
     }
 
@@ -109,7 +110,7 @@ impl<'a> Keys<'a> {
                 return Ok(false);
             }
         }
-        self.admitted.insert(key.clone(), own);
+        self.admitted.insert(key.clone(), record.clone());
         Ok(true)
     }
 

@@ -3,8 +3,8 @@
 use machine::catalog::TopicType;
 use proto::admin::admin_client::AdminClient;
 use proto::admin::{
-    CancelTimerRequest, CreateTopicRequest, GetByKeyRequest, SalvagedMessage, StoreSalvagedRequest,
-    StoreSalvagedResponse, TopicSettings,
+    CancelTimerRequest, CreateTopicRequest, GetByKeyRequest, MoveTimerRequest, SalvagedMessage,
+    StoreSalvagedRequest, StoreSalvagedResponse, TopicSettings,
 };
 use raft::clock::now_ms;
 use raft::salvage::fingerprint;
@@ -134,6 +134,14 @@ async fn a_salvaged_timer_takes_its_key_only_if_it_waits_and_the_key_is_free() {
     {
         assert_eq!(salvage(&mut admin, &timer(id, due_ms), None).await.timer_key_taken, taken, "{id}");
     }
+    let request = MoveTimerRequest {
+        topic: "keyed".into(),
+        key: "k".into(),
+        due_unix_ms: Some(due_ms as i64 + 60_000),
+        delay_ms: None,
+    };
+    admin.move_timer(request).await.unwrap();
+    assert_eq!(salvage(&mut admin, &timer("FIRST", due_ms), None).await.timer_key_taken, 0, "it was moved");
     // An older command sends no time, and reads no counts. Its timer is stored without the key.
     let older = SalvagedMessage { record: timer("OLDER", due_ms).encode(), ..Default::default() };
     let request = StoreSalvagedRequest { topic: "keyed".into(), messages: vec![older] };
