@@ -187,12 +187,14 @@ impl Consumer<'_> {
                 }
             }
         };
+        // A worker takes the empty answer to a poll without a wait for an empty queue. So such a poll finishes, like any other call.
+        let must_finish = caller.is_worker() && wait.is_zero();
         let delivered = tokio::select! {
             biased;
             delivered = self.while_admitted( received) => delivered,
             error = broker.node.failed_alone() => Err(error.into()),
             // A stopping node ends its long polls; the clients use another node.
-            () = broker.stopping.cancelled() => Ok(Vec::new()),
+            () = broker.stopping.cancelled(), if !must_finish => Ok(Vec::new()),
         };
         let seems_empty = request.hides_outage && delivered.as_ref().is_err_and(Fault::is_outage);
         unanswered.answered(delivered.is_ok() || seems_empty);

@@ -1,6 +1,10 @@
 //! The limits and quotas of the broker apply, and long polls leave room for the rest of the port.
 
+use std::time::Duration;
+
+use broker::Caller;
 use broker::connections::usage::LimitedResource::{self, AnswerBytes, Connections, LongPolls, Requests};
+use broker::operations::receive::ReceiveRequest;
 use serde_json::{Value, json};
 use testkit::BEFORE_TIMERS;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -121,6 +125,20 @@ async fn workers_beyond_a_limit_and_those_of_a_stopping_node_are_refused() {
     assert!(rest_of(poll).await.ends_with(r#"{"messages":[]}"#));
     scene.until_held(Connections, 0).await;
     assert_eq!(scene.work("receive", json!({})).await.status, 503);
+}
+
+#[tokio::test]
+async fn a_stopping_node_finishes_a_poll_without_a_wait() {
+    let scene = Scene::start().await;
+    scene.done("/topics/jobs/send", "job").await;
+    let broker = scene.broker();
+    let caller = Caller { client_id: "worker".into(), is_own: true, ..Caller::default() };
+    let consumer = broker.consumer(&caller, "jobs".into(), "workers".into()).unwrap();
+    let (wait, lease) = (Some(Duration::ZERO), Some(Duration::from_secs(60)));
+    broker.stopping.cancel();
+    let received =
+        consumer.receive(ReceiveRequest { max: 1, wait, lease, ..ReceiveRequest::default() }).await;
+    assert_eq!(received.err(), None);
 }
 
 #[tokio::test]
