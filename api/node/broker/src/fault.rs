@@ -38,7 +38,7 @@ pub enum Fault {
     IllegalDeliveryTime(ErrorText),
     /// An invalid name of a lite topic.
     IllegalLiteTopic(ErrorText),
-    /// A receipt handle from another cluster or another consumer group.
+    /// A receipt handle that is damaged, or of another topic or consumer group, or of an unknown broker group.
     InvalidReceipt(ErrorText),
     /// The message does not fit its topic's type.
     TypeConflict(ErrorText),
