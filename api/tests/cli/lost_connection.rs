@@ -1,9 +1,9 @@
-//! A command whose first connection is closed, as by a node that stops at that moment.
+//! A command whose connection is closed, as by a node that stops at that moment.
 
 use std::io::{Read, Write, copy, sink};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use testkit::{Ended, Local, ledgermq};
@@ -27,6 +27,61 @@ pub fn after_losses(local: &Local, losses: usize, command: &str) -> Ended {
         }
     });
     ledgermq(&command.split(' ').chain(["--endpoint", &front]).collect::<Vec<_>>())
+}
+
+/// Runs a command at an address that closes the connection instead of passing on the call with this number, counted from 0.
+/// Returns whether the command made that call.
+fn with_cut_call(local: &Local, number: usize, command: &str) -> (Ended, bool) {
+    const PREFACE_BYTES: u64 = 24;
+    const HEADERS: u8 = 1;
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let front = listener.local_addr().unwrap().to_string();
+    let calls = Arc::new(AtomicUsize::new(0));
+    let (node, counted) = (local.endpoint.clone(), calls.clone());
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let Ok(mut server) = TcpStream::connect(&node) else { return };
+            let (mut from, mut to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
+            thread::spawn(move || copy(&mut from, &mut to));
+            let counted = counted.clone();
+            thread::spawn(move || {
+                copy(&mut (&client).take(PREFACE_BYTES), &mut server)?;
+                let mut head = [0; 9];
+                while client.read_exact(&mut head).is_ok() {
+                    if head[3] == HEADERS && counted.fetch_add(1, Ordering::SeqCst) == number {
+                        break;
+                    }
+                    let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
+                    server.write_all(&head)?;
+                    copy(&mut (&client).take(length.into()), &mut server)?;
+                }
+                client.shutdown(Shutdown::Both).and(server.shutdown(Shutdown::Both))
+            });
+        }
+    });
+    let ended = ledgermq(&command.split(' ').chain(["--endpoint", &front]).collect::<Vec<_>>());
+    (ended, calls.load(Ordering::SeqCst) > number)
+}
+
+#[test]
+fn a_call_that_is_safe_to_repeat_survives_a_lost_connection() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["send", "jobs", "--count", "50", "--body", "x"]).code(0);
+    for command in [
+        "topic list",
+        "transaction list",
+        "send payments --body x --transaction commit",
+        "send reminders --body x --delay 1h --timer-key k",
+        "receive jobs --group shop --max 1 --wait 0s",
+    ] {
+        for number in 0.. {
+            let (ended, was_cut) = with_cut_call(&local, number, command);
+            assert_eq!(ended.code, 0, "{command}, call {number}: {}", ended.err);
+            if !was_cut {
+                break;
+            }
+        }
+    }
 }
 
 #[test]

@@ -8,8 +8,7 @@ use proto::admin;
 use serde_json::{Map, Value, json};
 use terminal::exit::Failure;
 use terminal::output::ConfirmArgs;
-use terminal::target::ADMIN_TIMEOUT;
-use terminal::{CommonArgs, Running};
+use terminal::{CommonArgs, Running, ask};
 use wire::moment::{Span, print_unix_ms};
 use wire::plural::counted;
 use wire::printable::one_line;
@@ -189,8 +188,7 @@ pub(super) async fn next_page(
     broker: &Broker,
     request: &mut admin::ListDeadLettersRequest,
 ) -> Result<Vec<admin::DeadLetter>, Failure> {
-    let page = broker.headers.request(request.clone(), ADMIN_TIMEOUT);
-    let page = broker.answer(broker.admin().list_dead_letters(page).await);
+    let page = ask!(broker.list_dead_letters(request.clone()));
     let page = page.map_err(|error| Failure::group_error(error, &request.group))?;
     request.cursor = page.cursor;
     Ok(page.dead_letters)

@@ -7,6 +7,7 @@ use proto::admin;
 use proto::admin::resend_result::Kind;
 use serde_json::{Value, json};
 use terminal::CommonArgs;
+use terminal::ask;
 use terminal::exit::Failure;
 use terminal::output::{ConfirmArgs, note, progress};
 use terminal::target::ADMIN_TIMEOUT;
@@ -123,9 +124,8 @@ async fn warn_of_topics(broker: &Broker, letters: &[admin::DeadLetter]) {
     let mut counts = BTreeMap::<&str, u64>::new();
     letters.iter().for_each(|letter| *counts.entry(&letter.topic).or_default() += 1);
     for (name, count) in counts.into_iter().filter(|(name, _)| !name.is_empty()) {
-        let request =
-            broker.headers.request(admin::DescribeTopicRequest { name: name.to_owned() }, ADMIN_TIMEOUT);
-        let topic = broker.admin().describe_topic(request).await.ok().and_then(|it| it.into_inner().topic);
+        let request = admin::DescribeTopicRequest { name: name.to_owned() };
+        let topic = ask!(broker.describe_topic(request)).ok().and_then(|it| it.topic);
         let Some(settings) = topic.and_then(|topic| topic.settings) else { continue };
         if settings.read_only == Some(true) {
             note(&format!("warning: topic {name} is read-only, but a resend appends to it"));

@@ -38,8 +38,8 @@ impl Figures {
     pub async fn ask(broker: &Broker) -> Result<Figures, String> {
         let lags = async |limit| {
             let request = admin::ListLagsRequest { limit, ..Default::default() };
-            let answer = broker.admin().list_lags(broker.headers.request(request, FIGURES_TIMEOUT)).await;
-            let answer = broker.answer(answer).map_err(|error| error.to_string())?;
+            let answer =
+                ask!(broker.list_lags(request), FIGURES_TIMEOUT).map_err(|error| error.to_string())?;
             match answer.silent_groups.is_empty() {
                 true => Ok(answer.lags),
                 false => Err(format!("no answer from {}", answer.silent_groups.join(", "))),
@@ -82,8 +82,7 @@ pub fn late(broker: &Broker) -> String {
 
 /// The topics that a mirror copies. Only a user who may read the cluster's state gets them.
 pub async fn copies(broker: &Broker) -> Result<BTreeSet<String>, ClientError> {
-    let request = broker.headers.request(admin::ListMirrorsRequest::default(), FIGURES_TIMEOUT);
-    let mirrors = match broker.answer(broker.admin().list_mirrors(request).await) {
+    let mirrors = match ask!(broker.list_mirrors(admin::ListMirrorsRequest::default()), FIGURES_TIMEOUT) {
         Err(error) if error.is_unknown_call() => Vec::new(),
         answer => answer?.mirrors,
     };

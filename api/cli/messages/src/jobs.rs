@@ -3,6 +3,7 @@
 use client::access::Broker;
 use proto::admin;
 use serde::Serialize;
+use terminal::ask;
 use wire::plural::counted;
 
 use crate::figures::UNKNOWN;
@@ -38,8 +39,7 @@ impl Jobs {
     /// Asks for the jobs of a topic. Returns why they are unknown.
     pub async fn ask(broker: &Broker, topic: &str) -> Result<Jobs, String> {
         let request = admin::ListUsageRequest { topic: topic.to_owned() };
-        let answer = broker.admin().list_usage(broker.headers.request(request, FIGURES_TIMEOUT)).await;
-        let usage = broker.answer(answer).map_err(|error| error.to_string())?;
+        let usage = ask!(broker.list_usage(request), FIGURES_TIMEOUT).map_err(|error| error.to_string())?;
         match (usage.jobs.first(), usage.silent_groups.is_empty()) {
             (Some(jobs), _) => Ok(Jobs::of(jobs)),
             (None, false) => Err(format!("no answer from {}", usage.silent_groups.join(", "))),

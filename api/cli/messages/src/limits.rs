@@ -31,6 +31,10 @@ pub const EXTENSIONS_AT_ONCE: usize = 64;
 pub const EXTEND_AFTER_PART_OF_LEASE: u32 = 3;
 /// Pause between a failed call of a receive and its next attempt.
 pub const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
+/// Repeats of a poll without a wait after it has lost its node. They are few: a user wants to know at once that no node answers.
+pub const LOST_POLL_REPEATS_MAX: usize = 3;
+/// A node that stops refuses a poll within this time. A later refusal has waited for a leader in vain, and so would its repeat.
+pub const PROMPT_REFUSAL: Duration = Duration::from_secs(2);
 /// How long `--wait 0s` repeats a poll that the broker could not finish in time. A silent leader causes the same error.
 pub const UNFINISHED_POLL_REPEATED_WITHIN: Duration = Duration::from_secs(30);
 /// About the memory of a message beside its body.

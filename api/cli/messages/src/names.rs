@@ -2,8 +2,9 @@
 
 use client::access::Broker;
 use proto::admin;
+use terminal::ask;
 use terminal::exit::Failure;
-use terminal::target::{ADMIN_TIMEOUT, TargetArgs};
+use terminal::target::TargetArgs;
 
 /// The kind of thing that has a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,18 +51,15 @@ pub async fn names(kind: NameKind, target: &TargetArgs, prefix: &str) -> Result<
 }
 
 async fn in_cluster(kind: NameKind, broker: &Broker, prefix: &str) -> Result<Vec<String>, Failure> {
-    let mut service = broker.admin();
     Ok(match kind {
         NameKind::Profile => Vec::new(),
         NameKind::Topic => {
             // Topics of dead letters are many. Only they start with this character.
             let request = admin::ListTopicsRequest { all: prefix.starts_with('%'), confirmed: false };
-            let answer = service.list_topics(broker.headers.request(request, ADMIN_TIMEOUT)).await;
-            broker.answer(answer)?.topics.into_iter().map(|topic| topic.name).collect()
+            ask!(broker.list_topics(request))?.topics.into_iter().map(|topic| topic.name).collect()
         }
         NameKind::ConsumerGroup => {
-            let request = broker.headers.request(admin::ListGroupsRequest {}, ADMIN_TIMEOUT);
-            let groups = broker.answer(service.list_groups(request).await)?.groups;
+            let groups = ask!(broker.list_groups(admin::ListGroupsRequest {}))?.groups;
             groups.into_iter().map(|group| group.name).collect()
         }
         NameKind::User => {
@@ -69,8 +67,7 @@ async fn in_cluster(kind: NameKind, broker: &Broker, prefix: &str) -> Result<Vec
             users.into_iter().map(|user| user.name).collect()
         }
         NameKind::Node | NameKind::RaftGroup | NameKind::BrokerGroup => {
-            let request = broker.headers.request(admin::ClusterStatusRequest {}, ADMIN_TIMEOUT);
-            let status = broker.answer(service.cluster_status(request).await)?;
+            let status = ask!(broker.cluster_status(admin::ClusterStatusRequest {}))?;
             match kind {
                 NameKind::Node => status.nodes.into_iter().map(|node| node.name).collect(),
                 _ => status.groups.into_iter().map(|group| group.name).collect(),

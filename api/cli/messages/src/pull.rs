@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use client::access::{Broker, ClientError};
 use client::puller::{Begin, Puller};
-use client::router::{Router, again_if_lost};
+use client::router::Router;
 use proto::{admin, v2};
 use terminal::ask;
 use terminal::exit::Failure;
@@ -108,11 +108,7 @@ pub struct QueueEnd {
 
 /// The ends of a topic's queues. A route does not have all queues: it lists a few, from which clients choose a node.
 pub async fn queue_ends(broker: &Broker, topic: &str) -> Result<Vec<QueueEnd>, Failure> {
-    let describe = |left| async move {
-        let request = admin::DescribeTopicRequest { name: topic.to_owned() };
-        ask!(broker.describe_topic(request), left)
-    };
-    let answer = again_if_lost(ADMIN_TIMEOUT, describe).await;
+    let answer = ask!(broker.describe_topic(admin::DescribeTopicRequest { name: topic.to_owned() }));
     let answer = answer.map_err(|error| Failure::topic_error(error, topic))?;
     if answer.topic.unwrap_or_default().r#type() == admin::TopicType::Lite {
         return Err(Failure::Failed(format!(

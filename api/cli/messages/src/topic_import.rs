@@ -248,8 +248,7 @@ impl Import<'_> {
             let open: Vec<&Sent> = all.iter().filter(is_open).collect();
             for sent in &open {
                 let commit = v2::TransactionResolution::Commit;
-                end_transaction(self.topic.router.link()?.broker(), name, &sent.entry, commit, timeout)
-                    .await?;
+                end_transaction(&self.topic.router, name, &sent.entry, commit, timeout).await?;
             }
             self.state.repeats += self.count_repeats(&facts, &all, !open.is_empty()).await?;
         }

@@ -1,17 +1,20 @@
 //! `ledgermq transaction`: lists open transactions, and commits them or rolls them back.
 
 use clap::{Args, Subcommand};
-use client::access::{ClientError, resource};
+use client::access::resource;
+use client::router::again_if_lost;
 use proto::{admin, v2};
 use serde_json::json;
 use terminal::exit::Failure;
 use terminal::output::ConfirmArgs;
 use terminal::target::ADMIN_TIMEOUT;
-use terminal::{CommonArgs, Running};
+use terminal::{CommonArgs, Running, ask};
 use wire::moment::print_unix_ms;
 use wire::printable::one_line;
 use wire::shell::word;
 use wire::table::table;
+
+use crate::send::transaction::end_once;
 
 /// Subcommands of `transaction`.
 #[derive(Debug, Subcommand)]
@@ -78,8 +81,8 @@ impl ListArgs {
     async fn run(self) -> Result<(), Failure> {
         let broker = self.common.target.connect().await?;
         let request = admin::ListTransactionsRequest { limit: self.limit };
-        let result = broker.admin().list_transactions(broker.headers.request(request, ADMIN_TIMEOUT)).await;
-        let admin::ListTransactionsResponse { transactions: found, more } = broker.answer(result)?;
+        let admin::ListTransactionsResponse { transactions: found, more } =
+            ask!(broker.list_transactions(request))?;
         let value = json!({ "transactions": found.iter().map(entry).collect::<Vec<_>>(), "more": more });
         self.common.output.print(&value, || match found.is_empty() {
             true => "no open transactions, and none that expired within the last day".to_owned(),
@@ -158,9 +161,8 @@ impl EndArgs {
             source: v2::TransactionSource::SourceClient as i32,
             ..Default::default()
         };
-        let request = broker.headers.request(request, ADMIN_TIMEOUT);
-        let result = broker.messaging().end_transaction(request).await;
-        ClientError::of_answer(broker.answer(result)?.status)
+        again_if_lost(ADMIN_TIMEOUT, |left| end_once(&broker, &request, left))
+            .await
             .map_err(|error| Failure::topic_error(error, &self.topic))?;
         let value = json!({ "message_id": self.message_id, "resolution": done });
         self.common

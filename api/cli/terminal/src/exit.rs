@@ -68,7 +68,7 @@ impl Failure {
     }
 
     /// The failure without its next step.
-    pub(crate) fn itself(&self) -> &Failure {
+    pub fn itself(&self) -> &Failure {
         match self {
             Failure::Advised { failure, .. } => failure.itself(),
             _ => self,

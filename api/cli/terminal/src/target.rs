@@ -22,7 +22,8 @@ use crate::profile::file;
 /// Timeout of an admin call. It is longer than any election.
 pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Calls a method of the admin API with the headers of a `Broker`, and awaits the answer or the `ClientError`.
+/// Calls a method of the admin API with the headers of a `Broker`, and awaits the answer or the `ClientError`. A method that
+/// only reads is repeated after a lost connection.
 ///
 /// The form is `ask!(broker.method(request))`. A second argument replaces `ADMIN_TIMEOUT`.
 #[macro_export]
@@ -31,8 +32,12 @@ macro_rules! ask {
         $crate::ask!($broker.$method($request), $crate::target::ADMIN_TIMEOUT)
     };
     ($broker:ident.$method:ident($request:expr), $timeout:expr) => {{
-        let request = $broker.headers.request($request, $timeout);
-        $broker.answer($broker.admin().$method(request).await)
+        let (message, timeout) = ($request, $timeout);
+        $broker
+            .call_admin(stringify!($method), message, timeout, |mut service, request| async move {
+                service.$method(request).await
+            })
+            .await
     }};
 }
 

@@ -18,6 +18,7 @@ mod worker;
 // The layer below it, which LedgerMQ's own programs also use. It can change in any version.
 #[doc(hidden)]
 pub mod access;
+mod admin_calls;
 mod cluster;
 #[doc(hidden)]
 pub mod consumer;

@@ -90,7 +90,7 @@ pub const BACKOFF_MAX: Duration = Duration::from_millis(200);
 pub const BUSY_BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A route in use is read again after this time, to follow the leaders.
 pub const ROUTE_FRESH: Duration = Duration::from_secs(2);
-/// Repeats of a command's first call after a lost connection. They are few: a user wants to know at once that no node answers.
+/// Repeats of a command's read after a lost connection. They are few: a user wants to know at once that no node answers.
 pub const LOST_REPEATS_MAX: usize = 2;
 /// Calls for a topic avoid a node for this time after it was busy.
 pub const AVOID_BUSY: Duration = Duration::from_secs(1);

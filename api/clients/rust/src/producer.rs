@@ -87,6 +87,11 @@ impl Producer {
         Producer { window, ..self }
     }
 
+    /// The router, for other calls about the topic.
+    pub fn router(&self) -> &Arc<Router> {
+        &self.router
+    }
+
     /// A new connection to each broker that serves the topic.
     pub fn into_brokers(self) -> Vec<Broker> {
         let connect = |name| Broker::lazy(name, self.router.cluster.headers.clone());

@@ -31,8 +31,11 @@ pub async fn refusal(broker: &Broker, topic: &str) -> Option<ClientError> {
 async fn ask_for_timer(broker: &Broker, topic: &str) -> Result<(), ClientError> {
     let request =
         admin::ListTimersRequest { topic: topic.to_owned(), limit: 1, from_unix_ms: 0, key: "?".to_owned() };
-    let request = broker.headers.request(request, PROBE_TIMEOUT);
-    broker.answer(broker.admin().list_timers(request).await).map(drop)
+    let answer =
+        broker.call_admin("list_timers", request, PROBE_TIMEOUT, |mut service, request| async move {
+            service.list_timers(request).await
+        });
+    answer.await.map(drop)
 }
 
 fn is_invalid(error: &ClientError) -> bool {

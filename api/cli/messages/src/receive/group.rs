@@ -18,8 +18,8 @@ use super::held::{Held, at_any_node};
 use super::interrupt::Interrupt;
 use super::{ReceiveArgs, Stop, watchdog};
 use crate::limits::{
-    INTERRUPTED_CALL_WAIT, INTERRUPTED_POLL_WAIT, PAUSE_AFTER_FAILURE, QUICK_PART_OF_LEASE, READ_BATCH_FIRST,
-    READ_BATCH_MAX, RECEIVE_GRACE, UNFINISHED_POLL_REPEATED_WITHIN,
+    INTERRUPTED_CALL_WAIT, INTERRUPTED_POLL_WAIT, LOST_POLL_REPEATS_MAX, PAUSE_AFTER_FAILURE, PROMPT_REFUSAL,
+    QUICK_PART_OF_LEASE, READ_BATCH_FIRST, READ_BATCH_MAX, RECEIVE_GRACE, UNFINISHED_POLL_REPEATED_WITHIN,
 };
 use crate::outage::Outage;
 
@@ -147,7 +147,7 @@ impl ReceiveArgs {
             if !is_silent || self.patience().is_zero() || router.level().is_none() {
                 return Ok(());
             }
-            match self.poll(router, filter, Duration::ZERO, interrupt, progress).await {
+            match self.poll_without_wait(router, filter, interrupt, progress).await {
                 Ok(None | Some(0)) => return Ok(()),
                 Ok(Some(messages)) => progress.received += messages,
                 Err(Stop::Broker(error)) if error.is_passing() => {
@@ -181,7 +181,11 @@ impl ReceiveArgs {
                 break;
             }
             has_polled = true;
-            match self.poll(router, filter, left, interrupt, progress).await {
+            let polled = match left.is_zero() {
+                true => self.poll_without_wait(router, filter, interrupt, progress).await,
+                false => self.poll(router, filter, left, interrupt, progress).await,
+            };
+            match polled {
                 // The rest of the wait was too short for an answer. A lasting failure is still the last that is known.
                 Ok(None) => lost = lost.filter(|(since, _)| since.elapsed() >= POLL_WAIT_MIN),
                 Ok(Some(messages)) => {
@@ -227,6 +231,35 @@ impl ReceiveArgs {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Such a poll has no time left for repeats, so it gets a few if it loses its node. If all fail, the first failure says why.
+    async fn poll_without_wait(
+        self: &Arc<Self>,
+        router: &Arc<Router>,
+        filter: &v2::FilterExpression,
+        interrupt: &Interrupt,
+        progress: &mut Progress,
+    ) -> Result<Option<u64>, Stop> {
+        let began = Instant::now();
+        let is_lost = |error: &ClientError| {
+            error.is_connection() || error.is_transient() && began.elapsed() < PROMPT_REFUSAL
+        };
+        let lost = match self.poll(router, filter, Duration::ZERO, interrupt, progress).await {
+            Err(Stop::Broker(error)) if is_lost(&error) => error,
+            polled => return polled,
+        };
+        for _ in 0..LOST_POLL_REPEATS_MAX {
+            tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+            if interrupt.has_come() {
+                break;
+            }
+            match self.poll(router, filter, Duration::ZERO, interrupt, progress).await {
+                Err(Stop::Broker(error)) if is_lost(&error) => {}
+                polled => return polled,
+            }
+        }
+        Err(lost.into())
     }
 
     /// Prepares a poll at this broker. It leases nothing.

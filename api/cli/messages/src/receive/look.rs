@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use client::access::{Broker, ClientError};
 use client::puller::{Begin, Puller};
 use proto::{admin, v2};
+use terminal::ask;
 use terminal::exit::Failure;
 use terminal::output::note;
 use terminal::target::ADMIN_TIMEOUT;
@@ -28,12 +29,11 @@ async fn plan(
     broker: &Broker,
     request: &admin::PlanLookRequest,
 ) -> Result<Option<admin::PlanLookResponse>, ClientError> {
-    let request = broker.headers.request(request.clone(), ADMIN_TIMEOUT);
     // An older node lacks the call. A receive needs the same permissions, and reports their lack in its own words.
     let leases = [Code::Unimplemented, Code::Unauthenticated, Code::PermissionDenied];
-    match broker.admin().plan_look(request).await {
-        Err(status) if leases.contains(&status.code()) => Ok(None),
-        answer => Ok(Some(broker.answer(answer)?).filter(|plan| plan.pulls)),
+    match ask!(broker.plan_look(request.clone())) {
+        Err(ClientError::Status(status)) if leases.contains(&status.code()) => Ok(None),
+        answer => Ok(Some(answer?).filter(|plan| plan.pulls)),
     }
 }
 

@@ -96,7 +96,8 @@ impl<'a> Sending<'a> {
             Some(TransactionEnd::LeaveOpen) | None => None,
         };
         if let Some(resolution) = resolution {
-            end_transaction(&self.broker, &args.topic, &sent.entry, resolution, args.timeout).await?;
+            end_transaction(self.producer.router(), &args.topic, &sent.entry, resolution, args.timeout)
+                .await?;
         }
         args.print(sent, number, input_line, self.is_alone);
         Ok(())

@@ -1,20 +1,23 @@
 //! Commits or rolls back the transaction of a message that a command has sent.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::access::{Broker, ClientError, resource};
+use client::router::{Router, Tries};
 use proto::v2;
 use terminal::exit::Failure;
+use terminal::target::ADMIN_TIMEOUT;
 
-/// Ends the transaction of a half message.
+/// Ends the transaction of a half message. Like its send, this is repeated at any node until the timeout.
 pub async fn end_transaction(
-    broker: &Broker,
+    router: &Arc<Router>,
     topic: &str,
     entry: &v2::SendResultEntry,
     resolution: v2::TransactionResolution,
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let request = v2::EndTransactionRequest {
+    let request = &v2::EndTransactionRequest {
         topic: Some(resource(topic)),
         message_id: entry.message_id.clone(),
         transaction_id: entry.transaction_id.clone(),
@@ -22,15 +25,29 @@ pub async fn end_transaction(
         source: v2::TransactionSource::SourceClient as i32,
         ..Default::default()
     };
-    let result = broker.messaging().end_transaction(broker.headers.request(request, timeout)).await;
-    let ended = broker.answer(result).and_then(|answer| ClientError::of_answer(answer.status));
-    ended.map_err(|error| left_open(error, entry))
+    let mut tries = Tries::within(timeout);
+    let ended = router.repeat_within(&mut tries, |broker| async move {
+        end_once(&broker, request, timeout.min(ADMIN_TIMEOUT)).await
+    });
+    ended.await.map_err(|error| left_open(error, entry))
+}
+
+/// Makes one attempt to end a transaction. The broker accepts a repeat with the same resolution.
+pub async fn end_once(
+    broker: &Broker,
+    request: &v2::EndTransactionRequest,
+    timeout: Duration,
+) -> Result<(), ClientError> {
+    let request = broker.headers.request(request.clone(), timeout);
+    ClientError::of_answer(broker.answer(broker.messaging().end_transaction(request).await)?.status)
 }
 
 /// The failure if a transaction could not be ended. Without its id, the message could only be sent again.
 fn left_open(error: ClientError, entry: &v2::SendResultEntry) -> Failure {
     let (message, transaction) = (&entry.message_id, &entry.transaction_id);
     Failure::from(error)
+        .itself()
+        .clone()
         .reworded(|text| {
             format!("{text}. Message {message} is stored, and its transaction {transaction} may be open")
         })
@@ -53,6 +70,7 @@ mod tests {
         for error in [lost, ClientError::NothingListens { endpoint: endpoint() }] {
             let failure = left_open(error, &entry).json();
             assert_eq!(failure["code"], "unreachable");
+            assert!(failure["next"].as_str().unwrap().contains("transaction commit"), "{failure}");
             let sentence = failure["error"].as_str().unwrap();
             assert!(sentence.contains("M1") && sentence.contains("T1"), "{sentence}");
         }

@@ -6,7 +6,7 @@ use client::access::{Broker, ClientError, HostPort};
 use proto::admin;
 use terminal::ask;
 use terminal::exit::Failure;
-use terminal::target::{ADMIN_TIMEOUT, TargetArgs};
+use terminal::target::TargetArgs;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use wire::moment::now_unix_ms;
@@ -170,8 +170,7 @@ impl<'a> Watcher<'a> {
 impl Names {
     async fn ask(broker: &Broker) -> Result<Names, ClientError> {
         let topics = ask!(broker.list_topics(admin::ListTopicsRequest::default()))?.topics;
-        let request = broker.headers.request(admin::ListGroupsRequest {}, ADMIN_TIMEOUT);
-        Ok(Names { topics, groups: broker.answer(broker.admin().list_groups(request).await)?.groups })
+        Ok(Names { topics, groups: ask!(broker.list_groups(admin::ListGroupsRequest {}))?.groups })
     }
 
     /// A misspelled name would look like an idle cluster.

@@ -1,8 +1,9 @@
 //! Refuses a topic for `--send-to` before a command has done work whose results no broker would store.
 
 use proto::admin::{DescribeTopicRequest, Topic, TopicType};
+use terminal::ask;
 use terminal::exit::Failure;
-use terminal::target::{ADMIN_TIMEOUT, TargetArgs};
+use terminal::target::TargetArgs;
 
 /// A result has only a body, so it fits no topic that needs a key or another field.
 pub async fn check(target: &TargetArgs, name: &str) -> Result<(), Failure> {
@@ -26,7 +27,5 @@ pub async fn check(target: &TargetArgs, name: &str) -> Result<(), Failure> {
 /// the first step ends the worker.
 async fn find(target: &TargetArgs, name: &str) -> Option<Topic> {
     let broker = target.connect().await.ok()?;
-    let request = broker.headers.request(DescribeTopicRequest { name: name.to_owned() }, ADMIN_TIMEOUT);
-    let response = broker.admin().describe_topic(request).await;
-    broker.answer(response).ok()?.topic
+    ask!(broker.describe_topic(DescribeTopicRequest { name: name.to_owned() })).ok()?.topic
 }
