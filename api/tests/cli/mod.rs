@@ -4,6 +4,7 @@ mod absent;
 mod access;
 mod answers;
 mod bench;
+mod continued;
 mod definitions;
 mod dev;
 mod exec;

@@ -26,6 +26,9 @@ pub struct State {
     /// The recoveries of the topic's broker groups. Empty until a node has named them.
     #[serde(default)]
     pub recoveries: Recoveries,
+    /// The options that make messages from lines, and the [`Ids::fields_digest`] after the messages in doubt. `None` in the state of
+    /// an older command.
+    pub options: Option<(String, u64)>,
     /// Makes the new ids of this import differ from those of another one.
     pub salt: String,
     /// The number of messages, from the start of the input, that the broker has answered.
@@ -34,8 +37,13 @@ pub struct State {
     pub digest: u64,
     /// The number of them that the broker took for repeats.
     pub repeats: u64,
+    /// The number of them that were in doubt, and were not sent again because of a later write of their key.
+    #[serde(default)]
+    pub left_out: u64,
     /// The number of messages after them that may be stored.
     pub in_doubt: usize,
+    /// When those were first sent, in milliseconds since 1970. `None` in the state of an older command.
+    pub sent_unix_ms: Option<i64>,
     /// For each queue, an offset before which those messages are not.
     pub ends: Vec<u64>,
     /// The last messages that the import has stored.
@@ -95,6 +103,8 @@ pub struct Ids {
     /// The number of messages so far, and their digest.
     pub count: u64,
     pub digest: u64,
+    /// As `digest`, with all other fields that an option can change. No id depends on it.
+    pub fields_digest: u64,
     /// The number of messages whose id an earlier one had.
     pub renamed: u64,
     /// Hashes of the latest ids, and of those before them.
@@ -113,6 +123,8 @@ impl Ids {
         self.count += 1;
         let before = [self.digest, hash64(&record.body)].map(u64::to_le_bytes).concat();
         self.digest = hash64(&[&before, given.as_bytes(), keys.as_bytes()].concat());
+        let fields = (&record.tag, &record.message_group, &record.properties, record.due, record.priority);
+        self.fields_digest = hash64(format!("{} {} {fields:?}", self.fields_digest, self.digest).as_bytes());
         let derived = |seed: &str| {
             format!("{:032X}", hash128(format!("{seed} {} {}", self.count, self.digest).as_bytes()))
         };

@@ -10,6 +10,7 @@ use client::access::{Broker, ClientError};
 use client::puller::{PullAnswer, Puller};
 use client::router::{Router, Tries};
 use client::session::tag_filter;
+use machine::settings::DELETES_KEPT_MS;
 use proto::{admin, v2};
 use store::record::{MessageRecord, RecordVersion};
 use terminal::ask;
@@ -17,6 +18,7 @@ use terminal::exit::Failure;
 use terminal::target::{ADMIN_TIMEOUT, TargetArgs};
 use tonic::metadata::MetadataMap;
 use wire::RECOVERIES_HEADER;
+use wire::moment::now_unix_ms;
 
 use super::limits::{MERGE_BYTES_MAX, MESSAGE_OVERHEAD_BYTES, READ_BATCH_FIRST, READ_BATCH_MAX};
 use super::received::unix_ms;
@@ -68,6 +70,14 @@ impl Description {
 
     pub fn is_compacted(&self) -> bool {
         self.topic.settings.as_ref().is_some_and(|settings| settings.compact())
+    }
+
+    /// Whether compaction can have removed both a value that the topic had at this time and the marker that deleted it. An
+    /// unknown time counts as long ago.
+    pub fn can_have_forgotten_deletes(&self, since_unix_ms: Option<i64>) -> bool {
+        let kept_ms = self.topic.settings.as_ref().and_then(|settings| settings.deletes_kept_ms);
+        let age_ms = since_unix_ms.and_then(|since| u64::try_from(now_unix_ms().saturating_sub(since)).ok());
+        self.is_compacted() && age_ms.is_none_or(|age_ms| age_ms >= kept_ms.unwrap_or(DELETES_KEPT_MS))
     }
 }
 

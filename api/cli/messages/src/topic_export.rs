@@ -18,6 +18,7 @@ use terminal::exit::Failure;
 use terminal::output::{line, note, progress};
 use terminal::signals::Signals;
 use terminal::target::ADMIN_TIMEOUT;
+use wire::moment::now_unix_ms;
 use wire::plural::{counted, counted_were};
 use wire::values::parse_duration;
 
@@ -93,9 +94,13 @@ impl ExportArgs {
         path: &Path,
     ) -> Result<(), Failure> {
         warn_of_table_name(path);
-        let partial = partial_path(path, found);
+        let partial = partial_path(path, found, self.no_delayed);
+        let other = partial_path(path, found, !self.no_delayed);
+        if other.exists() {
+            note(&format!("note: {} is not continued: that export differs in --no-delayed", other.display()));
+        }
         let failed = |error: io::Error| Failure::io(format!("write {}", partial.display()), &error);
-        let file = open_locked(&partial)?;
+        let mut file = open_locked(&partial)?;
         let mut exported = Exported::of_file(&file).map_err(failed)?;
         if topic.has_other_history(found, &exported.last).await? {
             return Err(Failure::Usage(format!(
@@ -104,6 +109,15 @@ impl ExportArgs {
                 self.name
             ))
             .advise("to export from the start, move or delete that file"));
+        }
+        if exported.count > 0 && found.can_have_forgotten_deletes(exported.began_unix_ms) {
+            note(&format!(
+                "note: starting again: {} can have keys whose deletion the topic no longer shows (--deletes-kept)",
+                partial.display()
+            ));
+            // A truncated file would keep its time of creation, which is the start of the export.
+            fs::remove_file(&partial).map_err(failed)?;
+            (file, exported) = (open_locked(&partial)?, Exported::default());
         }
         if exported.count > 0 {
             note(&format!("note: continuing after the {} messages in {}", exported.count, partial.display()));
@@ -142,19 +156,28 @@ impl ExportArgs {
         exported: &mut Exported,
         mut write: impl FnMut(&str) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
+        let began_unix_ms = exported.began_unix_ms.unwrap_or_else(now_unix_ms);
         if !self.no_delayed && exported.next.is_empty() && !found.is_compacted() {
             self.export_delayed(topic, found, exported, &mut write).await?;
         }
         // Compaction can delete a key's value before it is read, for a newer one beyond the end of this pass. So passes follow
         // until one misses nothing.
-        let mut passes = 0;
+        let (mut passes, mut can_lack_deletes) = (0, false);
         let first_read = exported.next.get(&0).copied().unwrap_or(0);
         loop {
             count_pass(&mut passes, &self.name)?;
             let now = topic.describe_same(found).await?;
             let missing = self.export_queues(topic, (found, &now), exported, &mut write).await?;
             if missing > 0 && now.is_compacted() {
+                can_lack_deletes |= now.can_have_forgotten_deletes(Some(began_unix_ms));
                 continue;
+            }
+            // Standard output cannot start again, and a second run would be as slow as this one.
+            if can_lack_deletes {
+                note(
+                    "warning: the export took longer than the topic keeps deletions, so it can have deleted keys: raise \
+                     --deletes-kept, and export again",
+                );
             }
             let read = first_read..now.queues.first().map_or(0, |offsets| offsets.end);
             self.warn_of_changed_timers(topic, found, read, &mut exported.waiting).await?;
@@ -307,15 +330,17 @@ impl ExportArgs {
     }
 }
 
-/// The name of the unfinished file. After a restore or a recovery it is another one, so the export starts again.
-fn partial_path(path: &Path, found: &Description) -> PathBuf {
+/// The name of the unfinished file. After a restore or a recovery it is another one, so the export starts again. The same holds
+/// for each option that changes the lines.
+fn partial_path(path: &Path, found: &Description, no_delayed: bool) -> PathBuf {
     let cluster: String = found.cluster_id.chars().filter(char::is_ascii_hexdigit).take(16).collect();
     // Older commands and nodes do not count recoveries. Until the first one, all versions use the same name.
     let recoveries = match found.recoveries.values().sum::<u64>() {
         0 => String::new(),
         sum => format!("-{sum}"),
     };
-    with_suffix(path, &format!(".{}-{cluster}{recoveries}.partial", found.identity()))
+    let options = if no_delayed { "-no-delayed" } else { "" };
+    with_suffix(path, &format!(".{}-{cluster}{recoveries}{options}.partial", found.identity()))
 }
 
 fn count_pass(passes: &mut usize, topic: &str) -> Result<(), Failure> {
@@ -356,7 +381,7 @@ mod tests {
                     .map(|(group, count)| (format!("g{group}"), *count))
                     .collect(),
             };
-            partial_path(Path::new("f"), &found).display().to_string()
+            partial_path(Path::new("f"), &found, false).display().to_string()
         };
         assert_eq!(name(&[]), "f.1-2-ab.partial");
         assert_eq!(name(&[0, 0]), "f.1-2-ab.partial");

@@ -3,6 +3,7 @@
 //! A broker recognizes a repeated id for at most ten minutes. So an interrupted import does not send its last call again: it looks
 //! in the topic for the messages of that call, and sends the others.
 
+mod in_doubt;
 mod resume;
 
 use std::path::{Path, PathBuf};
@@ -196,8 +197,7 @@ impl Import<'_> {
         if self.state.done > 0 || self.state.in_doubt > 0 {
             self.skip_done().await?;
             note(&format!("note: continuing an interrupted import after {} messages", self.state.done));
-            let missing = self.missing_of_last_call().await?;
-            self.send(missing).await?;
+            self.complete_last_call().await?;
         }
         loop {
             show(self.state.done);
@@ -214,7 +214,8 @@ impl Import<'_> {
             let deletion = rows.iter().find(|row| row.record.needs_compaction()).map(|row| row.line);
             self.args.check_deletion(deletion, &self.input, self.found.as_ref(), Failure::Failed)?;
             rows.iter_mut().for_each(|row| _ = self.ids.assign(&mut row.record));
-            self.state.in_doubt = rows.len();
+            (self.state.in_doubt, self.state.sent_unix_ms) = (rows.len(), Some(now_unix_ms()));
+            self.state.options = Some((self.args.input.shaping_options(), self.ids.fields_digest));
             if let Some(found) = self.found.as_ref().filter(|found| !found.cluster_id.is_empty()) {
                 self.state.cluster_id.clone_from(&found.cluster_id);
                 self.state.recoveries.extend(found.recoveries.clone());
@@ -326,7 +327,8 @@ impl Import<'_> {
     }
 
     fn finish(self) -> Result<(), Failure> {
-        let (name, State { done, repeats, .. }, renamed) = (self.topic.name, &self.state, self.ids.renamed);
+        let (name, State { done, repeats, left_out, .. }, renamed) =
+            (self.topic.name, &self.state, self.ids.renamed);
         if *repeats > 0 {
             note(&format!(
                 "warning: {} not stored again: the topic had a message with the same id or dedup property a \
@@ -345,8 +347,13 @@ impl Import<'_> {
                 counted(renamed, "message")
             ));
         }
-        let imported = done - repeats;
-        let value = json!({ "topic": name, "imported": imported, "repeats": repeats, "renamed": renamed });
+        let imported = done - repeats - left_out;
+        let mut value =
+            json!({ "topic": name, "imported": imported, "repeats": repeats, "renamed": renamed });
+        if *left_out > 0 {
+            value["left_out"] = json!(left_out);
+            note(&format!("warning: {} left out after an interruption", counted_were(*left_out, "message")));
+        }
         self.args
             .common
             .output

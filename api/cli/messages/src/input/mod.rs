@@ -79,6 +79,29 @@ pub struct InputArgs {
     is_tsv: bool,
 }
 
+impl InputArgs {
+    /// The given options that decide which message a line becomes, in a fixed order. The state of an import stores this text.
+    pub fn shaping_options(&self) -> String {
+        // No `..`: a new option must be added here, or left out on purpose.
+        let InputArgs { format, encoding, delimiter, quotes, header_line, columns, skip_lines: _, is_tsv: _ } =
+            self;
+        let options = [
+            format.map(|format| format!("--format {format:?}").to_lowercase()),
+            encoding.map(|encoding| match encoding {
+                Encoding::Bytes => "--encoding bytes".to_owned(),
+                Encoding::Text(encoding) => format!("--encoding {}", encoding.name()),
+            }),
+            delimiter.map(|byte| format!("--delimiter {:?}", char::from(byte))),
+            quotes.as_ref().map(|quotes| format!("--quotes {quotes:?}").to_lowercase()),
+            header_line.map(|line| format!("--header-line {line}")),
+            columns.whole_row.then(|| "--whole-row".to_owned()),
+        ];
+        let named =
+            columns.named().map(|(name, field)| format!("--{}-column {name:?}", field.replace('_', "-")));
+        options.into_iter().flatten().chain(named).collect::<Vec<_>>().join(" ")
+    }
+}
+
 /// Warns if an export gets a name from which `send` and `topic import` would take it for a table.
 pub fn warn_of_table_name(path: &Path) {
     if has_extension(path, "csv") || has_extension(path, "tsv") {

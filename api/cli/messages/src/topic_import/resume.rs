@@ -1,15 +1,15 @@
 //! Continues an interrupted import: checks that the topic and the input are the same, and finds the messages that the topic lacks.
 
-use std::collections::{HashMap, HashSet};
-
+use machine::handover::BY_TIMER_KEY;
+use proto::admin;
 use terminal::exit::Failure;
 use terminal::output::note;
-use wire::properties::TIMER_KEY;
 
 use super::Import;
+use super::in_doubt::InDoubt;
 use crate::import_state::State;
-use crate::input::Row;
-use crate::record::{Due, Record};
+use crate::limits::EXPORT_PASSES_MAX;
+use crate::record::Record;
 use crate::stored::{Description, StoredTopic};
 
 impl Import<'_> {
@@ -31,54 +31,88 @@ impl Import<'_> {
         }
     }
 
-    /// Reads the messages that are in doubt, and returns those that the topic does not have.
-    pub(super) async fn missing_of_last_call(&mut self) -> Result<Vec<Row>, Failure> {
-        let (mut rows, mut wanted) = (Vec::new(), HashMap::new());
-        while rows.len() < self.state.in_doubt
+    /// Reads the messages that are in doubt, and sends those that the topic lacks.
+    pub(super) async fn complete_last_call(&mut self) -> Result<(), Failure> {
+        let is_compacted = self.found.as_ref().is_some_and(Description::is_compacted);
+        let mut call = InDoubt::new(is_compacted, self.state.sent_unix_ms);
+        while call.rows.len() < self.state.in_doubt
             && let Some(mut row) = self.input.row().await?
         {
-            wanted.extend(self.ids.assign(&mut row.record).map(|id| (id, rows.len())));
-            rows.push(row);
+            call.add(self.ids.assign(&mut row.record), row);
         }
-        let Some(found) = &self.found else { return Ok(rows) };
-        let mut is_stored = vec![false; rows.len()];
-        let mut saw = |stored: Record| {
-            if let Some(&at) = wanted.get(&stored.message_id) {
-                is_stored[at] |= has_content_of(&stored, &rows[at].record);
-            }
-            Ok(())
-        };
+        self.check_options()?;
+        let Some(found) = &self.found else { return self.send(call.rows).await };
         // Delayed messages first: one that becomes due meanwhile is then in its queue.
-        if rows.iter().any(|row| row.record.due.is_some())
-            && !self.topic.read_delayed((&found.topic, 0), |_, record| saw(record)).await?
-        {
-            note(
-                "warning: the node is too old to look for delayed messages: after ten minutes, some may be stored twice",
-            );
+        if call.rows.iter().any(|row| row.record.due.is_some()) {
+            self.look_among_delayed(&found.topic, &mut call).await?;
         }
-        let now = self.topic.describe().await?;
-        let starts = self.state.ends.iter().copied().chain(std::iter::repeat(0));
-        let since = starts.zip(&now.queues).map(|(start, offsets)| start..offsets.end).collect();
-        let deleted = self.topic.read_queues(since, |message| saw(Record::of_queued(message))).await?;
-
-        // A message that a later one has replaced is gone. Sent again, it would replace the later one.
-        let (mut replaced, mut missing) = (HashSet::new(), Vec::new());
-        for (row, is_stored) in rows.into_iter().zip(is_stored).rev() {
-            let key = replacing_key(&row.record, now.is_compacted());
-            if is_stored {
-                replaced.extend(key);
-            } else if !key.is_some_and(|key| replaced.contains(&key)) {
-                missing.push(row);
-            }
-        }
-        missing.reverse();
-        if deleted > 0 && !missing.is_empty() && !now.is_compacted() {
+        let (ends, deleted) = self.look_in_queues(&mut call).await?;
+        let can_lack_deletes = deleted > 0 && found.can_have_forgotten_deletes(self.state.sent_unix_ms);
+        let (missing, left_out) = call.settle(can_lack_deletes, &self.input.name);
+        if deleted > 0 && !missing.is_empty() {
             let count = missing.len();
             note(&format!(
                 "warning: the topic has deleted messages since the interruption: up to {count} may be delivered twice"
             ));
         }
-        Ok(missing)
+        self.send(missing).await?;
+        self.state.left_out += left_out;
+        // After another interruption, the messages of this call must not look like later writes of their keys.
+        self.state.ends.resize(self.state.ends.len().max(ends.len()), 0);
+        for (end, read) in self.state.ends.iter_mut().zip(ends) {
+            *end = read.max(*end);
+        }
+        Ok(())
+    }
+
+    /// Refuses other options, unless they make the same messages from the lines of the earlier runs: an error in a later line can
+    /// advise to continue with an option such as `--encoding`.
+    fn check_options(&self) -> Result<(), Failure> {
+        let Some((before, digest)) = &self.state.options else { return Ok(()) };
+        if *before == self.args.input.shaping_options() || *digest == self.ids.fields_digest {
+            return Ok(());
+        }
+        let before = if before.is_empty() { "none" } else { before.as_str() };
+        Err(Failure::Failed(format!("the interrupted import had other options for its input ({before})"))
+            .advise("use the same options, or delete the state file to import from the start"))
+    }
+
+    async fn look_among_delayed(&self, topic: &admin::Topic, call: &mut InDoubt) -> Result<(), Failure> {
+        let mut saw = |_: u32, record: Record| {
+            call.saw(&record);
+            Ok::<(), Failure>(())
+        };
+        if !self.topic.read_delayed((topic, 0), &mut saw).await? {
+            note(
+                "warning: the node is too old to look for delayed messages: after ten minutes, some may be stored twice",
+            );
+            return Ok(());
+        }
+        // That pass goes by due time, so it misses a timer that is moved back past it. All timer keys are in the first queue.
+        let first_queue = admin::Topic { queues: 1, ..topic.clone() };
+        self.topic.read_delayed((&first_queue, BY_TIMER_KEY), &mut saw).await.map(drop)
+    }
+
+    /// Returns the offset up to which it has read each queue, and the number of offsets without a message.
+    async fn look_in_queues(&self, call: &mut InDoubt) -> Result<(Vec<u64>, u64), Failure> {
+        let (mut ends, mut deleted) = (self.state.ends.clone(), 0);
+        // Compaction can delete a key's value before it is read, for a newer one beyond the end of this pass.
+        for _ in 0..EXPORT_PASSES_MAX {
+            let now = self.topic.describe().await?;
+            let starts = ends.iter().copied().chain(std::iter::repeat(0));
+            let since = starts.zip(&now.queues).map(|(start, offsets)| start..offsets.end).collect();
+            let read = self.topic.read_queues(since, |message| {
+                call.saw(&Record::of_queued(message));
+                Ok(())
+            });
+            let gaps = read.await?;
+            deleted += gaps;
+            ends = now.queues.iter().map(|offsets| offsets.end).collect();
+            if gaps == 0 || !now.is_compacted() {
+                break;
+            }
+        }
+        Ok((ends, deleted))
     }
 }
 
@@ -110,23 +144,5 @@ fn warn_of_uncounted_recovery(saved: &State, found: &Description) {
             "warning: broker group {group} was recovered, and the state file does not say whether the import began before that. \
              If it did, messages can be missing: import into an empty topic again"
         ));
-    }
-}
-
-/// Whether a stored message is the one of a row with the same id. The topic can have other messages with that id.
-fn has_content_of(stored: &Record, row: &Record) -> bool {
-    let is_due_alike = match row.due {
-        Some(Due::At(unix_ms)) => stored.due == Some(Due::At(unix_ms.max(0))),
-        Some(Due::After(_)) | None => stored.due.is_some() == row.due.is_some(),
-    };
-    // The broker can decompress a body for its reader.
-    is_due_alike && (row.is_compressed || stored.body == row.body)
-}
-
-/// The key by which a message replaces earlier ones: its first key in a compacted topic, or its timer key.
-fn replacing_key(record: &Record, is_compacted: bool) -> Option<String> {
-    match is_compacted {
-        true => record.keys.first().cloned(),
-        false => record.due.and_then(|_| record.properties.get(TIMER_KEY).cloned()),
     }
 }
