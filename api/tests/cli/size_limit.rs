@@ -10,7 +10,7 @@ fn apply(topic: &str) -> String {
 fn more_queues_lower_the_size_limit_of_each() {
     let node = Node::logged();
     node.run(&apply("queues = 1\nretention_bytes = '2MiB'"));
-    let asked = node.ends(2, &apply("queues = 16\nretention_bytes = '4MiB'"));
+    let asked = node.ends(2, &apply("queues = 4\nretention_bytes = '1MiB'"));
     assert!(asked.out.contains("above 256KiB in a queue") && asked.err.contains("--yes"), "{asked:?}");
     node.run(&apply("queues = 2\nretention_bytes = '4MiB'"));
     for (flag, share) in [("--queues 4", "above 1MiB"), ("--retention-bytes 2MiB", "above 512KiB")] {
@@ -18,6 +18,13 @@ fn more_queues_lower_the_size_limit_of_each() {
         assert!(done.err.starts_with("warning: ") && done.err.contains(share), "{flag}: {done:?}");
     }
     assert_eq!(node.ends(0, "ledgermq topic update t --queues 8 --retention-bytes 4MiB").err, "");
+    for (topic, share) in [
+        ("queues = 16\nretention_bytes = '4MiB'", "above 256KiB"),
+        ("queues = 48\nretention_bytes = '6MiB'", "above 128KiB"),
+    ] {
+        let done = node.ends(0, &apply(topic));
+        assert!(done.err.contains("warning: this can delete") && done.err.contains(share), "{done:?}");
+    }
 }
 
 #[test]

@@ -109,6 +109,7 @@ impl Plan {
             self.warnings
                 .push(format!("message groups use the new queues only after `ledgermq topic spread {name}`"));
         }
+        self.warnings.extend(size_limit::side_effect(name, before, &after));
         let obstacles = check::topic_change(name, before, &after);
         let losses = match cluster.has.topics.contains_key(name) {
             true => loss::of(before, &after, inputs.default_retention_ms),

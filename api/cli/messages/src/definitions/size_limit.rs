@@ -15,9 +15,29 @@ fn share(topic: &Topic) -> Option<u64> {
 }
 
 /// A sentence if the change lowers the share of a queue.
-pub(super) fn loss(before: &Topic, after: &Topic) -> Option<String> {
+fn lower_share(before: &Topic, after: &Topic) -> Option<String> {
     let lower = share(after).filter(|new| share(before).is_none_or(|old| *new < old))?;
     Some(format!("the oldest messages are deleted above {} in a queue", ByteCount(lower)))
+}
+
+/// Whether the limit itself is new or lower.
+fn is_tighter(before: &Topic, after: &Topic) -> bool {
+    let (old, new) = (before.stored().retention_bytes, after.stored().retention_bytes);
+    new.is_some_and(|new| old.is_none_or(|old| new < old))
+}
+
+/// A sentence if a new or lower limit lowers the share of a queue. Only then does `apply` ask.
+pub(super) fn loss(before: &Topic, after: &Topic) -> Option<String> {
+    lower_share(before, after).filter(|_| is_tighter(before, after))
+}
+
+/// A warning if the share of a queue falls for another reason, such as more queues.
+pub(super) fn side_effect(name: &str, before: &Topic, after: &Topic) -> Option<String> {
+    share_warning(name, before, after).filter(|_| !is_tighter(before, after))
+}
+
+fn share_warning(name: &str, before: &Topic, after: &Topic) -> Option<String> {
+    lower_share(before, after).map(|loss| format!("this can delete messages of topic {name}: {loss}"))
 }
 
 /// A warning if the topic has a limit that does not apply.
@@ -41,8 +61,8 @@ pub async fn before(broker: &Broker, change: &admin::UpdateTopicRequest) -> Opti
 pub fn warn(before: Option<admin::Topic>, after: Option<&admin::Topic>) {
     let Some(after) = after else { return };
     let (name, after) = (&after.name, Topic::of(after.clone()));
-    if let Some(loss) = before.and_then(|before| loss(&Topic::of(before), &after)) {
-        note(&format!("warning: this can delete messages of topic {name}: {loss}"));
+    if let Some(warning) = before.and_then(|before| share_warning(name, &Topic::of(before), &after)) {
+        note(&format!("warning: {warning}"));
     }
     if let Some(warning) = without_effect(name, &after) {
         note(&format!("warning: {warning}"));
