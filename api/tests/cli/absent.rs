@@ -23,7 +23,13 @@ fn no_kind_of_absent_input_is_pruned() {
         node.run(&format!("rm -rf team; {make}"));
         node.fails(2, "ledgermq apply -f common.toml -f team --prune --yes", &[said, "nothing was changed"]);
         node.fails(0, "ledgermq apply -f common.toml -f team", &[said]);
+        node.fails(
+            0,
+            "ledgermq apply -f common.toml -f team --prune --dry-run",
+            &[said, "a real run is refused"],
+        );
     }
+    node.fails(0, "ledgermq apply -f common.toml -f team --prune=rules", &["has no definitions"]);
     for absent in [
         "rm -r team; ln -s gone team; ledgermq apply -f team",
         "true | ledgermq apply -f -",

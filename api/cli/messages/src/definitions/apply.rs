@@ -16,7 +16,7 @@ use super::model::Definitions;
 use super::plan::{Inputs, Plan, Prunable};
 use super::report::{self, Progress};
 use super::secrets::{self, Secrets};
-use super::step::{Step, Work};
+use super::step::{Step, Verb, Work};
 use super::{check, files, keeping, subscriptions};
 use crate::dedup_property;
 
@@ -78,7 +78,7 @@ impl ApplyArgs {
 
     async fn execute(self) -> Result<(), Failure> {
         let only_shows = self.dry_run || self.check;
-        let (wanted, skipped) = files::read(&self.files, !self.prune.is_empty())?;
+        let files::Input { wanted, skipped, absent } = files::read(&self.files, !self.prune.is_empty())?;
         let (secrets, unreadable) =
             if self.without_secrets { Default::default() } else { secrets::read(&wanted) };
         if !only_shows && !unreadable.is_empty() {
@@ -90,6 +90,15 @@ impl ApplyArgs {
             self.plan_when_reachable(&wanted, &secrets).await?;
         skipped.iter().for_each(|file| file.protect(&mut steps));
         warnings.iter().chain(&unknown).for_each(|warning| note(&format!("warning: {warning}")));
+        // Absent input does not say that its topics should go. An empty section says so.
+        if !absent.is_empty() && steps.iter().any(|step| step.work.names().0 == Verb::Delete) {
+            if !only_shows {
+                return Err(absent_refusal(&absent));
+            }
+            note(
+                "warning: a real run is refused, because --prune could delete too much while input is absent",
+            );
+        }
         if self.check && steps.is_empty() && !(unknown.is_empty() && unreadable.is_empty()) {
             let next = match unreadable.is_empty() {
                 true => "run the command as a user who may list everything, or without --prune",
@@ -224,6 +233,16 @@ async fn run(broker: &Broker, steps: &[Step]) -> (Progress, Result<(), Failure>)
     }
     bar.finish_and_clear();
     (Progress::Done, Ok(()))
+}
+
+fn absent_refusal(absent: &[String]) -> Failure {
+    let problem = |input: &String| {
+        format!(
+            "{input}, so --prune could delete too much: restore or remove it. To define nothing, write a file with the line \
+             [topics]"
+        )
+    };
+    report::refusal(&absent.iter().map(problem).collect::<Vec<_>>())
 }
 
 fn is_unreachable(failure: &Failure) -> bool {

@@ -16,9 +16,17 @@ use crate::limits::{DEFINITIONS_BYTES_MAX, DEFINITIONS_DEPTH_MAX};
 /// The path that means standard input.
 const INPUT: &str = "-";
 
+/// The content of the paths of a command.
+pub struct Input {
+    pub wanted: Definitions,
+    pub skipped: Vec<Skipped>,
+    /// A sentence for each place whose definitions may be missing.
+    pub absent: Vec<String>,
+}
+
 /// Reads and checks all files. The failure lists every problem that was found. `prunes`: whether the command deletes what
 /// the files lack. Only then does it return the skipped files, too.
-pub fn read(paths: &[PathBuf], prunes: bool) -> Result<(Definitions, Vec<Skipped>), Failure> {
+pub fn read(paths: &[PathBuf], prunes: bool) -> Result<Input, Failure> {
     let (mut joined, mut found) = (Joined::default(), Found::default());
     for path in paths {
         if let Err(error) = found.add(path, 0) {
@@ -42,18 +50,10 @@ pub fn read(paths: &[PathBuf], prunes: bool) -> Result<(Definitions, Vec<Skipped
             Err(reason) => joined.problems.push(format!("cannot read {name}: {reason}")),
         }
     }
-    // Absent input does not say that its topics should go. An empty section says so.
-    for input in absent {
-        match prunes {
-            true => joined.problems.push(format!(
-                "{input}, so --prune could delete too much: restore or remove it. To define nothing, write a file with the line \
-                 [topics]"
-            )),
-            false => note(&format!("warning: {input}")),
-        }
-    }
+    absent.iter().for_each(|input| note(&format!("warning: {input}")));
     let skipped = |file: &PathBuf| Skipped { name: file.display().to_string(), content: content(file).ok() };
-    Ok((joined.finish()?, yaml.iter().filter(|_| prunes).map(skipped).collect()))
+    let skipped = yaml.iter().filter(|_| prunes).map(skipped).collect();
+    Ok(Input { wanted: joined.finish()?, skipped, absent })
 }
 
 /// The files below the paths of a command.
