@@ -13,7 +13,7 @@ const CHECK: &str = "mirrors";
 /// A health that is not good, with the reason.
 type Problem = (&'static str, String);
 
-/// Sets the health of a mirror and of its copies. `looked_ms`: when the source last listed its topics.
+/// Sets the health of a mirror and of its copies, and its error if only a copy has one. `looked_ms`: when the source last listed its topics.
 pub fn assess(mirror: &mut Mirror, looked_ms: Option<u64>, now_ms: u64) {
     let of_link = match mirror.state.as_str() {
         "promoted" => None,
@@ -32,6 +32,16 @@ pub fn assess(mirror: &mut Mirror, looked_ms: Option<u64>, now_ms: u64) {
     let (health, reason) =
         problems.min_by_key(|(health, _)| *health != UNKNOWN).unwrap_or((GOOD, String::new()));
     (mirror.health, mirror.health_reason) = (health.to_owned(), reason);
+    // A copy notices a silent source seconds before the link does. A new copy has no answer yet, and that is no error.
+    let has_failed = |copy: &&MirroredTopic| {
+        copy.health == UNKNOWN && copy.read_unix_ms.is_some() && !copy.error.is_empty()
+    };
+    // Without a node that reports on the copy, its error says nothing about the source.
+    if mirror.error.is_empty()
+        && let Some(copy) = mirror.copies.iter().filter(|copy| !copy.nodes.is_empty()).find(has_failed)
+    {
+        mirror.error.clone_from(&copy.error);
+    }
     mirror.age_ms = mirror.read_unix_ms.map(|read_ms| now_ms.saturating_sub(read_ms as u64));
 }
 
@@ -118,6 +128,24 @@ mod tests {
 
     fn refused(topic: &str) -> RefusedTopic {
         RefusedTopic { topic: topic.into(), why: "no".into() }
+    }
+
+    #[test]
+    fn a_mirror_has_an_error_as_soon_as_a_copy_loses_its_source() {
+        for (state, read_unix_ms, error) in
+            [("copying", Some(1), "silent"), ("copying", None, ""), ("paused", Some(1), "")]
+        {
+            let copy = MirroredTopic {
+                state: "copying".into(),
+                error: "silent".into(),
+                nodes: vec![1],
+                read_unix_ms,
+                ..MirroredTopic::default()
+            };
+            let mut mirror = Mirror { state: state.into(), copies: vec![copy], ..Mirror::default() };
+            assess(&mut mirror, Some(NOW_MS), NOW_MS);
+            assert_eq!(mirror.error, error, "{state} {read_unix_ms:?}");
+        }
     }
 
     #[test]
