@@ -170,3 +170,22 @@ fn salvage_keeps_the_messages_of_a_broker_group_that_the_consumers_have_not_reac
     let args = ["log", "salvage", arg(&data), "--to", arg(&saved), "--unacked", "-o", "json"];
     assert_eq!(ledgermq(&args).code(0).json()["written"], 39);
 }
+
+#[test]
+fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
+    let with_value = |body: &str| {
+        let (local, _) = Local::start(1, 1);
+        local.client(&["topic", "create", "prices", "--compact", "--queues", "1"]).code(0);
+        local.client(&["send", "prices", "--key", "k", "--body", body]).code(0);
+        local
+    };
+    let source = with_value("newest");
+    source.local(&["kill", "1"]).code(0);
+    let (target, data) = (with_value("restored"), data_of(&source, 1));
+    let salvage = |more: &[&str]| target.client(&[&["log", "salvage", arg(&data)], more].concat()).code(0);
+    let warned = salvage(&[]);
+    assert!(warned.err.contains("--overwrite") && !warned.out.contains("Nothing is lost"), "{warned:?}");
+    salvage(&["--overwrite"]);
+    let repeated = salvage(&[]);
+    assert!(repeated.out.contains("Nothing is lost"), "the target has the value: {repeated:?}");
+}

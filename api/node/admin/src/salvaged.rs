@@ -40,8 +40,10 @@ pub(super) async fn store(
     if is_manager && request.messages.iter().any(|salvaged| salvaged.stored_unix_ms.is_some()) {
         let topic = resolve::known_topic(broker.node, &request.topic, deadline).await?;
         let mut keys = Keys::new(broker.node, &topic, deadline);
-        for (salvaged, mut message) in request.messages.iter().zip(std::mem::take(&mut messages)) {
-            if keys.admit(salvaged, &mut message).await? {
+        for ((index, salvaged), mut message) in
+            (0u32..).zip(&request.messages).zip(std::mem::take(&mut messages))
+        {
+            if keys.admit(index, salvaged, &mut message).await? {
                 messages.push(message);
             }
         }

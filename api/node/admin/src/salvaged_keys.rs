@@ -2,7 +2,7 @@
 //!
 //! The lookup and the send are two steps, so a producer that writes the key between them is not seen.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use broker::Fault;
 use broker::limits::TIMER_KEY_BYTES_MAX;
@@ -18,6 +18,7 @@ use raft::node::{MessageQuery, Node};
 use raft::salvage::fingerprint;
 use store::record::MessageRecord;
 use tokio::time::Instant;
+use wire::properties::is_reserved;
 
 use crate::lookups::find::found_record;
 
@@ -33,17 +34,20 @@ pub(super) struct Keys<'a> {
 
 impl<'a> Keys<'a> {
     pub(super) fn new(node: &'a Node, topic: &'a Topic, deadline: Instant) -> Keys<'a> {
-        Keys { node, topic, deadline, admitted: BTreeMap::new(), counts: StoreSalvagedResponse::default() }
+        let counts = StoreSalvagedResponse { keys_checked: true, ..StoreSalvagedResponse::default() };
+        Keys { node, topic, deadline, admitted: BTreeMap::new(), counts }
     }
 
-    /// Whether the message is to be stored. If the topic has it already, it is neither stored nor counted.
+    /// Whether the message is to be stored. If the topic has it already, it is neither stored nor counted. `index`: its place in
+    /// the call.
     pub(super) async fn admit(
         &mut self,
+        index: u32,
         salvaged: &SalvagedMessage,
         message: &mut NewMessage,
     ) -> Result<bool, Fault> {
         if self.topic.settings.is_compacted() {
-            return self.admit_value(salvaged, &message.record).await;
+            return self.admit_value(index, salvaged, &message.record).await;
         }
         let Some(key) = timer_key_of(message, &self.topic.name).map(str::to_owned) else { return Ok(true) };
         let waits = message.record.due_ms.is_some_and(|due_ms| due_ms > clock::now_ms());
@@ -83,6 +87,7 @@ impl<'a> Keys<'a> {
 
     async fn admit_value(
         &mut self,
+        index: u32,
         salvaged: &SalvagedMessage,
         record: &MessageRecord,
     ) -> Result<bool, Fault> {
@@ -101,6 +106,11 @@ impl<'a> Keys<'a> {
             let is_newer = stored_ms > held_ms && record.born_ms >= held.born_ms;
             // The order within the salvaged log needs no clock.
             if !is_newer && salvaged.follows != Some(holder) {
+                if is_same_value(&held, record) {
+                    self.counts.outdated += 1;
+                    return Ok(false);
+                }
+                self.counts.left_out_by_time.push(index);
                 // A lost time is 0, and proves nothing.
                 if (1..=held_ms).contains(&stored_ms) && record.born_ms < held.born_ms {
                     self.counts.outdated += 1;
@@ -123,4 +133,15 @@ impl<'a> Keys<'a> {
         let Some(found) = page.messages.first() else { return Ok(None) };
         Ok(Some((found_record(found)?, found.place.stored_ms)))
     }
+}
+
+/// Whether two messages give their key the same value. A value that was sent again has another id and other times.
+fn is_same_value(one: &MessageRecord, other: &MessageRecord) -> bool {
+    let properties = |record: &MessageRecord| -> BTreeSet<(String, String)> {
+        record.properties.iter().filter(|(name, _)| !is_reserved(name)).cloned().collect()
+    };
+    one.body == other.body
+        && one.body_encoding == other.body_encoding
+        && one.tag == other.tag
+        && properties(one) == properties(other)
 }

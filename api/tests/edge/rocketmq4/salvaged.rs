@@ -101,6 +101,7 @@ async fn a_salvaged_value_replaces_only_an_older_one() {
         (&first, None, (0, 0), "first"),
         (&first, None, (0, 0), "first"),
         (&value("older", 1_000), None, (1, 0), "first"),
+        (&value("first", 1_500), None, (1, 0), "first"),
         (&value("unknown", 2_500), None, (0, 1), "first"),
         (&value("its time is lost", 0), None, (0, 1), "first"),
         (&second, Some(&first), (0, 0), "second"),
@@ -111,6 +112,8 @@ async fn a_salvaged_value_replaces_only_an_older_one() {
     for (record, follows, counts, body) in steps {
         let answer = salvage(&mut admin, record, follows).await;
         assert_eq!((answer.outdated, answer.order_unknown), counts, "{record:?}");
+        assert!(answer.keys_checked);
+        assert_eq!(answer.left_out_by_time.is_empty(), &record.body[..] == body.as_bytes(), "{record:?}");
         let request = GetByKeyRequest { topic: "keyed".into(), key: "k".into() };
         let found = admin.get_by_key(request).await.unwrap().into_inner().message.unwrap();
         assert_eq!(&found.body[..], body.as_bytes(), "{record:?}");

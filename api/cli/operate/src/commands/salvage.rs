@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 use store::commit_log::Damage;
 use store::record::{BodyEncoding, MessageRecord};
 use terminal::exit::Failure;
-use terminal::output::{OutputArgs, spinner, warn_of_dash};
+use terminal::output::{OutputArgs, note, spinner, warn_of_dash};
 use terminal::target::OptionalTargetArgs;
 use tokio::sync::mpsc;
 use wire::hex::hex;
@@ -48,6 +48,9 @@ pub struct SalvageArgs {
     /// Leave out messages that every consumer group of their topic has acknowledged. Compacted topics are copied whole
     #[arg(long)]
     unacked: bool,
+    /// Let the values of compacted topics replace those of the target, even newer ones
+    #[arg(long, requires = "cluster")]
+    overwrite: bool,
     /// Stop if the broker does not accept a message within this time
     #[arg(long, default_value = "30s", value_name = "DURATION", value_parser = parse_duration, requires = "cluster")]
     timeout: Duration,
@@ -72,7 +75,7 @@ impl SalvageArgs {
         let salvage = on_thread(move || Salvage::begin(&data)).await?.map_err(|error| self.failure(error))?;
         let mut copy = Copying {
             file: self.to.as_deref().map(NewFile::create).transpose()?,
-            sender: broker.map(|broker| Sender::new(broker, salvage.catalog(), self.timeout)),
+            sender: broker.map(|broker| Sender::new(broker, salvage.catalog(), self.timeout, self.overwrite)),
             only_unacked: self.unacked,
             compacted: BTreeSet::new(),
             bar: spinner("reading"),
@@ -114,21 +117,26 @@ impl SalvageArgs {
         if copy.readable == 0 && copy.lost.messages == 0 && copy.lost.places.is_empty() {
             return Err(Failure::Nothing(format!("no messages in {data}")));
         }
-        let sent = copy.sender.as_ref().map(|sender| (sender.sent, &sender.not_sent));
+        let sender = copy.sender.as_ref();
+        let checked = sender.filter(|sender| !sender.keys.were_skipped);
         let value = json!({
             "data": self.data, "to": self.to, "endpoint": endpoint.map(ToString::to_string),
             "messages": copy.readable, "left_out": copy.left_out, "written": copy.file.as_ref().map(|file| file.lines),
-            "sent": sent.map(|(sent, _)| sent), "not_sent": sent.map(|(_, not_sent)| not_sent.value()),
-            "without_timer_key": copy.sender.as_ref().map(|sender| sender.without_timer_key),
+            "sent": sender.map(|sender| sender.sent), "not_sent": sender.map(|sender| sender.not_sent.value(checked.is_some())),
+            "without_timer_key": checked.map(|sender| sender.without_timer_key),
+            "left_out_by_time": checked.map(|sender| sender.keys.left_out_by_time()),
             "lost_messages": copy.lost.messages,
             "lost": copy.lost.places.iter().map(Lost::value).collect::<Vec<_>>(),
             "lost_tables": copy.lost.tables.iter().map(ToString::to_string).collect::<Vec<_>>(),
         });
         self.output.print(&value, || self.text(copy, endpoint));
-        match (copy.readable, sent.map_or(0, |(_, not_sent)| not_sent.rejected())) {
+        for warning in sender.map(|sender| sender.keys.warnings()).unwrap_or_default() {
+            note(&format!("warning: {warning}"));
+        }
+        match (copy.readable, sender.and_then(|sender| sender.not_sent.error())) {
             (0, _) => Err(Failure::Failed(format!("no message in {data} can be read"))),
-            (_, 0) => Ok(()),
-            (_, refused) => Err(Failure::Failed(format!("the broker rejected {refused} messages"))),
+            (_, None) => Ok(()),
+            (_, Some(error)) => Err(Failure::Failed(error)),
         }
     }
 
@@ -160,14 +168,16 @@ impl SalvageArgs {
         }
         let lost = &copy.lost;
         if lost.places.is_empty() {
-            let are_left =
-                copy.file.is_none() && copy.sender.as_ref().is_some_and(|it| it.not_sent.are_needed());
-            return text
-                + if are_left {
-                    "Save the messages that were not sent with --to FILE"
-                } else {
-                    "Nothing is lost"
-                };
+            let is_doubtful = copy.sender.as_ref().is_some_and(|it| it.keys.left_out_by_time() > 0);
+            let are_left = is_doubtful || copy.sender.as_ref().is_some_and(|it| it.not_sent.are_needed());
+            let last = if are_left && copy.file.is_none() {
+                "Save the messages that were not sent with --to FILE"
+            } else if is_doubtful {
+                "The file has the values that were not sent"
+            } else {
+                "Nothing is lost"
+            };
+            return text + last;
         }
         let rows: Vec<_> = lost.places.iter().map(Lost::row).collect();
         let more = if lost.places.len() < LOST_LISTED_MAX { "" } else { "There may be more\n" };

@@ -7,7 +7,6 @@ use client::access::{Broker, ClientError};
 use client::router::Tries;
 use machine::by_name::ByName;
 use machine::catalog::{Catalog, Topic, TopicType};
-use machine::hash::hash128;
 use proto::admin::{self, SalvagedMessage, StoreSalvagedRequest};
 use raft::salvage::{MessageState, Salvaged, fingerprint};
 use serde_json::{Value, json};
@@ -17,6 +16,8 @@ use terminal::exit::Failure;
 use terminal::target::ADMIN_TIMEOUT;
 use tonic::Code;
 use wire::properties::TIMER_KEY;
+
+use super::salvage_keys::{KeyChecks, key_hash};
 
 /// Maximum messages in one call, and maximum bytes of their records. A larger record is sent alone.
 const BATCH_MAX: usize = 32;
@@ -71,14 +72,27 @@ impl NotSent {
     }
 
     /// The messages that the broker did not store, although they may not be outdated.
-    pub(super) fn rejected(&self) -> u64 {
+    fn rejected(&self) -> u64 {
         self.order_unknown + self.timer_key_taken + self.refused
     }
 
-    pub(super) fn value(&self) -> Value {
+    /// Why the command fails, if it does.
+    pub(super) fn error(&self) -> Option<String> {
+        let (refused, for_keys) = (self.refused, self.order_unknown + self.timer_key_taken);
+        let reasons = [
+            (refused > 0).then(|| format!("the broker rejected {refused} messages")),
+            (for_keys > 0)
+                .then(|| format!("{for_keys} messages were left out because their keys are in use")),
+        ];
+        reasons.into_iter().flatten().reduce(|first, second| format!("{first}, and {second}"))
+    }
+
+    /// `are_keys_checked`: whether the broker has looked up the keys. Otherwise the counts that depend on them are unknown.
+    pub(super) fn value(&self, are_keys_checked: bool) -> Value {
+        let known = |count: u64| are_keys_checked.then_some(count);
         json!({
             "dead_letters": self.dead_letters, "in_transactions": self.in_transactions, "outdated": self.outdated,
-            "order_unknown": self.order_unknown, "timer_key_taken": self.timer_key_taken,
+            "order_unknown": known(self.order_unknown), "timer_key_taken": known(self.timer_key_taken),
             "refused": self.refused, "refusals": self.refusals,
         })
     }
@@ -112,6 +126,8 @@ pub(super) struct Sender {
     /// Those that are compacted there.
     compacted: BTreeSet<String>,
     timeout: Duration,
+    /// Whether the values of compacted topics replace those at the broker, whatever their times are.
+    overwrites: bool,
     /// Messages of one topic for the next call, each with its id.
     batch: Vec<(String, SalvagedMessage)>,
     batch_topic: String,
@@ -124,16 +140,18 @@ pub(super) struct Sender {
     /// Sent delayed messages whose timer keys the broker could not register.
     pub(super) without_timer_key: u64,
     pub(super) not_sent: NotSent,
+    pub(super) keys: KeyChecks,
 }
 
 impl Sender {
-    pub(super) fn new(broker: Broker, catalog: &Catalog, timeout: Duration) -> Sender {
+    pub(super) fn new(broker: Broker, catalog: &Catalog, timeout: Duration, overwrites: bool) -> Sender {
         Sender {
             broker,
             topics: catalog.topics.clone(),
             created: BTreeSet::new(),
             compacted: BTreeSet::new(),
             timeout,
+            overwrites,
             batch: Vec::new(),
             batch_topic: String::new(),
             batch_bytes: 0,
@@ -142,6 +160,7 @@ impl Sender {
             sent: 0,
             without_timer_key: 0,
             not_sent: NotSent::default(),
+            keys: KeyChecks::default(),
         }
     }
 
@@ -161,13 +180,17 @@ impl Sender {
             self.create_topic(&record).await?;
             self.batch_topic.clone_from(&record.topic);
         }
-        let follows = replacing_key(&message.state, &record, self.compacted.contains(&record.topic))
+        let is_compacted = self.compacted.contains(&record.topic);
+        let follows = replacing_key(&message.state, &record, is_compacted)
             .and_then(|key| self.last_of_key.insert(key, fingerprint(&record)));
         // Without the tables, the time may be that of a record's relocation.
         let known_ms = message.stored_ms.filter(|_| message.state != MessageState::Unknown);
-        let stored_unix_ms = Some(known_ms.unwrap_or(0));
+        let overwrites = self.overwrites && is_compacted;
+        let stored_unix_ms = (!overwrites).then_some(known_ms.unwrap_or(0));
         let Salvaged { group, queue, offset, stored_ms, .. } = message;
-        let place = format!("{group} {queue} {offset:?} {stored_ms:?}");
+        // An earlier run may have stored only the last value of a key. If the broker dropped that as a repeat, an older one would win.
+        let run = if overwrites { " overwrite" } else { "" };
+        let place = format!("{group} {queue} {offset:?} {stored_ms:?}{run}");
         let salvaged = SalvagedMessage { record: record.encode(), queue, place, stored_unix_ms, follows };
         let bytes = salvaged.record.len();
         let is_full = self.batch.len() >= BATCH_MAX || self.batch_bytes + bytes > BATCH_BYTES_MAX;
@@ -233,6 +256,7 @@ impl Sender {
                 Err(error) => tries.after(error).await?,
             }
         };
+        self.keys.add(&asked, &answer, self.compacted.contains(&asked.topic));
         let left_out = answer.outdated + answer.order_unknown + answer.timer_key_taken;
         self.sent += (asked.messages.len() as u64).saturating_sub(left_out);
         self.without_timer_key += answer.without_timer_key;
@@ -294,7 +318,7 @@ fn replacing_key(state: &MessageState, record: &MessageRecord, is_compacted: boo
     } else {
         record.keys.first().filter(|_| is_compacted)
     };
-    key.map(|key| hash128(format!("{} {key}", record.topic).as_bytes()))
+    key.map(|key| key_hash(&record.topic, key))
 }
 
 /// Whether the broker rejects only this message, because a part of it is invalid or too large.
@@ -332,6 +356,8 @@ mod tests {
     fn a_message_that_is_left_out_for_its_key_is_rejected_unless_it_is_outdated() {
         let not_sent = NotSent { outdated: 1, order_unknown: 2, timer_key_taken: 4, ..NotSent::default() };
         assert_eq!(not_sent.rejected(), 6);
+        assert_eq!(not_sent.error().unwrap(), "6 messages were left out because their keys are in use");
+        assert!(not_sent.value(false)["timer_key_taken"].is_null());
     }
 
     #[test]
