@@ -109,7 +109,7 @@ fn a_restore_names_the_topics_that_their_own_retention_would_empty() {
     local.client(&["cluster", "backup", arg(&to)]).code(0);
     until("the retention has passed", || created.elapsed().as_secs() >= 2);
     let (_, said) = restored(&to);
-    assert!(said.err.contains("after the start: short. "), "{said:?}");
+    assert!(said.err.contains("these topics: short (--retention). "), "{said:?}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::Args;
 use config::{Options, OptionsError, environment};
@@ -161,7 +161,7 @@ impl RestoreArgs {
         }
         check_together(&options)?;
         let restored = restore_all(&Destination::at(&self.from, false)?, &options).await?;
-        self.print(&restored, &options, &next_step(&self.configs))
+        self.print(&restored, &next_step(&self.configs))
     }
 
     /// Restores a node that finds its cluster by `cluster.seeds`.
@@ -180,7 +180,7 @@ impl RestoreArgs {
         };
         let unchanged = match ended {
             SeedRestored::Done(restored) => {
-                return self.print(&restored, options, &next_step(&self.configs));
+                return self.print(&restored, &next_step(&self.configs));
             }
             SeedRestored::Continued => {
                 "an earlier attempt had restored this node: its data is in place now".to_owned()
@@ -218,14 +218,11 @@ impl RestoreArgs {
         let restored = restore_all(place, &options).await?;
         directory.write(&cluster)?;
         let next = format!("ledgermq local start --data {}", data.display());
-        self.print(&restored, &options, &next)
+        self.print(&restored, &next)
     }
 
-    fn print(&self, restored: &Restored, options: &[Options], next: &str) -> Result<(), Failure> {
+    fn print(&self, restored: &Restored, next: &str) -> Result<(), Failure> {
         warn_of(&restored.missing);
-        if let Some(warning) = outlived(restored, options) {
-            note(&format!("warning: {warning}"));
-        }
         self.output.print(restored, || restored_text(restored, next));
         Ok(())
     }
@@ -276,20 +273,6 @@ async fn restore_all(place: &Destination, options: &[Options]) -> Result<Restore
     let targets: Vec<Target<'_>> = options.iter().map(Target).collect();
     let bar = |total: u64, what: &str| -> ProgressBar { byte_progress(total, what) };
     restore(place, &targets, &bar).await
-}
-
-/// A warning if retention will soon delete messages of the backup, because it is old.
-fn outlived(restored: &Restored, options: &[Options]) -> Option<String> {
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_millis() as u64;
-    let kept = options.iter().map(|options| options.retention.max_age_ms).min_by_key(|kept| kept.0)?;
-    let age_ms = now_ms.saturating_sub(restored.taken_unix_ms);
-    (age_ms * 2 > kept.0).then(|| {
-        format!(
-            "the backup is {} h old, and retention.max_age_ms is {kept}: older messages are deleted soon after the cluster \
-             starts. To keep them, raise this setting in every node's configuration first",
-            age_ms / 3_600_000
-        )
-    })
 }
 
 fn restored_text(restored: &Restored, next: &str) -> String {
