@@ -20,9 +20,11 @@
 //!   clock to the median if it differs by more than [`SKEW_AT_START_MAX_MS`].
 //! - A node without peers cannot distinguish a sleep from a wall clock that was set forward. It follows both. A pair of
 //!   nodes follows if both wall clocks agree.
-//! - A start is like a sleep (`start.rs`), and a long step forward stays in doubt for a while (`jump.rs`).
+//! - A start is like a sleep (`start.rs`), and a long step forward stays in doubt for a while (`jump.rs`). A node
+//!   that joins meanwhile takes the doubt from its peers (`newcomer.rs`).
 
 mod jump;
+mod newcomer;
 mod start;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -36,6 +38,8 @@ use crate::limits::{CLOCK_COMPARED_WITHIN, CLOCK_RETURNED_FOR, CLOCK_SET_ALONE_F
 use crate::platform;
 
 pub use jump::Jump;
+pub(crate) use newcomer::learn_jump;
+pub use newcomer::reported_jump;
 pub use start::{Remembered, Started, remembered, resume};
 
 /// Greater differences between clocks are not followed slowly. One of the clocks is corrected.
@@ -85,12 +89,14 @@ pub struct Reading {
     at: Instant,
     log_ms: u64,
     wall_ms: u64,
+    /// The peer's [`reported_jump`].
+    jump: Option<Jump>,
 }
 
 impl Reading {
     /// A reading that has just arrived. An older version sends no wall clock (0), which agrees with no other clock.
-    pub(crate) fn new(log_ms: u64, wall_ms: u64) -> Reading {
-        Reading { at: platform::monotonic(), log_ms, wall_ms }
+    pub(crate) fn new(log_ms: u64, wall_ms: u64, jump: Option<Jump>) -> Reading {
+        Reading { at: platform::monotonic(), log_ms, wall_ms, jump }
     }
 
     /// The age of the reading.
@@ -130,6 +136,8 @@ struct LogClock {
     waking: Option<(Instant, i64)>,
     /// The last long step forward.
     jump: Option<Jump>,
+    /// Set while the node is new, and takes `jump` from its peers: the last moment at which it had met none.
+    new_at: Option<Instant>,
     /// Whether it has started with a remembered time, and nothing has confirmed or corrected that yet.
     is_held: bool,
     /// When it took back a jump.
@@ -145,6 +153,7 @@ impl LogClock {
             since: now,
             waking: None,
             jump: None,
+            new_at: None,
             is_held: false,
             returned_at: None,
             set_at: None,
@@ -195,6 +204,7 @@ impl LogClock {
 
     /// Updates the clock. `bound_ms`: the greatest allowed difference from the median of all clocks.
     fn lead(&mut self, now: Instant, wall_ms: u64, peers: &PeerReadings, bound_ms: u64) -> ClockUpdate {
+        self.learn_jump(now, &peers.readings);
         let log_ms = self.now_ms(now);
         let (logs, walls): (Vec<u64>, Vec<u64>) =
             peers.readings.iter().map(|reading| reading.shown(now)).unzip();
@@ -212,7 +222,7 @@ impl LogClock {
                 && is_right
                 && showing(log_ms.saturating_add_signed(middle_ms)) == 0;
             if !peers_slept {
-                self.step(now, middle_ms);
+                self.correct(now, middle_ms, &peers.readings);
                 return ClockUpdate::Corrected(middle_ms);
             }
         }

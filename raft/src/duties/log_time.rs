@@ -8,7 +8,7 @@ use machine::features::FeatureLevel;
 use replication::limits::CLOCK_SAVED_EVERY;
 use tokio::time::Instant;
 
-use crate::clock::{self, SKEW_MAX_MS, Started};
+use crate::clock::{self, Remembered, SKEW_MAX_MS, Started};
 use crate::duties::Duties;
 use crate::membership::clock_file::{FILE, read, write};
 
@@ -66,18 +66,19 @@ impl Duties {
     }
 }
 
-/// Saves the time now and then, after each step of the clock, and when the node stops.
+/// Saves the time now and then, after each step of the clock or change of its jump, and when the node stops.
 pub(crate) async fn keep_saving(duties: Arc<Duties>) {
     let mut ticks = duties.router.ticks(clock::LEAD_EVERY);
-    let (mut saved_ms, mut has_failed) = (clock::now_ms(), false);
+    // A jump may have been learned since the start wrote the file.
+    let (mut saved, mut has_failed) = (Remembered { log_ms: clock::now_ms(), jump: None }, false);
     loop {
         let runs = ticks.next().await;
-        let now_ms = clock::now_ms();
-        let is_fresh = (saved_ms..saved_ms + CLOCK_SAVED_EVERY.as_millis() as u64).contains(&now_ms);
-        if runs && is_fresh {
+        let present = clock::remembered();
+        let fresh_ms = saved.log_ms..saved.log_ms + CLOCK_SAVED_EVERY.as_millis() as u64;
+        if runs && fresh_ms.contains(&present.log_ms) && present.jump == saved.jump {
             continue;
         }
-        saved_ms = now_ms;
+        saved = present;
         let error = duties.membership.save_clock().await;
         if let Some(error) = error.as_ref().filter(|_| !has_failed) {
             tracing::warn!(%error, file = FILE, "cannot save the time");

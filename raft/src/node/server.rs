@@ -14,7 +14,7 @@ use proto::peer::snapshot_chunk::Part;
 use proto::peer::{
     AppendRequest, AppendResponse, AskEdgeRequest, AskEdgeResponse, AskRequest, AskResponse,
     ChangeReplicaRequest, ChangeReplicaResponse, ChangeVotersRequest, ChangeVotersResponse,
-    CheckTransactionRequest, CheckTransactionResponse, ConfirmAloneRequest, ConfirmAloneResponse,
+    CheckTransactionRequest, CheckTransactionResponse, ClockJump, ConfirmAloneRequest, ConfirmAloneResponse,
     DeadLettersRequest, DeadLettersResponse, DigestRequest, DigestResponse, ForwardRequest, ForwardResponse,
     GivenUpRequest, GivenUpResponse, HandOverRequest, HandOverResponse, HelloRequest, HelloResponse,
     ProbeRequest, ProbeResponse, ReceiveRequest, ReceiveResponse, SnapshotChunk, SnapshotOffer,
@@ -179,6 +179,7 @@ impl Peer for PeerService {
             node: rooms.router.id.0,
             clock_ms: clock::now_ms(),
             wall_clock_ms: platform::wall_ms(),
+            jump: clock::reported_jump().map(|jump| ClockJump { from_ms: jump.from_ms, to_ms: jump.to_ms }),
             removed: is_ours && rooms.membership.has_removed(caller),
             ..said
         };

@@ -101,6 +101,23 @@ async fn a_start_30_days_ahead_deletes_nothing_and_is_taken_back() {
     all_is_well(&local).await;
 }
 
+#[test]
+fn a_node_that_joins_after_a_start_30_days_ahead_deletes_nothing() {
+    let Some(library) = library() else { return no_library() };
+    let local = cluster(3);
+    start_all(&local, 3, &library, 30.0 * DAY, false);
+    local.local(&["kill", "3"]).code(0);
+    std::fs::remove_dir_all(local.data.path().join("node3").join("data")).expect("the node has data");
+    WallClock::of(&local, 3, &library, 30.0 * DAY);
+    testkit::until("the new node doubts the jump", || {
+        let times = at_last(&local, &["cluster", "log-time"]);
+        times["nodes"][2]["doubted_ms"].as_u64().is_some_and(|ms| ms > 29 * 24 * HOUR_MS)
+    });
+    local.lead("g1", 3);
+    until_retention_ran(&local, "brief");
+    local.client(&["receive", "kept", "--group", "g", "--wait", "10s"]).code(0);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compaction_does_not_count_the_days_of_a_start_ahead() {
     let Some(library) = library() else { return no_library() };

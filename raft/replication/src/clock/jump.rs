@@ -15,6 +15,9 @@ pub struct Jump {
 }
 
 impl Jump {
+    /// Tells a peer that no jump is in doubt. It is shorter than every jump, and its doubt has long ended.
+    pub(super) const NONE: Jump = Jump { from_ms: 0, to_ms: 0 };
+
     /// The jump that is in doubt after the clock was set from `from_ms` to `to_ms`. Of two, it is the longer one.
     pub(super) fn after_step(before: Option<Jump>, from_ms: u64, to_ms: u64) -> Option<Jump> {
         let before = before.filter(|jump| jump.is_doubted_at(from_ms.max(to_ms)));

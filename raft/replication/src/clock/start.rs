@@ -36,6 +36,7 @@ impl LogClock {
         remembered: Option<Remembered>,
         applied_ms: u64,
     ) -> Started {
+        self.new_at = (applied_ms == 0).then_some(now);
         // The replicas know better if the memory is out of date, but not if their log time ran ahead.
         let known_ms = match remembered {
             Some(Remembered { log_ms, .. }) => {
@@ -55,7 +56,7 @@ impl LogClock {
         let off_ms = ahead_ms(wall_ms, known_ms);
         // Data without a memory can be of any age: a backup, or that of an older version.
         if remembered.is_some() && !(-(SKEW_MAX_MS as i64)..=SLEEP_MAX_MS as i64).contains(&off_ms) {
-            *self = LogClock { jump, is_held: true, ..LogClock::at(known_ms, now) };
+            *self = LogClock { jump, new_at: self.new_at, is_held: true, ..LogClock::at(known_ms, now) };
             return Started::Held(off_ms);
         }
         self.jump = Jump::after_step(jump, known_ms, wall_ms);

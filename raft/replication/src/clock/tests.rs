@@ -1,6 +1,7 @@
 //! One clock and the readings of its peers.
 
 use super::*;
+use crate::limits::JUMP_LEARNED_FOR;
 
 pub(super) const START_MS: u64 = 1_700_000_000_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
@@ -15,7 +16,7 @@ fn after_ten_seconds() -> (LogClock, Instant) {
 fn peers(now: Instant, ahead_ms: &[i64]) -> PeerReadings {
     let reading = |ahead_ms: &i64| {
         let shown_ms = (START_MS + 10_000).saturating_add_signed(*ahead_ms);
-        Reading { at: now, log_ms: shown_ms, wall_ms: shown_ms }
+        Reading { at: now, log_ms: shown_ms, wall_ms: shown_ms, jump: None }
     };
     let readings = ahead_ms.iter().map(reading).collect();
     PeerReadings { readings, are_all: true, nodes: ahead_ms.len() + 1 }
@@ -144,8 +145,69 @@ fn one_peer_is_enough_to_correct_a_doubtful_start() {
         [(START_MS + 30 * DAY_MS, START_MS), (START_MS + 400 * DAY_MS, START_MS + 400 * DAY_MS)]
     {
         let (mut clock, now, _) = resumed(wall_ms, 0);
-        let readings = vec![Reading { at: now, log_ms: right_ms, wall_ms: right_ms }];
+        let readings = vec![Reading { at: now, log_ms: right_ms, wall_ms: right_ms, jump: None }];
         clock.lead(now, wall_ms, &PeerReadings { readings, are_all: true, nodes: 3 }, SKEW_MAX_MS);
         assert_eq!(clock.now_ms(now), right_ms);
+    }
+}
+
+/// A jump of this many days that ends at `START_MS`.
+fn jump_of(days: u64) -> Option<Jump> {
+    Some(Jump { from_ms: START_MS - days * DAY_MS, to_ms: START_MS })
+}
+
+/// The clock of a node that starts without data.
+fn newcomer(now: Instant, wall_ms: u64) -> LogClock {
+    let mut clock = LogClock::at(wall_ms, now);
+    clock.resume((now, wall_ms), None, 0);
+    clock
+}
+
+/// Peers that show `START_MS` at the moment `now`, and report these jumps.
+fn reporting(now: Instant, jumps: &[Option<Jump>]) -> PeerReadings {
+    let reading = |jump: &Option<Jump>| Reading { at: now, log_ms: START_MS, wall_ms: START_MS, jump: *jump };
+    PeerReadings { readings: jumps.iter().map(reading).collect(), are_all: true, nodes: jumps.len() + 1 }
+}
+
+#[test]
+fn a_new_node_doubts_only_the_time_that_no_peer_saw_pass() {
+    let now = Instant::now();
+    for (reported, learned) in [
+        // The second peer is new, too, or an older version.
+        ([jump_of(4), None], jump_of(4)),
+        ([jump_of(7), jump_of(4)], jump_of(4)),
+        ([jump_of(7), Some(Jump::NONE)], None),
+        ([None, None], None),
+    ] {
+        for wall_ms in [START_MS, START_MS - 30 * DAY_MS, START_MS + 30 * DAY_MS] {
+            let mut clock = newcomer(now, wall_ms);
+            clock.lead(now, wall_ms, &reporting(now, &reported[..1]), SKEW_MAX_MS);
+            clock.lead(now, wall_ms, &reporting(now, &reported), SKEW_MAX_MS);
+            assert_eq!(clock.reported_jump(now), learned, "{reported:?}, wall clock {wall_ms}");
+        }
+    }
+}
+
+#[test]
+fn a_learned_jump_outlasts_its_peer_and_ends_with_the_same_day() {
+    let now = Instant::now();
+    let mut clock = newcomer(now, START_MS);
+    clock.learn_jump(now, &reporting(now, &[jump_of(4)]).readings);
+    clock.learn_jump(now, &[]);
+    assert_eq!(clock.stored_before_ms(now, START_MS, DAY_MS), START_MS - 5 * DAY_MS);
+    assert_eq!(clock.doubted(now + Duration::from_millis(DAY_MS)), None);
+}
+
+#[test]
+fn the_jump_of_one_node_does_not_spread_to_those_that_ran() {
+    let now = Instant::now();
+    let mut founder = newcomer(now, START_MS);
+    let later = now + JUMP_LEARNED_FOR;
+    founder.learn_jump(later, &reporting(now, &[None]).readings);
+    let (restarted, ..) = resumed(START_MS, START_MS);
+    for mut clock in [founder, restarted] {
+        let readings = [Reading { at: later, log_ms: clock.now_ms(later), wall_ms: 0, jump: jump_of(7) }];
+        clock.learn_jump(later, &readings);
+        assert_eq!(clock.reported_jump(later), Some(Jump::NONE));
     }
 }

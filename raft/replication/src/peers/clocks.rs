@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use machine::names::NodeId;
+use proto::peer::HelloResponse;
 use tokio::sync::Notify;
 
-use crate::clock::{LEAD_EVERY, Reading};
+use crate::clock::{self, Jump, LEAD_EVERY, Reading};
 
 /// A peer's reading is used for this number of rounds.
 const READING_ROUNDS: u32 = 5;
@@ -22,9 +23,12 @@ pub struct PeerClocks {
 
 impl PeerClocks {
     /// Stores a new reading from a peer.
-    pub(crate) fn heard(&self, peer: NodeId, clock_ms: u64, wall_ms: u64) {
-        let reading = Reading::new(clock_ms, wall_ms);
+    pub(crate) fn heard(&self, peer: NodeId, news: &HelloResponse) {
+        let jump = news.jump.as_ref().map(|jump| Jump { from_ms: jump.from_ms, to_ms: jump.to_ms });
+        let reading = Reading::new(news.clock_ms, news.wall_clock_ms, jump);
         self.readings.lock().unwrap_or_else(PoisonError::into_inner).insert(peer, reading);
+        // A new node can lead before the next update of its clock.
+        clock::learn_jump(&self.fresh().into_values().collect::<Vec<_>>());
         self.news.notify_one();
     }
 

@@ -233,7 +233,7 @@ impl PeerWatch {
         if let Some(Err(rejection)) = checked {
             return SessionEnd::Refused(rejection.to_string());
         }
-        self.clocks.heard(id, first.clock_ms, first.wall_clock_ms);
+        self.clocks.heard(id, &first);
         self.pool.runs().heard(id, pass.is_some());
         self.tell(PeerEvent::Up(id)).await;
         let listen = async {
@@ -241,7 +241,7 @@ impl PeerWatch {
                 if news.removed {
                     return SessionEnd::Removed;
                 }
-                self.clocks.heard(id, news.clock_ms, news.wall_clock_ms);
+                self.clocks.heard(id, &news);
                 self.pool.runs().heard(id, pass.is_some());
             }
             SessionEnd::Lost
