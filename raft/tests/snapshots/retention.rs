@@ -14,7 +14,7 @@ use store::record::MessageRecord;
 use testkit::{Cluster, test_deadline};
 use tokio::time::Instant;
 
-use crate::snapshots::traffic::{GROUP, Sends, body, lease, read_all};
+use crate::snapshots::traffic::{GROUP, Sends, body, lease, message, read_all};
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
@@ -229,6 +229,31 @@ async fn the_limit_of_a_log_deletes_messages_only_if_the_log_then_shrinks() {
     until_deleted(&cluster, 1..=1).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_limit_of_a_log_deletes_delayed_messages_that_came_due_in_a_later_segment() {
+    let change = |tuning: &mut Tuning| {
+        eager(tuning);
+        tuning.retention.log_bytes = 2 << 20;
+    };
+    let cluster = Cluster::with_short_log(1, change).await;
+    let (topic, workers) = (cluster.topic_at(1, "delayed").await, cluster.consumer_at(1, "workers").await);
+    let due_ms = Some(raft::clock::now_ms() + 3_000);
+    for from in (0..1_500).step_by(10) {
+        let mut batch: Vec<_> = (from..from + 10).map(|number| message(&topic, number)).collect();
+        batch.iter_mut().for_each(|delayed| delayed.options.due_ms = due_ms);
+        for published in cluster.node(1).messages().publish_to(batch, test_deadline()).await {
+            published.expect("committed");
+        }
+    }
+    let deadline = test_deadline();
+    while state(&cluster, 1, &topic, &workers).await.end < 1_500 {
+        assert!(Instant::now() < deadline, "the delayed messages are not released");
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    cluster.send(1, &topic, 1_500..2_500).await;
+    until_deleted(&cluster, 1..=1).await;
+}
+
 /// Stops a follower, and makes its peers delete all entries that it lacks. Returns the follower's id.
 pub async fn left_behind(cluster: &mut Cluster, topic: &Topic) -> u64 {
     let leader = cluster.leader(GROUP).await;
@@ -346,8 +371,7 @@ async fn a_full_disk_takes_no_messages_until_the_oldest_are_gone() {
     let (mut number, mut refused) = (20, None);
     while refused.is_none() {
         assert!(number < 100_000, "never refused: {:?}", node.reports().disk());
-        let batch =
-            (number..number + 50).map(|number| crate::snapshots::traffic::message(&topic, number)).collect();
+        let batch = (number..number + 50).map(|number| message(&topic, number)).collect();
         refused = node.messages().publish_to(batch, test_deadline()).await.into_iter().find_map(Result::err);
         number += 50;
     }
@@ -363,7 +387,7 @@ async fn a_full_disk_takes_no_messages_until_the_oldest_are_gone() {
     // The node recovers by itself: it deletes the oldest messages, and accepts new ones again.
     let deadline = test_deadline();
     loop {
-        let batch = vec![crate::snapshots::traffic::message(&topic, number)];
+        let batch = vec![message(&topic, number)];
         match &node.messages().publish_to(batch, test_deadline()).await[0] {
             Ok(_) => break,
             Err(error) => assert!(Instant::now() < deadline, "{error}, {:?}", node.reports().disk()),

@@ -32,6 +32,10 @@ impl Classify for Trimmable {
         let (_, end) = group.replica().broker().bounds(queue);
         Ok(QueueClasses { finished_below: self.kept.limit(group, queue, end)?, rest: Class::Kept })
     }
+
+    fn trims_at_once(&self) -> bool {
+        true
+    }
 }
 
 impl RetentionPass {

@@ -24,7 +24,7 @@ pub(super) struct Contents {
     pub end: LogPosition,
     /// Its size.
     pub bytes: u64,
-    /// The log time of its last entry.
+    /// The log time of its last entry. For the limit of a log, the time of its newest deletable message if that is later.
     pub newest_ms: u64,
     /// The bytes and the number of the records of each class.
     pub records: [(u64, u64); 4],
@@ -102,8 +102,8 @@ impl Rule {
     pub(super) fn all_steps(&self, segments: &[Contents], room: u64) -> Option<Step> {
         self.step(segments, room)?;
         let (_, count) = self.paying(segments).max()?;
-        let last = &segments[count - 1];
-        Some(Step { deletes: self.deletes, end: last.end, newest_ms: last.newest_ms })
+        let newest_ms = segments[..count].iter().map(|segment| segment.newest_ms).max()?;
+        Some(Step { deletes: self.deletes, end: segments[count - 1].end, newest_ms })
     }
 
     /// The number of segments to free: those with the best gain, or as few as possible if messages are deleted.
@@ -134,7 +134,7 @@ pub(super) struct Step {
     pub deletes: Class,
     /// The new floor.
     pub end: LogPosition,
-    /// The log time of the last entry below it.
+    /// The latest [`Contents::newest_ms`] below it.
     pub newest_ms: u64,
 }
 

@@ -37,6 +37,11 @@ impl QueueClasses {
 pub(super) trait Classify: Send + Sync {
     /// Blocks on the disk.
     fn classes(&self, group: &Group, queue: QueueKey) -> Result<QueueClasses, RetentionError>;
+
+    /// Whether all messages are deleted by one trim by time, which may reach the end of the surveyed segments.
+    fn trims_at_once(&self) -> bool {
+        false
+    }
 }
 
 /// The sealed segments above the floor that end at `ceiling` or before it. Without `classify` all messages count as kept.
@@ -122,13 +127,19 @@ impl Survey<'_> {
         let PinOwner::Entry { queue: (topic, number), offset } = owner else { return Ok(Class::Kept) };
         let queue = QueueKey { topic: TopicId(topic), number };
         let class = self.classes(queue)?.at(offset);
-        if class != Class::Unread {
+        let at_once = self.classify.is_some_and(|classify| classify.trims_at_once());
+        if class == Class::Kept || (class == Class::Finished && !at_once) {
             return Ok(class);
         }
-        // Unread messages are deleted by age, and a dead letter or a delayed message is younger than its record.
+        // These messages are deleted by age, and a dead letter or a delayed message is younger than its record.
         let message = self.group.replica().broker().message_at(queue, offset)?;
-        let is_young = message.is_some_and(|message| message.stored_ms > self.segment(position).newest_ms);
-        Ok(if is_young { Class::Kept } else { class })
+        let stored_ms = message.map_or(0, |message| message.stored_ms);
+        let last_ms = self.segments.last().map_or(0, |last| last.newest_ms);
+        let segment = self.segment(position);
+        if at_once && stored_ms <= last_ms {
+            segment.newest_ms = segment.newest_ms.max(stored_ms);
+        }
+        Ok(if stored_ms > segment.newest_ms { Class::Kept } else { class })
     }
 
     /// Adds the records of a queue that are not pinned. Reads runs of neighbours, each of which stands for `times` runs.
