@@ -338,3 +338,6 @@ pub const READ_NOTE_WAIT: Duration = Duration::from_secs(1);
 
 /// One command of `meta` notes at most this many subscriptions. The next round of retention notes the others.
 pub const SUBSCRIPTION_NOTES_AT_ONCE: usize = 4096;
+
+/// A leader changes at most this many starts of subscribers without a cursor in one round. The next round changes the others.
+pub const KEPT_STARTS_AT_ONCE: usize = 1024;

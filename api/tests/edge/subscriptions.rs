@@ -34,6 +34,37 @@ async fn a_subscription_in_advance_keeps_messages_and_fills_the_backlog_also_in_
 }
 
 #[tokio::test]
+async fn a_subscriber_fills_the_backlog_of_a_broker_group_in_which_it_has_no_cursor() {
+    let server = Server::start_with(2, |_| {}).await;
+    let operator = Operator::at(server.address);
+    operator.topic("jobs", 2, TopicSettings { max_backlog: Some(4), ..keeping() }).await;
+    operator.group("late", 0).await;
+    let (catalog, offsets) = (server.node.catalog(), server.node.offsets());
+    let (late, jobs) = (&catalog.consumers["late"], &catalog.topics["jobs"]);
+    assert_eq!(jobs.groups().len(), 2);
+    // This leaves one cursor and no note in the catalog, as a read before the topic's `keep` does.
+    offsets.commit(late, jobs, 0, 0, test_deadline()).await.expect("committed");
+    let deadline = test_deadline();
+    while !server.node.reports().backlog(jobs.queues[1], jobs.id).expect("a replica").is_read {
+        assert!(tokio::time::Instant::now() < deadline, "the other broker group counts no subscriber");
+        operator.stored("jobs").await;
+    }
+
+    let mut accepted = 0;
+    for _ in 0..48 {
+        if operator.status_of(message("jobs", "job")).await.code() == Code::Ok {
+            accepted += 1;
+            operator.consume("jobs", "early", 1).await;
+        }
+    }
+    assert_eq!(accepted, 4);
+    let place = offsets.cursor(jobs, 1, Some(late.id), test_deadline()).await.expect("a place");
+    assert!(!place.begun, "a client would take a cursor for its own offset");
+    operator.consume("jobs", "late", 4).await;
+    operator.until_stored("jobs", 0).await;
+}
+
+#[tokio::test]
 async fn a_consumer_group_keeps_nothing_after_its_last_subscription() {
     let server = Server::start().await;
     let operator = Operator::at(server.address);

@@ -28,6 +28,7 @@ use crate::lite::fence::TypeFences;
 use crate::lite::topics::LiteTopics;
 use crate::messages::delete::Deletions;
 use crate::messages::growth_fence::GrowthFences;
+use crate::messages::kept_starts::KeptStarts;
 use crate::messages::keys::KeyIndex;
 use crate::messages::pinned::PinnedRecords;
 use crate::messages::queues::Queues;
@@ -66,6 +67,7 @@ pub struct Machine<T> {
     pub(crate) type_fences: TypeFences,
     pub(crate) growth_fences: GrowthFences,
     pub(crate) deleted_subscriptions: DeletedSubscriptions,
+    pub(crate) kept_starts: KeptStarts,
     pub(crate) spreads: Spreads,
     pub(crate) mirrored: MirroredTopics,
     pub(crate) handovers: Handovers,
@@ -106,6 +108,7 @@ impl<T: TableStore> Machine<T> {
             type_fences: TypeFences::open(&tables)?,
             growth_fences: GrowthFences::open(&tables)?,
             deleted_subscriptions: DeletedSubscriptions::open(&tables)?,
+            kept_starts: KeptStarts::open(&tables)?,
             spreads: Spreads::open(&tables)?,
             mirrored: MirroredTopics::open(&tables)?,
             handovers: Handovers::open(&tables)?,
@@ -247,6 +250,7 @@ impl<T: TableStore> Machine<T> {
             Command::Subscribe { consumer, queue, start, offset, commits, is_named } => {
                 self.subscribe(CursorKey { consumer, queue }, start, offset, commits, is_named)
             }
+            Command::KeptStart(kept) => Ok(self.set_kept_start(kept)),
             Command::Trim { queue, first } => self.trim(queue, first),
             Command::Compact(command) => self.compact(&command),
             Command::Relocate { from, record } => {

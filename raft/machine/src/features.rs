@@ -126,7 +126,8 @@ impl FeatureLevel {
     /// A broker group forgets its oldest deletion first ([`crate::command::Command::Delete`]).
     pub const DELETION_TURNS: FeatureLevel = FeatureLevel(12);
     /// Kept messages outlast a first read, and kept dead letters outlast their topic ([`crate::MetaAction::NoteSkip`],
-    /// [`crate::MetaAction::KeepFailures`]). Subscriptions outlast their broker group ([`crate::MetaAction::NoteSubscriptions`]).
+    /// [`crate::MetaAction::KeepFailures`]). Subscriptions outlast their broker group ([`crate::MetaAction::NoteSubscriptions`]),
+    /// and count in the backlog without a cursor ([`crate::command::Command::KeptStart`]).
     pub const LASTING_KEEPING: FeatureLevel = FeatureLevel(12);
     /// One command creates a consumer group and notes that it follows a source ([`crate::MirrorAction::CopyGroup`]).
     pub const COPIED_GROUPS: FeatureLevel = FeatureLevel(12);

@@ -6,6 +6,7 @@ pub(crate) mod compaction;
 pub(crate) mod exhausted;
 pub(crate) mod keep_time;
 mod kept;
+mod kept_starts;
 pub(crate) mod leftovers;
 pub(crate) mod lite_idle;
 pub(crate) mod log_time;

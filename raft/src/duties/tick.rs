@@ -60,6 +60,7 @@ pub(crate) fn start_group(duties: &Arc<Duties>, group: &Group) {
         router.spawn(lite_idle::keep_expiring(duties.clone(), group.clone()));
         router.spawn(leftovers::keep_deleting(duties.clone(), group.clone()));
         router.spawn(super::type_fences::keep_opening(duties.clone(), group.clone()));
+        router.spawn(super::kept_starts::keep_updating(duties.clone(), group.clone()));
         router.spawn(mirrors::duties::pull::keep_pulling(duties.clone(), group.clone()));
         router.spawn(mirrors::duties::promote::keep_sealing(duties.clone(), group.clone()));
         router.spawn(compaction::keep_compacting(duties.clone(), group.clone()));

@@ -66,6 +66,8 @@ pub enum RowKind {
     DeletedSubscription = 0x6d,
     /// Why the attempts of a message have failed: see [`crate::tables::consumers::failures`].
     Failures = 0x6e,
+    /// The start of a subscriber without a cursor: see [`crate::tables::consumers::kept_start`].
+    KeptStart = 0x6f,
     /// The ends of a topic's queues when its message groups were spread over more of them: see [`crate::tables::queues::spread`].
     Spread = 0x70,
     /// Whether a consumer group has acknowledged the messages before that: see [`crate::tables::queues::spread`].
@@ -136,6 +138,7 @@ impl RowKind {
             RowKind::Rate => "delivery rate",
             RowKind::DeletedSubscription => "deleted subscription",
             RowKind::Failures => "failures",
+            RowKind::KeptStart => "kept start",
             RowKind::Spread => "spread",
             RowKind::Cleared => "cleared",
             RowKind::TypeFence => "type fence",

@@ -33,12 +33,12 @@ pub(super) async fn give_up(
     Ok(answer)
 }
 
-/// The catalog keeps the jobs for the subscribers anyway, but only a cursor counts for the backlog.
+/// The catalog keeps the jobs for the subscribers anyway, but a cursor counts for the backlog at once.
 async fn restore_cursors(broker: &Administrator<'_>, lost: &[LostQueues], deadline: Instant) {
     let catalog = broker.node.catalog();
     for topic in lost.iter().filter_map(|lost| catalog.topics.get(&lost.topic)) {
         if let Err(error) = extend(broker, topic, deadline).await {
-            tracing::warn!(topic = topic.name, %error, "the backlog of new queues counts a consumer group only from its next read on");
+            tracing::debug!(topic = topic.name, %error, "the backlog of new queues counts their subscribers a moment later");
         }
     }
 }

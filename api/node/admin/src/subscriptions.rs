@@ -92,8 +92,8 @@ async fn admit_start(
     })
 }
 
-/// Gives the subscribers of a topic with `keep` a cursor in its new queues. Those keep their messages anyway, but a broker group
-/// counts only its own cursors for the backlog.
+/// Gives the subscribers of a topic with `keep` a cursor in its new queues. So their backlog counts from the first send on,
+/// before the leaders have copied the starts from the catalog.
 pub(super) async fn extend(
     broker: &Administrator<'_>,
     topic: &Topic,

@@ -65,7 +65,7 @@ pub(super) async fn update(
     if queues.is_some()
         && let Err(error) = super::subscriptions::extend(broker, &topic, deadline).await
     {
-        tracing::warn!(topic = topic.name, %error, "the backlog of new queues counts a consumer group only from its next read on");
+        tracing::debug!(topic = topic.name, %error, "the backlog of new queues counts their subscribers a moment later");
     }
     Ok(TopicResponse { topic: Some(wire_topic(&topic)) })
 }

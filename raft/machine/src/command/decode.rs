@@ -14,7 +14,8 @@ use super::encode::{
 use super::{
     COMMAND_HEADER_BYTES, Command, CommandError, Kind, LeaseRef, NewMessage, OffsetTarget, PublishCommand,
     RELOCATE_HEADER_BYTES, ReceiveCommand, Verdict, abandon, acknowledge_runs, batch, commit, compact,
-    drop_timers, failure, lite, mirror, resent, short_publish, spread, tier, type_fence, waiting, work_queue,
+    drop_timers, failure, kept_start, lite, mirror, resent, short_publish, spread, tier, type_fence, waiting,
+    work_queue,
 };
 use crate::catalog::StartFrom;
 use crate::names::{ClientLeases, ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
@@ -232,6 +233,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
             dead_letters: if reader.is_empty() { None } else { Some(queue(&mut reader)?) },
         },
         Kind::Commit => commit::payload(&mut reader)?,
+        Kind::KeptStart => kept_start::payload(&mut reader)?,
         Kind::Subscribe => {
             let (consumer, queue) = (ConsumerGroupId(reader.varint32()?), queue(&mut reader)?);
             let (start, offset, flags) = (start_from(&mut reader)?, reader.varint()?, reader.u8()?);

@@ -71,6 +71,7 @@ kinds! {
     MirrorCursor = 50,
     TakeOver = 51,
     Abandon = 52,
+    KeptStart = 53,
     TierTopic = 56,
     BeginPack = 57,
     FinishPack = 58,

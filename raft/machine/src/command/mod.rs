@@ -16,7 +16,9 @@ mod error;
 mod failure;
 mod frame;
 mod handover;
+mod kept_start;
 mod kind;
+mod lease_ref;
 mod lite;
 mod mirror;
 mod publish;
@@ -49,7 +51,9 @@ pub use error::CommandError;
 pub use failure::{encode_failure, encode_last_failure};
 pub use frame::{FrameBuilder, Pushed};
 pub use handover::{Due, TakeOver, encode_mirror_no_cursor, encode_mirror_start, encode_take_over};
+pub use kept_start::{KeptStart, encode_kept_start};
 pub(crate) use kind::Kind;
+pub use lease_ref::LeaseRef;
 pub use lite::encode_expire_lite;
 pub use mirror::{
     MirrorAppend, MirroredMessage, encode_mirror_append, encode_mirror_cursor, encode_seal_mirrored,
@@ -78,7 +82,7 @@ use store::tables::queues::deleted::Deleted;
 use store::tables::waiting::timer::TimerKey;
 
 use crate::catalog::StartFrom;
-use crate::names::{ClientLeases, ConsumerGroupId, QueueKey, QueueOffset, TopicId};
+use crate::names::{ClientLeases, ConsumerGroupId, QueueKey, TopicId};
 use crate::query::CursorPlace;
 use crate::request::{Receive, Resolution};
 
@@ -88,34 +92,6 @@ pub(crate) const COMMAND_HEADER_BYTES: usize = 5;
 pub(crate) const PUBLISH_HEADER_BYTES: usize = 40;
 /// Length of a relocate command's payload before the record.
 pub(crate) const RELOCATE_HEADER_BYTES: usize = 8;
-
-/// The fields that identify a lease in a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaseRef {
-    /// The consumer group.
-    pub consumer: ConsumerGroupId,
-    /// The queue.
-    pub queue: QueueKey,
-    /// The message.
-    pub offset: QueueOffset,
-    /// The lease.
-    pub lease: u64,
-    /// Its revision.
-    pub revision: u32,
-}
-
-impl LeaseRef {
-    /// The lease that the same receive gave to the message `steps` offsets later, if it skipped none.
-    fn after(&self, steps: u64) -> Option<LeaseRef> {
-        let (offset, lease) = (self.offset.0.checked_add(steps)?, self.lease.checked_add(steps)?);
-        Some(LeaseRef { offset: QueueOffset(offset), lease, ..*self })
-    }
-
-    /// Whether the two leases are neighbours in a run.
-    pub(crate) fn is_followed_by(&self, next: &LeaseRef) -> bool {
-        self.after(1).as_ref() == Some(next)
-    }
-}
 
 /// The new cursor of a consumer group in a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -326,6 +302,8 @@ pub enum Command {
         /// Whether `start` replaces the consumer group's own start. An offset that a mirror has copied stands only for the latter.
         is_named: bool,
     },
+    /// Tells the backlog where a subscriber without a cursor starts.
+    KeptStart(KeptStart),
     /// Deletes the queues of a topic and all cursors in them, or the state of a consumer group.
     Delete {
         /// The topic or the consumer group.

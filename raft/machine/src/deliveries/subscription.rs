@@ -55,6 +55,7 @@ impl<T: TableStore> Machine<T> {
             return rejected;
         }
         self.forget_cleared(topic, consumer);
+        self.kept_starts.forget(|of, within| (of, within) == (consumer, topic), self.progress.batch());
         let at = |number| CursorKey { consumer, queue: QueueKey { topic, number } };
         let cursors = self.cursors.range(at(0)..=at(u32::MAX));
         let Some(last_lease) = cursors.map(|(_, cursor)| cursor.last_lease).max() else {

@@ -1,5 +1,6 @@
 //! The maximum backlog of a topic: the unacknowledged messages of its slowest consumer group in this broker group, and the messages
-//! that are delayed or in open transactions. Without a consumer group all messages count.
+//! that are delayed or in open transactions. Without a consumer group all messages count. A subscriber without a cursor
+//! counts from its start on (`kept_starts.rs`).
 //!
 //! The backlog is counted once in a frame. So acknowledgements make room from the next frame on.
 
@@ -17,7 +18,7 @@ use crate::request::Rejection;
 pub struct Backlog {
     /// The number that the maximum limits.
     pub messages: u64,
-    /// Whether a consumer group has a cursor in the topic.
+    /// Whether a consumer group has a cursor or a start in the topic.
     pub is_read: bool,
     /// The consumer group with the most unacknowledged messages. `None` also if the backlog has only delayed and half messages.
     pub slowest: Option<ConsumerGroupId>,
@@ -79,7 +80,7 @@ impl<T: TableStore> Machine<T> {
     /// The number of messages in the queues of a topic, and the lag of each of its readers.
     fn lags(&self, topic: TopicId) -> (u64, BTreeMap<ConsumerGroupId, u64>) {
         let mut stored = 0;
-        // For each consumer group: the messages in queues where it has a cursor, and its lag there.
+        // For each consumer group: the messages in queues where it has a cursor or a start, and its lag there.
         let mut readers = BTreeMap::<ConsumerGroupId, (u64, u64)>::new();
         for (queue, _) in self.queues.of_topic(topic) {
             let (first, end) = self.queues.bounds(*queue);
@@ -88,6 +89,13 @@ impl<T: TableStore> Machine<T> {
                 let (cursor, (seen, lag)) = (&self.cursors[&key], readers.entry(key.consumer).or_default());
                 *seen += end - first;
                 *lag += end.saturating_sub(cursor.next.max(first)) + cursor.unacked.len() as u64;
+            }
+            for (consumer, offset) in self.kept_starts.of_queue(*queue) {
+                if !self.has_cursor(consumer, *queue) {
+                    let (seen, lag) = readers.entry(consumer).or_default();
+                    *seen += end - first;
+                    *lag += end.saturating_sub(offset.max(first));
+                }
             }
         }
         (stored, readers.into_iter().map(|(consumer, (seen, lag))| (consumer, stored - seen + lag)).collect())

@@ -80,6 +80,7 @@ impl<T: TableStore> Machine<T> {
             KeyedMessage::delete_topic(topic.0, self.progress.batch());
         }
         self.deleted_subscriptions.forget(|_, of| of == topic, self.progress.batch());
+        self.kept_starts.forget(|_, of| of == topic, self.progress.batch());
         self.spreads.forget_topic(topic, self.progress.batch());
         self.mirrored.forget_topic(topic, self.progress.batch());
         self.handovers.forget_topic(topic, self.progress.batch());
@@ -96,6 +97,7 @@ impl<T: TableStore> Machine<T> {
     fn delete_consumer(&mut self, consumer: ConsumerGroupId) {
         self.delete_cursors(|key| key.consumer == consumer);
         self.deleted_subscriptions.forget(|of, _| of == consumer, self.progress.batch());
+        self.kept_starts.forget(|of, _| of == consumer, self.progress.batch());
         self.handovers.forget_starts(|of, _| of == consumer, self.progress.batch());
         self.rates.forget(consumer, self.progress.batch());
         self.spreads.forget_consumer(consumer, self.progress.batch());

@@ -8,6 +8,7 @@ pub(crate) mod compaction;
 pub(crate) mod delete;
 pub(crate) mod find;
 pub(crate) mod growth_fence;
+pub(crate) mod kept_starts;
 pub(crate) mod keys;
 mod known_ids;
 mod needed;

@@ -3,15 +3,15 @@
 use bytes::{Bytes, BytesMut};
 use machine::catalog::StartFrom;
 use machine::command::{
-    Abandoned, Commit, CompactCommand, LetterAction, OffsetTarget, Outdated, Verdict, encode_abandon,
-    encode_acknowledge, encode_acknowledge_and_publish, encode_allow_deliveries, encode_change_lease,
-    encode_commit, encode_compact, encode_delete_consumer, encode_delete_subscription, encode_delete_topic,
-    encode_end_transaction, encode_end_transaction_at, encode_expire_lite, encode_failure,
-    encode_handle_dead_letters, encode_last_failure, encode_late_dead_letter, encode_note_checks,
-    encode_postpone, encode_publish, encode_publish_all, encode_purge, encode_recall, encode_receive,
-    encode_receive_with_verdicts, encode_release_client, encode_release_due, encode_renew_leases_except,
-    encode_resend, encode_reset, encode_set_back, encode_short_publish_in, encode_shorten_leases,
-    encode_subscribe, encode_trim, encode_trim_acknowledged,
+    Abandoned, Commit, CompactCommand, KeptStart, LetterAction, OffsetTarget, Outdated, Verdict,
+    encode_abandon, encode_acknowledge, encode_acknowledge_and_publish, encode_allow_deliveries,
+    encode_change_lease, encode_commit, encode_compact, encode_delete_consumer, encode_delete_subscription,
+    encode_delete_topic, encode_end_transaction, encode_end_transaction_at, encode_expire_lite,
+    encode_failure, encode_handle_dead_letters, encode_kept_start, encode_last_failure,
+    encode_late_dead_letter, encode_note_checks, encode_postpone, encode_publish, encode_publish_all,
+    encode_purge, encode_recall, encode_receive, encode_receive_with_verdicts, encode_release_client,
+    encode_release_due, encode_renew_leases_except, encode_resend, encode_reset, encode_set_back,
+    encode_short_publish_in, encode_shorten_leases, encode_subscribe, encode_trim, encode_trim_acknowledged,
 };
 use machine::features::FeatureLevel;
 use machine::hash::{hash64, hash128};
@@ -44,6 +44,11 @@ pub fn command(line: &str) -> Bytes {
             words.number("offset", 0),
             !words.has("unknown"),
         ),
+        "kept-start" => encode_kept_start(KeptStart {
+            consumer,
+            queue: queue(&words),
+            start: words.text("offset").map(|_| (0, words.number("offset", 0))),
+        }),
         "commit-offset" => encode_commit(Commit {
             consumer,
             queue: queue(&words),

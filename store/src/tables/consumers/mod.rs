@@ -6,6 +6,7 @@ pub mod dead_letter;
 pub mod deleted_subscription;
 pub mod failures;
 pub mod journal;
+pub mod kept_start;
 pub mod lease;
 pub mod lite;
 pub mod rate;
