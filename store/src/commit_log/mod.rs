@@ -25,6 +25,7 @@ pub(crate) mod field;
 mod frame;
 mod identity;
 mod offline;
+mod open_files;
 mod pointers;
 mod prepare;
 mod ranges;

@@ -1,10 +1,9 @@
 //! Reads frames and bytes from the segment files.
 
-use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
@@ -15,17 +14,11 @@ use super::state::{SegmentEntry, Shared};
 use super::{Damage, ReadError};
 use crate::commit_log::offline::scan::Scanner;
 use crate::disk::{Disk, DiskFile};
-use crate::limits::{FRAME_HEADER_BYTES, INDEX_ENTRIES_READ_MAX, OPEN_SEGMENT_FILES_MAX, SEGMENT_DATA_START};
+use crate::limits::{FRAME_HEADER_BYTES, INDEX_ENTRIES_READ_MAX, SEGMENT_DATA_START};
 use crate::position::LogPosition;
 
 /// Maximum attempts of a read. It starts again if the log was truncated in the meantime.
 const ATTEMPTS_MAX: usize = 16;
-
-#[derive(Debug, Default)]
-struct OpenFiles {
-    generation: u64,
-    files: VecDeque<(LogPosition, Arc<dyn DiskFile>)>,
-}
 
 /// Finds frames and bytes in the segments. Its methods block on the disk.
 #[derive(Debug)]
@@ -33,8 +26,6 @@ pub(crate) struct Reader {
     shared: Arc<Shared>,
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    // The least recently used file is closed first. Locked only for the look-up.
-    open: Mutex<OpenFiles>,
 }
 
 /// A segment as it was at one moment.
@@ -49,7 +40,7 @@ struct Found {
 
 impl Reader {
     pub(crate) fn new(shared: Arc<Shared>, disk: Arc<dyn Disk>, dir: &Path) -> Reader {
-        Reader { shared, disk, dir: dir.to_owned(), open: Mutex::default() }
+        Reader { shared, disk, dir: dir.to_owned() }
     }
 
     /// Frames of `range` from its start on, all from one segment. At least one, unless the range is empty.
@@ -219,25 +210,10 @@ impl Reader {
         if let Some((file, _)) = &found.open {
             return Ok(file.clone());
         }
-        let base = found.entry.header.base;
-        let mut open = self.open.lock().expect("no panic while it is held");
-        if open.generation != found.generation {
-            // After a truncation, the same name can belong to another file.
-            *open = OpenFiles { generation: found.generation, files: VecDeque::new() };
-        }
-        let held = open.files.iter().position(|(held, _)| *held == base);
-        let file = match held.and_then(|at| open.files.remove(at)) {
-            Some((_, file)) => file,
-            None => self
-                .disk
-                .open_read(&found.entry.header.path(&self.dir))
-                .map_err(|error| io_error(&found.entry, error))?,
-        };
-        open.files.push_back((base, file.clone()));
-        if open.files.len() > OPEN_SEGMENT_FILES_MAX {
-            open.files.pop_front();
-        }
-        Ok(file)
+        let header = &found.entry.header;
+        let open = || self.disk.open_read(&header.path(&self.dir));
+        let file = self.shared.open_files().get_or_open(header.base, found.generation, open);
+        file.map_err(|error| io_error(&found.entry, error))
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 
+use super::open_files::OpenFiles;
 use super::segment::{Footer, SegmentHeader, segment_name};
 use super::sync_meter::SyncMeter;
 use super::tail_cache::TailCache;
@@ -162,6 +163,8 @@ pub(crate) type OnWork = dyn Fn() + Send + Sync;
 pub(crate) struct Shared {
     // Locked by callers, readers and the writer thread, but never during a disk call or a callback.
     state: Mutex<State>,
+    // Locked while a file is opened, so never together with the state.
+    open_files: Mutex<OpenFiles>,
     /// Signals that there is work for the writer thread. Each signal is a system call, even if no thread waits: so the
     /// state says whether one does.
     work: Condvar,
@@ -186,6 +189,7 @@ impl Shared {
     pub(crate) fn new(state: State, on_work: Option<Box<OnWork>>) -> Shared {
         Shared {
             state: Mutex::new(state),
+            open_files: Mutex::default(),
             work: Condvar::new(),
             on_work,
             room: Condvar::new(),
@@ -198,6 +202,16 @@ impl Shared {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no panic while the log's state is held")
+    }
+
+    pub(crate) fn open_files(&self) -> MutexGuard<'_, OpenFiles> {
+        self.open_files.lock().expect("no panic while the open files are held")
+    }
+
+    /// Closes the readers' files after a segment has left the state. The next read of a sealed segment may never come.
+    pub(crate) fn close_outdated_files(&self) {
+        let generation = self.lock().generation;
+        self.open_files().advance_to(generation);
     }
 
     /// Adds a task to the queue, and unlocks the state. Wakes the writer thread if it waits.

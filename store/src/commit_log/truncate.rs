@@ -84,6 +84,7 @@ impl Writer {
             state.segments.retain(|entry| entry.header.base != header.base);
             state.generation += 1;
         }
+        self.shared.close_outdated_files();
         let name = super::segment::segment_name(header.base);
         // The index file can be missing. Without its segment it is useless.
         let _ = self.disk.remove(&header.index_path(&self.dir));

@@ -420,6 +420,9 @@ impl Writer {
         state.open_file = spare;
         state.written_end = header.base;
         state.written_next = header.base_index;
+        drop(state);
+        // A replaced segment may have been sealed, and read, before a truncation emptied it.
+        self.shared.close_outdated_files();
         Ok(())
     }
 

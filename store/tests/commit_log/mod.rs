@@ -171,6 +171,29 @@ fn r2_segments_go_only_below_both_floors() {
     assert_eq!(log.entry_id(100).unwrap(), Some(middle.entry_id()));
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn a_deleted_segment_is_closed_without_another_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path());
+    for index in 0..150 {
+        append(&log, vec![frame(index, 1, 1500)]);
+    }
+    let last = log.frames(0..150, usize::MAX).unwrap().pop().unwrap();
+    wait(|done| log.purge(last.entry_id(), done));
+    log.set_read_floor(last.position().unwrap());
+    wait(|done| log.save_vote(SavedVote { term: 2, node: 1, committed: true }, done));
+    assert!(log.pointers().oldest_position > LogPosition(0));
+
+    let own = dir.path().canonicalize().unwrap();
+    let descriptors = std::fs::read_dir("/proc/self/fd").unwrap();
+    let deleted: Vec<_> = descriptors
+        .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
+        .filter(|file| file.starts_with(&own) && file.to_string_lossy().ends_with(".log (deleted)"))
+        .collect();
+    assert!(deleted.is_empty(), "these files keep their space: {deleted:?}");
+}
+
 #[test]
 fn a_log_goes_on_behind_a_snapshot_and_keeps_what_is_committed() {
     let dir = tempfile::tempdir().unwrap();
