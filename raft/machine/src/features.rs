@@ -144,6 +144,8 @@ impl FeatureLevel {
     pub const PARTIAL_RENEWALS: FeatureLevel = FeatureLevel(12);
     /// A request message of RocketMQ 4 names its user beside its client, and every node reads that in a reply.
     pub const STAMPED_REQUESTS: FeatureLevel = FeatureLevel(12);
+    /// The catalog notes that the place of tiered messages was marked ([`crate::MetaAction::NoteMarkedPlace`]).
+    pub const MARKED_PLACE: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

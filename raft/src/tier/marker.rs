@@ -53,11 +53,12 @@ impl TierOptions {
         ))
     }
 
-    /// The error if another node should have written the marker.
-    pub(crate) fn not_marked(&self) -> TierError {
-        let (place, question) = (&self.place, self.question());
+    /// The error if the marker was written before, or another node should have written it.
+    pub(crate) fn not_marked(&self, cluster: impl Display) -> TierError {
+        let (place, question, name) = (&self.place, self.question(), marker_name(cluster));
         TierError::Failed(format!(
-            "the object store {place} does not have the marker of this cluster: {question} Do all nodes have the same `tier.place`?"
+            "the object store {place} does not have the marker of this cluster: {question} Do all nodes have the same `tier.place`? \
+             If you have changed or emptied the place on purpose, create the object {name} in it, with any text"
         ))
     }
 

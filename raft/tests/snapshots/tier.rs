@@ -211,6 +211,33 @@ async fn a_place_that_is_not_mounted_gets_no_packs_and_loses_none() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_place_is_marked_only_once() {
+    let bucket = Arc::new(Bucket::default());
+    let mut cluster = Cluster::with_short_log(1, tiered(&bucket)).await;
+    let topic = tiered_topic(&cluster, 1).await;
+    let deadline = test_deadline();
+    while cluster.node(1).catalog().place_marked_by.is_none() {
+        assert!(Instant::now() < deadline, "the place is not marked");
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+
+    // The place becomes an empty directory before the first upload, and the next leader has never seen the marker.
+    cluster.stop(1).await;
+    let objects = || bucket.objects.lock().expect("no test panicked");
+    let (marker, text) = objects().pop_first().expect("the marker");
+    cluster.start_node(1).await;
+    cluster.node(1).ready(test_deadline()).await.expect("leaders");
+    cluster.send(1, &topic, 0..700).await;
+    let advice = format!("create the object {marker}");
+    until(&cluster, &advice, |status| status.fault.as_ref().is_some_and(|it| it.text.contains(&advice)))
+        .await;
+    assert!(objects().is_empty(), "these objects are on the wrong disk: {:?}", objects().keys());
+
+    objects().insert(marker, text);
+    until(&cluster, "an upload", |status| status.objects > 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_lost_while_the_object_store_is_away() {
     let bucket = Arc::new(Bucket::default());
     bucket.is_away.store(true, Ordering::Relaxed);

@@ -118,6 +118,13 @@ impl<T: TableStore> MetaMachine<T> {
         Outcome::Done
     }
 
+    /// See [`crate::MetaAction::NoteMarkedPlace`].
+    pub(crate) fn note_marked_place(&mut self, id: ClusterId) -> Outcome {
+        self.counters.place_marked_by = Some(id);
+        self.change().place_marked_by = Some(id);
+        Outcome::Done
+    }
+
     /// Deletes what is only true of the cluster that was backed up. The leader creates a new id. Mirrors are paused, because the
     /// original may still work for them. A new node can have the id of a node that the original removed, and all new nodes have
     /// replicas of all broker groups. Below [`FeatureLevel::FRESH_RESTORE`] these data stay: nodes of older versions may apply

@@ -17,6 +17,7 @@ mod shared;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -109,8 +110,6 @@ struct Work {
     /// By retention class.
     starts: BTreeMap<u32, Start>,
     objects: Objects,
-    /// Whether this leader has seen the marker of the place: see [`Pass::mark_place`].
-    is_marked: bool,
     uploaded_ms: Option<u64>,
     /// When the last upload failed; `None` if it succeeded.
     failed_at: Option<Instant>,
@@ -140,6 +139,8 @@ struct Pass<'a> {
     tier: &'a Arc<TierReader>,
     cluster: ClusterId,
     origin: &'a Origin,
+    /// Whether this replica has read or written the marker of the place since it started.
+    saw_marker: &'a AtomicBool,
 }
 
 /// Moves old messages to the object store until the node stops.
@@ -148,10 +149,18 @@ pub(crate) async fn keep_packing(duties: Arc<Duties>, group: Group) {
     let mut ticks = duties.router.ticks(LOOK_EVERY);
     let mut work = Work::default();
     let (origin, mut announce_at) = (Origin::of(&group).await, Instant::now());
+    let saw_marker = AtomicBool::new(false);
     while ticks.next().await {
         let cluster = duties.router.cluster_id.get().copied();
         let Some(cluster) = cluster.filter(|_| duties.router.knows(FeatureLevel::TIER)) else { continue };
-        let pass = Pass { duties: &duties, group: &group, tier: &tier, cluster, origin: &origin };
+        let pass = Pass {
+            duties: &duties,
+            group: &group,
+            tier: &tier,
+            cluster,
+            origin: &origin,
+            saw_marker: &saw_marker,
+        };
         if origin.is_unannounced() && Instant::now() >= announce_at {
             let Some(announced) = duties.router.unless_stopped(pass.announce_copy()).await else { return };
             if let Err(error) = announced {
@@ -191,7 +200,7 @@ pub(crate) async fn keep_packing(duties: Arc<Duties>, group: Group) {
 impl Pass<'_> {
     async fn run(&self, work: &mut Work) -> Result<(), PassError> {
         let tiered = self.tier_topics().await;
-        let marked = self.mark_place(work).await;
+        let marked = self.mark_place().await;
         // While the object store works, all messages are uploaded long before they expire.
         let skipped = if work.fault.is_some() { self.skip_expired().await } else { Ok(()) };
         // An object that cannot be deleted does not stop the uploads, and the other way round.

@@ -115,7 +115,7 @@ impl Pass<'_> {
             }
             // Below a mount point the notice would disappear.
             if !self.tier.options.has_marker(self.cluster).await? {
-                return Err(self.tier.options.not_marked().into());
+                return Err(self.tier.options.not_marked(self.cluster).into());
             }
             if !self.has_notice().await? {
                 self.put_notice(&format!(
