@@ -10,7 +10,8 @@ declare! {
     log_full() "too many commands waiting for the log: try again later"
     creates_full() "too many topics and consumer groups being created: try again later"
     node_disk_full(node, used_percent) "the disk of node {node} is {used_percent} % full: new messages are rejected until \
-        old ones are deleted; use a larger disk or a shorter retention, or in a work queue finish the jobs and dead letters"
+        old ones are deleted; use a larger disk or a shorter retention, or in a work queue finish the jobs and dead letters. \
+        If steps are refused, too, add disk space or purge a topic"
     node_stops() "this node is stopping"
     node_starts_or_stops() "this node is starting, or stopping: try again"
     tier_needs_place() "this cluster has no object store for tiered topics: set `tier.place` on every node"

@@ -207,7 +207,7 @@ const sentences: Readonly<Record<string, string>> = {
   searches_full: "该节点上正在进行的查询过多",
   log_full: "等待写入日志的命令过多",
   creates_full: "正在创建的主题和消费者组过多",
-  node_disk_full: "节点 {node} 的磁盘已用 {used_percent} %：在旧消息删除之前不再接收消息；请扩充磁盘，或缩短消息保留时间；工作队列则需处理完任务和死信",
+  node_disk_full: "节点 {node} 的磁盘已用 {used_percent} %：在旧消息删除之前不再接收消息；请扩充磁盘，或缩短消息保留时间；工作队列则需处理完任务和死信。如果任务的结果也被拒绝，请增加磁盘空间或清空某个主题",
   node_stops: "该节点正在停止",
   node_starts_or_stops: "该节点正在启动或停止，请重试",
   not_waiting: "消息无法撤回：它没有（或不再）等待定时投递",
