@@ -40,6 +40,26 @@ fn a_continued_import_keeps_later_writes() {
 }
 
 #[test]
+fn a_continued_import_sends_the_last_row_of_a_key_that_it_wrote_last() {
+    let node = Node::start();
+    node.run("ledgermq topic create t --compact --queues 1; ledgermq send t --key k --body other");
+    let rows = ["first", "last"].map(|body| json!({ "key": "k", "body": body }));
+    interrupt_import(&node, rows.to_vec(), 1);
+    node.run(&format!("cat rows | {IMPORT}"));
+    assert_eq!(node.run("ledgermq topic get t --key k"), "last\n");
+}
+
+#[test]
+fn an_import_that_has_stored_nothing_continues_with_other_options() {
+    let node = Node::start();
+    node.run("ledgermq topic create t --compact");
+    node.write("rows", [json!({ "body": "b", "name": "k" })]);
+    node.fails(1, &format!("cat rows | {IMPORT}"), &["up to 1 more"]);
+    node.run(&format!("cat rows | {IMPORT} --key-column name"));
+    assert_eq!(node.stored("t"), 1);
+}
+
+#[test]
 fn a_continued_import_keeps_changed_timers_and_warns_of_missing_ones() {
     let node = Node::start();
     node.run("ledgermq topic create t --type delay --queues 1");

@@ -48,20 +48,22 @@ impl InDoubt {
 
     /// Notes a delayed message, or one that a queue has got since the call before this one.
     pub(super) fn saw(&mut self, stored: &Record) {
+        let mut is_own = false;
         if let Some(&at) = self.ids.get(&stored.message_id) {
             let found = compare(stored, &self.rows[at].record);
             self.found[at] = self.found[at].max(found);
-            if found != Found::Nowhere {
-                return;
-            }
+            is_own = found != Found::Nowhere;
         }
         // A waiting timer has no offset that shows its age, and a row must replace an older one.
-        let is_later = self.is_compacted
-            || stored.born_unix_ms.zip(self.sent_unix_ms).is_some_and(|(born, sent)| born > sent);
+        let is_later = stored.born_unix_ms.zip(self.sent_unix_ms).is_some_and(|(born, sent)| born > sent);
         if let Some(key) = replacing_key(stored, self.is_compacted)
             && let Some(is_rewritten) = self.is_rewritten.get_mut(key)
         {
-            *is_rewritten |= is_later;
+            match self.is_compacted {
+                // The last write counts: a row that has replaced another producer's value must yield to the later rows.
+                true => *is_rewritten = !is_own,
+                false => *is_rewritten |= is_later && !is_own,
+            }
         }
     }
 

@@ -40,14 +40,16 @@ impl Import<'_> {
         {
             call.add(self.ids.assign(&mut row.record), row);
         }
-        self.check_options()?;
+        self.check_options().await?;
         let Some(found) = &self.found else { return self.send(call.rows).await };
         // Delayed messages first: one that becomes due meanwhile is then in its queue.
         if call.rows.iter().any(|row| row.record.due.is_some()) {
             self.look_among_delayed(&found.topic, &mut call).await?;
         }
         let (ends, deleted) = self.look_in_queues(&mut call).await?;
-        let can_lack_deletes = deleted > 0 && found.can_have_forgotten_deletes(self.state.sent_unix_ms);
+        // The state of an older command has no time, and can be seconds old. That is no reason to leave rows out.
+        let sent = self.state.sent_unix_ms;
+        let can_lack_deletes = deleted > 0 && sent.is_some() && found.can_have_forgotten_deletes(sent);
         let (missing, left_out) = call.settle(can_lack_deletes, &self.input.name);
         if deleted > 0 && !missing.is_empty() {
             let count = missing.len();
@@ -67,14 +69,24 @@ impl Import<'_> {
 
     /// Refuses other options, unless they make the same messages from the lines of the earlier runs: an error in a later line can
     /// advise to continue with an option such as `--encoding`.
-    fn check_options(&self) -> Result<(), Failure> {
+    async fn check_options(&self) -> Result<(), Failure> {
         let Some((before, digest)) = &self.state.options else { return Ok(()) };
-        if *before == self.args.input.shaping_options() || *digest == self.ids.fields_digest {
+        let is_alike = *before == self.args.input.shaping_options() || *digest == self.ids.fields_digest;
+        if is_alike || self.has_stored_nothing().await {
             return Ok(());
         }
         let before = if before.is_empty() { "none" } else { before.as_str() };
         Err(Failure::Failed(format!("the interrupted import had other options for its input ({before})"))
             .advise("use the same options, or delete the state file to import from the start"))
+    }
+
+    /// Whether the topic certainly has no message of the earlier runs, as after it has refused their first line.
+    async fn has_stored_nothing(&self) -> bool {
+        let Some(found) = &self.found else { return self.state.done == 0 };
+        let ends: u64 = found.queues.iter().map(|offsets| offsets.end).sum();
+        self.state.done == 0
+            && ends == self.state.ends.iter().sum::<u64>()
+            && self.topic.has_delayed().await.is_ok_and(|has_delayed| !has_delayed)
     }
 
     async fn look_among_delayed(&self, topic: &admin::Topic, call: &mut InDoubt) -> Result<(), Failure> {
