@@ -62,6 +62,7 @@ impl<T: TableStore> Machine<T> {
                     let again = granted.chain(returned.flat_map(|first| {
                         let slot = cursor.unacked.at(first);
                         let is_followed = receive.rules.takes_followers
+                            && receive.followed_attempt_max() > 0
                             && slot.attempt == 0
                             && cursor.before_in_order(first, slot.order_hash).is_none();
                         successors(Some(first), move |offset| {
