@@ -101,3 +101,12 @@ fn an_empty_flag_counts_as_not_given_and_says_so() {
     node.fails(2, "ledgermq dlq discard g --id '' --yes", &["--id has no value"]);
     node.fails(2, "LEDGERMQ_SECRET_KEY=a-secret ledgermq topic list --access-key ''", &["--access-key"]);
 }
+
+#[test]
+fn a_resend_to_a_deleted_topic_succeeds_and_names_the_remedy() {
+    let node = Node::start();
+    dead_letter(&node, "jobs", "a");
+    node.run("ledgermq topic delete jobs --yes");
+    let resent = node.ends(0, "ledgermq dlq resend a --all --yes");
+    assert!(resent.out.contains("expired lite topic") && resent.err.contains("--from-file"), "{resent:?}");
+}

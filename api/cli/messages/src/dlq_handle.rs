@@ -114,6 +114,12 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
     }
     bar.finish_and_clear();
     common.output.print(&tally.value(action, group), || tally.sentence(action));
+    if tally.topic_gone > 0 {
+        note(
+            "note: to send the dead letters of a deleted topic or an expired lite topic as new messages, save them with \
+             `ledgermq dlq export`, then use `ledgermq send TOPIC --from-file FILE`",
+        );
+    }
     // Released versions of `dlq resend` exit with 0 here.
     tally.failure().filter(|_| action == Action::Retry).map_or(Ok(()), Err)
 }
@@ -225,7 +231,7 @@ impl Tally {
         let rest = [
             (self.already, "were retried or resent before"),
             (self.discarded, "were discarded before"),
-            (self.topic_gone, "belong to a deleted topic"),
+            (self.topic_gone, "belong to a deleted topic or an expired lite topic"),
             (self.compacted, "would replace newer values of a compacted topic"),
             (self.not_subscribed, "belong to a topic that the consumer group does not read"),
             (self.full, "belong to a queue with too many unacknowledged messages"),
