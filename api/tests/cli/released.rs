@@ -110,3 +110,15 @@ fn a_resend_to_a_deleted_topic_succeeds_and_names_the_remedy() {
     let resent = node.ends(0, "ledgermq dlq resend a --all --yes");
     assert!(resent.out.contains("expired lite topic") && resent.err.contains("--from-file"), "{resent:?}");
 }
+
+#[test]
+fn a_spread_is_advised_only_for_a_type_that_allows_it() {
+    let node = Node::start();
+    for (kind, advices) in [("fifo", 2), ("lite", 0)] {
+        let printed = node.run(&format!(
+            "ledgermq topic create {kind} --type {kind} --queues 1
+             ledgermq topic update {kind} --queues 4; ledgermq topic describe {kind}"
+        ));
+        assert_eq!(printed.matches("ledgermq topic spread").count(), advices, "{printed}");
+    }
+}

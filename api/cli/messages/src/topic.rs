@@ -211,15 +211,23 @@ impl TopicView {
     }
 
     /// The command that spreads the message groups over all queues, or cancels that; after a line break.
-    fn next_step(&self, common: &CommonArgs) -> String {
+    async fn next_step(&self, broker: &Broker, common: &CommonArgs) -> String {
         let (name, flags) = (&self.name, common.target.flags());
         match (&self.spreading, self.ordered_queues) {
             (Some(_), _) => format!("\nTo cancel the spread: ledgermq topic spread {name} --abort{flags}"),
             (None, ordered) if ordered == 0 || ordered == self.queues => String::new(),
+            (None, _) if self.refuses_spread(broker).await => String::new(),
             (None, _) => {
                 format!("\nTo use all queues for message groups: ledgermq topic spread {name}{flags}")
             }
         }
+    }
+
+    /// Whether the topic's type, its compaction or a mirror rules out a spread.
+    async fn refuses_spread(&self, broker: &Broker) -> bool {
+        matches!(self.r#type.as_str(), "lite" | "priority")
+            || self.settings.get("compact") == Some(&Value::Bool(true))
+            || figures::copies(broker).await.is_ok_and(|copies| copies.contains(&self.name))
     }
 
     fn sentence(&self) -> String {
@@ -308,7 +316,8 @@ impl TopicCommand {
                     ask!(broker.update_topic(change)).map_err(|error| Failure::topic_error(error, &name))?;
                 size_limit::warn(before, answer.topic.as_ref());
                 let view = TopicView::of(answer.topic);
-                common.output.print(&view, || view.sentence() + &view.next_step(&common));
+                let next_step = view.next_step(&broker, &common).await;
+                common.output.print(&view, || view.sentence() + &next_step);
                 Ok(())
             }
             TopicCommand::Spread(args) => args.run().await,
@@ -432,6 +441,7 @@ async fn describe(name: String, common: &CommonArgs) -> Result<(), Failure> {
     let answer = ask!(broker.describe_topic(request)).map_err(|error| Failure::topic_error(error, &name))?;
     let view = TopicView::of(answer.topic);
     let jobs = Jobs::ask(&broker, &name).await;
+    let next_step = view.next_step(&broker, common).await;
     let queues: Vec<_> = answer
         .queues
         .iter()
@@ -477,7 +487,7 @@ async fn describe(name: String, common: &CommonArgs) -> Result<(), Failure> {
         let behind = behind.collect::<String>();
         let queues = table(["QUEUE", "GROUP", "LEADER", "FIRST", "NEXT", "MESSAGES"], &rows);
         let jobs = jobs.as_ref().map_or_else(|why| format!("jobs: unknown ({why})"), |jobs| jobs.sentence());
-        format!("{}\n{jobs}{behind}{}\n{queues}", view.sentence(), view.next_step(common))
+        format!("{}\n{jobs}{behind}{next_step}\n{queues}", view.sentence())
     });
     Ok(())
 }
