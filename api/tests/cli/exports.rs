@@ -214,6 +214,21 @@ fn an_import_changes_only_its_topic() {
 }
 
 #[test]
+fn a_recall_names_the_light_queues_whose_copies_stay() {
+    let node = Node::start();
+    node.write("open", [json!({ "body": "open", "properties": { LIGHT_QUEUES: "%LMQ%door" } })]);
+    node.run("ledgermq send commands --from-file open --delay 1h");
+    let recall = |topic: &str| {
+        let listed = node.json(&format!("ledgermq timer list {topic}"));
+        let handle = listed["timers"][0]["recall_handle"].as_str().unwrap();
+        node.ends(0, &format!("ledgermq message recall {topic} {handle}")).err
+    };
+    assert!(recall("commands").contains("still delivered: %LMQ%door"));
+    assert!(!recall("%LMQ%door").contains("still delivered"));
+    assert_eq!(node.json("ledgermq timer list")["total"], 0);
+}
+
+#[test]
 fn everything_that_rocketmq_4_can_send_is_imported() {
     let node = Node::start();
     let (long, longest) = ("g".repeat(200), "x".repeat(32_500));

@@ -6,6 +6,7 @@ use proto::v2;
 use serde_json::json;
 use terminal::CommonArgs;
 use terminal::exit::Failure;
+use terminal::output::note;
 use terminal::target::ADMIN_TIMEOUT;
 
 /// Arguments of `message recall`.
@@ -34,7 +35,11 @@ impl RecallArgs {
         let result = broker.messaging().recall_message(broker.headers.request(request, ADMIN_TIMEOUT)).await;
         let answer = broker.answer(result)?;
         let about = |error| Failure::topic_error(error, &self.topic);
-        ClientError::of_answer(answer.status).map_err(about)?;
+        ClientError::of_answer(answer.status.clone()).map_err(about)?;
+        if let Some(status) = answer.status.as_ref().filter(|status| status.message.starts_with("warning: "))
+        {
+            note(&status.message);
+        }
         let value = json!({ "topic": self.topic, "message_id": answer.message_id, "recalled": true });
         self.common
             .output

@@ -11,6 +11,7 @@ use machine::query::{By, TimersWanted};
 use machine::request::{RequestError, Timer, Transaction};
 use raft::limits::FIND_MESSAGES_MAX;
 use raft::node::{FoundMessage, MessageQuery, Node};
+use store::record::MessageRecord;
 use tokio::time::Instant;
 
 use crate::message::id::index_hash;
@@ -37,7 +38,9 @@ pub async fn half_message(
     message_id: &str,
     deadline: Instant,
 ) -> Result<InTopic, RequestError> {
-    find(node, topic, (transaction.group, transaction.number), (message_id, transaction.id), deadline).await
+    let place = (transaction.group, transaction.number);
+    let (found, _) = find(node, topic, place, (message_id, transaction.id), deadline).await?;
+    Ok(found)
 }
 
 /// Whether a topic has a delayed message.
@@ -51,7 +54,7 @@ pub async fn has_timer(
     message_id: &str,
     deadline: Instant,
 ) -> Result<bool, RequestError> {
-    let found = find(node, topic, (timer.group, timer.number), (message_id, timer.id), deadline).await?;
+    let (found, _) = find(node, topic, (timer.group, timer.number), (message_id, timer.id), deadline).await?;
     if found != InTopic::Unclear {
         return Ok(found == InTopic::Message);
     }
@@ -69,13 +72,26 @@ pub async fn has_timer(
     Ok(listed.iter().any(|it| (it.timer.topic, it.timer.group, it.timer.number) == place))
 }
 
+/// The record of a delayed message, if a search of the topic finds it.
+pub async fn timer_record(
+    node: &Node,
+    topic: &Topic,
+    timer: &Timer,
+    message_id: &str,
+    deadline: Instant,
+) -> Option<MessageRecord> {
+    let (_, found) =
+        find(node, topic, (timer.group, timer.number), (message_id, timer.id), deadline).await.ok()?;
+    MessageRecord::decode(&found?.record).ok()
+}
+
 async fn find(
     node: &Node,
     topic: &Topic,
     (group, number): (RaftGroupId, u64),
     (message_id, dedup): (&str, u128),
     deadline: Instant,
-) -> Result<InTopic, RequestError> {
+) -> Result<(InTopic, Option<FoundMessage>), RequestError> {
     let search = |from_replica| {
         let hash = index_hash(message_id, FeatureLevel::FIRST);
         // Every message that has waited is in the index.
@@ -90,13 +106,14 @@ async fn find(
         (found.group, own) == (group, number)
     };
     // A message never changes its topic. So this node's replica can confirm it, without a quorum.
-    if search(true).await.is_ok_and(|page| page.messages.iter().any(is_it)) {
-        return Ok(InTopic::Message);
+    if let Some(found) = search(true).await.ok().and_then(|page| page.messages.into_iter().find(is_it)) {
+        return Ok((InTopic::Message, Some(found)));
     }
     let page = search(false).await?;
-    Ok(match page.messages.as_slice() {
-        [] if !page.cut => InTopic::Nothing,
-        found if found.iter().any(is_it) => InTopic::Message,
-        _ => InTopic::Unclear,
+    let has_none = page.messages.is_empty() && !page.cut;
+    Ok(match page.messages.into_iter().find(is_it) {
+        Some(found) => (InTopic::Message, Some(found)),
+        None if has_none => (InTopic::Nothing, None),
+        None => (InTopic::Unclear, None),
     })
 }

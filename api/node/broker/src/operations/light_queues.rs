@@ -12,7 +12,9 @@ use wire::properties::LIGHT_QUEUES;
 
 use super::send::{Accepted, SendResult, check_all};
 use super::{Client, Producer};
+use crate::access::waiting::timer_record;
 use crate::check::name::{self, is_system_topic};
+use crate::handles::waiting::read_recall_handle;
 use crate::limits::{COPIED_BYTES_MAX, LIGHT_QUEUES_AT_ONCE, LIGHT_QUEUES_MAX};
 use crate::message::id::dedup_key;
 use crate::message::new::NewMessage;
@@ -37,9 +39,7 @@ impl<'a> Producer<'a> {
             let named = message.record.properties.iter().find(|(name, _)| name == LIGHT_QUEUES);
             let Some((_, named)) = named.filter(|_| !is_system_topic(&self.topic)) else { continue };
             let size = size_of::<NewMessage>() + message.clone().into_record(&self.topic, "").encode().len();
-            let queues =
-                named.split(',').map(str::trim).filter(|queue| is_light_queue(queue) && *queue != self.topic);
-            for queue in queues.collect::<BTreeSet<_>>() {
+            for queue in self.named_queues(named) {
                 name::topic(queue)?;
                 by_queue.entry(queue).or_default().push((at, copy(message, queue)?));
                 bytes += size;
@@ -61,6 +61,39 @@ impl<'a> Producer<'a> {
             Ok(Copies { producer, messages })
         };
         by_queue.into_iter().map(permitted).collect()
+    }
+
+    /// The light queues in the value of [`LIGHT_QUEUES`].
+    fn named_queues<'n>(&self, named: &'n str) -> BTreeSet<&'n str> {
+        named
+            .split(',')
+            .map(str::trim)
+            .filter(|queue| is_light_queue(queue) && *queue != self.topic)
+            .collect()
+    }
+
+    /// The warning for the recall of a message whose copies stay in light queues. Call it first: a search does not find a recalled
+    /// message.
+    pub async fn recall_warning(&self, handle: &str) -> Option<String> {
+        let Client { broker, caller, .. } = self.client;
+        let catalog = broker.node.catalog();
+        // A cluster without light queues needs no search. Names that begin with `%` come first.
+        let has_light_queues =
+            catalog.topics.keys().take_while(|name| name.starts_with('%')).any(|name| is_light_queue(name));
+        if is_system_topic(&self.topic) || !has_light_queues {
+            return None;
+        }
+        let (timer, message_id) = read_recall_handle(handle)?;
+        let topic = catalog.topics.get(&self.topic)?;
+        let record = timer_record(&broker.node, topic, &timer, &message_id, caller.deadline()).await?;
+        let (_, named) = record.properties.iter().find(|(name, _)| name == LIGHT_QUEUES)?;
+        let queues = Vec::from_iter(self.named_queues(named)).join(", ");
+        (!queues.is_empty()).then(|| {
+            format!(
+                "warning: copies of the message in light queues are still delivered: {queues}. \
+                 `ledgermq timer list` has their recall handles"
+            )
+        })
     }
 }
 

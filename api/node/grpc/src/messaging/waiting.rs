@@ -3,12 +3,13 @@
 use broker::{Broker, Caller, Fault};
 use machine::request::Resolution;
 use proto::v2::{
-    EndTransactionRequest, EndTransactionResponse, RecallMessageRequest, RecallMessageResponse,
+    EndTransactionRequest, EndTransactionResponse, RecallMessageRequest, RecallMessageResponse, Status,
     TransactionResolution,
 };
 use raft::spans::SpanContext;
 
 use crate::convert::name::named;
+use crate::convert::status::ok;
 
 /// `EndTransaction`: a producer commits a half message, or rolls it back.
 pub async fn end_transaction(
@@ -39,6 +40,7 @@ pub async fn recall(
 ) -> Result<RecallMessageResponse, Fault> {
     let producer = broker.producer(caller, named(&request.topic, caller))?;
     caller.client_id()?;
+    let warning = Box::pin(producer.recall_warning(&request.recall_handle)).await;
     let message_id = producer.recall(&request.recall_handle, caller.deadline()).await?;
-    Ok(RecallMessageResponse { status: None, message_id })
+    Ok(RecallMessageResponse { status: warning.map(|message| Status { message, ..ok() }), message_id })
 }

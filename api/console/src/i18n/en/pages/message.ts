@@ -97,7 +97,7 @@ const message = {
     `The same body, tag, keys and properties are sent to ${topic} as a new message with a new id. All consumer groups of the topic get it, including those that consumed it before.`,
   resentAs: "Sent again as",
   recall: "Recall",
-  recallText: "The message is not due yet. Once it is recalled, it is never delivered. This cannot be undone.",
+  recallText: "The message is not due yet. Once it is recalled, it is never delivered. Copies in light queues need their own recall. This cannot be undone.",
   recalled: "It was recalled, and will not be delivered.",
   noTimer: "It cannot be recalled: it was already due, or was recalled before.",
   why: "Why is it not delivered?",

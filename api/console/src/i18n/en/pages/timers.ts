@@ -22,7 +22,7 @@ const timers = {
   recallOne: (id: string) => `Recall ${id}`,
   recallSelected: (n: number) => (n > 0 ? `Recall ${number(n)}` : "Recall selected"),
   recallTitle: (n: number) => `Recall ${plural(n, "message", "messages")}`,
-  recallText: "Recalled messages are never delivered. This cannot be undone.",
+  recallText: "Recalled messages are never delivered. Copies in light queues need their own recall. This cannot be undone.",
   recalling: "Recalling",
   recalled: (n: number) => `Recalled: ${plural(n, "message", "messages")}.`,
   key: "Timer key",

@@ -23,7 +23,7 @@ const timers: Like<typeof en> = {
   recallOne: (id: string) => `撤回 ${id}`,
   recallSelected: (n: number) => (n > 0 ? `撤回 ${number(n)} 条` : "撤回所选"),
   recallTitle: (n: number) => `撤回 ${number(n)} 条消息`,
-  recallText: "撤回后任何人都不会收到，且无法恢复。",
+  recallText: "撤回后任何人都不会收到，且无法恢复。轻量队列中的副本需要单独撤回。",
   recalling: "正在撤回",
   recalled: (n: number) => `已撤回 ${number(n)} 条消息。`,
   key: "定时 Key",
