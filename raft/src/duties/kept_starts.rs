@@ -11,7 +11,7 @@ use bytes::Bytes;
 use machine::MachineFailure;
 use machine::catalog::{Catalog, StartFrom, Topic};
 use machine::command::{KeptStart, encode_kept_start};
-use machine::names::{ConsumerGroupId, QueueKey};
+use machine::names::{ConsumerGroupId, QueueKey, TopicId};
 use machine::rules::keeping;
 use tokio::time::Instant;
 
@@ -43,7 +43,8 @@ async fn update(duties: &Duties, group: &Group) -> Result<(), RetentionError> {
     let (catalog, deadline) = (duties.router.catalog.latest(), Instant::now() + DECISION_WAIT_MAX);
     let is_limited =
         |topic: &&Topic| topic.backlog_max_in(group.id) > 0 && keeping::notes_subscriptions(&catalog, topic);
-    let topics: Vec<&Topic> = catalog.topics.values().filter(is_limited).collect();
+    let topics: BTreeMap<TopicId, &Topic> =
+        catalog.topics.values().filter(is_limited).map(|topic| (topic.id, topic)).collect();
     let changes = changes(group, &catalog, &topics);
     if !changes.is_empty() {
         let own = group.clone();
@@ -54,19 +55,25 @@ async fn update(duties: &Duties, group: &Group) -> Result<(), RetentionError> {
             outcome?;
         }
     }
-    if !topics.is_empty() {
-        let mut found = duties.requests.subscriptions(group.id, None, Source::Replica, deadline).await?;
-        found.retain(|(_, id)| topics.iter().any(|topic| topic.id == *id));
-        duties.requests.offsets().note_found(&catalog, &found).await;
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let mut found = duties.requests.subscriptions(group.id, None, Source::Replica, deadline).await?;
+    found.retain(|(_, topic)| topics.contains_key(topic));
+    if !keeping::unnoted(&catalog, &found).is_empty() {
+        // A deposed leader can still have the cursors of a deleted subscription, and a note would bring that back.
+        let confirmed = duties.requests.subscriptions(group.id, None, Source::Leader, deadline).await?;
+        duties.requests.offsets().note_found(&catalog, &(&found & &confirmed)).await;
     }
     Ok(())
 }
 
 /// The differences between the starts that the state machine has and those that these topics need.
-fn changes(group: &Group, catalog: &Catalog, topics: &[&Topic]) -> Vec<Change> {
+fn changes(group: &Group, catalog: &Catalog, topics: &BTreeMap<TopicId, &Topic>) -> Vec<Change> {
     let mut needed = BTreeMap::new();
-    for topic in topics {
-        for consumer in catalog.consumers.values().filter(|consumer| keeping::is_noted(consumer, topic)) {
+    for consumer in catalog.consumers.values() {
+        let known = consumer.subscribed.keys().filter_map(|topic| topics.get(topic).copied());
+        for topic in known.filter(|topic| keeping::is_noted(consumer, topic)) {
             let start = catalog.start_of(consumer, topic);
             for queue in topic.queues_of(group.id) {
                 if !group.replica().broker().has_cursor(consumer.id, queue) {
