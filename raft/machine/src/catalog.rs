@@ -435,10 +435,10 @@ pub struct Catalog {
     /// Whether `disk.when_full` is `refuse` on nodes that do not set it. Only the founding of a cluster sets this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refuses_when_full: bool,
-    /// The id under which the place of tiered messages was marked. A restored or recovered cluster has another id, and so needs
-    /// a marker of its own.
+    /// A hash of the cluster's id and of the place of tiered messages that was marked last. A restored or recovered cluster has
+    /// another id, and so writes a marker of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub place_marked_by: Option<ClusterId>,
+    pub marked_place: Option<u64>,
 }
 
 impl Catalog {

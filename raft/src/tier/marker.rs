@@ -58,7 +58,7 @@ impl TierOptions {
         let (place, question, name) = (&self.place, self.question(), marker_name(cluster));
         TierError::Failed(format!(
             "the object store {place} does not have the marker of this cluster: {question} Do all nodes have the same `tier.place`? \
-             If you have changed or emptied the place on purpose, create the object {name} in it, with any text"
+             If you have emptied the place on purpose, create the object {name} in it, with any text"
         ))
     }
 

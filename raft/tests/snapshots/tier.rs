@@ -216,7 +216,7 @@ async fn an_empty_place_is_marked_only_once() {
     let mut cluster = Cluster::with_short_log(1, tiered(&bucket)).await;
     let topic = tiered_topic(&cluster, 1).await;
     let deadline = test_deadline();
-    while cluster.node(1).catalog().place_marked_by.is_none() {
+    while cluster.node(1).catalog().marked_place.is_none() {
         assert!(Instant::now() < deadline, "the place is not marked");
         tokio::time::sleep(LOOK_EVERY).await;
     }

@@ -180,8 +180,8 @@ pub enum MetaAction {
     SetClusterId(ClusterId),
     /// Sets [`Catalog::refuses_when_full`].
     RefuseWhenFull,
-    /// Sets [`Catalog::place_marked_by`]. Needs [`FeatureLevel::MARKED_PLACE`].
-    NoteMarkedPlace(ClusterId),
+    /// Sets [`Catalog::marked_place`]. Needs [`FeatureLevel::MARKED_PLACE`].
+    NoteMarkedPlace(u64),
     /// A restore appends this to the log of a backup. It deletes what is only true of the original cluster: its id, and from
     /// [`FeatureLevel::FRESH_RESTORE`] on its removed nodes, and the placements of its broker groups.
     Restored,
@@ -240,7 +240,7 @@ pub(crate) struct Counters {
     refuses_when_full: bool,
     /// See [`Catalog`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) place_marked_by: Option<ClusterId>,
+    pub(crate) marked_place: Option<u64>,
 }
 
 /// The deterministic state machine of `meta`.
@@ -305,7 +305,7 @@ impl<T: TableStore> MetaMachine<T> {
         catalog.feature_level = counters.feature_level;
         catalog.cluster_id = counters.cluster_id;
         catalog.refuses_when_full = counters.refuses_when_full;
-        catalog.place_marked_by = counters.place_marked_by;
+        catalog.marked_place = counters.place_marked_by;
         catalog.placements.clone_from(&counters.placements);
         catalog.retired.clone_from(&counters.retired);
         let progress = Progress::open(tables)?;
@@ -404,7 +404,7 @@ impl<T: TableStore> MetaMachine<T> {
                 self.change().refuses_when_full = true;
                 Ok(Outcome::Done)
             }
-            MetaAction::NoteMarkedPlace(id) => Ok(self.note_marked_place(id)),
+            MetaAction::NoteMarkedPlace(hash) => Ok(self.note_marked_place(hash)),
             MetaAction::Restored => Ok(self.forget_original()),
             MetaAction::Recovered { topic, consumer } => Ok(self.recover(topic, consumer)),
             MetaAction::Access(action) => self.change_access(action),

@@ -119,9 +119,9 @@ impl<T: TableStore> MetaMachine<T> {
     }
 
     /// See [`crate::MetaAction::NoteMarkedPlace`].
-    pub(crate) fn note_marked_place(&mut self, id: ClusterId) -> Outcome {
-        self.counters.place_marked_by = Some(id);
-        self.change().place_marked_by = Some(id);
+    pub(crate) fn note_marked_place(&mut self, hash: u64) -> Outcome {
+        self.counters.marked_place = Some(hash);
+        self.change().marked_place = Some(hash);
         Outcome::Done
     }
 

@@ -31,9 +31,9 @@ fn a_cluster_keeps_its_id_until_it_is_restored_from_a_backup() {
 #[test]
 fn the_note_of_a_marked_place_outlasts_a_restart() {
     let mut meta = Meta::with_groups(&[1]);
-    assert_eq!(meta.act(MetaAction::NoteMarkedPlace(ClusterId(7))), Outcome::Done);
+    assert_eq!(meta.act(MetaAction::NoteMarkedPlace(7)), Outcome::Done);
     meta.reopened();
-    assert_eq!(meta.machine.catalog().place_marked_by, Some(ClusterId(7)));
+    assert_eq!(meta.machine.catalog().marked_place, Some(7));
 }
 
 /// The catalog after a restore at a feature level. The original had placed `g2`, and removed node 3.

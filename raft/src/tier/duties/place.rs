@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use machine::MetaAction;
 use machine::features::FeatureLevel;
+use machine::hash::hash64;
 use tokio::time::Instant;
 
 use super::{DECISION_WAIT_MAX, Pass, PassError};
@@ -52,14 +53,19 @@ impl Pass<'_> {
         }
     }
 
-    /// Whether this cluster is known to have marked a place. This node's own catalog may lack the note of an earlier leader.
+    /// Whether this cluster is known to have marked this place. This node's own catalog may lack the note of an earlier leader.
     async fn was_marked(&self) -> Result<bool, PassError> {
         if self.saw_marker.load(Ordering::Relaxed) {
             return Ok(true);
         }
         let deadline = Instant::now() + DECISION_WAIT_MAX;
         let confirmed = Box::pin(self.duties.requests.confirmed_catalog(deadline)).await?;
-        Ok(confirmed.catalog.place_marked_by == Some(self.cluster))
+        Ok(confirmed.catalog.marked_place == Some(self.place_hash()))
+    }
+
+    /// The hash includes `tier.place`, so that an operator can correct that key while there are no packs.
+    fn place_hash(&self) -> u64 {
+        hash64(format!("{}/{}", self.cluster, self.tier.options.place).as_bytes())
     }
 
     /// Writes the marker as soon as a topic is tiered, if this node leads the first broker group. No other leader does that while
@@ -78,12 +84,13 @@ impl Pass<'_> {
     async fn note_marker(&self) {
         let router = &self.duties.router;
         let is_news = self.saw_marker.load(Ordering::Relaxed)
+            && self.is_first()
             && router.knows(FeatureLevel::MARKED_PLACE)
-            && router.catalog.latest().place_marked_by != Some(self.cluster);
+            && router.catalog.latest().marked_place != Some(self.place_hash());
         if !is_news {
             return;
         }
-        let note = MetaAction::NoteMarkedPlace(self.cluster);
+        let note = MetaAction::NoteMarkedPlace(self.place_hash());
         if let Err(error) = Box::pin(router.change(note, Instant::now() + DECISION_WAIT_MAX)).await {
             tracing::debug!(%error, "the catalog has no note of the marked place yet");
         }
