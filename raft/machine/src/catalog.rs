@@ -429,6 +429,9 @@ pub struct Catalog {
     /// The placement of broker groups on chosen nodes. A group that is not listed has a replica on every node.
     #[serde(rename = "holders", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub placements: BTreeMap<RaftGroupId, BTreeSet<NodeId>>,
+    /// Shows a removal whether a node can have got a vote meanwhile.
+    #[serde(default, skip_serializing_if = "crate::PlacementVersion::is_first")]
+    pub placement_version: crate::PlacementVersion,
     /// The broker groups that were given up. Each has an empty placement, and its number is not used again.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired: BTreeMap<RaftGroupId, RetiredGroup>,

@@ -146,6 +146,8 @@ impl FeatureLevel {
     pub const STAMPED_REQUESTS: FeatureLevel = FeatureLevel(12);
     /// The catalog notes that the place of tiered messages was marked ([`crate::MetaAction::NoteMarkedPlace`]).
     pub const MARKED_PLACE: FeatureLevel = FeatureLevel(12);
+    /// `meta` refuses the removal of a node that can have got a vote meanwhile ([`crate::MetaAction::RemoveClearedNode`]).
+    pub const CHECKED_REMOVALS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

@@ -22,6 +22,7 @@ pub(crate) mod nodes;
 pub(crate) mod readiness;
 pub(crate) mod registration;
 pub(crate) mod rejoin;
+pub(crate) mod removal;
 pub(crate) mod replica_start;
 pub(crate) mod replicas;
 pub(crate) mod runs;

@@ -99,15 +99,17 @@ impl Membership {
             if !self.answers(to, until()).await {
                 return Err(invalid(errors::node_no_answer(to)));
             }
+            let place_new = MetaAction::Place { group, node: to, placed: true };
             if !placement.contains(&to) {
                 self.check_space(&status, |node| usize::from(node == to && !status.has_data(to, group)))?;
-                let place = MetaAction::Place { group, node: to, placed: true };
-                self.router.change(place, until()).await.and_then(done)?;
+                self.router.change(place_new.clone(), until()).await.and_then(done)?;
             }
             self.change_replica(group, to, true, until()).await?;
             if let Some(progress) = known.and_then(|known| progress_before_vote(known, to)) {
                 return Ok(progress);
             }
+            // This fails if `to` is removed, and makes a running removal check again: see `removal.rs`.
+            self.router.change(place_new, until()).await.and_then(done)?;
             let runs = status.nodes.iter().any(|node| node.info.id == from && node.alive);
             if !runs && voters.len() > 1 && voters.contains(&from) {
                 let change = self.change_voters_from(&[], group, from, false, until()).await?;

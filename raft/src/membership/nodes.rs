@@ -1,4 +1,4 @@
-//! Removes nodes from the cluster, and adds broker groups.
+//! Adds broker groups, and chooses their nodes.
 
 use std::time::Duration;
 
@@ -23,97 +23,10 @@ use crate::routing::route::{Leader, invalid};
 use crate::routing::submit::done;
 use crate::space::DiskStatus;
 
-/// Timeout of one step of a removal.
+/// Maximum wait for the registration of the founders.
 const STEP_WITHIN: Duration = Duration::from_secs(4);
 
-/// Progress of a removal.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Removal {
-    /// Whether the cluster has removed the node.
-    pub done: bool,
-    /// Number of Raft groups that have removed its replica.
-    pub groups_done: u32,
-    /// Number of all Raft groups that had one.
-    pub groups: u32,
-}
-
 impl Membership {
-    /// Removes a node from the cluster: first its votes, then its replicas, then the node itself. It may be down. Other nodes
-    /// get its votes, and its replicas of placed broker groups, if they can. Works on it until the deadline. If the removal is
-    /// not done then, repeat the call, through any node.
-    ///
-    /// # Errors
-    /// [`machine::request::Rejection::Invalid`] if a Raft group would lose its quorum, a broker group with a replica on the
-    /// node is lost, or this is the only node.
-    #[inline(never)]
-    pub fn remove_node(&self, node: NodeId, deadline: Instant) -> Reply<'_, Removal> {
-        self.reports.note_chosen_leaders();
-        Box::pin(async move {
-            let is_member = self.router.nodes().iter().any(|info| info.id == node);
-            let catalog = self.router.catalog.latest();
-            let mut groups = self.router.all_groups();
-            groups.retain(|group| catalog.is_in_placement(node, *group));
-            let mut removal = Removal { groups: groups.len() as u32, ..Removal::default() };
-            let until = || deadline.min(Instant::now() + STEP_WITHIN);
-            // The node may have the last copy of a lost group.
-            self.refuse_lost(&groups, deadline).await?;
-            // Also if the node is removed already: a learner that was down then may run now.
-            if !self.replace_removed(node, deadline).await? {
-                return Ok(removal);
-            }
-            if is_member {
-                for group in &groups {
-                    if !self.remove_replica(*group, node, until()).await? {
-                        return Ok(removal);
-                    }
-                    removal.groups_done += 1;
-                    if Instant::now() >= deadline {
-                        return Ok(removal);
-                    }
-                }
-            }
-            self.remove_member(node, deadline).await?;
-            // A node that was still joining may have added itself again, and even got a vote. Once it is no member, it cannot.
-            for group in groups.into_iter().filter(|_| node != self.router.id) {
-                // The caller repeats an unfinished removal. Without time left, a group would seem to have no leader.
-                if Instant::now() >= deadline || !self.remove_replica(group, node, until()).await? {
-                    return Ok(removal);
-                }
-            }
-            Ok(Removal { done: true, groups_done: removal.groups, groups: removal.groups })
-        })
-    }
-
-    /// Removes a node without replicas from the cluster. A node that `meta` does not know yet is registered first,
-    /// because `meta` remembers the removal only of nodes that it knew.
-    pub(super) async fn remove_member(&self, node: NodeId, deadline: Instant) -> Result<(), RequestError> {
-        let catalog = self.router.catalog.latest();
-        let is_known = catalog.nodes.contains_key(&node) || catalog.removed_nodes.contains(&node);
-        let found = self.router.nodes().iter().find(|info| info.id == node).cloned();
-        if let Some(info) = found.filter(|_| !is_known) {
-            let register = MetaAction::RegisterNode(self.for_catalog(info));
-            self.router.change(register, deadline).await.and_then(done)?;
-        }
-        self.router.change(MetaAction::RemoveNode { node }, deadline).await.and_then(done)?;
-        Ok(())
-    }
-
-    /// Removes a node's vote in a Raft group, then its replica. Returns whether that is done.
-    pub(super) async fn remove_replica(
-        &self,
-        group: RaftGroupId,
-        node: NodeId,
-        deadline: Instant,
-    ) -> Result<bool, RequestError> {
-        match self.change_voters_from(&[], group, node, false, deadline).await {
-            Ok(change) if change.done => self.change_replica(group, node, false, deadline).await?,
-            Ok(_) => return Ok(false),
-            // The node had no replica, or lost it in an earlier attempt. `change_replica` never removes a voter.
-            Err(error) => self.change_replica(group, node, false, deadline).await.map_err(|_| error)?,
-        }
-        Ok(true)
-    }
-
     /// Adds broker groups, on the given nodes or on all, and waits until they have leaders. Returns their ids.
     ///
     /// # Errors
@@ -484,5 +397,50 @@ mod tests {
         }
         assert!(!has_replica(), "the replica of a removed node is still there");
         node.drain(test_deadline()).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_repeated_removal_takes_a_vote_that_no_placement_shows() {
+        let data = tempfile::tempdir().unwrap();
+        let members = testkit::members(3);
+        let start = |own: &NodeInfo| {
+            Node::start(NodeOptions {
+                id: own.id,
+                members: members.clone(),
+                peer_bind: own.peer.parse().unwrap(),
+                ..alone(&data.path().join(&own.name))
+            })
+        };
+        let nodes: Vec<Node> =
+            join_all(members.iter().map(start)).await.into_iter().map(Result::unwrap).collect();
+        for node in &nodes {
+            node.ready(test_deadline()).await.unwrap();
+        }
+        let (cluster, removed) = (nodes[0].cluster(), NodeId(3));
+        let is_complete = || {
+            let catalog = cluster.router.catalog.latest();
+            catalog.nodes.len() == 3 && catalog.feature_level == FeatureLevel::NEWEST
+        };
+        until("the cluster is not complete", is_complete).await;
+        let all = members.iter().map(|info| info.id).collect();
+        let group = cluster.add_groups(1, Some(all), test_deadline()).await.unwrap()[0];
+        nodes[2].drain(test_deadline()).await;
+        cluster.remove_member(removed, test_deadline()).await.unwrap();
+        until("node 3 is still a member", || cluster.router.nodes().len() == 2).await;
+        let deadline = test_deadline();
+        loop {
+            // A step fails during an election, and can be repeated.
+            let removal = cluster.remove_node(removed, test_deadline()).await;
+            if removal.as_ref().is_ok_and(|removal| removal.done) {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{removal:?}");
+        }
+        let has_no_vote =
+            || cluster.router.group(group).is_ok_and(|group| group.voters() == [NodeId(1), NodeId(2)]);
+        until("the removed node still has a vote", has_no_vote).await;
+        for node in &nodes[..2] {
+            node.drain(test_deadline()).await;
+        }
     }
 }

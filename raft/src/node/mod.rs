@@ -27,7 +27,7 @@ pub use crate::membership::Membership;
 pub use crate::membership::clock_file::ClockReport;
 pub use crate::membership::give_up::Remains;
 pub use crate::membership::moves::Move;
-pub use crate::membership::nodes::Removal;
+pub use crate::membership::removal::Removal;
 pub use crate::membership::voters::VoterChange;
 pub use crate::mirrors::duties::Mirrors;
 pub use crate::mirrors::duties::reports::{CopyReport, LinkReport, MirrorReports};

@@ -2,7 +2,7 @@
 //!
 //! Its commands are rare and can be large, so commands and rows are JSON.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,10 +13,12 @@ use store::tables::catalog::CatalogKey;
 use store::tables::{RowKind, TableStore};
 
 use super::access::AccessAction;
+use super::counters::Counters;
 use super::give_up::Successor;
+use super::nodes::PlacementVersion;
 use super::spread_steps::SpreadAction;
 use crate::broker::each_row;
-use crate::catalog::{Catalog, ConsumerGroup, NodeInfo, RetiredGroup, Topic, TopicType};
+use crate::catalog::{Catalog, ConsumerGroup, NodeInfo, Topic, TopicType};
 use crate::command::{Command, CommandError, Commands, encode_meta};
 use crate::features::FeatureLevel;
 use crate::limits::META_REQUESTS_MAX;
@@ -138,6 +140,14 @@ pub enum MetaAction {
         /// The node's id.
         node: NodeId,
     },
+    /// As [`MetaAction::RemoveNode`], unless a replica was placed meanwhile: see [`PlacementVersion::outdated`]. Needs
+    /// [`FeatureLevel::CHECKED_REMOVALS`].
+    RemoveClearedNode {
+        /// The node's id.
+        node: NodeId,
+        /// The version from before the caller removed the node's votes and replicas.
+        seen: PlacementVersion,
+    },
     /// Adds broker groups.
     AddGroups {
         /// Number of new groups.
@@ -207,42 +217,6 @@ impl MetaCommand {
     }
 }
 
-/// Counters for ids, the catalog's version, and small data without rows of their own.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Counters {
-    catalog_version: u64,
-    pub(crate) last_topic: u32,
-    pub(crate) last_consumer: u32,
-    last_request: u64,
-    /// The highest node id so far.
-    #[serde(default)]
-    pub(crate) last_node: u64,
-    /// See [`Catalog`].
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) removed_nodes: BTreeSet<NodeId>,
-    /// See [`Catalog`].
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) founders: BTreeMap<RaftGroupId, Vec<NodeId>>,
-    /// See [`Catalog`].
-    #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
-    pub(crate) feature_level: FeatureLevel,
-    /// See [`Catalog`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) cluster_id: Option<ClusterId>,
-    /// See [`Catalog`].
-    #[serde(rename = "holders", default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) placements: BTreeMap<RaftGroupId, BTreeSet<NodeId>>,
-    /// See [`Catalog`].
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) retired: BTreeMap<RaftGroupId, RetiredGroup>,
-    /// See [`Catalog`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    refuses_when_full: bool,
-    /// See [`Catalog`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) marked_place: Option<u64>,
-}
-
 /// The deterministic state machine of `meta`.
 pub struct MetaMachine<T> {
     pub(crate) progress: Progress<T>,
@@ -305,8 +279,9 @@ impl<T: TableStore> MetaMachine<T> {
         catalog.feature_level = counters.feature_level;
         catalog.cluster_id = counters.cluster_id;
         catalog.refuses_when_full = counters.refuses_when_full;
-        catalog.marked_place = counters.place_marked_by;
+        catalog.marked_place = counters.marked_place;
         catalog.placements.clone_from(&counters.placements);
+        catalog.placement_version = counters.placement_version;
         catalog.retired.clone_from(&counters.retired);
         let progress = Progress::open(tables)?;
         Ok(MetaMachine {
@@ -387,6 +362,7 @@ impl<T: TableStore> MetaMachine<T> {
             MetaAction::RegisterNode(node) => self.register_node(node),
             MetaAction::AdmitNode { node, above } => self.admit_node(node, above),
             MetaAction::RemoveNode { node } => self.remove_node(node),
+            MetaAction::RemoveClearedNode { node, seen } => self.remove_cleared_node(node, seen),
             MetaAction::AddGroups { count, founders, placed } => self.add_groups(count, founders, placed),
             MetaAction::Place { group, node, placed } => self.place(group, node, placed),
             MetaAction::GiveUpGroup { group, successor } => self.give_up_group(group, successor),

@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod consumers;
+mod counters;
 pub(crate) mod give_up;
 pub(crate) mod machine;
 pub(crate) mod nodes;

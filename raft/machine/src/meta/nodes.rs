@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
 use store::tables::TableStore;
 use store::tables::catalog::CatalogKey;
 
@@ -16,6 +17,23 @@ use crate::request::Rejection;
 /// Ids of topics, and of consumer groups, that a recovery skips above the highest known one: a broker group does not list a topic
 /// that has only delayed messages. This is part of the meaning of a log, so it never changes.
 const RECOVERY_SKIPS_IDS: u32 = 10_000;
+
+/// Counts the commands that can lead to a new vote: those that add broker groups, or place a replica, even one that is placed
+/// already. It stays 0 below [`FeatureLevel::CHECKED_REMOVALS`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PlacementVersion(u64);
+
+impl PlacementVersion {
+    /// The rejection of a removal that names an earlier version. The caller checks the node's Raft groups again.
+    pub fn outdated() -> Rejection {
+        Rejection::Invalid("a replica was placed during the removal of the node".into())
+    }
+
+    pub(crate) fn is_first(&self) -> bool {
+        self.0 == 0
+    }
+}
 
 impl<T: TableStore> MetaMachine<T> {
     /// Stores the name and addresses of a node.
@@ -72,6 +90,26 @@ impl<T: TableStore> MetaMachine<T> {
         Ok(Outcome::Done)
     }
 
+    /// See [`crate::MetaAction::RemoveClearedNode`].
+    pub(crate) fn remove_cleared_node(
+        &mut self,
+        node: NodeId,
+        seen: PlacementVersion,
+    ) -> Result<Outcome, Rejection> {
+        if seen != self.catalog.placement_version && self.catalog.nodes.contains_key(&node) {
+            return Err(PlacementVersion::outdated());
+        }
+        self.remove_node(node)
+    }
+
+    fn raise_placement_version(&mut self) {
+        if self.catalog.feature_level >= FeatureLevel::CHECKED_REMOVALS {
+            let version = PlacementVersion(self.counters.placement_version.0 + 1);
+            self.counters.placement_version = version;
+            self.change().placement_version = version;
+        }
+    }
+
     /// Changes the placement of a broker group. The node itself creates or deletes its replica.
     pub(crate) fn place(
         &mut self,
@@ -93,6 +131,9 @@ impl<T: TableStore> MetaMachine<T> {
         };
         if placement.is_empty() {
             return Err(only_replica(group, node));
+        }
+        if placed {
+            self.raise_placement_version();
         }
         self.counters.placements.insert(group, placement.clone());
         self.change().placements.insert(group, placement);
@@ -194,6 +235,7 @@ impl<T: TableStore> MetaMachine<T> {
             self.counters.placements.extend(placements.clone());
             self.change().placements.extend(placements);
         }
+        self.raise_placement_version();
         self.counters.founders.extend(new.clone());
         self.change().founders.extend(new);
         Ok(groups)

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use machine::MetaAction;
 use machine::catalog::{Catalog, NodeInfo};
 use machine::features::FeatureLevel;
 use machine::names::{ClusterId, NodeId, RaftGroupId};
 use machine::outcome::Outcome;
+use machine::{MetaAction, PlacementVersion};
 
 use crate::metadata::Meta;
 
@@ -36,11 +36,8 @@ fn the_note_of_a_marked_place_outlasts_a_restart() {
     assert_eq!(meta.machine.catalog().marked_place, Some(7));
 }
 
-/// The catalog after a restore at a feature level. The original had placed `g2`, and removed node 3.
-fn restored_at(level: FeatureLevel) -> Arc<Catalog> {
-    let mut meta = Meta::with_groups(&[1]);
-    assert_eq!(meta.act(MetaAction::RaiseFeatureLevel(level)), Outcome::Done);
-    let node = |id: u64| NodeInfo {
+fn node(id: u64) -> NodeInfo {
+    NodeInfo {
         id: NodeId(id),
         name: format!("n{id}"),
         grpc: "g".into(),
@@ -48,12 +45,52 @@ fn restored_at(level: FeatureLevel) -> Arc<Catalog> {
         peer: "p".into(),
         incarnation: id,
         zone: String::new(),
-    };
+    }
+}
+
+/// A cluster at a feature level with the nodes 1 to 4. `g2` is placed on all of them but node 2.
+fn placed_at(level: FeatureLevel) -> Meta {
+    let mut meta = Meta::with_groups(&[1]);
+    assert_eq!(meta.act(MetaAction::RaiseFeatureLevel(level)), Outcome::Done);
     for id in 1..=4 {
         assert_eq!(meta.act(MetaAction::RegisterNode(node(id))), Outcome::Done);
     }
     let founders = vec![NodeId(1), NodeId(3), NodeId(4)];
     assert_eq!(meta.act(MetaAction::AddGroups { count: 1, founders, placed: true }), Outcome::Done);
+    meta
+}
+
+#[test]
+fn a_node_that_can_have_got_a_vote_meanwhile_is_not_removed() {
+    let mut meta = placed_at(FeatureLevel::CHECKED_REMOVALS);
+    let place = |placed| MetaAction::Place { group: RaftGroupId(2), node: NodeId(2), placed };
+    let add = |placed| MetaAction::AddGroups { count: 1, founders: vec![NodeId(2), NodeId(3)], placed };
+    let removal = |meta: &Meta| MetaAction::RemoveClearedNode {
+        node: NodeId(2),
+        seen: meta.machine.catalog().placement_version,
+    };
+    // A move places its replica a second time, just before the vote.
+    for action in [place(true), place(true), add(true), add(false)] {
+        let outdated = removal(&meta);
+        assert_eq!(meta.act(action), Outcome::Done);
+        meta.reopened();
+        assert_eq!(meta.act(outdated), Outcome::Rejected(PlacementVersion::outdated()));
+    }
+    let current = removal(&meta);
+    assert_eq!(meta.act(place(false)), Outcome::Done);
+    assert_eq!(meta.act(current), Outcome::Done);
+    assert!(matches!(meta.act(place(true)), Outcome::Rejected(_)), "a move continues to a removed node");
+}
+
+#[test]
+fn r4_placements_are_not_counted_while_older_versions_can_run() {
+    let catalog = placed_at(FeatureLevel::WORK_QUEUES).machine.catalog();
+    assert_eq!(catalog.placement_version, PlacementVersion::default());
+}
+
+/// The catalog after a restore at a feature level. The original had placed `g2`, and removed node 3.
+fn restored_at(level: FeatureLevel) -> Arc<Catalog> {
+    let mut meta = placed_at(level);
     assert_eq!(meta.act(MetaAction::RemoveNode { node: NodeId(3) }), Outcome::Done);
     assert!(matches!(meta.act(MetaAction::RegisterNode(node(3))), Outcome::Rejected(_)));
     assert_eq!(meta.act(MetaAction::Restored), Outcome::Done);
