@@ -121,6 +121,18 @@ test("a rule is changed and deleted", async ({ page, guarded }) => {
   expect(left.map((rule) => [rule.resource, rule.deny])).toEqual(expect.arrayContaining([["topic:orders", true], ["group:workers", false]]));
 });
 
+test("a save does not undo the change of another administrator", async ({ page, guarded }) => {
+  const user = await open(page, guarded, [{ resource: "topic:orders", actions: ["get"] }]);
+  await rows(page).getByRole("button", { name: "Change the rule for topic:orders" }).click();
+  const rule = { resource: "topic:orders", actions: ["get"], sources: ["10.0.0.0/8"] };
+  await guarded.api("PUT", `/users/${user}/rules`, { rule });
+  const form = dialog(page, "Change rule");
+  await form.getByRole("checkbox", { name: "delete" }).check();
+  await form.getByRole("button", { name: "Save" }).click();
+  await expect(form.getByRole("alert").last()).toContainText("Nothing was saved");
+  expect(await rulesOf(guarded, user)).toMatchObject([rule]);
+});
+
 test("a rule that is gone meanwhile is not made anew by changing it", async ({ page, guarded }) => {
   const user = await open(page, guarded, [{ resource: "topic:orders", actions: ["get"] }]);
   await rows(page).getByRole("button", { name: "Change the rule for topic:orders" }).click();

@@ -28,6 +28,11 @@ export function RuleDialog(props: { user: string; rule: AccessRule | null; onClo
       sources: readSources(sources),
       deny: effect === "deny",
     };
+    if (rule && (await hasChanged(user, rule))) {
+      // The list behind the dialog shows the new rule.
+      props.onDone();
+      throw new Error(a.ruleChanged);
+    }
     await access.setRule(user, { rule: next, ...(rule ? { must_exist: true } : { must_not_exist: true }) });
     toast.done(a.ruleSaved);
     props.onDone();
@@ -55,6 +60,13 @@ export function RuleDialog(props: { user: string; rule: AccessRule | null; onClo
       </Form>
     </Dialog>
   );
+}
+
+/** A save replaces the whole rule, so it would undo a change by another administrator. The node itself refuses a deleted rule. */
+async function hasChanged(user: string, shown: AccessRule): Promise<boolean> {
+  const { users } = await access.users({ name: user });
+  const stored = users[0]?.rules.find((rule) => rule.resource === shown.resource && rule.deny === shown.deny);
+  return stored !== undefined && (stored.actions.join() !== shown.actions.join() || stored.sources.join() !== shown.sources.join());
 }
 
 function ActionChoice(props: { chosen: ReadonlySet<AccessAction>; onChange: (actions: ReadonlySet<AccessAction>) => void; error: string }): VNode {

@@ -27,6 +27,7 @@ const accessUser = {
   removeRuleFor: (resource: string) => `Delete the rule for ${resource}`,
   removeRuleText: (user: string) => `User ${user} loses this rule at once:`,
   ruleSaved: "The rule applies from now on.",
+  ruleChanged: "Nothing was saved: this rule has changed since the page showed it. Cancel, and open the rule again.",
   ruleRemoved: "The rule was deleted.",
   fixed: "To change the resource or the effect, add another rule and delete this one.",
   kind: "Kind of resource",

@@ -30,6 +30,7 @@ const accessUser: Like<typeof en> = {
   removeRuleFor: (resource: string) => `删除 ${resource} 的规则`,
   removeRuleText: (user: string) => `用户 ${user} 将立即失去此规则：`,
   ruleSaved: "规则已生效。",
+  ruleChanged: "未保存：此规则在页面显示之后已被更改。请取消，然后重新打开此规则。",
   ruleRemoved: "规则已删除。",
   fixed: "要更改资源或效果，请添加新规则并删除此规则。",
   kind: "资源类型",
