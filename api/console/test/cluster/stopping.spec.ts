@@ -46,6 +46,18 @@ test("retrying all dead letters is stopped after the call that is under way", as
   await expect(page.getByText("There are no dead letters.")).toBeVisible();
 });
 
+test("a filter removes the rows that it hides from the selection", async ({ page, cluster }) => {
+  const topic = await makeTopic(cluster, { type: "TOPIC_TYPE_DELAY" });
+  const id = await send(cluster, topic, { delay_ms: 3_600_000 });
+  // The table has a filter from eleven rows on.
+  for (let number = 0; number < 10; number++) await send(cluster, topic, { delay_ms: 3_600_000 });
+  await page.goto(`${cluster.http()}/console/timers?topic=${topic}`);
+  await page.getByLabel("Select all rows that match").check();
+  await expect(page.getByRole("button", { name: "Recall 11", exact: true })).toBeVisible();
+  await page.locator(".table-tools").getByRole("searchbox").fill(id);
+  await expect(page.getByRole("button", { name: "Recall 1", exact: true })).toBeVisible();
+});
+
 test("recalling some is stopped after the one that is under way", async ({ page, cluster }) => {
   const topic = await makeTopic(cluster, { type: "TOPIC_TYPE_DELAY" });
   for (let number = 0; number < 3; number++) await send(cluster, topic, { delay_ms: 3_600_000 + number * 1_000 });

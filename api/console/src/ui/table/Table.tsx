@@ -1,5 +1,5 @@
 import type { ComponentChildren, VNode } from "preact";
-import { useMemo, useRef } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { useText } from "../../i18n";
 import { useLanguage } from "../../i18n/language";
 import { useQueryState } from "../../router";
@@ -59,6 +59,13 @@ export function Table<R>(props: TableProps<R>): VNode {
     // Columns are created at every rendering, but their texts for a row change only with the rows.
     [props.rows, props.filter, query, order, language],
   );
+  // Actions apply to the selection, so it must not keep a row that the filter hides. The address can change the filter, too.
+  useLayoutEffect(() => {
+    const { selection } = props;
+    if (!selection) return;
+    const kept = new Set(matching.map(props.rowKey).filter((key) => selection.keys.has(key)));
+    if (kept.size < selection.keys.size) selection.set(kept);
+  }, [matching]);
   const pages = Math.max(1, Math.ceil(matching.length / size));
   const page = Math.min(pages, Math.max(1, Number.parseInt(pageText, 10) || 1));
   const shown = matching.slice((page - 1) * size, page * size);
