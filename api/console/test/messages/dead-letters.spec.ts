@@ -151,6 +151,8 @@ test("they are filtered by when they were given up, and the address keeps it", a
 
 test("all are retried from a browser whose clock is behind", async ({ page, cluster }) => {
   const { group, ids } = await make(cluster, 2);
+  // The page knows the node's time only to a whole second, and leaves out dead letters that seem newer than the dialog.
+  await expect.poll(() => Date.now()).toBeGreaterThan(Date.now() + 2_000);
   await setClockWrong(page, -1);
   await open(page, cluster, group);
   await expect(rows(page)).toHaveCount(ids.length);
@@ -160,6 +162,21 @@ test("all are retried from a browser whose clock is behind", async ({ page, clus
   await page.getByRole("dialog").getByRole("button", { name: "Retry all" }).click();
   await expect(outcome(page)).toHaveText("2 retried");
   expect(await retried(cluster, group)).toEqual([...ids].sort());
+});
+
+test("the count and the action for all dead letters have the same end", async ({ page, cluster }) => {
+  const { group } = await make(cluster, 1);
+  const ends: (string | null)[] = [];
+  page.on("request", (request) => {
+    const query = new URL(request.url()).searchParams;
+    if (query.has("places_only")) ends.push(query.get("to_unix_ms"));
+  });
+  await open(page, cluster, group);
+  await page.getByRole("button", { name: "Retry all" }).click();
+  await page.getByLabel(`Type ${group} to confirm`).fill(group);
+  await page.getByRole("dialog").getByRole("button", { name: "Retry all" }).click();
+  await expect(outcome(page)).toHaveText("1 retried");
+  expect(ends).toEqual([ends[0], ends[0]]);
 });
 
 test("more than a page of them: the next page, a whole page at once, and all with progress", async ({ page, cluster }) => {

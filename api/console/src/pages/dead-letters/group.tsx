@@ -8,7 +8,7 @@ import { Await, Button, Card, CheckField, isRunning, Link, Page, StepsView, useS
 import { ExportDialog } from "../export/ExportDialog";
 import { deadLettersOf } from "../export/sources";
 import { ConfirmHandling, type Asked } from "./ConfirmHandling";
-import { handleAll, handlePlaces, type Filter, type Handling, type Outcome } from "./handle";
+import { handleAll, handlePlaces, type Bounds, type Filter, type Handling, type Outcome } from "./handle";
 import { Letters, placeKey } from "./Letters";
 import { OutcomeView } from "./OutcomeView";
 import { PageSteps } from "../parts/Steps";
@@ -53,11 +53,11 @@ function GroupLetters(props: { group: string }): VNode {
   const letters = useMemo(() => page.data?.dead_letters ?? [], [page.data]);
   const chosen = letters.filter((letter) => keys.has(placeKey(letter)));
 
-  const handle = async (handling: Handling, which: Asked["letters"]) => {
+  const handle = async (handling: Handling, which: Asked["letters"], bounds: Bounds) => {
     const job = { group, handling, report: setOutcome };
     setDoing(handling);
     setOutcome({});
-    await steps.start((control) => (which === "all" ? handleAll(control, job, filter) : handlePlaces(control, job, which)));
+    await steps.start((control) => (which === "all" ? handleAll(control, job, bounds) : handlePlaces(control, job, which)));
     setKeys(new Set());
     page.reload();
   };
@@ -117,7 +117,7 @@ function GroupLetters(props: { group: string }): VNode {
           group={group}
           asked={asked}
           filter={filter}
-          onConfirm={(handling) => void handle(handling, asked.letters)}
+          onConfirm={(handling, bounds) => void handle(handling, asked.letters, bounds)}
           onClose={() => ask(null)}
         />
       )}

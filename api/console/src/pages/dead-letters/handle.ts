@@ -23,6 +23,11 @@ export interface Filter {
   to_unix_ms?: number;
 }
 
+/** A filter with an end. Without one, a retry of all would not end if messages failed again as fast as they are retried. */
+export type Bounds = Filter & { to_unix_ms: number };
+
+export const untilNow = (filter: Filter): Bounds => ({ ...filter, to_unix_ms: Math.min(filter.to_unix_ms ?? Infinity, nodeTime()) });
+
 // The largest number in one call.
 const PLACES_MAX = 1_024;
 const PAGE = 1_000;
@@ -40,10 +45,8 @@ export async function handlePlaces(control: StepsControl, job: Job, letters: rea
 }
 
 /** Handles all matching dead letters that were not handled yet, page by page. */
-export async function handleAll(control: StepsControl, job: Job, filter: Filter): Promise<void> {
+export async function handleAll(control: StepsControl, job: Job, bounds: Bounds): Promise<void> {
   const outcome: Outcome = {};
-  // Leave out dead letters from after the start: this would not end if messages failed again as fast as they are retried.
-  const bounds = { ...filter, to_unix_ms: Math.min(filter.to_unix_ms ?? Infinity, nodeTime()) };
   let cursor = "";
   do {
     const page = await deadLetters.list(job.group, { ...bounds, limit: PAGE, cursor, places_only: true, resent: false });
@@ -54,8 +57,7 @@ export async function handleAll(control: StepsControl, job: Job, filter: Filter)
 }
 
 /** The number of dead letters that `handleAll` would handle now. */
-export async function countAll(group: string, filter: Filter, signal: AbortSignal): Promise<number> {
-  const bounds = { ...filter, to_unix_ms: Math.min(filter.to_unix_ms ?? Infinity, nodeTime()) };
+export async function countAll(group: string, bounds: Bounds, signal: AbortSignal): Promise<number> {
   let [count, cursor] = [0, ""];
   do {
     const page = await deadLetters.list(group, { ...bounds, limit: PAGE, cursor, places_only: true, resent: false }, signal);
