@@ -103,6 +103,19 @@ fn each_act_says_how_many_messages_it_ends() {
     assert!(done.err.starts_with("warning: this deletes 8 unacknowledged"), "{done:?}");
 }
 
+#[test]
+fn a_reset_says_how_many_messages_it_delivers_again() {
+    let node = Node::start();
+    node.run(
+        "ledgermq topic create jobs --queues 1; ledgermq group create mail; ledgermq send jobs --count 5",
+    );
+    node.run("ledgermq receive jobs -g mail --wait 60s --max 5");
+    let reset = "ledgermq group reset-offset mail jobs --queue 0 --to-offset 2";
+    let words = "get 3 acknowledged messages again, and skip 0 messages";
+    node.fails(2, reset, &[words]);
+    assert!(node.run(&format!("{reset} --dry-run")).contains(words));
+}
+
 #[tokio::test]
 async fn the_log_has_the_numbers_for_callers_that_are_not_asked() {
     let node = node_with_a_dead_letter();

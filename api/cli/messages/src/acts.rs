@@ -30,8 +30,16 @@ pub async fn confirmed(
     question: &str,
     act: admin::Act,
 ) -> Result<Broker, Failure> {
-    // A missing --yes is reported even if no node answers.
-    let broker = common.target.connect().await;
+    confirmed_at(common.target.connect().await, confirm, question, act).await
+}
+
+/// As [`confirmed`], after an attempt to connect. A missing `--yes` is reported even if no node answers.
+pub async fn confirmed_at(
+    broker: Result<Broker, Failure>,
+    confirm: ConfirmArgs,
+    question: &str,
+    act: admin::Act,
+) -> Result<Broker, Failure> {
     let ends = match &broker {
         Ok(broker) => ends(broker, confirm, act).await,
         Err(_) => None,

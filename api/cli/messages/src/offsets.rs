@@ -10,6 +10,7 @@ use terminal::ask;
 use terminal::exit::Failure;
 use terminal::output::ConfirmArgs;
 use terminal::target::ADMIN_TIMEOUT;
+use wire::plural::counted;
 use wire::table::table;
 
 use super::acts;
@@ -39,7 +40,7 @@ impl OffsetsArgs {
         let queues = ask!(broker.group_offsets(request))
             .map_err(|error| Failure::group_in_topic_error(error, &self.name, &self.topic))?
             .queues;
-        print(&self.common, &queues);
+        self.common.output.print(&json!({ "queues": queue_values(&queues) }), || queue_table(&queues));
         Ok(())
     }
 }
@@ -69,7 +70,7 @@ pub struct ResetOffsetArgs {
     /// Move the group to this offset of the queue
     #[arg(long, value_name = "N", requires = "queue", conflicts_with = "from")]
     to_offset: Option<u64>,
-    /// Show the new offsets and the lag, without moving the group
+    /// Show the new offsets, and how many messages are delivered again or skipped, without moving the group
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -85,26 +86,55 @@ impl ResetOffsetArgs {
         let (to, unix_ms) = self.from.map_or((0, 0), From::wire);
         let act = acts::act(Kind::ResetOffset, name, topic);
         let act = admin::Act { to, unix_ms, queue: self.queue, offset: self.to_offset, ..act };
-        let question = format!("This moves consumer group {name} in {place} of {topic}.");
-        let broker = match self.dry_run {
-            true => self.common.target.connect().await?,
-            false => acts::confirmed(&self.common, self.confirm, &question, act).await?,
-        };
-        let request = admin::ResetOffsetRequest {
-            group: self.name.clone(),
-            topic: self.topic.clone(),
+        let request = |preview: bool| admin::ResetOffsetRequest {
+            group: name.clone(),
+            topic: topic.clone(),
             to,
             unix_ms,
             queue: self.queue,
             offset: self.to_offset,
-            preview: self.dry_run,
+            preview,
         };
-        let queues = ask!(broker.reset_offset(request))
-            .map_err(|error| Failure::group_in_topic_error(error, &self.name, &self.topic))?
-            .queues;
-        print(&self.common, &queues);
+        let connected = self.common.target.connect().await;
+        let mut question = format!("This moves consumer group {name} in {place} of {topic}.");
+        // If the preview is refused, the reset itself reports why.
+        if !(self.dry_run || self.confirm.yes)
+            && let Ok(broker) = &connected
+            && let Ok(preview) = ask!(broker.reset_offset(request(true)))
+            && let Some(effect) = effect_text(&preview.effects)
+        {
+            question = format!("{question} {effect}");
+        }
+        let broker = match self.dry_run {
+            true => connected?,
+            false => acts::confirmed_at(connected, self.confirm, &question, act).await?,
+        };
+        let answer = ask!(broker.reset_offset(request(self.dry_run)))
+            .map_err(|error| Failure::group_in_topic_error(error, name, topic))?;
+        let effects: Vec<Value> = answer.effects.iter().map(effect_value).collect();
+        let value = json!({ "queues": queue_values(&answer.queues), "effects": effects });
+        self.common.output.print(&value, || match effect_text(&answer.effects) {
+            Some(effect) => format!("{}\n{effect}", queue_table(&answer.queues).trim_end()),
+            None => queue_table(&answer.queues),
+        });
         Ok(())
     }
+}
+
+/// The total effect of a reset, as a sentence. `None` if the answer is not a preview, or is from an older node.
+fn effect_text(effects: &[admin::ResetEffect]) -> Option<String> {
+    let limit = if effects.iter().any(|effect| effect.at_most) { "at most " } else { "" };
+    let again = counted(effects.iter().map(|it| it.delivered_again).sum::<u64>(), "acknowledged message");
+    let skipped = counted(effects.iter().map(|it| it.skipped).sum::<u64>(), "message");
+    (!effects.is_empty())
+        .then(|| format!("The group would get {limit}{again} again, and skip {limit}{skipped}."))
+}
+
+fn effect_value(effect: &admin::ResetEffect) -> Value {
+    json!({
+        "queue": effect.queue, "delivered_again": effect.delivered_again, "skipped": effect.skipped,
+        "at_most": effect.at_most,
+    })
 }
 
 /// Arguments of `group delete-subscription`.
@@ -172,10 +202,6 @@ async fn is_subscribed(broker: &Broker, group: &str, topic: &str) -> Option<bool
     let request = admin::ListSubscriptionsRequest { kept_only: true };
     let listed = ask!(broker.list_subscriptions(request)).ok()?.subscriptions;
     listed.iter().any(|it| it.group == group && it.topic == topic).then_some(true)
-}
-
-fn print(common: &CommonArgs, queues: &[admin::GroupQueueStatus]) {
-    common.output.print(&json!({ "queues": queue_values(queues) }), || queue_table(queues));
 }
 
 /// The queues as JSON.

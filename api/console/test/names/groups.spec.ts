@@ -190,6 +190,17 @@ test("a reset shows what it would do, and does it once the name is typed", async
   await expect(fact(page, "Lag")).toContainText("10");
 });
 
+test("the preview of a reset counts the acknowledged messages behind a stuck one", async ({ page, cluster }) => {
+  const { topic, group } = await makeReader(cluster, 2, 2);
+  await send(cluster, topic);
+  await cluster.api("POST", `/groups/${group}/receive`, { topic, wait: "20s", lease: "10m" });
+  for (let sent = 0; sent < 3; sent++) await send(cluster, topic);
+  await cluster.command("receive", topic, "--group", group, "--max", "3");
+  await openGroup(page, cluster, group, "?tab=reset&to=offset&queue=0&offset=3");
+  await page.getByRole("button", { name: "Preview" }).click();
+  await expect(row(page, "Preview", "skipped").getByRole("cell")).toHaveText(["2", "3", "3 messages again, 1 skipped"]);
+});
+
 test("a reset to an offset is checked, by the page and by the server", async ({ page, cluster }) => {
   const { topic, group } = await makeReader(cluster, 5, 2);
   await openGroup(page, cluster, group, "?tab=reset&to=offset");

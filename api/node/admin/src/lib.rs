@@ -17,6 +17,7 @@ mod log_time;
 mod lookups;
 pub mod mirrors;
 mod offsets;
+mod reset_effect;
 pub mod rocketmq;
 mod salvaged;
 mod salvaged_keys;

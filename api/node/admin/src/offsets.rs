@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use super::convert::start_with_warning;
 use super::group::known;
+use super::reset_effect::reset_effect;
 
 pub(super) async fn group_offsets(
     broker: &Administrator<'_>,
@@ -59,7 +60,11 @@ pub(super) async fn reset_offset(
     let act = Act::Subscription { group: &group.name, topic: &topic.name, change };
     broker::ended::logged(broker, act, deadline, reset).await?;
     let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
-    Ok(ResetOffsetResponse { queues: queue_statuses(&topic, &places).collect(), warning })
+    Ok(ResetOffsetResponse {
+        queues: queue_statuses(&topic, &places).collect(),
+        warning,
+        effects: Vec::new(),
+    })
 }
 
 /// The target of a reset.
@@ -79,7 +84,7 @@ fn nowhere() -> Fault {
     Fault::BadRequest(errors::reset_where())
 }
 
-/// Returns the offsets that a reset would set now, without changing them.
+/// Returns the offsets that a reset would set now, and its effects, without changing anything.
 async fn preview(
     broker: &Administrator<'_>,
     group: &ConsumerGroup,
@@ -92,14 +97,16 @@ async fn preview(
         let (name, last) = (&topic.name, places.len().saturating_sub(1));
         return Err(Fault::BadRequest(errors::queue_missing_in(name, last, queue)));
     }
+    let mut effects = Vec::new();
     for (number, place) in (0u32..).zip(&mut places) {
         if only.is_some_and(|only| only != number) {
             continue;
         }
         let to = offset_of(broker, (topic, number), place.state, target, deadline).await?;
+        effects.push(reset_effect(number, place, to));
         place.state = place.state.moved_to(to);
     }
-    Ok(ResetOffsetResponse { queues: queue_statuses(topic, &places).collect(), warning: None })
+    Ok(ResetOffsetResponse { queues: queue_statuses(topic, &places).collect(), warning: None, effects })
 }
 
 /// Resets one queue, or all queues of a topic.

@@ -1,5 +1,5 @@
-// The effect of a reset, from the current cursors of a consumer group and the new ones.
-import type { GroupQueueStatus } from "../../api/types";
+// The effect of a reset, from the current cursors of a consumer group and the node's preview.
+import type { GroupQueueStatus, ResetOffsetResponse } from "../../api/types";
 
 export interface Move {
   queue: number;
@@ -11,6 +11,10 @@ export interface Move {
   again: number;
   /** Unacked messages that would not be delivered. */
   skipped: number;
+  /** Whether both numbers are upper limits. */
+  atMost: boolean;
+  /** Whether the group would read a part of the queue again, even if it has acknowledged nothing there. */
+  rewinds: boolean;
 }
 
 export interface Moves {
@@ -22,17 +26,17 @@ export interface Moves {
   in_flight: number;
 }
 
-/** Compares the cursors. `only`: of one queue; `fromFirst`: without a cursor the group starts with the first message. */
-export function movesOf(now: readonly GroupQueueStatus[], then: readonly GroupQueueStatus[], only: number | null, fromFirst: boolean): Moves {
-  const before = new Map(now.map((status) => [status.queue, status]));
+/** `fromFirst`: without a cursor the group starts with the first message. */
+export function movesOf(now: readonly GroupQueueStatus[], preview: ResetOffsetResponse, fromFirst: boolean): Moves {
   const sum: Moves = { moves: [], again: 0, skipped: 0, begins: 0, in_flight: 0 };
-  for (const target of then) {
-    const status = before.get(target.queue);
-    if (!status || (only !== null && only !== target.queue)) continue;
+  for (const { queue, delivered_again: again, skipped, at_most: atMost } of preview.effects) {
+    // Both lists have every queue, in order.
+    const [status, target] = [now[queue], preview.queues[queue]];
+    if (!status || !target) continue;
     // Deleted messages cannot be delivered again.
     const from = status.has_cursor || fromFirst ? Math.max(status.acked_offset, status.first_offset) : null;
-    const to = Math.max(target.acked_offset, target.first_offset);
-    const move = { queue: target.queue, from, to, begun: status.has_cursor, again: Math.max(0, (from ?? to) - to), skipped: Math.max(0, to - (from ?? to)) };
+    const to = target.acked_offset;
+    const move = { queue, from, to, begun: status.has_cursor, again, skipped, atMost, rewinds: status.has_cursor && to < status.next_offset };
     sum.moves.push(move);
     sum.again += move.again;
     sum.skipped += move.skipped;

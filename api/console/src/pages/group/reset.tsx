@@ -37,7 +37,7 @@ export function ResetTab(props: { data: DescribeGroupResponse; reload: () => voi
     ]);
     if (changes.current !== before) return;
     confirm(false);
-    setPreview({ request, moves: movesOf(now.queues, then.queues, request.queue ?? null, group.start_from === "START_FROM_FIRST") });
+    setPreview({ request, moves: movesOf(now.queues, then, group.start_from === "START_FROM_FIRST") });
   };
   const move = async () => {
     if (!preview) return;
@@ -78,18 +78,20 @@ export function ResetTab(props: { data: DescribeGroupResponse; reload: () => voi
 }
 
 function isNothing(moves: Moves): boolean {
-  return moves.again + moves.skipped + moves.begins === 0;
+  return moves.again + moves.skipped + moves.begins === 0 && !moves.moves.some((move) => move.rewinds);
 }
 
 /** The total effect of the reset. */
 function Summary(props: { moves: Moves }): VNode {
   const t = useText().group.to;
-  const { again, skipped, begins, in_flight } = props.moves;
+  const { again, skipped, begins, in_flight, moves } = props.moves;
   return (
     <>
       {isNothing(props.moves) && <p>{t.sumNone}</p>}
       {again > 0 && <p><strong>{t.sumAgain(again)}</strong></p>}
       {skipped > 0 && <p><strong>{t.sumSkipped(skipped)}</strong></p>}
+      {moves.some((move) => move.atMost && move.again + move.skipped > 0) && <p>{t.sumAtMost}</p>}
+      {again === 0 && moves.some((move) => move.rewinds) && <p>{t.sumRewinds}</p>}
       {begins > 0 && <p>{t.sumBegins(begins)}</p>}
       {in_flight > 0 && <p>{t.inFlight(in_flight)}</p>}
     </>
@@ -101,6 +103,14 @@ function From(props: { move: Move }): VNode {
   const { from, begun } = props.move;
   if (begun) return <>{number(from ?? 0)}</>;
   return <span>{from !== null && `${number(from)} `}<span class="muted">{from === null ? t.notBegun : `(${t.notBegun})`}</span></span>;
+}
+
+function Effect(props: { move: Move }): VNode {
+  const t = useText().group.to;
+  const { again, skipped, atMost, begun, rewinds } = props.move;
+  const counts = [again > 0 && t.again(again), skipped > 0 && t.skipped(skipped)].filter(Boolean).join(", ");
+  if (counts) return <>{atMost ? t.atMost(counts) : counts}</>;
+  return <span class="muted">{rewinds ? t.rewinds : begun ? t.same : t.begins}</span>;
 }
 
 function Shown(props: { moves: Moves }): VNode {
@@ -115,7 +125,7 @@ function Shown(props: { moves: Moves }): VNode {
     {
       key: "effect",
       title: t.to.effect,
-      cell: (m) => (m.again > 0 ? t.to.again(m.again) : m.skipped > 0 ? t.to.skipped(m.skipped) : <span class="muted">{m.begun ? t.to.same : t.to.begins}</span>),
+      cell: (m) => <Effect move={m} />,
       value: (m) => m.skipped - m.again,
       end: true,
     },
