@@ -43,7 +43,10 @@ async fn a_subscriber_fills_the_backlog_of_a_broker_group_in_which_it_has_no_cur
     let (late, jobs) = (&catalog.consumers["late"], &catalog.topics["jobs"]);
     assert_eq!(jobs.groups().len(), 2);
     // This leaves one cursor and no note in the catalog, as a read before the topic's `keep` does.
-    offsets.commit(late, jobs, 0, 0, test_deadline()).await.expect("committed");
+    offsets
+        .commit(late, jobs, 0, 0, machine::command::Arrival::default(), test_deadline())
+        .await
+        .expect("committed");
     let deadline = test_deadline();
     while !server.node.reports().backlog(jobs.queues[1], jobs.id).expect("a replica").is_read {
         assert!(tokio::time::Instant::now() < deadline, "the other broker group counts no subscriber");

@@ -60,6 +60,10 @@ impl<T: TableStore> Machine<T> {
             self.free(key.consumer);
             self.wake(key.queue);
         }
+        for (key, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| cursor.changes.is_some()) {
+            cursor.set_changes_back(step.to_ms);
+            self.changed_cursors.insert(*key);
+        }
         for half in self.half_messages().copied().collect::<Vec<_>>() {
             let (stored_ms, next_check_ms) = (step.moved(half.stored_ms), step.moved(half.next_check_ms));
             self.halves.put(HalfRow { stored_ms, next_check_ms, ..half }, self.progress.batch());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use machine::catalog::{ConsumerGroup, StartFrom, Topic};
 use machine::command;
-use machine::command::{Commit, MirrorAppend, OffsetTarget};
+use machine::command::{Arrival, Commit, MirrorAppend, OffsetTarget};
 use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{Query, QueuePlace};
@@ -180,15 +180,20 @@ impl<'a> Offsets<'a> {
         topic: &'a Topic,
         number: u32,
         offset: u64,
+        arrival: Arrival,
         deadline: Instant,
     ) -> Reply<'a, ()> {
         Box::pin(async move {
             let (group, queue) = queue_of(topic, number)?;
             self.forget_cleared(consumer.id, topic, deadline).await?;
             let command = match self.letters_of_retried(consumer, group) {
-                Some(dead_letters) => {
-                    command::encode_commit(Commit { consumer: consumer.id, queue, offset, dead_letters })
-                }
+                Some(dead_letters) => command::encode_commit(Commit {
+                    consumer: consumer.id,
+                    queue,
+                    offset,
+                    dead_letters,
+                    arrival,
+                }),
                 None => command::encode_set_offset(consumer.id, queue, OffsetTarget::Offset(offset)),
             };
             self.router.submit_done(group, command, deadline).await

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use machine::access::Role;
-use machine::catalog::TopicType;
+use machine::catalog::{StartFrom, TopicType};
 use proto::admin::admin_client::AdminClient;
 use proto::admin::{DeadLetterPlace, ListDeadLettersRequest, ResendDeadLettersRequest};
 use proto::v2::Code;
@@ -170,6 +170,34 @@ async fn a_committed_offset_is_the_cursor_of_the_consumer_group() {
         let cursor = server.node.offsets().cursor(topic, 0, Some(group), test_deadline()).await.unwrap();
         assert_eq!(cursor.state.settled.to_string(), offset);
     }
+}
+
+#[tokio::test]
+async fn a_commit_that_came_with_a_pull_does_not_undo_a_later_reset() {
+    let server = Server::start().await;
+    let (_remoting, mut client) = with_three_messages(&server).await;
+    client.joins("g", "orders", "*").await.ok();
+    let place = [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0")];
+    let pull = [("queueOffset", "2"), ("maxMsgNums", "32"), ("sysFlag", "1"), ("commitOffset", "2")];
+    let pull = [&place[..], &pull].concat();
+    client.call(code::PULL, &pull, b"").await.ok();
+
+    let catalog = server.node.catalog();
+    let (topic, group) = (&catalog.topics["orders"], &catalog.consumers["g"]);
+    server.node.offsets().reset(group, topic, StartFrom::First, test_deadline()).await.unwrap();
+    // A node answers with the waiting commit until it has tried to write it, which can take long on a busy machine.
+    let deadline = test_deadline();
+    while client.call(code::COMMITTED, &place, b"").await.ok().field("offset") != "0" {
+        assert!(Instant::now() < deadline, "the commit has undone the reset");
+    }
+
+    // The same offset counts when it comes again. Only in the millisecond of the reset is it still late.
+    let reset_ms = raft::clock::now_ms();
+    while raft::clock::now_ms() == reset_ms {
+        tokio::task::yield_now().await;
+    }
+    client.call(code::PULL, &pull, b"").await.ok();
+    assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "2");
 }
 
 #[tokio::test]

@@ -19,6 +19,17 @@ pub struct Commit {
     pub offset: u64,
     /// The queue of its dead letters, in the same broker group.
     pub dead_letters: QueueKey,
+    /// When and how it reached a node.
+    pub arrival: Arrival,
+}
+
+/// The arrival of a commit at a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Arrival {
+    /// The log time, by that node's clock.
+    pub at_ms: u64,
+    /// Whether it is written in the background. Then it is rejected if it would undo a later change of the cursor.
+    pub is_deferred: bool,
 }
 
 /// See [`Command::Commit`].
@@ -28,6 +39,8 @@ pub fn encode_commit(commit: Commit) -> Bytes {
     put_queue(&mut out, commit.queue);
     put_varint(&mut out, commit.offset);
     put_queue(&mut out, commit.dead_letters);
+    put_varint(&mut out, commit.arrival.at_ms);
+    out.push(u8::from(commit.arrival.is_deferred));
     finish(out)
 }
 
@@ -38,6 +51,7 @@ pub(super) fn payload(reader: &mut Reader<'_>) -> Option<Command> {
         queue: queue(reader)?,
         offset: reader.varint()?,
         dead_letters: queue(reader)?,
+        arrival: Arrival { at_ms: reader.varint()?, is_deferred: reader.u8()? != 0 },
     }))
 }
 
@@ -54,9 +68,10 @@ mod tests {
             queue: QueueKey { topic: TopicId(2), number: 3 },
             offset: 300,
             dead_letters: QueueKey { topic: TopicId(4), number: 5 },
+            arrival: Arrival { at_ms: 6, is_deferred: true },
         };
         let bytes = encode_commit(commit);
-        assert_eq!(bytes[..], [8, 0, 0, 0, 42, 1, 2, 3, 0xac, 2, 4, 5]);
+        assert_eq!(bytes[..], [10, 0, 0, 0, 42, 1, 2, 3, 0xac, 2, 4, 5, 6, 1]);
         assert_eq!(decode(&bytes), Ok(Command::Commit(commit)));
     }
 }

@@ -34,7 +34,7 @@ mod work_queue;
 pub use abandon::{Abandoned, encode_abandon};
 pub use acknowledge_runs::encode_acknowledge_runs;
 pub use batch::{InnerMessages, encode_publish_all};
-pub use commit::{Commit, encode_commit};
+pub use commit::{Arrival, Commit, encode_commit};
 pub use compact::{CompactCommand, Outdated, encode_compact};
 pub use decode::{Commands, decode};
 pub use drop_timers::encode_drop_timers;
@@ -285,7 +285,8 @@ pub enum Command {
         /// [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].
         dead_letters: Option<QueueKey>,
     },
-    /// As [`Command::SetOffset`], for a client: the retried messages that it would erase become dead letters again.
+    /// As [`Command::SetOffset`], for a client: the retried messages that it would erase become dead letters again. A repeat of
+    /// the last commit never moves back. See also [`Arrival`].
     Commit(Commit),
     /// Subscribes a consumer group to a queue, for a pull or in advance. Needs [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].
     Subscribe {

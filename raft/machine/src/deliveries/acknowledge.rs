@@ -79,6 +79,7 @@ impl<T: TableStore> Machine<T> {
                 let removed =
                     cursor.remove_run(offset, run.len() as u64, |slot| lease.is_valid(slot, log_time_ms));
                 if let Some((slot, count)) = removed {
+                    cursor.note_advance(log_time_ms);
                     self.acknowledged.put(key, cursor, (lease.lease, offset), count);
                     self.journal.note_run(JournalEventKind::Acknowledged, key, (offset, count), (0, 0, 0));
                     is_changed = true;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut, Range};
 
 use store::tables::Batch;
-use store::tables::consumers::cursor::{CursorNumbers, CursorRow};
+use store::tables::consumers::cursor::{CursorNumbers, CursorRow, LastChanges};
 use store::tables::consumers::lease::{OFFSETS_PER_ROW, UnackedMessage, delete_rows, put_row};
 
 use super::isolation::is_open_retry;
@@ -43,6 +43,8 @@ pub(crate) struct Cursor {
     pub is_pulled: bool,
     /// Whether it was pulled since its offset was last reset. A client that pulls may still run, and be ahead of `next`.
     pub was_pulled: bool,
+    /// Only commands of feature level 12 create it, so all replicas have the same. Most cursors have none.
+    pub changes: Option<Box<LastChanges>>,
     /// Whether one of these fields changed in the current frame.
     pub is_changed: bool,
     /// `None` if there is nothing to store. This saves memory: a million lite topics have as many cursors, most of them
@@ -126,7 +128,8 @@ impl Cursor {
 
     pub(crate) fn of(row: &CursorRow) -> Cursor {
         let CursorRow { is_pulled, was_pulled, .. } = *row;
-        Cursor { is_pulled, was_pulled, ..Cursor::at(row.next, row.last_lease) }
+        let changes = row.changes.map(Box::new);
+        Cursor { is_pulled, was_pulled, changes, ..Cursor::at(row.next, row.last_lease) }
     }
 
     /// All messages below this offset are acknowledged.
@@ -292,8 +295,9 @@ impl Cursor {
         let open = acknowledged_runs.map(|acknowledged_runs| {
             Box::new(UnackedMessages { acknowledged_runs, ..UnackedMessages::NOTHING })
         });
-        let is_pulled = self.is_pulled;
-        *self = Cursor { open, is_pulled, was_pulled: is_pulled, ..Cursor::at(next, self.last_lease) };
+        let (is_pulled, changes) = (self.is_pulled, self.changes.take());
+        *self =
+            Cursor { open, is_pulled, was_pulled: is_pulled, changes, ..Cursor::at(next, self.last_lease) };
         delete_rows(key.numbers(), batch);
     }
 
@@ -306,6 +310,7 @@ impl Cursor {
                 last_lease: self.last_lease,
                 is_pulled: self.is_pulled,
                 was_pulled: self.was_pulled,
+                changes: self.changes.as_deref().copied(),
             }
             .put(batch);
         }

@@ -12,6 +12,7 @@ pub(crate) mod flow;
 pub(crate) mod isolation;
 pub(crate) mod journal;
 pub(crate) mod lag;
+mod late_commits;
 pub(crate) mod lease;
 pub(crate) mod offset;
 mod old_messages;

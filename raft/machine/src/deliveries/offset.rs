@@ -62,7 +62,16 @@ impl<T: TableStore> Machine<T> {
             }
             None => Retried::new(),
         };
-        self.set_offset(consumer, queue, to, owed)
+        let outcome = self.set_offset(consumer, queue, to, owed)?;
+        let (key, now_ms) = (CursorKey { consumer, queue }, self.progress.log_time_ms());
+        if let (Outcome::Done, Some(cursor)) = (&outcome, self.cursors.get_mut(&key)) {
+            // Only the form with dead letters proves feature level 12.
+            if dead_letters.is_some() {
+                cursor.keep_changes(now_ms);
+            }
+            cursor.note_reset(now_ms);
+        }
+        Ok(outcome)
     }
 
     /// Makes retried messages dead letters again, before the cursor forgets them. Their first dead letters count as handled, so nothing

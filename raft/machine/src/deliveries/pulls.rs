@@ -11,6 +11,7 @@ use crate::catalog::StartFrom;
 use crate::command::{Commit, OffsetTarget};
 use crate::names::{ConsumerGroupId, QueueKey};
 use crate::outcome::Outcome;
+use crate::request::Rejection;
 use crate::{Machine, MachineFailure};
 
 impl<T: TableStore> Machine<T> {
@@ -52,12 +53,28 @@ impl<T: TableStore> Machine<T> {
 
     /// See [`crate::command::Command::Commit`].
     pub(crate) fn commit_offset(&mut self, commit: Commit) -> Result<Outcome, MachineFailure> {
-        let Commit { consumer, queue, offset, dead_letters } = commit;
+        let Commit { consumer, queue, offset, dead_letters, arrival } = commit;
         let key = CursorKey { consumer, queue };
         if let Some(rejected) = self.topic_is_gone(dead_letters.topic) {
             return Ok(rejected);
         }
-        let was_pulled = self.cursors.get(&key).is_some_and(|cursor| cursor.was_pulled);
+        let now_ms = self.progress.log_time_ms();
+        // A node whose clock is ahead must not make the commits of other nodes late.
+        let arrived_ms = arrival.at_ms.min(now_ms);
+        let (mut was_pulled, mut moves_back) = (false, false);
+        if let Some(cursor) = self.cursors.get_mut(&key) {
+            cursor.keep_changes(now_ms);
+            self.changed_cursors.insert(key);
+            if arrival.is_deferred && cursor.has_overtaken(offset, arrived_ms) {
+                let why = format!("the cursor has changed since the commit of offset {offset} arrived");
+                return Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
+            }
+            if cursor.has_passed_repeat(offset) {
+                return Ok(Outcome::Done);
+            }
+            was_pulled = cursor.was_pulled;
+            moves_back = offset < cursor.next;
+        }
         // Those from the committed offset on are delivered anyway, unless a client has pulled further than it commits.
         let erased_below = if was_pulled { u64::MAX } else { offset.max(self.queues.bounds(queue).0) };
         self.return_retried(key, |offset, _| offset < erased_below, dead_letters)?;
@@ -65,6 +82,8 @@ impl<T: TableStore> Machine<T> {
         if let Some(cursor) = self.cursors.get_mut(&key) {
             // Unlike a reset, a commit does not move that client.
             cursor.was_pulled = was_pulled;
+            cursor.keep_changes(arrived_ms);
+            cursor.note_commit(offset, arrived_ms, moves_back);
         }
         Ok(outcome)
     }

@@ -361,6 +361,7 @@ impl Batch<'_> {
     fn lease(&mut self, cursor: &mut Cursor, entry: &Entry, order_hash: u64, attempt: u16) -> UnackedMessage {
         self.fill.add(entry.length);
         self.room -= 1;
+        cursor.note_advance(self.log_time_ms);
         let renew_until_ms = self.log_time_ms.saturating_add(RENEWAL_MS_MAX);
         UnackedMessage {
             order_hash,

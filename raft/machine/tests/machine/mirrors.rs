@@ -314,7 +314,14 @@ fn after_a_promotion_no_commit_erases_a_retried_message_of_the_source() {
         assert_eq!(target.0.machine.cursor_place(CONSUMER, QUEUE, 9), Some(place));
         target.one(encode_seal_mirrored(QUEUE.topic));
         target.one(encode_subscribe(CONSUMER, QUEUE, StartFrom::First, pulled_from, true));
-        target.one(encode_commit(Commit { consumer: CONSUMER, queue: QUEUE, offset: 3, dead_letters }));
+        let arrival = machine::command::Arrival::default();
+        target.one(encode_commit(Commit {
+            consumer: CONSUMER,
+            queue: QUEUE,
+            offset: 3,
+            dead_letters,
+            arrival,
+        }));
         assert_eq!(target.0.machine.bounds(dead_letters), (0, buried), "after a pull from {pulled_from}");
     }
 }

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use machine::catalog::StartFrom;
 use machine::command::{
-    Abandoned, Commit, CompactCommand, KeptStart, LetterAction, OffsetTarget, Outdated, Verdict,
+    Abandoned, Arrival, Commit, CompactCommand, KeptStart, LetterAction, OffsetTarget, Outdated, Verdict,
     encode_abandon, encode_acknowledge, encode_acknowledge_and_publish, encode_allow_deliveries,
     encode_change_lease, encode_commit, encode_compact, encode_delete_consumer, encode_delete_subscription,
     encode_delete_topic, encode_end_transaction, encode_end_transaction_at, encode_expire_lite,
@@ -54,6 +54,10 @@ pub fn command(line: &str) -> Bytes {
             queue: queue(&words),
             offset: words.number("to", 0),
             dead_letters: dead_letters(&words),
+            arrival: Arrival {
+                at_ms: EPOCH_MS + words.time_ms("arrived", 0),
+                is_deferred: words.has("deferred"),
+            },
         }),
         "trim-acked" => encode_trim_acknowledged(queue(&words), words.number("first", 0)),
         "purge" => encode_purge(queue(&words), words.number("first", 0)),

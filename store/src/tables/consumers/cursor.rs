@@ -3,8 +3,9 @@
 //! ```text
 //! key: 20 | u32 consumer | u32 topic | u32 queue         (big endian)
 //! value: varint next | varint last lease | u8 pulled: 0 never, 1 now, 2 earlier
+//!        | varint moved ms | varint advanced ms | varint committed offset
 //! ```
-//! The last field needs feature level 12, and is left out if it is 0.
+//! The fields from `pulled` on need feature level 12. The row ends after the last one that has a value.
 //! An offset below `next` is acknowledged if no [`super::lease`] row has an entry for it.
 
 use crate::coding::{Reader, put_varint};
@@ -27,6 +28,20 @@ pub struct CursorRow {
     pub is_pulled: bool,
     /// Whether it is pulled, or was so before the present leases.
     pub was_pulled: bool,
+    /// It is kept from the first commit or reset at feature level 12 on.
+    pub changes: Option<LastChanges>,
+}
+
+/// The last changes of a cursor, which a late or repeated commit must not undo. Each time is the first log time at which a commit
+/// counts as later than the change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LastChanges {
+    /// A reset, or a commit that moved back.
+    pub moved_ms: u64,
+    /// A lease, an acknowledgement, or another commit.
+    pub advanced_ms: u64,
+    /// The offset of the last commit, unless a reset has followed it.
+    pub committed: Option<u64>,
 }
 
 impl CursorRow {
@@ -37,6 +52,15 @@ impl CursorRow {
             put_varint(value, self.last_lease);
             if self.was_pulled {
                 value.push(if self.is_pulled { 1 } else { 2 });
+            } else if self.changes.is_some() {
+                value.push(0);
+            }
+            if let Some(changes) = self.changes {
+                put_varint(value, changes.moved_ms);
+                put_varint(value, changes.advanced_ms);
+                if let Some(offset) = changes.committed {
+                    put_varint(value, offset);
+                }
             }
         });
     }
@@ -47,12 +71,19 @@ impl CursorRow {
         let next = reader.varint()?;
         let last_lease = reader.varint()?;
         let pulled = reader.u8().unwrap_or(0);
+        let changes = match reader.varint() {
+            Some(moved_ms) => {
+                Some(LastChanges { moved_ms, advanced_ms: reader.varint()?, committed: reader.varint() })
+            }
+            None => None,
+        };
         Some(CursorRow {
             cursor: cursor_numbers(key)?,
             next,
             last_lease,
             is_pulled: pulled == 1,
             was_pulled: pulled != 0,
+            changes,
         })
     }
 

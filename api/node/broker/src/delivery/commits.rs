@@ -1,6 +1,7 @@
 //! Offsets that consumers commit. Most commits expect no answer, and repeat the last one. So this node writes the latest offset
 //! of a queue in the background, and only if it is new. While a broker group has no leader, the offsets wait. A
-//! protocol that commits in this way runs [`Commits::run`].
+//! protocol that commits in this way runs [`Commits::run`]. The state machine rejects an offset that has waited beyond a later
+//! change of its cursor: see [`Arrival`].
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, StreamExt};
+use machine::command::Arrival;
 use machine::names::RaftGroupId;
 use machine::request::{Rejection, RequestError};
 use tokio::sync::Notify;
@@ -25,6 +27,8 @@ struct Commit {
     /// The last offset that was written.
     written: Option<u64>,
     at: Instant,
+    /// The log time of `at`.
+    at_ms: u64,
 }
 
 /// The latest commits that came through this node.
@@ -40,12 +44,12 @@ pub struct Commits {
 impl Commits {
     /// Notes a commit, which is written soon. Returns false if too many wait: then the caller must write it.
     pub(crate) fn note(&self, key: Key, offset: u64, at_once: bool) -> bool {
-        let at = Instant::now();
+        let (at, at_ms) = (Instant::now(), raft::clock::now_ms());
         let mut latest = self.lock();
         let has_room = latest.len() < COMMITS_MAX;
         match latest.get_mut(&key) {
-            Some(commit) => *commit = Commit { offset, at, ..*commit },
-            None if has_room => drop(latest.insert(key, Commit { offset, written: None, at })),
+            Some(commit) => *commit = Commit { offset, at, at_ms, ..*commit },
+            None if has_room => drop(latest.insert(key, Commit { offset, written: None, at, at_ms })),
             None => return false,
         }
         drop(latest);
@@ -57,7 +61,7 @@ impl Commits {
 
     /// The offset of a commit that is not written yet. A client asks for it when it starts to read a queue. Others may have read
     /// the queue in between, so earlier commits do not count as written any longer.
-    pub(crate) fn waiting(&self, key: &Key) -> Option<u64> {
+    fn waiting(&self, key: &Key) -> Option<u64> {
         let mut latest = self.lock();
         let commit = latest.get(key)?;
         if commit.written != Some(commit.offset) {
@@ -65,6 +69,13 @@ impl Commits {
         }
         latest.remove(key);
         None
+    }
+
+    /// As [`Commits::waiting`], after an attempt to write the commit: only the state machine knows whether a reset has overtaken it.
+    pub(crate) async fn unwritten(&self, broker: &Broker, key: &Key) -> Option<u64> {
+        self.waiting(key)?;
+        let _ = timeout(COMMIT_INTERVAL, Box::pin(self.write_of(broker, &key.0))).await;
+        self.waiting(key)
     }
 
     /// Forgets the commits of a consumer group in a topic, before a reset. One that is being written ends first: it must not follow
@@ -101,7 +112,7 @@ impl Commits {
         let _turn = self.writing.lock().await;
         let now = Instant::now();
         let deadline = now + wait;
-        let waiting: Vec<(Key, u64)> = {
+        let waiting: Vec<(Key, Commit)> = {
             let mut latest = self.lock();
             latest.retain(|_, commit| {
                 commit.written != Some(commit.offset)
@@ -110,24 +121,25 @@ impl Commits {
             let is_wanted = |(group, ..): &Key| of.is_none_or(|of| of == group);
             let waiting =
                 latest.iter().filter(|(key, commit)| is_wanted(key) && commit.written != Some(commit.offset));
-            waiting.map(|(key, commit)| (key.clone(), commit.offset)).collect()
+            waiting.map(|(key, commit)| (key.clone(), *commit)).collect()
         };
-        let writing = |key: Key, offset: u64| async move {
-            match write(broker, &key, offset, deadline).await {
-                Ok(()) => self.written(&key, offset),
+        let writing = |key: Key, commit: Commit| async move {
+            let arrival = Arrival { at_ms: commit.at_ms, is_deferred: true };
+            match write(broker, &key, commit.offset, arrival, deadline).await {
+                Ok(()) => self.written(&key, commit.offset),
                 Err(RequestError::Rejected(rejection)) => {
                     tracing::debug!(group = key.0, topic = key.1, %rejection, "cannot commit the offset of a client");
-                    self.lock().remove(&key);
+                    self.rejected(&key, commit);
                 }
                 Err(error) => tracing::debug!(%error, "an offset of a client waits"),
             }
         };
         let catalog = broker.node.catalog();
         let mut by_broker_group: BTreeMap<Option<RaftGroupId>, Vec<BoxFuture<'_, ()>>> = BTreeMap::new();
-        for (key, offset) in waiting {
+        for (key, commit) in waiting {
             let queues = catalog.topics.get(&key.1).map(|topic| &topic.queues);
             let holder = queues.and_then(|queues| queues.get(key.2 as usize)).copied();
-            by_broker_group.entry(holder).or_default().push(Box::pin(writing(key, offset)));
+            by_broker_group.entry(holder).or_default().push(Box::pin(writing(key, commit)));
         }
         run_each(by_broker_group.into_values().collect()).await;
     }
@@ -136,6 +148,15 @@ impl Commits {
     pub(crate) fn written(&self, key: &Key, offset: u64) {
         if let Some(commit) = self.lock().get_mut(key) {
             commit.written = Some(offset);
+        }
+    }
+
+    /// Forgets a rejected commit, so that a repeat of it is written. One that has arrived meanwhile still waits.
+    fn rejected(&self, key: &Key, commit: Commit) {
+        let mut latest = self.lock();
+        match latest.get_mut(key) {
+            Some(newer) if newer.at != commit.at => newer.written = None,
+            _ => _ = latest.remove(key),
         }
     }
 
@@ -158,6 +179,7 @@ pub(crate) async fn write(
     broker: &Broker,
     (group, topic, queue): &Key,
     offset: u64,
+    arrival: Arrival,
     deadline: Instant,
 ) -> Result<(), RequestError> {
     let catalog = broker.node.catalog();
@@ -175,7 +197,7 @@ pub(crate) async fn write(
         let is_first = !broker.readers.has_subscribed(consumer.id, topic.id);
         ended::before_subscription(broker, (consumer, topic), is_first, false, deadline).await?;
     }
-    broker.node.offsets().commit(consumer, topic, *queue, offset, deadline).await
+    broker.node.offsets().commit(consumer, topic, *queue, offset, arrival, deadline).await
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use machine::access::Action::{Get, Subscribe};
 use machine::catalog::{StartFrom, Topic};
-use machine::command::OffsetTarget;
+use machine::command::{Arrival, OffsetTarget};
 use machine::features::FeatureLevel;
 use machine::names::QueueKey;
 use machine::query::QueuePlace;
@@ -191,10 +191,11 @@ impl<'a> Consumer<'a> {
     /// If the queue or the consumer group does not exist, or the broker group had no leader until the deadline.
     pub async fn commit(&self, queue: u32, offset: u64, deadline: Instant) -> Result<(), Fault> {
         let (broker, key) = (self.client.broker, self.key(queue));
+        let arrival = Arrival { at_ms: raft::clock::now_ms(), is_deferred: false };
         // Another node may have created them. Then this one knows them in a moment.
         resolve::known_topic(&broker.node, &self.topic, deadline).await?;
         resolve::known_consumer(&broker.node, &self.group, deadline).await?;
-        let written = commits::write(broker, &key, offset, deadline).await;
+        let written = commits::write(broker, &key, offset, arrival, deadline).await;
         written.map_err(Fault::from).inspect_err(|fault| self.note_refused(fault))?;
         broker.commits.written(&key, offset);
         Ok(())
@@ -205,9 +206,10 @@ impl<'a> Consumer<'a> {
         self.client.broker.commits.note(self.key(queue), offset, at_once)
     }
 
-    /// The offset of [`Consumer::commit_later`], if it is not written yet.
-    pub fn waiting_commit(&self, queue: u32) -> Option<u64> {
-        self.client.broker.commits.waiting(&self.key(queue))
+    /// The offset of [`Consumer::commit_later`], if it cannot be written at once.
+    pub async fn waiting_commit(&self, queue: u32) -> Option<u64> {
+        let broker = self.client.broker;
+        broker.commits.unwritten(broker, &self.key(queue)).await
     }
 
     fn key(&self, queue: u32) -> Key {

@@ -82,7 +82,7 @@ pub fn check_protocol(handler: &Handler, group: &str) -> Result<(), Refusal> {
 pub async fn committed(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
     let consumer = consumer(handler, caller, fields)?;
     let (group, queue) = (text(fields, "consumerGroup")?, number(fields, "queueId")?);
-    if let Some(offset) = consumer.waiting_commit(queue) {
+    if let Some(offset) = consumer.waiting_commit(queue).await {
         return Ok(offset_reply(offset));
     }
 
@@ -121,7 +121,7 @@ pub async fn committed(handler: &Handler, caller: &Caller, fields: &Fields) -> R
 /// # Errors
 /// If there is no leader. Clients repeat their request then.
 pub async fn first_unconsumed(consumer: &Consumer<'_>, queue: &Queue<'_>) -> Result<u64, Refusal> {
-    if let Some(offset) = consumer.waiting_commit(queue.key().number) {
+    if let Some(offset) = consumer.waiting_commit(queue.key().number).await {
         return Ok(offset);
     }
     let QueuePlace { state, begun } = consumer.progress(queue, Instant::now() + OFFSET_WAIT).await?.place;
