@@ -71,7 +71,7 @@ async fn the_newest_value_of_a_key_stays_and_older_ones_go() {
     assert_eq!(newest(&mut admin, "USD").await, (Some("7".into()), false));
     assert_eq!(newest(&mut admin, "EUR").await, (Some(last.to_string()), false));
 
-    let trace = TraceMessageRequest { id, topic: "prices".into() };
+    let trace = TraceMessageRequest { id, topic: "prices".into(), place: None };
     let traced = admin.trace_message(trace).await.expect("an answer").into_inner().messages.remove(0);
     assert!(traced.index.is_some() && traced.original.is_none(), "it is no copy: {traced:?}");
 
@@ -156,7 +156,7 @@ async fn what_does_not_go_together_is_refused() {
     let value = price("EUR", "1");
     let id = value.system_properties.as_ref().expect("system properties").message_id.clone();
     client.send(value).await;
-    let again = ResendMessageRequest { id, topic: "prices".into() };
+    let again = ResendMessageRequest { id, topic: "prices".into(), place: None };
     is_refused(admin.resend_message(again).await.map(drop), "would replace the newest value");
     let request = GetByKeyRequest { topic: "demo".into(), key: "EUR".into() };
     is_refused(admin.get_by_key(request).await.map(drop), "topic demo is not compacted");

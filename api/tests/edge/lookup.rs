@@ -39,7 +39,7 @@ fn bodies(page: &QueryMessagesResponse) -> Vec<String> {
 
 async fn why(server: &Server, message: &Message, group: &str) -> ExplainDeliveryResponse {
     let id = system(message).message_id.clone();
-    let request = ExplainDeliveryRequest { id, group: group.into(), topic: String::new() };
+    let request = ExplainDeliveryRequest { id, group: group.into(), topic: String::new(), place: None };
     admin(server).await.explain_delivery(request).await.expect("an answer").into_inner()
 }
 
@@ -171,7 +171,8 @@ async fn a_trace_tells_the_story_of_a_message() {
     let sent = message_with("demo", "x", |system| system.born_host = "laptop".into());
     client.send(sent.clone()).await;
     let trace = async |topic: &str| {
-        let request = TraceMessageRequest { id: system(&sent).message_id.clone(), topic: topic.into() };
+        let request =
+            TraceMessageRequest { id: system(&sent).message_id.clone(), topic: topic.into(), place: None };
         admin(&server).await.trace_message(request).await.expect("an answer").into_inner().messages
     };
     let traced = trace("").await.remove(0);

@@ -260,6 +260,9 @@ fn as_found(
         queue: system.queue_id as u32,
         offset: system.queue_offset.map(|offset| offset as u64),
         body_bytes: message.body.len() as u64,
+        priority: system.priority,
+        lite_topic: system.lite_topic,
+        trace_context: system.trace_context,
         ..admin::FoundMessage::default()
     }
 }

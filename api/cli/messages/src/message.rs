@@ -170,7 +170,7 @@ pub struct TraceArgs {
 impl TraceArgs {
     async fn run(self) -> Result<(), Failure> {
         let broker = self.common.target.connect().await?;
-        let request = admin::TraceMessageRequest { id: self.id, topic: self.topic.clone() };
+        let request = admin::TraceMessageRequest { id: self.id, topic: self.topic.clone(), place: None };
         let answer =
             ask!(broker.trace_message(request)).map_err(|error| Failure::topic_error(error, &self.topic))?;
         if answer.messages.is_empty() {
@@ -291,6 +291,12 @@ pub struct WhyArgs {
     /// The topic [default: search all topics, which can fail while any broker group has no leader]
     #[arg(long, default_value = "", hide_default_value = true)]
     topic: String,
+    /// The queue of the message, if several have its id [default: the first of them]
+    #[arg(long, value_name = "N", requires_all = ["topic", "offset"])]
+    queue: Option<u32>,
+    /// Its offset in --queue
+    #[arg(long, value_name = "N", requires = "queue")]
+    offset: Option<u64>,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -298,13 +304,22 @@ pub struct WhyArgs {
 impl WhyArgs {
     async fn run(self) -> Result<(), Failure> {
         let broker = self.common.target.connect().await?;
+        let wanted = self.queue.zip(self.offset).map(|(queue, offset)| admin::MessagePlace { queue, offset });
         let request = admin::ExplainDeliveryRequest {
             id: self.id.clone(),
             group: self.group.clone(),
             topic: self.topic.clone(),
+            place: wanted,
         };
         let answer = ask!(broker.explain_delivery(request))
             .map_err(|error| Failure::group_in_topic_error(error, &self.group, &self.topic))?;
+        if let (Some(wanted), Some(found)) = (wanted, &answer.message)
+            && (found.queue, found.offset) != (wanted.queue, Some(wanted.offset))
+        {
+            return Err(Failure::Failed(
+                "this node is too old for --queue and --offset: upgrade it".to_owned(),
+            ));
+        }
         let explained = json!({
             "id": self.id, "reason": answer.reason, "sentence": answer.sentence,
             "cause": (!answer.cause.is_empty()).then_some(&answer.cause),
@@ -362,6 +377,7 @@ pub fn facts(message: &admin::FoundMessage) -> Value {
         "broker_group": message.broker_group, "queue": message.queue, "offset": message.offset,
         "due_unix_ms": message.due_unix_ms, "in_transaction": message.in_transaction,
         "given_up": message.given_up,
+        "priority": message.priority, "lite_topic": message.lite_topic, "trace_context": message.trace_context,
     })
 }
 

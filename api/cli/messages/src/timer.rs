@@ -82,6 +82,7 @@ impl ListArgs {
             limit: self.limit,
             from_unix_ms: self.from.unwrap_or(0),
             key: self.key.unwrap_or_default(),
+            message_id: String::new(),
         };
         let found = ask!(broker.list_timers(request)).map_err(|error| Failure::topic_error(error, &topic))?;
         let value = json!({

@@ -29,8 +29,12 @@ pub async fn refusal(broker: &Broker, topic: &str) -> Option<ClientError> {
 }
 
 async fn ask_for_timer(broker: &Broker, topic: &str) -> Result<(), ClientError> {
-    let request =
-        admin::ListTimersRequest { topic: topic.to_owned(), limit: 1, from_unix_ms: 0, key: "?".to_owned() };
+    let request = admin::ListTimersRequest {
+        topic: topic.to_owned(),
+        limit: 1,
+        key: "?".to_owned(),
+        ..Default::default()
+    };
     let answer =
         broker.call_admin("list_timers", request, PROBE_TIMEOUT, |mut service, request| async move {
             service.list_timers(request).await

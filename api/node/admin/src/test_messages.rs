@@ -4,6 +4,8 @@ use broker::message::new::NewMessage;
 use broker::operations::send::SendResult;
 use broker::{Administrator, Caller, Fault, check, resolve};
 use grpc::convert::name::resource_of;
+use machine::catalog::TopicType;
+use machine::query::Wait;
 use proto::admin::{
     ResendMessageRequest, SendMessageRequest, SendMessageResponse, VerifyMessageRequest,
     VerifyMessageResponse,
@@ -14,7 +16,7 @@ use store::record::MessageRecord;
 use tokio::time::Instant;
 use wire::message_id::MessageIds;
 
-use crate::lookups::find::{copies, found_record};
+use crate::lookups::find::{found_record, selected};
 use crate::rocketmq::verify_message;
 
 /// The host of the producer in these messages.
@@ -54,7 +56,7 @@ pub(super) async fn resend(
     request: ResendMessageRequest,
     deadline: Instant,
 ) -> Result<SendMessageResponse, Fault> {
-    let (found, _) = copies(broker, caller, &request.id, &request.topic, None, deadline).await?;
+    let (found, _) = selected(broker, caller, &request.id, &request.topic, request.place, deadline).await?;
     let Some((_, found)) = found.first() else {
         return Err(Fault::NotFound(errors::message_missing(&request.id)));
     };
@@ -66,9 +68,21 @@ pub(super) async fn resend(
     let is_reserved = |(name, _): &(String, String)| wire::properties::is_reserved(name);
     let (reserved, properties) = record.properties.into_iter().partition(is_reserved);
     let born_ms = clock::now_ms();
-    let record =
-        MessageRecord { properties, born_ms, due_ms: None, half: false, trace_context: None, ..record };
-    publish(broker, caller, NewMessage { record, reserved, ..NewMessage::default() }).await
+    // These two types of topic accept only their own kind, so the copy is due or committed at once. They refuse the copy of a message
+    // that can still be delivered.
+    let waits = matches!(found.place.wait, Some(Wait::Timer { .. } | Wait::Transaction { .. }));
+    let due_ms = (topic.kind == TopicType::Delay && !waits).then_some(born_ms);
+    let half = topic.kind == TopicType::Transaction && !waits;
+    let copy = NewMessage {
+        record: MessageRecord { properties, born_ms, due_ms, half, trace_context: None, ..record },
+        reserved,
+        // With an id of its own the copy repeats neither its original nor an earlier copy.
+        dead_letter_id: Some(MessageIds::new().next()),
+        is_committed: half,
+        has_spent_timer_key: true,
+        ..NewMessage::default()
+    };
+    publish(broker, caller, copy).await
 }
 
 async fn publish(
@@ -82,8 +96,12 @@ async fn publish(
         return Err(Fault::IllegalTopic(errors::topic_of_cluster(topic)));
     }
     (message.record.message_id, message.record.born_host) = (MessageIds::new().next(), BORN_HOST.to_owned());
+    // The id is new, so without a dedup property a repeat is only an earlier attempt of this send.
+    let has_property =
+        broker.node.catalog().topics.get(&topic).is_some_and(|it| it.settings.dedup_property.is_some());
+    let can_repeat = has_property && message.dead_letter_id.is_none();
     let SendResult { message_id, outcome } = producer.send(vec![message], None).await?.remove(0);
-    outcome.map(|_| SendMessageResponse { message_id })
+    outcome.map(|accepted| SendMessageResponse { message_id, repeat: can_repeat && accepted.is_repeat })
 }
 
 /// Makes a connected consumer process a message now. The message is neither leased nor acknowledged.
@@ -99,6 +117,6 @@ pub(super) async fn verify(
         topic: Some(resource_of(&request.topic)),
         message_id: request.id,
     };
-    let status = verify_message(broker, caller, public).await?;
+    let status = verify_message(broker, caller, public, request.place).await?;
     Ok(VerifyMessageResponse { code: status.code, message: status.message })
 }

@@ -329,7 +329,7 @@ async fn lists_show_what_may_be_seen_and_searches_find_no_more() {
     let groups = admin.list_groups(signed("reader", Default::default())).await.expect("a list");
     assert!(groups.into_inner().groups.is_empty());
     for (user, count) in [("reader", 0), ("admin", 1)] {
-        let request = proto::admin::TraceMessageRequest { id: id.clone(), topic: String::new() };
+        let request = proto::admin::TraceMessageRequest { id: id.clone(), topic: String::new(), place: None };
         let traced = admin.trace_message(signed(user, request)).await.expect("an answer").into_inner();
         assert_eq!(traced.messages.len(), count, "as {user}");
     }

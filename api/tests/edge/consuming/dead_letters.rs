@@ -173,7 +173,7 @@ async fn a_dead_letter_is_found_by_its_id_whenever_it_was_given_up() {
         let found = admin.query_messages(query).await.unwrap().into_inner();
         let bodies: Vec<_> = found.messages.iter().map(|message| message.body.clone()).collect();
         assert_eq!((bodies, found.incomplete), (vec![id.to_owned().into()], false), "{id}");
-        let trace = TraceMessageRequest { id: id.into(), topic: String::new() };
+        let trace = TraceMessageRequest { id: id.into(), topic: String::new(), place: None };
         let copies = admin.trace_message(trace).await.unwrap().into_inner().messages;
         let topics: Vec<_> =
             copies.iter().map(|copy| copy.message.as_ref().unwrap().topic.as_str()).collect();
@@ -207,7 +207,8 @@ async fn a_packed_dead_letter_says_so_and_makes_no_topic_anew() {
     assert_eq!((letters.len(), letters[0].gzip), (1, true));
 
     admin.delete_topic(DeleteTopicRequest { name: "orders".into() }).await.unwrap();
-    let again = ResendMessageRequest { id: letters[0].message_id.clone(), topic: "%DLQ%g".into() };
+    let again =
+        ResendMessageRequest { id: letters[0].message_id.clone(), topic: "%DLQ%g".into(), place: None };
     assert_eq!(admin.resend_message(again).await.unwrap_err().code(), Code::NotFound);
     let topics = admin
         .list_topics(ListTopicsRequest { all: false, confirmed: false })

@@ -15,7 +15,7 @@ use crate::edge::support::*;
 
 async fn why(operator: &Operator, job: &Message) -> admin::ExplainDeliveryResponse {
     let (id, topic, group) = (system(job).message_id.clone(), "jobs".into(), "workers".into());
-    let request = admin::ExplainDeliveryRequest { id, topic, group };
+    let request = admin::ExplainDeliveryRequest { id, topic, group, place: None };
     operator.admin().explain_delivery(request).await.expect("an answer").into_inner()
 }
 

@@ -315,7 +315,7 @@ async fn messages_of_lite_topics_are_found_and_explained_but_not_pulled() {
 
     let why = async |message: &Message| {
         let id = system(message).message_id.clone();
-        let request = ExplainDeliveryRequest { id, group: "g".into(), topic: String::new() };
+        let request = ExplainDeliveryRequest { id, group: "g".into(), topic: String::new(), place: None };
         admin.clone().explain_delivery(request).await.unwrap().into_inner().reason
     };
     assert_eq!(sync(&client, LiteSubscriptionAction::CompleteAdd, &["device-1"]).await, Code::Ok);

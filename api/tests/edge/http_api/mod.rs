@@ -8,5 +8,6 @@ mod meaning;
 mod page;
 mod queue;
 mod refusals;
+mod resending;
 mod sessions;
 pub mod support;

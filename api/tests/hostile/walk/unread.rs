@@ -88,7 +88,7 @@ async fn ask(node: &Node, way: Way, number: usize) -> Box<dyn Any> {
             by_grpc("/apache.rocketmq.v2.MessagingService/PullMessage", request.encode_to_vec()).await
         }
         Way::GrpcAdmin => {
-            let request = TraceMessageRequest { id: "one".into(), topic: "large".into() };
+            let request = TraceMessageRequest { id: "one".into(), topic: "large".into(), place: None };
             by_grpc("/ledgermq.admin.v1.Admin/TraceMessage", request.encode_to_vec()).await
         }
         // Two answers are more than the buffers of a socket take.

@@ -12,7 +12,7 @@ use machine::names::RaftGroupId;
 use machine::query::{By, Wait};
 use machine::request::Rejection;
 use proto::admin::query_messages_request::By as Asked;
-use proto::admin::{self, QueryMessagesRequest, QueryMessagesResponse};
+use proto::admin::{self, MessagePlace, QueryMessagesRequest, QueryMessagesResponse};
 use raft::node::{FoundMessage, MessagePage, MessageQuery};
 use store::record::{BodyEncoding, MessageRecord};
 use tokio::time::Instant;
@@ -114,6 +114,52 @@ pub async fn copies(
     Ok((found, cut))
 }
 
+/// As [`copies`] in all broker groups. With a place it finds only the message there: different messages can have one id.
+pub async fn selected(
+    broker: &Administrator<'_>,
+    caller: &Caller,
+    id: &str,
+    topic: &str,
+    place: Option<MessagePlace>,
+    deadline: Instant,
+) -> Result<(Vec<(Topic, FoundMessage)>, bool), Fault> {
+    let Some(place) = place else { return copies(broker, caller, id, topic, None, deadline).await };
+    if topic.is_empty() {
+        return Err(Fault::BadRequest("a queue and an offset need their topic".into()));
+    }
+    let _room = broker.search_turn(caller, topic, deadline).await?;
+    let topic = known_topic(broker, topic)?;
+    let found = at_place(broker, &topic, id, place, deadline).await?;
+    Ok((Vec::from_iter(found.map(|message| (topic, message))), false))
+}
+
+/// Reads the message at a place, if it has this id.
+pub async fn at_place(
+    broker: &Administrator<'_>,
+    topic: &Topic,
+    id: &str,
+    place: MessagePlace,
+    deadline: Instant,
+) -> Result<Option<FoundMessage>, Fault> {
+    let is_meant = |found: &FoundMessage| {
+        is_at(found, place) && found_record(found).is_ok_and(|record| record.message_id == id)
+    };
+    // Each broker group numbers the queues of its lite topics separately. For other queues only their own broker group is asked.
+    for group in topic.groups() {
+        let by = By::Offset { queue: place.queue, offset: place.offset };
+        let query = MessageQuery { topic: topic.clone(), by, after: None, limit: 1, from_replica: false };
+        let page = broker.node.search().messages_in(Some(group), query, deadline).await?;
+        if let Some(found) = page.messages.into_iter().find(is_meant) {
+            return Ok(Some(found));
+        }
+    }
+    Ok(None)
+}
+
+pub(super) fn is_at(found: &FoundMessage, place: MessagePlace) -> bool {
+    (found.place.queue.number, found.place.number) == (place.queue, place.offset)
+}
+
 fn is_system(topic: &str) -> bool {
     [DEAD_LETTERS, RETRIES].iter().any(|prefix| topic.starts_with(prefix))
 }
@@ -158,6 +204,9 @@ pub(super) fn wire_message(topic: &Topic, found: &FoundMessage) -> Option<admin:
         due_unix_ms: due_ms,
         in_transaction: matches!(place.wait, Some(Wait::Transaction { .. })),
         given_up: matches!(place.wait, Some(Wait::GivenUp { .. })),
+        priority: record.priority.map(|priority| priority as i32),
+        lite_topic: record.lite_topic,
+        trace_context: record.trace_context,
         ..Default::default()
     })
 }

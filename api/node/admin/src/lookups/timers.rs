@@ -5,7 +5,7 @@ use broker::message::publish::{stored_timer_key, timer_hash};
 use broker::{Administrator, Caller, Fault};
 
 use machine::access::{Action, Target};
-use machine::query::TimersWanted;
+use machine::query::{TimersWanted, Wait};
 use proto::admin::{
     CancelTimerRequest, ListTimersRequest, ListTimersResponse, MoveTimerRequest, MoveTimerResponse,
     RecallTimerRequest, RecallTimerResponse, Timer,
@@ -14,7 +14,7 @@ use raft::node::{Waiting, WaitingMessage};
 use store::record::MessageRecord;
 use tokio::time::Instant;
 
-use super::find::known_topic;
+use super::find::{copies, known_topic};
 
 /// Timers to list for each broker group, if the request specifies no number.
 const LISTED: usize = 100;
@@ -42,6 +42,7 @@ pub async fn list(
     };
     let from_ms = u64::try_from(request.from_unix_ms).unwrap_or(0);
     let waiting = match request.key.as_str() {
+        "" if !request.message_id.is_empty() => with_id(broker, caller, &request, deadline).await?,
         "" => {
             let wanted = TimersWanted { topic, from_ms, from_number: 0, max, key: None };
             broker.node.search().timers(wanted, deadline).await?
@@ -58,6 +59,33 @@ pub async fn list(
     // Only a caller who may list all topics may list the empty name.
     let all = broker.access.may(caller, Action::List, Target::topic(""));
     Ok(ListTimersResponse { timers, total: all.then_some(waiting.total), more: waiting.more })
+}
+
+/// Finds the timers of a message id, however many others are due at the same time.
+async fn with_id(
+    broker: &Administrator<'_>,
+    caller: &Caller,
+    request: &ListTimersRequest,
+    deadline: Instant,
+) -> Result<Waiting, Fault> {
+    if request.topic.is_empty() {
+        return Err(Fault::BadRequest("a message id needs its topic".into()));
+    }
+    let (found, cut) = copies(broker, caller, &request.message_id, &request.topic, None, deadline).await?;
+    let mut waiting = Waiting { more: cut, ..Waiting::default() };
+    for (topic, message) in found {
+        let Some(Wait::Timer { due_ms }) = message.place.wait else { continue };
+        let (group, number) = (message.group, message.place.number);
+        let wanted =
+            TimersWanted { topic: Some(topic.id), from_ms: due_ms, from_number: number, max: 1, key: None };
+        let listed = broker.node.search().timers(wanted, deadline).await?;
+        let own = listed.messages.into_iter().find(|it| (it.timer.group, it.timer.number) == (group, number));
+        // A leader of an older version ignores the number, so a miss does not prove that the timer is gone.
+        waiting.more |= own.is_none();
+        waiting.total += u64::from(own.is_some());
+        waiting.messages.extend(own);
+    }
+    Ok(waiting)
 }
 
 fn wire(waiting: &WaitingMessage) -> Timer {

@@ -10,7 +10,7 @@ use raft::node::FoundMessage;
 use tokio::time::Instant;
 
 use super::failures;
-use super::find::{copies, wire_message};
+use super::find::{selected, wire_message};
 
 pub async fn trace(
     broker: &Administrator<'_>,
@@ -18,7 +18,8 @@ pub async fn trace(
     request: TraceMessageRequest,
     deadline: Instant,
 ) -> Result<TraceMessageResponse, Fault> {
-    let (found, mut cut) = copies(broker, caller, &request.id, &request.topic, None, deadline).await?;
+    let (found, mut cut) =
+        selected(broker, caller, &request.id, &request.topic, request.place, deadline).await?;
     let mut messages = Vec::with_capacity(found.len());
     for (topic, message) in found {
         let (mut traced, events_cut) = trace_copy(broker, &topic, &message, deadline).await?;

@@ -20,7 +20,7 @@ use wire::localized::LocalizedText;
 use wire::values::Millis;
 
 use super::failures;
-use super::find::{copies, wire_message};
+use super::find::{is_at, selected, wire_message};
 use super::trace::client_name;
 use crate::group::known;
 
@@ -32,8 +32,11 @@ pub async fn explain(
 ) -> Result<ExplainDeliveryResponse, Fault> {
     let catalog = broker.node.catalog();
     let group = known(catalog.consumers.get(&request.group), &request.group)?.clone();
-    let (mut found, cut) = copies(broker, caller, &request.id, &request.topic, None, deadline).await?;
+    let (mut found, cut) =
+        selected(broker, caller, &request.id, &request.topic, request.place, deadline).await?;
     let letter = failures::restore_original(broker, caller, (&request, &group), &mut found, deadline).await?;
+    // The restored original can be another message with the same id.
+    found.retain(|(_, message)| request.place.is_none_or(|place| is_at(message, place)));
     let dead_letters = format!("{DEAD_LETTERS}{}", group.name);
     let buried = found.iter().any(|(topic, _)| topic.name == dead_letters);
     let Some((topic, message)) = found.into_iter().next() else { return Ok(not_found(&request, cut)) };

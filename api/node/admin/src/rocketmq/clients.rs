@@ -11,6 +11,7 @@ use grpc::convert::filter::wire_expression;
 use grpc::convert::route::assignments;
 use machine::hash::hash64;
 use prost::Message as _;
+use proto::admin::MessagePlace;
 use proto::v2::{
     ClientInfo, ConsumerRunningInfo, GetConsumerRunningInfoRequest, GetConsumerRunningInfoResponse,
     ListConsumerConnectionRequest, ListConsumerConnectionResponse, MessageModel, MessageQueueItem,
@@ -139,11 +140,15 @@ pub(super) async fn stack_trace(
 }
 
 /// Makes a client consume one message now, and returns the client's status. The message is neither leased nor acknowledged.
-pub(super) async fn verify(call: &Call<'_>, request: VerifyMessageRequest) -> Result<Status, Fault> {
+pub(super) async fn verify(
+    call: &Call<'_>,
+    request: VerifyMessageRequest,
+    place: Option<MessagePlace>,
+) -> Result<Status, Fault> {
     call.group(request.group.as_ref())?;
     let topic = call.topic(request.topic.as_ref())?;
     let resource = request.topic.clone().unwrap_or_default();
-    let message = messages::by_its_id(call, topic, &resource, &request.message_id).await?;
+    let message = messages::by_its_id(call, topic, &resource, &request.message_id, place).await?;
     let command = ClientCommand::Verify(message.encode_to_vec());
     let done = remote::command(call.broker, call.caller, &request.client_id, command, call.deadline).await;
     match done.map_err(|why| not_done(why, &request.client_id))? {

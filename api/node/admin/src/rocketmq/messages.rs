@@ -11,6 +11,7 @@ use grpc::convert::time::unix_ms;
 use machine::catalog::{Topic, TopicType};
 use machine::hash::hash64;
 use machine::query::{By, Mark};
+use proto::admin::MessagePlace;
 use proto::v2::list_message_request::SearchKey;
 use proto::v2::{ListMessageRequest, ListMessageResponse, Message, Resource};
 use raft::clock;
@@ -18,6 +19,7 @@ use raft::node::{FoundMessage, MessagePage, MessageQuery};
 
 use super::Call;
 use crate::limits::{FOUND_MESSAGES_DEFAULT, FOUND_MESSAGES_MAX};
+use crate::lookups::find::at_place;
 
 /// Maximum number of pages that a request may skip. For later pages it must use the scroll id of the previous page.
 const PAGES_SKIPPED_MAX: i32 = 100;
@@ -104,14 +106,21 @@ async fn search(
     Ok(call.broker.node.search().messages(query, call.deadline).await?)
 }
 
-/// Finds the message with this id.
+/// Finds the message with this id: the one at `place`, or else the first.
 pub(super) async fn by_its_id(
     call: &Call<'_>,
     topic: &Topic,
     resource: &Resource,
     message_id: &str,
+    place: Option<MessagePlace>,
 ) -> Result<Message, Fault> {
-    let page = search(call, topic, (by_id(message_id), None), 1).await?;
+    let page = match place {
+        Some(place) => {
+            let found = at_place(call.broker, topic, message_id, place, call.deadline).await?;
+            MessagePage { messages: Vec::from_iter(found), ..MessagePage::default() }
+        }
+        None => search(call, topic, (by_id(message_id), None), 1).await?,
+    };
     let asked = AskedTopic { resource: resource.clone(), full_name: topic.name.clone() };
     let message = page.messages.first().and_then(|found| wire(found, &asked));
     message.ok_or_else(|| {

@@ -20,6 +20,7 @@ use grpc::convert::status::{ToStatus, ok};
 use machine::access::Action::{Get, Subscribe, Update};
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::request::Rejection;
+use proto::admin::MessagePlace;
 use proto::v2::admin_server::Admin;
 use proto::v2::{self, Resource, Status, VerifyMessageRequest};
 use tokio::time::Instant;
@@ -84,8 +85,9 @@ pub(crate) async fn verify_message(
     broker: &Administrator<'_>,
     caller: &Caller,
     request: VerifyMessageRequest,
+    place: Option<MessagePlace>,
 ) -> Result<Status, Fault> {
-    clients::verify(&Call::new(broker, caller), request).await
+    clients::verify(&Call::new(broker, caller), request, place).await
 }
 
 type Answer<T> = Result<Response<T>, tonic::Status>;
@@ -170,7 +172,7 @@ methods! {
     // It sends a message of the topic to a client of any consumer group.
     verify_message(VerifyMessageRequest) -> VerifyMessageResponse:
         [topic(named(&it.topic, caller), &[Subscribe]), group(named(&it.group, caller), &[Update]), Cluster(Update)]
-        => clients::verify(call, it).await.map(|status| v2::VerifyMessageResponse { status: Some(status) });
+        => clients::verify(call, it, None).await.map(|status| v2::VerifyMessageResponse { status: Some(status) });
 }
 
 /// Subscriptions of a topic, of a consumer group, or of both. All subscriptions need a permission on the cluster.

@@ -29,7 +29,8 @@ pub struct NewMessage {
     /// Whether a broker has accepted it before. Then it passes the topic's maximum backlog and dedup property, so the right to
     /// publish must never be enough to set this.
     pub was_accepted: bool,
-    /// For a dead letter from a file that returns to its own topic: its old id. See [`super::publish::business_key_of_new`].
+    /// For a dead letter from a file that returns to its own topic: its old id. For a copy that an operator sends: a new id. See
+    /// [`super::publish::business_key_of_new`].
     pub dead_letter_id: Option<String>,
     /// Whether its transaction ends with its send, so that an interrupted import leaves none open.
     pub is_committed: bool,

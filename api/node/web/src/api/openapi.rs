@@ -297,6 +297,8 @@ fn by_hand() -> [(&'static str, &'static str, Value); 9] {
     body["parameters"] = json!([
         parameter("id", "path", "The id of the message."),
         parameter("topic", "query", "Empty: searches all topics."),
+        parameter("place.queue", "query", "Selects one of several messages with this id. Needs `topic`."),
+        parameter("place.offset", "query", "The offset in `place.queue`."),
     ]);
     body["responses"]["200"] = json!({
         "description": "The bytes. With application/gzip and application/zlib the producer compressed them.",

@@ -162,12 +162,12 @@ pub fn messages() -> Vec<Case> {
         ),
         case(
             path!(own "TraceMessage"),
-            admin::TraceMessageRequest { id: id.clone(), topic: topic.clone() },
+            admin::TraceMessageRequest { id: id.clone(), topic: topic.clone(), place: None },
             &[&[SUBSCRIBE]],
         ),
         case(
             path!(own "ExplainDelivery"),
-            admin::ExplainDeliveryRequest { id, group: group.clone(), topic },
+            admin::ExplainDeliveryRequest { id, group: group.clone(), topic, place: None },
             &[&[SUBSCRIBE], &[GET_GROUP]],
         ),
         case(
@@ -197,7 +197,7 @@ pub fn trying() -> Vec<Case> {
         ),
         case(
             path!(own "ResendMessage"),
-            admin::ResendMessageRequest { id: id.clone(), topic: topic.clone() },
+            admin::ResendMessageRequest { id: id.clone(), topic: topic.clone(), place: None },
             &[&[SUBSCRIBE]],
         ),
         case(
@@ -207,7 +207,13 @@ pub fn trying() -> Vec<Case> {
         ),
         case(
             path!(own "VerifyMessage"),
-            admin::VerifyMessageRequest { id, topic: topic.clone(), group, client_id: "none".into() },
+            admin::VerifyMessageRequest {
+                id,
+                topic: topic.clone(),
+                group,
+                client_id: "none".into(),
+                place: None,
+            },
             &[&[SUBSCRIBE], &[UPDATE_GROUP], &[UPDATE_CLUSTER]],
         ),
         case(
