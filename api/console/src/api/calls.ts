@@ -10,6 +10,7 @@ const post = <T>(at: string, body?: unknown) => call<T>("POST", at, { body });
 const patch = <T>(at: string, body: unknown) => call<T>("PATCH", at, { body });
 const put = <T>(at: string, body: unknown) => call<T>("PUT", at, { body });
 const del = <T>(at: string, query?: CallQuery) => call<T>("DELETE", at, { query });
+const placeQuery = (place?: t.MessagePlace) => ({ "place.queue": place?.queue, "place.offset": place?.offset });
 type Nothing = Record<string, never>;
 
 export const session = {
@@ -61,9 +62,10 @@ export const observe = {
 
 export const messages = {
   query: (q: t.QueryMessagesRequest, s?: Stop) => get<t.QueryMessagesResponse>("/messages", messageQuery(q), s),
-  trace: (id: string, topic = "", s?: Stop) => get<t.TraceMessageResponse>(path`/messages/${id}/trace`, { topic }, s),
-  why: (id: string, group: string, topic = "", s?: Stop) =>
-    get<t.ExplainDeliveryResponse>(path`/messages/${id}/why`, { group, topic }, s),
+  trace: (id: string, topic = "", place?: t.MessagePlace, s?: Stop) =>
+    get<t.TraceMessageResponse>(path`/messages/${id}/trace`, { topic, ...placeQuery(place) }, s),
+  why: (id: string, group: string, topic = "", place?: t.MessagePlace, s?: Stop) =>
+    get<t.ExplainDeliveryResponse>(path`/messages/${id}/why`, { group, topic, ...placeQuery(place) }, s),
   resend: (id: string, body: t.ResendMessageRequest) => post<t.SendMessageResponse>(path`/messages/${id}/resend`, body),
   verify: (id: string, body: t.VerifyMessageRequest) => post<t.VerifyMessageResponse>(path`/messages/${id}/verify`, body),
 };
@@ -96,7 +98,7 @@ export const deadLetters = {
 };
 
 export const timers = {
-  list: (query: { topic?: string; key?: string; limit?: number; from_unix_ms?: number } = {}, s?: Stop) =>
+  list: (query: { topic?: string; key?: string; message_id?: string; limit?: number; from_unix_ms?: number } = {}, s?: Stop) =>
     get<t.ListTimersResponse>("/timers", query, s),
   recall: (body: t.RecallTimerRequest) => post<t.RecallTimerResponse>("/timers/recall", body),
   cancel: (body: t.CancelTimerRequest) => post<t.RecallTimerResponse>("/timers/cancel", body),

@@ -144,6 +144,8 @@ test("why: what waits for its time says when, and is recalled there", async ({ p
   await expect(page.getByRole("button", { name: `Recall ${id}` })).toBeVisible();
   await page.goBack();
 
+  await expect(page.getByRole("button", { name: "Recall", exact: true })).toBeVisible();
+  await expect(page.getByRole("button", { name: "Send again" })).toHaveCount(0);
   await page.getByRole("button", { name: "Recall", exact: true }).click();
   const dialog = page.getByRole("dialog", { name: "Recall" });
   await isAccessible(page);
@@ -166,6 +168,21 @@ test("why: a group that is not there is said so, and what was typed stays", asyn
   await whyCard(page).getByRole("button", { name: "Check", exact: true }).click();
   await expect(whyCard(page).getByRole("alert").filter({ hasText: "nowhere" })).toContainText("consumer group nowhere does not exist");
   await expect(whyCard(page).getByLabel("Consumer group", { exact: true })).toHaveValue("nowhere");
+});
+
+test("of two messages with one id, the page shows and sends the one that was clicked", async ({ page, cluster }) => {
+  const topic = await makeTopic(cluster);
+  for (const text of ["first", "second"]) {
+    await cluster.api("POST", `/topics/${topic}/send-batch`, { messages: [{ body: text, message_id: "same" }] });
+  }
+  await page.goto(`${cluster.http()}/console/messages?topic=${topic}&by=offset&queue=0&offset=1`);
+  await page.getByRole("link", { name: "same", exact: true }).click();
+  await expect(body(page)).toHaveText("second");
+  await page.getByRole("button", { name: "Send again" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Send again" }).click();
+  await expect(page.getByRole("status").filter({ hasText: "Sent again as" })).toBeVisible();
+  const { messages } = await cluster.api("GET", `/messages?topic=${topic}&offset.queue=0&offset.offset=0`);
+  expect(messages.map((one: any) => atob(one.body))).toEqual(["first", "second", "second"]);
 });
 
 test("sent again it is a new message with the same content", async ({ page, cluster }) => {

@@ -67,7 +67,7 @@ test("a message is found by its id, its key, its time and its offset", async ({ 
   await isAccessible(page);
 
   await rows(page).getByRole("link").click();
-  await expect(page).toHaveURL(new RegExp(`/console/messages/${ids[1]}\\?topic=${topic}$`));
+  await expect(page).toHaveURL(new RegExp(`/console/messages/${ids[1]}\\?topic=${topic}&queue=\\d+&offset=\\d+$`));
 });
 
 test("the newest messages of a topic need no search", async ({ page, cluster }) => {

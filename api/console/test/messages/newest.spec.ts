@@ -25,7 +25,7 @@ test("the last 50 are there at once, the newest first, with readable bodies", as
   await page.getByRole("tab", { name: "Messages", exact: true }).click();
   await expect(items(page)).toHaveCount(50);
   await expect(items(page).first().getByRole("cell")).toHaveText([/^\d \/ \d+$/, "paid", "order-7", "40 B", '{"order":9007199254740993,"lines":[1,2]}']);
-  await expect(items(page).first().getByRole("link")).toHaveAttribute("href", new RegExp(`/messages/${id}\\?topic=${topic}$`));
+  await expect(items(page).first().getByRole("link")).toHaveAttribute("href", new RegExp(`/messages/${id}\\?topic=${topic}&queue=\\d+&offset=\\d+$`));
   await expect(items(page).nth(1)).toContainText('{"order":7,"state":"packed"}');
   await expect(items(page).nth(2)).toContainText("binary: ff 00 01 80");
   await expect(items(page).nth(14), "15 messages fit on the first screen").toBeInViewport();
@@ -47,7 +47,7 @@ test("the last 50 are there at once, the newest first, with readable bodies", as
   await expect(bodies(page).last()).toContainText("number 0");
   await expect(page.getByText("There are no older messages.")).toBeVisible();
   await newest!.getByRole("link", { name: id }).click();
-  await expect(page).toHaveURL(new RegExp(`/console/messages/${id}\\?topic=${topic}$`));
+  await expect(page).toHaveURL(new RegExp(`/console/messages/${id}\\?topic=${topic}&queue=\\d+&offset=\\d+$`));
 });
 
 test("new ones come by themselves, and move nothing that is being read", async ({ page, cluster }) => {

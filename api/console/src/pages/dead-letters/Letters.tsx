@@ -79,7 +79,7 @@ function Content(props: { letter: DeadLetter; group: string }): VNode {
 function LetterLink(props: { letter: DeadLetter; group: string }): VNode {
   const { letter, group } = props;
   return (
-    <Link to="messages/:id" params={{ id: letter.message_id }} query={{ topic: `%DLQ%${group}`, group }} class="mono">
+    <Link to="messages/:id" params={{ id: letter.message_id }} query={{ topic: `%DLQ%${group}`, group, queue: letter.queue, offset: letter.offset }} class="mono">
       <Foreign text={letter.message_id} max={64} />
     </Link>
   );

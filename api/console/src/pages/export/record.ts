@@ -27,7 +27,7 @@ export async function ofMessage(message: FoundMessage): Promise<Exported> {
   const { message_id, topic, queue, offset, stored_unix_ms, due_unix_ms, in_transaction, given_up } = message;
   const state = given_up ? "transaction_expired" : in_transaction ? "in_transaction" : due_unix_ms ? "delayed" : "stored";
   const facts = { message_id, topic, queue, offset: offset ?? null, stored_unix_ms, due_unix_ms: due_unix_ms ?? null, state };
-  return { facts, ...(await contentOf(message)), body_truncated: message.body_truncated };
+  return { facts: { ...facts, ...sentFacts(message) }, ...(await contentOf(message)), body_truncated: message.body_truncated };
 }
 
 export async function ofDeadLetter(letter: DeadLetter): Promise<Exported> {
@@ -46,12 +46,14 @@ export async function ofDeadLetter(letter: DeadLetter): Promise<Exported> {
     resent_offset,
     resent_unix_ms: resent_offset === null ? null : letter.resent_unix_ms,
     state,
-    priority: letter.priority ?? null,
-    lite_topic: letter.lite_topic ?? null,
-    trace_context: letter.trace_context ?? null,
+    ...sentFacts(letter),
     handled_unix_ms: state === "open" ? null : letter.resent_unix_ms,
   };
   return { facts, failures: letter.failures, ...(await contentOf(letter)), body_truncated: false };
+}
+
+function sentFacts(message: FoundMessage | DeadLetter): Exported["facts"] {
+  return { priority: message.priority ?? null, lite_topic: message.lite_topic ?? null, trace_context: message.trace_context ?? null };
 }
 
 /** The parts that the producer chose. A body is unpacked only if its client compressed it: an application may send a gzip file. */

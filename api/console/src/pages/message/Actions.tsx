@@ -1,9 +1,10 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { messages, timers } from "../../api/calls";
-import type { FoundMessage, Timer } from "../../api/types";
+import type { FoundMessage } from "../../api/types";
 import { useText } from "../../i18n";
 import { Button, Confirm, Link, toast } from "../../ui";
+import { placeOf } from "./place";
 import { RetryLetter } from "./RetryLetter";
 
 /** The actions on a message: retry it if it is a dead letter, send it again, or recall it while it waits. */
@@ -13,10 +14,11 @@ export function Actions(props: { message: FoundMessage; onChanged: () => void })
   const [asked, ask] = useState<"" | "resend" | "recall">("");
   const [sent, setSent] = useState("");
   const close = () => ask("");
-  const resend = async () => setSent((await messages.resend(m.message_id, { topic: m.topic })).message_id);
+  const resend = async () => setSent((await messages.resend(m.message_id, { topic: m.topic, place: placeOf(m) })).message_id);
   const recall = async () => {
-    const timer = await findTimer(m);
-    if (!timer) throw new Error(t.noTimer);
+    const listed = await timers.list({ topic: m.topic, message_id: m.message_id });
+    const timer = listed.timers.find((one) => one.due_unix_ms === m.due_unix_ms);
+    if (!timer) throw new Error(listed.more ? t.timerNotFound : t.noTimer);
     await timers.recall({ topic: timer.topic, recall_handle: timer.recall_handle });
     toast.done(t.recalled);
     props.onChanged();
@@ -30,7 +32,8 @@ export function Actions(props: { message: FoundMessage; onChanged: () => void })
       )}
       <RetryLetter message={m} onChanged={props.onChanged} />
       {m.due_unix_ms ? <Button need="operate" kind="danger" onClick={() => ask("recall")}>{t.recall}</Button> : null}
-      <Button need="operate" onClick={() => ask("resend")}>{t.resend}</Button>
+      {/* A copy would be delivered at once, and the original later. */}
+      {!m.due_unix_ms && !m.in_transaction && <Button need="operate" onClick={() => ask("resend")}>{t.resend}</Button>}
       {asked === "resend" && (
         <Confirm title={t.resend} action={t.resend} onConfirm={resend} onClose={close}>
           <p>{t.resendText(m.original_topic)}</p>
@@ -43,10 +46,4 @@ export function Actions(props: { message: FoundMessage; onChanged: () => void })
       )}
     </>
   );
-}
-
-/** Finds the handle for recalling a message, among the timers that are due at the same time. */
-async function findTimer(m: FoundMessage): Promise<Timer | null> {
-  const listed = await timers.list({ topic: m.topic, from_unix_ms: m.due_unix_ms ?? 0, limit: 1_000 });
-  return listed.timers.find((timer) => timer.message_id === m.message_id) ?? null;
 }

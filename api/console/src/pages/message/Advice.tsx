@@ -65,8 +65,9 @@ export const ADVICE: Record<WhyReason, (c: Case) => Target> = {
 
 function predecessor(c: Case): Target {
   const { behind_id, behind_offset } = c.answer;
-  if (behind_id) return { to: "messages/:id", params: { id: behind_id }, query: { topic: c.message.topic, group: c.group } };
-  return { to: "messages", query: { topic: c.message.topic, by: "offset", queue: c.message.queue, offset: behind_offset } };
+  const { topic, queue } = c.answer.message ?? c.message;
+  if (behind_id) return { to: "messages/:id", params: { id: behind_id }, query: { topic, group: c.group, queue, offset: behind_offset } };
+  return { to: "messages", query: { topic, by: "offset", queue, offset: behind_offset } };
 }
 
 /** The advice for a reason, with a link to the page for it. */

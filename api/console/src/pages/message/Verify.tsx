@@ -5,6 +5,7 @@ import { useLoad } from "../../api/load";
 import type { Client, FoundMessage, VerifyMessageResponse } from "../../api/types";
 import { useText } from "../../i18n";
 import { Await, Badge, Form, Foreign, SelectField, visible } from "../../ui";
+import { placeOf } from "./place";
 
 // The protocol's code for success.
 const WELL = 20_000;
@@ -39,7 +40,7 @@ function VerifyForm(props: { id: string; message: FoundMessage; group: string; c
     setSaid(null);
     if (!client) return false;
     const topic = message.topic;
-    setSaid({ client, answer: await messages.verify(id, { group, topic, client_id: client }) });
+    setSaid({ client, answer: await messages.verify(id, { group, topic, place: placeOf(message), client_id: client }) });
     return true;
   };
   return (

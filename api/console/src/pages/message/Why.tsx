@@ -11,6 +11,7 @@ import { Await, Badge, Button, Card, Empty, Facts, Foreign, Form } from "../../u
 import { Failures } from "../parts/Failures";
 import { GroupField } from "../parts/names";
 import { ADVICE, TONES, Advice } from "./Advice";
+import { placeOf } from "./place";
 import { Verify } from "./Verify";
 
 /** Why the message is not delivered to a consumer group, and what to do about it. */
@@ -68,7 +69,8 @@ function Answer(props: { id: string; message: FoundMessage; group: string }): VN
   const { id, message, group } = props;
   // The question for a dead letter is about its original topic.
   const topic = message.topic.startsWith("%DLQ%") ? message.original_topic : message.topic;
-  const why = useLoad((signal) => messages.why(id, group, topic, signal), [id, group, topic]);
+  const place = topic === message.topic ? placeOf(message) : undefined;
+  const why = useLoad((signal) => messages.why(id, group, topic, place, signal), [id, group, topic, place?.queue, place?.offset]);
   return <Await of={why}>{(data) => <Reason answer={data} message={message} group={group} onAgain={why.reload} busy={why.loading} />}</Await>;
 }
 

@@ -5,18 +5,23 @@ import type { FoundMessage, TraceMessageResponse, TracedMessage } from "../../ap
 import { useText } from "../../i18n";
 import { type PageProps, usePlace } from "../../router";
 import { Await, Badge, Body, Card, Empty, Link, Page } from "../../ui";
+import { PREFIX } from "../dead-letters/counts";
 import { Actions } from "./Actions";
 import { Copies } from "./Copies";
 import { MessageFacts, Properties } from "./MessageFacts";
+import { placeIn } from "./place";
 import { Story } from "./Story";
 import { Why } from "./Why";
 
 export default function MessagePage(props: PageProps): VNode {
   const t = useText().message;
   const id = props.params["id"] ?? "";
-  const topic = usePlace().query.get("topic") ?? "";
-  const traced = useLoad((signal) => messages.trace(id, topic, signal), [id, topic]);
-  const shown = traced.data && choose(traced.data, topic);
+  const { query } = usePlace();
+  const topic = query.get("topic") ?? "";
+  const place = topic ? placeIn(query) : undefined;
+  const due = Number(query.get("due"));
+  const traced = useLoad((signal) => messages.trace(id, topic, place, signal), [id, topic, place?.queue, place?.offset, due]);
+  const shown = traced.data && choose(traced.data, topic, due);
   return (
     <Page
       title={t.title}
@@ -36,9 +41,15 @@ export interface Shown {
   message: FoundMessage;
 }
 
-/** The copy that the page shows: the one in the topic of the address, else the one that was sent. */
-function choose(data: TraceMessageResponse, topic: string): Shown | null {
-  const copies = data.messages.flatMap((traced) => (traced.message ? [{ traced, message: traced.message }] : []));
+/** The copy that the page shows: the one with the due time or in the topic of the address, else the one that was sent. */
+function choose(data: TraceMessageResponse, topic: string, due: number): Shown | null {
+  const all = data.messages.flatMap((traced) => (traced.message ? [{ traced, message: traced.message }] : []));
+  const timer = all.find(({ message }) => message.due_unix_ms === due);
+  if (timer) return timer;
+  // Another timer with this id must not take the place of one that is gone: Recall would act on it.
+  const copies = due ? all.filter(({ message }) => !message.due_unix_ms) : all;
+  // Of the dead letters of a message that failed again, only the newest can be open.
+  if (topic.startsWith(PREFIX)) return copies.at(-1) ?? null;
   return copies.find(({ message }) => message.topic === topic) ?? copies.find(({ message }) => message.topic === message.original_topic) ?? copies[0] ?? null;
 }
 
@@ -57,7 +68,7 @@ function Details(props: { id: string; topic: string; traced: TraceMessageRespons
       </Card>
       <Why id={id} message={message} />
       {/* With a topic in the address only that topic was searched. */}
-      {props.topic !== "" && <Copies id={id} topic={props.topic} />}
+      {props.topic !== "" && <Copies id={id} shown={message} />}
     </>
   );
 }

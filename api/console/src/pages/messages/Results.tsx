@@ -4,6 +4,7 @@ import { bytes, number } from "../../format";
 import { useText } from "../../i18n";
 import { Time } from "../../time";
 import { base64Size, Badge, Empty, Foreign, Link, Table, type Column } from "../../ui";
+import { queryOf } from "../message/place";
 import { previewOf, type Preview } from "../parts/preview";
 import { PreviewText } from "../parts/PreviewText";
 
@@ -56,7 +57,7 @@ function Stored(props: { row: Row }): VNode {
 function MessageLink(props: { row: Row }): VNode {
   const { message } = props.row;
   return (
-    <Link to="messages/:id" params={{ id: message.message_id }} query={{ topic: message.topic }} class="mono">
+    <Link to="messages/:id" params={{ id: message.message_id }} query={queryOf(message)} class="mono">
       <Foreign text={message.message_id} max={64} />
     </Link>
   );

@@ -7,7 +7,7 @@ import { number } from "../../format";
 import { useText } from "../../i18n";
 import { setQuery, usePlace, useQueryState } from "../../router";
 import { Time } from "../../time";
-import { Await, Button, Card, Confirm, Empty, Foreign, Form, isRunning, Link, Page, runSteps, StepsView, Table, TextField, TimeField, toast, TopicLink, useSteps, visible, type Column } from "../../ui";
+import { Await, Badge, Button, Card, Confirm, Empty, Foreign, Form, isRunning, Link, Page, runSteps, StepsView, Table, TextField, TimeField, toast, TopicLink, useSteps, visible, type Column } from "../../ui";
 import { TopicField } from "../parts/names";
 import { PageSteps } from "../parts/Steps";
 import { CancelTimer, MoveTimer } from "./keyed";
@@ -19,6 +19,8 @@ interface Listed {
   timers: Timer[];
   total: number | null;
   next: string;
+  /** More timers may be due at the time of these, and the next page starts after that time. */
+  isCut: boolean;
 }
 
 /** Loads a page of timers, starting at a time. If more than a page is due at the same time, the page is longer. */
@@ -30,7 +32,7 @@ async function list(topic: string, key: string, from: number, signal: AbortSigna
   const last = answer.timers.at(-1)?.due_unix_ms ?? 0;
   const stuck = answer.timers[0]?.due_unix_ms === last;
   const next = answer.more ? String(stuck ? last + 1 : last) : "";
-  return { timers: answer.timers, total: answer.total ?? null, next };
+  return { timers: answer.timers, total: answer.total ?? null, next, isCut: answer.more && stuck };
 }
 
 export default function TimersPage(): VNode {
@@ -106,6 +108,7 @@ function Waiting(props: { listed: Listed; from: string; byKey: boolean; onChange
       }
     >
       <StepsView steps={steps} label={t.recalling} />
+      {listed.isCut && <p role="status"><Badge tone="warn">{t.cut}</Badge> {t.cutText}</p>}
       <TimerTable
         timers={listed.timers}
         selection={{ keys, set: setKeys }}
@@ -146,7 +149,7 @@ function TimerTable(props: {
       title: t.id,
       cell: (r) => (
         <>
-          <Link to="messages/:id" params={{ id: r.message_id }} query={{ topic: r.topic }} class="mono"><Foreign text={r.message_id} max={64} /></Link>
+          <Link to="messages/:id" params={{ id: r.message_id }} query={{ topic: r.topic, due: r.due_unix_ms }} class="mono"><Foreign text={r.message_id} max={64} /></Link>
           {r.key && <div><span class="muted">{t.key}</span> <Foreign text={r.key} max={64} /></div>}
         </>
       ),

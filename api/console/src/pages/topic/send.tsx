@@ -7,7 +7,7 @@ import { bytes, span } from "../../format";
 import { useText } from "../../i18n";
 import { limits } from "../../session";
 import { Time } from "../../time";
-import { AreaField, Card, Copyable, DurationField, Empty, Form, Link, NumberField, SelectField, TextField, toast } from "../../ui";
+import { AreaField, Badge, Card, Copyable, DurationField, Empty, Form, Link, NumberField, SelectField, TextField, toast } from "../../ui";
 import { draftErrors, fieldsOf, hasErrors, requestOf, type DraftErrors, type MessageDraft } from "./draft";
 import { isSystemTopic } from "./parts";
 import { PropertyFields } from "./PropertyFields";
@@ -17,6 +17,8 @@ const KEPT = 10;
 interface Sent {
   id: string;
   ms: number;
+  /** No message has the id of a repeat. */
+  repeat: boolean;
 }
 
 /** Sends a test message. The form keeps its content, to send it again. */
@@ -33,12 +35,12 @@ export function SendMessage(props: { topic: Topic; draft: MessageDraft; setDraft
   const submit = async () => {
     setTried(true);
     if (hasErrors(errors)) return false;
-    const { message_id } = await calls.send(topic.name, requestOf(draft, topic.type));
-    setSent([{ id: message_id, ms: nodeTime() }, ...sent].slice(0, KEPT));
+    const { message_id, repeat } = await calls.send(topic.name, requestOf(draft, topic.type));
+    setSent([{ id: message_id, ms: nodeTime(), repeat }, ...sent].slice(0, KEPT));
     setTried(false);
     // A receipt can be used only once.
     setDraft((now) => (now.receipts === draft.receipts ? { ...now, receipts: "" } : now));
-    toast.done(s.sentNow);
+    if (!repeat) toast.done(s.sentNow);
     return true;
   };
   const change = (part: Partial<MessageDraft>) => setDraft({ ...draft, ...part });
@@ -54,9 +56,11 @@ export function SendMessage(props: { topic: Topic; draft: MessageDraft; setDraft
       {sent.length > 0 && (
         <Card title={s.sent}>
           <ul>
-            {sent.map(({ id, ms }) => (
+            {sent.map(({ id, ms, repeat }) => (
               <li key={id}>
-                <Copyable value={id} /> <Link to="messages/:id" params={{ id }} query={{ topic: topic.name }}>{t.topic.look}</Link>{" "}
+                {repeat
+                  ? <span role="status"><Badge tone="warn">{s.repeat}</Badge> {s.repeatText}</span>
+                  : <><Copyable value={id} /> <Link to="messages/:id" params={{ id }} query={{ topic: topic.name }}>{t.topic.look}</Link></>}{" "}
                 <Time ms={ms} show="relative" />
               </li>
             ))}

@@ -100,6 +100,7 @@ const message = {
   recallText: "The message is not due yet. Once it is recalled, it is never delivered. Copies in light queues need their own recall. This cannot be undone.",
   recalled: "It was recalled, and will not be delivered.",
   noTimer: "It cannot be recalled: it was already due, or was recalled before.",
+  timerNotFound: "It was not recalled: the search for its timer was incomplete. It may still be waiting.",
   why: "Why is it not delivered?",
   whyLead: "Choose a consumer group to see why it does not get the message.",
   whyNoGroup: "No consumer group is chosen.",

@@ -13,6 +13,8 @@ const timers = {
   waiting: (total: string) => `Waiting: ${total}`,
   waitingYours: "Waiting",
   yoursHint: "In the topics that you may list, sorted by due time.",
+  cut: "Incomplete",
+  cutText: "More messages may be due at this time, and the next page leaves them out. Find such a message by its id or its timer key.",
   totalHint: "In all topics together, sorted by due time.",
   due: "Due",
   id: "Message id",

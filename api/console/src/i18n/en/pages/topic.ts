@@ -165,6 +165,8 @@ const topic = {
     send: "Send",
     sent: "Sent",
     sentNow: "Message sent",
+    repeat: "Not stored",
+    repeatText: "An earlier message has the same value of the dedup property.",
   },
   purging: {
     action: "Purge",

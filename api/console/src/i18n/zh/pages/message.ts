@@ -101,6 +101,7 @@ const message: Like<typeof en> = {
   recallText: "此消息正在等待定时投递。撤回后任何人都不会收到它，且无法恢复。轻量队列中的副本需要单独撤回。",
   recalled: "已撤回，任何人都不会收到它。",
   noTimer: "它已不在等待：时间已到，或已被撤回。",
+  timerNotFound: "未撤回：对其定时消息的查找不完整。它可能仍在等待。",
   why: "为什么没有投递？",
   whyLead: "选择一个消费者组，查看消息未投递的原因。",
   whyNoGroup: "尚未选择消费者组。",

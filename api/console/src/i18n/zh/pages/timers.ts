@@ -14,6 +14,8 @@ const timers: Like<typeof en> = {
   waiting: (total: string) => `等待中：${total}`,
   waitingYours: "等待中",
   yoursHint: "您可列出的主题中的定时消息。最先到期的排在最前。",
+  cut: "不完整",
+  cutText: "可能还有更多消息在此时间到期，下一页不会列出它们。请按消息 ID 或定时 Key 查找。",
   totalHint: "此数为所有主题的合计。最先到期的排在最前。",
   due: "到期时间",
   id: "消息 ID",

@@ -166,6 +166,8 @@ const topic: Like<typeof en> = {
     send: "发送",
     sent: "已发送",
     sentNow: "消息已发送",
+    repeat: "未存储",
+    repeatText: "之前的一条消息具有相同的去重属性值。",
   },
   purging: {
     action: "清空",

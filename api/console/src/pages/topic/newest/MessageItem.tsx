@@ -4,6 +4,7 @@ import { bytes } from "../../../format";
 import { useText } from "../../../i18n";
 import { Time } from "../../../time";
 import { Badge, Button, Foreign, Link, type BodyStart } from "../../../ui";
+import { queryOf } from "../../message/place";
 import { Keys } from "../../messages/Results";
 import type { Row } from "./search";
 
@@ -19,7 +20,7 @@ export function MessageItem(props: { row: Row }): VNode {
     <li class="newest-message">
       <div class="newest-head">
         <Time ms={m.stored_unix_ms} show="absolute" millis />
-        <Link to="messages/:id" params={{ id: m.message_id }} query={{ topic: m.topic }} class="mono">
+        <Link to="messages/:id" params={{ id: m.message_id }} query={queryOf(m)} class="mono">
           <Foreign text={m.message_id} max={64} />
         </Link>
         <span class="muted">{t.place(m.queue, m.offset ?? 0)}</span>

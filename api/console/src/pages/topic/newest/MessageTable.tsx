@@ -3,6 +3,7 @@ import { bytes } from "../../../format";
 import { useText } from "../../../i18n";
 import { Time } from "../../../time";
 import { Link, Table, visible, type Column } from "../../../ui";
+import { queryOf } from "../../message/place";
 import { PreviewText } from "../../parts/PreviewText";
 import type { Row } from "./search";
 
@@ -14,7 +15,7 @@ export function MessageTable(props: { rows: Row[] }): VNode {
       key: "time",
       title: t.time,
       cell: ({ message: m }) => (
-        <Link to="messages/:id" params={{ id: m.message_id }} query={{ topic: m.topic }}>
+        <Link to="messages/:id" params={{ id: m.message_id }} query={queryOf(m)}>
           <Time ms={m.stored_unix_ms} show="absolute" millis />
         </Link>
       ),
