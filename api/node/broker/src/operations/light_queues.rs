@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::try_join_all;
 use machine::hash::hash128;
 use machine::request::MessageLocation;
+use tokio::time::Instant;
 use wire::properties::LIGHT_QUEUES;
 
 use super::send::{Accepted, SendResult, check_all};
@@ -74,8 +75,8 @@ impl<'a> Producer<'a> {
 
     /// The warning for the recall of a message whose copies stay in light queues. Call it first: a search does not find a recalled
     /// message.
-    pub async fn recall_warning(&self, handle: &str) -> Option<String> {
-        let Client { broker, caller, .. } = self.client;
+    pub async fn recall_warning(&self, handle: &str, deadline: Instant) -> Option<String> {
+        let broker = self.client.broker;
         let catalog = broker.node.catalog();
         // A cluster without light queues needs no search. Names that begin with `%` come first.
         let has_light_queues =
@@ -85,7 +86,10 @@ impl<'a> Producer<'a> {
         }
         let (timer, message_id) = read_recall_handle(handle)?;
         let topic = catalog.topics.get(&self.topic)?;
-        let record = timer_record(&broker.node, topic, &timer, &message_id, caller.deadline()).await?;
+        // The recall matters more than the warning, and needs the rest of the time.
+        let now = Instant::now();
+        let until = now + deadline.saturating_duration_since(now) / 4;
+        let record = timer_record(&broker.node, topic, &timer, &message_id, until).await?;
         let (_, named) = record.properties.iter().find(|(name, _)| name == LIGHT_QUEUES)?;
         let queues = Vec::from_iter(self.named_queues(named)).join(", ");
         (!queues.is_empty()).then(|| {

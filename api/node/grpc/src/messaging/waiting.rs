@@ -40,7 +40,8 @@ pub async fn recall(
 ) -> Result<RecallMessageResponse, Fault> {
     let producer = broker.producer(caller, named(&request.topic, caller))?;
     caller.client_id()?;
-    let warning = Box::pin(producer.recall_warning(&request.recall_handle)).await;
-    let message_id = producer.recall(&request.recall_handle, caller.deadline()).await?;
+    let deadline = caller.deadline();
+    let warning = Box::pin(producer.recall_warning(&request.recall_handle, deadline)).await;
+    let message_id = producer.recall(&request.recall_handle, deadline).await?;
     Ok(RecallMessageResponse { status: warning.map(|message| Status { message, ..ok() }), message_id })
 }
