@@ -145,6 +145,11 @@ impl Membership {
             Ok(Outcome::Rejected(why)) | Err(RequestError::Rejected(why))
                 if why == PlacementVersion::outdated() =>
             {
+                if node == self.router.id {
+                    // Without its replica of `meta`, this node would name the same version in every call.
+                    self.change_replica(RaftGroupId::META, node, true, deadline).await?;
+                    self.requests.confirmed_catalog(deadline).await?;
+                }
                 Ok(false)
             }
             outcome => outcome.and_then(done).map(|()| true),
