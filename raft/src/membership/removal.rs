@@ -98,8 +98,8 @@ impl Membership {
 
     /// The Raft groups that count the vote of a node, whatever their placements are.
     async fn groups_with_vote(&self, node: NodeId) -> Vec<RaftGroupId> {
-        let status = self.reports.status().await;
-        status.groups.iter().filter(|group| group.voters.contains(&node)).map(|group| group.group).collect()
+        let groups = self.reports.groups_without(node).await;
+        groups.iter().filter(|group| group.voters.contains(&node)).map(|group| group.group).collect()
     }
 
     /// The newest catalog that this node can get. A node that removes itself may have lost its replica of `meta` already, and

@@ -279,6 +279,20 @@ impl Reports {
         })
     }
 
+    /// The Raft groups, without their placements, as this node and its connected peers other than `node` see them. Unlike
+    /// [`Reports::status`], it does not wait for a lost machine.
+    pub(crate) async fn groups_without(&self, node: NodeId) -> Vec<GroupStatus> {
+        let is_asked = |id: NodeId| id == self.router.id || (id != node && self.router.presence.is_up(id));
+        let members: Vec<NodeInfo> =
+            self.router.nodes().iter().filter(|info| is_asked(info.id)).cloned().collect();
+        let asked = members.into_iter().map(|info| async move {
+            let answer = self.status_of_node(info.id, STATUS_WAIT_MAX).await;
+            (info, answer)
+        });
+        let answers = futures::future::join_all(asked).await;
+        self.router.all_groups().into_iter().map(|id| group_status(id, &answers)).collect()
+    }
+
     /// Notes that an operator chooses leaders, or the nodes that can lead: the leaders stay for [`LEADERS_CHOSEN_FOR`].
     pub(crate) fn note_chosen_leaders(&self) {
         *self.leaders_chosen.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
