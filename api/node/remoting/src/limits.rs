@@ -62,7 +62,7 @@ pub const TRANSACTION_END_WAIT: Duration = Duration::from_secs(30);
 
 /// Producer groups and consumer groups of one client.
 pub const GROUPS_PER_CLIENT_MAX: usize = 1_000;
-/// Subscriptions of one consumer group.
+/// Subscriptions of one client in a consumer group.
 pub const SUBSCRIPTIONS_MAX: usize = 1_000;
 /// Topics and filters of these subscriptions.
 pub const SUBSCRIPTION_BYTES_MAX: usize = 256 << 10;

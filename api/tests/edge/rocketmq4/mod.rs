@@ -4,6 +4,7 @@ mod administration;
 mod as_rocketmq;
 pub mod client;
 mod consuming;
+mod filters;
 mod kept;
 mod light_queues;
 mod limits;

@@ -237,10 +237,10 @@ async fn a_filter_ends_with_the_rights_of_its_user() {
     let mut twin = Older::connect_as(remoting.broker, "twin", "twin").await;
     let mut shop = Older::connect_as(remoting.broker, "shop", "shop").await;
     twin.joins("g", "orders", "other").await.ok();
-    shop.joins("g", "orders", "paid").await.ok();
     for tag in ["other", "paid"] {
         shop.sends("orders", tag, &[("TAGS", tag)]).await.ok();
     }
+    assert_eq!(shop.pulls("g", "orders", 0).await.len(), 1, "the group's filter, before its own heartbeat");
     guarded.disable("twin").await;
     assert_eq!(shop.pulls("g", "orders", 0).await.len(), 2, "the client compares the tags itself");
     shop.joins("g", "orders", "paid").await.ok();

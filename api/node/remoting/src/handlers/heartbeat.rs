@@ -105,7 +105,7 @@ async fn join(
         permit.note_broadcast(&group, deadline).await;
     }
     create_retry_topic(handler, caller, name).await?;
-    // All clients of the consumer group get the filter of a subscription.
+    // Other clients of the consumer group get this filter until their own heartbeat.
     let (mut subscriptions, mut refused) = (BTreeMap::new(), None);
     for (topic, wanted) in consumer.subscription_data_set.into_iter().map(subscription) {
         let admitted = broker.access.admit(caller, &[permission::topic(&topic, &[Subscribe])]);
@@ -115,7 +115,7 @@ async fn join(
         }
     }
     let member = Member { client: client.clone(), user: broker.access.user_of(caller) };
-    handler.members.join(name, client_id, member, manner, subscriptions, &broker.facts.catalog());
+    handler.members.join(name, client_id, member, manner, subscriptions);
     refused.map_or(Ok(()), |fault| Err(fault.into()))
 }
 

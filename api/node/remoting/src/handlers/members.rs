@@ -17,7 +17,7 @@ use super::view::{GroupView, Subscription};
 use crate::commands::consumers::Manner;
 use crate::commands::request::NOTIFY_CONSUMER_IDS_CHANGED;
 use crate::frame::Fields;
-use crate::limits::{GROUPS_PER_CLIENT_MAX, SUBSCRIPTIONS_MAX};
+use crate::limits::GROUPS_PER_CLIENT_MAX;
 use crate::server::client::Client;
 
 /// A connection in a group, and the user that has brought it there. `None` without access control.
@@ -32,6 +32,8 @@ pub struct Member {
 /// A client in a consumer group.
 struct Consumer {
     member: Member,
+    /// Those of its last heartbeat, by topic.
+    subscriptions: BTreeMap<String, Subscription>,
     /// The topics of its subscriptions, with a hash of each filter.
     filters: BTreeMap<String, u64>,
 }
@@ -46,8 +48,6 @@ fn key(client_id: &str, user: Option<&KnownUser>) -> ClientKey {
 #[derive(Default)]
 struct Group {
     members: BTreeMap<ClientKey, Consumer>,
-    /// By topic, each with the user that has sent it.
-    subscriptions: BTreeMap<String, (Subscription, Option<KnownUser>)>,
     manner: Manner,
     /// Connections that read before their first heartbeat.
     strangers: Vec<(Weak<Client>, Option<KnownUser>)>,
@@ -59,15 +59,19 @@ impl Group {
         self.strangers.retain(|(client, _)| client.upgrade().is_some_and(is_stranger));
     }
 
-    /// The subscription to a topic. It counts only while its user has a client here, and may read the topic for the group `name`.
-    fn subscription(&self, name: &str, topic: &str, catalog: &Catalog) -> Option<&Subscription> {
-        let (subscription, user) = self.subscriptions.get(topic)?;
-        let counts = user.as_ref().is_none_or(|user| {
-            let reads = |target| may(Some(user), catalog, Action::Subscribe, target);
-            let is_member = self.members.keys().any(|(_, other)| other.as_ref() == Some(&user.name));
-            is_member && reads(Target::group(name)) && reads(Target::topic(topic))
-        });
-        counts.then_some(subscription)
+    /// The topics of all members.
+    fn topics(&self) -> BTreeSet<&String> {
+        self.members.values().flat_map(|it| it.subscriptions.keys()).collect()
+    }
+
+    /// The newest subscription to a topic, among the members whose users may read it for the group `name`.
+    fn newest(&self, name: &str, topic: &str, catalog: &Catalog) -> Option<&Subscription> {
+        let reads = |consumer: &&Consumer| {
+            let allows = |target| may(consumer.member.user.as_ref(), catalog, Action::Subscribe, target);
+            allows(Target::group(name)) && allows(Target::topic(topic))
+        };
+        let readers = self.members.values().filter(reads);
+        readers.filter_map(|it| it.subscriptions.get(topic)).max_by_key(|it| it.version)
     }
 
     fn is_empty(&self) -> bool {
@@ -148,7 +152,6 @@ impl Members {
         member: Member,
         manner: Manner,
         subscriptions: BTreeMap<String, Subscription>,
-        catalog: &Catalog,
     ) {
         let mut groups = self.lock();
         if member.client.gone.is_cancelled() {
@@ -156,23 +159,12 @@ impl Members {
         }
         let known = groups.consumers.entry(group.to_owned()).or_default();
         known.manner = manner;
-        let filters = subscriptions.iter().map(|(topic, it)| (topic.clone(), it.digest())).collect();
-        let user = member.user.clone();
-        let key = key(client_id, user.as_ref());
-        let is_new = known.members.insert(key, Consumer { member, filters }).is_none();
-        let mut is_changed = false;
-        if known.subscriptions.len() + subscriptions.len() > SUBSCRIPTIONS_MAX {
-            let read: BTreeSet<&String> = known.members.values().flat_map(|it| it.filters.keys()).collect();
-            known.subscriptions.retain(|topic, _| read.contains(topic));
-        }
-        for (topic, subscription) in subscriptions {
-            let before = known.subscription(group, &topic, catalog);
-            if before.is_none_or(|it| it.version < subscription.version || it.expression.is_empty()) {
-                is_changed |= before.map_or("", |it| it.expression.as_str()) != subscription.expression;
-                known.subscriptions.insert(topic, (subscription, user.clone()));
-            }
-        }
-        if is_new || is_changed {
+        let filters: BTreeMap<String, u64> =
+            subscriptions.iter().map(|(topic, it)| (topic.clone(), it.digest())).collect();
+        let key = key(client_id, member.user.as_ref());
+        let is_changed = known.members.get(&key).is_none_or(|before| before.filters != filters);
+        known.members.insert(key, Consumer { member, subscriptions, filters });
+        if is_changed {
             tell(group, known);
             self.note_change(&mut groups, group);
         }
@@ -306,13 +298,12 @@ impl Members {
         };
         group.forget_strangers();
         let user = |((id, _), it): (&ClientKey, &Consumer)| Some((id.clone(), it.member.user.clone()?));
-        let in_force =
-            |topic: &String| Some((topic.clone(), group.subscription(name, topic, catalog)?.clone()));
+        let newest = |topic: &String| Some((topic.clone(), group.newest(name, topic, catalog)?.clone()));
         GroupView {
             members: group.members.keys().map(|(id, _)| id.clone()).collect(),
             users: group.members.iter().filter_map(user).collect(),
             strangers: group.strangers.iter().filter_map(|(_, user)| user.clone()).collect(),
-            subscriptions: group.subscriptions.keys().filter_map(in_force).collect(),
+            subscriptions: group.topics().into_iter().filter_map(newest).collect(),
             lacks_members: !group.strangers.is_empty(),
             is_settled,
         }
@@ -324,7 +315,7 @@ impl Members {
         let Some(group) = groups.consumers.get(group) else { return Vec::new() };
         match group.members.values().find(|it| std::ptr::eq(Arc::as_ptr(&it.member.client), client)) {
             Some(own) => own.filters.keys().cloned().collect(),
-            None => group.subscriptions.keys().cloned().collect(),
+            None => group.topics().into_iter().cloned().collect(),
         }
     }
 
@@ -345,9 +336,21 @@ impl Members {
         found
     }
 
-    /// The subscription of a consumer group to a topic.
-    pub fn subscription(&self, group: &str, topic: &str, catalog: &Catalog) -> Option<Subscription> {
-        self.lock().consumers.get(group)?.subscription(group, topic, catalog).cloned()
+    /// The subscription of a user's client to a topic, from its last heartbeat for a consumer group.
+    pub fn own_subscription(
+        &self,
+        group: &str,
+        topic: &str,
+        client: &Client,
+        user: Option<&KnownUser>,
+    ) -> Option<Subscription> {
+        let key = key(client.id()?, user);
+        self.lock().consumers.get(group)?.members.get(&key)?.subscriptions.get(topic).cloned()
+    }
+
+    /// The newest subscription to a topic among the clients of a consumer group here.
+    pub fn newest_subscription(&self, group: &str, topic: &str, catalog: &Catalog) -> Option<Subscription> {
+        self.lock().consumers.get(group)?.newest(group, topic, catalog).cloned()
     }
 
     /// Notes a client of a producer group. A client in too many groups is not noted.
@@ -405,7 +408,8 @@ impl Members {
     /// The consumer groups with a subscription to a topic.
     pub fn subscribers(&self, topic: &str) -> Vec<String> {
         let groups = self.lock();
-        let subscribed = groups.consumers.iter().filter(|(_, group)| group.subscriptions.contains_key(topic));
+        let reads = |consumer: &Consumer| consumer.subscriptions.contains_key(topic);
+        let subscribed = groups.consumers.iter().filter(|(_, group)| group.members.values().any(reads));
         subscribed.map(|(name, _)| name.clone()).collect()
     }
 

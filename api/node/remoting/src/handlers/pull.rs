@@ -59,7 +59,7 @@ pub async fn pull(
             if broker.facts.catalog().consumers.contains_key(&header.group) {
                 handler.members.reads(&header.group, client, broker.access.user_of(caller));
             }
-            subscription(handler, &header).await?
+            subscription(handler, client, caller, &header).await?
         }
     };
     let wait = Some(Duration::from_millis(header.wait_ms));
@@ -108,22 +108,32 @@ fn reader(handler: &Handler, header: &PullHeader) -> Reader {
     }
 }
 
-/// The filter of a consumer group for a topic, from the heartbeats of its clients. The request names the version that its client
-/// has: with an older filter the client would miss messages. It raises the version whenever the queues are shared out again, and
-/// sometimes sends no heartbeat then.
-async fn subscription(handler: &Handler, header: &PullHeader) -> Result<Expression, Refusal> {
+/// The filter of a client for a topic, from its heartbeat, or else from the newest subscription in its consumer group. The request
+/// names the version that its client has: with an older filter the client would miss messages. It raises the version whenever the
+/// queues are shared out again, and sometimes sends no heartbeat then.
+async fn subscription(
+    handler: &Handler,
+    client: &Client,
+    caller: &Caller,
+    header: &PullHeader,
+) -> Result<Expression, Refusal> {
     let PullHeader { group, topic, subscription_version, .. } = header;
+    let user = handler.broker.access.user_of(caller);
     let until = Instant::now() + SUBSCRIPTION_WAIT;
     let mut has_asked = false;
     loop {
         let subscribed = handler.members.subscribed.notified();
         tokio::pin!(subscribed);
         subscribed.as_mut().enable();
-        let mut known = handler.members.subscription(group, topic, &handler.broker.facts.catalog());
-        if known.is_none() && !has_asked {
-            // The client may have sent its heartbeat to other nodes only.
-            has_asked = true;
-            known = handler.group(group).await.subscriptions.remove(topic);
+        let mut known = handler.members.own_subscription(group, topic, client, user.as_ref());
+        // Clients that broadcast may want different tags, and can compare them without the broker.
+        if known.is_none() && (header.is_sql || handler.members.broadcasts(group) != Some(true)) {
+            known = handler.members.newest_subscription(group, topic, &handler.broker.facts.catalog());
+            if known.is_none() && !has_asked {
+                // The client may have sent its heartbeat to other nodes only.
+                has_asked = true;
+                known = handler.group(group).await.subscriptions.remove(topic);
+            }
         }
         match known {
             Some(known) if known.version >= *subscription_version => return Ok(known.filter()),

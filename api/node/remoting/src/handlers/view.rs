@@ -8,7 +8,7 @@ use machine::hash::hash64;
 use machine::request::Filter;
 use serde::{Deserialize, Serialize};
 
-/// The subscription of a consumer group to a topic.
+/// The subscription of a client to a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     /// Increases with every change.
@@ -40,7 +40,7 @@ impl Subscription {
 pub struct GroupView {
     /// The ids of its clients.
     pub members: Vec<String>,
-    /// The subscriptions by topic.
+    /// The newest subscription to each topic.
     pub subscriptions: BTreeMap<String, Subscription>,
     /// Whether `members` may lack clients: they read before their first heartbeat, or their node does not answer.
     pub lacks_members: bool,

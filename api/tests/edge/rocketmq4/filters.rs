@@ -1,0 +1,42 @@
+//! The filter of a pull, if it comes from heartbeats.
+
+use machine::catalog::TopicType;
+use serde_json::json;
+
+use super::client::*;
+use crate::edge::support::Server;
+
+/// Sends a heartbeat with a subscription to `orders`.
+async fn subscribes(client: &mut Older, group: &str, model: &str, tags: &str, version: i64) {
+    let subscription = json!({"topic": "orders", "subString": tags, "subVersion": version});
+    let consumer = json!({"groupName": group, "messageModel": model, "subscriptionDataSet": [subscription]});
+    let heartbeat = json!({"clientID": client.id, "consumerDataSet": [consumer]});
+    client.call(code::HEARTBEAT, &[], heartbeat.to_string().as_bytes()).await.ok();
+}
+
+async fn bodies(client: &mut Older, group: &str) -> Vec<String> {
+    client.pulls(group, "orders", 0).await.into_iter().map(|message| message.body).collect()
+}
+
+#[tokio::test]
+async fn a_pull_has_the_filter_of_its_client_or_else_of_a_current_member() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    let mut one = Older::connect(remoting.broker, "one").await;
+    let mut two = Older::connect(remoting.broker, "two").await;
+    let mut silent = Older::connect(remoting.broker, "silent").await;
+    for tag in ["a", "b"] {
+        one.sends("orders", tag, &[("TAGS", tag)]).await.ok();
+    }
+    for (group, model) in [("shared", "CLUSTERING"), ("each", "BROADCASTING")] {
+        subscribes(&mut one, group, model, "a", 1).await;
+        subscribes(&mut two, group, model, "b", 2).await;
+        assert_eq!(bodies(&mut one, group).await, ["a"], "{model}");
+        assert_eq!(bodies(&mut two, group).await, ["b"], "{model}");
+    }
+    assert_eq!(bodies(&mut silent, "each").await, ["a", "b"], "the client compares the tags itself");
+    assert_eq!(bodies(&mut silent, "shared").await, ["b"]);
+    two.call(code::UNREGISTER, &[("clientID", "two"), ("consumerGroup", "shared")], b"").await.ok();
+    assert_eq!(bodies(&mut silent, "shared").await, ["a"]);
+}
