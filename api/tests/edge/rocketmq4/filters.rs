@@ -40,3 +40,26 @@ async fn a_pull_has_the_filter_of_its_client_or_else_of_a_current_member() {
     two.call(code::UNREGISTER, &[("clientID", "two"), ("consumerGroup", "shared")], b"").await.ok();
     assert_eq!(bodies(&mut silent, "shared").await, ["a"]);
 }
+
+#[tokio::test]
+async fn a_waiting_pull_skips_nothing_by_a_replaced_filter() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    subscribes(&mut client, "g", "CLUSTERING", "a", 1).await;
+    let waiting = client.asks_for("g", "orders", 0).await;
+    // A write to the log gives the pull the time to read its filter.
+    server.topic("other", TopicType::Mixed, 1).await;
+    subscribes(&mut client, "g", "CLUSTERING", "a || b", 2).await;
+    for tag in ["b", "a"] {
+        client.sends("orders", tag, &[("TAGS", tag)]).await.ok();
+    }
+    let answer = client.answer(waiting).await;
+    if answer.code == 0 {
+        // A pull that started late has the new filter.
+        assert_eq!(messages(answer.body)[0].body, "b");
+    } else {
+        assert_eq!((answer.code, answer.field("nextBeginOffset")), (20, "0"));
+    }
+    assert_eq!(bodies(&mut client, "g").await, ["b", "a"]);
+}

@@ -71,8 +71,8 @@ pub async fn pull(
     }
     let max = Letters::pulled_max(queue.topic(), header.max);
     let read = async {
-        let (pulled, unread) =
-            consumer.pull(&queue, PullRequest { offset, max, filter, wait, reader }).await?;
+        let request = PullRequest { offset, max, filter: filter.clone(), wait, reader };
+        let (pulled, unread) = consumer.pull(&queue, request).await?;
         let letters = Letters::of(&queue, &pulled.found.places, caller.deadline()).await?;
         Ok((pulled, unread, letters))
     };
@@ -84,6 +84,15 @@ pub async fn pull(
     match read {
         Ok((pulled, unread, letters)) => {
             let (code, offsets) = judge(offset, &pulled.found);
+            // A heartbeat may have changed the filter during the wait. Only the current filter may skip messages.
+            let skips = pulled.found.next.saturating_sub(offset) > pulled.found.places.len() as u64;
+            if skips
+                && header.filter.is_none()
+                && subscription(handler, client, caller, &header).await? != filter
+            {
+                let again = PullOffsets { next: offset, ..offsets };
+                return Ok(reply(Code::PullRetryImmediately, again, Default::default(), None));
+            }
             let body = encode(handler, client, caller, queue.topic(), header.queue, pulled, &letters).await;
             Ok(reply(code, offsets, body.into(), Some(unread)))
         }
