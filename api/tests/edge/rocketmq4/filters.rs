@@ -1,4 +1,4 @@
-//! The filter of a pull, if it comes from heartbeats.
+//! The filters in heartbeats, and their effect on pulls and pops.
 
 use machine::catalog::TopicType;
 use serde_json::json;
@@ -62,4 +62,31 @@ async fn a_waiting_pull_skips_nothing_by_a_replaced_filter() {
         assert_eq!((answer.code, answer.field("nextBeginOffset")), (20, "0"));
     }
     assert_eq!(bodies(&mut client, "g").await, ["b", "a"]);
+}
+
+#[tokio::test]
+async fn a_waiting_pop_ends_when_its_filter_is_replaced() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    subscribes(&mut client, "g", "CLUSTERING", "a", 1).await;
+    let fields = [
+        ("consumerGroup", "g"),
+        ("topic", "orders"),
+        ("queueId", "-1"),
+        ("maxMsgNums", "32"),
+        ("invisibleTime", "30000"),
+        ("pollTime", "20000"),
+        ("exp", "a"),
+    ];
+    let waiting = client.ask(code::POP, &fields, b"").await;
+    // The requests of a connection start in their order, and this runtime has one thread.
+    client.call(code::END, &[("topic", "orders"), ("queueId", "0")], b"").await.ok();
+    subscribes(&mut client, "g", "CLUSTERING", "a || b", 2).await;
+    for tag in ["b", "a"] {
+        client.sends("orders", tag, &[("TAGS", tag)]).await.ok();
+    }
+    assert_eq!(client.answer(waiting).await.code, 210);
+    let popped = messages(client.pops("g", "orders", "30000", "10000").await.ok().body);
+    assert_eq!(popped[0].body, "b");
 }

@@ -163,8 +163,10 @@ impl Members {
             subscriptions.iter().map(|(topic, it)| (topic.clone(), it.digest())).collect();
         let key = key(client_id, member.user.as_ref());
         let is_changed = known.members.get(&key).is_none_or(|before| before.filters != filters);
+        let client = member.client.clone();
         known.members.insert(key, Consumer { member, subscriptions, filters });
         if is_changed {
+            client.resubscribed.notify_waiters();
             tell(group, known);
             self.note_change(&mut groups, group);
         }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::check::Rules;
+use broker::delivery::filter::Expression;
 use broker::handles::receipt::Handle;
 use broker::operations::Consumer;
 use broker::operations::leases::{LeaseChange, Leased};
@@ -59,13 +60,17 @@ pub async fn pop(
         lease: Some(Duration::from_millis(lease_ms)),
         attempt_id: fields.get("attemptId").map(str::to_owned),
         wait: Some(if filter.is_sql { wait.max(SQL_POP_WAIT_MIN) } else { wait }),
-        filter,
+        filter: filter.clone(),
         rules: Rules::Broker,
         shares_id: false,
         hides_outage: true,
     };
+    let (group, topic) = (field("consumerGroup"), field("topic"));
     let received = tokio::select! {
+        biased;
         received = consumer.receive(request) => received,
+        // The old filter would skip messages that the client wants now. The client asks again with the new one.
+        () = replaced(handler, client, caller, (group, topic), &filter) => Err(Fault::NoMessage),
         () = client.gone.cancelled() => return Err(Refusal::Silence),
     };
     match received {
@@ -81,6 +86,26 @@ pub async fn pop(
             Ok(Reply { code: Code::PollingTimeout, ..leased(clock::now_ms(), lease_ms) })
         }
         Err(fault) => Err(fault.into()),
+    }
+}
+
+/// Waits until a heartbeat of the client has replaced its filter for a topic.
+async fn replaced(
+    handler: &Handler,
+    client: &Client,
+    caller: &Caller,
+    (group, topic): (&str, &str),
+    filter: &Expression,
+) {
+    client.resubscribed.notified().await;
+    let user = handler.broker.access.user_of(caller);
+    loop {
+        let resubscribed = client.resubscribed.notified();
+        let own = handler.members.own_subscription(group, topic, client, user.as_ref());
+        if own.is_some_and(|it| it.filter() != *filter) {
+            return;
+        }
+        resubscribed.await;
     }
 }
 

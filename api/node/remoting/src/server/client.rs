@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use broker::connections::Peer;
 use broker::connections::usage::{LimitedResource, Reservation, ResourceUsage};
 use bytes::Bytes;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -69,6 +69,8 @@ pub struct Client {
     pub signers: Signers,
     /// The consumer groups in its heartbeats.
     pub named_groups: NamedGroups,
+    /// Notifies of a heartbeat that has changed its filters.
+    pub resubscribed: Notify,
     /// Its requests that unlock queues now.
     pub unlocks: Unlocks,
     last_opaque: AtomicI32,
@@ -94,6 +96,7 @@ impl Client {
             last_caller: LastCaller::default(),
             signers: Signers::default(),
             named_groups: NamedGroups::default(),
+            resubscribed: Notify::new(),
             unlocks: Unlocks::default(),
             last_opaque: AtomicI32::new(0),
             questions: Mutex::default(),
