@@ -161,3 +161,32 @@ async fn a_failback_warns_of_the_retries_that_have_outlived_their_topic() {
     );
     assert!(!item.to_string().contains("topic delete"), "that would now end the retry of the source: {item}");
 }
+
+#[test]
+fn a_mirror_tells_a_new_topic_from_the_promoted_one_with_its_name() {
+    let (source, copy) = (Node::start(), Node::start());
+    source.run("for name in again gone in-the-way same; do ledgermq topic create $name --queues 1; done");
+    copy.run(&format!("ledgermq mirror create dr --from 127.0.0.1:{} --topics '*'", source.port));
+    let check = || copy.run("ledgermq mirror promote dr --dry-run || true");
+    until("the copies", || check().contains("leave nothing"));
+    copy.run(
+        "for name in again in-the-way same; do ledgermq mirror promote dr --topic $name --yes; done
+         ledgermq mirror pause dr
+         for name in again gone same; do ledgermq topic delete $name --yes; done",
+    );
+    source.run(
+        "for name in again gone in-the-way; do ledgermq topic delete $name --yes; done
+         for name in again in-the-way; do ledgermq topic create $name --queues 1; done
+         ledgermq send again --body new",
+    );
+    copy.run("ledgermq mirror resume dr");
+    until("the refusal", || check().contains("topic in-the-way exists here already"));
+
+    copy.run("ledgermq topic delete in-the-way --yes");
+    let promoted = copy.json("ledgermq mirror promote dr --yes");
+    let names: Vec<_> =
+        promoted["copies"].as_array().expect("copies").iter().map(|it| &it["topic"]).collect();
+    assert_eq!(names, ["again", "in-the-way", "same"], "{promoted}");
+    assert_eq!(copy.run("ledgermq receive again -g billing --wait 60s -o raw").trim(), "new");
+    assert!(!copy.run("ledgermq topic list").contains("same"), "the promoted original was copied again");
+}

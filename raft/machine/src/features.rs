@@ -148,6 +148,8 @@ impl FeatureLevel {
     pub const MARKED_PLACE: FeatureLevel = FeatureLevel(12);
     /// `meta` refuses the removal of a node that can have got a vote meanwhile ([`crate::MetaAction::RemoveClearedNode`]).
     pub const CHECKED_REMOVALS: FeatureLevel = FeatureLevel(12);
+    /// A mirror forgets the copies that have outlived their topics ([`crate::MirrorAction::Forget`]).
+    pub const FORGOTTEN_COPIES: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

@@ -71,6 +71,9 @@ fn is_done(action: &MirrorAction, catalog: &Catalog) -> bool {
             mirror(name).is_none_or(|mirror| mirror.copies.contains_key(&original.name))
         }
         MirrorAction::CopyGroup { group, .. } => catalog.consumers.contains_key(&group.name),
+        MirrorAction::Forget { name, copies } => {
+            mirror(name).is_none_or(|mirror| mirror.copies.values().all(|copy| !copies.contains(&copy.topic)))
+        }
         MirrorAction::Promote { name, topic, .. } => {
             mirror(name).is_none_or(|mirror| is_promoted(mirror, topic))
         }

@@ -1,5 +1,6 @@
 //! Mirrors in the catalog: creation, new copies, pauses and promotion. See [`crate::mirrors`].
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -94,6 +95,14 @@ pub enum MirrorAction {
         /// The queues.
         queues: Vec<QueueHistory>,
     },
+    /// Forgets deleted or promoted copies, so that their names are free. A copy that the mirror still writes stays. Needs
+    /// [`crate::features::FeatureLevel::FORGOTTEN_COPIES`].
+    Forget {
+        /// The mirror's name.
+        name: String,
+        /// The copies.
+        copies: BTreeSet<TopicId>,
+    },
     /// Starts to promote copies.
     Promote {
         /// The mirror's name.
@@ -139,6 +148,7 @@ impl<T: TableStore> MetaMachine<T> {
                 self.put_mirror(mirror);
                 Ok(Outcome::Done)
             }
+            MirrorAction::Forget { name, copies } => self.forget_copies(&name, &copies),
             MirrorAction::Delete { name } => self.delete_mirror(&name),
             MirrorAction::Copy { mirror, original } => {
                 self.copy_topic(&mirror, original).map(|topic| Outcome::Topic(topic.into()))
@@ -215,6 +225,16 @@ impl<T: TableStore> MetaMachine<T> {
         }
         self.progress.batch().delete(&CatalogKey::Mirror(name).bytes());
         Arc::make_mut(&mut self.change().mirrors).remove(name);
+        Ok(Outcome::Done)
+    }
+
+    fn forget_copies(&mut self, name: &str, copies: &BTreeSet<TopicId>) -> Result<Outcome, Rejection> {
+        let mut mirror = self.mirror(name)?;
+        mirror.copies.retain(|topic, copy| {
+            !copies.contains(&copy.topic) || (copy.is_written() && copy.exists(&self.catalog, topic))
+        });
+        mirror.followed.topics.retain(|topic, _| mirror.copies.contains_key(topic));
+        self.put_mirror(mirror);
         Ok(Outcome::Done)
     }
 

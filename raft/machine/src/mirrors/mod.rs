@@ -288,6 +288,11 @@ impl Copied {
         self.gaps.iter().map(|it| it.messages).fold(0, u64::saturating_add)
     }
 
+    /// Whether the topic with this name is still the copy.
+    pub fn exists(&self, catalog: &Catalog, name: &str) -> bool {
+        catalog.topics.get(name).is_some_and(|topic| topic.id == self.topic)
+    }
+
     /// Whether the mirror still writes the copy.
     pub fn is_written(&self) -> bool {
         !matches!(self.state, CopyState::Promoted { .. })

@@ -144,9 +144,11 @@ impl Promotion<'_> {
 
     /// Whether an item stops the planned promotion of a copy.
     pub fn concerns(&self, item: &LeftBehind, copy: &str) -> bool {
-        item.topic.is_empty()
-            || item.topic == copy
-            || (self.is_whole && !self.mirror.copies.contains_key(&item.topic))
+        let has_no_copy = match self.mirror.copies.get(&item.topic) {
+            Some(noted) => item.is_uncopied_topic() && !noted.exists(self.catalog, &item.topic),
+            None => true,
+        };
+        item.topic.is_empty() || item.topic == copy || (self.is_whole && has_no_copy)
     }
 
     /// The items that concern this promotion, each once.

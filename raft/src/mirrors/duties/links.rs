@@ -14,6 +14,7 @@ use machine::request::RequestError;
 use tokio::time::{Instant, timeout};
 
 use super::deleted::{self, Trimmed};
+use super::outlived;
 use super::reports::LinkReport;
 use super::source::{MirrorClient, SourceFacts, SourceQueue};
 use crate::clock;
@@ -109,8 +110,12 @@ pub(super) async fn describe(
     let mut facts = facts.unwrap_or_else(|_| Err("the source does not answer".to_owned()))?;
     super::settings::within_level(&mut facts, catalog.feature_level);
     link.check_source(facts.cluster)?;
+    let changed = forget_outlived(duties, catalog, mirror, &facts).await?;
+    let catalog = changed.as_deref().unwrap_or(catalog);
+    let mirror = catalog.mirrors.get(&link.name).unwrap_or(mirror);
     let described = facts.clone();
     let mut refused = facts.refused;
+    refused.extend(outlived::hidden(catalog, mirror, &described));
     for name in link.topics.iter().filter(|name| !name.ends_with('*')) {
         let is_there = facts.topics.iter().any(|topic| topic.name == *name)
             || refused.iter().any(|(topic, _)| topic == name);
@@ -199,6 +204,24 @@ pub(super) async fn describe(
         read_ms: Some(clock::now_ms()),
     };
     Ok((report, trimmed, absent_groups(&link.groups, &described)))
+}
+
+/// Forgets the copies that have outlived their topics. Returns the catalog after that, or `None` if nothing was forgotten. A mirror
+/// that has ended copies nothing more, and keeps the record of its promotion.
+async fn forget_outlived(
+    duties: &Duties,
+    catalog: &Catalog,
+    mirror: &Mirror,
+    facts: &SourceFacts,
+) -> Result<Option<Arc<Catalog>>, String> {
+    let copies = outlived::copies(catalog, mirror, facts);
+    if copies.is_empty() || mirror.ended || catalog.feature_level < FeatureLevel::FORGOTTEN_COPIES {
+        return Ok(None);
+    }
+    let forget = MirrorAction::Forget { name: mirror.link.name.clone(), copies };
+    let forgotten = Box::pin(duties.requests.change_mirror(forget, Instant::now() + WAIT_MAX)).await;
+    forgotten.map_err(|error| error.to_string())?;
+    Ok(Some(duties.router.catalog.latest()))
 }
 
 /// Reports the selected names of consumer groups that the source does not have. A notice names no topic, so it marks no copy.

@@ -14,6 +14,7 @@ mod inventory;
 mod left_out;
 pub(crate) mod links;
 mod old_retries;
+mod outlived;
 mod overlaps;
 pub(crate) mod promote;
 pub(crate) mod pull;

@@ -59,7 +59,8 @@ pub(super) async fn admit(
     let catalog = duties.router.catalog.latest();
     // `meta` refuses the others, or their promotion has begun.
     let Some(mirror) = catalog.mirrors.get(name).filter(|it| !it.paused && !it.ended) else { return Ok(()) };
-    if topic.and_then(|topic| mirror.copies.get(topic)).is_some_and(|copy| copy.state != CopyState::Copying) {
+    let copy = topic.and_then(|topic| mirror.copies.get(topic).filter(|it| it.exists(&catalog, topic)));
+    if copy.is_some_and(|copy| copy.state != CopyState::Copying) {
         return Ok(());
     }
     if now {

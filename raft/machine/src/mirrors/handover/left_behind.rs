@@ -244,4 +244,9 @@ impl LeftBehind {
     pub fn is_unknown(&self) -> bool {
         self.kind == UNKNOWN
     }
+
+    /// Whether it is a [`Cause::Topic`].
+    pub fn is_uncopied_topic(&self) -> bool {
+        self.kind == "topic"
+    }
 }

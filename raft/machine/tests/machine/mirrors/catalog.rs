@@ -136,3 +136,19 @@ fn messages_that_are_left_out_are_counted_once_and_remembered() {
     let found: Vec<_> = left_out.into_iter().map(|it| (it.queue, it.messages, it.offsets)).collect();
     assert_eq!(found, [(0, 1, vec![7]), (2, 20, (4..20).collect())]);
 }
+
+#[test]
+fn a_mirror_forgets_deleted_copies_and_none_that_it_writes() {
+    let mut meta = Meta::with_groups(&[1]);
+    meta.act(mirror());
+    let copies = [("orders", 5), ("prices", 6)].map(|(name, id)| {
+        let Outcome::Topic(made) = meta.act(copy(original(name, id, 3))) else { panic!("no copy") };
+        made.id
+    });
+    meta.act(MetaAction::DeleteTopic { name: "prices".into() });
+    let forget = MirrorAction::Forget { name: "dr".into(), copies: copies.into() };
+    assert_eq!(meta.act(MetaAction::Mirror(forget)), Outcome::Done);
+    meta.reopened();
+    let catalog = meta.machine.catalog();
+    assert_eq!(catalog.mirrors["dr"].copies.keys().collect::<Vec<_>>(), ["orders"]);
+}
