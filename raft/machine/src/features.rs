@@ -150,6 +150,8 @@ impl FeatureLevel {
     pub const CHECKED_REMOVALS: FeatureLevel = FeatureLevel(12);
     /// A mirror forgets the copies that have outlived their topics ([`crate::MirrorAction::Forget`]).
     pub const FORGOTTEN_COPIES: FeatureLevel = FeatureLevel(12);
+    /// At their limit, the [`crate::settings::GroupSettings::pop_topics`] lose the names without a topic.
+    pub const EXISTING_POP_TOPICS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

@@ -6,6 +6,8 @@ use store::tables::TableStore;
 use store::tables::catalog::CatalogKey;
 
 use crate::catalog::{ConsumerGroup, DEAD_LETTERS_PREFIX, Mapping, Topic, TopicType};
+use crate::features::FeatureLevel;
+use crate::limits::POP_TOPICS_MAX;
 use crate::meta::machine::MetaMachine;
 use crate::names::{ConsumerGroupId, TopicId};
 use crate::request::{NewConsumerGroup, Rejection};
@@ -21,7 +23,13 @@ impl<T: TableStore> MetaMachine<T> {
         let found = self.catalog.consumers.get(name).cloned();
         let mut consumer = found.ok_or(Rejection::ConsumerNotFound { name: name.to_string() })?;
         consumer.max_attempts = change.max_attempts.unwrap_or(consumer.max_attempts);
+        let named = change.pop.as_ref().map(|(topic, _)| topic.clone());
         consumer.settings.change(change);
+        // Below the limit a name stays, so that a topic that is created again keeps its mode.
+        let popped = &mut consumer.settings.pop_topics;
+        if popped.len() > POP_TOPICS_MAX && self.catalog.feature_level >= FeatureLevel::EXISTING_POP_TOPICS {
+            popped.retain(|topic| self.catalog.topics.contains_key(topic) || named.as_ref() == Some(topic));
+        }
         check_consumer(consumer.max_attempts, &consumer.settings)?;
         if self.catalog.consumers.get(name) == Some(&consumer) {
             return Ok(consumer);
@@ -160,7 +168,7 @@ fn check_consumer(max_attempts: u16, settings: &GroupSettings) -> Result<(), Rej
     if max_attempts == 0 {
         return Err(Rejection::Invalid("max attempts must be at least 1".into()));
     }
-    if settings.pop_topics.len() > crate::limits::POP_TOPICS_MAX {
+    if settings.pop_topics.len() > POP_TOPICS_MAX {
         return Err(Rejection::Invalid(
             "the consumer group pops too many topics: set some of them to PULL".into(),
         ));

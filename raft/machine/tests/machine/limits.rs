@@ -17,7 +17,7 @@ use machine::request::{
     Filter, NewConsumerGroup, NewTopic, Publish, PublishOptions, Receipt, Receive, Rejection, Timer,
     TopicRules,
 };
-use machine::settings::{GroupSettings, TopicSettings};
+use machine::settings::{GroupChange, GroupSettings, TopicSettings};
 use machine::{AccessAction, Keyed, MetaAction, MirrorAction, SpreadAction};
 use store::tables::consumers::journal::{JournalChunk, chunk_of};
 use store::tables::queues::deleted::Deleted;
@@ -461,4 +461,20 @@ fn pages_by_timer_key_have_a_timer_that_is_moved_between_them() {
     let first = rig.machine.delayed(queue, (0, 0)).unwrap();
     let second = rig.machine.delayed(queue, first.last).unwrap();
     assert_eq!((first.is_last, second.is_last, second.records.len()), (false, true, 1));
+}
+
+#[test]
+fn names_without_a_topic_make_room_for_another_topic_with_pop_consumers() {
+    let mut meta = Meta::with_groups(&[1]);
+    let (name, kind, settings) = ("t0".to_owned(), TopicType::Normal, TopicSettings::default());
+    meta.act(MetaAction::CreateTopic(NewTopic { name, kind, queues: 1, if_not_exists: false, settings }));
+    let pop_topics = (0..POP_TOPICS_MAX).map(|number| format!("t{number}")).collect();
+    meta.act(new_group(0, GroupSettings { pop_topics, ..Default::default() }));
+    let change = GroupChange { pop: Some(("new".into(), true)), ..GroupChange::default() };
+    let pop = MetaAction::UpdateConsumer { name: "g0".into(), change };
+    assert!(matches!(meta.act(pop.clone()), Outcome::Rejected(_)), "older nodes refuse it");
+    meta.act(MetaAction::RaiseFeatureLevel(FeatureLevel::EXISTING_POP_TOPICS));
+    meta.act(pop);
+    let catalog = meta.machine.catalog();
+    assert_eq!(catalog.consumers["g0"].settings.pop_topics.iter().collect::<Vec<_>>(), ["new", "t0"]);
 }
