@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use machine::catalog::NodeInfo;
-use machine::names::{NodeId, RaftGroupId, TopicId};
+use machine::names::{ConsumerGroupId, NodeId, RaftGroupId, TopicId};
 use machine::{MachineSizes, Replica};
 use placement::zones::{Located, change};
 
@@ -240,11 +240,14 @@ impl Reports {
         groups.fold(Distribution::default(), |sum, group| sum.with(&group.counters.syncs.time.read()))
     }
 
-    /// Frees counters of deleted topics if many counters are in use.
-    pub fn forget_counts(&self, gone: impl Fn(TopicId) -> bool) {
+    /// Frees counters of deleted topics and consumer groups if many counters are in use.
+    pub fn forget_counts(&self, gone: impl Fn(TopicId, Option<ConsumerGroupId>) -> bool) {
         for group in self.router.groups.values() {
-            group.counters.dead_letters.forget(|key| gone(TopicId(tally::pair(key).0)));
-            group.counters.transactions.forget(|key| gone(TopicId(tally::pair(key).0)));
+            group.counters.dead_letters.forget(|key| {
+                let (topic, consumer) = tally::pair(key);
+                gone(TopicId(topic), Some(ConsumerGroupId(consumer)))
+            });
+            group.counters.transactions.forget(|key| gone(TopicId(tally::pair(key).0), None));
         }
     }
 

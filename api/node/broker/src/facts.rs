@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use machine::catalog::{Catalog, ConsumerGroup, NodeInfo, Topic};
-use machine::names::{ClusterId, NodeId, RaftGroupId, TopicId};
+use machine::names::{ClusterId, NodeId, RaftGroupId};
 use raft::node::{DiskStatus, MirrorReports, Node, NodeMetrics, NotReady, Reply, Retention, Tier};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -98,11 +98,6 @@ impl NodeFacts {
     /// The metrics of this node.
     pub fn metrics(&self) -> BoxFuture<'_, NodeMetrics> {
         self.node.reports().metrics()
-    }
-
-    /// Drops the counts of the topics that are `gone` from the metrics.
-    pub fn forget_counts(&self, gone: impl Fn(TopicId) -> bool) {
-        self.node.reports().forget_counts(gone);
     }
 
     /// The state of this node's disk.

@@ -1,9 +1,12 @@
 //! The state that the requests of all protocols share.
 
+use std::cell::LazyCell;
+use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use machine::catalog::NodeInfo;
+use machine::names::{ConsumerGroupId, TopicId};
 use raft::latest::Latest;
 use raft::node::Node;
 use tokio::sync::watch;
@@ -140,6 +143,18 @@ impl Broker {
     }
 }
 
+/// Frees the counters of deleted topics and consumer groups. The ids are collected only if a table of counters is short of space.
+fn forget_counts(broker: &Broker) {
+    let catalog = broker.node.catalog();
+    let topics = LazyCell::new(|| catalog.topics.values().map(|it| it.id).collect::<HashSet<_>>());
+    let consumers = LazyCell::new(|| catalog.consumers.values().map(|it| it.id).collect::<HashSet<_>>());
+    let gone = |topic: TopicId, consumer: Option<ConsumerGroupId>| {
+        !topics.contains(&topic) || consumer.is_some_and(|id| !consumers.contains(&id))
+    };
+    broker.counts.forget(gone);
+    broker.node.reports().forget_counts(gone);
+}
+
 /// Removes silent clients until the edge stops. The leases of clients that disconnected properly are released at that time
 /// already.
 async fn sweep(broker: Arc<Broker>) {
@@ -149,6 +164,7 @@ async fn sweep(broker: Arc<Broker>) {
         let unix_ms = raft::clock::now_ms();
         if broker.traffic.sample(Instant::now(), unix_ms, || broker.node.reports().sync_times()) {
             broker.history.record(&broker.node, &broker.counts, unix_ms).await;
+            forget_counts(&broker);
         }
         if measured.elapsed() >= LAG_MEASURED_EVERY {
             measured = Instant::now();

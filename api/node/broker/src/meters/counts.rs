@@ -129,10 +129,30 @@ impl MessageCounts {
         (self.incoming.read(), self.outgoing.read(), self.sends.read())
     }
 
-    /// Merges the counts of deleted topics when space is short.
-    pub fn forget(&self, gone: impl Fn(TopicId) -> bool) {
-        let gone = |key| gone(TopicId(tally::pair(key).0));
-        self.incoming.forget(gone);
-        self.outgoing.forget(gone);
+    /// Merges the counts of deleted topics and consumer groups when space is short.
+    pub(crate) fn forget(&self, gone: impl Fn(TopicId, Option<ConsumerGroupId>) -> bool) {
+        self.incoming.forget(|key| gone(TopicId(tally::pair(key).0), None));
+        self.outgoing.forget(|key| {
+            let (topic, consumer) = tally::pair(key);
+            gone(TopicId(topic), (consumer != 0).then_some(ConsumerGroupId(consumer)))
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_consumer_groups_free_their_counts() {
+        let (counts, orders, billing) = (MessageCounts::default(), TopicId(1), ConsumerGroupId(1));
+        counts.delivered(orders, None, 1, 1);
+        for id in 1..=MESSAGE_COUNTS as u32 {
+            counts.delivered(orders, Some(ConsumerGroupId(id)), 1, 1);
+        }
+        counts.forget(|_, consumer| consumer.is_some_and(|it| it != billing));
+        let mut left: Vec<_> = counts.read().1.names.iter().map(|(key, _)| tally::pair(*key)).collect();
+        left.sort_unstable();
+        assert_eq!(left, [(orders.0, 0), (orders.0, billing.0)]);
     }
 }

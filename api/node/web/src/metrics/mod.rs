@@ -107,10 +107,6 @@ impl Exporter {
         let catalog = self.node.catalog();
         let names = self.names.of(&catalog);
         let edge = self.edge.get();
-        self.node.forget_counts(|topic| names.topic(topic).is_none());
-        if let Some(edge) = &edge {
-            edge.counts.forget(|topic| names.topic(topic).is_none());
-        }
         let scrape = Scrape {
             node: self.node.clone(),
             edge: edge.map(|edge| edge::EdgeScrape::of(&edge, &measures.lag)),
