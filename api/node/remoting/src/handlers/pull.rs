@@ -134,9 +134,12 @@ async fn subscription(
         let subscribed = handler.members.subscribed.notified();
         tokio::pin!(subscribed);
         subscribed.as_mut().enable();
-        let mut known = handler.members.own_subscription(group, topic, client, user.as_ref());
+        let broadcasts = handler.members.broadcasts(group) == Some(true);
+        let own = handler.members.own_subscription(group, topic, client, user.as_ref());
+        // Clients that share queues share the newest SQL filter, so that older clients skip nothing while they are replaced.
+        let mut known = own.filter(|_| broadcasts || !header.is_sql);
         // Clients that broadcast may want different tags, and can compare them without the broker.
-        if known.is_none() && (header.is_sql || handler.members.broadcasts(group) != Some(true)) {
+        if known.is_none() && (header.is_sql || !broadcasts) {
             known = handler.members.newest_subscription(group, topic, &handler.broker.facts.catalog());
             if known.is_none() && !has_asked {
                 // The client may have sent its heartbeat to other nodes only.
