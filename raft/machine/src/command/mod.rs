@@ -285,7 +285,7 @@ pub enum Command {
         /// [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].
         dead_letters: Option<QueueKey>,
     },
-    /// As [`Command::SetOffset`], for a client: the retried messages that it would erase become dead letters again. A repeat of
+    /// As [`Command::SetOffset`], for a client: the retried messages that it would erase become dead letters again. A deferred repeat of
     /// the last commit never moves back. See also [`Arrival`].
     Commit(Commit),
     /// Subscribes a consumer group to a queue, for a pull or in advance. Needs [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].

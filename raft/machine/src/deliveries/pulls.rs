@@ -69,7 +69,8 @@ impl<T: TableStore> Machine<T> {
                 let why = format!("the cursor has changed since the commit of offset {offset} arrived");
                 return Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
             }
-            if cursor.has_passed_repeat(offset) {
+            // A commit whose client waits for the answer may be meant to rewind.
+            if arrival.is_deferred && cursor.has_passed_repeat(offset) {
                 return Ok(Outcome::Done);
             }
             was_pulled = cursor.was_pulled;
