@@ -37,9 +37,10 @@ impl Health for NodeHealth {
         if request.get_ref().service != READY_SERVICE {
             return self.others.check(request).await;
         }
-        let status = match self.broker.facts.ready(Instant::now()).await {
-            Ok(()) => ServingStatus::Serving,
-            Err(_) => ServingStatus::NotServing,
+        let (facts, authorizer) = (&self.broker.facts, &self.broker.access.authorizer);
+        let status = match facts.ready(Instant::now()).await {
+            Ok(()) if authorizer.check_key(&facts.catalog()).is_ok() => ServingStatus::Serving,
+            _ => ServingStatus::NotServing,
         };
         Ok(Response::new(HealthCheckResponse { status: status.into() }))
     }

@@ -17,7 +17,7 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::routing::get;
 use broker::NodeFacts;
-use broker::access::authorizer::AccessControl;
+use broker::access::authorizer::{AccessControl, Authorizer};
 use broker::options::TlsOptions;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
@@ -57,6 +57,7 @@ pub fn serve(
 ) -> BoxFuture<'static, anyhow::Result<HttpServer>> {
     let HttpOptions { bind, tls, access, cluster, oidc } = options;
     let trusts_all = !matches!(access, AccessControl::On(_)) && bind.ip().is_loopback();
+    let authorizer = Arc::new(Authorizer::new(access.clone()));
     let guard = from_fn_with_state(Guard::new(node.clone(), access, cluster), Guard::admit);
     let closing = CancellationToken::new();
     let provider = oidc.clone().map(|oidc| oidc as Arc<dyn IdentityProvider>);
@@ -67,7 +68,7 @@ pub fn serve(
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/livez", get(|| async { "ok\n" }))
         .route("/startupz", get(started))
-        .route("/readyz", get(ready))
+        .route("/readyz", get(ready).with_state((node.clone(), authorizer)))
         .with_state(node)
         .merge(metrics)
         .merge(console::routes());
@@ -84,9 +85,13 @@ async fn started(State(node): State<NodeFacts>) -> (StatusCode, String) {
     }
 }
 
-/// Answers `/readyz`: see [`NodeFacts::ready`].
-async fn ready(State(node): State<NodeFacts>) -> (StatusCode, String) {
-    match node.ready(Instant::now() + READY_TIMEOUT).await {
+/// Answers `/readyz`: see [`NodeFacts::ready`] and [`Authorizer::check_key`].
+async fn ready(State((node, authorizer)): State<(NodeFacts, Arc<Authorizer>)>) -> (StatusCode, String) {
+    let ready = match node.ready(Instant::now() + READY_TIMEOUT).await {
+        Ok(()) => authorizer.check_key(&node.catalog()).map_err(|why| why.to_string()),
+        Err(why) => Err(why.to_string()),
+    };
+    match ready {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
     }

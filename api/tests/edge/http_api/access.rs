@@ -158,3 +158,24 @@ async fn scripts_show_their_secret_with_each_request() {
     let secret = made.json()["secret"].as_str().unwrap().to_owned();
     assert_eq!(scene.log_in("shop", &secret).await.status, 200);
 }
+
+/// Otherwise a rolling update with the wrong key replaces all nodes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_can_decrypt_no_secret_is_not_ready() {
+    let guarded = Guarded::start().await;
+    let key = Arc::new(SecretsKey::of_bytes(&[8; 32]));
+    let port = Port::of(&guarded.server, AccessControl::On(key.clone())).await;
+    let refused = port.ask("GET", "/readyz", &[], "").await;
+    let reason = String::from_utf8_lossy(&refused.body);
+    assert_eq!(refused.status, 503, "{reason}");
+    assert!(reason.contains("this node has another key"), "{reason}");
+
+    // After the loss of a key, the users get new secrets while access control is off.
+    let open = Port::of(&guarded.server, AccessControl::Prepared(key.clone())).await;
+    assert_eq!(open.ask("GET", "/readyz", &[], "").await.status, 200);
+    let secret = key.seal("nobody", SECRET.as_bytes()).expect("random bytes");
+    guarded
+        .change(AccessAction::UpdateUser { name: "nobody".into(), secret, role: None, enabled: None })
+        .await;
+    assert_eq!(port.ask("GET", "/readyz", &[], "").await.status, 200, "one secret is enough");
+}

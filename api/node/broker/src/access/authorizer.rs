@@ -9,13 +9,13 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use credentials::certificate;
-use credentials::secrets_key::SecretsKey;
+use credentials::secrets_key::{SecretsKey, SecretsKeyError};
 use credentials::signature::{self, Signature};
 use errors::ErrorText;
-use machine::access::{Action, Asked, Decision, Target, User};
+use machine::access::{Action, Asked, Decision, Target, User, Users};
 use machine::catalog::Catalog;
 use ring::hmac;
 
@@ -48,6 +48,8 @@ struct Closed {
     key: Arc<SecretsKey>,
     /// By user: the encrypted secret, and the signing key made from the decrypted one.
     opened: RwLock<HashMap<String, (Vec<u8>, hmac::Key)>>,
+    /// The users of the last [`Authorizer::check_key`], and whether the key fits them. A wrong key costs a decryption for each user.
+    checked: Mutex<Option<(Users, bool)>>,
     logouts: Logouts,
 }
 
@@ -58,8 +60,12 @@ impl Authorizer {
             AccessControl::Off => Authorizer { key: None, closed: None },
             AccessControl::Prepared(key) => Authorizer { key: Some(key), closed: None },
             AccessControl::On(key) => {
-                let closed =
-                    Closed { key: key.clone(), opened: RwLock::default(), logouts: Logouts::default() };
+                let closed = Closed {
+                    key: key.clone(),
+                    opened: RwLock::default(),
+                    checked: Mutex::default(),
+                    logouts: Logouts::default(),
+                };
                 Authorizer { key: Some(key), closed: Some(closed) }
             }
         }
@@ -73,6 +79,22 @@ impl Authorizer {
     /// Whether access is controlled.
     pub fn is_closed(&self) -> bool {
         self.closed.is_some()
+    }
+
+    /// Checks that a signed request can pass at all. A node that fails this check is not ready, so a rolling update stops at it.
+    /// Without access control every key passes: that is how the users get new secrets after the key was lost.
+    ///
+    /// # Errors
+    /// [`SecretsKeyError::Opened`] if there are users, and the key decrypts none of their secrets.
+    pub fn check_key(&self, catalog: &Catalog) -> Result<(), SecretsKeyError> {
+        let Some(closed) = &self.closed else { return Ok(()) };
+        let users = &catalog.users;
+        let mut checked = closed.checked.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = checked.as_ref().filter(|(last, _)| Arc::ptr_eq(last, users)).map(|(_, fits)| *fits);
+        let opens = |user: &User| closed.key.open(&user.name, &user.secret).is_ok();
+        let fits = known.unwrap_or_else(|| users.is_empty() || users.values().any(opens));
+        *checked = Some((users.clone(), fits));
+        if fits { Ok(()) } else { Err(SecretsKeyError::Opened) }
     }
 
     /// Returns the calling user if it has all permissions that the request needs on this cluster. Without access control every

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::access::authorizer::AccessControl;
+use crate::access::authorizer::Authorizer;
 use crate::limits::{GATEWAY_REPORT_PAUSE, GATEWAY_SILENCE_MAX};
 use crate::options::EdgeOptions;
 
@@ -33,7 +33,7 @@ pub struct BrokerPorts {
 pub struct Gateways {
     node: Node,
     run: u64,
-    has_access_control: bool,
+    authorizer: Authorizer,
     is_tls_only: bool,
     broker_ports: OnceLock<BrokerPorts>,
     has_any: AtomicBool,
@@ -44,7 +44,7 @@ impl Gateways {
         Gateways {
             node,
             run: rand::random(),
-            has_access_control: matches!(options.access, AccessControl::On(_)),
+            authorizer: Authorizer::new(options.access.clone()),
             is_tls_only: options.tls.only,
             broker_ports: OnceLock::new(),
             has_any: AtomicBool::new(false),
@@ -89,6 +89,7 @@ impl Gateways {
         let ready = self.node.ready(Instant::now()).await;
         let is_unreached = matches!(ready, Err(raft::node::NotReady::NoLeader(_)));
         let health = match ready {
+            Ok(()) if self.authorizer.check_key(&self.node.catalog()).is_err() => Health::Unready,
             Ok(()) => Health::Ready,
             Err(_) if 2 * live > cluster.own_members().len() => Health::Unready,
             Err(_) => Health::Isolated,
@@ -127,7 +128,7 @@ impl Gateways {
         let recoveries = self.node.recoveries_of(RaftGroupId::META).unwrap_or(0);
         Details {
             serves_grpc,
-            has_access_control: self.has_access_control,
+            has_access_control: self.authorizer.is_closed(),
             is_tls_only: self.is_tls_only,
             unreached_leaders: u8::try_from(unreached).unwrap_or(u8::MAX),
             recoveries: u32::try_from(recoveries).unwrap_or(u32::MAX),
