@@ -190,3 +190,18 @@ fn a_mirror_tells_a_new_topic_from_the_promoted_one_with_its_name() {
     assert_eq!(copy.run("ledgermq receive again -g billing --wait 60s -o raw").trim(), "new");
     assert!(!copy.run("ledgermq topic list").contains("same"), "the promoted original was copied again");
 }
+
+#[test]
+fn a_selected_topic_that_was_deleted_in_both_clusters_stops_no_promotion() {
+    let (source, copy) = (Node::start(), Node::start());
+    source.run("for name in gone kept; do ledgermq topic create $name --queues 1; done");
+    copy.run(&format!("ledgermq mirror create dr --from 127.0.0.1:{} --topics gone,kept", source.port));
+    until("the copies", || {
+        copy.run("ledgermq mirror promote dr --dry-run || true").contains("leave nothing")
+    });
+    copy.run("ledgermq mirror promote dr --topic gone --yes");
+    for node in [&source, &copy] {
+        node.run("ledgermq topic delete gone --yes");
+    }
+    copy.run("ledgermq mirror promote dr --yes");
+}

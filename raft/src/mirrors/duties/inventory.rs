@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::cursors::{Copied, Queues};
 use super::source::{MirrorClient, OwedQueue, SourceQueue};
-use super::{by_group, deleted, histories, in_time, links, queues_of, sentence, settings};
+use super::{by_group, deleted, histories, in_time, links, outlived, queues_of, sentence, settings};
 use crate::duties::Duties;
 use crate::limits::{MIRROR_CURSOR_QUEUES, MIRROR_QUEUES_AT_ONCE};
 
@@ -94,6 +94,10 @@ pub(super) async fn look(
         for (name, mut why) in refused {
             if name.is_empty() {
                 found.push(LeftBehind::new("", "", Cause::Settings(why)));
+                continue;
+            }
+            if outlived::may_be_promoted(&catalog, mirror, &facts, &name) {
+                found.push(LeftBehind::new(&name, "", Cause::PromotedName(why)));
                 continue;
             }
             if !mirror.copies.contains_key(&name) {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use machine::catalog::Catalog;
-use machine::mirrors::{Copied, CopyState, Mirror, Original};
+use machine::mirrors::{Copied, CopyState, Mirror, Original, matches};
 use machine::names::TopicId;
 
 use super::source::SourceFacts;
@@ -19,8 +19,12 @@ pub(super) fn copies(catalog: &Catalog, mirror: &Mirror, facts: &SourceFacts) ->
     let is_outlived = |name: &String, copy: &Copied| {
         let is_deleted = !copy.exists(catalog, name);
         match originals.get(name) {
+            // Without its entry, a selected name that the source lacks would stop a planned promotion.
+            None if mirror.link.topics.contains(name) => false,
             _ if copy.is_written() => is_deleted,
             Some(original) => is_replaced(catalog, facts, copy, original),
+            // Apache RocketMQ does not list a topic while its brokers are down.
+            None if !numbers_topics(facts) && matches(&mirror.link.topics, name) => false,
             None => is_deleted && !refused.contains(name),
         }
     };
@@ -50,6 +54,12 @@ pub(super) fn hidden(catalog: &Catalog, mirror: &Mirror, facts: &SourceFacts) ->
         (name.clone(), why)
     };
     facts.topics.iter().filter(is_hidden).map(report).collect()
+}
+
+/// Whether this is the name of a promoted topic that was deleted here, and the source cannot tell its original from a new topic.
+pub(super) fn may_be_promoted(catalog: &Catalog, mirror: &Mirror, facts: &SourceFacts, name: &str) -> bool {
+    let is_gone = |copy: &Copied| !copy.is_written() && !copy.exists(catalog, name);
+    !numbers_topics(facts) && mirror.copies.get(name).is_some_and(is_gone)
 }
 
 /// Whether the source has another topic in the place of a promoted one's original. During a failback it has a copy of the promoted

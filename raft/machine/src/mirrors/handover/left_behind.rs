@@ -10,6 +10,7 @@ const MESSAGES: &str = "messages";
 const UNKNOWN: &str = "unknown";
 const FINISHED_GROUP: &str = "finished_group";
 const OLD_RETRIES: &str = "old_retries";
+const PROMOTED_NAME: &str = "promoted_name";
 
 /// Something that the source has and a copy does not get. It stops a planned promotion, unless it is only a warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +71,8 @@ pub enum Cause {
     Missed(u64),
     /// A selected topic is not copied.
     Topic(String),
+    /// The same for a topic that may be the original of a promoted one.
+    PromotedName(String),
     /// A topic or a consumer group would behave in another way here.
     Settings(String),
     /// The source could not be asked.
@@ -216,6 +219,7 @@ impl LeftBehind {
                 ),
             ),
             Cause::Topic(text) => ("topic", None, text),
+            Cause::PromotedName(text) => (PROMOTED_NAME, None, text),
             Cause::Settings(text) => ("settings", None, text),
             Cause::Unknown(why) if topic.is_empty() => {
                 (UNKNOWN, None, format!("messages may be missing: {why}"))
@@ -232,7 +236,7 @@ impl LeftBehind {
 
     /// Whether no message is lost by it, so that it stops no promotion.
     pub fn is_warning(&self) -> bool {
-        self.kind == FINISHED_GROUP || self.kind == OLD_RETRIES
+        self.kind == FINISHED_GROUP || self.kind == OLD_RETRIES || self.kind == PROMOTED_NAME
     }
 
     /// Whether its cause is [`Cause::Uncounted`].
@@ -245,8 +249,8 @@ impl LeftBehind {
         self.kind == UNKNOWN
     }
 
-    /// Whether it is a [`Cause::Topic`].
+    /// Whether it is a [`Cause::Topic`] or a [`Cause::PromotedName`].
     pub fn is_uncopied_topic(&self) -> bool {
-        self.kind == "topic"
+        self.kind == "topic" || self.kind == PROMOTED_NAME
     }
 }
