@@ -53,7 +53,7 @@ pub struct ReplicaStatus {
 pub struct GroupStatus {
     /// The Raft group.
     pub group: RaftGroupId,
-    /// Its leader, if the leader answers and has a quorum.
+    /// Its leader, if the leader answers, may vote and has a quorum.
     pub leader: Option<NodeId>,
     /// The newest known term.
     pub term: u64,
@@ -338,7 +338,7 @@ fn group_status(group: RaftGroupId, answers: &[(NodeInfo, Option<peer::StatusRes
         placed: None,
     };
     let mut known_by = (0, false, 0);
-    let mut unheard = Vec::new();
+    let (mut unheard, mut rejoining) = (Vec::new(), Vec::new());
     for (info, answer) in answers {
         let Some(replica) = answer
             .as_ref()
@@ -357,7 +357,12 @@ fn group_status(group: RaftGroupId, answers: &[(NodeInfo, Option<peer::StatusRes
         if replica.unheard {
             unheard.push((info.id, replica.term));
         }
-        let knows = (replica.term, replica.leader == info.id.0, replica.last_index);
+        // A repaired replica keeps its vote, so a former leader still names itself, although its log is empty.
+        let may_vote = replica.role != ROLE_REJOINING;
+        if !may_vote {
+            rejoining.push(info.id);
+        }
+        let knows = (replica.term, may_vote && replica.leader == info.id.0, replica.last_index);
         if known_by <= knows {
             known_by = knows;
             status.voters = replica.voters.iter().copied().map(NodeId).collect();
@@ -375,14 +380,51 @@ fn group_status(group: RaftGroupId, answers: &[(NodeInfo, Option<peer::StatusRes
             snapshot_index: replica.snapshot_index,
         });
     }
-    // A leader that does not answer, or has no quorum, does not count.
+    // A leader that does not answer, must not vote, or has no quorum, does not count.
     let answered = |id: NodeId| answers.iter().any(|(info, answer)| info.id == id && answer.is_some());
     let term = status.term;
-    status.leader = status.leader.filter(|id| answered(*id) && !unheard.contains(&(*id, term)));
+    status.leader = status
+        .leader
+        .filter(|id| answered(*id) && !rejoining.contains(id) && !unheard.contains(&(*id, term)));
     status
 }
 
 /// Whether `other` is a later node with the name and the address of `own`. It cannot run while `own` does.
 pub(crate) fn was_in_place_of(own: &NodeInfo, other: &NodeInfo) -> bool {
     other.id > own.id && (&other.name, &other.peer) == (&own.name, &own.peer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answer(node: u64, role: &str, voters: &[u64]) -> (NodeInfo, Option<peer::StatusResponse>) {
+        let info = NodeInfo {
+            id: NodeId(node),
+            name: String::new(),
+            grpc: String::new(),
+            http: String::new(),
+            peer: String::new(),
+            incarnation: 1,
+            zone: String::new(),
+        };
+        let replica = peer::ReplicaStatus {
+            group: 1,
+            term: 1,
+            leader: 1,
+            role: role.to_owned(),
+            last_index: if voters.is_empty() { 0 } else { 4 },
+            voters: voters.to_vec(),
+            ..Default::default()
+        };
+        (info, Some(peer::StatusResponse { replicas: vec![replica], ..Default::default() }))
+    }
+
+    #[test]
+    fn a_repaired_former_leader_is_not_the_leader() {
+        let status = |first| group_status(RaftGroupId(1), &[first, answer(2, "follower", &[1, 2, 3])]);
+        assert_eq!(status(answer(1, "leader", &[1, 2, 3])).leader, Some(NodeId(1)));
+        let repaired = status(answer(1, ROLE_REJOINING, &[]));
+        assert_eq!((repaired.leader, repaired.voters.len()), (None, 3));
+    }
 }
