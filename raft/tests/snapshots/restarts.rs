@@ -3,9 +3,12 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raft::node::Node;
+use store::commit_log::{CommitLog, LogOptions, read_vote};
+use store::disk::RealDisk;
 use testkit::{Cluster, test_deadline};
 
 use crate::snapshots::traffic::{GROUP, Sends, lease, read_all};
@@ -101,4 +104,22 @@ async fn r2_tables_that_were_lost_come_back_from_the_snapshot_or_the_node_does_n
     }
     let refused = Node::start(cluster.options(1)).await.err().expect("refused").to_string();
     assert!(refused.contains("the tables are lost"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn r1_a_snapshot_without_its_log_is_damage() {
+    let mut cluster = Cluster::with_snapshots(1, 16 << 10).await;
+    let topic = cluster.topic_at(1, "orders").await;
+    cluster.send_until_purged(1, &topic).await;
+    cluster.stop(1).await;
+    cluster.until_closed(1).await;
+    let group = cluster.group_dir(1, GROUP);
+    let log = group.join("log");
+    let (identity, _) = read_vote(&RealDisk, &log).expect("a log");
+    remove(&group.join("tables"));
+    remove(&log);
+    let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };
+    CommitLog::open(Arc::new(RealDisk), &log, identity, options).expect("an empty log").close();
+    let refused = Node::start(cluster.options(1)).await.err().expect("refused").to_string();
+    assert!(refused.contains("part of the log is lost"), "{refused}");
 }

@@ -43,6 +43,12 @@ struct TableProgress {
     snapshot: Option<u64>,
 }
 
+impl TableProgress {
+    fn reached(&self) -> Option<u64> {
+        self.applied.max(self.snapshot)
+    }
+}
+
 fn log_reach(disk: Arc<dyn Disk>, dir: &Path, progress: impl FnMut(u64)) -> Result<LogExtent, String> {
     let said = |error| match error {
         // Without the advice that is meant for the start of a node.
@@ -82,17 +88,31 @@ fn table_reach(group: RaftGroupId, dir: &Path) -> Result<TableProgress, String> 
 /// Rules R1 and R2, with the same checks as at a start.
 fn misfit(log: LogExtent, tables: TableProgress) -> Option<String> {
     let shown = |index: Option<u64>| index.map_or("nothing".to_owned(), |index| index.to_string());
-    if tables.applied > log.last {
-        let (applied, last) = (shown(tables.applied), shown(log.last));
+    if tables.reached() > log.last {
+        let (applied, last) = (shown(tables.reached()), shown(log.last));
         return Some(format!(
-            "the tables have applied index {applied}, the log ends at {last}: a part of it is lost"
+            "the tables or their snapshot have applied index {applied}, the log ends at {last}: a part of it is lost"
         ));
     }
-    if tables.applied.max(tables.snapshot) < log.purged {
+    if tables.reached() < log.purged {
         let (applied, purged) = (shown(tables.applied), shown(log.purged));
         return Some(format!(
             "the tables have applied {applied}, the log is purged up to {purged}: they are lost"
         ));
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn r1_the_log_must_reach_the_snapshot() {
+        let with_log = |last| {
+            misfit(LogExtent { purged: None, last }, TableProgress { applied: None, snapshot: Some(6) })
+        };
+        assert!(with_log(None).is_some() && with_log(Some(5)).is_some());
+        assert_eq!(with_log(Some(6)), None);
+    }
 }

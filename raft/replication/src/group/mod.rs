@@ -215,7 +215,7 @@ impl Group {
         let memory_bytes = setup.tuning.table_memory_bytes;
         let replica = Replica::open(id, &tables, memory_bytes)
             .map_err(|source| OpenFault::Tables { group: id, source })?;
-        check_log_has_applied(id, &log, &replica)?;
+        check_log_has_applied(id, &log, &replica, &dirs)?;
         check_tables_have_purged(id, &log, &replica, &dirs)?;
         // After a crash the log may have noted less than the tables have applied. It must refuse to truncate these, too.
         if let Some(applied) = replica.applied() {

@@ -55,19 +55,22 @@ fn check_after_fault(setup: &GroupSetup, dir: &Path) -> Result<(), OpenFault> {
     fault::clear(dir).map_err(|source| OpenFault::Suspect { group: setup.id, source })
 }
 
-/// Rule R1: the log has every entry that the tables have applied.
+/// Rule R1: the log has every entry that the tables or the snapshot have applied. That also holds after a crash during an
+/// installation: a snapshot is kept only when the log durably reaches its end.
 pub(super) fn check_log_has_applied(
     group: RaftGroupId,
     log: &CommitLog,
     replica: &Replica,
+    dirs: &SnapshotDirs,
 ) -> Result<(), OpenFault> {
-    let Some(applied) = replica.applied() else { return Ok(()) };
+    let snapshot = dirs.current().map(|snapshot| snapshot.meta().last.index);
+    let Some(applied) = replica.applied().map(|entry| entry.index).max(snapshot) else { return Ok(()) };
     let last = log.pointers().last;
     match last {
-        Some(last) if last.index >= applied.index => Ok(()),
+        Some(last) if last.index >= applied => Ok(()),
         _ => Err(OpenFault::LogBehindTables {
             group,
-            applied: applied.index,
+            applied,
             last: last.map_or(-1, |entry| entry.index as i64),
         }),
     }

@@ -70,15 +70,15 @@ pub enum OpenFault {
         /// The error of the snapshots.
         source: SnapshotError,
     },
-    /// The tables are ahead of the log: part of the log is lost (rule R1).
+    /// The tables or the snapshot are ahead of the log: part of the log is lost (rule R1).
     #[error(
-        "the tables of {group} have applied index {applied} but its log ends at {last}: part of the log is \
-         lost. Nothing was changed. Restore the log"
+        "the tables of {group} or their snapshot have applied index {applied} but its log ends at {last}: part of the \
+         log is lost. Nothing was changed. Restore the log"
     )]
     LogBehindTables {
         /// The Raft group.
         group: RaftGroupId,
-        /// The last index that the tables have applied.
+        /// The last index that they have applied.
         applied: u64,
         /// The last index of the log; -1 if it is empty.
         last: i64,
