@@ -118,6 +118,11 @@ async fn r1_a_snapshot_without_its_log_is_damage() {
     let (identity, _) = read_vote(&RealDisk, &log).expect("a log");
     remove(&group.join("tables"));
     remove(&log);
+    let refused = Node::start(cluster.options(1)).await.err().expect("refused").to_string();
+    assert!(refused.contains("log/identity cannot be read"), "{refused}");
+    assert!(!log.exists(), "a log without the vote was created");
+
+    cluster.until_closed(1).await;
     let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };
     CommitLog::open(Arc::new(RealDisk), &log, identity, options).expect("an empty log").close();
     let refused = Node::start(cluster.options(1)).await.err().expect("refused").to_string();

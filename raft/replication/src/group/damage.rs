@@ -7,7 +7,7 @@ use machine::Replica;
 use machine::names::RaftGroupId;
 use store::commit_log::{Inspection, OpenError};
 use store::disk::Disk;
-use store::snapshot::SnapshotDirs;
+use store::snapshot::{SnapshotDirs, tables_in};
 use store::tables::{GroupTables, TableStore};
 
 /// Memory for reading tables.
@@ -29,6 +29,12 @@ pub fn damage(
         Err(damage) => Some(damage),
         Ok(tables) => misfit(log, tables),
     }
+}
+
+/// Whether the replica in `dir`, which must not be open, has tables or a snapshot that are not known to be empty.
+pub(super) fn may_have_applied(group: RaftGroupId, dir: &Path) -> bool {
+    let has_tables = tables_in(dir).is_ok_and(|found| !found.is_empty());
+    has_tables && !table_reach(group, dir).is_ok_and(|tables| tables.reached().is_none())
 }
 
 /// The range of a log: the last purged index, and the last index.

@@ -1,15 +1,19 @@
 //! What a replica does and checks with its data before Raft starts.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use machine::Replica;
 use machine::names::RaftGroupId;
-use store::commit_log::CommitLog;
+use store::commit_log::{CommitLog, OpenError};
 use store::snapshot::SnapshotDirs;
 
 use crate::group::open_error::OpenFault;
 use crate::group::snapshot::rebuild;
 use crate::group::{GroupSetup, damage, fault, history, open_log, rejoin};
+
+/// The file that a new log writes last.
+const LOG_IDENTITY: &str = "identity";
 
 /// Follows the records that the last run or a repair left in the replica's directory. Returns whether the replica starts again
 /// without its data: it was being rebuilt when its process ended, or was repaired.
@@ -31,6 +35,7 @@ pub(super) fn prepare(setup: &GroupSetup, dir: &Path) -> Result<bool, OpenFault>
     if let Some(difference) = history::noted(dir) {
         return Err(OpenFault::Diverged(difference));
     }
+    check_log_exists(setup, dir)?;
     check_after_fault(setup, dir)?;
     Ok(rebuilding.is_some())
 }
@@ -40,6 +45,22 @@ pub(super) fn is_empty(log: &CommitLog, replica: &Replica, dirs: &SnapshotDirs) 
     let pointers = log.pointers();
     let no_log = log.saved_vote().is_none() && pointers.last.is_none() && pointers.purged.is_none();
     no_log && replica.applied().is_none() && dirs.current().is_none()
+}
+
+/// Refuses a replica that has applied entries, but has no log. Opening would create a log without the lost vote, and a repair
+/// would trust that log. Nothing is recorded, so the replica starts again if its log was only on a volume that was not mounted.
+fn check_log_exists(setup: &GroupSetup, dir: &Path) -> Result<(), OpenFault> {
+    let log_dir = dir.join("log");
+    let is_missing = match setup.disk.list(&log_dir) {
+        Ok(names) => !names.iter().any(|name| name == LOG_IDENTITY),
+        // Opening the log reports all other errors.
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    };
+    if is_missing && damage::may_have_applied(setup.id, dir) {
+        let (path, reason) = (log_dir.join(LOG_IDENTITY), "the file is missing".to_owned());
+        return Err(OpenFault::Log { group: setup.id, source: OpenError::Unreadable { path, reason } });
+    }
+    Ok(())
 }
 
 /// Reads all data of a replica that had a disk fault in its last run, before it continues.
