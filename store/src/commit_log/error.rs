@@ -77,7 +77,7 @@ pub enum OpenError {
     /// data.
     #[error(
         "{path} cannot be read: {reason}. Without it this replica might break a promise that it gave in an election, so it \
-         cannot be repaired in place. Restore the file. If you cannot, move the whole directory of the group away and start \
+         cannot be repaired in place or from an older copy. Instead, move the whole directory of the group away and start \
          the node while the others run: it copies everything from them, and does not vote before it has it"
     )]
     Unreadable {

@@ -73,7 +73,7 @@ pub enum OpenFault {
     /// The tables or the snapshot are ahead of the log: part of the log is lost (rule R1).
     #[error(
         "the tables of {group} or their snapshot have applied index {applied} but its log ends at {last}: part of the \
-         log is lost. Nothing was changed. Restore the log"
+         log is lost. Nothing was changed"
     )]
     LogBehindTables {
         /// The Raft group.
@@ -86,7 +86,7 @@ pub enum OpenFault {
     /// The tables lack entries that were purged from the log: the tables are lost (rule R2).
     #[error(
         "the tables of {group} have applied up to {applied}, but its log was purged up to {purged} and there is no \
-         snapshot to start from: the tables are lost. Nothing was changed. Restore them"
+         snapshot to start from: the tables are lost. Nothing was changed"
     )]
     TablesBehindLog {
         /// The Raft group.
@@ -184,18 +184,16 @@ impl fmt::Display for GroupOpenError {
             OpenFault::Log { group, source: OpenError::Unreadable { path, reason } } if remedy.is_sole => {
                 write!(
                     f,
-                    "the log of {group}: {} cannot be read: {reason}. Nothing was changed. Restore the file. If you cannot \
-                 do that: {remedy}",
+                    "the log of {group}: {} cannot be read: {reason}. Nothing was changed. {remedy}",
                     path.display()
                 )
             }
             OpenFault::Tables { .. } | OpenFault::Snapshots { .. } => {
                 write!(f, "{fault}. If they are damaged: {remedy}")
             }
-            OpenFault::LogBehindTables { .. } | OpenFault::TablesBehindLog { .. } => {
-                write!(f, "{fault}. If you cannot: {remedy}")
-            }
-            OpenFault::Damaged { .. } => write!(f, "{fault}. {remedy}"),
+            OpenFault::LogBehindTables { .. }
+            | OpenFault::TablesBehindLog { .. }
+            | OpenFault::Damaged { .. } => write!(f, "{fault}. {remedy}"),
             OpenFault::Diverged(difference) => {
                 f.write_str(&super::history::two_histories(difference, remedy))
             }
