@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raft::node::Node;
-use store::commit_log::{CommitLog, LogOptions, read_vote};
+use store::commit_log::{CommitLog, LogIdentity, LogOptions, read_vote};
 use store::disk::RealDisk;
 use testkit::{Cluster, test_deadline};
 
@@ -106,23 +106,32 @@ async fn r2_tables_that_were_lost_come_back_from_the_snapshot_or_the_node_does_n
     assert!(refused.contains("the tables are lost"), "{refused}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn r1_a_snapshot_without_its_log_is_damage() {
+/// A stopped node that has only the snapshot of its broker group, and the identity of the lost log.
+async fn with_only_a_snapshot() -> (Cluster, LogIdentity) {
     let mut cluster = Cluster::with_snapshots(1, 16 << 10).await;
     let topic = cluster.topic_at(1, "orders").await;
     cluster.send_until_purged(1, &topic).await;
     cluster.stop(1).await;
     cluster.until_closed(1).await;
     let group = cluster.group_dir(1, GROUP);
-    let log = group.join("log");
-    let (identity, _) = read_vote(&RealDisk, &log).expect("a log");
+    let (identity, _) = read_vote(&RealDisk, &group.join("log")).expect("a log");
     remove(&group.join("tables"));
-    remove(&log);
+    remove(&group.join("log"));
+    (cluster, identity)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_log_is_not_replaced_by_one_without_its_vote() {
+    let (cluster, _) = with_only_a_snapshot().await;
     let refused = Node::start(cluster.options(1)).await.err().expect("refused").to_string();
     assert!(refused.contains("log/identity cannot be read"), "{refused}");
-    assert!(!log.exists(), "a log without the vote was created");
+    assert!(!cluster.group_dir(1, GROUP).join("log").exists(), "a log was created");
+}
 
-    cluster.until_closed(1).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn r1_a_log_that_is_shorter_than_its_snapshot_is_refused() {
+    let (cluster, identity) = with_only_a_snapshot().await;
+    let log = cluster.group_dir(1, GROUP).join("log");
     let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };
     CommitLog::open(Arc::new(RealDisk), &log, identity, options).expect("an empty log").close();
     let refused = Node::start(cluster.options(1)).await.err().expect("refused").to_string();
