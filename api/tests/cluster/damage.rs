@@ -288,4 +288,16 @@ fn of_a_single_node_all_but_the_damaged_message_is_salvaged() {
         "{salvaged}"
     );
     assert!(!Path::new(other_data).join("salvaging").exists(), "the copies of the tables are deleted");
+    assert_eq!(salvaged["more_may_be_lost"], false, "{salvaged}");
+
+    let salvage = |name: &str| {
+        let file = scratch.path().join(name);
+        ledgermq(&["log", "salvage", other_data, "--to", file.to_str().expect("UTF-8")])
+    };
+    std::fs::remove_file(&segment).expect("removed");
+    let without_log = salvage("without-log.jsonl");
+    assert!(without_log.out.contains("unknown number of"), "{without_log:?}");
+    std::fs::remove_dir_all(Path::new(other_data).join("groups/g1")).expect("removed");
+    let without_group = salvage("without-group.jsonl").code(3);
+    assert!(without_group.err.contains("The data of g1 is missing"), "{without_group:?}");
 }

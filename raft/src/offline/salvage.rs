@@ -29,6 +29,7 @@ use thiserror::Error;
 
 use crate::data_lock::DataLock;
 use crate::group::rejoin::DAMAGED;
+use crate::membership::identity::Identity;
 use crate::start_error::StartError;
 
 /// The directory for copied tables, in the data directory.
@@ -114,7 +115,7 @@ pub struct Salvaged {
 pub enum Found {
     /// A readable or lost message.
     Message(Box<Salvaged>),
-    /// A damaged part of the log that the tables had not applied yet.
+    /// A damaged or missing part of the log that the tables had not applied yet.
     LostFrame {
         /// The Raft group.
         group: RaftGroupId,
@@ -126,6 +127,11 @@ pub enum Found {
     /// The tables of a Raft group are lost: see [`MessageState::Unknown`].
     LostTables {
         /// The Raft group.
+        group: RaftGroupId,
+    },
+    /// A broker group has a replica on this node, but no directory. The number of its messages is unknown.
+    LostGroup {
+        /// The broker group.
         group: RaftGroupId,
     },
 }
@@ -183,9 +189,13 @@ impl Salvage {
     /// # Errors
     /// If the disk cannot be read or written, or a newer version wrote the log.
     pub fn run(&self, visit: &mut FoundVisitor<'_>) -> Result<(), SalvageError> {
+        let groups = self.broker_groups()?;
+        for group in self.expected_groups().into_iter().filter(|group| !groups.contains(group)) {
+            _ = visit(Found::LostGroup { group });
+        }
         // A consumer group that has read a topic in one broker group still needs its messages in the others.
         let (mut restored, mut readers) = (Vec::new(), rows::Readers::new());
-        for group in self.broker_groups()? {
+        for group in groups {
             let (replica, log) = self.restore(group, visit)?;
             let tables = replica.map(|replica| replica.tables().clone());
             if let Some(tables) = &tables {
@@ -225,6 +235,23 @@ impl Salvage {
         }
         groups.sort_unstable();
         Ok(groups)
+    }
+
+    /// The catalog's broker groups that must have a directory on this node.
+    fn expected_groups(&self) -> Vec<RaftGroupId> {
+        // A damaged identity must not stop the salvage. Without it, only the groups of all nodes are certain.
+        let identity = Identity::read(&self.data).ok().flatten();
+        let is_here = |group: &RaftGroupId| match &identity {
+            // The catalog can place a replica here before the node creates it, or after the node has deleted it.
+            Some(identity) => {
+                self.catalog.is_in_placement(identity.node, *group)
+                    && group.0 <= identity.broker_groups
+                    && !identity.remote_groups.contains(group)
+                    && !identity.leaving.contains(group)
+            }
+            None => !self.catalog.placements.contains_key(group),
+        };
+        self.catalog.groups.iter().copied().filter(is_here).collect()
     }
 
     /// The directory of a Raft group. If a repair has moved its old data aside, the directory of that data.

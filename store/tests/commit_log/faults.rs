@@ -103,6 +103,47 @@ fn everything_around_the_damage_can_still_be_read() {
     assert!(remains.read_at(LogPosition(1 << 40), 1).is_err());
 }
 
+/// The positions of the pieces without a header, from index `from` on.
+fn gaps(dir: &Path, from: u64) -> Vec<LogPosition> {
+    let mut gaps = Vec::new();
+    let walked = Remains::open(Arc::new(RealDisk), dir).unwrap().walk(from, &mut |piece| {
+        if piece.header.is_none() && piece.damage.is_some() {
+            gaps.push(piece.position);
+        }
+        ControlFlow::Continue(())
+    });
+    walked.unwrap();
+    gaps
+}
+
+#[test]
+fn every_missing_part_of_a_log_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path());
+    for index in 0..130 {
+        append(&log, vec![frame(index, 1, 1000)]);
+    }
+    let bases: Vec<LogPosition> = log.segments().iter().map(|segment| segment.base).collect();
+    let frame_bytes = log.frames(1..2, 0).unwrap()[0].position().unwrap().0;
+    log.close();
+    assert!(bases.len() > 2 && gaps(dir.path(), 0).is_empty(), "{bases:?}");
+    for base in bases.iter().copied() {
+        let path = dir.path().join(format!("{base}.log"));
+        let sound = std::fs::read(&path).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(gaps(dir.path(), 0), [base]);
+        // A reader of the last entry needs only the last segment.
+        assert_eq!(gaps(dir.path(), 129).is_empty(), Some(&base) != bases.last());
+        // The file ends at its start, after its first frame, and within that frame.
+        let second = SEGMENT_DATA_START + frame_bytes;
+        for (len, gap) in [(0, base), (second, base + frame_bytes), (second - 1, base + frame_bytes)] {
+            std::fs::write(&path, &sound[..len as usize]).unwrap();
+            assert_eq!(gaps(dir.path(), 0), [gap], "{len} bytes of {base}");
+        }
+        std::fs::write(&path, sound).unwrap();
+    }
+}
+
 #[test]
 fn a_log_says_that_the_next_segment_has_no_room_and_goes_on_when_it_has() {
     let disk = SimulatedDisk::new(1);

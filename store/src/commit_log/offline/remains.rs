@@ -15,7 +15,9 @@ use bytes::{Bytes, BytesMut};
 use crate::commit_log::Damage;
 use crate::commit_log::field::crc32c;
 use crate::commit_log::frame::{FRAME_MAGIC, FrameError, FrameHeader};
+use crate::commit_log::identity::INITIALIZING_NAME;
 use crate::commit_log::segment::{Footer, SegmentHeader, Watermark, parse_segment_name, segment_name};
+use crate::commit_log::superblock::{SUPERBLOCK_NAME, Superblock, SuperblockFields};
 use crate::disk::{Disk, DiskFile};
 use crate::limits::{
     FRAME_BODY_BYTES_MAX, FRAME_HEADER_BYTES, OPEN_SEGMENT_FILES_MAX, SCAN_WINDOW_BYTES, SEGMENT_DATA_START,
@@ -25,7 +27,7 @@ use crate::position::LogPosition;
 /// A disk error makes a whole page unreadable.
 const PAGE_BYTES: u64 = 4096;
 
-/// A frame, or damaged bytes up to the next frame.
+/// A frame, damaged bytes up to the next frame, or a missing part of the log, which has no header and no bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
     /// Its position in the log.
@@ -36,6 +38,18 @@ pub struct Piece {
     pub body: Bytes,
     /// The damage; none if the frame is intact.
     pub damage: Option<Damage>,
+}
+
+impl Piece {
+    /// The log is missing from `position` on. That position belongs to the segment that starts at `base`.
+    fn missing(base: LogPosition, position: LogPosition, next: Option<&Part>) -> Piece {
+        let reason = match next {
+            Some(next) => format!("the log is missing from here to {}", segment_name(next.base)),
+            None => "the end of the log is missing".to_owned(),
+        };
+        let damage = Damage { segment: segment_name(base), position, reason };
+        Piece { position, header: None, body: Bytes::new(), damage: Some(damage) }
+    }
 }
 
 /// What [`Remains::walk`] calls with each piece.
@@ -50,8 +64,14 @@ struct Part {
     /// No frame ends after this position.
     end: LogPosition,
     /// Before this position, a bad frame is damage. After it, the log may simply end there. None if the watermark
-    /// cannot be read.
+    /// cannot be read. It lies after `end` if the file was cut.
     durable: Option<LogPosition>,
+    /// Whether its footer can be read.
+    has_footer: bool,
+    /// Whether the file ends before the place of its first frame.
+    is_stub: bool,
+    /// Whether it was started after a snapshot, and so need not continue the segment before it.
+    after_reset: bool,
 }
 
 /// A log of which parts may be damaged or missing.
@@ -60,6 +80,10 @@ pub struct Remains {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     parts: Vec<Part>,
+    /// They name the first and the last segment. None if the superblock cannot be read.
+    floors: Option<SuperblockFields>,
+    /// Whether the creation of the log was interrupted. Such a log never had an entry.
+    is_new: bool,
     /// The least recently opened file is closed first.
     open: VecDeque<(LogPosition, Arc<dyn DiskFile>)>,
 }
@@ -80,7 +104,9 @@ impl Remains {
             let file = disk.open_read(&dir.join(segment_name(*base)))?;
             parts.push(Part::read(&*file, *base, bases.get(at + 1).copied())?);
         }
-        Ok(Remains { disk, dir: dir.to_owned(), parts, open: VecDeque::new() })
+        let floors = read_floors(&*disk, dir);
+        let is_new = names.iter().any(|name| name == INITIALIZING_NAME);
+        Ok(Remains { disk, dir: dir.to_owned(), parts, floors, is_new, open: VecDeque::new() })
     }
 
     /// Whether the log still starts with its first entry.
@@ -111,20 +137,48 @@ impl Remains {
         }
     }
 
-    /// Visits the frames in order, starting with index `from`, and the damaged parts between them, until the visitor
-    /// breaks.
+    /// Visits the frames in order, starting with index `from`, until the visitor breaks. It also visits every damaged
+    /// or missing part that can have entries from that index on.
     ///
     /// # Errors
     /// A segment's file cannot be opened.
     pub fn walk(&mut self, from: u64, visit: &mut PieceVisitor<'_>) -> io::Result<()> {
         let first = self.parts.iter().rposition(|part| part.first.is_some_and(|first| first <= from));
-        for part in self.parts.clone().into_iter().skip(first.unwrap_or(0)) {
+        if first.is_none() && self.missing_start().is_some_and(|piece| visit(piece).is_break()) {
+            return Ok(());
+        }
+        for at in first.unwrap_or(0)..self.parts.len() {
+            let part = self.parts[at];
             let file = self.file(part.base)?;
-            if part.walk(&*file, from, visit).is_break() {
+            let ControlFlow::Continue(reached) = part.walk(&*file, from, visit) else { break };
+            if self.missing_after(at, reached).is_some_and(|piece| visit(piece).is_break()) {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// The missing part before the first segment. Segments that the log has deleted itself are not missing.
+    fn missing_start(&self) -> Option<Piece> {
+        let oldest = self.floors.unwrap_or_default().oldest;
+        let first = self.parts.first();
+        let is_missing = first.map_or(!self.is_new, |first| first.base > oldest);
+        is_missing.then(|| Piece::missing(oldest, oldest, first))
+    }
+
+    /// The missing part after segment number `at`, whose frames end at `reached`.
+    fn missing_after(&self, at: usize, reached: LogPosition) -> Option<Piece> {
+        let (part, next) = (&self.parts[at], self.parts.get(at + 1));
+        let is_missing = match next {
+            Some(next) => reached < next.base && !(part.has_footer && next.after_reset),
+            None => {
+                // A crash can leave a sealed segment as the last one. Only the superblock proves that it is the last.
+                let had_next = self.floors.map_or(part.has_footer, |floors| floors.newest > part.base);
+                had_next || part.is_stub || part.durable.is_some_and(|durable| reached < durable)
+            }
+        };
+        let base = if part.has_footer { reached } else { part.base };
+        is_missing.then(|| Piece::missing(base, reached, next))
     }
 
     fn file(&mut self, base: LogPosition) -> io::Result<Arc<dyn DiskFile>> {
@@ -154,16 +208,22 @@ impl Part {
             node: 0,
             group: 0,
         });
-        let whole = base + file.len()?.saturating_sub(SEGMENT_DATA_START);
+        let len = file.len()?;
+        let whole = base + len.saturating_sub(SEGMENT_DATA_START);
         let footer = Footer::read(file, &header).ok().and_then(Result::ok);
         let sealed = footer.map(|footer| footer.end).or(next.map(|next| next.min(whole)));
-        Ok(match sealed {
-            Some(end) => Part { base, first, end, durable: Some(end) },
-            None => {
-                let watermark = Watermark::read(file).ok().and_then(Result::ok);
-                let durable = watermark.map(|watermark| watermark.position.clamp(base, whole));
-                Part { base, first, end: whole, durable }
-            }
+        let durable = sealed.or_else(|| {
+            let watermark = Watermark::read(file).ok().and_then(Result::ok);
+            watermark.map(|watermark| watermark.position.max(base))
+        });
+        Ok(Part {
+            base,
+            first,
+            end: sealed.unwrap_or(whole),
+            durable,
+            has_footer: footer.is_some(),
+            is_stub: len < SEGMENT_DATA_START,
+            after_reset: header.after_reset,
         })
     }
 
@@ -171,7 +231,13 @@ impl Part {
         SEGMENT_DATA_START + position.bytes_since(self.base)
     }
 
-    fn walk(&self, file: &dyn DiskFile, from: u64, visit: &mut PieceVisitor<'_>) -> ControlFlow<()> {
+    /// Continues with the position after the last piece.
+    fn walk(
+        &self,
+        file: &dyn DiskFile,
+        from: u64,
+        visit: &mut PieceVisitor<'_>,
+    ) -> ControlFlow<(), LogPosition> {
         let (mut position, mut due) = (self.base, self.first);
         while position + FRAME_HEADER_BYTES <= self.end {
             let head = read(file, self.offset(position), FRAME_HEADER_BYTES as usize);
@@ -188,7 +254,7 @@ impl Part {
                     let is_intact =
                         body.len() == header.body_len as usize && crc32c(&body) == header.body_crc;
                     if !is_intact && !was_durable {
-                        return ControlFlow::Continue(());
+                        break;
                     }
                     let error = FrameError::BodyChecksum { index: header.index };
                     let damage = (!is_intact).then(|| damage(error.at(header.index)));
@@ -196,14 +262,14 @@ impl Part {
                     (position, due) = (header.end(), Some(header.index + 1));
                     piece
                 }
-                Err(_) if !was_durable => return ControlFlow::Continue(()),
+                Err(_) if !was_durable => break,
                 Err(error) => {
                     let next = self.next_frame(file, position + 1);
                     // Without a watermark, the zeros after the last frame look like damage.
                     if next.is_none() && self.durable.is_none() && error == FrameError::Empty {
-                        return ControlFlow::Continue(());
+                        break;
                     }
-                    let end = next.or(self.durable).unwrap_or(self.end);
+                    let end = next.or(self.durable).unwrap_or(self.end).min(self.end);
                     let at = position + FRAME_HEADER_BYTES;
                     let len = end.0.saturating_sub(at.0).min(FRAME_BODY_BYTES_MAX);
                     let body = read(file, self.offset(at), len as usize);
@@ -215,7 +281,7 @@ impl Part {
             };
             visit(piece)?;
         }
-        ControlFlow::Continue(())
+        ControlFlow::Continue(position)
     }
 
     /// The position of the next frame, at `from` or after it.
@@ -237,6 +303,13 @@ impl Part {
         }
         None
     }
+}
+
+/// The newer one of the superblock's readable copies.
+fn read_floors(disk: &dyn Disk, dir: &Path) -> Option<SuperblockFields> {
+    let file = disk.open_read(&dir.join(SUPERBLOCK_NAME)).ok()?;
+    let (a, b) = Superblock::read(&*file).ok()?;
+    a.into_iter().chain(b).max_by_key(|(sequence, _)| *sequence).map(|(_, fields)| fields)
 }
 
 /// The header of the frame that was written for `position`.

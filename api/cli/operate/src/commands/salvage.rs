@@ -115,7 +115,8 @@ impl SalvageArgs {
     fn report(&self, copy: &Copying, endpoint: Option<&HostPort>) -> Result<(), Failure> {
         let data = self.data.display();
         if copy.readable == 0 && copy.lost.messages == 0 && copy.lost.places.is_empty() {
-            return Err(Failure::Nothing(format!("no messages in {data}")));
+            let missing = copy.lost.missing_groups().map(|text| format!(". {text}")).unwrap_or_default();
+            return Err(Failure::Nothing(format!("no messages in {data}{missing}")));
         }
         let sender = copy.sender.as_ref();
         let checked = sender.filter(|sender| !sender.keys.were_skipped);
@@ -126,6 +127,8 @@ impl SalvageArgs {
             "without_timer_key": checked.map(|sender| sender.without_timer_key),
             "left_out_by_time": checked.map(|sender| sender.keys.left_out_by_time()),
             "lost_messages": copy.lost.messages,
+            "more_may_be_lost": copy.lost.has_uncounted,
+            "lost_groups": copy.lost.groups.iter().map(ToString::to_string).collect::<Vec<_>>(),
             "lost": copy.lost.places.iter().map(Lost::value).collect::<Vec<_>>(),
             "lost_tables": copy.lost.tables.iter().map(ToString::to_string).collect::<Vec<_>>(),
         });
@@ -167,6 +170,9 @@ impl SalvageArgs {
             ));
         }
         let lost = &copy.lost;
+        if let Some(missing) = lost.missing_groups() {
+            text.push_str(&format!("{missing}\n"));
+        }
         if lost.places.is_empty() {
             let is_doubtful = copy.sender.as_ref().is_some_and(|it| it.keys.left_out_by_time() > 0);
             let are_left = is_doubtful || copy.sender.as_ref().is_some_and(|it| it.not_sent.are_needed());
@@ -174,6 +180,8 @@ impl SalvageArgs {
                 "Save the messages that were not sent with --to FILE"
             } else if is_doubtful {
                 "The file has the values that were not sent"
+            } else if lost.has_uncounted {
+                "Nothing else is lost"
             } else {
                 "Nothing is lost"
             };
@@ -182,8 +190,8 @@ impl SalvageArgs {
         let rows: Vec<_> = lost.places.iter().map(Lost::row).collect();
         let more = if lost.places.len() < LOST_LISTED_MAX { "" } else { "There may be more\n" };
         format!(
-            "{text}\n{} messages are lost\n{}{more}",
-            lost.messages,
+            "{text}\n{}\n{}{more}",
+            lost.count(),
             table(["GROUP", "TOPIC", "QUEUE", "OFFSETS", "SEGMENT", "BYTE", "REASON"], &rows)
         )
     }
@@ -251,6 +259,7 @@ impl Copying {
                 Found::Message(message) => self.message(*message).await?,
                 Found::LostFrame { group, damage, messages } => self.lost.frame(group, &damage, messages),
                 Found::LostTables { group } => self.lost.tables.push(group),
+                Found::LostGroup { group } => self.lost.group(group),
             }
         }
         if let Some(sender) = &mut self.sender {
@@ -370,10 +379,13 @@ impl Lost {
     }
 }
 
-/// All lost messages, parts of logs, and tables.
+/// All lost messages, parts of logs, tables, and broker groups.
 #[derive(Default)]
 struct AllLost {
     messages: u64,
+    /// Whether something is lost whose messages cannot be counted.
+    has_uncounted: bool,
+    groups: Vec<RaftGroupId>,
     places: Vec<Lost>,
     tables: Vec<RaftGroupId>,
 }
@@ -395,7 +407,29 @@ impl AllLost {
 
     fn frame(&mut self, group: RaftGroupId, damage: &Damage, messages: Option<u32>) {
         self.messages += u64::from(messages.unwrap_or(0));
+        self.has_uncounted |= messages.is_none();
         self.put(group, None, None, damage);
+    }
+
+    fn group(&mut self, group: RaftGroupId) {
+        self.has_uncounted = true;
+        self.groups.push(group);
+    }
+
+    fn count(&self) -> String {
+        match (self.messages, self.has_uncounted) {
+            (count, false) => format!("{count} messages are lost"),
+            (0, true) => "An unknown number of messages is lost".to_owned(),
+            (count, true) => format!("{count} messages are lost, and an unknown number of others"),
+        }
+    }
+
+    /// The sentence that names the broker groups without a directory, if there are any.
+    fn missing_groups(&self) -> Option<String> {
+        let names: Vec<String> = self.groups.iter().map(ToString::to_string).collect();
+        let names = names.join(", ");
+        (!names.is_empty())
+            .then(|| format!("The data of {names} is missing: an unknown number of messages is lost"))
     }
 
     fn put(
