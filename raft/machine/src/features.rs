@@ -123,6 +123,8 @@ impl FeatureLevel {
     pub const LARGE_RECEIVES: FeatureLevel = FeatureLevel(12);
     /// A batch takes all waiting messages of a message group ([`crate::request::TopicRules::takes_followers`]).
     pub const FOLLOWERS_IN_BATCH: FeatureLevel = FeatureLevel(12);
+    /// Old messages of a priority topic get their share lease by lease ([`crate::request::TopicRules::in_turns`]).
+    pub const PRIORITY_TURNS: FeatureLevel = FeatureLevel(12);
     /// A broker group forgets its oldest deletion first ([`crate::command::Command::Delete`]).
     pub const DELETION_TURNS: FeatureLevel = FeatureLevel(12);
     /// Kept messages outlast a first read, and kept dead letters outlast their topic ([`crate::MetaAction::NoteSkip`],

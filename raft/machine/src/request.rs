@@ -183,6 +183,8 @@ pub struct TopicRules {
     /// effect. One of several leases goes to messages that have waited too long: see
     /// [`crate::limits::PRIORITY_WAIT_MS_MAX`].
     pub by_priority: bool,
+    /// Old messages get their share of `by_priority` lease by lease. Needs [`crate::features::FeatureLevel::PRIORITY_TURNS`].
+    pub in_turns: bool,
     /// Time to live: an older message is acknowledged without delivery. In milliseconds of log time. 0: no limit.
     /// A retried dead letter outlasts it.
     pub ttl_ms: u64,

@@ -241,8 +241,8 @@ impl Requests {
         Ok((seen, view.has_retry))
     }
 
-    /// The time of the next check if nothing wakes the poll: when the next lease ends, or soon after an election. The last
-    /// check was at `looked_ms` or later.
+    /// The time of the next check if nothing wakes the poll: when the next lease ends, when a retry is no longer alone, or
+    /// soon after an election. The last check was at `looked_ms` or later.
     fn next_check(&self, group: &Group, receive: &Receive, looked_ms: u64, latest: Instant) -> Instant {
         if !group.serves(self.router.id) {
             return (Instant::now() + SERVES_SOON).min(latest);
@@ -254,7 +254,8 @@ impl Requests {
                 true => machine.next_end_ms(receive.consumer, looked_ms),
                 false => machine.next_wake_ms(receive.consumer, receive.topic, &receive.queues),
             };
-            machine.next_in_rate_ms(receive.consumer, receive.interval_ns, looked_ms).or_else(by_leases)
+            let in_rate_ms = machine.next_in_rate_ms(receive.consumer, receive.interval_ns, looked_ms);
+            in_rate_ms.or_else(by_leases).into_iter().chain(machine.busy_until_ms(receive, looked_ms)).min()
         };
         match next_ms {
             None => latest,

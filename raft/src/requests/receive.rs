@@ -73,11 +73,12 @@ impl<'a> Messages<'a> {
         Box::pin(async move {
             let lone_retries = self.router.knows(FeatureLevel::RETRIES);
             let takes_followers = receive.fifo && self.router.knows(FeatureLevel::FOLLOWERS_IN_BATCH);
+            let in_turns = receive.rules.by_priority && self.router.knows(FeatureLevel::PRIORITY_TURNS);
             let ttl_ms = match receive.rules.ttl_ms {
                 0 => 0,
                 _ => Box::pin(self.requests.time_to_live_ms(receive.topic, deadline)).await?.unwrap_or(0),
             };
-            let rules = TopicRules { lone_retries, takes_followers, ttl_ms, ..receive.rules };
+            let rules = TopicRules { lone_retries, takes_followers, in_turns, ttl_ms, ..receive.rules };
             let receive = &Receive { rules, ..receive };
             // The same attempt gets the same messages again, so a repeat is safe.
             let attempt = |leader| async move {

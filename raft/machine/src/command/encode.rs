@@ -20,6 +20,7 @@ pub(super) const LAST_FLAG_LARGE: u8 = 8;
 pub(super) const LAST_FLAG_SENDER: u8 = 16;
 pub(super) const LAST_FLAG_FOLLOWERS: u8 = 32;
 pub(super) const LAST_FLAG_REPEATS: u8 = 64;
+pub(super) const LAST_FLAG_TURNS: u8 = 128;
 
 /// Space for the options of most messages.
 const USUAL_EXTRAS_BYTES: usize = 32;
@@ -114,7 +115,8 @@ fn finish_receive(mut out: Vec<u8>, receive: &Receive) -> Bytes {
         | large.map_or(0, |_| LAST_FLAG_LARGE)
         | sender.map_or(0, |_| LAST_FLAG_SENDER)
         | if receive.rules.takes_followers { LAST_FLAG_FOLLOWERS } else { 0 }
-        | if receive.rules.only_repeats { LAST_FLAG_REPEATS } else { 0 };
+        | if receive.rules.only_repeats { LAST_FLAG_REPEATS } else { 0 }
+        | if receive.rules.in_turns { LAST_FLAG_TURNS } else { 0 };
     out.extend((flags != 0).then_some(flags));
     if let Some(bytes_max) = bytes_max {
         put_varint(&mut out, bytes_max.into());

@@ -297,6 +297,7 @@ mod tests {
             let only_repeats = bits % 7 == 0;
             let rules = TopicRules {
                 by_priority,
+                in_turns: bits % 11 == 0,
                 ttl_ms,
                 lone_retries,
                 takes_followers,

@@ -43,7 +43,11 @@ pub(super) fn is_open_retry(slot: &UnackedMessage) -> bool {
 
 /// Whether the client of an open retry gets no other message. Only a lease that the leader renews tells when it began.
 fn is_alone(retry: &UnackedMessage, now_ms: u64) -> bool {
-    now_ms < retry.renew_until_ms.saturating_sub(RENEWAL_MS_MAX - RETRY_ALONE_MS)
+    now_ms < alone_until_ms(retry)
+}
+
+fn alone_until_ms(retry: &UnackedMessage) -> u64 {
+    retry.renew_until_ms.saturating_sub(RENEWAL_MS_MAX - RETRY_ALONE_MS)
 }
 
 impl<T: TableStore> Machine<T> {
@@ -58,26 +62,27 @@ impl<T: TableStore> Machine<T> {
 
     /// Whether the client of a receive must finish a retry before it gets another one.
     pub fn has_open_retry(&self, receive: &Receive, now_ms: u64) -> bool {
-        self.any_open_retry(receive, now_ms, |_| true)
+        self.open_retries_of(receive, now_ms).next().is_some()
     }
 
     /// Whether the client of a receive gets no message at all. A push consumer would otherwise prefetch beside its retry.
     pub(crate) fn is_busy_with_retry(&self, receive: &Receive, now_ms: u64) -> bool {
-        self.any_open_retry(receive, now_ms, |slot| is_alone(slot, now_ms))
+        self.busy_until_ms(receive, now_ms).is_some()
     }
 
-    fn any_open_retry(
-        &self,
-        receive: &Receive,
-        now_ms: u64,
-        counts: impl Fn(&UnackedMessage) -> bool,
-    ) -> bool {
+    /// The log time at which the client of a receive gets messages beside its open retry. `None` if it does at `now_ms`.
+    pub fn busy_until_ms(&self, receive: &Receive, now_ms: u64) -> Option<u64> {
+        let ends = self.open_retries_of(receive, now_ms).map(|slot| alone_until_ms(&slot));
+        ends.filter(|until_ms| now_ms < *until_ms).max()
+    }
+
+    fn open_retries_of(&self, receive: &Receive, now_ms: u64) -> impl Iterator<Item = UnackedMessage> {
         let own = (receive.client, 0)..=(receive.client, u64::MAX);
-        receive.rules.isolation == Isolation::Client
-            && self.cursors_with_unacked_of(receive.consumer).any(|cursor| {
-                let mut retries =
-                    cursor.open_retries.range(own.clone()).map(|(_, offset)| cursor.unacked.at(*offset));
-                retries.any(|slot| slot.until_ms > now_ms && counts(&slot))
-            })
+        let isolates = receive.rules.isolation == Isolation::Client;
+        let cursors = isolates.then(|| self.cursors_with_unacked_of(receive.consumer)).into_iter().flatten();
+        let retries = cursors.flat_map(move |cursor| {
+            cursor.open_retries.range(own.clone()).map(move |(_, offset)| cursor.unacked.at(*offset))
+        });
+        retries.filter(move |slot| slot.until_ms > now_ms)
     }
 }

@@ -2,6 +2,7 @@
 //! that have waited too long.
 
 use std::cmp::Reverse;
+use std::collections::VecDeque;
 
 use store::tables::TableStore;
 
@@ -11,8 +12,15 @@ use super::receive::Batch;
 use crate::limits::{PRIORITY_TURN, PRIORITY_WAIT_MS_MAX};
 use crate::{Machine, MachineFailure};
 
+/// A kind of waiting messages in a queue.
+#[derive(Clone, Copy)]
+enum Source {
+    Redeliveries,
+    Unread,
+}
+
 impl<T: TableStore> Machine<T> {
-    /// Leases from the highest queue down. In each queue, redeliveries come before unread messages. Before that, one of
+    /// Leases from the highest queue down. In each queue, redeliveries come before unread messages. But one of
     /// [`PRIORITY_TURN`] leases goes to messages that have waited longer than [`PRIORITY_WAIT_MS_MAX`], the oldest
     /// first. So a stream of high priority slows the lower levels down, but never stops them, and a long backlog of low
     /// priority does not delay the higher levels.
@@ -27,7 +35,10 @@ impl<T: TableStore> Machine<T> {
         let limits = batch.fill.limits();
         let given = turns.iter().map(|(_, first_lease)| first_lease - 1).sum::<u64>();
         let old = self.waited_too_long(&turns, batch.log_time_ms)?;
-        // Any of the limits can end the batch, so the old messages get their share of each.
+        if batch.command.rules.in_turns {
+            return self.lease_in_turns(&old, &turns, given, batch);
+        }
+        // Receives below feature level 12 give the old messages their share at the start of the batch.
         batch.fill.set_limits(Limits {
             small: old_share(given, limits.small),
             most: old_share(given, limits.most),
@@ -44,6 +55,41 @@ impl<T: TableStore> Machine<T> {
             self.lease_unread(key, first_lease, batch)?;
         }
         Ok(())
+    }
+
+    /// Gives the first lease of each turn to the `old` queues, and the others to the `ranked` ones. The turns count from the
+    /// `given` leases, so the next batch continues where any limit has ended this one.
+    fn lease_in_turns(
+        &mut self,
+        old: &[(CursorKey, u64)],
+        ranked: &[(CursorKey, u64)],
+        given: u64,
+        batch: &mut Batch<'_>,
+    ) -> Result<(), MachineFailure> {
+        let limits = batch.fill.limits();
+        let (mut old, mut ranked) = (sources(old), sources(ranked));
+        loop {
+            let (sources, leases) = match (given + batch.count() as u64) % PRIORITY_TURN {
+                _ if old.is_empty() => (&mut ranked, limits.most),
+                0 => (&mut old, 1),
+                place => (&mut ranked, (PRIORITY_TURN - place) as usize),
+            };
+            let Some(&(source, key, first_lease)) = sources.front() else { return Ok(()) };
+            let most = limits.most.min(batch.count() + leases);
+            batch.fill.set_limits(Limits { most, ..limits });
+            match source {
+                Source::Redeliveries => self.lease_redeliveries(key, first_lease, batch)?,
+                Source::Unread => self.lease_unread(key, first_lease, batch)?,
+            }
+            let is_short = batch.count() < most;
+            let lacks_bytes = is_short && batch.fill.is_full();
+            if lacks_bytes || !batch.has_room() || batch.count() == limits.most {
+                return Ok(());
+            }
+            if is_short {
+                sources.pop_front();
+            }
+        }
     }
 
     /// The queues whose first visible message has waited too long, the longest wait first.
@@ -86,6 +132,12 @@ impl<T: TableStore> Machine<T> {
         let unread_ms = block.map(|block| block.stored_ms);
         Ok(returned_ms.into_iter().chain(unread_ms).min())
     }
+}
+
+/// The sources of these queues, in the order of delivery.
+fn sources(queues: &[(CursorKey, u64)]) -> VecDeque<(Source, CursorKey, u64)> {
+    let both = [Source::Redeliveries, Source::Unread];
+    queues.iter().flat_map(|&(key, first_lease)| both.map(|source| (source, key, first_lease))).collect()
 }
 
 /// How many of the next `max` leases go to messages that have waited too long, after `given` leases: the first one of

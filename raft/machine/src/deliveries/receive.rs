@@ -21,7 +21,7 @@ use crate::{Machine, MachineFailure};
 
 /// The messages that a receive has leased so far, and its remaining limits.
 pub(crate) struct Batch<'a> {
-    command: &'a Receive,
+    pub(super) command: &'a Receive,
     verdicts: &'a [Verdict],
     pub(crate) log_time_ms: u64,
     pub(crate) fill: Fill,
@@ -204,6 +204,10 @@ impl<T: TableStore> Machine<T> {
             }
             let goes_alone = batch.command.rules.isolation != Isolation::None && slot.attempt > 0;
             if goes_alone && (batch.has_retry || !batch.messages.is_empty()) {
+                if batch.command.rules.in_turns && !batch.has_retry {
+                    // The batch ends here, so that the next one begins with this retry.
+                    batch.room = 0;
+                }
                 continue;
             }
             let entry = self.queues.entry(self.progress.tables(), key.queue, offset)?;
@@ -275,6 +279,15 @@ impl<T: TableStore> Machine<T> {
 }
 
 impl Batch<'_> {
+    /// The number of messages that it has leased.
+    pub(super) fn count(&self) -> usize {
+        self.messages.len()
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.room > 0
+    }
+
     fn is_full(&self, cursor: &Cursor) -> bool {
         let in_run = self.run.as_ref().map_or(0, |(offsets, _)| (offsets.end - offsets.start) as usize);
         self.room == 0

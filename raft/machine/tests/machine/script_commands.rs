@@ -299,6 +299,7 @@ pub fn receive(words: &Words) -> Receive {
         interval_ns: interval_ns(words),
         rules: TopicRules {
             by_priority: words.has("by-priority"),
+            in_turns: words.has("in-turns"),
             ttl_ms: words.time_ms("ttl", 0),
             lone_retries: words.has("lone-retries"),
             takes_followers: words.has("followers"),

@@ -127,6 +127,10 @@ impl Script {
                 let wake = wake.map_or("never".into(), seconds);
                 let _ = writeln!(answers, "would deliver: {yes}, wake: {wake}");
             }
+            "busy" => {
+                let until_ms = self.rig.machine.busy_until_ms(&receive(&words), self.rig.now_ms);
+                let _ = writeln!(answers, "busy until: {}", until_ms.map_or("not busy".into(), seconds));
+            }
             "exhausted" => {
                 let max = words.number("max-attempts", 16) as u16;
                 let limit = machine::AttemptLimit { max, isolates: words.text("isolate").is_some() };
