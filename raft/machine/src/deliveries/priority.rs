@@ -68,8 +68,13 @@ impl<T: TableStore> Machine<T> {
     ) -> Result<(), MachineFailure> {
         let limits = batch.fill.limits();
         let (mut old, mut ranked) = (sources(old), sources(ranked));
+        let mut has_ranked = false;
         loop {
-            let (sources, leases) = match (given + batch.count() as u64) % PRIORITY_TURN {
+            let (before, place) = (batch.count(), (given + batch.count() as u64) % PRIORITY_TURN);
+            let is_old_turn = place == 0 && !old.is_empty();
+            // Under a stream of higher messages, every batch would otherwise end at the same retry.
+            batch.ends_at_retry = is_old_turn || !has_ranked;
+            let (sources, leases) = match place {
                 _ if old.is_empty() => (&mut ranked, limits.most),
                 0 => (&mut old, 1),
                 place => (&mut ranked, (PRIORITY_TURN - place) as usize),
@@ -81,6 +86,7 @@ impl<T: TableStore> Machine<T> {
                 Source::Redeliveries => self.lease_redeliveries(key, first_lease, batch)?,
                 Source::Unread => self.lease_unread(key, first_lease, batch)?,
             }
+            has_ranked |= !is_old_turn && batch.count() > before;
             let is_short = batch.count() < most;
             let lacks_bytes = is_short && batch.fill.is_full();
             if lacks_bytes || !batch.has_room() || batch.count() == limits.most {

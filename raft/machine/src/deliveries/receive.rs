@@ -34,6 +34,8 @@ pub(crate) struct Batch<'a> {
     room: usize,
     /// Whether its client has an isolated retry, and so gets no other.
     has_retry: bool,
+    /// Whether it ends before an isolated retry, so that the next batch begins with that retry. Otherwise it passes the retry.
+    pub(super) ends_at_retry: bool,
     /// The newest leases of unread messages, with the first one. The cursor gets adjacent ones in one step.
     run: Option<(Range<u64>, UnackedMessage)>,
 }
@@ -84,6 +86,7 @@ impl<T: TableStore> Machine<T> {
             messages: Vec::new(),
             room: usize::MAX,
             has_retry: self.has_open_retry(command, self.progress.log_time_ms()),
+            ends_at_retry: false,
             run: None,
         };
         let mut keys = command.cursors().take(QUEUES_MAX as usize).collect::<Vec<_>>();
@@ -204,8 +207,7 @@ impl<T: TableStore> Machine<T> {
             }
             let goes_alone = batch.command.rules.isolation != Isolation::None && slot.attempt > 0;
             if goes_alone && (batch.has_retry || !batch.messages.is_empty()) {
-                if batch.command.rules.in_turns && !batch.has_retry {
-                    // The batch ends here, so that the next one begins with this retry.
+                if batch.ends_at_retry && !batch.has_retry {
                     batch.room = 0;
                 }
                 continue;
