@@ -13,6 +13,7 @@ mod format;
 mod keeping;
 mod loss;
 mod model;
+mod order;
 mod pieces;
 mod plan;
 mod report;

@@ -1,7 +1,7 @@
 //! Compares definitions with a cluster, and lists the steps from one to the other. No I/O.
 
 use clap::ValueEnum;
-use machine::access::{Effect, Rule};
+use machine::access::Rule;
 use machine::catalog::DEAD_LETTERS_PREFIX;
 use machine::mirrors::matches;
 use machine::rules::names;
@@ -12,7 +12,7 @@ use super::cluster::Cluster;
 use super::model::{Definitions, Difference, Group, Topic, User, Values, differences, rule_values};
 use super::secrets::Secrets;
 use super::step::{Step, Work};
-use super::{check, loss, size_limit, subscriptions};
+use super::{check, loss, order, size_limit, subscriptions};
 
 /// What `--prune` may delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -53,13 +53,19 @@ impl Plan {
         subscriptions::plan(&mut plan, inputs);
         plan.prune(inputs);
         plan.keep_an_administrator(inputs);
-        plan.steps.sort_by_key(|step| rank(step, inputs.caller));
+        order::arrange(&mut plan.steps, inputs);
         plan
     }
 
     fn add(&mut self, name: &str, work: Work, differences: Vec<Difference>) -> &mut Step {
-        let step =
-            Step { name: name.to_owned(), work, differences, losses: Vec::new(), obstacles: Vec::new() };
+        let step = Step {
+            name: name.to_owned(),
+            work,
+            interim: Vec::new(),
+            differences,
+            losses: Vec::new(),
+            obstacles: Vec::new(),
+        };
         self.steps.push(step);
         self.steps.last_mut().expect("just added")
     }
@@ -273,36 +279,11 @@ fn all(values: &Values) -> Vec<Difference> {
     differences(&Values::new(), values)
 }
 
-/// The place of a step in the order of a run.
-fn rank(step: &Step, caller: Option<&str>) -> u8 {
-    let denies = step.work.rule().is_some_and(|rule| rule.effect == Effect::Deny);
-    match &step.work {
-        // A node without a key for secrets refuses users. It cannot be asked, so that refusal comes before any change.
-        Work::CreateUser { .. } => 0,
-        // No rule allows something before the rule that limits it is there, or after it is gone.
-        Work::CreateRule(_) | Work::UpdateRule(_) if denies => 1,
-        Work::CreateRule(_) | Work::UpdateRule(_) => 2,
-        // The calls after this one would be signed with the old secret.
-        Work::SetSecret(_) if caller == Some(step.name.as_str()) => 12,
-        Work::SetSecret(_) => 3,
-        // There is an administrator at all times.
-        Work::UpdateUser(user) if user.admin && user.is_enabled() => 4,
-        Work::UpdateUser(_) => 5,
-        Work::CreateGroup(_) | Work::UpdateGroup { .. } => 6,
-        // The sort is stable, so subscriptions stay behind the topics.
-        Work::CreateTopic(_) | Work::UpdateTopic { .. } | Work::Subscribe(_) => 7,
-        // Nothing is deleted unless all other steps have succeeded.
-        Work::DeleteRule(_) if !denies => 8,
-        Work::DeleteRule(_) | Work::DeleteUser => 9,
-        Work::DeleteGroup => 10,
-        Work::DeleteTopic => 11,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
+    use machine::access::{self, Action, Asked, Role, Target};
     use proto::admin;
 
     use super::*;
@@ -358,11 +339,68 @@ mod tests {
         let cluster = Cluster { has: defined(&rules("topic")), mirrors: None, ..Cluster::default() };
         let expected = [
             "Create rule of user u that denies group:x",
-            "Create rule of user u that allows group:*",
             "Delete rule of user u that allows topic:*",
+            "Create rule of user u that allows group:*",
             "Delete rule of user u that denies topic:x",
         ];
         assert_eq!(steps(&cluster, &rules("group"), &ALL, None), expected);
+
+        let versions = ["'get'", "'list'", "'get', 'list'"];
+        let mut users = Vec::new();
+        for allowed in versions {
+            for denied in versions {
+                for (resource, enabled) in [("topic:*", true), ("topic:*", false), ("topic:y*", true)] {
+                    users.push(defined(&format!(
+                        "[users.u]\nenabled = {enabled}\nrules = [{{ resource = '{resource}', actions = [{allowed}] }}, \
+                         {{ resource = 'topic:x', actions = [{denied}], deny = true }}]"
+                    )));
+                }
+            }
+        }
+        for old in &users {
+            users.iter().for_each(|new| assert_no_other_rights(old, new));
+        }
+    }
+
+    /// Runs the plan for user `u`, who also gets a new secret. Each secret may only have the rights of its own definitions.
+    fn assert_no_other_rights(old: &Definitions, wanted: &Definitions) {
+        let cluster = &Cluster { has: old.clone(), ..Cluster::default() };
+        let secrets = &Secrets::from([("u".to_owned(), "new".to_owned())]);
+        let inputs =
+            Inputs { wanted, cluster, secrets, prune: &ALL, caller: None, default_retention_ms: None };
+        let (mut user, mut bound) = (old.users["u"].clone(), rights(&old.users["u"]));
+        let plan = Plan::new(&inputs);
+        for work in plan.steps.iter().flat_map(|step| step.interim.iter().chain([&step.work])) {
+            match work {
+                Work::CreateRule(rule) | Work::UpdateRule(rule) => {
+                    user.rules.insert((rule.resource.clone(), rule.effect), rule.clone());
+                }
+                Work::DeleteRule(rule) => _ = user.rules.remove(&(rule.resource.clone(), rule.effect)),
+                Work::UpdateUser(new) => user.enabled = new.enabled,
+                Work::SetSecret(_) => bound = rights(&wanted.users["u"]),
+                _ => unreachable!("only the user changes"),
+            }
+            assert!(rights(&user).iter().all(|it| bound.contains(it)), "{old:?} to {wanted:?}: {user:?}");
+        }
+        assert_eq!(user, wanted.users["u"]);
+    }
+
+    fn rights(user: &User) -> Vec<(Action, &'static str)> {
+        let stored = access::User {
+            name: String::new(),
+            secret: Vec::new(),
+            role: Role::Normal,
+            enabled: user.is_enabled(),
+            created_ms: 0,
+            revision: 0,
+            rules: user.rules.values().cloned().collect(),
+        };
+        let source = std::net::Ipv4Addr::LOCALHOST.into();
+        let all = Action::ALL.into_iter().flat_map(|action| ["x", "y", "z"].map(|topic| (action, topic)));
+        all.filter(|&(action, topic)| {
+            stored.may(Asked { action, target: Target::topic(topic), source }).is_allowed()
+        })
+        .collect()
     }
 
     #[test]

@@ -17,6 +17,8 @@ pub struct Step {
     /// The topic, consumer group or user. For a rule: its user. For a subscription: its consumer group.
     pub name: String,
     pub work: Work,
+    /// Changes of the same user's rules that run before `work`. Later steps replace them, so the output omits them.
+    pub interim: Vec<Work>,
     pub differences: Vec<Difference>,
     /// The data that the step deletes, or can delete.
     pub losses: Vec<String>,
@@ -125,9 +127,16 @@ impl Step {
     }
 
     pub async fn run(&self, broker: &Broker) -> Result<(), Failure> {
+        for work in &self.interim {
+            self.perform(work, broker).await?;
+        }
+        self.perform(&self.work, broker).await
+    }
+
+    async fn perform(&self, work: &Work, broker: &Broker) -> Result<(), Failure> {
         let name = self.name.clone();
-        let settings = Some(convert_topic_settings!(self.work.topic_change() => admin::TopicSettings));
-        match &self.work {
+        let settings = Some(convert_topic_settings!(work.topic_change() => admin::TopicSettings));
+        match work {
             Work::CreateTopic(topic) => {
                 let (kind, queues) = (topic.kind as i32, topic.queues.unwrap_or(0));
                 let request =
@@ -151,7 +160,9 @@ impl Step {
             }
             Work::CreateUser { user, secret } => {
                 let secret = secret.clone().unwrap_or_default();
-                let request = admin::CreateUserRequest { name: name.clone(), secret, admin: user.admin };
+                // A user cannot be created disabled. Until the next call it has no rules and no role, and so no rights.
+                let request =
+                    admin::CreateUserRequest { name: name.clone(), secret, admin: user.is_acting_admin() };
                 ask!(broker.create_user(request))?;
                 if !user.is_enabled() {
                     update_user(broker, name, user).await?;

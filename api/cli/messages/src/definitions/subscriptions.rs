@@ -74,7 +74,14 @@ pub fn plan(plan: &mut Plan, inputs: &Inputs<'_>) {
         let differences =
             vec![Difference { setting: "topic".to_owned(), from: None, to: Some(topic.as_str().into()) }];
         let work = Work::Subscribe(topic.clone());
-        plan.steps.push(Step { name: group.clone(), work, differences, losses: Vec::new(), obstacles });
+        plan.steps.push(Step {
+            name: group.clone(),
+            work,
+            interim: Vec::new(),
+            differences,
+            losses: Vec::new(),
+            obstacles,
+        });
     }
 }
 
