@@ -200,6 +200,25 @@ fn definitions_add_subscriptions_and_remove_none() {
 }
 
 #[test]
+fn apply_asks_if_kept_messages_depend_on_a_later_subscription() {
+    let node = Node::start();
+    let topics = "[topics.a]\nkeep = 'unacknowledged'\n[topics.b]\n[topics.z]\nkeep = 'unacknowledged'\n";
+    let with = |group: &str, list: &str| format!("{topics}[groups.{group}]\nsubscriptions = [{list}]");
+    node.run(&apply(&format!("{topics}[groups.early]\n[groups.idle]"), ""));
+    node.run(&apply(&with("early", "'a', 'z'"), ""));
+    node.run("ledgermq send z --count 3");
+    node.run(&apply(&with("new", "'a', 'z'"), ""));
+    let asked = node.ends(2, &apply(&with("idle", "'a', 'z'"), ""));
+    assert!(
+        asked.out.contains("3 unacknowledged messages") && asked.out.contains("interruption"),
+        "{asked:?}"
+    );
+    // The topic with `keep` comes first, so its messages are kept at all times.
+    let shown = node.run(&apply(&with("idle", "'b', 'z'"), "--dry-run"));
+    assert!(!shown.contains("3 unacknowledged messages"), "{shown}");
+}
+
+#[test]
 fn a_look_subscribes_nobody() {
     let node = Node::start();
     node.run("ledgermq topic create jobs --keep unacknowledged; ledgermq group create idle; ledgermq send jobs --body job");

@@ -57,17 +57,26 @@ pub async fn add_losses(
             ));
         }
         let deletes = step.work.names().0 == Verb::Delete;
-        // The first subscription of a consumer group ends its keeping in other topics, but not in those that it gets next.
-        let stays = |ended: &EndedMessages| {
+        // The first subscription of a consumer group ends its keeping in other topics, until it is subscribed there, too.
+        let is_listed = |ended: &EndedMessages| {
             matches!(&step.work, Work::Subscribe(topic) if *topic != ended.topic)
                 && wanted.subscriptions.contains(&(step.name.clone(), ended.topic.clone()))
         };
+        // Nothing was kept for a new consumer group before this run.
+        let is_new = !cluster.has.groups.contains_key(&step.name);
+        let is_harmless = |it: &EndedMessages| is_listed(it) && (is_new || it.messages == 0 && !it.at_least);
+        let resumes = |it: &EndedMessages| is_listed(it) && cluster.mirror_of(&it.topic).is_none();
         let loss = match &preview {
             Ok(admin::PreviewActsResponse { ended: all, .. }) => {
                 let own: Vec<EndedMessages> =
-                    all.iter().filter(|it| it.act == index && !stays(it)).cloned().collect();
+                    all.iter().filter(|it| it.act == index && !is_harmless(it)).cloned().collect();
                 (!own.is_empty()).then(|| match deletes {
                     true => format!("{}, at once or by retention", acts::listed(&own)),
+                    false if own.iter().all(resumes) => format!(
+                        "this ends the keeping of {}, until a later step subscribes there. An interruption or a retention pass \
+                         in between can delete them",
+                        acts::listed(&own)
+                    ),
                     false => format!("this ends the keeping of {}", acts::listed(&own)),
                 })
             }

@@ -2,6 +2,7 @@
 
 use client::access::{Broker, ClientError};
 use machine::catalog::DEAD_LETTERS_PREFIX;
+use machine::mirrors::matches;
 use machine::rules::names;
 use proto::admin::{self, TopicType};
 use terminal::ask;
@@ -54,15 +55,25 @@ pub async fn read_wanted(
 }
 
 /// Adds a step for each subscription that the cluster lacks. Those from the first message come first, so that they keep the messages
-/// that the others skip.
+/// that the others skip. Next come the topics that keep messages now, because a first subscription ends the keeping elsewhere.
 pub fn plan(plan: &mut Plan, inputs: &Inputs<'_>) {
     let mut wanted: Vec<&(String, String)> = inputs.wanted.subscriptions.iter().collect();
-    wanted
-        .sort_by_key(|(group, _)| inputs.wanted.groups.get(group).is_some_and(|it| it.from != Start::First));
+    wanted.sort_by_key(|(group, topic)| {
+        let starts_later = inputs.wanted.groups.get(group).is_some_and(|it| it.from != Start::First);
+        let keeps = inputs.cluster.has.topics.get(topic).is_some_and(|it| it.settings.keeps_unacknowledged());
+        (starts_later, !keeps)
+    });
     for (group, topic) in wanted {
         if let Some(mirror) = inputs.cluster.mirror_of(topic) {
+            // The broker refuses every subscription to a copy.
+            let copies_group =
+                inputs.cluster.mirror(|it| it.name == mirror && matches(&it.groups, group)).is_some();
+            let why = match copies_group {
+                true => "copies its progress",
+                false => "copies the topic without this consumer group, so apply again after the promotion",
+            };
             plan.warnings.push(format!(
-                "consumer group {group} is not subscribed to topic {topic} here: mirror {mirror} copies its progress"
+                "consumer group {group} is not subscribed to topic {topic} here: mirror {mirror} {why}"
             ));
             continue;
         }
