@@ -141,6 +141,11 @@ impl Plan {
         let after = group.over(before);
         let changes = differences(&before.values(), &after.values());
         if !changes.is_empty() {
+            if let Some(mirror) = inputs.cluster.mirror(|mirror| matches(&mirror.groups, name)) {
+                self.warnings.push(format!(
+                    "mirror {mirror} copies consumer group {name}: after a change here, its settings can stop following the source"
+                ));
+            }
             let obstacles = check::group_change(name, before, &after);
             self.add(name, Work::UpdateGroup { before: before.clone(), after }, changes).obstacles =
                 obstacles;
@@ -237,9 +242,18 @@ impl Plan {
                 step.obstacles.extend(why);
             }
         }
-        for name in cluster.has.topics.keys().filter(|name| !wanted.topics.contains_key(*name)) {
-            if prune.contains(&Prunable::Topics) && names::owner(name).or(cluster.mirror_of(name)).is_none() {
-                self.delete(name, Work::DeleteTopic, "the topic and its messages");
+        for (name, topic) in cluster.has.topics.iter().filter(|(name, _)| !wanted.topics.contains_key(*name))
+        {
+            if !prune.contains(&Prunable::Topics) || cluster.mirror_of(name).is_some() {
+                continue;
+            }
+            let stays = |group: &str| wanted.groups.contains_key(group) || !prune.contains(&Prunable::Groups);
+            match names::owner(name) {
+                None => _ = self.delete(name, Work::DeleteTopic, "the topic and its messages"),
+                Some(group) if stays(group) && !topic.settings.is_empty() => self.warnings.push(format!(
+                    "topic {name} keeps settings that the definitions lack: define it without keys to reset them"
+                )),
+                Some(_) => {}
             }
         }
     }
@@ -412,6 +426,21 @@ mod tests {
                 Inputs { wanted, cluster, secrets, prune: &[], caller: None, default_retention_ms: None };
             assert_eq!(Plan::new(&inputs).warnings.len(), warnings, "{topic}");
         }
+    }
+
+    #[test]
+    fn settings_that_drift_get_a_warning() {
+        let has = defined("[groups.g]\n[topics.'%DLQ%g']\nretention = '1h'");
+        let mirror = admin::Mirror { groups: vec!["g".into()], ..Default::default() };
+        let cluster = &Cluster { has, mirrors: Some(vec![mirror]), ..Cluster::default() };
+        let (wanted, secrets) = (&defined("[groups.g]\nmax_attempts = 2"), &Secrets::new());
+        let inputs =
+            Inputs { wanted, cluster, secrets, prune: &ALL, caller: None, default_retention_ms: None };
+        let warnings = Plan::new(&inputs).warnings.join("\n");
+        assert!(
+            warnings.contains("copies consumer group g") && warnings.contains("%DLQ%g keeps settings"),
+            "{warnings}"
+        );
     }
 
     #[test]
