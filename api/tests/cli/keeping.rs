@@ -219,6 +219,21 @@ fn apply_asks_if_kept_messages_depend_on_a_later_subscription() {
 }
 
 #[test]
+fn a_confirmed_prune_spares_a_later_topic_of_the_same_name() {
+    let node = Node::start();
+    node.run("ledgermq topic create old");
+    let refused = node.ends(
+        1,
+        "cd $(mktemp -d); echo '[topics]' > none.toml; touch shown
+         { timeout 60 sh -c 'until grep -q y/N shown; do sleep 0.05; done'
+           ledgermq topic delete old --yes >&2; ledgermq topic create old >&2; echo y
+         } | script -qfec 'ledgermq apply -f none.toml --prune=topics' shown",
+    );
+    assert!(refused.out.contains("has changed since the question"), "{refused:?}");
+    node.run("ledgermq topic describe old");
+}
+
+#[test]
 fn a_look_subscribes_nobody() {
     let node = Node::start();
     node.run("ledgermq topic create jobs --keep unacknowledged; ledgermq group create idle; ledgermq send jobs --body job");

@@ -86,7 +86,7 @@ impl ApplyArgs {
         }
         // The review of a change often has no secrets.
         unreadable.iter().for_each(|problem| note(&format!("warning: {problem}; it is not compared")));
-        let (broker, Plan { mut steps, warnings, unknown }) =
+        let (broker, Plan { mut steps, warnings, unknown, at_stake }) =
             self.plan_when_reachable(&wanted, &secrets).await?;
         skipped.iter().for_each(|file| file.protect(&mut steps));
         warnings.iter().chain(&unknown).for_each(|warning| note(&format!("warning: {warning}")));
@@ -111,7 +111,10 @@ impl ApplyArgs {
         if self.common.output.output == Format::Text && !steps.is_empty() {
             printed(try_line(&report::diff(&steps)))?;
         }
-        let allowed = self.verdict(&steps);
+        let mut allowed = self.verdict(&steps);
+        if allowed.is_ok() && !only_shows && self.confirm.asks() && !at_stake.is_empty() {
+            allowed = self.check_unchanged(&wanted, &at_stake).await;
+        }
         let (progress, result) = match allowed.is_ok() && !only_shows {
             true => run(&broker, &steps).await,
             false => (Progress::Planned, allowed),
@@ -187,6 +190,10 @@ impl ApplyArgs {
         let refusals = keeping::add_losses(&broker, wanted, &cluster, &mut plan.steps).await;
         plan.warnings.extend(refusals);
         for step in &plan.steps {
+            if !step.losses.is_empty() {
+                let created = cluster.created.get(&(step.work.names().1, step.name.clone()));
+                plan.at_stake.push((step.title(), created.copied()));
+            }
             if let Some(wanted) = step.work.topic_change().dedup_property
                 && matches!(step.work, Work::UpdateTopic { .. })
             {
@@ -194,6 +201,22 @@ impl ApplyArgs {
             }
         }
         Ok((broker, plan))
+    }
+
+    /// A question can wait for long, and steps name their subjects only by name. The numbers of messages are not compared,
+    /// because they never rest in a busy topic.
+    async fn check_unchanged(
+        &self,
+        wanted: &Definitions,
+        confirmed: &[(String, Option<i64>)],
+    ) -> Result<(), Failure> {
+        let (_, now) = self.plan(wanted, &Secrets::new()).await?;
+        if now.at_stake == confirmed {
+            return Ok(());
+        }
+        let why =
+            "nothing was changed: the cluster has changed since the question, and other data is at stake";
+        Err(Failure::Failed(why.to_owned()).advise("repeat the command"))
     }
 
     /// Fails if the steps must not run, or if `--check` finds any.

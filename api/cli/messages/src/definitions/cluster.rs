@@ -1,5 +1,7 @@
 //! Reads the definitions that a cluster has.
 
+use std::collections::BTreeMap;
+
 use client::access::{Broker, ClientError};
 use machine::rules::names;
 use proto::admin;
@@ -40,6 +42,8 @@ pub struct Cluster {
     pub hides_topics: bool,
     /// The same for consumer groups.
     pub hides_groups: bool,
+    /// The times of creation, by kind and name. They tell a thing from a later one with the same name.
+    pub created: BTreeMap<(&'static str, String), i64>,
 }
 
 impl Cluster {
@@ -51,6 +55,9 @@ impl Cluster {
         let topics = topics.map_err(while_starting)?;
         let groups = ask!(broker.list_groups(admin::ListGroupsRequest {}))?;
         let (hides_topics, hides_groups) = (topics.filtered, groups.filtered);
+        let mut created = BTreeMap::new();
+        created.extend(topics.topics.iter().map(|it| (("topic", it.name.clone()), it.created_unix_ms)));
+        created.extend(groups.groups.iter().map(|it| (("group", it.name.clone()), it.created_unix_ms)));
         let topics = topics.topics.into_iter().filter(|topic| !names::is_reserved_topic(&topic.name));
         has.topics = topics.map(|topic| (topic.name.clone(), Topic::of(topic))).collect();
         let groups = groups.groups.into_iter().filter(|group| !names::is_reserved_group(&group.name));
@@ -62,6 +69,7 @@ impl Cluster {
             })?;
             for user in users.users {
                 let name = user.name.clone();
+                created.insert(("user", name.clone()), user.created_unix_ms);
                 let unreadable = |reason| {
                     Failure::Failed(format!("cannot read a rule of user {name}: {reason}"))
                         .advise("use the version of `ledgermq` that the nodes have")
@@ -76,7 +84,7 @@ impl Cluster {
         };
         let mirrors =
             mirrors.map(|all| all.into_iter().filter(|mirror| mirror.state != "promoted").collect());
-        Ok(Cluster { has, mirrors, hides_topics, hides_groups })
+        Ok(Cluster { has, mirrors, hides_topics, hides_groups, created })
     }
 
     /// The warning for a caller who cannot see all `topics` or all `groups`, although the command needs all.

@@ -42,6 +42,8 @@ pub struct Plan {
     pub warnings: Vec<String>,
     /// A sentence for each thing that was not compared, so that more steps may be needed.
     pub unknown: Vec<String>,
+    /// The title of each step with losses, and the time at which its subject was created. A confirmation covers exactly these.
+    pub at_stake: Vec<(String, Option<i64>)>,
 }
 
 impl Plan {
