@@ -9,7 +9,7 @@ use crate::edge::rocketmq4::client::{Older, code};
 const QUEUES: &str =
     "[topics.jobs]\nkeep = 'unacknowledged'\n[topics.news]\n[groups.mail]\nmax_attempts = 1\n[groups.feed]\n";
 
-fn apply(definitions: &str, flags: &str) -> String {
+pub(super) fn apply(definitions: &str, flags: &str) -> String {
     format!("ledgermq apply -f - {flags} <<'END'\n{definitions}\nEND")
 }
 
@@ -197,40 +197,6 @@ fn definitions_add_subscriptions_and_remove_none() {
     assert_eq!(node.json("ledgermq group describe mail")["lag"], 5);
     assert_eq!(node.json("ledgermq definitions export")["groups"]["mail"]["subscriptions"], json!(["jobs"]));
     node.run("ledgermq definitions export | ledgermq apply -f - --check");
-}
-
-#[test]
-fn apply_asks_if_kept_messages_depend_on_a_later_subscription() {
-    let node = Node::start();
-    let topics = "[topics.a]\nkeep = 'unacknowledged'\n[topics.b]\n[topics.z]\nkeep = 'unacknowledged'\n";
-    let with = |group: &str, list: &str| format!("{topics}[groups.{group}]\nsubscriptions = [{list}]");
-    node.run(&apply(&format!("{topics}[groups.early]\n[groups.idle]"), ""));
-    node.run(&apply(&with("early", "'a', 'z'"), ""));
-    node.run("ledgermq send z --count 3");
-    node.run(&apply(&with("new", "'a', 'z'"), ""));
-    let asked = node.ends(2, &apply(&with("idle", "'a', 'z'"), ""));
-    assert!(
-        asked.out.contains("3 unacknowledged messages") && asked.out.contains("interruption"),
-        "{asked:?}"
-    );
-    // The topic with `keep` comes first, so its messages are kept at all times.
-    let shown = node.run(&apply(&with("idle", "'b', 'z'"), "--dry-run"));
-    assert!(!shown.contains("3 unacknowledged messages"), "{shown}");
-}
-
-#[test]
-fn a_confirmed_prune_spares_a_later_topic_of_the_same_name() {
-    let node = Node::start();
-    node.run("ledgermq topic create old");
-    let refused = node.ends(
-        1,
-        "cd $(mktemp -d); echo '[topics]' > none.toml; touch shown
-         { timeout 60 sh -c 'until grep -q y/N shown; do sleep 0.05; done'
-           ledgermq topic delete old --yes >&2; ledgermq topic create old >&2; echo y
-         } | script -qfec 'ledgermq apply -f none.toml --prune=topics' shown",
-    );
-    assert!(refused.out.contains("has changed since the question"), "{refused:?}");
-    node.run("ledgermq topic describe old");
 }
 
 #[test]

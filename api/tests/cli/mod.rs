@@ -3,6 +3,7 @@
 mod absent;
 mod access;
 mod answers;
+mod apply_question;
 mod bench;
 mod continued;
 mod definitions;
