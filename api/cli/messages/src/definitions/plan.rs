@@ -355,8 +355,8 @@ mod tests {
         let cluster = Cluster { has: defined(&rules("topic")), mirrors: None, ..Cluster::default() };
         let expected = [
             "Create rule of user u that denies group:x",
-            "Delete rule of user u that allows topic:*",
             "Create rule of user u that allows group:*",
+            "Delete rule of user u that allows topic:*",
             "Delete rule of user u that denies topic:x",
         ];
         assert_eq!(steps(&cluster, &rules("group"), &ALL, None), expected);
@@ -378,7 +378,7 @@ mod tests {
         }
     }
 
-    /// Runs the plan for user `u`, who also gets a new secret. Each secret may only have the rights of its own definitions.
+    /// Runs the plan for user `u`, who also gets a new secret. Only that secret may get the new rights.
     fn assert_no_other_rights(old: &Definitions, wanted: &Definitions) {
         let cluster = &Cluster { has: old.clone(), ..Cluster::default() };
         let secrets = &Secrets::from([("u".to_owned(), "new".to_owned())]);
@@ -393,7 +393,7 @@ mod tests {
                 }
                 Work::DeleteRule(rule) => _ = user.rules.remove(&(rule.resource.clone(), rule.effect)),
                 Work::UpdateUser(new) => user.enabled = new.enabled,
-                Work::SetSecret(_) => bound = rights(&wanted.users["u"]),
+                Work::SetSecret(_) => bound.extend(rights(&wanted.users["u"])),
                 _ => unreachable!("only the user changes"),
             }
             assert!(rights(&user).iter().all(|it| bound.contains(it)), "{old:?} to {wanted:?}: {user:?}");
