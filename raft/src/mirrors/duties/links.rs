@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::deleted::{self, Trimmed};
 use super::outlived;
+use super::pull::until_changed;
 use super::reports::LinkReport;
 use super::source::{MirrorClient, SourceFacts, SourceQueue};
 use crate::clock;
@@ -65,16 +66,17 @@ async fn look_at_all(duties: &Duties, _meta: &Group, looks: &mut BTreeMap<String
             due.push(look_at(duties, &catalog, mirror, &**client, refused));
         }
     }
-    looks.extend(join_all(due).await);
+    looks.extend(join_all(due).await.into_iter().flatten());
 }
 
+/// Returns `None` if the mirror was changed or deleted meanwhile.
 async fn look_at(
     duties: &Duties,
     catalog: &Catalog,
     mirror: &Mirror,
     client: &dyn MirrorClient,
     mut refused: Refused,
-) -> (String, Look) {
+) -> Option<(String, Look)> {
     let (name, at) = (&mirror.link.name, Instant::now());
     let work = async {
         let (mut report, trimmed, mut absent) =
@@ -88,12 +90,17 @@ async fn look_at(
         report.error = report.error.or(failure);
         Ok(report)
     };
-    let found = work.await;
+    // Commands name a mirror, so a late answer of this source would reach a new mirror with the same name.
+    let found = tokio::select! {
+        biased;
+        () = until_changed(duties, &mirror.link) => return None,
+        found = Box::pin(work) => found,
+    };
     duties.mirrors.link(&mirror.link, |report| match found {
         Ok(found) => *report = found,
         Err(why) => report.error = Some(why),
     });
-    (name.clone(), Look { at, link: mirror.link.clone(), refused })
+    Some((name.clone(), Look { at, link: mirror.link.clone(), refused }))
 }
 
 /// Asks the source for topics and consumer groups, and creates what is missing here. Also returns the copies that may have deleted

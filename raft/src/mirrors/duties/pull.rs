@@ -83,7 +83,7 @@ async fn follow(duties: &Duties, group: &Group, name: String) -> String {
 }
 
 /// Waits until a mirror has other settings, or is deleted.
-async fn until_changed(duties: &Duties, link: &NewMirror) {
+pub(super) async fn until_changed(duties: &Duties, link: &NewMirror) {
     let mut changes = duties.router.catalog.clone();
     while duties.router.catalog.latest().mirrors.get(&link.name).is_some_and(|it| it.link == *link) {
         if changes.changed().await.is_err() {
