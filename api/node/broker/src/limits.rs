@@ -125,6 +125,12 @@ pub const COMMITS_AT_ONCE: usize = 64;
 pub const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// A written offset is remembered for this time, so that a repeated commit costs nothing.
 pub const COMMIT_KEPT: Duration = Duration::from_secs(60);
+/// A node that has not run for this time was frozen. It must be well above [`COMMIT_INTERVAL`].
+pub const FREEZE_MIN_MS: u64 = 3_000;
+/// For this time after a freeze, a commit may be one that has waited in a socket.
+pub const THAW_MS: u64 = 2_000;
+/// A pull can commit this long before it, or its client's first heartbeat, has created the consumer group.
+pub const COMMIT_BEFORE_CREATION_MS: u64 = 1_000;
 
 // Requests.
 

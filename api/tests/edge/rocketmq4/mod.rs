@@ -6,6 +6,7 @@ pub mod client;
 mod consuming;
 mod filters;
 mod kept;
+mod late_commits;
 mod light_queues;
 mod limits;
 mod meeting;

@@ -117,6 +117,8 @@ pub(super) async fn delete(
     }
     let act =
         Act::Subscription { group: &group.name, topic: &topic.name, change: SubscriptionChange::Delete };
+    // A commit that waits in this node would subscribe the consumer group again.
+    call.broker.commits.forget(&group.name, &topic.name).await;
     let delete = call.broker.node.offsets().delete_subscription(group.id, topic, call.deadline);
     broker::ended::logged(call.broker, act, call.deadline, delete).await?;
     Ok(DeleteSubscriptionResponse::default())

@@ -1,7 +1,7 @@
 //! Offsets that consumers commit. Most commits expect no answer, and repeat the last one. So this node writes the latest offset
 //! of a queue in the background, and only if it is new. While a broker group has no leader, the offsets wait. A
 //! protocol that commits in this way runs [`Commits::run`]. The state machine rejects an offset that has waited beyond a later
-//! change of its cursor: see [`Arrival`].
+//! change of its cursor: see [`Arrival`]. This node drops one that has outlived its topic or its consumer group.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,26 +9,64 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, StreamExt};
+use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::command::Arrival;
-use machine::names::RaftGroupId;
-use machine::request::{Rejection, RequestError};
+use machine::names::{ConsumerGroupId, RaftGroupId, TopicId};
+use machine::request::RequestError;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::limits::{COMMIT_INTERVAL, COMMIT_KEPT, COMMITS_AT_ONCE, COMMITS_MAX, OFFSET_WAIT};
+use super::freezes::Freezes;
+use crate::limits::{
+    COMMIT_BEFORE_CREATION_MS, COMMIT_INTERVAL, COMMIT_KEPT, COMMITS_AT_ONCE, COMMITS_MAX, OFFSET_WAIT,
+};
 use crate::{Broker, ended};
 
 /// A consumer group in a queue: the names of group and topic, and the queue's number.
 pub type Key = (String, String, u32);
 
+/// The meaning of the names in a [`Key`] when a commit arrived. A name can be used again, an id cannot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Target {
+    topic: TopicId,
+    /// `None` if this node did not know the consumer group yet.
+    group: Option<ConsumerGroupId>,
+    /// Whether the catalog noted the subscription as deleted. It has such notes for topics that keep unacknowledged messages.
+    is_unsubscribed: bool,
+}
+
+impl Target {
+    pub(crate) fn of(topic: &Topic, group: Option<&ConsumerGroup>) -> Target {
+        let is_unsubscribed = group.is_some_and(|it| it.subscribed.get(&topic.id) == Some(&None));
+        Target { topic: topic.id, group: group.map(|it| it.id), is_unsubscribed }
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Commit {
+    target: Target,
     offset: u64,
     /// The last offset that was written.
     written: Option<u64>,
     at: Instant,
-    /// The log time of `at`.
+    /// The log time of `at`, or of the start of a freeze just before it.
     at_ms: u64,
+    follows_freeze: bool,
+}
+
+impl Commit {
+    /// The topic and the consumer group, unless they or the subscription have been deleted since the commit arrived.
+    fn find<'c>(&self, catalog: &'c Catalog, key: &Key) -> Option<(&'c ConsumerGroup, &'c Topic)> {
+        let (group, topic) = (catalog.consumers.get(&key.0)?, catalog.topics.get(&key.1)?);
+        let (then, now) = (self.target, Target::of(topic, Some(group)));
+        let existed = |created_ms: u64| created_ms <= self.at_ms.saturating_add(COMMIT_BEFORE_CREATION_MS);
+        let is_same = then.topic == topic.id
+            && then.group.map_or(existed(group.created_ms), |id| id == group.id)
+            && (then.is_unsubscribed || !now.is_unsubscribed);
+        // After a freeze, the ids can come from a catalog that is newer than the commit.
+        let is_newer = self.follows_freeze && !(existed(group.created_ms) && existed(topic.created_ms));
+        (is_same && !is_newer).then_some((group, topic))
+    }
 }
 
 /// The latest commits that came through this node.
@@ -39,17 +77,20 @@ pub struct Commits {
     /// Held while commits are written. Otherwise an earlier offset of a queue could be written after a later one.
     writing: tokio::sync::Mutex<()>,
     hurry: Notify,
+    freezes: Mutex<Freezes>,
 }
 
 impl Commits {
     /// Notes a commit, which is written soon. Returns false if too many wait: then the caller must write it.
-    pub(crate) fn note(&self, key: Key, offset: u64, at_once: bool) -> bool {
-        let (at, at_ms) = (Instant::now(), raft::clock::now_ms());
+    pub(crate) fn note(&self, key: Key, target: Target, offset: u64, at_once: bool) -> bool {
+        let (at_ms, follows_freeze) = self.tick();
+        let new = Commit { target, offset, written: None, at: Instant::now(), at_ms, follows_freeze };
         let mut latest = self.lock();
         let has_room = latest.len() < COMMITS_MAX;
         match latest.get_mut(&key) {
-            Some(commit) => *commit = Commit { offset, at, at_ms, ..*commit },
-            None if has_room => drop(latest.insert(key, Commit { offset, written: None, at, at_ms })),
+            Some(commit) if commit.target == target => *commit = Commit { written: commit.written, ..new },
+            Some(commit) => *commit = new,
+            None if has_room => drop(latest.insert(key, new)),
             None => return false,
         }
         drop(latest);
@@ -57,6 +98,13 @@ impl Commits {
             self.hurry.notify_one();
         }
         true
+    }
+
+    /// Returns the log time since which a request that is read now may have waited, and whether that is the start of a freeze.
+    fn tick(&self) -> (u64, bool) {
+        let mut freezes = self.freezes.lock().unwrap_or_else(PoisonError::into_inner);
+        let now_ms = raft::clock::now_ms();
+        freezes.tick(now_ms).map_or((now_ms, false), |began_ms| (began_ms, true))
     }
 
     /// The offset of a commit that is not written yet. A client asks for it when it starts to read a queue. Others may have read
@@ -75,6 +123,8 @@ impl Commits {
     pub(crate) async fn unwritten(&self, broker: &Broker, key: &Key) -> Option<u64> {
         self.waiting(key)?;
         let _ = timeout(COMMIT_INTERVAL, Box::pin(self.write_of(broker, &key.0))).await;
+        let commit = *self.lock().get(key)?;
+        commit.find(&broker.node.catalog(), key)?;
         self.waiting(key)
     }
 
@@ -87,6 +137,17 @@ impl Commits {
 
     /// Writes commits until the edge stops, and then the last ones.
     pub async fn run(&self, broker: &Broker) {
+        // A write can wait for long in a node that runs, so the ticks must not wait for it.
+        let ticks = async {
+            while !broker.stopping.is_cancelled() {
+                self.tick();
+                broker.stopping.run_until_cancelled(sleep(COMMIT_INTERVAL)).await;
+            }
+        };
+        tokio::join!(ticks, self.keep_writing(broker));
+    }
+
+    async fn keep_writing(&self, broker: &Broker) {
         loop {
             let soon = timeout(COMMIT_INTERVAL, self.hurry.notified());
             let is_last = broker.stopping.run_until_cancelled(soon).await.is_none();
@@ -125,8 +186,13 @@ impl Commits {
         };
         let writing = |key: Key, commit: Commit| async move {
             let arrival = Arrival { at_ms: commit.at_ms, is_deferred: true };
-            match write(broker, &key, commit.offset, arrival, deadline).await {
-                Ok(()) => self.written(&key, commit.offset),
+            let catalog = broker.node.catalog();
+            let Some(found) = commit.find(&catalog, &key) else {
+                tracing::debug!(group = key.0, topic = key.1, "a commit has outlived its subscription");
+                return self.rejected(&key, commit);
+            };
+            match write(broker, found, key.2, commit.offset, arrival, deadline).await {
+                Ok(()) => self.written(&key, commit.target, commit.offset),
                 Err(RequestError::Rejected(rejection)) => {
                     tracing::debug!(group = key.0, topic = key.1, %rejection, "cannot commit the offset of a client");
                     self.rejected(&key, commit);
@@ -145,9 +211,9 @@ impl Commits {
     }
 
     /// Notes that an offset is written.
-    pub(crate) fn written(&self, key: &Key, offset: u64) {
+    pub(crate) fn written(&self, key: &Key, target: Target, offset: u64) {
         if let Some(commit) = self.lock().get_mut(key) {
-            commit.written = Some(offset);
+            commit.written = (commit.target == target).then_some(offset);
         }
     }
 
@@ -177,27 +243,24 @@ async fn run_each(by_broker_group: Vec<Vec<BoxFuture<'_, ()>>>) {
 /// If the topic or the consumer group does not exist, or the broker group had no leader until the deadline.
 pub(crate) async fn write(
     broker: &Broker,
-    (group, topic, queue): &Key,
+    (consumer, topic): (&ConsumerGroup, &Topic),
+    queue: u32,
     offset: u64,
     arrival: Arrival,
     deadline: Instant,
 ) -> Result<(), RequestError> {
-    let catalog = broker.node.catalog();
-    let topic = catalog.topics.get(topic).ok_or_else(|| Rejection::TopicNotFound { name: topic.clone() })?;
-    let consumer =
-        catalog.consumers.get(group).ok_or_else(|| Rejection::ConsumerNotFound { name: group.clone() })?;
     // An offset beyond the end is one of the lost broker group. It would move the cursor to the end, past new messages.
-    if catalog.has_lost_cursor(consumer, topic, *queue)
-        && offset > broker.node.offsets().cursor(topic, *queue, None, deadline).await?.state.end
+    if broker.node.catalog().has_lost_cursor(consumer, topic, queue)
+        && offset > broker.node.offsets().cursor(topic, queue, None, deadline).await?.state.end
     {
         return Ok(());
     }
     // The commit for a queue that does not exist is refused, so it must create no subscription.
-    if (*queue as usize) < topic.queues.len() {
+    if (queue as usize) < topic.queues.len() {
         let is_first = !broker.readers.has_subscribed(consumer.id, topic.id);
         ended::before_subscription(broker, (consumer, topic), is_first, false, deadline).await?;
     }
-    broker.node.offsets().commit(consumer, topic, *queue, offset, arrival, deadline).await
+    broker.node.offsets().commit(consumer, topic, queue, offset, arrival, deadline).await
 }
 
 #[cfg(test)]
@@ -205,6 +268,21 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+
+    const TARGET: Target =
+        Target { topic: TopicId(1), group: Some(ConsumerGroupId(1)), is_unsubscribed: false };
+
+    #[tokio::test]
+    async fn an_offset_that_was_written_for_another_topic_is_written_again() {
+        let commits = Commits::default();
+        let key = || ("g".to_owned(), "t".to_owned(), 0);
+        assert!(commits.note(key(), TARGET, 5, false));
+        commits.written(&key(), TARGET, 5);
+        assert!(commits.note(key(), Target { topic: TopicId(2), ..TARGET }, 5, false));
+        assert_eq!(commits.waiting(&key()), Some(5));
+        commits.written(&key(), TARGET, 5);
+        assert_eq!(commits.waiting(&key()), Some(5), "a write for the old topic has ended late");
+    }
 
     #[tokio::test]
     async fn a_broker_group_without_a_leader_does_not_delay_the_others() {
@@ -219,15 +297,15 @@ mod tests {
     async fn only_the_latest_commit_waits() {
         let commits = Commits::default();
         let key = || ("g".to_owned(), "t".to_owned(), 0);
-        assert!(commits.note(key(), 7, false) && commits.note(key(), 5, true));
+        assert!(commits.note(key(), TARGET, 7, false) && commits.note(key(), TARGET, 5, true));
         assert_eq!(commits.waiting(&key()), Some(5));
-        commits.written(&key(), 7);
+        commits.written(&key(), TARGET, 7);
         assert_eq!(commits.waiting(&key()), Some(5), "an earlier one was written");
-        commits.written(&key(), 5);
+        commits.written(&key(), TARGET, 5);
         assert_eq!(commits.waiting(&key()), None);
         assert!(commits.lock().is_empty(), "others may commit now, so nothing is known to be written");
 
-        assert!(commits.note(key(), 9, false));
+        assert!(commits.note(key(), TARGET, 9, false));
         commits.forget("g", "other").await;
         assert_eq!(commits.waiting(&key()), Some(9));
         let writing = commits.writing.lock().await;

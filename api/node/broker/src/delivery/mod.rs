@@ -5,6 +5,7 @@ pub(crate) mod call;
 pub mod commits;
 pub(crate) mod dead_letter_origin;
 pub mod filter;
+mod freezes;
 pub(crate) mod groups;
 pub mod long_poll;
 pub(crate) mod rate;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::Consumer;
 use crate::access::permission;
-use crate::delivery::commits::{self, Key};
+use crate::delivery::commits::{self, Key, Target};
 use crate::{Broker, Caller, Fault, resolve};
 
 /// A queue whose offsets a caller may read. They come from the leader of its broker group.
@@ -193,17 +193,22 @@ impl<'a> Consumer<'a> {
         let (broker, key) = (self.client.broker, self.key(queue));
         let arrival = Arrival { at_ms: raft::clock::now_ms(), is_deferred: false };
         // Another node may have created them. Then this one knows them in a moment.
-        resolve::known_topic(&broker.node, &self.topic, deadline).await?;
-        resolve::known_consumer(&broker.node, &self.group, deadline).await?;
-        let written = commits::write(broker, &key, offset, arrival, deadline).await;
+        let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
+        let group = resolve::known_consumer(&broker.node, &self.group, deadline).await?;
+        let written = commits::write(broker, (&group, &topic), queue, offset, arrival, deadline).await;
         written.map_err(Fault::from).inspect_err(|fault| self.note_refused(fault))?;
-        broker.commits.written(&key, offset);
+        broker.commits.written(&key, Target::of(&topic, Some(&group)), offset);
         Ok(())
     }
 
-    /// Notes a commit that is written in the background: see [`commits`]. Returns false if too many wait.
+    /// Notes a commit that is written in the background: see [`commits`]. Returns false if too many wait, or if this node
+    /// does not know the topic.
     pub fn commit_later(&self, queue: u32, offset: u64, at_once: bool) -> bool {
-        self.client.broker.commits.note(self.key(queue), offset, at_once)
+        let broker = self.client.broker;
+        let catalog = broker.node.catalog();
+        let Some(topic) = catalog.topics.get(&self.topic) else { return false };
+        let target = Target::of(topic, catalog.consumers.get(&self.group));
+        broker.commits.note(self.key(queue), target, offset, at_once)
     }
 
     /// The offset of [`Consumer::commit_later`], if it cannot be written at once.

@@ -1,0 +1,35 @@
+//! Commits that wait in a node while their topic or their consumer group is replaced.
+
+use machine::catalog::TopicType;
+use testkit::test_deadline;
+
+use super::client::*;
+use crate::edge::support::*;
+
+async fn create_orders(server: &Server, client: &mut Older) {
+    server.topic("orders", TopicType::Mixed, 1).await;
+    client.sends("orders", "one", &[]).await.ok();
+    client.sends("orders", "two", &[]).await.ok();
+}
+
+#[tokio::test]
+async fn a_waiting_commit_does_not_reach_a_new_topic_or_group_with_the_same_name() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    let mut client = Older::connect(remoting.broker, "c").await;
+    create_orders(&server, &mut client).await;
+    client.joins("g", "orders", "*").await.ok();
+    let place = [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0")];
+    let pull = [("queueOffset", "1"), ("maxMsgNums", "32"), ("sysFlag", "1"), ("commitOffset", "1")];
+    let pull = [&place[..], &pull].concat();
+
+    client.call(code::PULL, &pull, b"").await.ok();
+    server.node.topics().delete("orders", test_deadline()).await.expect("deleted");
+    create_orders(&server, &mut client).await;
+    assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "0");
+
+    client.call(code::PULL, &pull, b"").await.ok();
+    server.node.topics().delete_group("g", test_deadline()).await.expect("deleted");
+    client.joins("g", "orders", "*").await.ok();
+    assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "0");
+}
