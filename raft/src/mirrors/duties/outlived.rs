@@ -25,6 +25,8 @@ pub(super) fn copies(catalog: &Catalog, mirror: &Mirror, facts: &SourceFacts) ->
             Some(original) => is_replaced(catalog, facts, copy, original),
             // Apache RocketMQ does not list a topic while its brokers are down.
             None if !numbers_topics(facts) && matches(&mirror.link.topics, name) => false,
+            // The original of a name that is not selected may still exist, and be selected again.
+            None if numbers_topics(facts) && !matches(&mirror.link.topics, name) => false,
             None => is_deleted && !refused.contains(name),
         }
     };

@@ -65,7 +65,7 @@ impl Pass<'_> {
 
     /// The hash includes `tier.place`, so that an operator can correct that key while there are no packs.
     fn place_hash(&self) -> u64 {
-        hash64(format!("{}/{}", self.cluster, self.tier.options.place).as_bytes())
+        hash64(format!("{}/{}", self.cluster, self.tier.options.place.trim_end_matches('/')).as_bytes())
     }
 
     /// Writes the marker as soon as a topic is tiered, if this node leads the first broker group. No other leader does that while
