@@ -73,7 +73,8 @@ fn a_continued_import_keeps_changed_timers_and_warns_of_missing_ones() {
     );
     let warnings = ["input: 1)", "another time", "input: 3)", "left out", "input: 2,4)", "cancel any"];
     node.fails(0, &format!("cat rows | {IMPORT}"), &warnings);
-    assert_eq!(node.bodies("t")[2..], ["moved", "new"]);
+    // The deduplication window still has the cancelled timer.
+    assert_eq!(node.bodies("t"), ["unsent", "moved", "new"]);
 }
 
 #[test]
