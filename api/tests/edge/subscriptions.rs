@@ -48,12 +48,17 @@ async fn a_subscriber_fills_the_backlog_of_a_broker_group_in_which_it_has_no_cur
         .await
         .expect("committed");
     let deadline = test_deadline();
-    while !server.node.reports().backlog(jobs.queues[1], jobs.id).expect("a replica").is_read {
+    let other = || server.node.reports().backlog(jobs.queues[1], jobs.id).expect("a replica");
+    let mut accepted = 0;
+    // Only a queue that has had a message shows its readers.
+    while !other().is_read {
         assert!(tokio::time::Instant::now() < deadline, "the other broker group counts no subscriber");
-        operator.stored("jobs").await;
+        if operator.status_of(message("jobs", "job")).await.code() == Code::Ok {
+            accepted += 1;
+        }
     }
 
-    let mut accepted = 0;
+    operator.consume("jobs", "early", accepted).await;
     for _ in 0..48 {
         if operator.status_of(message("jobs", "job")).await.code() == Code::Ok {
             accepted += 1;
