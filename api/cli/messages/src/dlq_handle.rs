@@ -107,7 +107,7 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
     for batch in letters.chunks(DEAD_LETTERS_AT_ONCE) {
         let results = action.call(&broker, group, batch).await.map_err(|error| {
             Failure::Failed(format!("{error}; {} of {} were {done}.", tally.done, letters.len()))
-                .advise(format!("Repeat the command to continue: none is {done} twice"))
+                .advise(format!("Repeat the command within ten minutes: then none is {done} twice"))
         })?;
         results.iter().for_each(|result| tally.count(action, result.kind()));
         bar.inc(batch.len() as u64);
