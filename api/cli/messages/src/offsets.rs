@@ -115,6 +115,9 @@ impl ResetOffsetArgs {
         let value = json!({ "queues": queue_values(&answer.queues), "effects": effects });
         self.common.output.print(&value, || match effect_text(&answer.effects) {
             Some(effect) => format!("{}\n{effect}", queue_table(&answer.queues).trim_end()),
+            None if answer.queues.is_empty() => {
+                format!("moved consumer group {name} in {place} of {topic}; its offsets cannot be read now")
+            }
             None => queue_table(&answer.queues),
         });
         Ok(())

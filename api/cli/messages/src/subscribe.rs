@@ -59,8 +59,10 @@ impl SubscribeArgs {
         };
         let admin::SubscribeGroupResponse { created, queues } = ask!(broker.subscribe_group(request))
             .map_err(|error| Failure::group_in_topic_error(error, group, topic))?;
-        let lag: u64 = queues.iter().map(|queue| queue.lag).sum();
+        // The answer has no queues if the node could not read them.
+        let lag = (!queues.is_empty()).then(|| queues.iter().map(|queue| queue.lag).sum::<u64>());
         let value = json!({ "group": group, "topic": topic, "created": created, "lag": lag, "queues": queue_values(&queues) });
+        let lag = lag.map_or("unknown".to_owned(), |lag| lag.to_string());
         self.common.output.print(&value, || match created {
             true => format!("subscribed consumer group {group} to topic {topic}; lag {lag}"),
             false => format!(

@@ -59,12 +59,19 @@ pub(super) async fn reset_offset(
     let change = SubscriptionChange::Reset(request.queue, target);
     let act = Act::Subscription { group: &group.name, topic: &topic.name, change };
     broker::ended::logged(broker, act, deadline, reset).await?;
-    let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
-    Ok(ResetOffsetResponse {
-        queues: queue_statuses(&topic, &places).collect(),
-        warning,
-        effects: Vec::new(),
-    })
+    let queues = queues_after_change(broker, &group, &topic, deadline).await;
+    Ok(ResetOffsetResponse { queues, warning, effects: Vec::new() })
+}
+
+/// The queues for the answer to a completed change. Empty if they cannot be read: an error would say that nothing has changed.
+pub(super) async fn queues_after_change(
+    broker: &Administrator<'_>,
+    group: &ConsumerGroup,
+    topic: &Topic,
+    deadline: Instant,
+) -> Vec<GroupQueueStatus> {
+    let places = broker.node.offsets().lags(topic, group, deadline).await.unwrap_or_default();
+    queue_statuses(topic, &places).collect()
 }
 
 /// The target of a reset.

@@ -19,7 +19,7 @@ use proto::admin::{
 use tokio::time::Instant;
 
 use super::convert::start_from;
-use super::offsets::queue_statuses;
+use super::offsets::queues_after_change;
 use crate::limits::SUBSCRIPTIONS_WAIT_MAX;
 
 pub(super) async fn subscribe(
@@ -40,8 +40,8 @@ pub(super) async fn subscribe(
     Box::pin(admit_start(broker, caller, &group, &topic, from, deadline)).await?;
     let subscribe = broker.node.offsets().subscribe(&group, &topic, from, deadline);
     let created = broker::ended::logged(broker, act, deadline, subscribe).await?;
-    let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
-    Ok(SubscribeGroupResponse { created, queues: queue_statuses(&topic, &places).collect() })
+    let queues = queues_after_change(broker, &group, &topic, deadline).await;
+    Ok(SubscribeGroupResponse { created, queues })
 }
 
 /// A start after the first message of a topic that keeps messages needs the rights of a reset. Other consumer groups do not matter,
