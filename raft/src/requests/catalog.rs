@@ -92,7 +92,8 @@ impl<'a> Topics<'a> {
     /// Deletes a topic and its queues. A broker group without a leader deletes its queues once it has one.
     ///
     /// # Errors
-    /// [`machine::request::Rejection::TopicNotFound`].
+    /// [`machine::request::Rejection::TopicNotFound`]. A compacted or tiered topic needs the leaders of its broker groups:
+    /// [`RequestError::Unknown`] if its deletion has begun and must be repeated.
     #[inline(never)]
     pub fn delete(self, name: &'a str, deadline: Instant) -> Reply<'a, Deletion> {
         Box::pin(async move {
@@ -108,16 +109,20 @@ impl<'a> Topics<'a> {
             // be repeated.
             let stays = topic.settings.is_compacted() || topic.settings.is_tiered();
             if stays {
-                self.router.submit_to_each(self.router.broker_groups(), command.clone(), deadline).await?;
+                // The leaders of `meta` and of the topic's broker groups must answer before the first write.
+                let catalog = self.requests.confirmed_catalog(deadline).await?.catalog;
+                let topic = catalog.topics.get(name).filter(|it| it.id == topic.id).unwrap_or(&topic);
+                self.requests.offsets().until_led(topic, deadline).await?;
+                let deleted = self.router.submit_to_each(topic.groups(), command.clone(), deadline).await;
+                deleted.map_err(|error| partly_deleted(name, error))?;
             }
-            match self.router.change(MetaAction::DeleteTopic { name: name.to_owned() }, deadline).await? {
+            let changed =
+                self.router.change(MetaAction::DeleteTopic { name: name.to_owned() }, deadline).await;
+            match changed.map_err(|error| if stays { partly_deleted(name, error) } else { error })? {
                 Outcome::Topic(_) | Outcome::Done => {}
                 other => return Err(unexpected(other)),
             }
-            match stays {
-                true => until_grants_end().await,
-                false => self.delete_rows(command, deadline).await,
-            }
+            self.delete_rows(command, deadline).await;
             Ok(Deletion::Deleted)
         })
     }
@@ -268,5 +273,15 @@ impl<'a> Topics<'a> {
             Outcome::Topic(topic) => Ok(*topic),
             other => Err(unexpected(other)),
         }
+    }
+}
+
+/// The error of a deletion that may have deleted messages already. A repeat would not change a rejection, so that stays as it is.
+fn partly_deleted(name: &str, error: RequestError) -> RequestError {
+    match error {
+        RequestError::Rejected(_) => error,
+        _ => RequestError::Unknown {
+            reason: format!("topic {name} may be partly deleted, so repeat the command ({error})"),
+        },
     }
 }

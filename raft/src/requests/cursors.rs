@@ -113,6 +113,7 @@ impl<'a> Offsets<'a> {
     ) -> Reply<'a, ()> {
         Box::pin(async move {
             topic.check_reset()?;
+            self.until_led(topic, deadline).await?;
             self.forget_cleared(consumer.id, topic, deadline).await?;
             self.mark_copy(topic, topic.groups(), deadline).await?;
             let of_group = |group| {
@@ -258,6 +259,7 @@ impl<'a> Offsets<'a> {
         deadline: Instant,
     ) -> Reply<'a, ()> {
         Box::pin(async move {
+            self.until_led(topic, deadline).await?;
             self.forget_cleared(consumer, topic, deadline).await?;
             // Otherwise it would count as new after its last subscription, and all topics would keep their messages for it.
             self.note_read(consumer, deadline).await?;
@@ -269,6 +271,12 @@ impl<'a> Offsets<'a> {
             let command = command::encode_delete_subscription(consumer, topic.id);
             self.router.submit_to_each(topic.groups(), command, deadline).await
         })
+    }
+
+    /// Waits for an answer from the leader of each broker group of a topic. A change in all of them starts with this, so that a
+    /// broker group without a leader stops it before the first write.
+    pub(super) async fn until_led(self, topic: &'a Topic, deadline: Instant) -> Result<(), RequestError> {
+        self.cursors(topic, None, deadline).await.map(drop)
     }
 
     /// Takes back the clearances of a consumer group for the topic's spreads, in all of the topic's broker groups,
