@@ -466,7 +466,7 @@ mod tests {
         let back = "topics.t.read_only = false\ngroups.g.paused = false\nusers.u.enabled = true";
         assert_eq!(
             steps(&cluster, back, &[], None),
-            ["Update user u", "Update consumer group g", "Update topic t"]
+            ["Update consumer group g", "Update topic t", "Update user u"]
         );
     }
 }
