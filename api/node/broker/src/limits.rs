@@ -146,6 +146,8 @@ pub const DEADLINE_MARGIN_MIN: Duration = Duration::from_millis(100);
 pub const CATALOG_CATCH_UP: Duration = Duration::from_millis(300);
 /// Searches for messages that run at the same time on one node. Others wait.
 pub const SEARCHES_MAX: usize = 8;
+/// Time to publish the copy of a dead letter and to mark that dead letter, even if the request has less time left.
+pub const LETTER_COPY_TIME_MIN: Duration = Duration::from_secs(5);
 
 // The memory of requests and answers.
 

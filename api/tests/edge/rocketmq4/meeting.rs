@@ -2,14 +2,18 @@
 
 use std::time::Duration;
 
+use admin::AdminService;
+use futures::FutureExt;
 use machine::catalog::TopicType;
 use proto::admin::admin_client::AdminClient;
+use proto::admin::admin_server::Admin;
 use proto::admin::resend_result::Kind;
 use proto::admin::{
     CreateGroupRequest, DeadLetterPlace, DescribeGroupRequest, ListDeadLettersRequest, ListLagsRequest,
     ListUsageRequest, ResendDeadLettersRequest,
 };
-use testkit::{PATIENCE, test_deadline};
+use testkit::{LOOK_EVERY, PATIENCE, test_deadline};
+use tonic::Request;
 
 use super::client::*;
 use super::consuming::send_back;
@@ -174,6 +178,52 @@ async fn a_dead_letter_without_its_original_is_resent_to_the_queue_of_that_origi
     let places = letters.iter().map(|it| DeadLetterPlace { queue: it.queue, offset: it.offset }).collect();
     admin.resend_dead_letters(ResendDeadLettersRequest { group: "g".into(), places }).await.unwrap();
     assert_eq!(client.pulls("g", "orders", 0).await.len(), 3);
+}
+
+#[tokio::test]
+async fn a_copy_is_marked_although_its_call_is_dropped_after_the_publish() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    let mut client = Older::connect(remoting.broker, "c").await;
+    client.joins("g", "orders", "*").await.ok();
+    client.sends("%RETRY%g", "creates the topic", &[]).await.ok();
+    let service = AdminService::new(server.edge.as_ref().unwrap().state.upgrade().unwrap());
+    let open = async || {
+        let list = ListDeadLettersRequest { group: "g".into(), ..Default::default() };
+        service.list_dead_letters(Request::new(list)).await.unwrap().into_inner().dead_letters
+    };
+    let catalog = server.node.catalog();
+    let end = async |topic: &str| {
+        let place = server.node.offsets().cursor(&catalog.topics[topic], 0, None, test_deadline()).await;
+        place.unwrap().state.end
+    };
+    // The last poll of a call can already start the mark, so each command gets several rounds.
+    for (round, topic) in ["orders", "%RETRY%g"].repeat(8).into_iter().enumerate() {
+        let id = format!("ID{round}");
+        client.sends("%DLQ%g", "bad", &[("UNIQ_KEY", &*id), ("RETRY_TOPIC", "orders")]).await.ok();
+        let letter = open().await.remove(0);
+        let places = vec![DeadLetterPlace { queue: letter.queue, offset: letter.offset }];
+        let request = Request::new(ResendDeadLettersRequest { group: "g".into(), places });
+        let (before, deadline) = (end(topic).await, test_deadline());
+        let mut call = match topic {
+            "orders" => service.resend_dead_letters(request),
+            _ => service.retry_dead_letters(request),
+        };
+        while end(topic).await == before && call.as_mut().now_or_never().is_none() {
+            assert!(tokio::time::Instant::now() < deadline, "no copy reaches {topic}");
+            tokio::task::yield_now().await;
+        }
+        drop(call);
+        while !open().await.is_empty() {
+            assert!(
+                tokio::time::Instant::now() < deadline,
+                "the dead letter of a copy in {topic} stays open"
+            );
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+        assert_ne!(end(topic).await, before);
+    }
 }
 
 #[tokio::test]

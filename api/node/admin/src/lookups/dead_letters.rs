@@ -182,7 +182,7 @@ pub async fn handle(
             }
             Handling::Retried => {
                 let consumer = crate::group::known(catalog.consumers.get(&request.group), &request.group)?;
-                broker.retry_dead_letters(consumer, letters, &offsets, deadline).await?
+                broker.retry_dead_letters(caller, consumer, letters, &offsets, deadline).await?
             }
         };
         for (at, mut outcome) in at.into_iter().zip(outcomes) {

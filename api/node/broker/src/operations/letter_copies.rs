@@ -1,7 +1,6 @@
 //! Dead letters that are [copies](machine::request::DeadLetter::is_copy): their origin, and sending them again.
 
 use machine::catalog::{Topic, TopicType};
-use machine::command::ResentCopy;
 use machine::features::FeatureLevel;
 use machine::hash::hash128;
 use machine::names::{QueueKey, RaftGroupId};
@@ -10,6 +9,7 @@ use store::record::MessageRecord;
 use tokio::time::Instant;
 use wire::properties::SHARDING_KEY;
 
+use super::letter_marks::{Mark, MarkKind};
 use crate::message::new::NewMessage;
 use crate::message::number::queued;
 use crate::message::publish::{Accepting, publish};
@@ -47,8 +47,7 @@ fn original_queue(copy: &MessageRecord) -> Option<u32> {
 }
 
 impl Administrator<'_> {
-    /// Publishes a copy to the queue of its original, then marks it as sent again. If the mark fails, a repeated call within the
-    /// deduplication window publishes nothing.
+    /// Publishes a copy to the queue of its original, then marks it as sent again.
     ///
     /// # Errors
     /// If the caller may not send to that topic: a consumer can write a copy that names any topic. Also below the feature level,
@@ -92,15 +91,11 @@ impl Administrator<'_> {
         let chosen = first_queue.filter(|_| level >= FeatureLevel::PULL_SUBSCRIPTIONS);
         let message = NewMessage { queue: chosen, send_id: Some(hash128(&place.concat())), ..record.into() };
         let node = Accepting { store_host: self.store_host(), level, ..Accepting::default() };
-        let mut messages = [publish(message, &plain, node)];
-        messages[0].keep_route(level);
-        let sent = match self.node.messages().publish(topic, &mut messages, deadline).await.remove(0) {
-            Ok(sent) => sent,
-            Err(error) => return Err(self.refused_copy(caller, &topic.name, error).await),
-        };
-        let at = sent.offset().expect("the message does not wait");
-        let copy = ResentCopy { letter: (queue, offset), to: (sent.queue, at.0), attempts };
-        self.node.search().note_resent(group, copy, deadline).await?;
-        Ok(ResendResult::Resent { queue: sent.queue, offset: at })
+        let copy = publish(message, &plain, node);
+        let mark = Mark { group, queue, offset, kind: MarkKind::Resent { attempts } };
+        match self.publish_and_mark(caller, topic, copy, mark, deadline).await {
+            Ok(result) => Ok(result),
+            Err(error) => Err(self.refused_copy(caller, &topic.name, error).await),
+        }
     }
 }

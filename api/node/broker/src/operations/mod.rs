@@ -11,6 +11,7 @@ pub mod by_number;
 pub mod group_member;
 pub mod leases;
 pub mod letter_copies;
+mod letter_marks;
 mod light_queues;
 pub mod offsets;
 mod own_jobs;

@@ -13,9 +13,10 @@ use store::record::MessageRecord;
 use tokio::time::Instant;
 
 use super::letter_copies::{PLACE, RECONSUME_TIMES, RETRY_TOPIC};
+use super::letter_marks::{Mark, MarkKind};
 use crate::message::new::NewMessage;
 use crate::message::publish::{Accepting, publish};
-use crate::{Administrator, Fault};
+use crate::{Administrator, Caller, Fault};
 
 /// A queue of dead letters, and its broker group.
 type Letters = (RaftGroupId, QueueKey);
@@ -28,6 +29,7 @@ impl Administrator<'_> {
     /// Below the feature level, and if the cluster cannot store the change now.
     pub async fn retry_dead_letters(
         &self,
+        caller: &Caller,
         consumer: &ConsumerGroup,
         letters: Letters,
         offsets: &[u64],
@@ -56,7 +58,7 @@ impl Administrator<'_> {
         if let Some(retries) = consumer.retries_in(&catalog) {
             for (result, offset) in results.iter_mut().zip(offsets) {
                 if *result == ResendResult::NotLeasing {
-                    let copied = self.retry_as_copy(retries, letters, *offset, deadline).await;
+                    let copied = self.retry_as_copy(caller, retries, letters, *offset, deadline).await;
                     *result = copied
                         .inspect_err(|fault| self.note_refused_read(&retries.name, &consumer.name, fault))?;
                 }
@@ -65,10 +67,10 @@ impl Administrator<'_> {
         Ok(results)
     }
 
-    /// Publishes the copy, then marks the dead letter. If the mark fails, a repeated call within the deduplication window
-    /// publishes nothing.
+    /// Publishes the copy, then marks the dead letter.
     async fn retry_as_copy(
         &self,
+        caller: &Caller,
         retries: &Topic,
         (group, queue): Letters,
         offset: u64,
@@ -96,16 +98,9 @@ impl Administrator<'_> {
         };
         let level = self.node.catalog().feature_level;
         let node = Accepting { store_host: self.store_host(), level, ..Accepting::default() };
-        let mut copy = [publish(message, retries, node)];
-        copy[0].keep_route(level);
-        self.node.messages().publish(retries, &mut copy, deadline).await.remove(0)?;
-        let (offsets, action) = ([offset], LetterAction::NoteRetried);
-        Ok(self
-            .node
-            .search()
-            .handle_dead_letters((group, queue), &offsets, &action, deadline)
-            .await?
-            .remove(0))
+        let copy = publish(message, retries, node);
+        let mark = Mark { group, queue, offset, kind: MarkKind::Retried };
+        Ok(self.publish_and_mark(caller, retries, copy, mark, deadline).await?)
     }
 }
 
