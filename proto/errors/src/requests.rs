@@ -3,6 +3,10 @@
 declare! {
     message_missing(id) "there is no message {id}"
     message_not_found() "no message with this id was found"
+    resend_delayed(id) "message {id} is not due yet, so it would be delivered twice. Resend it after it is due, or recall it and send \
+        a new message"
+    resend_in_transaction(id) "the transaction of message {id} is open, so the message could be delivered twice. To deliver it now, \
+        commit the transaction"
     no_lite_topics(name) "topic {name} has no lite topics, so it has no idle time"
     lite_idle_short(least, idle_ms) "a lite topic must be idle for at least {least} s, not {idle_ms} ms"
     compacted_no_value(name) "topic {name} is not compacted, so a key has no newest value: search for its messages instead"

@@ -70,9 +70,17 @@ pub(super) async fn resend(
     let born_ms = clock::now_ms();
     // These two types of topic accept only their own kind, so the copy is due or committed at once. They refuse the copy of a message
     // that can still be delivered.
-    let waits = matches!(found.place.wait, Some(Wait::Timer { .. } | Wait::Transaction { .. }));
-    let due_ms = (topic.kind == TopicType::Delay && !waits).then_some(born_ms);
-    let half = topic.kind == TopicType::Transaction && !waits;
+    let due_ms = (topic.kind == TopicType::Delay).then_some(born_ms);
+    let half = topic.kind == TopicType::Transaction;
+    if due_ms.is_some() || half {
+        match found.place.wait {
+            Some(Wait::Timer { .. }) => return Err(Fault::TypeConflict(errors::resend_delayed(&request.id))),
+            Some(Wait::Transaction { .. }) => {
+                return Err(Fault::TypeConflict(errors::resend_in_transaction(&request.id)));
+            }
+            _ => {}
+        }
+    }
     let copy = NewMessage {
         record: MessageRecord { properties, born_ms, due_ms, half, trace_context: None, ..record },
         reserved,

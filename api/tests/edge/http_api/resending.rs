@@ -73,7 +73,9 @@ async fn a_delayed_message_is_sent_again_only_after_it_was_due() {
     let request = json!({ "topic": "later" });
     port.done("POST", &format!("/messages/{id}/resend"), &request).await;
     let waiting = send(&port, "later", &json!({ "body": "eA==", "delay_ms": 3_600_000 })).await;
-    port.refused("POST", &format!("/messages/{waiting}/resend"), &request.to_string()).await;
+    let refused = port.refused("POST", &format!("/messages/{waiting}/resend"), &request.to_string()).await;
+    assert_eq!(refused.status, 400);
+    assert!(refused.message().contains("is not due yet"), "{refused:?}");
 }
 
 #[tokio::test]

@@ -195,6 +195,8 @@ const sentences: Readonly<Record<string, string>> = {
   user_missing: "用户 {name} 不存在",
   node_missing: "节点 {name} 不存在",
   message_missing: "消息 {id} 不存在",
+  resend_delayed: "消息 {id} 尚未到期，重新发送会使它被投递两次。请在到期后重新发送，或撤回它并发送一条新消息",
+  resend_in_transaction: "消息 {id} 的事务尚未结束，重新发送可能使它被投递两次。如需立即投递，请提交该事务",
   message_not_found: "未找到此 ID 的消息",
   raft_group_missing: "组 {name} 不存在",
   broker_group_missing: "此集群中没有 Broker 组 {name}",
