@@ -124,6 +124,8 @@ fn each_command_reaches_the_cluster_that_its_user_means() {
     let of_dev = [stranger[0], stranger[1], ("LEDGERMQ_ENDPOINT", &dev)];
     assert_eq!(user.reaches(&of_dev, "--profile prod"), "prod");
     user.fails(&stranger, "topic list", 1, "with LEDGERMQ_ACCESS_KEY, LEDGERMQ_SECRET_KEY");
+    let warning = "warning: LEDGERMQ_ACCESS_KEY is empty: acting as user admin of profile prod";
+    user.fails(&[("LEDGERMQ_ACCESS_KEY", "")], "topic list", 0, warning);
     user.fails(
         &[],
         &format!("--profile prod --endpoint {dev} topic list"),

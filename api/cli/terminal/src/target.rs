@@ -6,10 +6,10 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use client::access::{Broker, HostPort};
 use client::endpoints::Endpoints;
-pub use client::settings::{Choice, ChosenBy, DEFAULT_ENDPOINT};
 use client::settings::{
-    ENDPOINT_VARIABLE, Identity, Options, PROFILE_VARIABLE, choose, variables_of_process,
+    ACCESS_KEY_VARIABLE, ENDPOINT_VARIABLE, Identity, Options, PROFILE_VARIABLE, choose, variables_of_process,
 };
+pub use client::settings::{Choice, ChosenBy, DEFAULT_ENDPOINT};
 use client::{Builder, Client};
 
 use crate::CONNECTION;
@@ -132,6 +132,15 @@ impl TargetArgs {
                 false => format!(", with {}", choice.variables.join(", ")),
             };
             note(&format!("note: using the default profile {name} ({}){with}", choice.endpoints));
+        }
+        // The user of the profile may have more rights than the one that a script meant. `--profile` ignores the variable.
+        if self.given.credentials.access_key.as_deref() == Some("")
+            && let Some((name, ChosenBy::Default | ChosenBy::Variable)) = &choice.profile
+            && let Some(user) = &choice.credentials.access_key
+        {
+            note(&format!(
+                "warning: {ACCESS_KEY_VARIABLE} is empty: acting as user {user} of profile {name}"
+            ));
         }
         Ok(())
     }
