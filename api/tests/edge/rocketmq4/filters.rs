@@ -42,6 +42,43 @@ async fn a_pull_has_the_filter_of_its_client_or_else_of_a_current_member() {
 }
 
 #[tokio::test]
+async fn a_pull_skips_nothing_that_the_sql_filter_of_a_member_matches() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    let mut old = Older::connect(remoting.broker, "old").await;
+    let mut new = Older::connect(remoting.broker, "new").await;
+    // The old client has raised its version, because the new one has joined.
+    for (client, sql, version) in [(&mut new, "TAGS IN ('a', 'b')", 2), (&mut old, "TAGS = 'a'", 3)] {
+        let subscription =
+            json!({"topic": "orders", "subString": sql, "expressionType": "SQL92", "subVersion": version});
+        let consumer =
+            json!({"groupName": "g", "messageModel": "CLUSTERING", "subscriptionDataSet": [subscription]});
+        let heartbeat = json!({"clientID": client.id, "consumerDataSet": [consumer]});
+        client.call(code::HEARTBEAT, &[], heartbeat.to_string().as_bytes()).await.ok();
+    }
+    for tag in ["c", "b", "a"] {
+        new.sends("orders", tag, &[("TAGS", tag)]).await.ok();
+    }
+    let fields = [
+        ("consumerGroup", "g"),
+        ("topic", "orders"),
+        ("queueId", "0"),
+        ("queueOffset", "0"),
+        ("maxMsgNums", "32"),
+        ("sysFlag", "0"),
+        ("commitOffset", "0"),
+        ("suspendTimeoutMillis", "0"),
+        ("subVersion", "2"),
+        ("expressionType", "SQL92"),
+    ];
+    for client in [&mut new, &mut old] {
+        let pulled = messages(client.call(code::PULL, &fields, b"").await.ok().body);
+        assert_eq!(pulled.into_iter().map(|message| message.body).collect::<Vec<_>>(), ["b", "a"]);
+    }
+}
+
+#[tokio::test]
 async fn a_waiting_pull_skips_nothing_by_a_replaced_filter() {
     let server = Server::start().await;
     let mut client = Older::connect(serve(&server).await.broker, "c").await;

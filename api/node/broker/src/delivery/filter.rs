@@ -1,5 +1,6 @@
 //! Message filters: tags or SQL92.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
@@ -87,6 +88,18 @@ pub fn lets_through(expression: &Expression, tag_hash: u64, record: &Bytes) -> b
         Ok(Filter::AnyOf(hashes)) => hashes.contains(&tag_hash),
         Ok(Filter::All) | Err(_) => true,
     }
+}
+
+/// A filter that matches a message if one of these SQL92 filters does. Among several, the invalid ones are left out. `None` if
+/// there is none, or if together they exceed the limits of a filter.
+pub fn any_sql(texts: BTreeSet<String>) -> Option<Expression> {
+    if texts.len() <= 1 {
+        return texts.into_iter().next().map(|text| Expression { is_sql: true, text });
+    }
+    let valid = texts.iter().filter(|text| SqlFilter::parse(text).is_ok());
+    // The line break ends a comment.
+    let text = valid.map(|text| format!("({text}\n)")).collect::<Vec<_>>().join(" OR ");
+    SqlFilter::parse(&text).is_ok().then_some(Expression { is_sql: true, text })
 }
 
 /// Checks a SQL92 filter. It is sent as text, and the leader of each broker group parses it again.

@@ -64,14 +64,19 @@ impl Group {
         self.members.values().flat_map(|it| it.subscriptions.keys()).collect()
     }
 
-    /// The newest subscription to a topic, among the members whose users may read it for the group `name`.
-    fn newest(&self, name: &str, topic: &str, catalog: &Catalog) -> Option<&Subscription> {
+    /// The subscriptions to a topic, of the members whose users may read it for the group `name`.
+    fn subscriptions(&self, name: &str, topic: &str, catalog: &Catalog) -> Vec<&Subscription> {
         let reads = |consumer: &&Consumer| {
             let allows = |target| may(consumer.member.user.as_ref(), catalog, Action::Subscribe, target);
             allows(Target::group(name)) && allows(Target::topic(topic))
         };
         let readers = self.members.values().filter(reads);
-        readers.filter_map(|it| it.subscriptions.get(topic)).max_by_key(|it| it.version)
+        readers.filter_map(|it| it.subscriptions.get(topic)).collect()
+    }
+
+    /// The one of [`Group::subscriptions`] with the highest version.
+    fn newest(&self, name: &str, topic: &str, catalog: &Catalog) -> Option<&Subscription> {
+        self.subscriptions(name, topic, catalog).into_iter().max_by_key(|it| it.version)
     }
 
     fn is_empty(&self) -> bool {
@@ -353,6 +358,14 @@ impl Members {
     /// The newest subscription to a topic among the clients of a consumer group here.
     pub fn newest_subscription(&self, group: &str, topic: &str, catalog: &Catalog) -> Option<Subscription> {
         self.lock().consumers.get(group)?.newest(group, topic, catalog).cloned()
+    }
+
+    /// The different SQL filters for a topic among the clients of a consumer group here.
+    pub fn sql_filters(&self, group: &str, topic: &str, catalog: &Catalog) -> BTreeSet<String> {
+        let groups = self.lock();
+        let Some(known) = groups.consumers.get(group) else { return BTreeSet::new() };
+        let filters = known.subscriptions(group, topic, catalog).into_iter().map(Subscription::filter);
+        filters.filter(|it| it.is_sql).map(|it| it.text).collect()
     }
 
     /// Notes a client of a producer group. A client in too many groups is not noted.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::delivery::filter::Expression;
+use broker::delivery::filter::{Expression, any_sql};
 use broker::operations::offsets::MissingTopic;
 use broker::operations::pull::{PullRequest, Reader, viewed};
 use broker::{Caller, Fault};
@@ -136,7 +136,8 @@ async fn subscription(
         subscribed.as_mut().enable();
         let broadcasts = handler.members.broadcasts(group) == Some(true);
         let own = handler.members.own_subscription(group, topic, client, user.as_ref());
-        // Clients that share queues share the newest SQL filter, so that older clients skip nothing while they are replaced.
+        // Clients that share queues share their SQL filters, so that none skips a message while the clients are replaced.
+        // The version does not show the newer filter: the older clients raise theirs when a new client joins.
         let mut known = own.filter(|_| broadcasts || !header.is_sql);
         // Clients that broadcast may want different tags, and can compare them without the broker.
         if known.is_none() && (header.is_sql || !broadcasts) {
@@ -148,7 +149,13 @@ async fn subscription(
             }
         }
         match known {
-            Some(known) if known.version >= *subscription_version => return Ok(known.filter()),
+            Some(known) if known.version >= *subscription_version => {
+                if broadcasts || !header.is_sql {
+                    return Ok(known.filter());
+                }
+                let shared = handler.members.sql_filters(group, topic, &handler.broker.facts.catalog());
+                return Ok(any_sql(shared).unwrap_or_else(|| known.filter()));
+            }
             // The next heartbeat may be 30 s away. Until then the client gets all messages, and compares the tags itself.
             _ if !header.is_sql => return Ok(filter_of("TAG", "*")),
             known => {
