@@ -95,6 +95,9 @@ pub const CULPRIT_KEPT: Duration = Duration::from_secs(2);
 pub const CULPRITS_NAMED_MAX: usize = 3;
 /// Interval between measurements of the lag that no scrape asks for. The growth of a lag needs them.
 pub const LAG_MEASURED_EVERY: Duration = Duration::from_secs(60);
+/// The shortest time of a receive whose filter is outdated. Otherwise a client with two filters would end its own receives in a
+/// busy loop.
+pub const OUTDATED_RECEIVE_MIN: Duration = Duration::from_secs(1);
 /// Tags in one filter.
 pub const FILTER_TAGS_MAX: usize = 256;
 /// The shortest time between two lines of the log about mistyped filters.

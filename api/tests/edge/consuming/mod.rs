@@ -1,5 +1,6 @@
 //! Receives, acknowledgements, retries and dead letters.
 
+mod changed_filters;
 mod committed_repeats;
 mod consumers;
 pub(crate) mod dead_letters;

@@ -13,3 +13,4 @@ pub mod readers;
 pub(crate) mod release_pool;
 pub(crate) mod settings;
 pub(crate) mod undelivered;
+pub(crate) mod waiting_filters;

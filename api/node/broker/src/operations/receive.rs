@@ -24,7 +24,8 @@ use crate::delivery::groups;
 use crate::delivery::long_poll::{PollBounds, Polling, polling};
 use crate::delivery::settings;
 use crate::delivery::undelivered::{Poller, Unanswered, Unsent};
-use crate::limits::{AUTO_RENEW_LEASE, INVISIBLE_MAX, INVISIBLE_MIN};
+use crate::delivery::waiting_filters::{WaitingFilter, outdated_or};
+use crate::limits::{AUTO_RENEW_LEASE, INVISIBLE_MAX, INVISIBLE_MIN, OUTDATED_RECEIVE_MIN};
 use crate::message::publish::lite_group;
 use crate::session::lite::LiteSubscription;
 use crate::traces::calls::{self, About, Deliveries};
@@ -114,6 +115,10 @@ impl Consumer<'_> {
         request.filter.log_warning(&self.topic, &self.group);
         let _room = broker.usage.reserve(caller.peer(), LimitedResource::LongPolls, 1)?;
         let room = Room::of(broker, caller, request.max)?;
+        // Workers can share an id, and take an empty answer for an empty queue. A pop follows the heartbeats of its client.
+        let waiting = (is_strict && !caller.is_worker())
+            .then(|| broker.clients.waiting_filters.begin(client_id, &self.group, &self.topic, &tags));
+        let is_outdated = || waiting.as_ref().is_some_and(WaitingFilter::is_outdated);
         self.client.seen();
         let mut announced = broker.changed_settings.subscribe();
         let subscribed = self.subscribe(deadline).await?;
@@ -169,6 +174,7 @@ impl Consumer<'_> {
                 let wanted = wanted_in(&topic, &consumer);
                 let receives = receives(broker, &topic, &consumer, &wanted, deadline).await?;
                 let changed = settings::changed(&broker.node, &mut announced, (&topic, &consumer), until);
+                let changed = outdated_or(waiting.as_ref(), changed);
                 let found = match topic.kind {
                     TopicType::Lite => {
                         let whose = (client_id, &topic, &consumer);
@@ -181,6 +187,9 @@ impl Consumer<'_> {
                 };
                 if let Some(found) = found? {
                     return Ok::<_, Fault>(found);
+                }
+                if is_outdated() {
+                    return Ok(Vec::new());
                 }
                 if let Some(present) = settings::present(&broker.node, &topic, &consumer) {
                     (topic, consumer) = present;
@@ -200,6 +209,9 @@ impl Consumer<'_> {
         unanswered.answered(delivered.is_ok() || seems_empty);
         let delivered = delivered?;
         if delivered.is_empty() {
+            if is_outdated() {
+                tokio::time::sleep_until(wait_until.min(start + OUTDATED_RECEIVE_MIN)).await;
+            }
             return Err(Fault::NoMessage);
         }
         let (delivered, unread) = self.reserve(Unsent::new(poller, delivered), room.small.into())?;

@@ -31,8 +31,12 @@ impl Client<'_> {
     /// If it may not send to or read all of these topics, a name or a filter is invalid, or they have no room.
     pub fn set_role(&self, role: ClientRole) -> Result<(), Fault> {
         self.broker.access.admit(self.caller, &permissions(&role))?;
-        role.filters.values().try_for_each(|expression| filter::parse(expression).map(drop))?;
+        let mut filters = Vec::new();
+        for (topic, expression) in &role.filters {
+            filters.push((topic.as_str(), filter::parse(expression)?));
+        }
         role.topics.iter().try_for_each(|topic| check::name::topic(topic))?;
+        self.broker.clients.waiting_filters.subscribed(&role.group, &filters);
         let user = self.broker.access.user_of(self.caller);
         self.broker.clients.sessions.set_role(&self.id, ClientRole { user, ..role })
     }
@@ -64,6 +68,7 @@ impl Client<'_> {
         let clients = &self.broker.clients;
         clients.sessions.remove(&self.id);
         clients.lite.remove(&self.id);
+        clients.waiting_filters.left(&self.id);
         clients.release(&self.id, self.caller.deadline().min(Instant::now() + RELEASE_TIMEOUT)).await;
     }
 }

@@ -14,6 +14,7 @@ use crate::Caller;
 use crate::access::known_user::KnownUser;
 use crate::connections::usage::ResourceUsage;
 use crate::delivery::release_pool::ReleasePool;
+use crate::delivery::waiting_filters::WaitingFilters;
 use crate::limits::RELEASES_MAX;
 use crate::protocol::Protocols;
 
@@ -24,6 +25,8 @@ pub struct ConnectedClients {
     pub sessions: Registry,
     /// The lite topics that clients read.
     pub lite: LiteSubscriptions,
+    /// The filters of their waiting receives.
+    pub(crate) waiting_filters: WaitingFilters,
     /// Commands to clients that wait for a response.
     pub(crate) pending: Pending,
     /// The protocols that know their clients themselves.
@@ -40,6 +43,7 @@ impl ConnectedClients {
             node,
             sessions: Registry::new(usage.clone()),
             lite: LiteSubscriptions::new(usage.clone()),
+            waiting_filters: WaitingFilters::default(),
             pending: Pending::default(),
             protocols: Protocols::default(),
             releases: Arc::new(Semaphore::new(RELEASES_MAX)),
