@@ -71,7 +71,7 @@ impl Requests {
             let asked = self.ask_leader(leader, receive, wait_until, deadline, Asked::Leases(log));
             let (outcome, records) = asked.await?;
             self.relayed_records.fetch_add(records.len() as u64, Ordering::Relaxed);
-            Ok::<_, ProposeError>(Found { leases: leases_of(outcome)?, records, is_checked: false })
+            Ok::<_, ProposeError>(Found { records, ..leases_of(outcome)? })
         };
         let group = self.router.groups.get(receive.group);
         let log = group.and_then(|group| applied_log(group, leader));
@@ -111,7 +111,7 @@ impl Requests {
         let mut sent = records.into_iter();
         let record = |lease: &LeasedMessage| if is_within(lease, &own) { read.next() } else { sent.next() };
         let records = leases.iter().map(record).collect::<Option<_>>()?;
-        Some(Found { leases, records, is_checked })
+        Some(Found { leases, records, is_checked, rejection: None })
     }
 
     async fn ask_leader(
@@ -183,6 +183,7 @@ impl Requests {
                     let left_out = positions(request.own_log.filter(|log| Some(log.term) == term));
                     let found = self.receive_here(group, &receive, wait_until, deadline, &left_out);
                     match within(trace_scope, found).await {
+                        Ok(Found { rejection: Some(why), .. }) => (Ok(Outcome::Rejected(why)), Vec::new()),
                         Ok(found) => (Ok(received(found.leases)), found.records),
                         Err(error) => (Err(error), Vec::new()),
                     }

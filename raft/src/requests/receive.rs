@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use machine::features::FeatureLevel;
 use machine::outcome::{LeasedMessage, Outcome};
-use machine::request::{Delivered, Receive, RequestError, TopicRules};
+use machine::request::{Delivered, Receive, Rejection, RequestError, TopicRules};
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
@@ -29,6 +29,8 @@ pub(super) struct Found {
     pub records: Vec<Bytes>,
     /// See [`Delivered::is_checked`].
     pub is_checked: bool,
+    /// Why the receive was refused. A repeat would be refused, too.
+    pub rejection: Option<Rejection>,
 }
 
 impl Found {
@@ -62,7 +64,8 @@ impl<'a> Messages<'a> {
     /// [`RECEIVE_LAST_STEP`] before the deadline. [`Messages::wait_ready`] tells whether such work is left.
     ///
     /// # Errors
-    /// [`RequestError::NoLeader`] if the broker group had no leader until the deadline.
+    /// [`RequestError::NoLeader`] if the broker group had no leader until the deadline, and [`RequestError::Rejected`] if the topic or
+    /// the consumer group was deleted.
     #[inline(never)]
     pub fn receive(
         self,
@@ -91,10 +94,10 @@ impl<'a> Messages<'a> {
                     Leader::Unknown => Err(AttemptError::NotLeader),
                 }
             };
-            Ok(delivered(
-                receive,
-                self.router.on_leader(receive.group, deadline, Wait::Counted, attempt).await?,
-            ))
+            match self.router.on_leader(receive.group, deadline, Wait::Counted, attempt).await? {
+                Found { rejection: Some(rejection), .. } => Err(RequestError::Rejected(rejection)),
+                found => Ok(delivered(receive, found)),
+            }
         })
     }
 
@@ -189,7 +192,10 @@ impl Requests {
             // This call may be dropped before the log answers. Its repeat must then find the claim, and look again.
             self.lines.wake_repeats(receive.attempt);
             let leased = self.lease(group, receive, ahead.command.unwrap_or(command), deadline).await?;
-            let Some(leases) = leased else { return Ok(Found::default()) };
+            let leases = match leased {
+                Some(Found { leases, rejection: None, .. }) => leases,
+                ended => return Ok(ended.unwrap_or_default()),
+            };
             drop((claim, turn, arrival));
             if !leases.is_empty() {
                 self.lines.wake_repeats(receive.attempt);
@@ -199,7 +205,7 @@ impl Requests {
             let read: Vec<_> = leases.iter().filter(|lease| !is_within(lease, left_out)).copied().collect();
             let (records, is_checked) =
                 self.leased_records(group, &read, &ahead.records).await.map_err(unknown)?;
-            return Ok(Found { leases, records, is_checked });
+            return Ok(Found { leases, records, is_checked, rejection: None });
         }
     }
 
@@ -210,7 +216,7 @@ impl Requests {
         receive: &Receive,
         command: Bytes,
         deadline: Instant,
-    ) -> Result<Option<Vec<LeasedMessage>>, ProposeError> {
+    ) -> Result<Option<Found>, ProposeError> {
         let propose = || group.proposer.propose(vec![command], spans::current());
         let Some(proposed) = self.ended_calls.unless_ended(receive, propose).transpose()? else {
             return Ok(None);
@@ -223,9 +229,11 @@ impl Requests {
     }
 }
 
-pub(super) fn leases_of(outcome: Outcome) -> Result<Vec<LeasedMessage>, ProposeError> {
+/// The leases in an outcome, without their records, or its refusal.
+pub(super) fn leases_of(outcome: Outcome) -> Result<Found, ProposeError> {
     match outcome {
-        Outcome::Received { messages, .. } => Ok(messages),
+        Outcome::Received { messages, .. } => Ok(Found { leases: messages, ..Found::default() }),
+        Outcome::Rejected(rejection) => Ok(Found { rejection: Some(rejection), ..Found::default() }),
         other => Err(ProposeError::Unknown(format!("expected leases, got {other:?}"))),
     }
 }

@@ -275,3 +275,20 @@ async fn a_topic_may_say_by_which_property_its_messages_are_the_same() {
     bodies.sort();
     assert_eq!(bodies, ["1", "3"]);
 }
+
+#[tokio::test]
+async fn a_wait_ends_with_its_topic_or_its_consumer_group() {
+    for deletes_topic in [true, false] {
+        let server = Server::start_for_long_polls(1).await;
+        server.topic("t", TopicType::Mixed, 1).await;
+        let client = Client { is_patient: false, ..server.client("c1").await };
+        let delete = async {
+            if deletes_topic {
+                server.node.topics().delete("t", test_deadline()).await.expect("deleted");
+            } else {
+                server.node.topics().delete_group("g", test_deadline()).await.expect("deleted");
+            }
+        };
+        assert!(received_across(&server, &client, delete).await.is_empty());
+    }
+}

@@ -1,4 +1,4 @@
-//! Tells a waiting receive that a setting of its topic or its consumer group has changed.
+//! Tells a waiting receive that its topic or its consumer group was deleted, or has another setting.
 //!
 //! One task reads each change of the catalog. So polls sleep while topics are created, and a receive looks nothing up before it waits.
 
@@ -37,13 +37,21 @@ fn outdates(old: &Catalog, new: &Catalog) -> bool {
         || new.consumers.not_shared_with(&old.consumers).into_iter().any(consumer)
 }
 
+/// Whether a topic or a consumer group was deleted, also if another one has its name now.
+fn deletes(old: &Catalog, new: &Catalog) -> bool {
+    let topic = |was: &Topic| new.topics.get(&was.name).is_none_or(|it| it.id != was.id);
+    let consumer = |was: &ConsumerGroup| new.consumers.get(&was.name).is_none_or(|it| it.id != was.id);
+    old.topics.not_shared_with(&new.topics).into_iter().any(topic)
+        || old.consumers.not_shared_with(&new.consumers).into_iter().any(consumer)
+}
+
 /// Announces each change of the catalog that can outdate a receive, until the edge stops.
 pub async fn announce(broker: Arc<Broker>) {
     let mut catalogs = broker.node.catalog_changes();
     let mut old = catalogs.take_latest();
     while let Some(Ok(())) = broker.stopping.run_until_cancelled(catalogs.changed()).await {
         let new = catalogs.take_latest();
-        if outdates(&old, &new) {
+        if outdates(&old, &new) || deletes(&old, &new) {
             broker.changed_settings.send_replace(());
         }
         old = new;
@@ -69,7 +77,7 @@ pub async fn changed(
         let now = Instant::now();
         let has_time = now < wait_until && now + RECEIVE_LAST_STEP < deadline;
         let is_outdated = present(node, topic, consumer)
-            .is_some_and(|it| topic_differs(topic, &it.0) || consumer_differs(consumer, &it.1));
+            .is_none_or(|it| topic_differs(topic, &it.0) || consumer_differs(consumer, &it.1));
         if has_time && is_outdated {
             return;
         }

@@ -191,8 +191,10 @@ impl Consumer<'_> {
                 if is_outdated() {
                     return Ok(Vec::new());
                 }
-                if let Some(present) = settings::present(&broker.node, &topic, &consumer) {
-                    (topic, consumer) = present;
+                match settings::present(&broker.node, &topic, &consumer) {
+                    Some(present) => (topic, consumer) = present,
+                    // One of them was deleted. The client's next receive looks the names up again.
+                    None => return Ok(Vec::new()),
                 }
             }
         };
