@@ -66,6 +66,8 @@ pub const GROUPS_PER_CLIENT_MAX: usize = 1_000;
 pub const SUBSCRIPTIONS_MAX: usize = 1_000;
 /// Topics and filters of these subscriptions.
 pub const SUBSCRIPTION_BYTES_MAX: usize = 256 << 10;
+/// Queues whose topic a connection remembers, counted for each consumer group. Offsets in further queues are trusted.
+pub const PULLED_QUEUES_MAX: usize = 16_384;
 /// How long a pull waits for the heartbeat with its subscription.
 pub const SUBSCRIPTION_WAIT: Duration = Duration::from_secs(1);
 /// Most failed attempts that a popped message shows. From 16 on, the Java client acknowledges a message that it has not processed,

@@ -1,4 +1,4 @@
-//! Commits that wait in a node while their topic or their consumer group is replaced.
+//! Commits that wait in a node or in a client while their topic or their consumer group is replaced.
 
 use machine::catalog::TopicType;
 use testkit::test_deadline;
@@ -28,8 +28,34 @@ async fn a_waiting_commit_does_not_reach_a_new_topic_or_group_with_the_same_name
     create_orders(&server, &mut client).await;
     assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "0");
 
+    assert_eq!(client.pulls("g", "orders", 0).await.len(), 2);
     client.call(code::PULL, &pull, b"").await.ok();
     server.node.topics().delete_group("g", test_deadline()).await.expect("deleted");
     client.joins("g", "orders", "*").await.ok();
     assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "0");
+}
+
+#[tokio::test]
+async fn the_offset_of_a_running_consumer_skips_nothing_in_a_new_topic_with_the_same_name() {
+    let server = Server::start().await;
+    let remoting = serve(&server).await;
+    let mut client = Older::connect(remoting.broker, "c").await;
+    create_orders(&server, &mut client).await;
+    client.joins("g", "orders", "*").await.ok();
+    assert_eq!(client.pulls("g", "orders", 0).await.len(), 2);
+    server.node.topics().delete("orders", test_deadline()).await.expect("deleted");
+    create_orders(&server, &mut client).await;
+
+    let place = [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0")];
+    let commit = [&place[..], &[("commitOffset", "2")]].concat();
+    let pull = [&commit[..], &[("queueOffset", "2"), ("maxMsgNums", "32"), ("sysFlag", "1")]].concat();
+    client.call(code::COMMIT, &commit, b"").await.ok();
+    let moved = client.call(code::PULL, &pull, b"").await;
+    assert_eq!((moved.code, moved.field("nextBeginOffset")), (21, "0"));
+    client.tell(code::COMMIT, &commit, b"").await;
+    assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "0");
+
+    assert_eq!(client.pulls("g", "orders", 0).await.len(), 2);
+    client.call(code::COMMIT, &commit, b"").await.ok();
+    assert_eq!(client.call(code::COMMITTED, &place, b"").await.ok().field("offset"), "2");
 }

@@ -286,7 +286,7 @@ pub enum Command {
         dead_letters: Option<QueueKey>,
     },
     /// As [`Command::SetOffset`], for a client: the retried messages that it would erase become dead letters again. A deferred repeat of
-    /// the last commit never moves back. See also [`Arrival`].
+    /// the last commit never moves back, and a deferred commit beyond the end is rejected. See also [`Arrival`].
     Commit(Commit),
     /// Subscribes a consumer group to a queue, for a pull or in advance. Needs [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].
     Subscribe {

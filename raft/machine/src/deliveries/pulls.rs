@@ -58,6 +58,11 @@ impl<T: TableStore> Machine<T> {
         if let Some(rejected) = self.topic_is_gone(dead_letters.topic) {
             return Ok(rejected);
         }
+        // Such an offset is one of an earlier topic with this name. Only a client that waits for the answer may mean the end.
+        if arrival.is_deferred && offset > self.queues.bounds(queue).1 {
+            let why = format!("the committed offset {offset} is beyond the end of the queue");
+            return Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
+        }
         let now_ms = self.progress.log_time_ms();
         // A node whose clock is ahead must not make the commits of other nodes late.
         let arrived_ms = arrival.at_ms.min(now_ms);

@@ -123,7 +123,7 @@ impl Handler {
         let is = |code: i32| asked.code == code && admitted.is_ok();
         let is_noted = is(request::UPDATE_CONSUMER_OFFSET)
             && asked.is_one_way()
-            && offsets::note(&self, &caller, &asked.fields) == Ok(true);
+            && offsets::note(&self, &client, &caller, &asked.fields) == Ok(true);
         let unlocking = is(request::UNLOCK_BATCH_MQ).then(|| client.unlocks.begin(&asked.body));
         Box::pin(async move {
             let _unlocking = unlocking;

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::Handler;
 use crate::commands::{Code, Refusal, Reply, name, number, offset, text};
 use crate::frame::Fields;
+use crate::server::client::Client;
 
 /// The permit for the topic and the consumer group of a request.
 ///
@@ -37,29 +38,48 @@ pub fn consumer<'a>(
 ///
 /// # Errors
 /// If a field is missing or invalid, or the client may not commit.
-pub fn note(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<bool, Refusal> {
+pub fn note(handler: &Handler, client: &Client, caller: &Caller, fields: &Fields) -> Result<bool, Refusal> {
     let consumer = consumer(handler, caller, fields)?;
     let (group, queue) = (text(fields, "consumerGroup")?, number(fields, "queueId")?);
     check_protocol(handler, group)?;
+    let offset = offset(fields, "commitOffset")?;
+    if !is_current(handler, client, (group, name(fields, "topic")?, queue), offset) {
+        return Ok(true);
+    }
     // The first heartbeat, which creates the consumer group, may come later.
     let exists = handler.broker.facts.catalog().consumers.contains_key(group);
-    Ok(exists && consumer.commit_later(queue, offset(fields, "commitOffset")?, true))
+    Ok(exists && consumer.commit_later(queue, offset, true))
 }
 
 /// Commits an offset, and answers when it is written.
 ///
 /// # Errors
 /// If it cannot be written.
-pub async fn commit(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
+pub async fn commit(
+    handler: &Handler,
+    client: &Client,
+    caller: &Caller,
+    fields: &Fields,
+) -> Result<Reply, Refusal> {
     let consumer = consumer(handler, caller, fields)?;
     let (group, queue) = (text(fields, "consumerGroup")?, number(fields, "queueId")?);
     check_protocol(handler, group)?;
     consumer.group(false, caller.deadline()).await?;
     let offset = offset(fields, "commitOffset")?;
+    if !is_current(handler, client, (group, name(fields, "topic")?, queue), offset) {
+        return Ok(Reply::done());
+    }
     // An earlier commit of the queue must not follow this one.
     consumer.commit_later(queue, offset, false);
     consumer.commit(queue, offset, Instant::now() + OFFSET_WAIT).await?;
     Ok(Reply::done())
+}
+
+/// Whether a client's offset can be one of the topic that has the name now. Otherwise its commit is dropped. `key`: the consumer
+/// group, the topic and the queue.
+pub fn is_current(handler: &Handler, client: &Client, key: (&str, &str, u32), offset: u64) -> bool {
+    let topic = handler.broker.facts.catalog().topics.get(key.1).map(|topic| topic.id);
+    client.pulled_topics.is_current(key, topic, offset)
 }
 
 /// Refuses clients that read for a consumer group with gRPC consumers. Those that send heartbeats are refused there; this finds

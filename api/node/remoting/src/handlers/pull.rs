@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::delivery::filter::{Expression, any_sql};
-use broker::operations::offsets::MissingTopic;
+use broker::operations::Consumer;
+use broker::operations::offsets::{MissingTopic, Queue};
 use broker::operations::pull::{PullRequest, Reader, viewed};
 use broker::{Caller, Fault};
 use machine::catalog::{Topic, TopicType};
@@ -44,7 +45,10 @@ pub async fn pull(
     let queue = consumer.queue(header.queue.into(), MissingTopic::Refuse).await?;
     offsets::check_protocol(handler, &header.group)?;
 
-    if let Some(offset) = header.committed {
+    let key = (header.group.as_str(), header.topic.as_str(), header.queue);
+    if let Some(offset) = header.committed
+        && offsets::is_current(handler, client, key, offset)
+    {
         consumer.commit_later(header.queue, offset, false);
     }
     let offset = match header.offset {
@@ -52,6 +56,11 @@ pub async fn pull(
         // An ordered consumer of 4.4.0 asks for -1 after a failed lookup, and never looks again.
         None => offsets::first_unconsumed(&consumer, &queue).await?,
     };
+    if let Some(next) = moved_offset(client, &consumer, &queue, key, offset).await? {
+        let bounds = queue.bounds(caller.deadline()).await?;
+        let moved = PullOffsets { next, first: bounds.first, end: bounds.end };
+        return Ok(reply(Code::PullOffsetMoved, moved, Default::default(), None));
+    }
     let filter = match &header.filter {
         Some(filter) => filter.clone(),
         None => {
@@ -102,6 +111,27 @@ pub async fn pull(
         )) => Ok(reply(Code::PullNotFound, nothing, Default::default(), None)),
         Err(fault) => Err(fault.into()),
     }
+}
+
+/// Notes the topic of a pull. If the offset is one of an earlier topic with that name, returns where the client must continue instead.
+async fn moved_offset(
+    client: &Client,
+    consumer: &Consumer<'_>,
+    queue: &Queue<'_>,
+    key: (&str, &str, u32),
+    offset: u64,
+) -> Result<Option<u64>, Refusal> {
+    let (pulled, topic) = (&client.pulled_topics, queue.topic().id);
+    // Tools look their offsets up for each search, and the offset 0 skips nothing in any topic.
+    if key.0 != TOOLS_GROUP && offset > 0 && !pulled.is_current(key, Some(topic), offset) {
+        let next = offsets::first_unconsumed(consumer, queue).await?;
+        if next != offset {
+            pulled.note_move(key, topic, next);
+            return Ok(Some(next));
+        }
+    }
+    pulled.note(key, topic);
+    Ok(None)
 }
 
 /// The kind of client that pulls, from its group's heartbeats or else from the request.

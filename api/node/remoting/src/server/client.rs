@@ -11,6 +11,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use super::pulled_topics::PulledTopics;
 use super::signers::Signers;
 use crate::frame::{Fields, Frame};
 use crate::handlers::awaited::AwaitedReplies;
@@ -69,6 +70,8 @@ pub struct Client {
     pub signers: Signers,
     /// The consumer groups in its heartbeats.
     pub named_groups: NamedGroups,
+    /// The topics to which its offsets belong.
+    pub pulled_topics: PulledTopics,
     /// Notifies of a heartbeat that has changed its filters.
     pub resubscribed: Notify,
     /// Its requests that unlock queues now.
@@ -96,6 +99,7 @@ impl Client {
             last_caller: LastCaller::default(),
             signers: Signers::default(),
             named_groups: NamedGroups::default(),
+            pulled_topics: PulledTopics::default(),
             resubscribed: Notify::new(),
             unlocks: Unlocks::default(),
             last_opaque: AtomicI32::new(0),

@@ -2,6 +2,7 @@
 //! sends run in that task, all other requests in tasks of their own.
 
 pub mod client;
+mod pulled_topics;
 mod requests;
 mod sends;
 mod signers;
