@@ -32,7 +32,7 @@ impl Contents {
 }
 
 /// The hash of a message's content, without its times and hosts. Never 0.
-pub(super) fn content_hash(record: &MessageRecord) -> u32 {
+pub(crate) fn content_hash(record: &MessageRecord) -> u32 {
     let of = |bytes: &[u8]| if bytes.is_empty() { 0 } else { hash_of_long(bytes) };
     let names =
         [&record.tag, &record.message_group, &record.lite_topic].map(|name| name.as_deref().unwrap_or(""));

@@ -1,6 +1,6 @@
 //! A message on its way into the log.
 
-mod content;
+pub(crate) mod content;
 pub(crate) mod earlier_queue;
 pub mod id;
 pub mod mirrored;

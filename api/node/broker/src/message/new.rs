@@ -22,6 +22,8 @@ pub struct NewMessage {
     pub send_id: Option<u128>,
     /// For a copy in a light queue: a second identity, which the copies of all repeats of its original share, whatever their content.
     pub copy_key: Option<u128>,
+    /// For a copy in a light queue: replaces the hash of its content. See [`machine::request::PublishOptions::content`].
+    pub copy_content: Option<u32>,
     /// The delay from which its due time was computed, if its producer has named one. Then a repeat is due later.
     pub delay: Option<Duration>,
     /// The limits that it must keep.

@@ -273,7 +273,7 @@ fn options(message: &NewMessage, node: Accepting<'_>, now_ms: u64) -> PublishOpt
 fn contents(message: &NewMessage) -> (u32, u32) {
     if message.send_id.is_some() {
         // Its times do not count: the broker may compute them anew for a repeat.
-        return (content_hash(&message.record), 0);
+        return (message.copy_content.unwrap_or_else(|| content_hash(&message.record)), 0);
     }
     let Contents { by_time, by_delay } = Contents::of(&message.record, message.delay);
     // The import of an export names the due time.

@@ -17,6 +17,7 @@ use crate::access::waiting::timer_record;
 use crate::check::name::{self, is_system_topic};
 use crate::handles::waiting::read_recall_handle;
 use crate::limits::{COPIED_BYTES_MAX, LIGHT_QUEUES_AT_ONCE, LIGHT_QUEUES_MAX};
+use crate::message::content::content_hash;
 use crate::message::id::dedup_key;
 use crate::message::new::NewMessage;
 use crate::names::is_light_queue;
@@ -117,14 +118,30 @@ fn copy(message: &NewMessage, queue: &str) -> Result<NewMessage, Fault> {
 /// The key that makes a copy a repeat if a dedup property has made its original one. It has the original's place in it, because a
 /// value can be used again, and the copy of a new message must be stored. Nodes of two versions must agree on it.
 fn copy_key(original: &Accepted) -> Option<u128> {
-    let key = original.business_key.filter(|_| original.place != MessageLocation::FORGOTTEN)?;
+    let key = original.business_key?;
+    Some(hash128(&[key.to_be_bytes().to_vec(), place(original)?].concat()).max(1))
+}
+
+/// The hash that tells a copy from others with its id. It has the original's place in it, so a copy is a repeat only if both
+/// originals are the same stored message. An original that has lost its place is known by its id alone, and so is its copy.
+///
+/// The place is not in the id, because neither such a repeat nor a node of an older version could compute that id.
+fn copy_content(copy: &NewMessage, original: &Accepted) -> u32 {
+    let Some(place) = place(original) else { return 0 };
+    let content = content_hash(&copy.record).to_be_bytes().to_vec();
+    (hash128(&[content, place].concat()) as u32).max(1)
+}
+
+/// The bytes that identify a stored message in the cluster. `None` if its broker group has forgotten where it is.
+fn place(original: &Accepted) -> Option<Vec<u8>> {
     let (waits, number) = match original.place {
+        MessageLocation::FORGOTTEN => return None,
         MessageLocation::Queued(offset) => (0, offset.0),
         MessageLocation::Waiting(number) => (1, number),
     };
     let queue =
         [original.group.0, original.queue.topic.0, original.queue.number, waits].map(u32::to_be_bytes);
-    Some(hash128(&[&key.to_be_bytes()[..], queue.as_flattened(), &number.to_be_bytes()[..]].concat()).max(1))
+    Some([queue.as_flattened(), &number.to_be_bytes()[..]].concat())
 }
 
 /// Checks that each light queue exists, or may be created.
@@ -152,11 +169,12 @@ pub(super) async fn store(mut copies: Vec<Copies<'_>>, originals: &[SendResult])
         for Copies { producer, messages } in
             copies.split_off(copies.len().saturating_sub(LIGHT_QUEUES_AT_ONCE))
         {
-            let with_key = |(at, copy): (usize, NewMessage)| NewMessage {
-                copy_key: originals[at].outcome.as_ref().ok().and_then(copy_key),
-                ..copy
+            let identified = |(at, copy): (usize, NewMessage)| {
+                let original = originals[at].outcome.as_ref().ok();
+                let copy_content = original.map(|original| copy_content(&copy, original));
+                NewMessage { copy_key: original.and_then(copy_key), copy_content, ..copy }
             };
-            let messages = messages.into_iter().map(with_key).collect();
+            let messages = messages.into_iter().map(identified).collect();
             sends.push(async move { producer.store(messages, None, &[]).await });
         }
         for result in try_join_all(sends).await?.into_iter().flatten() {

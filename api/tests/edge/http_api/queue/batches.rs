@@ -36,3 +36,16 @@ async fn only_the_end_of_a_longer_batch_fails_and_light_queues_do_not_get_it() {
     assert_eq!(send(&scene, message, 5).await, [true, true, true, false, false]);
     assert_eq!((scene.stored("pages").await, scene.stored("%25LMQ%25reader").await), (3, 3));
 }
+
+#[tokio::test]
+async fn a_light_queue_gets_one_copy_of_each_stored_message_with_a_used_id() {
+    let scene = Scene::start().await;
+    Operator::at(scene.server.address).topic("%LMQ%reader", 1, TopicSettings::default()).await;
+    let options = "message_id=one&property=INNER_MULTI_DISPATCH=%25LMQ%25reader";
+    for (stored, (topic, second)) in [("jobs", 1), ("results", 1), ("jobs", 2)].into_iter().enumerate() {
+        let path = format!("/topics/{topic}/send?{options}&at=2026-01-01T00:00:0{second}Z");
+        scene.done(&path, "page").await;
+        assert_eq!(scene.done(&path, "page").await["repeat"], true);
+        assert_eq!(scene.stored("%25LMQ%25reader").await, stored + 1, "{path}");
+    }
+}
