@@ -127,3 +127,33 @@ async fn a_waiting_pop_ends_when_its_filter_is_replaced() {
     let popped = messages(client.pops("g", "orders", "30000", "10000").await.ok().body);
     assert_eq!(popped[0].body, "b");
 }
+
+#[tokio::test]
+async fn a_waiting_pull_skips_nothing_by_its_own_filter_once_that_is_replaced() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    subscribes(&mut client, "g", "CLUSTERING", "a", 1).await;
+    let fields = [
+        ("consumerGroup", "g"),
+        ("topic", "orders"),
+        ("queueId", "0"),
+        ("queueOffset", "0"),
+        ("maxMsgNums", "32"),
+        ("sysFlag", "6"),
+        ("commitOffset", "0"),
+        ("suspendTimeoutMillis", "20000"),
+        ("subscription", "a"),
+    ];
+    let waiting = client.ask(code::PULL, &fields, b"").await;
+    // The requests of a connection start in their order, and this runtime has one thread.
+    client.call(code::END, &[("topic", "orders"), ("queueId", "0")], b"").await.ok();
+    subscribes(&mut client, "g", "CLUSTERING", "a || b", 2).await;
+    for tag in ["b", "a"] {
+        client.sends("orders", tag, &[("TAGS", tag)]).await.ok();
+    }
+    let answer = client.answer(waiting).await;
+    assert_eq!((answer.code, answer.field("nextBeginOffset")), (20, "0"));
+    let later = client.call(code::PULL, &fields, b"").await.ok();
+    assert_eq!(messages(later.body)[0].body, "a", "a later request chooses its filter");
+}

@@ -42,6 +42,12 @@ pub async fn pull(
     let consumer = offsets::consumer(handler, caller, fields)?;
     let header = PullHeader::read(fields)?;
     let broker = &handler.broker;
+    let user = broker.access.user_of(caller);
+    let announced = || {
+        let own = handler.members.own_subscription(&header.group, &header.topic, client, user.as_ref());
+        own.map(|it| it.filter())
+    };
+    let announced_before = header.filter.as_ref().and_then(|_| announced());
     let queue = consumer.queue(header.queue.into(), MissingTopic::Refuse).await?;
     offsets::check_protocol(handler, &header.group)?;
 
@@ -95,10 +101,13 @@ pub async fn pull(
             let (code, offsets) = judge(offset, &pulled.found);
             // A heartbeat may have changed the filter during the wait. Only the current filter may skip messages.
             let skips = pulled.found.next.saturating_sub(offset) > pulled.found.places.len() as u64;
-            if skips
-                && header.filter.is_none()
-                && subscription(handler, client, caller, &header).await? != filter
-            {
+            let is_replaced = match header.filter {
+                _ if !skips => false,
+                None => subscription(handler, client, caller, &header).await? != filter,
+                // Some clients always pull with another filter than they announce, so only a change counts.
+                Some(_) => announced().is_some_and(|now| now != filter && Some(now) != announced_before),
+            };
+            if is_replaced {
                 let again = PullOffsets { next: offset, ..offsets };
                 return Ok(reply(Code::PullRetryImmediately, again, Default::default(), None));
             }
