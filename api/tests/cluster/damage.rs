@@ -300,4 +300,10 @@ fn of_a_single_node_all_but_the_damaged_message_is_salvaged() {
     std::fs::remove_dir_all(Path::new(other_data).join("groups/g1")).expect("removed");
     let without_group = salvage("without-group.jsonl").code(3);
     assert!(without_group.err.contains("The data of g1 is missing"), "{without_group:?}");
+    std::fs::remove_dir_all(Path::new(other_data).join("groups/meta")).expect("removed");
+    let without_meta = salvage("without-meta.jsonl").code(3);
+    assert!(without_meta.err.contains("The data of g1 is missing"), "{without_meta:?}");
+    std::fs::remove_file(Path::new(other_data).join("node.json")).expect("removed");
+    let without_list = salvage("without-list.jsonl").code(3);
+    assert!(without_list.err.contains("The data of meta is missing"), "{without_list:?}");
 }

@@ -124,14 +124,15 @@ pub enum Found {
         /// Maximum number of lost messages: those of its commands that were not readable. `None` if unknown.
         messages: Option<u32>,
     },
-    /// The tables of a Raft group are lost: see [`MessageState::Unknown`].
+    /// The tables of a Raft group are lost: see [`MessageState::Unknown`]. Those of `meta` had the catalog.
     LostTables {
         /// The Raft group.
         group: RaftGroupId,
     },
-    /// A broker group has a replica on this node, but no directory. The number of its messages is unknown.
+    /// A broker group has a replica on this node, but no directory. The number of its messages is unknown. `meta` stands
+    /// for any broker group, if nothing lists them any more.
     LostGroup {
-        /// The broker group.
+        /// The Raft group.
         group: RaftGroupId,
     },
 }
@@ -190,6 +191,9 @@ impl Salvage {
     /// If the disk cannot be read or written, or a newer version wrote the log.
     pub fn run(&self, visit: &mut FoundVisitor<'_>) -> Result<(), SalvageError> {
         let groups = self.broker_groups()?;
+        if self.is_catalog_lost() {
+            _ = visit(Found::LostTables { group: RaftGroupId::META });
+        }
         for group in self.expected_groups().into_iter().filter(|group| !groups.contains(group)) {
             _ = visit(Found::LostGroup { group });
         }
@@ -237,21 +241,35 @@ impl Salvage {
         Ok(groups)
     }
 
-    /// The catalog's broker groups that must have a directory on this node.
+    /// Every cluster has a broker group.
+    fn is_catalog_lost(&self) -> bool {
+        self.catalog.groups.is_empty()
+    }
+
+    /// The broker groups that must have a directory on this node: see [`Found::LostGroup`].
     fn expected_groups(&self) -> Vec<RaftGroupId> {
+        let catalog = &self.catalog;
         // A damaged identity must not stop the salvage. Without it, only the groups of all nodes are certain.
-        let identity = Identity::read(&self.data).ok().flatten();
-        let is_here = |group: &RaftGroupId| match &identity {
-            // The catalog can place a replica here before the node creates it, or after the node has deleted it.
-            Some(identity) => {
-                self.catalog.is_in_placement(identity.node, *group)
-                    && group.0 <= identity.broker_groups
-                    && !identity.remote_groups.contains(group)
-                    && !identity.leaving.contains(group)
+        let Ok(Some(identity)) = Identity::read(&self.data) else {
+            if self.is_catalog_lost() {
+                return vec![RaftGroupId::META];
             }
-            None => !self.catalog.placements.contains_key(group),
+            return catalog
+                .groups
+                .iter()
+                .copied()
+                .filter(|it| !catalog.placements.contains_key(it))
+                .collect();
         };
-        self.catalog.groups.iter().copied().filter(is_here).collect()
+        let is_placed = |group: &RaftGroupId| {
+            self.is_catalog_lost()
+                || (catalog.groups.contains(group) && catalog.is_in_placement(identity.node, *group))
+        };
+        // The catalog can place a replica here before the node creates it, or after the node has deleted it.
+        let is_held = |group: &RaftGroupId| {
+            !identity.remote_groups.contains(group) && !identity.leaving.contains(group)
+        };
+        (1..=identity.broker_groups).map(RaftGroupId).filter(is_held).filter(is_placed).collect()
     }
 
     /// The directory of a Raft group. If a repair has moved its old data aside, the directory of that data.

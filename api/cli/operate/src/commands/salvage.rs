@@ -165,9 +165,11 @@ impl SalvageArgs {
             }
         }
         for group in &copy.lost.tables {
-            text.push_str(&format!(
-                "The tables of {group} are lost: all messages in its log are copied, even deleted ones\n"
-            ));
+            let effect = match *group == RaftGroupId::META {
+                true => "the names and settings of topics and consumer groups are unknown",
+                false => "all messages in its log are copied, even deleted ones",
+            };
+            text.push_str(&format!("The tables of {group} are lost: {effect}\n"));
         }
         let lost = &copy.lost;
         if let Some(missing) = lost.missing_groups() {
@@ -180,7 +182,7 @@ impl SalvageArgs {
                 "Save the messages that were not sent with --to FILE"
             } else if is_doubtful {
                 "The file has the values that were not sent"
-            } else if lost.has_uncounted {
+            } else if lost.has_uncounted || lost.tables.contains(&RaftGroupId::META) {
                 "Nothing else is lost"
             } else {
                 "Nothing is lost"
