@@ -18,7 +18,7 @@ use crate::by_name::ByName;
 
 pub use address::Network;
 pub use decide::{Asked, Decision};
-pub use resource::{Kind, Pattern, Resource, Target};
+pub use resource::{Kind, Pattern, Rank, Resource, Target};
 
 /// An action on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -144,24 +144,32 @@ impl Resource {
         }
     }
 
-    /// How specifically the resource covers a target; `None` if it does not. A rule for the target itself is more
-    /// specific than one for its namespace, which is more specific than one for everything.
-    pub(super) fn covers(&self, target: Target<'_>) -> Option<Rank> {
+    /// How specific the resource is. A rule for a target itself is more specific than one for its namespace, which is more
+    /// specific than one for everything.
+    pub fn rank(&self) -> Rank {
         match self {
-            Resource::Everything => Some(Rank(0, (0, 0))),
-            Resource::Named(Kind::Namespace, pattern) => {
-                target.namespace().filter(|space| pattern.matches(space)).map(|_| Rank(1, pattern.rank()))
-            }
-            Resource::Named(kind, pattern) => {
-                (*kind == target.kind && pattern.matches(target.name)).then(|| Rank(2, pattern.rank()))
-            }
+            Resource::Everything => Rank(0, (0, 0)),
+            Resource::Named(Kind::Namespace, pattern) => Rank(1, pattern.rank()),
+            Resource::Named(_, pattern) => Rank(2, pattern.rank()),
         }
+    }
+
+    /// How specifically the resource covers a target; `None` if it does not.
+    pub(super) fn covers(&self, target: Target<'_>) -> Option<Rank> {
+        let covers = match self {
+            Resource::Everything => true,
+            Resource::Named(Kind::Namespace, pattern) => {
+                target.namespace().is_some_and(|space| pattern.matches(space))
+            }
+            Resource::Named(kind, pattern) => *kind == target.kind && pattern.matches(target.name),
+        };
+        covers.then(|| self.rank())
     }
 }
 
 /// How specific a rule is. A higher rank is more specific.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Rank(u8, (u8, usize));
+pub struct Rank(u8, (u8, usize));
 
 impl Ord for Rank {
     fn cmp(&self, other: &Rank) -> Ordering {

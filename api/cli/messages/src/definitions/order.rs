@@ -1,32 +1,36 @@
-//! The order of the steps. A run can end after any call, so a user must never have a right that neither its old nor its new
-//! definition grants, and its old secret gets no new right.
+//! The order of the steps. A run can end after any call, so a user must keep the rights that both its old and its new definition
+//! grant, must never have a right that neither grants, and its old secret gets no new right.
 //!
-//! Denials grow first and shrink last. In between, new allowances come before old ones are deleted, so that clients keep working.
+//! The matching rule with the highest precedence decides a request. Rules grow in descending precedence, and then shrink in ascending
+//! precedence. So the deciding rule is always that of the old definition or that of the new one.
 
-use machine::access::{Effect, Rule};
+use std::cmp::Reverse;
+
+use machine::access::{Effect, Rank, Rule};
 
 use super::model::User;
 use super::plan::Inputs;
 use super::step::{Step, Work};
 
 /// The phases of a run, in their order.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
     /// A node without a key for secrets refuses users. It cannot be asked, so that refusal comes before any change.
     NewUsers,
-    WiderDenials,
     SecretsOfAdministrators,
-    /// They come before the demotions, so that there is an administrator at all times.
+    /// They come before other users lose the role, so that there is an administrator at all times.
     Promotions,
-    Demotions,
+    DisabledUsers,
     OtherSecrets,
-    Allowances,
+    WiderRules(Reverse<(Rank, Effect)>),
+    /// Allowances whose two versions do not fit into one rule. All other rules have both of their versions now.
+    ReplacedAllowances,
     Groups,
     /// The sort is stable, so subscriptions stay behind the topics.
     Topics,
-    /// From here on, nothing is deleted unless all other steps have succeeded.
-    DeletedAllowances,
-    /// Narrower and deleted denials, and users that are enabled or deleted.
+    /// Narrower and deleted rules. Nothing is deleted unless all steps up to here have succeeded.
+    NarrowerRules((Rank, Effect)),
+    /// Users that are demoted, enabled or deleted. The new secret of a demoted user follows, so that it never has the role.
     LastOfUsers,
     DeletedGroups,
     DeletedTopics,
@@ -34,56 +38,72 @@ enum Phase {
     OwnSecret,
 }
 
-/// Sorts the steps. If a denial both gains and loses something, the first step of its user widens it in advance.
+/// Sorts the steps. If a rule both gains and loses something, an earlier step of its user widens it in advance.
 pub fn arrange(steps: &mut [Step], inputs: &Inputs<'_>) {
     steps.sort_by_key(|step| phase(step, inputs));
-    for index in 0..steps.len() {
-        let Some(work) = interim(&steps[index], inputs) else { continue };
-        let first = steps.iter().position(|step| step.name == steps[index].name).unwrap_or(index);
-        steps[first].interim.push(work);
+    let mut widened: Vec<(String, Rule)> =
+        steps.iter().filter_map(|step| Some((step.name.clone(), interim(step, steps, inputs)?))).collect();
+    widened.sort_by_key(|(_, rule)| wider(rule));
+    for (name, rule) in widened {
+        let next = steps.iter_mut().find(|step| {
+            step.name == name && step.work.rule().is_some() && phase(step, inputs) >= wider(&rule)
+        });
+        next.expect("a later step narrows the rule").interim.push(Work::UpdateRule(rule));
     }
+}
+
+fn wider(rule: &Rule) -> Phase {
+    Phase::WiderRules(Reverse((rule.resource.rank(), rule.effect)))
+}
+
+fn narrower(rule: &Rule) -> Phase {
+    Phase::NarrowerRules((rule.resource.rank(), rule.effect))
 }
 
 fn phase(step: &Step, inputs: &Inputs<'_>) -> Phase {
     let name = step.name.as_str();
-    let was_enabled = inputs.cluster.has.users.get(name).is_some_and(User::is_enabled);
+    let administers = inputs.cluster.has.users.get(name).is_some_and(User::is_acting_admin);
     let will_administer = inputs.wanted.users.get(name).is_some_and(User::is_acting_admin);
-    let only_widens = |new: &Rule| old_rule(name, new, inputs).is_some_and(|old| joined(old, new) == *new);
     match &step.work {
         Work::CreateUser { .. } => Phase::NewUsers,
-        Work::CreateRule(rule) | Work::UpdateRule(rule) if rule.effect == Effect::Allow => Phase::Allowances,
-        Work::CreateRule(_) => Phase::WiderDenials,
-        Work::UpdateRule(rule) if only_widens(rule) => Phase::WiderDenials,
+        Work::CreateRule(rule) => wider(rule),
+        Work::UpdateRule(new) => match old_rule(name, new, inputs).and_then(|old| joined(old, new)) {
+            Some(both) if both == *new => wider(new),
+            Some(_) => narrower(new),
+            None => Phase::ReplacedAllowances,
+        },
+        Work::DeleteRule(rule) => narrower(rule),
         Work::SetSecret(_) if inputs.caller == Some(name) => Phase::OwnSecret,
         Work::SetSecret(_) if will_administer => Phase::SecretsOfAdministrators,
+        Work::SetSecret(_) if administers => Phase::LastOfUsers,
         Work::SetSecret(_) => Phase::OtherSecrets,
         Work::UpdateUser(_) if will_administer => Phase::Promotions,
-        Work::UpdateUser(user) if was_enabled || !user.is_enabled() => Phase::Demotions,
+        Work::UpdateUser(user) if !user.is_enabled() => Phase::DisabledUsers,
         Work::CreateGroup(_) | Work::UpdateGroup { .. } => Phase::Groups,
         Work::CreateTopic(_) | Work::UpdateTopic { .. } | Work::Subscribe(_) => Phase::Topics,
-        Work::DeleteRule(rule) if rule.effect == Effect::Allow => Phase::DeletedAllowances,
-        Work::UpdateRule(_) | Work::DeleteRule(_) | Work::UpdateUser(_) | Work::DeleteUser => {
-            Phase::LastOfUsers
-        }
+        Work::UpdateUser(_) | Work::DeleteUser => Phase::LastOfUsers,
         Work::DeleteGroup => Phase::DeletedGroups,
         Work::DeleteTopic => Phase::DeletedTopics,
     }
 }
 
-/// The change that widens a denial before its step narrows it. `None` if the step does only one of the two.
-fn interim(step: &Step, inputs: &Inputs<'_>) -> Option<Work> {
+/// The wider rule that must exist before a step narrows it. `None` if the step does only one of the two, or if no other rule of its
+/// user changes: then one call does everything.
+fn interim(step: &Step, all: &[Step], inputs: &Inputs<'_>) -> Option<Rule> {
     let Work::UpdateRule(new) = &step.work else { return None };
-    let old = old_rule(&step.name, new, inputs).filter(|old| old.effect == Effect::Deny)?;
-    let both = joined(old, new);
-    (both != *old && both != *new).then_some(Work::UpdateRule(both))
+    let old = old_rule(&step.name, new, inputs)?;
+    let both = joined(old, new).filter(|both| both != old && both != new)?;
+    let changed = all.iter().filter(|other| other.name == step.name && other.work.rule().is_some());
+    (changed.count() > 1).then_some(both)
 }
 
 fn old_rule<'a>(user: &str, new: &Rule, inputs: &Inputs<'a>) -> Option<&'a Rule> {
     inputs.cluster.has.users.get(user)?.rules.get(&(new.resource.clone(), new.effect))
 }
 
-/// A denial that forbids all that either version does.
-fn joined(old: &Rule, new: &Rule) -> Rule {
+/// A rule that matches all that either version does. It can match more, if the actions and the sources both change: the old actions
+/// from the new sources. That is safe only for a denial, so an allowance is `None` then.
+fn joined(old: &Rule, new: &Rule) -> Option<Rule> {
     let mut rule = new.clone();
     rule.actions = &old.actions | &new.actions;
     // A rule without sources applies to all addresses.
@@ -91,5 +111,6 @@ fn joined(old: &Rule, new: &Rule) -> Rule {
         true => rule.sources.clear(),
         false => rule.sources = &old.sources | &new.sources,
     }
-    rule
+    let is_exact = old.actions == new.actions || old.sources == new.sources || rule == *old || rule == *new;
+    (is_exact || rule.effect == Effect::Deny).then_some(rule)
 }

@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn no_rule_allows_more_for_a_moment() {
+    fn no_right_comes_or_goes_for_a_moment() {
         let rules = |name: &str| {
             format!(
                 "[users.u]\nrules = [{{ resource = '{name}:*', actions = ['get'] }}, \
@@ -365,26 +365,39 @@ mod tests {
         let mut users = Vec::new();
         for allowed in versions {
             for denied in versions {
-                for (resource, enabled) in [("topic:*", true), ("topic:*", false), ("topic:y*", true)] {
+                for (user, allows, denies) in [
+                    ("enabled = true", "topic:*", "topic:x"),
+                    ("enabled = false", "topic:*", "topic:x"),
+                    ("enabled = true\nadmin = true", "topic:z", "topic:y"),
+                    ("enabled = true", "topic:y*", "topic:x"),
+                    ("enabled = true", "topic:y", "topic:y*"),
+                ] {
                     users.push(defined(&format!(
-                        "[users.u]\nenabled = {enabled}\nrules = [{{ resource = '{resource}', actions = [{allowed}] }}, \
-                         {{ resource = 'topic:x', actions = [{denied}], deny = true }}]"
+                        "[users.u]\n{user}\nrules = [{{ resource = '{allows}', actions = [{allowed}] }}, \
+                         {{ resource = '{denies}', actions = [{denied}], deny = true }}]"
                     )));
                 }
             }
         }
+        users.push(defined(
+            "[users.u]\nenabled = true\nrules = [{ resource = 'topic:*', actions = ['list'] }, \
+             { resource = 'topic:y', actions = ['get'] }]",
+        ));
         for old in &users {
             users.iter().for_each(|new| assert_no_other_rights(old, new));
         }
     }
 
-    /// Runs the plan for user `u`, who also gets a new secret. Only that secret may get the new rights.
+    /// Runs the plan for user `u`, who also gets a new secret. Only that secret may get the new rights. The rights of
+    /// both definitions must stay.
     fn assert_no_other_rights(old: &Definitions, wanted: &Definitions) {
         let cluster = &Cluster { has: old.clone(), ..Cluster::default() };
         let secrets = &Secrets::from([("u".to_owned(), "new".to_owned())]);
         let inputs =
             Inputs { wanted, cluster, secrets, prune: &ALL, caller: None, default_retention_ms: None };
         let (mut user, mut bound) = (old.users["u"].clone(), rights(&old.users["u"]));
+        let mut kept = rights(&wanted.users["u"]);
+        kept.retain(|it| bound.contains(it));
         let plan = Plan::new(&inputs);
         for work in plan.steps.iter().flat_map(|step| step.interim.iter().chain([&step.work])) {
             match work {
@@ -392,11 +405,13 @@ mod tests {
                     user.rules.insert((rule.resource.clone(), rule.effect), rule.clone());
                 }
                 Work::DeleteRule(rule) => _ = user.rules.remove(&(rule.resource.clone(), rule.effect)),
-                Work::UpdateUser(new) => user.enabled = new.enabled,
+                Work::UpdateUser(new) => (user.enabled, user.admin) = (new.enabled, new.admin),
                 Work::SetSecret(_) => bound.extend(rights(&wanted.users["u"])),
                 _ => unreachable!("only the user changes"),
             }
-            assert!(rights(&user).iter().all(|it| bound.contains(it)), "{old:?} to {wanted:?}: {user:?}");
+            let now = rights(&user);
+            assert!(now.iter().all(|it| bound.contains(it)), "{old:?} to {wanted:?}: {user:?}");
+            assert!(kept.iter().all(|it| now.contains(it)), "a gap from {old:?} to {wanted:?}: {user:?}");
         }
         assert_eq!(user, wanted.users["u"]);
     }
@@ -405,7 +420,7 @@ mod tests {
         let stored = access::User {
             name: String::new(),
             secret: Vec::new(),
-            role: Role::Normal,
+            role: if user.admin { Role::Admin } else { Role::Normal },
             enabled: user.is_enabled(),
             created_ms: 0,
             revision: 0,
