@@ -245,8 +245,8 @@ pub const TAIL_ENTRIES_MAX: usize = 1 << 17;
 /// Entries of older blocks kept in memory, over all queues.
 pub const BLOCK_CACHE_ENTRIES_MAX: usize = 1 << 15;
 
-/// A commit that moves forward is applied even if its arrival seems to be this long before the cursor's last progress. The clocks of
-/// two nodes differ by less.
+/// A commit that moves forward ends open leases even if its arrival seems to be this long before the cursor's last progress. The
+/// clocks of two nodes differ by less.
 pub const COMMIT_CLOCKS_DIFFER_MS: u64 = 5_000;
 
 const _: () = assert!(FRAME_BODY_BYTES_MAX as u64 <= store::limits::FRAME_BODY_BYTES_MAX);

@@ -1,7 +1,7 @@
 //! The order of commits and the other changes of a cursor.
 //!
-//! A commit without an answer waits in a node, perhaps for long. It carries the time of its arrival there, and is dropped if the cursor
-//! has changed since. The client's next commit has a new time, so it is applied.
+//! A commit without an answer waits in a node, perhaps for long. It carries the time of its arrival there, and is dropped if it would
+//! undo a later change. The client's next commit has a new time, so it is applied.
 
 use store::tables::consumers::cursor::LastChanges;
 
@@ -20,11 +20,15 @@ impl Cursor {
 
     /// Whether a commit would undo a change that has followed its arrival.
     pub(super) fn has_overtaken(&self, offset: u64, arrived_ms: u64) -> bool {
-        // A consumer's next commit can come through a node whose clock is behind. It moves forward, so it undoes no progress.
-        let allowed_ms = if offset >= self.next { COMMIT_CLOCKS_DIFFER_MS } else { 0 };
-        self.changes.as_ref().is_some_and(|changes| {
-            arrived_ms < changes.moved_ms || arrived_ms.saturating_add(allowed_ms) < changes.advanced_ms
-        })
+        let Some(changes) = self.changes.as_deref() else { return false };
+        let undoes_progress = if offset < self.next {
+            arrived_ms < changes.advanced_ms
+        } else {
+            // A move forward undoes only the open leases, which it ends. It can come through a node whose clock is behind.
+            !self.unacked.is_empty()
+                && arrived_ms.saturating_add(COMMIT_CLOCKS_DIFFER_MS) < changes.advanced_ms
+        };
+        arrived_ms < changes.moved_ms || undoes_progress
     }
 
     /// Whether a commit repeats the last one, and leases have passed its offset since.
