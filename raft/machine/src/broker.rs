@@ -294,7 +294,9 @@ impl<T: TableStore> Machine<T> {
             Command::PinInPack { number, positions } => self.pin_in_pack(number, &positions),
             Command::Delete { gone, has_turn } => self.delete(gone, has_turn),
             Command::DropTimers(keys) => self.drop_timers(&keys),
-            Command::DeleteSubscription { consumer, topic } => Ok(self.delete_subscription(consumer, topic)),
+            Command::DeleteSubscription { consumer, topic, is_dated } => {
+                Ok(self.delete_subscription(consumer, topic, is_dated))
+            }
             // It took effect at the start of the frame.
             Command::SetBack => Ok(Outcome::Done),
             Command::Meta { .. } => Ok(Outcome::Rejected(Rejection::Invalid(

@@ -87,7 +87,7 @@ impl<T: TableStore> Machine<T> {
         &self,
         after: Option<(ConsumerGroupId, TopicId)>,
     ) -> Option<(ConsumerGroupId, TopicId)> {
-        let deleted = key_after(&self.deleted_subscriptions.leases, after);
+        let deleted = key_after(&self.deleted_subscriptions.rows, after);
         self.cursor_after(after).into_iter().chain(deleted).min()
     }
 

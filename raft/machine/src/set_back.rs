@@ -64,6 +64,7 @@ impl<T: TableStore> Machine<T> {
             cursor.set_changes_back(step.to_ms);
             self.changed_cursors.insert(*key);
         }
+        self.deleted_subscriptions.set_back(step.to_ms, self.progress.batch());
         for half in self.half_messages().copied().collect::<Vec<_>>() {
             let (stored_ms, next_check_ms) = (step.moved(half.stored_ms), step.moved(half.next_check_ms));
             self.halves.put(HalfRow { stored_ms, next_check_ms, ..half }, self.progress.batch());

@@ -268,7 +268,7 @@ impl<'a> Offsets<'a> {
             if keeping::notes_subscriptions(&catalog, topic) || catalog.consumers.values().any(has_note) {
                 self.note_subscription((consumer, topic.id), None, deadline).await?;
             }
-            let command = command::encode_delete_subscription(consumer, topic.id);
+            let command = command::encode_delete_subscription_at(consumer, topic.id, catalog.feature_level);
             self.router.submit_to_each(topic.groups(), command, deadline).await
         })
     }

@@ -7,7 +7,7 @@ use store::tables::queues::deleted::Deleted;
 
 use super::encode::{
     FLAG_AUTO_RENEW, FLAG_BY_PRIORITY, FLAG_FIFO, FLAG_FILTER, FLAG_IN_FLIGHT, FLAG_INTERVAL,
-    FLAG_LONE_RETRIES, FLAG_TTL, HAS_TURN, LAST_FLAG_BYTES, LAST_FLAG_FOLLOWERS, LAST_FLAG_LARGE,
+    FLAG_LONE_RETRIES, FLAG_TTL, HAS_TURN, IS_DATED, LAST_FLAG_BYTES, LAST_FLAG_FOLLOWERS, LAST_FLAG_LARGE,
     LAST_FLAG_REPEATS, LAST_FLAG_SENDER, LAST_FLAG_TURNS, START_FIRST, START_LAST, START_TIME,
     SUBSCRIBE_COMMITS, SUBSCRIBE_NAMED, TO_OFFSET,
 };
@@ -258,6 +258,11 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
         Kind::DeleteSubscription => Command::DeleteSubscription {
             consumer: ConsumerGroupId(reader.varint32()?),
             topic: TopicId(reader.varint32()?),
+            is_dated: match reader.u8() {
+                None => false,
+                Some(IS_DATED) => true,
+                Some(_) => return None,
+            },
         },
         Kind::DeleteConsumer => deletion(Deleted::Consumer, &mut reader)?,
     };

@@ -35,6 +35,8 @@ pub(super) const FLAG_LONE_RETRIES: u8 = 64;
 pub(super) const FLAG_INTERVAL: u8 = 128;
 
 pub(super) const HAS_TURN: u8 = 1;
+/// The last byte of a subscription's deletion whose time is kept.
+pub(super) const IS_DATED: u8 = 1;
 
 pub(super) const START_FIRST: u8 = 0;
 pub(super) const START_LAST: u8 = 1;
@@ -344,9 +346,21 @@ pub fn encode_delete_consumer(consumer: ConsumerGroupId) -> Bytes {
 
 /// The command that deletes a consumer group's state in a topic.
 pub fn encode_delete_subscription(consumer: ConsumerGroupId, topic: TopicId) -> Bytes {
-    let mut out = begin(Kind::DeleteSubscription, 10);
+    encode_delete_subscription_at(consumer, topic, FeatureLevel::FIRST)
+}
+
+/// As [`encode_delete_subscription`], in the newest form that a feature level allows.
+pub fn encode_delete_subscription_at(
+    consumer: ConsumerGroupId,
+    topic: TopicId,
+    level: FeatureLevel,
+) -> Bytes {
+    let mut out = begin(Kind::DeleteSubscription, 11);
     put_varint(&mut out, u64::from(consumer.0));
     put_varint(&mut out, u64::from(topic.0));
+    if level >= FeatureLevel::PULL_SUBSCRIPTIONS {
+        out.put_u8(IS_DATED);
+    }
     finish(out)
 }
 

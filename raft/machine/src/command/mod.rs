@@ -40,12 +40,12 @@ pub use decode::{Commands, decode};
 pub use drop_timers::encode_drop_timers;
 pub use encode::{
     encode_acknowledge, encode_change_lease, encode_dead_letter, encode_delete_consumer,
-    encode_delete_subscription, encode_delete_topic, encode_deletion, encode_exact_change,
-    encode_late_dead_letter, encode_meta, encode_postpone, encode_publish, encode_publish_in,
-    encode_raise_floor, encode_receive, encode_receive_with_verdicts, encode_release_client, encode_relocate,
-    encode_renew_leases, encode_renew_leases_except, encode_resend, encode_reset, encode_set_back,
-    encode_set_offset, encode_shorten_leases, encode_subscribe, encode_subscribe_from, encode_trim,
-    publish_bytes,
+    encode_delete_subscription, encode_delete_subscription_at, encode_delete_topic, encode_deletion,
+    encode_exact_change, encode_late_dead_letter, encode_meta, encode_postpone, encode_publish,
+    encode_publish_in, encode_raise_floor, encode_receive, encode_receive_with_verdicts,
+    encode_release_client, encode_relocate, encode_renew_leases, encode_renew_leases_except, encode_resend,
+    encode_reset, encode_set_back, encode_set_offset, encode_shorten_leases, encode_subscribe,
+    encode_subscribe_from, encode_trim, publish_bytes,
 };
 pub use error::CommandError;
 pub use failure::{encode_failure, encode_last_failure};
@@ -320,6 +320,8 @@ pub enum Command {
         consumer: ConsumerGroupId,
         /// The topic.
         topic: TopicId,
+        /// Its time is kept, to reject earlier commits. Needs [`crate::features::FeatureLevel::PULL_SUBSCRIPTIONS`].
+        is_dated: bool,
     },
     /// Trims a queue: deletes its oldest messages. Those that a consumer group has read but not acknowledged are
     /// retained.

@@ -37,6 +37,12 @@ impl<T: TableStore> Machine<T> {
             }
             let cursor = self.cursors.get_mut(&key).expect("reading has begun");
             cursor.next = cursor.next.min(offset.max(self.queues.bounds(key.queue).0));
+            // Like a reset, a named start overtakes the earlier commits.
+            if is_named {
+                let now_ms = self.progress.log_time_ms();
+                cursor.keep_changes(now_ms);
+                cursor.note_reset(now_ms);
+            }
         }
         if commits {
             self.note_read(key, true);
@@ -66,6 +72,10 @@ impl<T: TableStore> Machine<T> {
         let now_ms = self.progress.log_time_ms();
         // A node whose clock is ahead must not make the commits of other nodes late.
         let arrived_ms = arrival.at_ms.min(now_ms);
+        if arrival.is_deferred && arrived_ms < self.deleted_subscriptions.deleted_ms(key) {
+            let why = format!("the subscription was deleted since the commit of offset {offset} arrived");
+            return Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
+        }
         let (mut was_pulled, mut moves_back) = (false, false);
         if let Some(cursor) = self.cursors.get_mut(&key) {
             cursor.keep_changes(now_ms);

@@ -14,31 +14,44 @@ use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 use crate::outcome::Outcome;
 use crate::{Machine, MachineFailure};
 
-/// The newest lease of each consumer group in the topics where its state was deleted.
+/// The newest lease of each consumer group in the topics where its state was deleted, and the time of that deletion.
 #[derive(Default)]
 pub(crate) struct DeletedSubscriptions {
-    pub(crate) leases: BTreeMap<(ConsumerGroupId, TopicId), u64>,
+    pub(crate) rows: BTreeMap<(ConsumerGroupId, TopicId), DeletedSubscriptionRow>,
 }
 
 impl DeletedSubscriptions {
     pub(crate) fn open(tables: &impl TableStore) -> Result<DeletedSubscriptions, MachineFailure> {
-        let mut leases = BTreeMap::new();
+        let mut rows = BTreeMap::new();
         each_row(tables, RowKind::DeletedSubscription, |key, value| {
             let row = DeletedSubscriptionRow::read(key, value)?;
-            leases.insert((ConsumerGroupId(row.consumer), TopicId(row.topic)), row.last_lease);
+            rows.insert((ConsumerGroupId(row.consumer), TopicId(row.topic)), row);
             Some(())
         })?;
-        Ok(DeletedSubscriptions { leases })
+        Ok(DeletedSubscriptions { rows })
     }
 
     /// The lease number after which the leases of a new cursor start.
     pub(crate) fn last_lease(&self, key: CursorKey) -> u64 {
-        self.leases.get(&(key.consumer, key.queue.topic)).copied().unwrap_or_default()
+        self.rows.get(&(key.consumer, key.queue.topic)).map_or(0, |row| row.last_lease)
+    }
+
+    /// The first log time at which a commit counts as later than the last deletion of its subscription.
+    pub(super) fn deleted_ms(&self, key: CursorKey) -> u64 {
+        self.rows.get(&(key.consumer, key.queue.topic)).map_or(0, |row| row.deleted_ms)
+    }
+
+    /// Follows a log time that was set back. Otherwise all commits would be late until it has caught up.
+    pub(crate) fn set_back(&mut self, to_ms: u64, batch: &mut Batch) {
+        for row in self.rows.values_mut().filter(|row| row.deleted_ms > to_ms) {
+            row.deleted_ms = to_ms;
+            row.put(batch);
+        }
     }
 
     /// Deletes the entries of a deleted consumer group or topic: its id is never used again.
     pub(crate) fn forget(&mut self, gone: impl Fn(ConsumerGroupId, TopicId) -> bool, batch: &mut Batch) {
-        self.leases.retain(|(consumer, topic), _| {
+        self.rows.retain(|(consumer, topic), _| {
             let gone = gone(*consumer, *topic);
             if gone {
                 DeletedSubscriptionRow::delete(consumer.0, topic.0, batch);
@@ -50,7 +63,12 @@ impl DeletedSubscriptions {
 
 impl<T: TableStore> Machine<T> {
     /// Deletes the state of a consumer group in a topic's queues: leases, attempts, offsets.
-    pub(crate) fn delete_subscription(&mut self, consumer: ConsumerGroupId, topic: TopicId) -> Outcome {
+    pub(crate) fn delete_subscription(
+        &mut self,
+        consumer: ConsumerGroupId,
+        topic: TopicId,
+        is_dated: bool,
+    ) -> Outcome {
         if let Some(rejected) = self.consumer_is_gone(consumer).or_else(|| self.topic_is_gone(topic)) {
             return rejected;
         }
@@ -58,13 +76,19 @@ impl<T: TableStore> Machine<T> {
         self.kept_starts.forget(|of, within| (of, within) == (consumer, topic), self.progress.batch());
         let at = |number| CursorKey { consumer, queue: QueueKey { topic, number } };
         let cursors = self.cursors.range(at(0)..=at(u32::MAX));
-        let Some(last_lease) = cursors.map(|(_, cursor)| cursor.last_lease).max() else {
+        let last_lease = cursors.map(|(_, cursor)| cursor.last_lease).max();
+        // The time is needed without a cursor, too: a late commit would create one.
+        if last_lease.is_none() && !is_dated {
             return Outcome::Done;
+        }
+        let last_lease = last_lease.unwrap_or(0).max(self.deleted_subscriptions.last_lease(at(0)));
+        let deleted_ms = match is_dated {
+            true => self.progress.log_time_ms().saturating_add(1),
+            false => self.deleted_subscriptions.deleted_ms(at(0)),
         };
-        let last_lease = last_lease.max(self.deleted_subscriptions.last_lease(at(0)));
-        self.deleted_subscriptions.leases.insert((consumer, topic), last_lease);
-        DeletedSubscriptionRow { consumer: consumer.0, topic: topic.0, last_lease }
-            .put(self.progress.batch());
+        let row = DeletedSubscriptionRow { consumer: consumer.0, topic: topic.0, last_lease, deleted_ms };
+        row.put(self.progress.batch());
+        self.deleted_subscriptions.rows.insert((consumer, topic), row);
         for key in self.delete_cursors(|key| key.consumer == consumer && key.queue.topic == topic) {
             self.wake(key.queue);
         }

@@ -6,12 +6,13 @@ use machine::command::{
     Abandoned, Arrival, Commit, CompactCommand, KeptStart, LetterAction, OffsetTarget, Outdated, Verdict,
     encode_abandon, encode_acknowledge, encode_acknowledge_and_publish, encode_allow_deliveries,
     encode_change_lease, encode_commit, encode_compact, encode_delete_consumer, encode_delete_subscription,
-    encode_delete_topic, encode_end_transaction, encode_end_transaction_at, encode_expire_lite,
-    encode_failure, encode_handle_dead_letters, encode_kept_start, encode_last_failure,
+    encode_delete_subscription_at, encode_delete_topic, encode_end_transaction, encode_end_transaction_at,
+    encode_expire_lite, encode_failure, encode_handle_dead_letters, encode_kept_start, encode_last_failure,
     encode_late_dead_letter, encode_note_checks, encode_postpone, encode_publish, encode_publish_all,
     encode_purge, encode_recall, encode_receive, encode_receive_with_verdicts, encode_release_client,
     encode_release_due, encode_renew_leases_except, encode_resend, encode_reset, encode_set_back,
-    encode_short_publish_in, encode_shorten_leases, encode_subscribe, encode_trim, encode_trim_acknowledged,
+    encode_short_publish_in, encode_shorten_leases, encode_subscribe, encode_subscribe_from, encode_trim,
+    encode_trim_acknowledged,
 };
 use machine::features::FeatureLevel;
 use machine::hash::{hash64, hash128};
@@ -37,6 +38,9 @@ pub fn command(line: &str) -> Bytes {
         "publish" => encode_publish(&publish(&words)),
         "batch" => encode_publish_all(&inner_messages(&words, queue(&words))),
         "finish" => finish(&words),
+        "subscribe" if words.has("named") => {
+            encode_subscribe_from(consumer, queue(&words), start(words.text("from").unwrap_or("first")))
+        }
         "subscribe" => encode_subscribe(
             consumer,
             queue(&words),
@@ -169,6 +173,9 @@ pub fn command(line: &str) -> Bytes {
         "set-back" => encode_set_back(),
         "trim" => encode_trim(queue(&words), words.number("first", 0)),
         "delete-topic" => encode_delete_topic(queue(&words).topic),
+        "delete-subscription" if words.has("dated") => {
+            encode_delete_subscription_at(consumer, queue(&words).topic, FeatureLevel::NEWEST)
+        }
         "delete-subscription" => encode_delete_subscription(consumer, queue(&words).topic),
         "delete-consumer" => encode_delete_consumer(consumer),
         other => panic!("no such command: {other}"),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! key: 6d | u32 consumer | u32 topic   (big endian)
-//! value: varint last lease
+//! value: varint last lease | varint deleted ms, unless it is 0
 //! ```
 //! The cursors are deleted, but lease numbers continue after this one: an old receipt must never fit a new lease.
 
@@ -19,6 +19,8 @@ pub struct DeletedSubscriptionRow {
     pub topic: u32,
     /// No queue of the topic uses a lease number up to this one again.
     pub last_lease: u64,
+    /// The first log time at which a commit counts as later than the deletion. It is 0 below feature level 12.
+    pub deleted_ms: u64,
 }
 
 impl DeletedSubscriptionRow {
@@ -26,6 +28,9 @@ impl DeletedSubscriptionRow {
     pub fn put(&self, batch: &mut Batch) {
         let mut value = Vec::with_capacity(10);
         put_varint(&mut value, self.last_lease);
+        if self.deleted_ms != 0 {
+            put_varint(&mut value, self.deleted_ms);
+        }
         batch.put(&key(self.consumer, self.topic), &value);
     }
 
@@ -36,6 +41,7 @@ impl DeletedSubscriptionRow {
             consumer: key_u32(key, 1)?,
             topic: key_u32(key, 5)?,
             last_lease: reader.varint()?,
+            deleted_ms: if reader.is_empty() { 0 } else { reader.varint()? },
         };
         (key.len() == 9 && reader.is_empty()).then_some(row)
     }
