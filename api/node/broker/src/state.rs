@@ -124,6 +124,7 @@ impl Broker {
             self.live_nodes().iter().find(|it| it.id == self.node.id()).map(|it| it.grpc.clone());
         self.store_host.set(advertised.unwrap_or_else(|| address.to_string())).expect("set once, here");
         tokio::spawn(settings::announce(self.clone()));
+        tokio::spawn(crate::delivery::commits::watch_freezes(self.clone()));
         tokio::spawn(sweep(self));
     }
 

@@ -28,8 +28,17 @@ pub struct Commit {
 pub struct Arrival {
     /// The log time, by that node's clock.
     pub at_ms: u64,
-    /// Whether it is written in the background. Then it is rejected if it would undo a later change of the cursor.
+    /// Whether it is written in the background.
     pub is_deferred: bool,
+    /// Whether the node has read it just after a freeze. It may have waited in a socket, so `at_ms` is the start of the freeze.
+    pub follows_freeze: bool,
+}
+
+impl Arrival {
+    /// Whether the commit may have waited for long. Then it is rejected if it would undo a later change.
+    pub(crate) fn may_be_late(self) -> bool {
+        self.is_deferred || self.follows_freeze
+    }
 }
 
 /// See [`Command::Commit`].
@@ -41,6 +50,7 @@ pub fn encode_commit(commit: Commit) -> Bytes {
     put_queue(&mut out, commit.dead_letters);
     put_varint(&mut out, commit.arrival.at_ms);
     out.push(u8::from(commit.arrival.is_deferred));
+    out.push(u8::from(commit.arrival.follows_freeze));
     finish(out)
 }
 
@@ -51,7 +61,11 @@ pub(super) fn payload(reader: &mut Reader<'_>) -> Option<Command> {
         queue: queue(reader)?,
         offset: reader.varint()?,
         dead_letters: queue(reader)?,
-        arrival: Arrival { at_ms: reader.varint()?, is_deferred: reader.u8()? != 0 },
+        arrival: Arrival {
+            at_ms: reader.varint()?,
+            is_deferred: reader.u8()? != 0,
+            follows_freeze: reader.u8()? != 0,
+        },
     }))
 }
 
@@ -68,10 +82,10 @@ mod tests {
             queue: QueueKey { topic: TopicId(2), number: 3 },
             offset: 300,
             dead_letters: QueueKey { topic: TopicId(4), number: 5 },
-            arrival: Arrival { at_ms: 6, is_deferred: true },
+            arrival: Arrival { at_ms: 6, is_deferred: true, follows_freeze: false },
         };
         let bytes = encode_commit(commit);
-        assert_eq!(bytes[..], [10, 0, 0, 0, 42, 1, 2, 3, 0xac, 2, 4, 5, 6, 1]);
+        assert_eq!(bytes[..], [11, 0, 0, 0, 42, 1, 2, 3, 0xac, 2, 4, 5, 6, 1, 0]);
         assert_eq!(decode(&bytes), Ok(Command::Commit(commit)));
     }
 }

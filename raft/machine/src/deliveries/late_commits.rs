@@ -1,7 +1,7 @@
 //! The order of commits and the other changes of a cursor.
 //!
-//! A commit without an answer waits in a node, perhaps for long. It carries the time of its arrival there, and is dropped if it would
-//! undo a later change. The client's next commit has a new time, so it is applied.
+//! A commit waits in a node if it needs no answer, or if the node is frozen. It carries the time of its arrival there, and is dropped
+//! if it would undo a later change. The client's next commit has a new time, so it is applied.
 
 use store::tables::consumers::cursor::LastChanges;
 

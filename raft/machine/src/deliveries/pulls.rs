@@ -57,7 +57,7 @@ impl<T: TableStore> Machine<T> {
         Ok(Outcome::Done)
     }
 
-    /// See [`crate::command::Command::Commit`].
+    /// See [`crate::command::Command::Commit`]. A late one gets [`Rejection::Full`], so that a client that still runs repeats it.
     pub(crate) fn commit_offset(&mut self, commit: Commit) -> Result<Outcome, MachineFailure> {
         let Commit { consumer, queue, offset, dead_letters, arrival } = commit;
         let key = CursorKey { consumer, queue };
@@ -72,17 +72,17 @@ impl<T: TableStore> Machine<T> {
         let now_ms = self.progress.log_time_ms();
         // A node whose clock is ahead must not make the commits of other nodes late.
         let arrived_ms = arrival.at_ms.min(now_ms);
-        if arrival.is_deferred && arrived_ms < self.deleted_subscriptions.deleted_ms(key) {
+        if arrival.may_be_late() && arrived_ms < self.deleted_subscriptions.deleted_ms(key) {
             let why = format!("the subscription was deleted since the commit of offset {offset} arrived");
-            return Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
+            return Ok(Outcome::Rejected(Rejection::Full(why.into())));
         }
         let (mut was_pulled, mut moves_back) = (false, false);
         if let Some(cursor) = self.cursors.get_mut(&key) {
             cursor.keep_changes(now_ms);
             self.changed_cursors.insert(key);
-            if arrival.is_deferred && cursor.has_overtaken(offset, arrived_ms) {
+            if arrival.may_be_late() && cursor.has_overtaken(offset, arrived_ms) {
                 let why = format!("the cursor has changed since the commit of offset {offset} arrived");
-                return Ok(Outcome::Rejected(Rejection::Invalid(why.into())));
+                return Ok(Outcome::Rejected(Rejection::Full(why.into())));
             }
             // A commit whose client waits for the answer may be meant to rewind.
             if arrival.is_deferred && cursor.has_passed_repeat(offset) {

@@ -61,6 +61,7 @@ pub fn command(line: &str) -> Bytes {
             arrival: Arrival {
                 at_ms: EPOCH_MS + words.time_ms("arrived", 0),
                 is_deferred: words.has("deferred"),
+                follows_freeze: words.has("thawed"),
             },
         }),
         "trim-acked" => encode_trim_acknowledged(queue(&words), words.number("first", 0)),

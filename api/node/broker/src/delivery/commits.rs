@@ -4,7 +4,7 @@
 //! change of its cursor: see [`Arrival`]. This node drops one that has outlived its topic or its consumer group.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -12,7 +12,7 @@ use futures::stream::{self, StreamExt};
 use machine::catalog::{Catalog, ConsumerGroup, Topic};
 use machine::command::Arrival;
 use machine::names::{ConsumerGroupId, RaftGroupId, TopicId};
-use machine::request::RequestError;
+use machine::request::{Rejection, RequestError};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -49,9 +49,7 @@ struct Commit {
     /// The last offset that was written.
     written: Option<u64>,
     at: Instant,
-    /// The log time of `at`, or of the start of a freeze just before it.
-    at_ms: u64,
-    follows_freeze: bool,
+    arrival: Arrival,
 }
 
 impl Commit {
@@ -59,14 +57,20 @@ impl Commit {
     fn find<'c>(&self, catalog: &'c Catalog, key: &Key) -> Option<(&'c ConsumerGroup, &'c Topic)> {
         let (group, topic) = (catalog.consumers.get(&key.0)?, catalog.topics.get(&key.1)?);
         let (then, now) = (self.target, Target::of(topic, Some(group)));
-        let existed = |created_ms: u64| created_ms <= self.at_ms.saturating_add(COMMIT_BEFORE_CREATION_MS);
         let is_same = then.topic == topic.id
-            && then.group.map_or(existed(group.created_ms), |id| id == group.id)
+            && then.group.map_or(existed(group.created_ms, self.arrival), |id| id == group.id)
             && (then.is_unsubscribed || !now.is_unsubscribed);
-        // After a freeze, the ids can come from a catalog that is newer than the commit.
-        let is_newer = self.follows_freeze && !(existed(group.created_ms) && existed(topic.created_ms));
-        (is_same && !is_newer).then_some((group, topic))
+        (is_same && !are_newer((group, topic), self.arrival)).then_some((group, topic))
     }
+}
+
+fn existed(created_ms: u64, arrival: Arrival) -> bool {
+    created_ms <= arrival.at_ms.saturating_add(COMMIT_BEFORE_CREATION_MS)
+}
+
+/// After a freeze, the ids can come from a catalog that is newer than the commit.
+fn are_newer((group, topic): (&ConsumerGroup, &Topic), arrival: Arrival) -> bool {
+    arrival.follows_freeze && !(existed(group.created_ms, arrival) && existed(topic.created_ms, arrival))
 }
 
 /// The latest commits that came through this node.
@@ -83,8 +87,8 @@ pub struct Commits {
 impl Commits {
     /// Notes a commit, which is written soon. Returns false if too many wait: then the caller must write it.
     pub(crate) fn note(&self, key: Key, target: Target, offset: u64, at_once: bool) -> bool {
-        let (at_ms, follows_freeze) = self.tick();
-        let new = Commit { target, offset, written: None, at: Instant::now(), at_ms, follows_freeze };
+        let arrival = Arrival { is_deferred: true, ..self.arrival() };
+        let new = Commit { target, offset, written: None, at: Instant::now(), arrival };
         let mut latest = self.lock();
         let has_room = latest.len() < COMMITS_MAX;
         match latest.get_mut(&key) {
@@ -100,11 +104,12 @@ impl Commits {
         true
     }
 
-    /// Returns the log time since which a request that is read now may have waited, and whether that is the start of a freeze.
-    fn tick(&self) -> (u64, bool) {
+    /// Dates a commit that is read now, and notes that this node runs.
+    pub(crate) fn arrival(&self) -> Arrival {
         let mut freezes = self.freezes.lock().unwrap_or_else(PoisonError::into_inner);
         let now_ms = raft::clock::now_ms();
-        freezes.tick(now_ms).map_or((now_ms, false), |began_ms| (began_ms, true))
+        let began_ms = freezes.tick(now_ms);
+        Arrival { at_ms: began_ms.unwrap_or(now_ms), is_deferred: false, follows_freeze: began_ms.is_some() }
     }
 
     /// The offset of a commit that is not written yet. A client asks for it when it starts to read a queue. Others may have read
@@ -137,17 +142,6 @@ impl Commits {
 
     /// Writes commits until the edge stops, and then the last ones.
     pub async fn run(&self, broker: &Broker) {
-        // A write can wait for long in a node that runs, so the ticks must not wait for it.
-        let ticks = async {
-            while !broker.stopping.is_cancelled() {
-                self.tick();
-                broker.stopping.run_until_cancelled(sleep(COMMIT_INTERVAL)).await;
-            }
-        };
-        tokio::join!(ticks, self.keep_writing(broker));
-    }
-
-    async fn keep_writing(&self, broker: &Broker) {
         loop {
             let soon = timeout(COMMIT_INTERVAL, self.hurry.notified());
             let is_last = broker.stopping.run_until_cancelled(soon).await.is_none();
@@ -185,13 +179,12 @@ impl Commits {
             waiting.map(|(key, commit)| (key.clone(), *commit)).collect()
         };
         let writing = |key: Key, commit: Commit| async move {
-            let arrival = Arrival { at_ms: commit.at_ms, is_deferred: true };
             let catalog = broker.node.catalog();
             let Some(found) = commit.find(&catalog, &key) else {
                 tracing::debug!(group = key.0, topic = key.1, "a commit has outlived its subscription");
                 return self.rejected(&key, commit);
             };
-            match write(broker, found, key.2, commit.offset, arrival, deadline).await {
+            match write(broker, found, key.2, commit.offset, commit.arrival, deadline).await {
                 Ok(()) => self.written(&key, commit.target, commit.offset),
                 Err(RequestError::Rejected(rejection)) => {
                     tracing::debug!(group = key.0, topic = key.1, %rejection, "cannot commit the offset of a client");
@@ -231,6 +224,14 @@ impl Commits {
     }
 }
 
+/// Notes that this node runs, until the edge stops. Otherwise a pause between two commits would count as a freeze.
+pub(crate) async fn watch_freezes(broker: Arc<Broker>) {
+    while !broker.stopping.is_cancelled() {
+        broker.commits.arrival();
+        broker.stopping.run_until_cancelled(sleep(COMMIT_INTERVAL)).await;
+    }
+}
+
 /// Writes commits, in a list for each broker group. One without a leader does not delay those of the others.
 async fn run_each(by_broker_group: Vec<Vec<BoxFuture<'_, ()>>>) {
     let all = by_broker_group.into_iter();
@@ -240,7 +241,7 @@ async fn run_each(by_broker_group: Vec<Vec<BoxFuture<'_, ()>>>) {
 /// Commits an offset. Without an earlier read, that subscribes the consumer group.
 ///
 /// # Errors
-/// If the topic or the consumer group does not exist, or the broker group had no leader until the deadline.
+/// If the topic or the consumer group does not exist, the commit is late, or the broker group had no leader until the deadline.
 pub(crate) async fn write(
     broker: &Broker,
     (consumer, topic): (&ConsumerGroup, &Topic),
@@ -249,6 +250,14 @@ pub(crate) async fn write(
     arrival: Arrival,
     deadline: Instant,
 ) -> Result<(), RequestError> {
+    // A note in the catalog would bring a deleted subscription back before the state machine can reject the commit.
+    let needs_note = arrival.follows_freeze && ended::unnoted_start_ms(broker, consumer, topic).is_some();
+    if needs_note || are_newer((consumer, topic), arrival) {
+        let why = errors::text!(
+            "this node was paused, so the commit may be older than its subscription: try again"
+        );
+        return Err(Rejection::Full(why).into());
+    }
     // An offset beyond the end is one of the lost broker group. It would move the cursor to the end, past new messages.
     if broker.node.catalog().has_lost_cursor(consumer, topic, queue)
         && offset > broker.node.offsets().cursor(topic, queue, None, deadline).await?.state.end

@@ -32,12 +32,17 @@ pub async fn before_subscription(
     if keeping::needs_skip_note(&broker.node.catalog(), group, topic) {
         Box::pin(note_skip(broker, group, topic, from_zero, deadline)).await?;
     }
-    let catalog = broker.node.catalog();
-    let start_ms = keeping::start_ms(group, catalog.first_start_of(group, topic), raft::clock::now_ms());
-    if keeping::needs_subscription_note(&catalog, group, topic, start_ms) {
+    if let Some(start_ms) = unnoted_start_ms(broker, group, topic) {
         Box::pin(note_subscription(broker, group, topic, start_ms, deadline)).await?;
     }
     Ok(())
+}
+
+/// The start that [`before_subscription`] would note in the catalog. `None` if no note is needed.
+pub fn unnoted_start_ms(broker: &Broker, group: &ConsumerGroup, topic: &Topic) -> Option<u64> {
+    let catalog = broker.node.catalog();
+    let start_ms = keeping::start_ms(group, catalog.first_start_of(group, topic), raft::clock::now_ms());
+    keeping::needs_subscription_note(&catalog, group, topic, start_ms).then_some(start_ms)
 }
 
 /// A new subscription needs its note. An existing one must not stop while `meta` has no leader, so its next read tries again.

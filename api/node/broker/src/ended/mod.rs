@@ -6,7 +6,7 @@ mod first_read;
 mod skipped;
 
 pub use count::Counter;
-pub(crate) use first_read::{before_first_read, before_subscription};
+pub(crate) use first_read::{before_first_read, before_subscription, unnoted_start_ms};
 use machine::catalog::{Catalog, ConsumerGroup, StartFrom, Topic};
 use machine::names::QueueKey;
 use machine::request::RequestError;

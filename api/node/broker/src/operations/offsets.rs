@@ -185,13 +185,23 @@ impl<'a> Consumer<'a> {
         })
     }
 
+    /// Dates a commit for [`Consumer::commit`]. Call it before the request waits for anything: the thaw of a frozen node is short.
+    pub fn arrival(&self) -> Arrival {
+        self.client.broker.commits.arrival()
+    }
+
     /// Moves the consumer group's cursor, and cancels its leases in the queue.
     ///
     /// # Errors
-    /// If the queue or the consumer group does not exist, or the broker group had no leader until the deadline.
-    pub async fn commit(&self, queue: u32, offset: u64, deadline: Instant) -> Result<(), Fault> {
+    /// If the queue or the consumer group does not exist, the commit is late, or the broker group had no leader until the deadline.
+    pub async fn commit(
+        &self,
+        queue: u32,
+        offset: u64,
+        arrival: Arrival,
+        deadline: Instant,
+    ) -> Result<(), Fault> {
         let (broker, key) = (self.client.broker, self.key(queue));
-        let arrival = Arrival { at_ms: raft::clock::now_ms(), is_deferred: false };
         // Another node may have created them. Then this one knows them in a moment.
         let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
         let group = resolve::known_consumer(&broker.node, &self.group, deadline).await?;

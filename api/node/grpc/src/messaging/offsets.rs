@@ -44,11 +44,11 @@ pub async fn update(
     let ((topic, number), deadline) = (topic_and_number(&request.message_queue), caller.deadline());
     let consumer = consumer(broker, caller, topic, &request.group)?;
     consumer.client().seen();
-    let offset = asked_offset(request.offset)?;
+    let (offset, arrival) = (asked_offset(request.offset)?, consumer.arrival());
     let queue = consumer.queue(number, MissingTopic::Create).await?;
     consumer.group(queue.topic().kind == TopicType::Fifo, deadline).await?;
     within(offset, queue.key().number, queue.bounds(deadline).await?.end)?;
-    consumer.commit(queue.key().number, offset, deadline).await?;
+    consumer.commit(queue.key().number, offset, arrival, deadline).await?;
     Ok(Default::default())
 }
 

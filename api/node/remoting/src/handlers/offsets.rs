@@ -64,6 +64,7 @@ pub async fn commit(
     let consumer = consumer(handler, caller, fields)?;
     let (group, queue) = (text(fields, "consumerGroup")?, number(fields, "queueId")?);
     check_protocol(handler, group)?;
+    let arrival = consumer.arrival();
     consumer.group(false, caller.deadline()).await?;
     let offset = offset(fields, "commitOffset")?;
     if !is_current(handler, client, (group, name(fields, "topic")?, queue), offset) {
@@ -71,7 +72,7 @@ pub async fn commit(
     }
     // An earlier commit of the queue must not follow this one.
     consumer.commit_later(queue, offset, false);
-    consumer.commit(queue, offset, Instant::now() + OFFSET_WAIT).await?;
+    consumer.commit(queue, offset, arrival, Instant::now() + OFFSET_WAIT).await?;
     Ok(Reply::done())
 }
 
