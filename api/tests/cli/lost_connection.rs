@@ -85,6 +85,22 @@ fn a_call_that_is_safe_to_repeat_survives_a_lost_connection() {
 }
 
 #[test]
+fn a_change_that_is_not_safe_to_repeat_ends_with_an_unknown_outcome() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["topic", "create", "orders"]).code(0);
+    for (command, check) in
+        [("cluster add-groups", "cluster status"), ("topic purge orders --yes", "topic describe orders")]
+    {
+        // The earlier calls only read, and are repeated. A repeat of the change would let every run succeed.
+        let runs = (0..).map(|number| with_cut_call(&local, number, command));
+        let mut cut = runs.take_while(|(_, was_cut)| *was_cut).map(|(ended, _)| ended);
+        let lost = cut.find(|ended| ended.code != 0).expect("the change is not repeated").code(1);
+        assert!(lost.err.contains("the outcome is unknown") && lost.err.contains(check), "{lost:?}");
+    }
+    after_losses(&local, usize::MAX, "cluster add-groups").code(4);
+}
+
+#[test]
 fn commands_for_messages_connect_again() {
     let (local, _) = Local::start(1, 1);
     // A command tests two connections, so the third loss hits its own call.

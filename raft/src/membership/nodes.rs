@@ -74,7 +74,10 @@ impl Membership {
             let catalog = seen.await.ok_or_else(|| RequestError::Unknown { reason: reason.to_owned() })?;
             let new: Vec<_> = catalog.groups.iter().copied().filter(|group| group.0 > before).collect();
             for group in &new {
-                self.until_led(*group, deadline).await?;
+                // The groups exist. A refusal would invite a repeat, which adds more of them.
+                self.until_led(*group, deadline).await.map_err(|error| RequestError::Unknown {
+                    reason: format!("{group} was added, but is not ready: {error}"),
+                })?;
             }
             Ok(new)
         })

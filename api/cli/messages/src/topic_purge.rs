@@ -1,6 +1,7 @@
 //! `ledgermq topic purge`
 
 use clap::Args;
+use client::access::ClientError;
 use proto::admin;
 use serde_json::json;
 use terminal::CommonArgs;
@@ -37,8 +38,10 @@ impl PurgeArgs {
         let broker = acts::confirmed(&self.common, self.confirm, &question, act).await?;
         work_queues::require(&broker, "`topic purge`").await?;
         let answer = ask!(broker.purge_topic(admin::PurgeTopicRequest { name: name.clone() }));
+        let check = format!("ledgermq topic describe {}", word(name));
+        let refused = |error: ClientError| Failure::topic_error(error, name);
         let admin::PurgeTopicResponse { messages, delayed } =
-            answer.map_err(|error| Failure::topic_error(error, name))?;
+            answer.map_err(|error| Failure::of_unrepeatable(error, &check, refused))?;
         self.common.output.print(&json!({ "topic": name, "purged": messages, "delayed": delayed }), || {
             let purged = format!("purged topic {name}: {} deleted", counted(messages, "message"));
             let (topic, flags) = (word(name), self.common.target.flags());

@@ -135,6 +135,26 @@ impl Failure {
         }
     }
 
+    /// From a failed change that is not safe to repeat. If the node may have made the change, the next step is the command
+    /// `check`. Otherwise `refused` converts the error. An earlier call must have used the connection: a wrong port or
+    /// certificate looks like a lost answer.
+    pub fn of_unrepeatable(
+        error: ClientError,
+        check: &str,
+        refused: impl FnOnce(ClientError) -> Failure,
+    ) -> Failure {
+        let sentence = match &error {
+            ClientError::Unreachable { endpoint, reason } => {
+                format!("no answer from {endpoint}: the outcome is unknown ({reason})")
+            }
+            ClientError::Status(status) if error.is_passing() && !error.is_transient() => {
+                format!("no answer: the outcome is unknown ({})", status.message())
+            }
+            _ => return refused(error),
+        };
+        Failure::Failed(sentence).advise(format!("check `{check}` before you repeat the command"))
+    }
+
     /// From a failed call about a topic.
     pub fn topic_error(error: ClientError, topic: &str) -> Failure {
         match is_missing(&error, Code::TopicNotFound) {

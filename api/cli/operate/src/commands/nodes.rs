@@ -328,10 +328,17 @@ pub async fn add_groups(
     args: WaitArgs,
 ) -> Result<(), Failure> {
     let broker = args.common.target.connect().await?;
+    // A node that cannot be reached must not look like a lost answer. The user may lack the permission for the status.
+    if let Err(error) = ask!(broker.cluster_status(admin::ClusterStatusRequest {}))
+        && error.is_connection()
+    {
+        return Err(error.into());
+    }
     let bar = spinner("waiting for leaders of the new broker groups");
     let request =
         admin::AddBrokerGroupsRequest { count, nodes: nodes.clone(), replicas: replicas.unwrap_or(0) };
-    let answer = ask!(broker.add_broker_groups(request), args.wait)?;
+    let answer = ask!(broker.add_broker_groups(request), args.wait)
+        .map_err(|error| Failure::of_unrepeatable(error, "ledgermq cluster status", Failure::from))?;
     bar.finish_and_clear();
     // Named or chosen nodes must answer, so their disks were checked.
     if nodes.is_empty() && replicas.is_none() {
