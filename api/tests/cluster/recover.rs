@@ -70,7 +70,16 @@ fn one_node_of_three_continues_as_a_new_cluster_that_grows_again() {
     assert!(recover(&data, &[]).code(2).err.contains("--yes"));
     assert_eq!(identity(), before);
     std::fs::write(data.join("groups/g1/rejoining"), "in doubt\n").expect("written");
-    // The second run stands for the repetition of an interrupted one.
+    // A directory in the place of a file interrupts the recovery after the new tag is written.
+    let obstacle = data.join("run.json.new");
+    std::fs::remove_file(&obstacle).ok();
+    std::fs::create_dir(&obstacle).expect("created");
+    assert_ne!(recover(&data, &["--yes"]).code, 0);
+    std::fs::remove_dir(&obstacle).expect("removed");
+    machines.start(1);
+    assert_eq!(machines.exit_code(1), Some(2));
+    assert!(machines.log(1).contains("was interrupted"), "{}", machines.log(1));
+    // A recovery that has ended can be repeated, too.
     for _ in 0..2 {
         recover(&data, &["--yes"]).code(0);
     }

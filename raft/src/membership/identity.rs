@@ -53,6 +53,9 @@ pub(crate) struct Identity {
     /// Whether the node belongs to no cluster yet: see [`bootstrap::founding`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unfounded: bool,
+    /// Whether a recovery of the whole cluster has replaced the tag, but has not ended: see [`crate::offline::recover`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub recovering: bool,
     /// The incarnations of the founders that `meta` does not list yet. They may not have their tickets yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unregistered: Vec<u64>,
@@ -121,6 +124,7 @@ impl Identity {
             cluster_id: None,
             founder: assigned.founder,
             unfounded: false,
+            recovering: false,
             unregistered: Vec::new(),
             tickets: BTreeMap::new(),
             joined: assigned.founder,
@@ -207,6 +211,12 @@ impl Identity {
                 "the data directory {data} belongs to node {}, but this node is configured as node {}: correct node.id, or \
                  check the data directory",
                 self.node, options.id
+            )));
+        }
+        if self.recovering {
+            return Err(StartError::Options(format!(
+                "the recovery of {data} was interrupted, and this node has left its old cluster: repeat `ledgermq cluster \
+                 recover --data {data}`"
             )));
         }
         Ok(())

@@ -8,7 +8,7 @@
 //! **One broker group.** The cluster lives on, and keeps its identity. The term of the group jumps, so that its former voters
 //! cannot replace this replica's entries if they return.
 //!
-//! Each step can be repeated.
+//! Each step can be repeated. From the new tag until the last step, the identity has a mark with which the node does not start.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -107,14 +107,18 @@ impl Recovery {
     /// If the disk fails. Then the recovery must be repeated.
     pub fn finish(self) -> Result<(), StoppedError> {
         let Recovery { disk, node, is_whole, .. } = &self;
+        let failed = |error: std::io::Error| StoppedError::Write {
+            path: node.data.clone(),
+            reason: error.to_string(),
+        };
+        let mut identity = node.identity.clone();
         if *is_whole {
-            let mut identity = node.identity.clone();
+            identity.recovering = true;
             (identity.tag, identity.cluster_id) = (platform::random() as u64, None);
             // The new cluster founds nothing that the old one may have founded.
             identity.tickets.clear();
             identity.unregistered.clear();
-            let failed = |reason| StoppedError::Write { path: node.data.clone(), reason };
-            identity.write(&node.data).map_err(|error| failed(error.to_string()))?;
+            identity.write(&node.data).map_err(failed)?;
         }
         let catalog = node.catalog();
         // A new cluster allocates the ids of nodes that its `meta` never knew again.
@@ -137,8 +141,9 @@ impl Recovery {
         }
         if *is_whole {
             // The directory may be a copy, and no peer is left to ask.
-            let failed = |reason| StoppedError::Write { path: node.data.clone(), reason };
-            runs::trust(&node.data).map_err(|error| failed(error.to_string()))?;
+            runs::trust(&node.data).map_err(failed)?;
+            identity.recovering = false;
+            identity.write(&node.data).map_err(failed)?;
         }
         Ok(())
     }
