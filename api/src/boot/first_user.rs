@@ -60,6 +60,10 @@ pub fn chosen(path: &Path) -> Result<String, FirstError> {
 pub async fn make(node: &Node, key: &SecretsKey, chosen: Option<&str>) -> Result<Option<String>, FirstError> {
     let secret = chosen.map_or_else(secret::new, str::to_owned);
     let sealed = key.seal(FIRST_ADMINISTRATOR, secret.as_bytes())?;
+    // The founding raises the feature level, and ends with the broker groups. Until then the node logs the founders it waits for.
+    if node.catalog_changes().wait_for(|catalog| !catalog.groups.is_empty()).await.is_err() {
+        return Ok(None);
+    }
     let began = Instant::now();
     let mut said = false;
     loop {

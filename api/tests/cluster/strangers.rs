@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use testkit::{Ended, Process, command, free_base_port, ledgermq};
+use testkit::{Ended, Process, command, free_base_port, ledgermq, until};
 
 /// Writes the configuration of a node in a cluster of two, whose other member is at `base + 10`.
 fn config(dir: &Path, id: u16, base: u16, cluster: &str, groups: u32) -> String {
@@ -92,4 +92,17 @@ fn a_malformed_file_in_the_place_of_the_log_is_damage_and_not_an_empty_log() {
     std::fs::write(segment, vec![0xAA; bytes.len().min(1 << 20)]).expect("written");
     let refused = ledgermq(&args);
     assert!(refused.code != 0 && refused.err.contains(segment.rsplit('/').next().unwrap()), "{refused:?}");
+}
+
+#[test]
+fn a_founder_that_waits_for_another_does_not_advise_to_raise_the_feature_level() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (first, key) = (config(dir.path(), 1, free_base_port(2), "one", 1), dir.path().join("key"));
+    ledgermq(&["acl", "new-key", "--out", key.to_str().expect("UTF-8")]).code(0);
+    let mut serve = command(&["serve", "--config", &first]);
+    serve.env("LEDGERMQ_ACCESS__ENABLED", "true").env("LEDGERMQ_ACCESS__SECRETS_KEY", &key);
+    let node = Process::logged(serve, dir.path().join("first.log"));
+    // The second reminder comes later than the warning about the first administrator would.
+    until("two reminders", || node.log().matches("when all of its founders answer").count() >= 2);
+    assert!(!node.log().contains("feature-level"), "{}", node.log());
 }
