@@ -63,6 +63,7 @@ impl Handover {
     }
 }
 
+/// A socket does not count: only an `unsafe` call tells how many bytes its reader has not taken.
 pub fn is_pipe(file: &File) -> bool {
     file.metadata().is_ok_and(|it| it.file_type().is_fifo())
 }
