@@ -12,7 +12,7 @@ use broker::options::TlsOptions;
 use credentials::pem::{PemError, certified_key};
 use raft::tls::{Stamp, stamp};
 use rustls::ServerConfig;
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
@@ -74,6 +74,10 @@ impl PortTls {
             None => config.with_no_client_auth(),
         };
         let mut config = config.with_cert_resolver(self.served.clone());
+        if self.clients.is_some() {
+            // A resumed session keeps the client's certificate without a check of its authority or its dates.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+        }
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
         Ok(TlsAcceptor::from(Arc::new(config)))
     }
@@ -176,6 +180,13 @@ fn failure(path: &Path, reason: impl ToString) -> EdgeError {
 
 #[cfg(test)]
 mod tests {
+    use credentials::pem::Trust;
+    use rustls::ClientConfig;
+    use rustls::sign::SingleCertAndKey;
+    use rustls::version::{TLS12, TLS13};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio_rustls::TlsConnector;
+
     use super::*;
 
     fn options(directory: &Path) -> TlsOptions {
@@ -267,5 +278,45 @@ mod tests {
         write("a-much-longer-name.test");
         assert!(tls.reload().unwrap_err().to_string().contains("c.pem"));
         assert!(served() != first, "the old certificate is served until it expires");
+    }
+
+    /// Whether the server accepts the client. The client reads a byte, and with it any tickets for a resumption.
+    async fn is_accepted(server: &TlsAcceptor, client: &TlsConnector) -> bool {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let serve = async {
+            let mut stream = server.accept(far).await?;
+            stream.write_u8(1).await?;
+            stream.flush().await.map(|()| stream)
+        };
+        let name = rustls_pki_types::ServerName::try_from("localhost").unwrap();
+        let read = async { client.connect(name, near).await?.read_u8().await };
+        let (served, read) = tokio::join!(serve, read);
+        served.is_ok() && read.is_ok()
+    }
+
+    #[tokio::test]
+    async fn a_client_of_a_replaced_authority_cannot_resume_its_session() {
+        for version in [&TLS12, &TLS13] {
+            let data = tempfile::tempdir().unwrap();
+            let (cert, key) = self_signed(&data.path().join("tls")).unwrap();
+            let authority = data.path().join("users.pem");
+            fs::copy(&cert, &authority).unwrap();
+            let options = TlsOptions { client_authority: Some(authority.clone()), ..options(data.path()) };
+            let tls = PortTls::read(&options).unwrap();
+            let own = SingleCertAndKey::from(certified_key(&cert, &key).unwrap());
+            let config =
+                ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+                    .with_protocol_versions(&[version])
+                    .unwrap()
+                    .dangerous()
+                    .with_custom_certificate_verifier(Trust::read(&cert).unwrap())
+                    .with_client_cert_resolver(Arc::new(own));
+            let (server, client) = (tls.acceptor(&[]).unwrap(), TlsConnector::from(Arc::new(config)));
+            assert!(is_accepted(&server, &client).await, "{version:?}");
+            let other = rcgen::generate_simple_self_signed(["x".to_owned()]).unwrap();
+            fs::write(&authority, other.cert.pem()).unwrap();
+            assert!(tls.reload().unwrap());
+            assert!(!is_accepted(&server, &client).await, "{version:?}");
+        }
     }
 }
