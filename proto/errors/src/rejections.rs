@@ -48,7 +48,7 @@ declare! {
         without it"
     tier_compacted(name) "topic {name} is compacted, so it cannot be tiered: its old messages are deleted by key"
     tier_lite(name) "topic {name} has lite topics, so it cannot be tiered: create a topic of another type"
-    tier_dead_letters(name) "topic {name} has dead letters, so it cannot be tiered: these stay on the nodes"
+    tier_dead_letters(name) "topic {name} has dead letters, so it cannot be tiered: their bodies are stored with their original topics"
     tier_many(most) "a cluster has at most {most} tiered topics"
     retry_levels(most, count) "a retry schedule has 1 to {most} levels, not {count}"
     retry_pause(most, wanted) "a retry pause is at most {most} s, not {wanted} s"

@@ -106,7 +106,7 @@ const topics = {
     tierStays: "This stays on, because the older messages of the topic are only in the object store. Create a new topic without tiered storage.",
     tierLite: "A topic with lite topics cannot have this.",
     tierCompacted: "A compacted topic cannot be tiered: its messages are deleted by key.",
-    tierDeadLetters: "Dead letters stay on the nodes.",
+    tierDeadLetters: "Dead letters follow their original topic: if it is tiered, they use its objects.",
     tierNoPlace: "The cluster has no object store yet. Set `tier.place` on every node.",
     oldMessages: "Tiered storage",
     inObjectStore: "in the object store",

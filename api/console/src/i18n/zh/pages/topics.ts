@@ -107,7 +107,7 @@ const topics: Like<typeof en> = {
     tierStays: "无法关闭：旧消息只存放在对象存储中。如不需要，请创建新主题。",
     tierLite: "含有轻量主题的主题不支持此项。",
     tierCompacted: "压缩主题不支持此项：其旧消息按 Key 删除。",
-    tierDeadLetters: "死信始终保存在节点上。",
+    tierDeadLetters: "死信的消息体跟随其原主题存储：原主题开启多级存储时，消息体也在对象存储中。",
     tierNoPlace: "集群尚未配置对象存储。请在每个节点上设置 `tier.place`。",
     oldMessages: "多级存储",
     inObjectStore: "在对象存储中",
