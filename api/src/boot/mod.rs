@@ -1,6 +1,7 @@
 //! Runs one node as a process, from its options to its end.
 
 pub mod access;
+mod equal_settings;
 pub mod first_user;
 pub mod log_writer;
 pub mod logging;
@@ -73,6 +74,7 @@ pub async fn run(
         _ = stop.next_or(&mut asked) => return Ok(()),
     };
     let key = access.as_ref().map(Access::key);
+    node.reports().report_settings(equal_settings::of(&options, key.as_deref()));
     let sources = Arc::new(Sources::new(node.catalog_changes(), key));
     tokio::spawn(sources.clone().forget_deleted());
     node.mirrors().set_client(sources);

@@ -1,6 +1,6 @@
 //! A wrong port or wrong TLS settings: the error names the mistake, and the option that mends it.
 
-use testkit::{BROKER, HTTP, NAME_SERVER, PEER, ended};
+use testkit::{BROKER, HTTP, NAME_SERVER, PEER, ended, until_ok};
 
 use crate::protected::site::{SOURCE, Site, text};
 
@@ -49,6 +49,27 @@ fn failed_tls_names_tls() {
         ["refuses your TLS certificate", "access.client_authority"],
     );
     ended(site.bare(&format!("{} --endpoint {}", by("admin"), site.address(SOURCE, 0)))).code(0);
+}
+
+#[test]
+fn the_doctor_names_settings_that_differ() {
+    let mut site = Site::with(&[1, 2, 3]);
+    ended(site.bare("acl new-key --out other-key")).code(0);
+    site.kill(3);
+    site.launch(
+        3,
+        &[("LEDGERMQ_RETENTION__MAX_AGE_MS", "1h"), ("LEDGERMQ_ACCESS__SECRETS_KEY", "other-key")],
+    );
+    let expected = [
+        "differ in retention.max_age_ms",
+        "differ in access.secrets_key",
+        "access.enabled is true",
+        "peer certificate",
+    ];
+    until_ok(|| {
+        let found = ended(site.as_admin(1, "cluster doctor --all")).out;
+        if expected.iter().all(|words| found.contains(words)) { Ok(()) } else { Err(found) }
+    });
 }
 
 #[test]

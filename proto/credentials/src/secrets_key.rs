@@ -109,6 +109,14 @@ impl SecretsKey {
         Ok(digits + "\n")
     }
 
+    /// Eight hex digits that tell keys apart, and do not help to find the key.
+    pub fn fingerprint(&self) -> String {
+        // The fixed nonce is safe because it always seals the same empty text.
+        let nonce = Nonce::assume_unique_for_key([0; aead::NONCE_LEN]);
+        let tag = self.0.seal_in_place_separate_tag(nonce, Aad::empty(), &mut []).expect("the text is empty");
+        tag.as_ref()[..4].iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
     /// Encrypts a user's secret.
     ///
     /// # Errors
@@ -175,6 +183,12 @@ mod tests {
         let sealed = SecretsKey::read(&path).unwrap().seal("u", b"s").unwrap();
         assert!(SecretsKey::make(&path).is_err(), "a new key would lock out all users");
         assert_eq!(SecretsKey::read(&path).unwrap().open("u", &sealed).unwrap(), b"s");
+    }
+
+    #[test]
+    fn only_equal_keys_have_the_same_fingerprint() {
+        let [first, same, other] = [7, 7, 8].map(|byte| SecretsKey::of_bytes(&[byte; 32]).fingerprint());
+        assert!(first == same && first != other, "{first} {same} {other}");
     }
 
     #[test]

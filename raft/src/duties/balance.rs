@@ -149,6 +149,8 @@ mod tests {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             clock_ahead_ms: None,
             reads_up_to: FeatureLevel::NEWEST,
+            settings: Default::default(),
+            certificate: Default::default(),
         };
         let replica = |id: u64| ReplicaStatus {
             node: NodeId(id),

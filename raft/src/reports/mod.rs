@@ -12,8 +12,9 @@ pub(crate) mod status;
 pub(crate) mod stuck;
 pub(crate) mod usage;
 
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use machine::features::FeatureLevel;
 use tokio::time::Instant;
@@ -22,6 +23,7 @@ use crate::options::{NodeOptions, Retention};
 use crate::reports::lag::LagCache;
 use crate::requests::Requests;
 use crate::routing::Router;
+use crate::tls::PeerTls;
 
 /// Metrics of this node, and the status of the cluster.
 pub struct Reports {
@@ -34,6 +36,9 @@ pub struct Reports {
     joined: AtomicBool,
     reads_up_to: FeatureLevel,
     retention: Retention,
+    /// The settings that must be equal on all nodes, by their keys.
+    settings: OnceLock<HashMap<String, String>>,
+    tls: PeerTls,
     pub(crate) router: Arc<Router>,
     pub(crate) requests: Arc<Requests>,
 }
@@ -48,6 +53,8 @@ impl Reports {
             joined: AtomicBool::default(),
             reads_up_to: options.reads_up_to,
             retention: options.tuning.retention.clone(),
+            settings: OnceLock::new(),
+            tls: options.tls.clone(),
             router: router.clone(),
             requests: requests.clone(),
         }

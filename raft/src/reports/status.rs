@@ -1,5 +1,6 @@
 //! The status of the cluster, as far as this node can reach it.
 
+use std::collections::HashMap;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,6 +21,7 @@ use crate::options::WhenFull;
 use crate::platform;
 use crate::reports::Reports;
 use crate::space::{DiskLevel, DiskStatus};
+use crate::tls::OwnCertificate;
 
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
 
@@ -108,7 +110,7 @@ impl ClusterStatus {
     }
 }
 
-/// The version and the clock of a node.
+/// The version, the clock and the configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProgramStatus {
     /// The version; empty if unknown.
@@ -117,6 +119,10 @@ pub struct ProgramStatus {
     pub clock_ahead_ms: Option<(i64, u32)>,
     /// The highest feature level that it can read.
     pub reads_up_to: FeatureLevel,
+    /// The settings that must be equal on all nodes, by their keys; empty if unknown.
+    pub settings: HashMap<String, String>,
+    /// Its certificate for peers.
+    pub certificate: OwnCertificate,
 }
 
 impl ProgramStatus {
@@ -127,7 +133,12 @@ impl ProgramStatus {
         let told = answer.wall_clock_ms > 0;
         let clock_ahead_ms = told.then(|| (ahead_ms, u32::try_from(half_ms + 1).unwrap_or(u32::MAX)));
         let reads_up_to = FeatureLevel::of_wire(answer.reads_up_to);
-        ProgramStatus { version: answer.version.clone(), clock_ahead_ms, reads_up_to }
+        let certificate = OwnCertificate {
+            ends_unix_ms: answer.certificate_ends_unix_ms,
+            refusal: answer.certificate_refusal.clone(),
+        };
+        let (version, settings) = (answer.version.clone(), answer.settings.clone());
+        ProgramStatus { version, clock_ahead_ms, reads_up_to, settings, certificate }
     }
 }
 
@@ -211,11 +222,17 @@ impl Reports {
         }
     }
 
+    /// Adds the settings that must be equal on all nodes to this node's status. Only the first call counts.
+    pub fn report_settings(&self, settings: HashMap<String, String>) {
+        self.settings.get_or_init(|| settings);
+    }
+
     /// This node's part of the status.
     pub(crate) fn own_status(&self) -> peer::StatusResponse {
         let moved = self.router.groups.open().filter(|group| group.has_moved());
         let live = self.router.presence.live().latest();
         let missed = self.router.peers.ids().into_iter().filter(|id| self.router.presence.is_missed(*id));
+        let certificate = self.tls.own_certificate();
         peer::StatusResponse {
             node: self.router.id.0,
             pid: u64::from(std::process::id()),
@@ -230,6 +247,9 @@ impl Reports {
             leaders_chosen: self.has_chosen_leaders(),
             peer_addresses: live.iter().map(|info| info.peer.clone()).collect(),
             unreached: missed.map(|id| id.0).collect(),
+            settings: self.settings.get().cloned().unwrap_or_default(),
+            certificate_ends_unix_ms: certificate.ends_unix_ms,
+            certificate_refusal: certificate.refusal,
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use machine::catalog::TopicType;
 use raft::limits::PEER_HANDSHAKE_WAIT_MAX;
 use raft::tls::{PeerTls, PeerTlsFiles};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -181,6 +181,31 @@ async fn certificates_are_exchanged_while_the_cluster_works() {
     let known = cluster.dir.path().join("known");
     new.sign(&known, &["node3.test".to_owned()]);
     assert!(is_taken(&cluster, &client(&new, Some(&known))).await);
+}
+
+#[test]
+fn a_node_knows_that_peers_refuse_its_certificate() {
+    let (authority, other) = (Authority::new(), Authority::new());
+    let directory = tempfile::tempdir().expect("a directory");
+    let files = files(directory.path());
+    std::fs::write(&files.authority, authority.0.pem()).expect("written");
+    let is_refused = |issuer: &Authority, usages: &[ExtendedKeyUsagePurpose], last_year: i32| {
+        let key = KeyPair::generate().expect("a key");
+        let mut params = CertificateParams::new(["node1.test".to_owned()]).expect("a name");
+        params.extended_key_usages = usages.to_vec();
+        params.not_after = rcgen::date_time_ymd(last_year, 1, 1);
+        std::fs::write(&files.certificate, params.signed_by(&key, &issuer.0).expect("signed").pem())
+            .expect("written");
+        std::fs::write(&files.key, key.serialize_pem()).expect("written");
+        let own = PeerTls::of_files(files.clone(), &[]).expect("a node starts with it").own_certificate();
+        assert!(own.ends_unix_ms.is_some());
+        own.refusal.is_some()
+    };
+    assert!(!is_refused(&authority, &[], 3000));
+    assert!(is_refused(&other, &[], 3000));
+    assert!(is_refused(&authority, &[], 2001));
+    assert!(is_refused(&authority, &[ExtendedKeyUsagePurpose::ServerAuth], 3000));
+    assert!(is_refused(&authority, &[ExtendedKeyUsagePurpose::ClientAuth], 3000));
 }
 
 fn write_authority(cluster: &Cluster, text: &str) {

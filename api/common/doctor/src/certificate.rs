@@ -1,9 +1,10 @@
-//! Checks when the certificate of a node's client port expires.
+//! Checks when the certificates of a node expire, and whether its peers accept the one of its peer port.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use credentials::certificate::ends_unix_ms;
+use proto::admin::Node;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
@@ -11,8 +12,10 @@ use tokio::net::TcpStream;
 use wire::localized::LocalizedText;
 
 use super::{Finding, Level};
+use crate::cluster::name;
 
 const CHECK: &str = "certificate";
+const PEER_CHECK: &str = "peer certificate";
 const WAIT_MAX: Duration = Duration::from_secs(5);
 const DAY_MS: i64 = 86_400_000;
 /// Less remaining validity than this is a warning.
@@ -28,9 +31,8 @@ pub async fn finding(place: &str, grpc: &str) -> Finding {
         Ok(Err(error)) => Err(error),
         Ok(Ok(der)) => ends_unix_ms(&der).ok_or_else(|| "the certificate cannot be read".to_owned()),
     };
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
     match told {
-        Ok(ends_ms) => judge(place, ends_ms, now_ms),
+        Ok(ends_ms) => judge(CHECK, "grpc", place, ends_ms, now_ms()),
         Err(error) => {
             let advice = LocalizedText::new(
                 "reach_port",
@@ -43,17 +45,42 @@ pub async fn finding(place: &str, grpc: &str) -> Finding {
     }
 }
 
-fn judge(place: &str, ends_ms: i64, now_ms: i64) -> Finding {
+/// Checks the certificate that a node presents to its peers. `None` if the node reports none.
+pub(crate) fn of_peer_port(node: &Node) -> Option<Finding> {
+    let (ends_ms, now_ms) = (node.peer_certificate_ends_unix_ms?, now_ms());
+    // Until the certificate has expired this is only a warning, so that certificates with a short life do not fail the doctor.
+    let level = if ends_ms < now_ms { Level::Bad } else { Level::Warn };
+    if node.peer_certificate_refusal.is_empty() {
+        let expiry = judge(PEER_CHECK, "peer", &name(node), ends_ms, now_ms);
+        return Some(Finding { level: expiry.level.min(level), ..expiry });
+    }
+    let what =
+        LocalizedText::new("certificate_refused", "peers with its authority refuse new connections: {error}");
+    let what = what.with("error", &node.peer_certificate_refusal);
+    Some(Finding::new(level, PEER_CHECK, name(node), what, replace("peer")))
+}
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}
+
+/// The advice to replace the certificate of a section of the configuration.
+fn replace(section: &str) -> LocalizedText {
+    let advice = LocalizedText::new(
+        "replace_certificate",
+        "replace the files {section}.tls_cert and {section}.tls_key: the node loads them within seconds",
+    );
+    advice.with("section", section)
+}
+
+fn judge(check: &'static str, section: &str, place: &str, ends_ms: i64, now_ms: i64) -> Finding {
     let found =
         LocalizedText::new("certificate_ends", "valid until {end_unix_ms}").at("end_unix_ms", ends_ms);
-    let advice = LocalizedText::new(
-        "new_certificate",
-        "replace the files grpc.tls_cert and grpc.tls_key: the node loads them within seconds",
-    );
+    let advice = replace(section);
     match ends_ms - now_ms {
-        ..BAD_MS => Finding::new(Level::Bad, CHECK, place, found, advice),
-        BAD_MS..WARN_MS => Finding::new(Level::Warn, CHECK, place, found, advice),
-        _ => Finding::ok(CHECK, place, found),
+        ..BAD_MS => Finding::new(Level::Bad, check, place, found, advice),
+        BAD_MS..WARN_MS => Finding::new(Level::Warn, check, place, found, advice),
+        _ => Finding::ok(check, place, found),
     }
 }
 
@@ -139,10 +166,27 @@ mod tests {
 
     #[test]
     fn one_that_ends_soon_is_told_of() {
-        let level = |left| judge("node1", 1_000 * DAY_MS + left, 1_000 * DAY_MS).level;
+        let level = |left| judge(CHECK, "grpc", "node1", 1_000 * DAY_MS + left, 1_000 * DAY_MS).level;
         assert_eq!(level(31 * DAY_MS), Level::Ok);
         assert_eq!(level(29 * DAY_MS), Level::Warn);
         assert_eq!(level(2 * DAY_MS), Level::Bad);
         assert_eq!(level(-DAY_MS), Level::Bad);
+    }
+
+    #[test]
+    fn a_peer_certificate_is_judged_by_its_end_and_its_refusal() {
+        let level = |days: Option<i64>, refusal: &str| {
+            let node = Node {
+                peer_certificate_ends_unix_ms: days.map(|days| now_ms() + days * DAY_MS),
+                peer_certificate_refusal: refusal.to_owned(),
+                ..Node::default()
+            };
+            of_peer_port(&node).map(|found| found.level)
+        };
+        assert_eq!(level(None, ""), None);
+        assert_eq!(level(Some(90), ""), Some(Level::Ok));
+        assert_eq!(level(Some(1), ""), Some(Level::Warn));
+        assert_eq!(level(Some(90), "unknown issuer"), Some(Level::Warn));
+        assert_eq!(level(Some(-1), "expired"), Some(Level::Bad));
     }
 }

@@ -5,7 +5,7 @@ use wire::localized::LocalizedText;
 
 use super::{Finding, Level};
 use crate::cluster_view::ClusterView;
-use crate::{raft_groups, when_full, zones};
+use crate::{certificate, raft_groups, settings, zones};
 
 /// A larger difference between clocks is a warning.
 const CLOCKS_WARN_MS: u64 = 250;
@@ -21,13 +21,14 @@ pub fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
     let mut found = Vec::new();
     nodes(status, &mut found);
     disks(status, &mut found);
-    found.extend(when_full::finding(status));
+    settings::findings(status, &mut found);
     versions(status, &mut found);
     feature_level(status, &mut found);
     clocks(status, &mut found);
     raft_groups::findings(status, &mut found);
     spreading(status, &mut found);
     zones::findings(&ClusterView::from(status.clone()), &mut found);
+    found.extend(living(status).filter_map(certificate::of_peer_port));
     found
 }
 

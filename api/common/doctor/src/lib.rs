@@ -11,9 +11,9 @@ pub mod mirrors;
 mod raft_groups;
 pub mod rebalance;
 mod repeats;
+mod settings;
 pub mod stuck;
 pub mod tier;
-mod when_full;
 pub mod zones;
 
 use serde::Serialize;

@@ -49,6 +49,11 @@ pub(super) async fn status(broker: &Administrator<'_>) -> ClusterStatusResponse 
             .and_then(|program| program.clock_ahead_ms)
             .map_or(0, |(_, error)| error),
         max_feature_level: program(info.id).map_or(0, |program| program.reads_up_to.0),
+        settings: program(info.id).map(|program| program.settings.clone()).unwrap_or_default(),
+        peer_certificate_ends_unix_ms: program(info.id).and_then(|program| program.certificate.ends_unix_ms),
+        peer_certificate_refusal: program(info.id)
+            .and_then(|program| program.certificate.refusal.clone())
+            .unwrap_or_default(),
         ..Node::default()
     };
     let zones = zones(&status.nodes, &status.groups);

@@ -12,6 +12,7 @@
 #![cfg_attr(feature = "simulation", allow(dead_code, unused_imports))]
 
 pub(crate) mod accept;
+mod own;
 mod stream;
 
 use std::io;
@@ -20,15 +21,16 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Instant, SystemTime};
 
 use credentials::pem::{PemError, Trust, certified_key};
-use rustls::client::verify_server_name;
+use rustls::client::{Resumption, verify_server_name};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::ParsedCertificate;
+use rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 use thiserror::Error;
 
+pub use own::OwnCertificate;
 pub use stream::Transport;
 
 use crate::limits::PEER_REFUSAL_TOLD_EVERY;
@@ -76,6 +78,8 @@ struct Current {
     stamps: [Stamp; 3],
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
+    chain: Arc<[CertificateDer<'static>]>,
+    trust: Arc<Trust>,
 }
 
 impl std::fmt::Debug for PeerTls {
@@ -104,6 +108,13 @@ impl PeerTls {
     /// Whether TLS is on.
     pub fn is_on(&self) -> bool {
         self.0.is_some()
+    }
+
+    /// Checks this node's certificate against its own authority, at the current time.
+    pub fn own_certificate(&self) -> OwnCertificate {
+        let Some(shared) = &self.0 else { return OwnCertificate::default() };
+        let current = shared.current();
+        OwnCertificate::check(&current.chain, &current.trust)
     }
 
     /// Reads the files again if they have changed. Returns whether they had. Open connections are not affected.
@@ -172,7 +183,14 @@ impl Current {
         // Taken before the files are read, so that a change in between is noticed.
         let stamps = files.stamps();
         let trust = Trust::read(&files.authority)?;
-        let own = Arc::new(SingleCertAndKey::from(certified_key(&files.certificate, &files.key)?));
+        let own = certified_key(&files.certificate, &files.key)?;
+        let chain: Arc<[CertificateDer<'static>]> = own.cert.clone().into();
+        // The certificate is used anyway: the peers may trust another authority, or the file of this one may follow.
+        if let Some(error) = OwnCertificate::check(&chain, &trust).refusal {
+            let file = files.certificate.display();
+            tracing::error!(%file, %error, "peers with this node's authority refuse its certificate: replace peer.tls_cert");
+        }
+        let own = Arc::new(SingleCertAndKey::from(own));
         let provider = Arc::new(default_provider());
         let unusable = |error: rustls::Error| wrong(&files.certificate, error);
         let mut server = ServerConfig::builder_with_provider(provider.clone())
@@ -184,11 +202,14 @@ impl Current {
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?
             .dangerous()
-            .with_custom_certificate_verifier(trust)
+            .with_custom_certificate_verifier(trust.clone())
             .with_client_cert_resolver(own);
         server.alpn_protocols = vec![b"h2".to_vec()];
         client.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Current { stamps, server: Arc::new(server), client: Arc::new(client) })
+        // A resumed session would skip the check of the certificate's dates.
+        server.session_storage = Arc::new(NoServerSessionStorage {});
+        client.resumption = Resumption::disabled();
+        Ok(Current { stamps, server: Arc::new(server), client: Arc::new(client), chain, trust })
     }
 }
 

@@ -33,11 +33,11 @@ pub enum ClusterCommand {
     },
     /// Find problems of the cluster, and show how to fix them
     #[command(
-        after_help = "Checks the cluster: nodes, disks, disk.when_full, versions, the feature level, clocks, certificates, \
-leaders and their balance, voters, replication, zones, and clients without a gateway. Checks the messages: stuck and kept \
-messages, refused requests, slow spreads, consumer groups that read a FIFO topic without order, the window for repeated sends, \
-tiered topics and mirrors. On a node's machine, --data also checks the machine, even if no node runs: fsync (with 50 small \
-writes), file system, open files and memory.
+        after_help = "Checks the cluster: nodes, disks, equal settings for retention, full disks and access, versions, the \
+feature level, clocks, certificates, leaders and their balance, voters, replication, zones, and clients without a gateway. \
+Checks the messages: stuck and kept messages, refused requests, slow spreads, consumer groups that read a FIFO topic without \
+order, the window for repeated sends, tiered topics and mirrors. On a node's machine, --data also checks the machine, even if no \
+node runs: fsync (with 50 small writes), file system, open files and memory.
 
 Examples:
   ledgermq cluster doctor
