@@ -291,7 +291,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} transactions of {{ $labels.group }} expired, because no producer ended them"
           description: >-
-            Their messages are not delivered. `ledgermq transaction list` shows them for a day. Find out whether the events
+            Their messages are not delivered. `ledgermq transaction list` shows them for up to a day. Find out whether the events
             behind them happened, and let the producer answer transaction checks.
           runbook_url: docs/operations.md#alert-TransactionsGivenUp
       - alert: MirrorFailing

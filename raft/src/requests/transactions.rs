@@ -124,7 +124,7 @@ async fn give_up(requests: &Requests, group: &Group, half: &HalfRow) -> bool {
             group = %group.id,
             topic = half.message.queue.0,
             checks = half.checks,
-            "transaction expired; its message can be inspected for a day"
+            "transaction expired; its message can be inspected for up to a day"
         ),
         Err(error) => tracing::warn!(group = %group.id, %error, "cannot expire a transaction"),
     }
@@ -242,8 +242,8 @@ impl<'a> Messages<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// Open transactions, and those that expired within the last day. At most `max` of both kinds from each broker
-    /// group, the oldest first.
+    /// Open transactions, and those that expired within the last day and are still in the log. At most `max` of both
+    /// kinds from each broker group, the oldest first.
     ///
     /// # Errors
     /// [`RequestError::NoLeader`] if a broker group had no leader until the deadline.

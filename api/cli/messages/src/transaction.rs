@@ -19,7 +19,7 @@ use crate::send::transaction::end_once;
 /// Subcommands of `transaction`.
 #[derive(Debug, Subcommand)]
 pub enum TransactionCommand {
-    /// List open transactions, and those that expired within the last day
+    /// List open transactions, and expired ones for up to a day, until retention frees their part of the log
     List(ListArgs),
     /// Commit an open transaction: deliver its message
     Commit(EndArgs),
@@ -85,7 +85,7 @@ impl ListArgs {
             ask!(broker.list_transactions(request))?;
         let value = json!({ "transactions": found.iter().map(entry).collect::<Vec<_>>(), "more": more });
         self.common.output.print(&value, || match found.is_empty() {
-            true => "no open transactions, and none that expired within the last day".to_owned(),
+            true => "no open transactions, and no expired ones that are still stored".to_owned(),
             false => {
                 let mut all =
                     table(["TOPIC", "STATE", "CHECKS", "SENT", "MESSAGE", "TRANSACTION"], &rows(&found));

@@ -71,7 +71,7 @@ const message = {
   logGoneLong: "The log entry was deleted: its term and index are unknown.",
   dueText: "It becomes visible at this time.",
   inTransactionText: "It becomes visible when its producer commits.",
-  givenUpText: "Its producer never ended it. It is kept for a day for inspection.",
+  givenUpText: "Its producer never ended it. It is kept for up to a day for inspection.",
   inGroup: "Consumer group",
   attempts: (n: number) => plural(n, "attempt", "attempts"),
   attempt: (n: number) => `attempt ${number(n)}`,

@@ -8,7 +8,7 @@ const transactions = {
   open: "Open",
   openLead: "The broker regularly asks their producers to commit or roll back.",
   givenUp: "Expired",
-  givenUpLead: "Their producers neither committed nor rolled back in time. The messages are not delivered, and are kept for a day for inspection.",
+  givenUpLead: "Their producers neither committed nor rolled back in time. The messages are not delivered, and are kept for up to a day for inspection.",
   limit: "How many",
   atMost: (n: number) => `At most ${number(n)} for each broker group`,
   begun: "Started",
@@ -40,7 +40,7 @@ const transactions = {
   endedForGood: "The producer can then no longer decide. This cannot be undone.",
   noOpen: "No transaction is open.",
   noOpenHint: "No action is needed.",
-  noGivenUp: "No transaction expired within the last day.",
+  noGivenUp: "No expired transaction is stored.",
   noGivenUpHint: "No action is needed.",
 };
 

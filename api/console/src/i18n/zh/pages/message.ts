@@ -72,7 +72,7 @@ const message: Like<typeof en> = {
   logGoneLong: "日志已不包含该条目，任期和索引未知。",
   dueText: "届时可见。",
   inTransactionText: "生产者提交后可见。",
-  givenUpText: "生产者一直未结束该事务，消息保留一天以供查看。",
+  givenUpText: "生产者一直未结束该事务，消息最多保留一天以供查看。",
   inGroup: "消费者组",
   attempts: (n: number) => `投递 ${number(n)} 次`,
   attempt: (n: number) => `第 ${number(n)} 次`,

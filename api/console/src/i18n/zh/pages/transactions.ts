@@ -9,7 +9,7 @@ const transactions: Like<typeof en> = {
   open: "未结束",
   openLead: "系统会定期向其生产者回查结果。",
   givenUp: "已过期",
-  givenUpLead: "其生产者未及时提交或回滚。消息不会投递，保留一天以供查看。",
+  givenUpLead: "其生产者未及时提交或回滚。消息不会投递，最多保留一天以供查看。",
   limit: "数量",
   atMost: (n: number) => `每个 Broker 组最多 ${number(n)} 条`,
   begun: "开始时间",
@@ -41,7 +41,7 @@ const transactions: Like<typeof en> = {
   endedForGood: "此后生产者无法再决定结果。此操作无法撤销。",
   noOpen: "没有未结束的事务。",
   noOpenHint: "无需处理。",
-  noGivenUp: "最近一天内没有过期的事务。",
+  noGivenUp: "当前没有保留的过期事务。",
   noGivenUpHint: "无需处理。",
 };
 
