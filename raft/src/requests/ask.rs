@@ -158,7 +158,7 @@ impl Requests {
                     }
                     Query::Frame { position, put } => {
                         let find = move || match put {
-                            None => super::find::frame_at(held.store.log(), LogPosition(position)),
+                            None => super::find_frame::that_stored(held.store.log(), LogPosition(position)),
                             Some((queue, stored_ms)) => super::find_frame::that_put(&held, queue, stored_ms),
                         };
                         Answer::Frame(

@@ -9,7 +9,7 @@ use machine::hash::{UNINDEXED_KEYS, hash64, id_hash, reused_id_hash};
 use machine::limits::{FIND_RECORDS_MAX, LITE_QUEUES_FROM};
 use machine::names::{QueueKey, RaftGroupId};
 use machine::query::{By, Found, FoundPlace, FrameFacts, Mark, Query, Search};
-use store::commit_log::CommitLog;
+use store::commit_log::{CommitLog, Frame};
 use store::position::LogPosition;
 use store::record::MessageRecord;
 use store::tables::queues::key_index::KeyedPlace;
@@ -136,7 +136,8 @@ impl<'a> super::Search<'a> {
         })
     }
 
-    /// The frame at a position of a Raft group's log, if its leader still has it.
+    /// The frame that stored the record at a position of a Raft group's log, if its leader still has it. `None` for a
+    /// relocated record, but a leader of an older version returns the frame of the relocation.
     ///
     /// # Errors
     /// [`RequestError::NoLeader`] if the Raft group had no leader until the deadline.
@@ -430,7 +431,7 @@ pub(super) fn walk(
 }
 
 /// The frame at `position`, found by binary search. `None` if the log has deleted it.
-pub(crate) fn frame_at(log: &CommitLog, position: LogPosition) -> Result<Option<FrameFacts>, AskError> {
+pub(crate) fn frame_at(log: &CommitLog, position: LogPosition) -> Result<Option<Frame>, AskError> {
     let pointers = log.pointers();
     // The log may still have purged entries, because consumers read their messages.
     let (mut low, mut high) = (0, pointers.next_index());
@@ -458,13 +459,7 @@ pub(crate) fn frame_at(log: &CommitLog, position: LogPosition) -> Result<Option<
         } else if position >= at + frame.encoded_len() {
             low = middle + 1;
         } else {
-            let header = frame.header(at);
-            return Ok(Some(FrameFacts {
-                index: header.index,
-                term: header.term,
-                leader: header.leader,
-                log_time_ms: header.log_time_ms,
-            }));
+            return Ok(Some(frame));
         }
     }
     Ok(None)

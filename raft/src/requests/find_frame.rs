@@ -1,18 +1,34 @@
-//! Finds the frame that put a message into its queue if an earlier frame has the record. That is so for dead letters,
+//! Finds the frame that stored a record, and the frame that put its message into a queue. They differ for dead letters,
 //! for dead letters that were sent again, for released timers and for committed half messages.
 //!
-//! No row stores that frame. But its log time is the time at which the message was stored, and its commands show
+//! No row has the latter. But its log time is the time at which the message was stored, and its commands show
 //! whether it can be the one.
 
 use machine::command::{Command, Commands};
 use machine::names::QueueKey;
 use machine::query::FrameFacts;
-use store::commit_log::{Frame, FrameKind};
+use store::commit_log::{CommitLog, Frame, FrameKind};
+use store::position::LogPosition;
 
 use crate::group::Group;
 use crate::limits::FIND_FRAMES_MAX;
 use crate::requests::ask::{AskError, failed};
+use crate::requests::find::frame_at;
 use crate::requests::find_dead::index_at;
+
+/// The frame that stored the record at `position`. `None` if the log has deleted it, or if the record is a relocated copy.
+pub(crate) fn that_stored(log: &CommitLog, position: LogPosition) -> Result<Option<FrameFacts>, AskError> {
+    Ok(frame_at(log, position)?.filter(|frame| !is_relocated(frame, position)).map(|frame| facts(&frame)))
+}
+
+/// Whether the record at `position` belongs to a relocation. The same frame can also have new messages.
+fn is_relocated(frame: &Frame, position: LogPosition) -> bool {
+    let Some(body) = frame.body_position().filter(|_| frame.kind == FrameKind::Commands) else {
+        return false;
+    };
+    let begun = Commands::new(&frame.body).flatten().take_while(|(at, _)| body + (*at as u64) < position);
+    matches!(begun.last(), Some((_, Command::Relocate { .. })))
+}
 
 /// The frame that put a message into `queue` at the log time `stored_ms`. `None` if the log has deleted it. If
 /// several frames have this log time, prefers one that surely put a message into the queue, then the first. Makes no guess among

@@ -121,4 +121,10 @@ async fn delayed_messages_are_found_after_their_records_were_relocated() {
     until_deleted(&cluster, 1..=1).await;
     assert_eq!(offsets(&cluster, &topic, old_id(1, None)).await, [1]);
     assert_eq!(offsets(&cluster, &topic, By::Key { key: "k".into(), hash: hash64(b"k") }).await, [0, 1]);
+
+    let node = cluster.node(1);
+    let query = MessageQuery { topic, by: old_id(1, None), after: None, limit: 1, from_replica: false };
+    let found = node.search().messages(query, test_deadline()).await.expect("answered").messages.remove(0);
+    let frame = node.search().frame_of(found.group, found.place.position, test_deadline()).await;
+    assert!(frame.expect("answered").is_none(), "a relocation is not the commit of a message");
 }

@@ -305,8 +305,8 @@ impl Pass<'_> {
         }
         let (log, at) = (self.group.store.log().clone(), range.from);
         let start = blocking(move || {
-            let Some(facts) = frame_at(&log, at)? else { return Ok(None) };
-            let (index, mut stored_ms) = (facts.index, facts.log_time_ms);
+            let Some(frame) = frame_at(&log, at)? else { return Ok(None) };
+            let (index, mut stored_ms) = (frame.index, frame.log_time_ms);
             // Entries of Raft itself have no log time.
             for next in index + 1..index + TIMED_ENTRY_WITHIN {
                 if stored_ms > 0 {

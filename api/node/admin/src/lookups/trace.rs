@@ -75,7 +75,7 @@ async fn frames(
     if !place.held {
         return Ok((of_record, None));
     }
-    // Retention may have relocated the record. Then the frame of the original message no longer exists.
+    // A leader of an older version returns the frame of a relocation, too. A frame after the message's time must be one.
     let original = of_record.filter(|frame| frame.log_time_ms <= place.stored_ms);
     if topic.settings.is_compacted() {
         // Compaction pins its messages. They are no copies.
