@@ -242,6 +242,15 @@ pub(super) fn find(group: &Group, search: &Search) -> Result<(Found, Candidates)
         By::Key { key, hash } => {
             (found.places, found.cut) = by_key(group, search, *hash, room, &mut candidates)?;
             found.places.extend(find_key::all(group, search, key, room)?);
+            // A dead letter refers to the record of its message, whose keys are in the index of the original topic.
+            if search.dead_letters {
+                candidates.matches_wanted = room;
+                for queue in &search.queues {
+                    let letters =
+                        stored_between(group, *queue, (0, u64::MAX), search.after, FIND_RECORDS_MAX + 1)?;
+                    letters.into_iter().for_each(|place| candidates.add(place));
+                }
+            }
             if let Some(queue) = search.queues.first() {
                 let unindexed = group.replica().broker().key_rows(queue.topic, UNINDEXED_KEYS, None, 1);
                 found.cut |= !unindexed.map_err(failed)?.is_empty();

@@ -26,6 +26,8 @@ pub(super) struct Candidates {
     rows: Vec<KeyRow>,
     /// Whether there are more than the limit.
     is_cut: bool,
+    /// How many more matches a search by key needs among messages without a row in the index.
+    pub(super) matches_wanted: usize,
     /// Messages that got the id of an earlier one. They are results, but do not end the search for that one.
     pub(super) with_reused_id: Vec<FoundPlace>,
 }
@@ -60,6 +62,11 @@ impl Candidates {
                 if seen > FIND_RECORDS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })
         })
+    }
+
+    /// Whether a search by key needs more records.
+    fn lacks_matches(&self) -> bool {
+        !self.rows.is_empty() || self.matches_wanted > 0
     }
 
     /// The next ones to read together.
@@ -99,7 +106,7 @@ impl Requests {
             self.read_log((group.id, source), FRAME_BYTES_TARGET as u64, move || find(&searched, &wanted));
         let (mut found, mut candidates) = read.await.map(|(found, _room)| found)?;
         let (is_id, mut bytes) = (matches!(search.by, By::Id { .. }), 0);
-        while if is_id { found.places.is_empty() } else { !candidates.rows.is_empty() } {
+        while if is_id { found.places.is_empty() } else { candidates.lacks_matches() } {
             let batch = candidates.next_batch();
             if batch.is_empty() || bytes >= FIND_COMPARED_BYTES_MAX {
                 found.cut |= candidates.is_cut || !batch.is_empty();
@@ -108,7 +115,17 @@ impl Requests {
             let places = batch.iter().map(|place| (place.position, place.length)).collect();
             for (place, record) in batch.into_iter().zip(self.read_records(group, source, places).await?) {
                 bytes += record.len();
-                if is_meant(&search.by, &record) && !found.places.iter().any(|other| is_same(other, &place)) {
+                if !is_meant(&search.by, &record) {
+                    continue;
+                }
+                if candidates.matches_wanted > 0 {
+                    candidates.matches_wanted -= 1;
+                    // A message that failed again after a resend has several dead letters with one record.
+                    let at = (place.queue, place.number);
+                    if !found.places.iter().any(|other| (other.queue, other.number) == at) {
+                        found.places.push(place);
+                    }
+                } else if !found.places.iter().any(|other| is_same(other, &place)) {
                     let mark = candidates.take_row(&place, &record).or(is_id.then_some(place.mark));
                     found.places.extend(mark.map(|mark| FoundPlace { mark, ..place }));
                 }

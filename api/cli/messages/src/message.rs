@@ -143,9 +143,9 @@ impl QueryArgs {
 fn cut_note(cut: bool) -> &'static str {
     match cut {
         true => {
-            " (the search stopped at a limit, for an id 20,000 messages or 256 MiB of old ones per broker group, or 64 keys of a \
-             message; a message may be missing here: name its topic, or search with `ledgermq message list TOPIC --key KEY` or \
-             `ledgermq message query TOPIC --time A..B`)"
+            " (the search stopped at a limit, for an id or a dead letter's key 20,000 messages or 256 MiB of old ones per broker \
+             group, or 64 keys of a message; a message may be missing here: name its topic, or search with \
+             `ledgermq message list TOPIC --key KEY` or `ledgermq message query TOPIC --time A..B`)"
         }
         false => "",
     }

@@ -161,7 +161,10 @@ async fn a_dead_letter_is_found_by_its_id_whenever_it_was_given_up() {
         SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs() - 1_609_459_200;
     let now = format!("01AABBCCDDEEFF0001{since_2021:08X}00000001");
     for id in [&now, &message_id(), "an id of another shape"] {
-        let sent = message_with("orders", id, |system| system.message_id = id.into());
+        let sent = message_with("orders", id, |system| {
+            system.message_id = id.into();
+            system.keys = vec![if id == now.as_str() { "other" } else { "k" }.to_owned()];
+        });
         client.send(sent).await;
         let (_, received) = client.receive(receive("orders", "g", 5_000)).await;
         give_up(&client, "orders", "g", &received[0]).await;
@@ -191,6 +194,22 @@ async fn a_dead_letter_is_found_by_its_id_whenever_it_was_given_up() {
     };
     let found = admin.query_messages(query).await.unwrap().into_inner();
     assert_eq!((found.messages.len(), found.incomplete), (0, false));
+
+    let (mut continuation, mut ids) = (String::new(), Vec::new());
+    for is_last in [false, true] {
+        let query = QueryMessagesRequest {
+            topic: "%DLQ%g".into(),
+            by: Some(By::Key("k".into())),
+            limit: 1,
+            continuation,
+            ..QueryMessagesRequest::default()
+        };
+        let page = admin.query_messages(query).await.unwrap().into_inner();
+        assert_eq!((page.messages.len(), page.continuation.is_empty(), page.incomplete), (1, is_last, false));
+        ids.push(page.messages[0].message_id.clone());
+        continuation = page.continuation;
+    }
+    assert!(ids[0] != ids[1] && !ids.contains(&now), "{ids:?}");
 }
 
 #[tokio::test]
