@@ -189,7 +189,7 @@ async fn subscription(
         }
         match known {
             Some(known) if known.version >= *subscription_version => {
-                if broadcasts || !header.is_sql {
+                if broadcasts || !header.is_sql || !known.filter().is_sql {
                     return Ok(known.filter());
                 }
                 let shared = handler.members.sql_filters(group, topic, &handler.broker.facts.catalog());
