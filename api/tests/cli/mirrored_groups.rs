@@ -205,3 +205,34 @@ fn a_selected_topic_that_was_deleted_in_both_clusters_stops_no_promotion() {
     }
     copy.run("ledgermq mirror promote dr --yes");
 }
+
+#[test]
+fn a_topic_that_is_deleted_at_the_source_affects_only_its_own_copy() {
+    let (source, copy) = (Node::start(), Node::start());
+    source.run(
+        "ledgermq group create billing
+         for name in gone orders; do
+             ledgermq topic create $name --queues 1
+             ledgermq send $name --body first; ledgermq receive $name -g billing --wait 60s
+             ledgermq send $name --body second
+         done",
+    );
+    copy.run(&format!(
+        "ledgermq mirror create dr --from 127.0.0.1:{} --topics '*' --groups '*'",
+        source.port
+    ));
+    until("the progress", || {
+        let offsets = copy.run("ledgermq group offsets billing gone -o json || true");
+        let has_read =
+            serde_json::from_str::<Value>(&offsets).is_ok_and(|it| it["queues"][0]["next_offset"] == 1);
+        has_read && next_offset(&copy) == Some(1) && copy.stored("gone") + copy.stored("orders") == 4
+    });
+    source.run("ledgermq topic delete gone --yes; ledgermq group delete-subscription billing orders --yes");
+
+    let promoted = copy.json("ledgermq mirror promote dr --now --yes");
+    let items = promoted["left_behind"].as_array().expect("items");
+    assert!(!items.is_empty() && items.iter().all(|it| it["topic"] == "gone"), "{promoted}");
+    let receive = |topic: &str| copy.run(&format!("ledgermq receive {topic} -g billing --wait 60s -o raw"));
+    assert_eq!(receive("orders").trim(), "first");
+    assert_eq!(receive("gone").trim(), "second");
+}

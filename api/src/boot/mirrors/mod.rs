@@ -174,11 +174,15 @@ impl MirrorClient for Sources {
                 let cursors = rocketmq.cursors(link, queues).await?;
                 return Ok(SourceProgress { cursors, ..SourceProgress::default() });
             }
-            let request = ReadCursorsRequest {
-                topics: by_topic(queues),
-                groups: link.groups.clone(),
-                starts_of: starts_of.to_vec(),
-            };
+            // One refused topic makes the whole answer incomplete, and an older source then names no starts.
+            let mut topics = by_topic(queues);
+            let refused = refusals(&source, link, &topics).await?;
+            topics.retain(|it| !refused.contains_key(&it.topic));
+            if topics.is_empty() {
+                return Ok(SourceProgress { refused, ..SourceProgress::default() });
+            }
+            let request =
+                ReadCursorsRequest { topics, groups: link.groups.clone(), starts_of: starts_of.to_vec() };
             let read = source.call(|broker| {
                 let request = broker.headers.request(request.clone(), CALL_TIMEOUT);
                 async move { broker.answer(broker.admin().read_cursors(request).await) }
@@ -198,6 +202,7 @@ impl MirrorClient for Sources {
                 starts: read.starts.into_iter().map(cursor).collect(),
                 skips: read.skips.into_iter().map(|skip| (skip.group, skip.topic)).collect(),
                 exact: if read.complete { read.groups } else { Vec::new() },
+                refused,
                 is_partial: !read.complete,
                 may_be_cut: !read.whole,
             })
@@ -290,6 +295,33 @@ impl MirrorClient for Sources {
     fn retry_origin(&self, record: &Bytes) -> Result<(String, Option<TopicId>), String> {
         remoting::source::retries::origin(record).map_err(|error| error.to_string())
     }
+}
+
+/// The topics that the source refuses to read, each with the reason. The request names no queues, so it waits for no broker group.
+async fn refusals(
+    source: &Link,
+    link: &NewMirror,
+    topics: &[SourceQueues],
+) -> Result<BTreeMap<String, String>, String> {
+    let bare =
+        |it: &SourceQueues| SourceQueues { topic: it.topic.clone(), id: it.id, ..SourceQueues::default() };
+    let request = ReadQueuesRequest { topics: topics.iter().map(bare).collect(), ..Default::default() };
+    let read = source.call(|broker| {
+        let request = broker.headers.request(request.clone(), CALL_TIMEOUT);
+        async move { broker.answer(broker.admin().read_queues(request).await) }
+    });
+    let read = read.await?;
+    link.check_source(cluster_of(&read.cluster_id)?)?;
+    let mut refused = BTreeMap::new();
+    for (asked, found) in topics.iter().zip(read.topics) {
+        let name = &asked.topic;
+        if !found.refusal.is_empty() {
+            refused.insert(name.clone(), found.refusal);
+        } else if let Some(number) = asked.queues.iter().find(|number| **number >= found.queue_count) {
+            refused.insert(name.clone(), format!("topic {name} has no queue {number} at the source"));
+        }
+    }
+    Ok(refused)
 }
 
 /// The queues, grouped by topic. Their order stays.

@@ -14,7 +14,7 @@ use machine::command::{encode_mirror_cursor, encode_mirror_no_cursor, encode_mir
 use machine::features::FeatureLevel;
 use machine::handover::{Cause, HandoverQuery, LeftBehind, NO_COPIED_START};
 use machine::mirrors::{Mirror, QueueHistory, matches};
-use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
+use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use machine::query::{CursorPlace, Query};
 use machine::rules::keeping::{Reader, has_skipped};
 use tokio::time::{Instant, sleep};
@@ -233,7 +233,8 @@ impl Queues<'_> {
         let groups = progress.exact.iter().filter(|name| asked.contains(name));
         let groups = groups.filter_map(|name| self.catalog.consumers.get(name));
         for group in groups.filter(|it| it.start.is_after(clock::now_ms()) && was_equal(self.mirror, it)) {
-            for (queue, source) in self.queues {
+            for (queue, source) in self.queues.iter().filter(|it| !progress.refused.contains_key(&it.1.topic))
+            {
                 if !named.contains(&(&group.name, &source.topic)) && !has_skipped(group, queue.topic) {
                     found.push(SourceCursor {
                         group: group.name.clone(),
@@ -332,6 +333,11 @@ impl Queues<'_> {
         self.client.cursors(&self.mirror.link, &wanted, starts_of).await
     }
 
+    /// The copies whose progress the source refuses to report. A cursor or a note that is missing for them is not deleted.
+    pub fn refused(&self, progress: &SourceProgress) -> BTreeSet<TopicId> {
+        progress.refused.keys().filter_map(|name| Some(self.catalog.topics.get(name)?.id)).collect()
+    }
+
     /// The parts of the progress that the copies cannot get.
     pub async fn left_behind(&self, progress: &SourceProgress) -> Result<Vec<LeftBehind>, String> {
         if progress.is_partial {
@@ -339,7 +345,9 @@ impl Queues<'_> {
                 "the source has not reported the progress of consumer groups in all queues".to_owned()
             );
         }
-        let (mut found, mut places) = (Vec::new(), Vec::new());
+        let mut found: Vec<_> =
+            progress.refused.iter().map(|(topic, why)| LeftBehind::unknown(topic, why)).collect();
+        let mut places = Vec::new();
         for cursor in progress.cursors.iter().filter(|cursor| progress.exact.contains(&cursor.group)) {
             let Some((mut place, _)) = place_here(self.catalog, cursor) else {
                 found.push(LeftBehind::new(&cursor.topic, &cursor.group, Cause::Group));
@@ -358,7 +366,10 @@ impl Queues<'_> {
         if let Err(error) = self.duties.router.needs(FeatureLevel::HANDOVER) {
             let begun: BTreeSet<_> =
                 self.here(&progress.cursors).map(|(it, _)| (it.consumer, it.queue)).collect();
-            let late = self.without_start(|group, queue| begun.contains(&(group.id, queue)));
+            let refused = self.refused(progress);
+            let late = self.without_start(|group, queue| {
+                refused.contains(&queue.topic) || begun.contains(&(group.id, queue))
+            });
             if late.iter().any(|name| progress.exact.contains(name))
                 || !self.only_here(progress).await?.is_empty()
             {
@@ -408,7 +419,9 @@ impl Queues<'_> {
     async fn only_here(&self, progress: &SourceProgress) -> Result<Vec<(ConsumerGroupId, QueueKey)>, String> {
         let consumers: Vec<_> =
             progress.exact.iter().filter_map(|name| Some(self.catalog.consumers.get(name)?.id)).collect();
-        let here = self.cursors_here(consumers).await?;
+        let refused = self.refused(progress);
+        let mut here = self.cursors_here(consumers).await?;
+        here.retain(|it| !refused.contains(&it.queue.topic));
         let there: BTreeSet<_> =
             self.here(&progress.cursors).map(|(it, _)| (it.consumer, it.queue)).collect();
         Ok(here.iter().map(|it| (it.consumer, it.queue)).filter(|key| !there.contains(key)).collect())

@@ -73,9 +73,8 @@ impl Queues<'_> {
         // These come first, so a cursor that follows the source is not ahead of its answer.
         let here = self.cursors_here(consumers.into_iter().collect()).await?;
         let progress = self.read(&[]).await?;
-        if progress.is_partial {
-            ended.clear();
-        }
+        let refused = self.refused(&progress);
+        ended.retain(|(_, topic)| !progress.is_partial && !refused.contains(topic));
         for (group, topic) in &progress.skips {
             if let Some((group, topic)) =
                 self.catalog.consumers.get(group).zip(self.catalog.topics.get(topic))

@@ -208,7 +208,9 @@ pub struct SourceProgress {
     pub skips: BTreeSet<(String, String)>,
     /// Consumer groups that are known to have no other cursors in the queues, and whose cursors name only existing messages.
     pub exact: Vec<String>,
-    /// Whether some queues may not have been read.
+    /// The topics that the source refuses to read, each with the reason. The other fields say nothing about their queues.
+    pub refused: BTreeMap<String, String>,
+    /// Whether some queues of the other topics may not have been read.
     pub is_partial: bool,
     /// Whether a cursor with [`crate::limits::MIRROR_UNACKED_CUT`] unacked messages may have more, and later progress.
     pub may_be_cut: bool,
