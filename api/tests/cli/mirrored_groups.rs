@@ -236,3 +236,13 @@ fn a_topic_that_is_deleted_at_the_source_affects_only_its_own_copy() {
     assert_eq!(receive("orders").trim(), "first");
     assert_eq!(receive("gone").trim(), "second");
 }
+
+#[test]
+fn commands_warn_if_a_mirror_copies_nothing() {
+    let source = Node::start();
+    source.run("ledgermq topic create orders --queues 1");
+    let copy = copy_of(&source);
+    until("the copy", || copy.run("ledgermq topic list").contains("orders"));
+    copy.run("ledgermq mirror pause dr");
+    copy.fails(2, "ledgermq mirror promote dr --now", &["is paused, so delayed messages", "--yes"]);
+}

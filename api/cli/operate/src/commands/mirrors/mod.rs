@@ -15,7 +15,7 @@ use doctor::mirrors::assessed;
 use proto::admin;
 use serde_json::json;
 use terminal::exit::Failure;
-use terminal::output::{ConfirmArgs, spinner};
+use terminal::output::{ConfirmArgs, note, spinner};
 use terminal::report::ask_until_known;
 use terminal::{CommonArgs, Running, ask};
 use wire::table::table;
@@ -323,10 +323,21 @@ impl PromoteArgs {
             Some(topic) => format!("Topic {topic}"),
             None => "All topics".to_owned(),
         };
+        let broker = self.of.common.target.connect().await;
+        // A user may promote without the right to see the status, so a failure here stops nothing.
+        if self.now
+            && let Ok(broker) = &broker
+            && self.of.status(broker).await.is_ok_and(|mirror| mirror.state == "paused")
+        {
+            note(&format!(
+                "warning: mirror {name} is paused, so delayed messages, retries and all messages since the pause stay at the \
+                 source. To copy them, run `ledgermq mirror resume {name}` before the promotion"
+            ));
+        }
         self.confirm.confirm(&format!(
             "{what} of mirror {name} will accept messages from producers, and no longer from the source. This cannot be undone."
         ))?;
-        let broker = self.of.common.target.connect().await?;
+        let broker = broker?;
         let request = admin::PromoteMirrorRequest {
             name: name.clone(),
             topic: self.topic.clone().unwrap_or_default(),
