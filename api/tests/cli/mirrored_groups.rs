@@ -245,4 +245,10 @@ fn commands_warn_if_a_mirror_copies_nothing() {
     until("the copy", || copy.run("ledgermq topic list").contains("orders"));
     copy.run("ledgermq mirror pause dr");
     copy.fails(2, "ledgermq mirror promote dr --now", &["is paused, so delayed messages", "--yes"]);
+
+    copy.run("ledgermq mirror promote dr --now --yes");
+    for change in ["update dr --topics other", "resume dr", "pause dr"] {
+        let changed = copy.ends(0, &format!("ledgermq mirror {change}"));
+        assert!(changed.err.contains("is promoted and copies nothing more"), "{changed:?}");
+    }
 }

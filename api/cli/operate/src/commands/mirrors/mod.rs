@@ -278,7 +278,9 @@ impl UpdateArgs {
         };
         let broker = self.of.common.target.connect().await?;
         let answer = ask!(broker.update_mirror(request))?;
-        self.of.print(&answer.mirror.unwrap_or_default());
+        let mirror = answer.mirror.unwrap_or_default();
+        warn_if_promoted(&mirror);
+        self.of.print(&mirror);
         Ok(())
     }
 }
@@ -407,11 +409,23 @@ async fn list(common: &CommonArgs) -> Result<(), Failure> {
 async fn pause(of: &MirrorArgs, resume: bool) -> Result<(), Failure> {
     let broker = of.common.target.connect().await?;
     let request = admin::PauseMirrorRequest { name: of.name.clone(), resume };
-    let answer = ask!(broker.pause_mirror(request))?;
-    of.common.output.print(&value(&answer.mirror.unwrap_or_default()), || {
+    let mirror = ask!(broker.pause_mirror(request))?.mirror.unwrap_or_default();
+    warn_if_promoted(&mirror);
+    of.common.output.print(&value(&mirror), || {
         format!("mirror {} is {}", of.name, if resume { "resumed" } else { "paused" })
     });
     Ok(())
+}
+
+/// A promoted mirror accepts changes, but never copies again.
+fn warn_if_promoted(mirror: &admin::Mirror) {
+    if mirror.state == "promoted" {
+        note(&format!(
+            "warning: mirror {} is promoted and copies nothing more, so this has no effect. To copy further topics, run \
+             `ledgermq mirror create`",
+            mirror.name
+        ));
+    }
 }
 
 async fn delete(of: &MirrorArgs, confirm: ConfirmArgs) -> Result<(), Failure> {
