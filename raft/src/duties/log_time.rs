@@ -70,7 +70,7 @@ impl Duties {
 pub(crate) async fn keep_saving(duties: Arc<Duties>) {
     let mut ticks = duties.router.ticks(clock::LEAD_EVERY);
     // A jump may have been learned since the start wrote the file.
-    let (mut saved, mut has_failed) = (Remembered { log_ms: clock::now_ms(), jump: None }, false);
+    let (mut saved, mut has_failed) = (Remembered { jump: None, ..clock::remembered() }, false);
     loop {
         let runs = ticks.next().await;
         let present = clock::remembered();

@@ -31,6 +31,8 @@ struct ClockFile {
     log_ms: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     jump_ms: Option<(u64, u64)>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_new: bool,
 }
 
 /// The clocks of a node, in milliseconds since 1970.
@@ -54,7 +56,8 @@ pub(crate) fn read(data: &Path) -> io::Result<Remembered> {
     if file.version != VERSION {
         return Err(io::Error::other(format!("version {} is unknown to this build", file.version)));
     }
-    Ok(Remembered { log_ms: file.log_ms, jump: file.jump_ms.map(|(from_ms, to_ms)| Jump { from_ms, to_ms }) })
+    let jump = file.jump_ms.map(|(from_ms, to_ms)| Jump { from_ms, to_ms });
+    Ok(Remembered { log_ms: file.log_ms, jump, is_new: file.is_new })
 }
 
 /// Writes the present time durably, or leaves the old file unchanged.
@@ -62,9 +65,9 @@ pub(crate) fn write(data: &Path) -> io::Result<()> {
     // The clock is read under this lock, so a time from before a correction never replaces one from after it.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
-    let Remembered { log_ms, jump } = clock::remembered();
+    let Remembered { log_ms, jump, is_new } = clock::remembered();
     let contents =
-        ClockFile { version: VERSION, log_ms, jump_ms: jump.map(|jump| (jump.from_ms, jump.to_ms)) };
+        ClockFile { version: VERSION, log_ms, jump_ms: jump.map(|jump| (jump.from_ms, jump.to_ms)), is_new };
     whole_file::replace(data, (FILE, NEXT_FILE), |_| Ok(serde_json::to_vec(&contents)?))
 }
 
@@ -84,7 +87,7 @@ impl Membership {
         let replicas = replicas.collect();
         let brokers = self.router.groups.values().filter(|group| group.id != RaftGroupId::META);
         let dedup = brokers.map(|group| (group.id, group.replica().broker().sizes().dedup)).collect();
-        let Remembered { log_ms, jump } = clock::remembered();
+        let Remembered { log_ms, jump, .. } = clock::remembered();
         let doubted_ms = jump.map(|jump| (jump.length_ms(), jump.doubted_until_ms()));
         ClockReport { wall_ms: platform::wall_ms(), clock_ms: log_ms, doubted_ms, replicas, dedup }
     }

@@ -1,6 +1,6 @@
 //! A node that starts without data has seen no jump, but may soon lead. So it takes the jump in doubt from its peers.
 //!
-//! It takes the shortest one, and none if a peer has seen the time pass. Nodes with data take nothing. So the jump of a single
+//! It takes the shortest one, and none if a peer has seen the time pass. Older nodes take nothing. So the jump of a single
 //! node that was off, or had a wrong clock, does not stop the retention of the others.
 
 use std::time::Instant;

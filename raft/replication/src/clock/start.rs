@@ -13,6 +13,8 @@ pub struct Remembered {
     pub log_ms: u64,
     /// The jump that was in doubt.
     pub jump: Option<Jump>,
+    /// Whether it was still taking the jump from its peers. Then `jump` may lack one that its replicas already have.
+    pub is_new: bool,
 }
 
 /// The time that a clock starts with.
@@ -36,7 +38,8 @@ impl LogClock {
         remembered: Option<Remembered>,
         applied_ms: u64,
     ) -> Started {
-        self.new_at = (applied_ms == 0).then_some(now);
+        let is_new = applied_ms == 0 || remembered.is_some_and(|remembered| remembered.is_new);
+        self.new_at = is_new.then_some(now);
         // The replicas know better if the memory is out of date, but not if their log time ran ahead.
         let known_ms = match remembered {
             Some(Remembered { log_ms, .. }) => {
@@ -82,5 +85,5 @@ pub fn resume(remembered: Option<Remembered>, applied_ms: u64, has_peers: bool) 
 pub fn remembered() -> Remembered {
     let (process, now) = (platform::process_clock(), platform::monotonic());
     let clock = process.lock();
-    Remembered { log_ms: clock.now_ms(now), jump: clock.doubted(now) }
+    Remembered { log_ms: clock.now_ms(now), jump: clock.doubted(now), is_new: clock.new_at.is_some() }
 }

@@ -105,7 +105,8 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 fn resumed(wall_ms: u64, applied_ms: u64) -> (LogClock, Instant, Started) {
     let now = Instant::now();
     let mut clock = LogClock::at(wall_ms, now);
-    let started = clock.resume((now, wall_ms), Some(Remembered { log_ms: START_MS, jump: None }), applied_ms);
+    let remembered = Remembered { log_ms: START_MS, jump: None, is_new: false };
+    let started = clock.resume((now, wall_ms), Some(remembered), applied_ms);
     (clock, now, started)
 }
 
@@ -186,6 +187,15 @@ fn a_new_node_doubts_only_the_time_that_no_peer_saw_pass() {
             assert_eq!(clock.reported_jump(now), learned, "{reported:?}, wall clock {wall_ms}");
         }
     }
+}
+
+#[test]
+fn a_new_node_that_crashed_before_it_saved_the_jump_takes_it_again() {
+    let now = Instant::now();
+    let mut clock = LogClock::at(START_MS, now);
+    clock.resume((now, START_MS), Some(Remembered { log_ms: START_MS, jump: None, is_new: true }), START_MS);
+    clock.learn_jump(now, &reporting(now, &[jump_of(4)]).readings);
+    assert_eq!(clock.doubted(now), jump_of(4));
 }
 
 #[test]
