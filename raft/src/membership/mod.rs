@@ -26,6 +26,7 @@ pub(crate) mod removal;
 pub(crate) mod replica_start;
 pub(crate) mod replicas;
 pub(crate) mod runs;
+pub(crate) mod stamps;
 pub(crate) mod successors;
 pub(crate) mod upgrade;
 pub(crate) mod voters;

@@ -7,6 +7,8 @@
 //! - the node has another address; or
 //! - a peer knows a later run, or an entry that the node has acknowledged and lacks. That shows an image of a whole disk.
 //!
+//! A single replica is also in doubt if it was restored without the others ([`super::stamps`]).
+//!
 //! The file is separate from `node.json`, because older versions would drop these fields when they write that one.
 
 use std::collections::BTreeMap;
@@ -23,8 +25,8 @@ use store::planted::{PlantedBug, planted};
 
 use crate::group::{Group, history, rejoin};
 use crate::latest::{Latest, TakeLatest};
-use crate::membership::Membership;
 use crate::membership::identity::{GROUPS, Identity};
+use crate::membership::{Membership, stamps};
 use crate::options::NodeOptions;
 use crate::peers::runs::{KnownRuns, Run};
 use crate::platform;
@@ -49,7 +51,8 @@ struct Stored {
     trusted: bool,
 }
 
-fn birth(file: &File) -> io::Result<u64> {
+/// When a file was created, in nanoseconds since 1970. 0 if the file system does not know.
+pub(super) fn birth(file: &File) -> io::Result<u64> {
     let created = file.metadata()?.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     Ok(created.map_or(0, |since| since.as_nanos() as u64))
 }
@@ -81,7 +84,7 @@ impl Stored {
 }
 
 /// The directories of all replicas.
-fn replicas(data: &Path) -> io::Result<Vec<(RaftGroupId, PathBuf)>> {
+pub(super) fn replicas(data: &Path) -> io::Result<Vec<(RaftGroupId, PathBuf)>> {
     let entries = match fs::read_dir(data.join(GROUPS)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         read => read?.collect::<io::Result<Vec<_>>>()?,
@@ -96,7 +99,7 @@ fn replicas(data: &Path) -> io::Result<Vec<(RaftGroupId, PathBuf)>> {
 /// Begins a run, before the replicas are opened. Also returns whether an operator vouches for the directory.
 ///
 /// # Errors
-/// If the directory belongs to a node of another name, or a doubt cannot be recorded.
+/// If the directory belongs to a node of another name, a single node has an older `meta`, or a doubt cannot be recorded.
 pub(crate) fn begin(options: &NodeOptions, identity: &mut Identity) -> Result<(KnownRuns, bool), StartError> {
     let (data, own) = (&options.data, options.own());
     let failed = |source| StartError::Data { path: data.clone(), source };
@@ -112,6 +115,9 @@ pub(crate) fn begin(options: &NodeOptions, identity: &mut Identity) -> Result<(K
              node.name. To rename the node, run `ledgermq cluster repair {id} --data {data} --trust`",
             before.name, own.name
         )));
+    }
+    if is_checked && !identity.unfounded {
+        doubt_restored(data, identity)?;
     }
     let has_moved = before.peer != own.peer;
     // The replicas of a cluster that is not founded are empty.
@@ -144,6 +150,29 @@ pub(crate) fn begin(options: &NodeOptions, identity: &mut Identity) -> Result<(K
     Ok((known, is_trusted))
 }
 
+/// Puts the replicas in doubt that were restored without the others. A single node has no peer that could update its `meta`.
+fn doubt_restored(data: &Path, identity: &mut Identity) -> Result<(), StartError> {
+    let failed = |source| StartError::Data { path: data.to_owned(), source };
+    let stamps::Restored { older, copied } = stamps::restored(data).map_err(failed)?;
+    if identity.members.len() == 1 && older.contains(&RaftGroupId::META) {
+        let data = data.display();
+        return Err(StartError::Options(format!(
+            "{data}/{GROUPS}/meta is older than the rest of the data directory, so a new topic could get the id and the messages of \
+             another one. Nothing was changed. Restore the whole data directory from one moment. To continue with this `meta`, run \
+             `ledgermq cluster recover --data {data}`"
+        )));
+    }
+    if older.is_empty() && copied.is_empty() {
+        return Ok(());
+    }
+    for group in older.union(&copied) {
+        tracing::warn!(%group, "this replica was restored or copied without the others: it asks its peers before it votes");
+        rejoin::note_doubt(&data.join(GROUPS).join(group.to_string())).map_err(failed)?;
+        identity.tickets.remove(group);
+    }
+    identity.write(data).map_err(failed)
+}
+
 /// A node must run on a full disk, too. Then its next run may seem outdated, which costs no more than a doubt.
 fn record(data: &Path, stored: Stored) {
     if let Err(error) = stored.write(data) {
@@ -162,6 +191,7 @@ fn record(data: &Path, stored: Stored) {
 pub(crate) fn trust(data: &Path) -> io::Result<Vec<RaftGroupId>> {
     let (stored, _) = Stored::read(data)?;
     Stored { trusted: true, number: stored.number.max(platform::wall_ms()), ..stored }.write(data)?;
+    stamps::accept(data)?;
     let mut doubted = Vec::new();
     for (group, dir) in replicas(data)? {
         history::clear(&dir)?;

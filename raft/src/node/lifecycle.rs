@@ -18,7 +18,7 @@ use crate::group::{Group, GroupSetup};
 use crate::latest::Latest;
 use crate::limits::PEER_EVENTS_QUEUED_MAX;
 use crate::membership::members::Members;
-use crate::membership::{Membership, cluster_id, hello, identity, runs};
+use crate::membership::{Membership, cluster_id, hello, identity, runs, stamps};
 use crate::node::{Node, Rooms, server};
 use crate::options::NodeOptions;
 use crate::peers::pool::PeerPool;
@@ -85,6 +85,7 @@ pub(crate) async fn start(mut options: NodeOptions, data_lock: DataLock) -> Resu
             return Err(StartError::Options(why));
         }
     }
+    stamps::renew(&options.data);
     if let Some(id) = identity.cluster_id.or_else(|| cluster_id::in_tables(groups.get(RaftGroupId::META)?)) {
         peers.runs().set_cluster(id);
     }

@@ -19,7 +19,7 @@ use store::disk::Disk;
 
 use crate::group::sole_voter::{SoleVoter, voters_of};
 use crate::group::{history, rejoin};
-use crate::membership::runs;
+use crate::membership::{runs, stamps};
 use crate::offline::stopped::{Check, Gaps, Replayed, StoppedError, StoppedNode, replica_dir};
 use crate::platform;
 
@@ -139,13 +139,13 @@ impl Recovery {
                 .map_err(|reason| StoppedError::Write { path, reason })?;
             tracing::info!(%group, node = %node.id(), "recovered: this node is the only voter");
         }
-        if *is_whole {
-            // The directory may be a copy, and no peer is left to ask.
-            runs::trust(&node.data).map_err(failed)?;
-            identity.recovering = false;
-            identity.write(&node.data).map_err(failed)?;
+        // The directory or the replica may be a copy, and no peer is left to ask.
+        if !*is_whole {
+            return stamps::accept(&node.data).map_err(failed);
         }
-        Ok(())
+        runs::trust(&node.data).map_err(failed)?;
+        identity.recovering = false;
+        identity.write(&node.data).map_err(failed)
     }
 }
 
