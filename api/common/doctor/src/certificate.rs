@@ -32,7 +32,13 @@ pub async fn finding(place: &str, grpc: &str) -> Finding {
         Ok(Ok(der)) => ends_unix_ms(&der).ok_or_else(|| "the certificate cannot be read".to_owned()),
     };
     match told {
-        Ok(ends_ms) => judge(CHECK, "grpc", place, ends_ms, now_ms()),
+        Ok(ends_ms) => {
+            let advice = LocalizedText::new(
+                "new_certificate",
+                "replace the files grpc.tls_cert and grpc.tls_key: the node loads them within seconds",
+            );
+            judge(CHECK, advice, place, ends_ms, now_ms())
+        }
         Err(error) => {
             let advice = LocalizedText::new(
                 "reach_port",
@@ -50,33 +56,27 @@ pub(crate) fn of_peer_port(node: &Node) -> Option<Finding> {
     let (ends_ms, now_ms) = (node.peer_certificate_ends_unix_ms?, now_ms());
     // Until the certificate has expired this is only a warning, so that certificates with a short life do not fail the doctor.
     let level = if ends_ms < now_ms { Level::Bad } else { Level::Warn };
+    let advice = LocalizedText::new(
+        "new_peer_certificate",
+        "replace the files peer.tls_cert and peer.tls_key: the node loads them within seconds",
+    );
     if node.peer_certificate_refusal.is_empty() {
-        let expiry = judge(PEER_CHECK, "peer", &name(node), ends_ms, now_ms);
+        let expiry = judge(PEER_CHECK, advice, &name(node), ends_ms, now_ms);
         return Some(Finding { level: expiry.level.min(level), ..expiry });
     }
     let what =
         LocalizedText::new("certificate_refused", "peers with its authority refuse new connections: {error}");
     let what = what.with("error", &node.peer_certificate_refusal);
-    Some(Finding::new(level, PEER_CHECK, name(node), what, replace("peer")))
+    Some(Finding::new(level, PEER_CHECK, name(node), what, advice))
 }
 
 fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
-/// The advice to replace the certificate of a section of the configuration.
-fn replace(section: &str) -> LocalizedText {
-    let advice = LocalizedText::new(
-        "replace_certificate",
-        "replace the files {section}.tls_cert and {section}.tls_key: the node loads them within seconds",
-    );
-    advice.with("section", section)
-}
-
-fn judge(check: &'static str, section: &str, place: &str, ends_ms: i64, now_ms: i64) -> Finding {
+fn judge(check: &'static str, advice: LocalizedText, place: &str, ends_ms: i64, now_ms: i64) -> Finding {
     let found =
         LocalizedText::new("certificate_ends", "valid until {end_unix_ms}").at("end_unix_ms", ends_ms);
-    let advice = replace(section);
     match ends_ms - now_ms {
         ..BAD_MS => Finding::new(Level::Bad, check, place, found, advice),
         BAD_MS..WARN_MS => Finding::new(Level::Warn, check, place, found, advice),
@@ -166,7 +166,9 @@ mod tests {
 
     #[test]
     fn one_that_ends_soon_is_told_of() {
-        let level = |left| judge(CHECK, "grpc", "node1", 1_000 * DAY_MS + left, 1_000 * DAY_MS).level;
+        let level = |left| {
+            judge(CHECK, LocalizedText::default(), "node1", 1_000 * DAY_MS + left, 1_000 * DAY_MS).level
+        };
         assert_eq!(level(31 * DAY_MS), Level::Ok);
         assert_eq!(level(29 * DAY_MS), Level::Warn);
         assert_eq!(level(2 * DAY_MS), Level::Bad);

@@ -5,7 +5,7 @@ use wire::localized::LocalizedText;
 
 use super::{Finding, Level};
 use crate::cluster_view::ClusterView;
-use crate::{certificate, raft_groups, settings, zones};
+use crate::{certificate, raft_groups, settings, when_full, zones};
 
 /// A larger difference between clocks is a warning.
 const CLOCKS_WARN_MS: u64 = 250;
@@ -21,7 +21,8 @@ pub fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
     let mut found = Vec::new();
     nodes(status, &mut found);
     disks(status, &mut found);
-    settings::findings(status, &mut found);
+    found.extend(when_full::finding(status));
+    found.extend(settings::findings(status));
     versions(status, &mut found);
     feature_level(status, &mut found);
     clocks(status, &mut found);

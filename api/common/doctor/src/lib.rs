@@ -14,6 +14,7 @@ mod repeats;
 mod settings;
 pub mod stuck;
 pub mod tier;
+mod when_full;
 pub mod zones;
 
 use serde::Serialize;

@@ -34,6 +34,8 @@ const doctor: Like<typeof en> = {
     spread: "均衡",
     topics: "主题",
     certificate: "证书",
+    "peer certificate": "节点间证书",
+    settings: "配置",
     mirrors: "镜像",
     stuck: "阻塞",
     kept: "保留至确认",
