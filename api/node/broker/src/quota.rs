@@ -10,6 +10,7 @@ use std::time::Duration;
 use errors::ErrorText;
 use machine::catalog::Topic;
 use machine::names::TopicId;
+use store::record::MessageRecord;
 use tokio::time::Instant;
 
 use crate::Fault;
@@ -54,6 +55,16 @@ pub struct Load {
     pub bytes: u64,
 }
 
+impl Load {
+    /// The size of these messages.
+    pub fn of<'m>(records: impl IntoIterator<Item = &'m MessageRecord>) -> Load {
+        records.into_iter().fold(Load { messages: 0, bytes: 0 }, |sum, record| Load {
+            messages: sum.messages + 1,
+            bytes: sum.bytes + record.body.len() as u64,
+        })
+    }
+}
+
 /// Limits for each client, 0 for unlimited: see [`wire::edge_limits::EdgeLimits`].
 #[derive(Clone, Copy, Debug)]
 pub struct ClientQuota {
@@ -67,8 +78,10 @@ pub struct ClientQuota {
 #[derive(Debug, Default)]
 pub struct Quotas {
     // A mutex: it is locked once a request, and only where a quota is set.
-    buckets: Mutex<HashMap<(Whose, What), Bucket>>,
+    buckets: Mutex<Buckets>,
 }
+
+type Buckets = HashMap<(Whose, What), Bucket>;
 
 /// One quota that applies to a request.
 struct Bound {
@@ -82,53 +95,70 @@ struct Bound {
 }
 
 impl Quotas {
-    /// Takes a request's size from all quotas that apply to it. Takes nothing if one of them is used up.
+    /// Takes a request from the quotas of its topics and of its client. Takes nothing if one of them is used up.
     ///
     /// # Errors
     /// [`Fault::TooManyRequests`] with the quota that is used up.
-    pub fn take(
+    pub fn take<'t>(
         &self,
-        topic: &Topic,
+        loads: impl IntoIterator<Item = (&'t Topic, Load)>,
         nodes: usize,
-        (client_id, client): (&str, ClientQuota),
-        load: Load,
+        client: (&str, ClientQuota),
         now: Instant,
     ) -> Result<(), Fault> {
-        let bounds = bounds(topic, nodes, (client_id, client), load);
+        let mut bounds = Vec::new();
+        for (topic, load) in loads {
+            let own = topic_bounds(topic, nodes, load).into_iter().chain(client_bounds(client, load));
+            bounds.extend(own.map(|bound| (bound, topic)));
+        }
         if bounds.is_empty() {
             return Ok(());
         }
         let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
-        for bound in &bounds {
-            let fresh = Bucket { left: bound.per_s.max(1.0), at: now };
-            let bucket = buckets.entry((bound.whose.clone(), bound.what)).or_insert(fresh);
-            bucket.fill(bound.per_s, now);
-            if bucket.left <= 0.0 {
+        for (bound, topic) in &bounds {
+            if filled(&mut buckets, bound, now).left <= 0.0 {
                 return Err(Fault::TooManyRequests(sentence(bound, &topic.name)));
             }
         }
-        for bound in bounds {
-            if let Some(bucket) = buckets.get_mut(&(bound.whose, bound.what)) {
-                bucket.left -= bound.cost as f64;
-            }
-        }
-        if buckets.len() > QUOTA_BUCKETS_MAX {
-            // A bucket that is unused for a second is full again, and can be removed unless it was far below zero.
-            buckets.retain(|_, bucket| bucket.left <= 0.0 || now < bucket.at + Duration::from_secs(1));
-            // With room for many more, so that few requests have to search all buckets.
-            if buckets.len() > QUOTA_BUCKETS_MAX / 2 {
-                tracing::warn!(
-                    limit = QUOTA_BUCKETS_MAX,
-                    "too many clients have a quota: their quotas begin anew"
-                );
-                buckets.retain(|(whose, _), _| matches!(whose, Whose::Topic(_)));
-            }
-        }
+        spend(&mut buckets, bounds.into_iter().map(|(bound, _)| bound), now);
         Ok(())
+    }
+
+    /// Takes a request that must not be refused from the quota of its client, even if that is used up.
+    pub fn charge(&self, client: (&str, ClientQuota), load: Load, now: Instant) {
+        let bounds = client_bounds(client, load);
+        if !bounds.is_empty() {
+            spend(&mut self.buckets.lock().unwrap_or_else(PoisonError::into_inner), bounds, now);
+        }
     }
 }
 
-fn bounds(topic: &Topic, nodes: usize, (client_id, client): (&str, ClientQuota), load: Load) -> Vec<Bound> {
+fn filled<'b>(buckets: &'b mut Buckets, bound: &Bound, now: Instant) -> &'b mut Bucket {
+    let fresh = Bucket { left: bound.per_s.max(1.0), at: now };
+    let bucket = buckets.entry((bound.whose.clone(), bound.what)).or_insert(fresh);
+    bucket.fill(bound.per_s, now);
+    bucket
+}
+
+fn spend(buckets: &mut Buckets, bounds: impl IntoIterator<Item = Bound>, now: Instant) {
+    for bound in bounds {
+        filled(buckets, &bound, now).left -= bound.cost as f64;
+    }
+    if buckets.len() > QUOTA_BUCKETS_MAX {
+        // A bucket that is unused for a second is full again, and can be removed unless it was far below zero.
+        buckets.retain(|_, bucket| bucket.left <= 0.0 || now < bucket.at + Duration::from_secs(1));
+        // With room for many more, so that few requests have to search all buckets.
+        if buckets.len() > QUOTA_BUCKETS_MAX / 2 {
+            tracing::warn!(
+                limit = QUOTA_BUCKETS_MAX,
+                "too many clients have a quota: their quotas begin anew"
+            );
+            buckets.retain(|(whose, _), _| matches!(whose, Whose::Topic(_)));
+        }
+    }
+}
+
+fn topic_bounds(topic: &Topic, nodes: usize, load: Load) -> Vec<Bound> {
     let nodes = nodes.max(1) as f64;
     let settings = &topic.settings;
     let of_topic = |what, quota: u64, cost| Bound {
@@ -138,6 +168,17 @@ fn bounds(topic: &Topic, nodes: usize, (client_id, client): (&str, ClientQuota),
         per_s: quota as f64 / nodes,
         cost,
     };
+    let mut bounds = Vec::new();
+    if let Some(quota) = settings.max_messages_per_s {
+        bounds.push(of_topic(What::Messages, u64::from(quota), load.messages));
+    }
+    if let Some(quota) = settings.max_bytes_per_s {
+        bounds.push(of_topic(What::Bytes, quota, load.bytes));
+    }
+    bounds
+}
+
+fn client_bounds((client_id, client): (&str, ClientQuota), load: Load) -> Vec<Bound> {
     let of_client = |what, quota: u64, cost| Bound {
         whose: Whose::Client(client_id.to_owned()),
         what,
@@ -146,12 +187,6 @@ fn bounds(topic: &Topic, nodes: usize, (client_id, client): (&str, ClientQuota),
         cost,
     };
     let mut bounds = Vec::new();
-    if let Some(quota) = settings.max_messages_per_s {
-        bounds.push(of_topic(What::Messages, u64::from(quota), load.messages));
-    }
-    if let Some(quota) = settings.max_bytes_per_s {
-        bounds.push(of_topic(What::Bytes, quota, load.bytes));
-    }
     if client.messages_per_s > 0 {
         bounds.push(of_client(What::Messages, u64::from(client.messages_per_s), load.messages));
     }
@@ -200,7 +235,7 @@ mod tests {
     }
 
     fn taken(quotas: &Quotas, topic: &Topic, nodes: usize, client: ClientQuota, now: Instant) -> usize {
-        (0..1_000).take_while(|_| quotas.take(topic, nodes, ("c", client), ONE, now).is_ok()).count()
+        (0..1_000).take_while(|_| quotas.take([(topic, ONE)], nodes, ("c", client), now).is_ok()).count()
     }
 
     #[tokio::test]
@@ -208,7 +243,7 @@ mod tests {
         let (quotas, start) = (Quotas::default(), Instant::now());
         let topic = topic(Some(60), None);
         assert_eq!(taken(&quotas, &topic, 3, NO_QUOTA, start), 20);
-        let refused = quotas.take(&topic, 3, ("c", NO_QUOTA), ONE, start).unwrap_err();
+        let refused = quotas.take([(&topic, ONE)], 3, ("c", NO_QUOTA), start).unwrap_err();
         assert_eq!(refused.to_string(), "topic t allows 60 messages per second: try again later");
         assert_eq!(taken(&quotas, &topic, 3, NO_QUOTA, start + Duration::from_millis(500)), 10);
         // Unused quota is not saved.
@@ -220,9 +255,9 @@ mod tests {
         let (quotas, start) = (Quotas::default(), Instant::now());
         let topic = topic(None, Some(100));
         let large = Load { messages: 1, bytes: 250 };
-        assert!(quotas.take(&topic, 1, ("c", NO_QUOTA), large, start).is_ok());
-        assert!(quotas.take(&topic, 1, ("c", NO_QUOTA), ONE, start + Duration::from_secs(1)).is_err());
-        assert!(quotas.take(&topic, 1, ("c", NO_QUOTA), ONE, start + Duration::from_secs(2)).is_ok());
+        assert!(quotas.take([(&topic, large)], 1, ("c", NO_QUOTA), start).is_ok());
+        assert!(quotas.take([(&topic, ONE)], 1, ("c", NO_QUOTA), start + Duration::from_secs(1)).is_err());
+        assert!(quotas.take([(&topic, ONE)], 1, ("c", NO_QUOTA), start + Duration::from_secs(2)).is_ok());
     }
 
     #[tokio::test]
@@ -231,22 +266,32 @@ mod tests {
         let client = ClientQuota { messages_per_s: 5, bytes_per_s: 0 };
         let topic = topic(Some(100), None);
         assert_eq!(taken(&quotas, &topic, 1, client, start), 5);
-        let refused = quotas.take(&topic, 1, ("c", client), ONE, start).unwrap_err();
+        let refused = quotas.take([(&topic, ONE)], 1, ("c", client), start).unwrap_err();
         assert_eq!(refused.to_string(), "a client may send 5 messages per second: try again later");
-        assert!(quotas.take(&topic, 1, ("d", client), ONE, start).is_ok());
+        assert!(quotas.take([(&topic, ONE)], 1, ("d", client), start).is_ok());
         // The six accepted messages used the topic's quota.
         assert_eq!(taken(&quotas, &topic, 1, NO_QUOTA, start), 94);
+    }
+
+    #[tokio::test]
+    async fn a_request_for_several_topics_is_taken_from_all_or_none() {
+        let (quotas, start) = (Quotas::default(), Instant::now());
+        let (wide, narrow) = (topic(Some(10), None), Topic { id: TopicId(2), ..topic(Some(1), None) });
+        let take = || quotas.take([(&wide, ONE), (&narrow, ONE)], 1, ("c", NO_QUOTA), start);
+        assert!(take().is_ok());
+        assert!(take().is_err());
+        assert_eq!(taken(&quotas, &wide, 1, NO_QUOTA, start), 9);
     }
 
     #[tokio::test]
     async fn more_clients_than_buckets_do_not_refill_the_quota_of_a_topic() {
         let (quotas, start) = (Quotas::default(), Instant::now());
         let (limited, free) = (topic(Some(10), None), topic(None, None));
-        quotas.take(&limited, 1, ("c", NO_QUOTA), Load { messages: 7, bytes: 1 }, start).unwrap();
+        quotas.take([(&limited, Load { messages: 7, bytes: 1 })], 1, ("c", NO_QUOTA), start).unwrap();
         let (client, later) =
             (ClientQuota { messages_per_s: 5, bytes_per_s: 0 }, start + Duration::from_nanos(1));
         for number in 0..QUOTA_BUCKETS_MAX {
-            quotas.take(&free, 1, (&number.to_string(), client), ONE, later).unwrap();
+            quotas.take([(&free, ONE)], 1, (&number.to_string(), client), later).unwrap();
         }
         assert_eq!(quotas.buckets.lock().unwrap().len(), 1);
         assert!((3..=4).contains(&taken(&quotas, &limited, 1, NO_QUOTA, later)));

@@ -124,3 +124,17 @@ async fn a_send_for_too_many_light_queues_stores_nothing() {
     assert!(refused.remark.contains("light queues"), "{refused:?}");
     assert!(server.node.catalog().topics.is_empty());
 }
+
+#[tokio::test]
+async fn a_send_and_its_copies_pass_a_quota_together() {
+    let server = Server::start_with(1, |options| options.limits.client_bytes_per_s = 1).await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    let body = "x".repeat(1_000);
+    client.sends("parent", &body, &[(DISPATCH, "%LMQ%a")]).await.ok();
+    let refused = client.sends("parent", "refused", &[(DISPATCH, "%LMQ%a,%LMQ%b")]).await;
+    assert!(refused.remark.contains("bytes per second"), "{refused:?}");
+    for topic in ["parent", "%LMQ%a"] {
+        assert_eq!(bodies(client.pulls("g", topic, 0).await), [body.as_str()]);
+    }
+    assert!(!server.node.catalog().topics.contains_key("%LMQ%b"));
+}

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
+use machine::catalog::Topic;
 use machine::hash::hash128;
 use machine::request::MessageLocation;
 use tokio::time::Instant;
@@ -21,6 +22,7 @@ use crate::message::content::content_hash;
 use crate::message::id::dedup_key;
 use crate::message::new::NewMessage;
 use crate::names::is_light_queue;
+use crate::quota::Load;
 use crate::{Fault, resolve};
 
 /// The messages for one light queue.
@@ -28,6 +30,16 @@ pub(super) struct Copies<'a> {
     producer: Producer<'a>,
     /// Each with the index of its original in the send.
     messages: Vec<(usize, NewMessage)>,
+}
+
+impl Copies<'_> {
+    async fn checked_topic(&self) -> Result<Topic, Fault> {
+        let messages: Vec<NewMessage> = self.messages.iter().map(|(_, copy)| copy.clone()).collect();
+        let Client { broker, caller, .. } = self.producer.client;
+        let catalog = broker.node.catalog();
+        let topic = self.producer.checked_topic(&catalog, &messages, None, caller.deadline()).await?;
+        Ok(topic.into_owned())
+    }
 }
 
 impl<'a> Producer<'a> {
@@ -144,16 +156,44 @@ fn place(original: &Accepted) -> Option<Vec<u8>> {
     Some([queue.as_flattened(), &number.to_be_bytes()[..]].concat())
 }
 
-/// Checks that each light queue exists, or may be created.
+/// Each light queue as it is or would be created, with the size of its copies.
 ///
 /// # Errors
-/// [`machine::request::Rejection::TopicNotFound`].
-pub(super) async fn check_exist(copies: &[Copies<'_>]) -> Result<(), Fault> {
-    for Copies { producer, .. } in copies {
+/// If one is missing and may not be created, or a mirror writes it.
+pub(super) async fn plan(copies: &[Copies<'_>]) -> Result<Vec<(Topic, Load)>, Fault> {
+    let mut planned = Vec::with_capacity(copies.len());
+    for Copies { producer, messages } in copies {
         let Client { broker, caller, .. } = producer.client;
-        resolve::topic_or_plan(broker, caller, &producer.topic, caller.deadline()).await?;
+        let topic = resolve::topic_or_plan(broker, caller, &producer.topic, caller.deadline()).await?;
+        if !resolve::is_planned(&topic) {
+            broker.node.messages().check_no_copy(&topic)?;
+        }
+        planned.push((topic, Load::of(messages.iter().map(|(_, copy)| &copy.record))));
     }
-    Ok(())
+    Ok(planned)
+}
+
+/// The most bytes of bodies that [`store`] writes at the same time.
+pub(super) fn bytes_at_once(planned: &[(Topic, Load)]) -> u64 {
+    let mut bytes: Vec<u64> = planned.iter().map(|(_, load)| load.bytes).collect();
+    bytes.sort_unstable();
+    bytes.iter().rev().take(LIGHT_QUEUES_AT_ONCE).sum()
+}
+
+/// Creates the missing light queues, and returns all, in the order of `copies`.
+///
+/// # Errors
+/// If one cannot be created, or would refuse its copies.
+pub(super) async fn create(copies: &[Copies<'_>]) -> Result<Vec<Topic>, Fault> {
+    let mut topics = Vec::with_capacity(copies.len());
+    for part in copies.chunks(LIGHT_QUEUES_AT_ONCE) {
+        let mut found = Vec::new();
+        for queue in part {
+            found.push(queue.checked_topic());
+        }
+        topics.extend(try_join_all(found).await?);
+    }
+    Ok(topics)
 }
 
 /// Stores the copies of those messages of a send that were accepted. A repeat has copies too: its first send may have failed before
@@ -161,12 +201,17 @@ pub(super) async fn check_exist(copies: &[Copies<'_>]) -> Result<(), Fault> {
 ///
 /// # Errors
 /// If one of them was not stored.
-pub(super) async fn store(mut copies: Vec<Copies<'_>>, originals: &[SendResult]) -> Result<(), Fault> {
-    copies.iter_mut().for_each(|it| it.messages.retain(|(at, _)| originals[*at].outcome.is_ok()));
-    copies.retain(|it| !it.messages.is_empty());
+pub(super) async fn store(
+    copies: Vec<Copies<'_>>,
+    topics: Vec<Topic>,
+    originals: &[SendResult],
+) -> Result<(), Fault> {
+    let mut copies: Vec<_> = copies.into_iter().zip(topics).collect();
+    copies.iter_mut().for_each(|(it, _)| it.messages.retain(|(at, _)| originals[*at].outcome.is_ok()));
+    copies.retain(|(it, _)| !it.messages.is_empty());
     while !copies.is_empty() {
         let mut sends = Vec::new();
-        for Copies { producer, messages } in
+        for (Copies { producer, messages }, topic) in
             copies.split_off(copies.len().saturating_sub(LIGHT_QUEUES_AT_ONCE))
         {
             let identified = |(at, copy): (usize, NewMessage)| {
@@ -175,7 +220,8 @@ pub(super) async fn store(mut copies: Vec<Copies<'_>>, originals: &[SendResult])
                 NewMessage { copy_key: original.and_then(copy_key), copy_content, ..copy }
             };
             let messages = messages.into_iter().map(identified).collect();
-            sends.push(async move { producer.store(messages, None, &[]).await });
+            let deadline = producer.client.caller.deadline();
+            sends.push(async move { producer.store(&topic, messages, &[], deadline).await });
         }
         for result in try_join_all(sends).await?.into_iter().flatten() {
             result.outcome?;

@@ -1,9 +1,11 @@
 //! Sends messages to one topic. The results come when the messages are fsynced on a quorum.
 
+use std::borrow::Cow;
+use std::iter::once;
 use std::pin::pin;
 
 use bytes::Bytes;
-use machine::catalog::{Topic, TopicType};
+use machine::catalog::{Catalog, Topic, TopicType};
 use machine::names::{QueueKey, RaftGroupId};
 use machine::request::{
     MessageLocation, Publish, Published, Receipt, Rejection, RequestError, Timer, Transaction,
@@ -152,45 +154,75 @@ impl Producer<'_> {
             return Err(Fault::TypeConflict(errors::acknowledging_kind()));
         }
         self.check_timer_keys(&messages, !copies.is_empty())?;
-        if !copies.is_empty() {
-            Box::pin(light_queues::check_exist(&copies)).await?;
-        }
-        let mut results = self.store(messages, queues, &receipts).await?;
+        let planned = match copies.is_empty() {
+            true => Vec::new(),
+            false => Box::pin(light_queues::plan(&copies)).await?,
+        };
+
+        // The send is admitted once, with its copies, so that a refusal stores nothing.
+        let Client { broker, caller, .. } = self.client;
+        let load = Load::of(messages.iter().map(|message| &message.record));
+        let bytes = load.bytes.max(light_queues::bytes_at_once(&planned)) as usize;
+        // Rule R9: the bodies count until they are stored.
+        let _room = broker.usage.reserve(caller.peer(), LimitedResource::SendBytes, bytes)?;
+        let (catalog, deadline) = (broker.node.catalog(), caller.deadline());
+        let topic = self.checked_topic(&catalog, &messages, queues, deadline).await?;
+        self.take_quota(once((&*topic, load)).chain(planned.iter().map(|(queue, load)| (queue, *load))))?;
+        let light = match copies.is_empty() {
+            true => Vec::new(),
+            false => {
+                // A send that its own topic refuses must not create light queues.
+                broker.node.messages().check_no_copy(&topic)?;
+                Box::pin(light_queues::create(&copies)).await?
+            }
+        };
+
+        let mut results = self.store(&topic, messages, &receipts, deadline).await?;
         // No message may be acknowledged without its copies.
         if !copies.is_empty() {
-            Box::pin(light_queues::store(copies, &results)).await?;
+            Box::pin(light_queues::store(copies, light, &results)).await?;
             // A recall would leave the copies.
             results.iter_mut().flat_map(|result| &mut result.outcome).for_each(|stored| stored.due_ms = None);
         }
         Ok(results)
     }
 
-    /// Stores messages, and acknowledges the receipts in the same step.
-    pub(super) async fn store(
+    /// Finds or creates the topic, and checks that it accepts these messages.
+    pub(super) async fn checked_topic<'c>(
         &self,
-        mut messages: Vec<NewMessage>,
+        catalog: &'c Catalog,
+        messages: &[NewMessage],
         queues: Option<u32>,
-        receipts: &[Receipt],
-    ) -> Result<Vec<SendResult>, Fault> {
+        deadline: Instant,
+    ) -> Result<Cow<'c, Topic>, Fault> {
         let Client { broker, caller, .. } = self.client;
-        let bytes = messages.iter().map(|message| message.record.body.len()).sum();
-        // Rule R9: the bodies count until they are stored.
-        let _room = broker.usage.reserve(caller.peer(), LimitedResource::SendBytes, bytes)?;
-        let (catalog, deadline) = (broker.node.catalog(), caller.deadline());
         let topic = match catalog.topics.get(&self.topic) {
-            Some(topic) => topic,
+            Some(topic) => Cow::Borrowed(topic),
             None => {
-                let kind = type_of_new(broker, &self.topic, &messages)?;
-                &Box::pin(resolve::create_topic(broker, caller, &self.topic, kind, queues, deadline)).await?
+                let kind = type_of_new(broker, &self.topic, messages)?;
+                Cow::Owned(
+                    Box::pin(resolve::create_topic(broker, caller, &self.topic, kind, queues, deadline))
+                        .await?,
+                )
             }
         };
-        check_all(broker, topic, &messages)?;
-        self.take_quota(topic, Load { messages: messages.len() as u64, bytes: bytes as u64 })?;
+        check_all(broker, &topic, messages)?;
+        Ok(topic)
+    }
 
+    /// Stores admitted messages, and acknowledges the receipts in the same step.
+    pub(super) async fn store(
+        &self,
+        topic: &Topic,
+        mut messages: Vec<NewMessage>,
+        receipts: &[Receipt],
+        deadline: Instant,
+    ) -> Result<Vec<SendResult>, Fault> {
+        let broker = self.client.broker;
         let node = Accepting {
             store_host: broker.store_host(),
             check_after: broker.options.transaction_check_after,
-            level: catalog.feature_level,
+            level: broker.node.catalog().feature_level,
         };
         let earlier = earlier_queue::candidates(topic, &messages);
         let mut publishes = publish_all(&mut messages, topic, node);
@@ -235,14 +267,22 @@ impl Producer<'_> {
         Ok(sent)
     }
 
-    fn take_quota(&self, topic: &Topic, load: Load) -> Result<(), Fault> {
-        let Client { broker, id, .. } = &self.client;
-        let limits = &broker.options.limits;
-        let client = ClientQuota {
+    /// Takes a request from the quotas of its client and of all its topics, or from none.
+    pub(super) fn take_quota<'t>(
+        &self,
+        loads: impl IntoIterator<Item = (&'t Topic, Load)>,
+    ) -> Result<(), Fault> {
+        let broker = self.client.broker;
+        broker.quotas.take(loads, broker.live_nodes().len(), self.client_quota(), Instant::now())
+    }
+
+    pub(super) fn client_quota(&self) -> (&str, ClientQuota) {
+        let limits = &self.client.broker.options.limits;
+        let quota = ClientQuota {
             messages_per_s: limits.client_messages_per_s,
             bytes_per_s: limits.client_bytes_per_s,
         };
-        broker.quotas.take(topic, broker.live_nodes().len(), (id, client), load, Instant::now())
+        (&*self.client.id, quota)
     }
 }
 
@@ -373,10 +413,15 @@ fn type_of_new(broker: &Broker, name: &str, messages: &[NewMessage]) -> Result<T
     Ok(found.unwrap_or(broker.options.default_topic_type))
 }
 
-pub(super) fn check_all(broker: &Broker, topic: &Topic, messages: &[NewMessage]) -> Result<(), Fault> {
-    if topic.settings.is_read_only() {
-        return Err(Fault::Forbidden(errors::topic_read_only(&topic.name)));
+pub(super) fn check_writable(topic: &Topic) -> Result<(), Fault> {
+    match topic.settings.is_read_only() {
+        true => Err(Fault::Forbidden(errors::topic_read_only(&topic.name))),
+        false => Ok(()),
     }
+}
+
+pub(super) fn check_all(broker: &Broker, topic: &Topic, messages: &[NewMessage]) -> Result<(), Fault> {
+    check_writable(topic)?;
     let limits = MessageLimits { empty_body: topic.settings.is_compacted(), ..limits(broker) };
     for message in messages {
         let kind = check::message::message(message, limits)?;
