@@ -24,6 +24,10 @@ fn signed<T>(user: &str, body: T) -> Request<T> {
 
 /// Starts a server with the topic `jobs`. Each user may publish there, and has the right that is its name.
 async fn start(settings: TopicSettings) -> (Guarded, AdminClient<Channel>) {
+    start_as(TopicType::Normal, settings).await
+}
+
+async fn start_as(kind: TopicType, settings: TopicSettings) -> (Guarded, AdminClient<Channel>) {
     let guarded = Guarded::start().await;
     for user in ["publish", "create", "update"] {
         let rights = [("publish", "topic:jobs"), (user, "topic:jobs"), ("update", "group:workers")];
@@ -33,7 +37,7 @@ async fn start(settings: TopicSettings) -> (Guarded, AdminClient<Channel>) {
     let mut admin = AdminClient::connect(uri).await.expect("a connection");
     let topic = CreateTopicRequest {
         name: "jobs".into(),
-        r#type: TopicType::Normal as i32,
+        r#type: kind as i32,
         queues: 1,
         settings: Some(settings),
         ..Default::default()
@@ -83,11 +87,9 @@ async fn a_salvage_does_not_tell_a_producer_which_keys_exist() {
     assert_eq!(answer, StoreSalvagedResponse::default());
 }
 
-#[tokio::test]
-async fn only_a_manager_of_the_topic_resends_a_copy_beyond_its_maximum_backlog() {
-    let (guarded, mut admin) = start(TopicSettings { max_backlog: Some(1), ..keeping() }).await;
+/// Stores a copy for `jobs` as a dead letter, and returns the request that resends it.
+async fn dead_copy(guarded: &Guarded, admin: &mut AdminClient<Channel>) -> ResendDeadLettersRequest {
     guarded.group("workers").await;
-    salvage(&mut admin, "publish", "a", 1).await.expect("the topic has room");
     let copy = MessageRecord {
         message_id: "COPY".into(),
         properties: vec![(RETRY_TOPIC.into(), "jobs".into())],
@@ -99,7 +101,49 @@ async fn only_a_manager_of_the_topic_resends_a_copy_beyond_its_maximum_backlog()
     admin.store_salvaged(signed("admin", request)).await.expect("the copy is a dead letter");
 
     let places = vec![DeadLetterPlace { queue: 0, offset: 0 }];
-    let request = ResendDeadLettersRequest { group: "workers".into(), places };
+    ResendDeadLettersRequest { group: "workers".into(), places }
+}
+
+#[tokio::test]
+async fn only_a_manager_of_the_topic_resends_a_copy_past_its_type_or_read_only_flag() {
+    for (kind, read_only, refusal) in [
+        (TopicType::Normal, Some(true), Some("read-only")),
+        (TopicType::Fifo, None, Some("accepts FIFO")),
+        (TopicType::Delay, None, None),
+        (TopicType::Transaction, None, None),
+    ] {
+        let (guarded, mut admin) = start_as(kind, TopicSettings { read_only, ..Default::default() }).await;
+        let request = dead_copy(&guarded, &mut admin).await;
+        let mut answer = admin.resend_dead_letters(signed("publish", request.clone())).await;
+        if let Some(text) = refusal {
+            let refused = answer.expect_err(text);
+            assert!(refused.message().contains(text), "{refused:?}");
+            answer = admin.resend_dead_letters(signed("update", request)).await;
+        }
+        assert_eq!(answer.expect("it is resent").into_inner().results[0].kind(), Kind::Resent);
+    }
+}
+
+#[tokio::test]
+async fn a_copy_that_a_quota_refuses_stays_a_dead_letter() {
+    let (guarded, mut admin) = start(TopicSettings { max_bytes_per_s: Some(1), ..Default::default() }).await;
+    let request = dead_copy(&guarded, &mut admin).await;
+    let large =
+        MessageRecord { message_id: "LARGE".into(), body: vec![b'x'; 1_000].into(), ..Default::default() };
+    let messages = vec![SalvagedMessage { record: large.encode(), ..Default::default() }];
+    let overdraw = StoreSalvagedRequest { topic: "jobs".into(), messages };
+    admin.store_salvaged(signed("publish", overdraw)).await.expect("one send may exceed a quota");
+    let refused = admin.resend_dead_letters(signed("publish", request.clone())).await.expect_err("no quota");
+    assert!(refused.message().contains("bytes per second"), "{refused:?}");
+    let answer = admin.resend_dead_letters(signed("update", request)).await.expect("it passes the quota");
+    assert_eq!(answer.into_inner().results[0].kind(), Kind::Resent);
+}
+
+#[tokio::test]
+async fn only_a_manager_of_the_topic_resends_a_copy_beyond_its_maximum_backlog() {
+    let (guarded, mut admin) = start(TopicSettings { max_backlog: Some(1), ..keeping() }).await;
+    let request = dead_copy(&guarded, &mut admin).await;
+    salvage(&mut admin, "publish", "a", 1).await.expect("the topic has room");
     let refused =
         admin.resend_dead_letters(signed("publish", request.clone())).await.expect_err("the topic is full");
     assert!(refused.message().contains("maximum backlog"), "{refused:?}");

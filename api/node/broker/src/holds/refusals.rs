@@ -176,8 +176,8 @@ impl Broker {
     }
 
     /// As [`Broker::note_refused_send`], for a message that the broker stores again on behalf of a caller.
-    pub(crate) async fn refused_copy(&self, caller: &Caller, topic: &str, error: RequestError) -> Fault {
-        let mut fault = Fault::from(error);
+    pub(crate) async fn refused_copy(&self, caller: &Caller, topic: &str, error: impl Into<Fault>) -> Fault {
+        let mut fault: Fault = error.into();
         Box::pin(self.note_refused_send(caller, topic, vec![(&mut fault, 1)])).await;
         fault
     }

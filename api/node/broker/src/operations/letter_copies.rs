@@ -9,12 +9,16 @@ use store::record::MessageRecord;
 use tokio::time::Instant;
 use wire::properties::SHARDING_KEY;
 
+use super::Producer;
 use super::letter_marks::{Mark, MarkKind};
+use super::send::check_writable;
 use crate::message::new::NewMessage;
 use crate::message::number::queued;
 use crate::message::publish::{Accepting, publish};
+use crate::meters::counts::MessageKind;
 use crate::names::DEAD_LETTERS;
-use crate::{Administrator, Caller, Fault};
+use crate::quota::Load;
+use crate::{Administrator, Caller, Fault, check};
 
 /// The property of a retry with the topic of its original.
 pub const RETRY_TOPIC: &str = "RETRY_TOPIC";
@@ -46,6 +50,16 @@ fn original_queue(copy: &MessageRecord) -> Option<u32> {
     queued(place.parse().ok()?).map(|(queue, _)| queue.number)
 }
 
+/// Admits a copy as a send. A refusal leaves its dead letter open, so the call can be repeated.
+fn admit(producer: &Producer<'_>, topic: &Topic, record: &MessageRecord) -> Result<(), Fault> {
+    check_writable(topic)?;
+    // The delay or the transaction of a real dead letter has ended, and a client's copy need not have the priority.
+    if !matches!(topic.kind, TopicType::Delay | TopicType::Transaction | TopicType::Priority) {
+        check::message::fits(MessageKind::of(record), topic.kind, &topic.name)?;
+    }
+    producer.take_quota([(topic, Load::of([record]))])
+}
+
 impl Administrator<'_> {
     /// Publishes a copy to the queue of its original, then marks it as sent again.
     ///
@@ -69,7 +83,7 @@ impl Administrator<'_> {
         else {
             return Ok(ResendResult::Unknown);
         };
-        self.producer(caller, record.topic.as_str().into())?;
+        let producer = self.producer(caller, record.topic.clone().into())?;
         let catalog = self.node.catalog();
         let level = catalog.feature_level;
         if level < FeatureLevel::RESENT_COPIES {
@@ -85,6 +99,9 @@ impl Administrator<'_> {
         // A consumer can write a copy itself, so a copy does not prove that the topic has accepted its message.
         if !self.may_pass_limits(caller, &topic.name) {
             plain.settings.max_backlog = topic.settings.max_backlog;
+            if let Err(fault) = admit(&producer, topic, &record) {
+                return Err(self.refused_copy(caller, &topic.name, fault).await);
+            }
         }
         let place = [group.0.into(), queue.topic.0.into(), queue.number.into(), offset].map(u64::to_be_bytes);
         // An older node chooses another queue, whose broker group would not recognize a repeated call.
