@@ -312,6 +312,16 @@ async fn a_delayed_message_is_replaced_moved_and_cancelled_by_its_key() {
 }
 
 #[tokio::test]
+async fn a_timer_move_needs_the_quota_of_a_send() {
+    let (_server, operator) = start(1).await;
+    operator.topic("reminders", 1, TopicSettings { max_bytes_per_s: Some(1), ..Default::default() }).await;
+    operator.client.send(keyed("reminders", "k", &"x".repeat(1_000))).await;
+    let refused = operator.move_timer("reminders", "k", 0).await.expect_err("the quota is used up");
+    assert!(refused.message().contains("bytes per second"), "{refused:?}");
+    assert_eq!(operator.timer_keys("reminders").await, ["k"]);
+}
+
+#[tokio::test]
 async fn a_rate_holds_for_all_broker_groups_together_and_for_pulls() {
     let (server, operator) = start(2).await;
     operator.topic("mail", 2, TopicSettings::default()).await;

@@ -13,6 +13,7 @@ mod meeting;
 mod permissions;
 mod pop;
 mod producing;
+mod quotas;
 mod requests;
 mod salvaged;
 mod settings;

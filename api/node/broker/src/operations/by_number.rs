@@ -19,6 +19,7 @@ use super::waiting::ending;
 use crate::access::permission::{self, sending};
 use crate::access::waiting::{InTopic, half_message};
 use crate::message::id::index_hash;
+use crate::quota::Load;
 use crate::traces::calls;
 use crate::{Administrator, Broker, Caller, Fault, check, resolve};
 
@@ -135,12 +136,13 @@ impl Administrator<'_> {
 }
 
 impl Producer<'_> {
-    /// Stores the copy of a message in the retries or the dead letters of a consumer group. Limits and quotas do not apply: the
-    /// broker has accepted the message before.
+    /// Stores the copy of a message in the retries or the dead letters of a consumer group. No limit or quota refuses it: the
+    /// client would send it again, or lose its order. It counts against the client's quota, which holds back its next sends.
     pub async fn store_copy(&self, record: MessageRecord, deadline: Instant) -> Result<(), Fault> {
         assert!(check::name::is_system_topic(&self.topic), "{} belongs to no consumer group", self.topic);
         let (broker, caller) = (self.client.broker, self.client.caller);
         let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
+        broker.quotas.charge(self.client_quota(), Load::of([&record]), Instant::now());
         match broker.node.messages().publish_copy(&topic, publish(record, &topic), deadline).await {
             Ok(()) => Ok(()),
             Err(error) => Err(broker.refused_copy(caller, &self.topic, error).await),

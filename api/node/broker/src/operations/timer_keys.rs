@@ -13,6 +13,7 @@ use crate::check::Rules;
 use crate::limits::TIMER_KEY_BYTES_MAX;
 use crate::message::new::NewMessage;
 use crate::message::publish::{Accepting, publish, timer_hash, timer_key_of};
+use crate::quota::Load;
 use crate::{Fault, resolve};
 
 const NOT_WAITING: RequestError = RequestError::Rejected(Rejection::NotWaiting);
@@ -62,10 +63,11 @@ impl Producer<'_> {
     /// message is stored again, and replaces itself.
     ///
     /// # Errors
-    /// As [`Producer::cancel_timer`], and if a new message could not have that time.
+    /// As [`Producer::cancel_timer`], if a new message could not have that time, and if a quota is used up.
     pub async fn move_timer(&self, key: &str, due_ms: u64, deadline: Instant) -> Result<String, Fault> {
         let broker = self.client.broker;
         let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
+        let mut is_admitted = false;
         loop {
             let found = self.timer_with_key(&topic, key, deadline).await;
             let (timer, record) = found.inspect_err(|fault| self.note_refused(fault))?;
@@ -77,6 +79,13 @@ impl Producer<'_> {
                 ..MessageRecord { due_ms: Some(due_ms), ..record }.into()
             };
             check_all(broker, &topic, std::slice::from_ref(&message))?;
+            if !is_admitted {
+                let taken = self.take_quota([(&topic, Load::of([&message.record]))]);
+                if let Err(fault) = taken {
+                    return Err(broker.refused_copy(self.client.caller, &self.topic, fault).await);
+                }
+                is_admitted = true;
+            }
             let level = broker.node.catalog().feature_level;
             let node = Accepting { store_host: broker.store_host(), level, ..Accepting::default() };
             let mut moved = [publish(message, &topic, node)];
