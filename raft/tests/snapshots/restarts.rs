@@ -99,7 +99,7 @@ async fn r2_tables_that_were_lost_come_back_from_the_snapshot_or_the_node_does_n
     cluster.stop(1).await;
     cluster.until_closed(1).await;
 
-    for name in names(&group).iter().filter(|name| *name != "log") {
+    for name in names(&group).iter().filter(|name| *name != "log" && group.join(name).is_dir()) {
         remove(&group.join(name));
     }
     let refused = Node::start(cluster.options(1)).await.err().expect("refused").to_string();

@@ -64,6 +64,13 @@ fn set_birth(data: &Path, medium: Medium) {
     let birth = created.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
     run["birth"] = (birth.as_nanos() as u64 + u64::from(medium == Medium::Files)).into();
     fs::write(&path, run.to_string()).expect("a file can be written");
+    // All stamps are copies. If this one kept its time by chance, the replicas would seem to be copied alone.
+    let path = data.join("stamp.json");
+    if let Ok(text) = fs::read(&path) {
+        let mut stamp: serde_json::Value = serde_json::from_slice(&text).expect("a whole file");
+        stamp["birth"] = 1.into();
+        fs::write(&path, stamp.to_string()).expect("a file can be written");
+    }
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
