@@ -65,8 +65,11 @@ pub(super) fn restored(data: &Path) -> io::Result<Restored> {
         if !last.groups.contains(&group) || is_empty(&dir) {
             continue;
         }
-        match read(&dir).filter(|(stamp, _)| stamp.number >= last.number) {
+        match read(&dir) {
+            // A damaged stamp does not show the age of its replica, so it must not stop a single node.
+            None if dir.join(FILE).exists() => _ = found.copied.insert(group),
             None => _ = found.older.insert(group),
+            Some((stamp, _)) if stamp.number < last.number => _ = found.older.insert(group),
             Some((_, true)) if !is_whole_copy => _ = found.copied.insert(group),
             Some(_) => {}
         }
@@ -123,6 +126,8 @@ mod tests {
         write(&g1, 1, BTreeSet::new()).unwrap();
         fs::write(g2.join(FILE), r#"{"birth":1,"number":2}"#).unwrap();
         let expected = Restored { older: [RaftGroupId(1)].into(), copied: [RaftGroupId(2)].into() };
+        assert_eq!(restored(data).unwrap(), expected);
+        fs::write(g2.join(FILE), "damaged").unwrap();
         assert_eq!(restored(data).unwrap(), expected);
 
         accept(data).unwrap();
