@@ -73,6 +73,8 @@ impl LogClock {
 /// Continues the clock of an earlier process. Must be called before anything is stamped or deleted. `applied_ms` is the
 /// highest log time of the node's replicas.
 pub fn resume(remembered: Option<Remembered>, applied_ms: u64, has_peers: bool) -> Started {
+    // A single node meets no peer, so it would stay new for ever.
+    let remembered = remembered.map(|it| Remembered { is_new: it.is_new && has_peers, ..it });
     let process = platform::process_clock();
     let started = process.lock().resume((platform::monotonic(), platform::wall_ms()), remembered, applied_ms);
     if has_peers && started != Started::AtWall {
