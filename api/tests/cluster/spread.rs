@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use machine::hash::hash64;
 use proto::v2::{Code, Message, MessageType, SendMessageRequest};
 use serde_json::Value;
 use testkit::{Ended, Local, PATIENCE, ledgermq};
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::edge::client::{Client, body, message_with, ok, receive, system};
+use crate::edge::client::{Client, body, message_id, message_with, ok, receive, seconds, system};
 
 const SENDERS: usize = 12;
 const READERS: usize = 4;
@@ -300,4 +301,68 @@ async fn a_step_that_is_held_up_is_given_up_and_sends_go_on() {
     local.client(&["topic", "update", "chats", "--queues", "16"]).code(0);
     let lite = local.client(&["topic", "spread", "chats", "--yes"]).code(1);
     assert!(lite.err.contains("it stays there"), "{lite:?}");
+}
+
+fn of_order(text: &str, order: usize) -> Message {
+    message_with(TOPIC, text, |it| it.message_group = Some(format!("order-{order}")))
+}
+
+/// A message without a message group, whose id selects one of the topic's queues.
+fn plain_in(queue: u64, queues: u64) -> Message {
+    let selects = |id: &String| hash64(id.as_bytes()) % queues == queue;
+    let id = std::iter::repeat_with(message_id).find(selects).expect("ids do not end");
+    message_with(TOPIC, "plain", |it| it.message_id = id)
+}
+
+/// Adds queues, and starts a spread that an open transaction stops in one broker group. The other one fences its queues.
+async fn cancel_spread(local: &Local, client: &Client, queues: &str) {
+    local.client(&["topic", "update", TOPIC, "--queues", queues]).code(0);
+    let mut half = of_order("half", 0);
+    half.system_properties.as_mut().expect("they are there").message_type = MessageType::Transaction as i32;
+    client.send(half).await;
+    local.client(&["topic", "spread", TOPIC, "--yes", "--timeout", "1s"]).code(1);
+}
+
+/// Receives with a lease that outlasts the test.
+async fn lease(client: &Client) -> Vec<Message> {
+    let mut request = receive(TOPIC, "readers", 2_000);
+    request.invisible_duration = Some(seconds(600));
+    client.receive(request).await.1
+}
+
+/// Receives until `count` messages with this text have arrived, and returns them.
+async fn lease_all(client: &Client, text: &str, count: usize) -> Vec<Message> {
+    let (began, mut found) = (Instant::now(), Vec::new());
+    while found.len() < count {
+        assert!(began.elapsed() < PATIENCE, "{} of {count} {text} messages are delivered", found.len());
+        found.extend(lease(client).await.into_iter().filter(|it| body(it) == text));
+    }
+    found
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cancelled_spread_keeps_the_barrier_of_a_finished_one() {
+    const LATER: usize = 32;
+    let (local, started) = Local::start(1, 2);
+    local.client(&["topic", "create", TOPIC, "--type", "mixed", "--queues", "2"]).code(0);
+    local.client(&["group", "create", "readers", "--fifo"]).code(0);
+    let client = Client::over(Load::over(&started).endpoints[0].clone(), "client");
+    client.send(of_order("earlier", 0)).await;
+    let earlier = lease_all(&client, "earlier", 1).await;
+    local.client(&["topic", "update", TOPIC, "--queues", "4"]).code(0);
+    local.client(&["topic", "spread", TOPIC, "--yes", "--timeout", "60s", "--wait", "0s"]).code(0);
+    cancel_spread(&local, &client, "8").await;
+
+    // With messages only in the added queues, the consumer group waits for the cancelled generation alone.
+    for queue in 4..8 {
+        client.send(plain_in(queue, 8)).await;
+    }
+    while !lease(&client).await.is_empty() {}
+    for order in 0..LATER {
+        client.send(of_order("later", order)).await;
+    }
+    let bodies: Vec<String> = lease(&client).await.iter().map(body).collect();
+    assert!(bodies.iter().all(|it| it == "plain"), "the earlier message is overtaken: {bodies:?}");
+    client.ack(TOPIC, "readers", &earlier).await;
+    lease_all(&client, "later", LATER).await;
 }

@@ -139,10 +139,12 @@ async fn clear(
         // The spread has not ended yet.
         return Ok(());
     }
-    // A cancelled spread changed no mapping, so there is nothing to wait for.
-    if let Some(step) = topic.mapping.step(generation) {
+    // A clearance also lifts the fences of all lower generations, even if its own spread was cancelled. So no finished
+    // spread up to this generation may have unacked messages before its fences. The newest one covers the others.
+    if let Some(step) = topic.mapping.steps.iter().rfind(|step| step.generation <= generation) {
         let sources = distinct(&topic.queues[..step.from as usize]).into_iter();
-        let question = Query::Unsettled { topic: topic.id, generation, consumers: vec![consumer] };
+        let question =
+            Query::Unsettled { topic: topic.id, generation: step.generation, consumers: vec![consumer] };
         let ask =
             |source| duties.requests.ask::<Option<Vec<UnackedCount>>>(source, question.clone(), deadline);
         for unacked in futures::future::join_all(sources.map(ask)).await {
