@@ -77,7 +77,9 @@ impl SpreadArgs {
         let plan = format!(
             "The message groups of topic {0} will be spread over {to} queues instead of {from}. Sends with a message group \
              pause until all broker groups have switched: meanwhile `ledgermq topic spread {0} --abort` cancels it. After \
-             that it cannot be undone. A FIFO consumer group gets new messages after it has acknowledged the older ones.",
+             that it cannot be undone. A FIFO consumer group leases new messages after it has acknowledged the older ones. \
+             Pull consumers and RocketMQ 4's orderly consumers do not wait: to keep their order, stop the producers and \
+             let these consumers finish first.",
             self.name
         );
         if self.dry_run {
