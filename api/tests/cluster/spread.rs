@@ -366,3 +366,16 @@ async fn a_cancelled_spread_keeps_the_barrier_of_a_finished_one() {
     client.ack(TOPIC, "readers", &earlier).await;
     lease_all(&client, "later", LATER).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cancelled_spread_does_not_stop_a_broker_group_without_message_groups() {
+    let (local, started) = Local::start(1, 2);
+    local.client(&["topic", "create", TOPIC, "--type", "mixed", "--queues", "1"]).code(0);
+    local.client(&["group", "create", "readers", "--fifo"]).code(0);
+    let client = Client::over(Load::over(&started).endpoints[0].clone(), "client");
+    cancel_spread(&local, &client, "4").await;
+    for queue in 0..4 {
+        client.send(plain_in(queue, 4)).await;
+    }
+    lease_all(&client, "plain", 4).await;
+}

@@ -56,7 +56,8 @@ struct Known {
 
 impl Known {
     fn of(catalog: &Catalog, group: RaftGroupId) -> Known {
-        let has_steps = |topic: &&Topic| topic.mapping.generation > 0 && topic.ordered().contains(&group);
+        // A cancelled spread leaves fences in queues that message groups do not use, so all queues count.
+        let has_steps = |topic: &&Topic| topic.mapping.generation > 0 && topic.queues.contains(&group);
         Known {
             version: catalog.version,
             topics: catalog.topics.values().filter(has_steps).cloned().collect(),
@@ -115,7 +116,8 @@ async fn look(duties: &Duties, group: &Group, known: &Known, asked: &mut Asked) 
 /// A broker group that was restored from a backup may lack the fences of a spread that `meta` has finished.
 async fn fence_if_missing(duties: &Duties, group: &Group, topic: &Topic) {
     let generation = topic.mapping.generation;
-    if group.replica().broker().spread_generation(topic.id) >= generation {
+    let has_message_groups = topic.ordered().contains(&group.id);
+    if !has_message_groups || group.replica().broker().spread_generation(topic.id) >= generation {
         return;
     }
     let width = topic.ordered().len() as u32;
