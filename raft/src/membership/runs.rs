@@ -116,10 +116,10 @@ pub(crate) fn begin(options: &NodeOptions, identity: &mut Identity) -> Result<(K
             before.name, own.name
         )));
     }
+    let has_moved = before.peer != own.peer;
     if is_checked && !identity.unfounded {
         doubt_restored(data, identity)?;
     }
-    let has_moved = before.peer != own.peer;
     // The replicas of a cluster that is not founded are empty.
     if is_checked && (is_copy || has_moved) && !identity.unfounded {
         tracing::warn!(
