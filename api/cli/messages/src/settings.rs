@@ -66,7 +66,8 @@ pub struct TopicSettingsArgs {
     /// before. A topic stays tiered
     #[arg(long)]
     tier: bool,
-    /// Refuse sends to the topic. Consumers still get its messages. `--read-only=false` accepts sends again
+    /// Refuse sends to the topic. Consumers still get its messages, also delayed ones and those of open transactions.
+    /// `--read-only=false` accepts sends again
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     read_only: Option<bool>,
 }
