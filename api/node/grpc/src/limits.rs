@@ -64,6 +64,9 @@ pub const DIGESTS_KEPT_MAX: usize = 1 << 14;
 pub const DIGESTED_AGAIN_BYTES_MAX: usize = 128;
 /// Messages of one send whose queues fit in a header of the response. A longer send gets no queue, but all its repeats.
 pub const QUEUES_REPORTED_MAX: usize = 256;
+/// The trace context of a message, and the name of its producer's host. No quota counts them. A longer one is left out, because
+/// the message is of use without it.
+pub const ORIGIN_BYTES_MAX: usize = 16 << 10;
 /// Queues of a topic that a route lists for each node. Clients use them only to choose a node.
 pub const ROUTE_QUEUES_MAX: usize = 8;
 

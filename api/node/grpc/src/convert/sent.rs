@@ -11,6 +11,7 @@ use store::record::{BodyEncoding, MessageRecord};
 use wire::properties::TIMER_KEY;
 
 use super::time;
+use crate::limits::ORIGIN_BYTES_MAX;
 
 /// Converts a message, without its topic. The type that the client declares counts only for transactions.
 ///
@@ -38,6 +39,7 @@ pub(super) fn of_parts(
         .invisible_duration
         .filter(|_| system.receipt_handle.is_none())
         .and_then(|wire| time::duration(&wire));
+    let is_bounded = |text: &String| text.len() <= ORIGIN_BYTES_MAX;
     let record = MessageRecord {
         half: system.message_type() == MessageType::Transaction,
         body_encoding: match system.body_encoding() {
@@ -49,11 +51,11 @@ pub(super) fn of_parts(
         keys: system.keys,
         message_group: system.message_group,
         properties,
-        trace_context: system.trace_context,
+        trace_context: system.trace_context.filter(is_bounded),
         due_ms: system.delivery_timestamp.as_ref().map(time::unix_ms),
         priority: check::message::priority(system.priority)?,
         lite_topic: system.lite_topic,
-        born_host: system.born_host,
+        born_host: Some(system.born_host).filter(is_bounded).unwrap_or_default(),
         born_ms: system.born_timestamp.as_ref().map_or_else(clock::now_ms, time::unix_ms),
         body,
         ..MessageRecord::default()
@@ -127,6 +129,16 @@ mod tests {
 
     fn code(bad: &Message) -> i32 {
         message(bad, LIMITS).expect_err("a limit is broken").status(ClientLanguage::Java).code
+    }
+
+    #[test]
+    fn a_trace_context_or_a_host_above_the_limit_is_not_stored() {
+        for (sent, stored) in [(ORIGIN_BYTES_MAX, ORIGIN_BYTES_MAX), (ORIGIN_BYTES_MAX + 1, 0)] {
+            let text = "x".repeat(sent);
+            let sent = system(|it| (it.trace_context, it.born_host) = (Some(text.clone()), text));
+            let record = new_message(sent).unwrap().record;
+            assert_eq!([record.trace_context.unwrap_or_default().len(), record.born_host.len()], [stored; 2]);
+        }
     }
 
     #[test]
