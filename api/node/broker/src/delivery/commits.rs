@@ -14,7 +14,7 @@ use machine::command::Arrival;
 use machine::names::{ConsumerGroupId, RaftGroupId, TopicId};
 use machine::request::{Rejection, RequestError};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::freezes::Freezes;
 use crate::limits::{
@@ -124,13 +124,19 @@ impl Commits {
         None
     }
 
-    /// As [`Commits::waiting`], after an attempt to write the commit: only the state machine knows whether a reset has overtaken it.
-    pub(crate) async fn unwritten(&self, broker: &Broker, key: &Key) -> Option<u64> {
-        self.waiting(key)?;
-        let _ = timeout(COMMIT_INTERVAL, Box::pin(self.write_of(broker, &key.0))).await;
-        let commit = *self.lock().get(key)?;
-        commit.find(&broker.node.catalog(), key)?;
-        self.waiting(key)
+    /// Tries until the deadline to write the commit that waits for a queue. Its offset must not be reported instead: only the state
+    /// machine knows whether a reset has overtaken it.
+    pub(crate) async fn flush(&self, broker: &Broker, key: &Key, deadline: Instant) {
+        let Some(offset) = self.waiting(key) else { return };
+        while Instant::now() < deadline {
+            // An attempt is short, because the commits of all other queues wait for its end.
+            let end = deadline.min(Instant::now() + COMMIT_INTERVAL);
+            let _ = timeout_at(end, Box::pin(self.write_of(broker, &key.0))).await;
+            if self.waiting(key) != Some(offset) {
+                return;
+            }
+            sleep_until(end).await;
+        }
     }
 
     /// Forgets the commits of a consumer group in a topic, before a reset. One that is being written ends first: it must not follow

@@ -221,10 +221,10 @@ impl<'a> Consumer<'a> {
         broker.commits.note(self.key(queue), target, offset, at_once)
     }
 
-    /// The offset of [`Consumer::commit_later`], if it cannot be written at once.
-    pub async fn waiting_commit(&self, queue: u32) -> Option<u64> {
+    /// Tries until the deadline to write the offset of [`Consumer::commit_later`], so that [`Consumer::progress`] has it.
+    pub async fn flush_commit(&self, queue: u32, deadline: Instant) {
         let broker = self.client.broker;
-        broker.commits.unwritten(broker, &self.key(queue)).await
+        broker.commits.flush(broker, &self.key(queue), deadline).await;
     }
 
     fn key(&self, queue: u32) -> Key {

@@ -103,11 +103,9 @@ pub fn check_protocol(handler: &Handler, group: &str) -> Result<(), Refusal> {
 pub async fn committed(handler: &Handler, caller: &Caller, fields: &Fields) -> Result<Reply, Refusal> {
     let consumer = consumer(handler, caller, fields)?;
     let (group, queue) = (text(fields, "consumerGroup")?, number(fields, "queueId")?);
-    if let Some(offset) = consumer.waiting_commit(queue).await {
-        return Ok(offset_reply(offset));
-    }
-
     let deadline = Instant::now() + OFFSET_WAIT;
+    consumer.flush_commit(queue, deadline).await;
+
     let none = || Refusal::Error(Code::QueryNotFound, format!("consumer group {group} has no offset there"));
     let progress = match consumer.queue(queue.into(), MissingTopic::Refuse).await {
         Ok(queue) => consumer.progress(&queue, deadline).await,
@@ -142,10 +140,9 @@ pub async fn committed(handler: &Handler, caller: &Caller, fields: &Fields) -> R
 /// # Errors
 /// If there is no leader. Clients repeat their request then.
 pub async fn first_unconsumed(consumer: &Consumer<'_>, queue: &Queue<'_>) -> Result<u64, Refusal> {
-    if let Some(offset) = consumer.waiting_commit(queue.key().number).await {
-        return Ok(offset);
-    }
-    let QueuePlace { state, begun } = consumer.progress(queue, Instant::now() + OFFSET_WAIT).await?.place;
+    let deadline = Instant::now() + OFFSET_WAIT;
+    consumer.flush_commit(queue.key().number, deadline).await;
+    let QueuePlace { state, begun } = consumer.progress(queue, deadline).await?.place;
     Ok(if begun { committed_offset(&state) } else { state.first })
 }
 
