@@ -193,6 +193,12 @@ impl Node {
         }
     }
 
+    /// The term and the voters of a Raft group, if this node takes itself for its leader.
+    pub fn leadership(&self, group: RaftGroupId) -> Option<(u64, Vec<NodeId>)> {
+        let state = self.rooms.router.groups.get(group)?.raft_state();
+        (state.leader == Some(self.id())).then_some((state.term, state.voters))
+    }
+
     /// Whether the leader of a Raft group and a quorum of its voters answer this node.
     pub fn seems_led(&self, group: RaftGroupId) -> bool {
         self.rooms.router.seems_led(group)

@@ -80,6 +80,11 @@ impl NodeFacts {
         self.node.leader_of(group)
     }
 
+    /// See [`Node::leadership`].
+    pub fn leadership(&self, group: RaftGroupId) -> Option<(u64, Vec<NodeId>)> {
+        self.node.leadership(group)
+    }
+
     /// Whether a queue has a leader that a quorum confirms until the deadline.
     pub async fn has_confirmed_leader(&self, topic: &Topic, queue: u32, deadline: Instant) -> bool {
         self.node.offsets().cursor(topic, queue, None, deadline).await.is_ok()

@@ -318,16 +318,24 @@ async fn ask_all<T>(
     reports.collect()
 }
 
-/// Sends a query of a protocol to another node. `None` if the node does not answer, or does not serve that protocol.
+/// The answer of a node to [`ask_protocol`].
+pub enum ProtocolAnswer {
+    /// The text of the protocol that knows the question.
+    Told(String),
+    /// None of the node's protocols knows the question.
+    Unknown,
+}
+
+/// Asks the protocols of a node. `None` if the node does not answer.
 pub async fn ask_protocol(
     broker: &Broker,
     node: NodeId,
     question: String,
     deadline: Instant,
-) -> Option<String> {
+) -> Option<ProtocolAnswer> {
     match ask(broker, node, Question::Protocol(question), deadline).await? {
-        Answer::Protocol(answer) => Some(answer),
-        _ => None,
+        Answer::Protocol(answer) => Some(ProtocolAnswer::Told(answer)),
+        _ => Some(ProtocolAnswer::Unknown),
     }
 }
 

@@ -89,7 +89,11 @@ pub const LOCK_WAIT: Duration = Duration::from_millis(800);
 pub const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Time for other nodes to note a lock.
 pub const LOCK_COPY_WAIT: Duration = Duration::from_millis(300);
-/// Locked queues that a node tells another one that has started. Clients repeat the rest within 20 s.
+/// Time for a living node to tell a new leader its locks. With [`LOCK_COPY_WAIT`], it must stay below [`LOCK_WAIT`].
+pub const LOCK_LEARN_WAIT: Duration = Duration::from_millis(300);
+/// Unlocked queues that a node remembers. Beyond them, it can learn a released lock again, which then ends by itself.
+pub const LOCKS_RELEASED_MAX: usize = 10_000;
+/// Locked queues that a node tells another one that has started or begins to lead. Clients repeat the rest within 20 s.
 pub const LOCKS_TOLD_MAX: usize = 10_000;
 
 // Administration.

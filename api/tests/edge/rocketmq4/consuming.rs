@@ -32,7 +32,7 @@ async fn until_members(client: &mut Older, group: &str, expected: &[&str]) {
 
 /// Asks for locks, and returns the locked queues. As clients do, it asks again after an error: there may be no leader at the
 /// moment.
-async fn lock(client: &mut Older, asked: &str) -> Value {
+pub(super) async fn lock(client: &mut Older, asked: &str) -> Value {
     let deadline = test_deadline();
     loop {
         let answer = client.call(code::LOCK, &[], asked.as_bytes()).await;
@@ -185,11 +185,8 @@ async fn a_commit_that_came_with_a_pull_does_not_undo_a_later_reset() {
     let catalog = server.node.catalog();
     let (topic, group) = (&catalog.topics["orders"], &catalog.consumers["g"]);
     server.node.offsets().reset(group, topic, StartFrom::First, test_deadline()).await.unwrap();
-    // A node answers with the waiting commit until it has tried to write it, which can take long on a busy machine.
-    let deadline = test_deadline();
-    while client.call(code::COMMITTED, &place, b"").await.ok().field("offset") != "0" {
-        assert!(Instant::now() < deadline, "the commit has undone the reset");
-    }
+    let committed = client.call(code::COMMITTED, &place, b"").await.ok();
+    assert_eq!(committed.field("offset"), "0", "the commit has undone the reset");
 
     // The same offset counts when it comes again. Only in the millisecond of the reset is it still late.
     let reset_ms = raft::clock::now_ms();

@@ -4,6 +4,7 @@ mod administration;
 mod as_rocketmq;
 pub mod client;
 mod consuming;
+mod cut_off;
 mod filters;
 mod kept;
 mod late_commits;

@@ -6,20 +6,17 @@ use std::net::IpAddr;
 use broker::Caller;
 use broker::delivery::commits::Key;
 use futures::future::join_all;
-use machine::names::NodeId;
-use raft::latest::TakeLatest;
+use machine::names::{NodeId, RaftGroupId};
 use serde_json::json;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Handler;
 use super::locks::Wish;
 use super::neighbours::{Question, Told, ask, ask_others};
 use crate::commands::consumers::{self, LockRequest, MessageQueue};
 use crate::commands::{Code, Refusal, Reply, check_length};
-use crate::limits::{
-    ADDRESSES_LOOK_EVERY, ADDRESSES_LOOK_SOON, LOCK_COPY_WAIT, LOCK_RETRY_PAUSE, LOCK_WAIT, NEIGHBOUR_WAIT,
-};
+use crate::limits::{LOCK_COPY_WAIT, LOCK_RETRY_PAUSE, LOCK_WAIT};
 use crate::server::client::Client;
 
 /// The queues that requests of a connection unlock now, each with the number of these requests. A client that gets a queue back locks
@@ -78,65 +75,35 @@ impl Handler {
     /// Locks queues for a client, and tells the other nodes. Another node may still take this one for the leader after an election.
     /// Then it locks nothing: the new leader may lock the same queues for another client.
     pub(super) async fn lock_as_leader(&self, wish: Wish) -> Told {
-        if !self.leads(&wish, Instant::now() + LOCK_WAIT - LOCK_COPY_WAIT).await {
+        let Some(groups) = self.led_groups(&wish, Instant::now() + LOCK_WAIT - LOCK_COPY_WAIT).await else {
+            return Told::Noted;
+        };
+        if !self.learn_as_leader(&groups).await {
             return Told::Noted;
         }
+        let wish = Wish { serial: Some(self.locks.next_serial(raft::clock::now_ms())), ..wish };
         let queues = self.locks.lock(&wish, Instant::now());
         let given = Question::Locked(Wish { queues: queues.clone(), ..wish });
-        // The next leader must know the locks. A node that does not note them in time gets them with the next renewal.
+        // The next leader must know the locks. A node that does not note them in time asks for them when it begins to lead.
         ask_others(&self.broker, &given, Instant::now() + LOCK_COPY_WAIT).await;
         Told::Locked(queues)
     }
 
-    /// Whether this node leads the broker groups of these queues. To read a queue, the leader asks a quorum whether it still leads.
-    async fn leads(&self, wish: &Wish, deadline: Instant) -> bool {
+    /// The broker groups of these queues, if this node leads them all. To read a queue, the leader asks a quorum whether it still leads.
+    async fn led_groups(&self, wish: &Wish, deadline: Instant) -> Option<Vec<RaftGroupId>> {
         let node = &self.broker.facts;
         let catalog = node.catalog();
         let mut queues = BTreeMap::new();
         for (name, queue) in &wish.queues {
-            let topic = catalog.topics.get(name);
-            let group = topic.and_then(|topic| topic.queues.get(*queue as usize));
-            let Some((topic, group)) = topic.zip(group) else { return false };
+            let topic = catalog.topics.get(name)?;
+            let group = topic.queues.get(*queue as usize)?;
             queues.insert(*group, (topic, *queue));
         }
         let confirmed = queues.into_iter().map(|(group, (topic, queue))| async move {
             let is_read = node.has_confirmed_leader(topic, queue, deadline).await;
-            is_read && node.leader_of(group) == Some(node.id())
+            (is_read && node.leader_of(group) == Some(node.id())).then_some(group)
         });
-        join_all(confirmed).await.into_iter().all(|leads| leads)
-    }
-
-    /// Asks each other node for its locks, once, as soon as it can be reached. This node can become a leader soon after its start.
-    /// Then it must know which queues are locked.
-    pub async fn learn_locks(&self) {
-        let broker = &self.broker;
-        let mut live = broker.facts.live_nodes();
-        let mut asked = BTreeSet::from([broker.facts.id()]);
-        loop {
-            let nodes: Vec<NodeId> = live.take_latest().iter().map(|node| node.id).collect();
-            let mut is_complete = true;
-            for node in nodes {
-                if asked.contains(&node) {
-                    continue;
-                }
-                match ask(broker, node, &Question::Locks, Instant::now() + NEIGHBOUR_WAIT).await {
-                    Some(Told::Locks(given)) => self.locks.learn(given, Instant::now()),
-                    // An older version does not know the question.
-                    Some(_) => {}
-                    None => {
-                        is_complete = false;
-                        continue;
-                    }
-                }
-                asked.insert(node);
-            }
-            let pause = if is_complete { ADDRESSES_LOOK_EVERY } else { ADDRESSES_LOOK_SOON };
-            match broker.stopping.run_until_cancelled(timeout(pause, live.changed())).await {
-                // The node has stopped.
-                None | Some(Ok(Err(_))) => return,
-                Some(_) => {}
-            }
-        }
+        join_all(confirmed).await.into_iter().collect()
     }
 }
 
@@ -214,6 +181,7 @@ pub async fn unlock(handler: &Handler, caller: &Caller, body: &[u8]) -> Result<R
         client_id,
         user: user_name(handler, caller),
         source: caller.source(),
+        serial: None,
         queues,
     });
     // A lock that a node does not hear of ends by itself.
@@ -249,6 +217,7 @@ fn by_leader(
             client_id: asked.client_id.clone(),
             user: user.map(str::to_owned),
             source,
+            serial: None,
             queues: Vec::new(),
         });
         wish.queues.push((topic.clone(), *queue_id));

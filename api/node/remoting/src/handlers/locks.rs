@@ -1,10 +1,11 @@
 //! Locked queues: a consumer that reads in order reads a queue only while it has the lock.
 //!
-//! The leader of a queue's broker group decides about its lock, and copies it to the other nodes. A node that has started asks them
-//! for all locks. So the next leader knows them.
+//! The leader of a queue's broker group decides about its lock, and copies it to the other nodes. A node can miss a copy, so it asks
+//! them for all locks after its start, and before its first grant as a leader: see [`super::learning`].
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use broker::limits::QUEUE_LOCKS_MAX;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::limits::{LOCK_TIME, LOCKS_TOLD_MAX};
+use crate::limits::{LOCK_TIME, LOCKS_RELEASED_MAX, LOCKS_TOLD_MAX};
 
 /// Queues that a client wants to lock or to unlock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,11 +29,14 @@ pub struct Wish {
     /// Its address, for which new locks count. Older versions send none.
     #[serde(default)]
     pub source: Option<IpAddr>,
+    /// The number that the leader has given to the grant: a later grant has a higher one. Older versions send none.
+    #[serde(default)]
+    pub serial: Option<u64>,
     /// The queues: topic and number.
     pub queues: Vec<(String, u32)>,
 }
 
-/// Locks that a client has, for a node that has started.
+/// Locks that a client has, for a node that may have missed them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Given {
     /// The locks.
@@ -41,12 +45,14 @@ pub struct Given {
     pub left_ms: u64,
 }
 
-/// The queues that are locked by a consumer group, a client, its user and the end of the locks.
-type LocksByClient<'a> = BTreeMap<(&'a str, &'a str, Option<&'a str>, Instant), Vec<(String, u32)>>;
+/// The queues that are locked by a consumer group, a client, its user, the serial of the grant and the end of the locks.
+type LocksByClient<'a> =
+    BTreeMap<(&'a str, &'a str, Option<&'a str>, Option<u64>, Instant), Vec<(String, u32)>>;
 
 struct Lock {
     client_id: String,
     user: Option<String>,
+    serial: Option<u64>,
     until: Instant,
     place: Reservation,
 }
@@ -65,13 +71,23 @@ type Key = (String, String, u32);
 pub struct Locks {
     // A mutex is enough: a client locks its queues every 20 s.
     locks: Mutex<HashMap<Key, Lock>>,
+    /// The serial and the end of each queue's last released lock, which a node that missed the release still tells. Lock `locks` first.
+    released: Mutex<HashMap<Key, (u64, Instant)>>,
+    /// The highest serial that this node has seen.
+    serial: AtomicU64,
     usage: Arc<ResourceUsage>,
 }
 
 impl Locks {
     /// No queue is locked yet.
     pub fn new(usage: Arc<ResourceUsage>) -> Locks {
-        Locks { locks: Mutex::default(), usage }
+        Locks { locks: Mutex::default(), released: Mutex::default(), serial: AtomicU64::new(0), usage }
+    }
+
+    /// The serial for a new grant. The clock puts it after the grants that this node has missed.
+    pub fn next_serial(&self, now_ms: u64) -> u64 {
+        self.serial.fetch_max(now_ms, Ordering::Relaxed);
+        self.serial.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// Locks those of the queues that no other client has, and returns them. A client renews its own locks.
@@ -96,23 +112,30 @@ impl Locks {
         }
     }
 
-    /// All locks, for a node that has started.
+    /// All locks, for a node that may have missed some.
     pub fn given(&self, now: Instant) -> Vec<Given> {
         let locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
         let mut given = LocksByClient::new();
         let valid = locks.iter().filter(|(_, lock)| lock.until > now);
         for ((group, topic, queue), lock) in valid.take(LOCKS_TOLD_MAX) {
             let of_client = given
-                .entry((group.as_str(), lock.client_id.as_str(), lock.user.as_deref(), lock.until))
+                .entry((
+                    group.as_str(),
+                    lock.client_id.as_str(),
+                    lock.user.as_deref(),
+                    lock.serial,
+                    lock.until,
+                ))
                 .or_default();
             of_client.push((topic.clone(), *queue));
         }
-        let given = given.into_iter().map(|((group, client_id, user, until), queues)| Given {
+        let given = given.into_iter().map(|((group, client_id, user, serial, until), queues)| Given {
             locks: Wish {
                 group: group.to_owned(),
                 client_id: client_id.to_owned(),
                 user: user.map(str::to_owned),
                 source: None,
+                serial,
                 queues,
             },
             left_ms: (until - now).as_millis() as u64,
@@ -120,14 +143,21 @@ impl Locks {
         given.collect()
     }
 
-    /// Notes the locks that another node knows. Those that were given last count.
+    /// Notes the locks that another node knows. Those that were given last count, unless this node has seen their release.
     pub fn learn(&self, given: Vec<Given>, now: Instant) {
         for Given { locks: wish, left_ms } in given {
             let mut locks = self.with_room_for(&wish, now);
+            let released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
             let until = now + Duration::from_millis(left_ms).min(LOCK_TIME);
             for (topic, queue) in &wish.queues {
                 let key = (wish.group.clone(), topic.clone(), *queue);
-                if locks.get(&key).is_none_or(|known| known.until < until) {
+                let is_released =
+                    released.get(&key).zip(wish.serial).is_some_and(|((last, _), told)| told <= *last);
+                let is_newer = locks.get(&key).is_none_or(|known| match known.serial.zip(wish.serial) {
+                    Some((own, told)) => own < told,
+                    None => known.until < until,
+                });
+                if is_newer && !is_released {
                     self.put(&mut locks, key, &wish, until);
                 }
             }
@@ -135,12 +165,17 @@ impl Locks {
     }
 
     /// Removes the locks that the client has.
-    pub fn unlock(&self, wish: &Wish) {
+    pub fn unlock(&self, wish: &Wish, now: Instant) {
         let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut released = self.released.lock().unwrap_or_else(PoisonError::into_inner);
+        released.retain(|_, (_, until)| *until > now);
         for (topic, queue) in &wish.queues {
             let key = (wish.group.clone(), topic.clone(), *queue);
-            if locks.get(&key).is_some_and(|lock| lock.is_of(wish)) {
-                locks.remove(&key);
+            if locks.get(&key).is_some_and(|lock| lock.is_of(wish))
+                && let Some(Lock { serial: Some(serial), until, .. }) = locks.remove(&key)
+                && released.len() < LOCKS_RELEASED_MAX
+            {
+                released.insert(key, (serial, until));
             }
         }
     }
@@ -159,7 +194,9 @@ impl Locks {
         let renewed = locks.remove(&key).filter(|lock| lock.is_of(wish)).map(|lock| lock.place);
         let place = renewed.or_else(|| self.usage.take_for(wish.source, LimitedResource::QueueLocks, 1));
         let Some(place) = place else { return false };
-        locks.insert(key, Lock { client_id: wish.client_id.clone(), user: wish.user.clone(), until, place });
+        self.serial.fetch_max(wish.serial.unwrap_or(0), Ordering::Relaxed);
+        let (client_id, user) = (wish.client_id.clone(), wish.user.clone());
+        locks.insert(key, Lock { client_id, user, serial: wish.serial, until, place });
         true
     }
 }
@@ -178,7 +215,14 @@ mod tests {
 
     fn wish(client_id: &str, queues: &[u32]) -> Wish {
         let queues = queues.iter().map(|queue| ("orders".to_owned(), *queue)).collect();
-        Wish { group: "g".to_owned(), client_id: client_id.to_owned(), user: None, source: None, queues }
+        Wish {
+            group: "g".to_owned(),
+            client_id: client_id.to_owned(),
+            user: None,
+            source: None,
+            serial: None,
+            queues,
+        }
     }
 
     #[tokio::test]
@@ -188,13 +232,13 @@ mod tests {
         let later = start + Duration::from_secs(20);
         assert_eq!(locks.lock(&wish("b", &[1, 2]), later), [("orders".to_owned(), 2)]);
         assert_eq!(locks.lock(&wish("a", &[0]), later).len(), 1, "it renews its lock");
-        locks.unlock(&wish("b", &[0]));
+        locks.unlock(&wish("b", &[0]), later);
         assert!(
             locks.lock(&wish("b", &[0]), start + LOCK_TIME).is_empty(),
             "only its client unlocks a queue"
         );
         assert_eq!(locks.lock(&wish("b", &[1]), start + LOCK_TIME).len(), 1, "the lock was not renewed");
-        locks.unlock(&wish("a", &[0]));
+        locks.unlock(&wish("a", &[0]), later);
         assert_eq!(locks.lock(&wish("b", &[0]), start + LOCK_TIME).len(), 1);
     }
 
@@ -235,6 +279,19 @@ mod tests {
         started.learn(old.given(later), later);
         assert!(started.lock(&wish("a", &[0]), later).is_empty(), "the newest lock counts");
         assert!(old.given(later + LOCK_TIME).is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_released_lock_is_not_learned_again_but_a_later_one_is() {
+        let (next, other, now) = (no_locks(), no_locks(), Instant::now());
+        let grant = |serial, queues| Wish { serial: Some(serial), ..wish("a", queues) };
+        next.copy(&grant(2, &[0, 1]), now);
+        next.unlock(&wish("a", &[0, 1]), now);
+        other.copy(&grant(2, &[0]), now);
+        other.copy(&grant(3, &[1]), now);
+        next.learn(other.given(now), now);
+        assert_eq!(next.lock(&wish("b", &[0, 1]), now), [("orders".to_owned(), 0)]);
+        assert!(next.next_serial(0) > 3, "the clock of a leader can be behind");
     }
 
     #[tokio::test]

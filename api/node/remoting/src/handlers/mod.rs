@@ -10,6 +10,7 @@ pub mod awaited;
 pub mod callers;
 mod gzip;
 mod heartbeat;
+mod learning;
 mod letters;
 mod light_queues;
 pub mod locking;
@@ -56,6 +57,7 @@ use crate::limits::{CONVERSIONS_MAX, JSON_BODY_BYTES_MAX};
 use crate::names::{self, Brokers};
 use crate::server::client::{Client, Outgoing};
 use administration::Administration;
+use learning::Heard;
 use locks::Locks;
 use members::Members;
 
@@ -87,6 +89,7 @@ pub struct Handler {
     /// When it started, in milliseconds since 1970.
     started_ms: u64,
     locks: Locks,
+    heard: Heard,
     ids: MessageIds,
     /// Limits the memory for bodies whose compression is converted.
     conversions: Turns,
@@ -98,6 +101,7 @@ impl Handler {
         let own_address = address.parse().ok().filter(|own: &SocketAddr| !own.ip().is_unspecified());
         Handler {
             locks: Locks::new(broker.usage.clone()),
+            heard: Heard::default(),
             broker,
             address,
             own_address,

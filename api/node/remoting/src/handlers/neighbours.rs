@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker::Broker;
 use broker::access::known_user::{KnownUser, may};
-use broker::remote::ask_protocol;
+use broker::remote::{ProtocolAnswer, ask_protocol};
 use broker::session::report::ClientReport;
 use futures::future::join_all;
 use machine::access::{Action, Target};
@@ -65,8 +65,10 @@ pub enum Told {
 /// Asks one node. `None` if it does not answer, or does not serve the older protocol.
 pub async fn ask(broker: &Broker, node: NodeId, question: &Question, deadline: Instant) -> Option<Told> {
     let text = serde_json::to_string(question).expect("a question has no map with odd keys");
-    let answer = ask_protocol(broker, node, text, deadline).await?;
-    serde_json::from_str(&answer).ok()
+    match ask_protocol(broker, node, text, deadline).await? {
+        ProtocolAnswer::Told(answer) => serde_json::from_str(&answer).ok(),
+        ProtocolAnswer::Unknown => None,
+    }
 }
 
 /// Asks all other living nodes. Those that do not answer are left out.
@@ -157,7 +159,7 @@ impl Handler {
                 Told::Noted
             }
             Question::Unlock(wish) => {
-                self.locks.unlock(&wish);
+                self.locks.unlock(&wish, Instant::now());
                 Told::Noted
             }
             Question::Locks => Told::Locks(self.locks.given(Instant::now())),
