@@ -328,6 +328,13 @@ pub const EXHAUSTED_SCAN_MAX: usize = 16 * 1024;
 /// A node with more committed entries that it has not applied is not ready.
 pub const READY_LAG_ENTRIES_MAX: u64 = 10_000;
 
+/// A catalog is outdated after it has lacked committed changes for this long, while no leader of `meta` reached the node.
+pub const CATALOG_BEHIND_MAX: Duration = Duration::from_secs(3);
+/// Interval between two checks of that.
+pub const CATALOG_LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Time for a peer to answer in such a check.
+pub const CATALOG_PEER_WAIT: Duration = Duration::from_secs(1);
+
 /// A raise of the feature level is announced and proposed within this time.
 pub const RAISE_WAIT_MAX: Duration = Duration::from_secs(10);
 /// A node waits at least this long for an announced raise, before it lets older versions start again.

@@ -1,6 +1,11 @@
-//! The nodes reach each other when a firewall forgets connections.
+//! The nodes reach each other when a firewall forgets connections, and a node that no peer reaches admits no clients.
 
-use testkit::{Machines, Process, Relay, command, until};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use testkit::{HTTP, Machines, PATIENCE, Process, Relay, command, ledgermq, until};
 
 /// The first byte of a framed connection.
 const FRAMED: u8 = 0xf6;
@@ -63,4 +68,56 @@ fn a_waiting_receive_leaves_a_forgotten_connection() {
         }
         machines.log(2).lines().any(is_cut)
     });
+}
+
+#[test]
+fn a_node_that_only_calls_out_refuses_a_disabled_user_and_can_be_examined() {
+    const SECRET: &str = "correct-horse-battery-staple";
+    let mut machines = Machines::with_seeds(&[1, 2, 3]).steady();
+    let (key, secret) = (machines.file("key"), machines.file("secret"));
+    ledgermq(&["acl", "new-key", "--out", &key]).code(0);
+    std::fs::write(&secret, SECRET).expect("written");
+    let access =
+        format!("access.enabled = true\naccess.secrets_key = {key:?}\naccess.admin_secret = {secret:?}\n");
+    let relay = Relay::before(&machines, 3);
+    (1..=2).for_each(|node| machines.start_with(node, &access, &[]));
+    machines.start_with(3, &format!("{access}{}", relay.settings), &[]);
+    machines.until_ready(&[1, 2, 3]);
+    let admin = |node: usize, args: &[&str]| {
+        machines.cli(node, &[args, &["--access-key", "admin", "--secret-key-file", &secret]].concat())
+    };
+    for group in ["meta", "g1"] {
+        until("n1 leads", || admin(1, &["cluster", "transfer-leader", group, "--to", "n1"]).code == 0);
+    }
+    admin(1, &["topic", "create", "orders", "--queues", "1"]).code(0);
+    admin(1, &["user", "create", "op", "--admin", "--secret-file", &secret]).code(0);
+    // The command line could move to another node.
+    let ask = |user: &str, route: &str| {
+        let basic = BASE64_STANDARD.encode(format!("{user}:{SECRET}"));
+        let body = if route.starts_with("POST") { "x" } else { "" };
+        let head = format!("authorization: Basic {basic}\r\ncontent-length: {}", body.len());
+        let mut stream = TcpStream::connect(machines.address(3, HTTP)).expect("a connection");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.write_all(format!("{route} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes()).expect("sent");
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).expect("an answer");
+        answer
+    };
+    let is_ok = |answer: &str| answer.starts_with("HTTP/1.0 200");
+    let send = "POST /api/v1/topics/orders/send";
+    until("a send through n3", || is_ok(&ask("op", send)));
+
+    relay.cut();
+    admin(1, &["user", "update", "op", "--disable"]).code(0);
+    until("a refusal", || ask("op", send).contains("users and rules are outdated"));
+    let deleted = ask("op", "DELETE /api/v1/topics/orders");
+    assert!(deleted.starts_with("HTTP/1.0 503"), "{deleted}");
+    for route in ["GET /api/v1/cluster", "GET /api/v1/groups"] {
+        let answer = ask("admin", route);
+        assert!(is_ok(&answer), "{route}: {answer}");
+    }
+
+    relay.mend();
+    until("n3 serves again", || is_ok(&ask("admin", send)));
+    assert!(ask("op", send).starts_with("HTTP/1.0 401"));
 }

@@ -58,6 +58,11 @@ impl Relay {
         self.is_cut.store(true, Ordering::SeqCst);
         let _ = self.forget.send(None);
     }
+
+    /// Passes new connections on again after [`Relay::cut`].
+    pub fn mend(&self) {
+        self.is_cut.store(false, Ordering::SeqCst);
+    }
 }
 
 impl Drop for Relay {

@@ -167,6 +167,22 @@ impl Node {
         self.rooms.router.catalog.clone()
     }
 
+    /// Starts the task that finds out whether the catalog is outdated. Without it [`Node::is_catalog_outdated`] stays false.
+    pub fn watch_catalog_age(&self) {
+        let router = self.rooms.router.clone();
+        self.rooms.router.spawn(async move { router.watch_catalog_age().await });
+    }
+
+    /// Whether peers have had a newer catalog for seconds, while no leader of `meta` reached this node. It costs one atomic load.
+    pub fn is_catalog_outdated(&self) -> bool {
+        self.rooms.router.outdated.is_set()
+    }
+
+    /// Resolves when [`Node::is_catalog_outdated`] is true.
+    pub async fn until_catalog_is_outdated(&self) {
+        self.rooms.router.outdated.until_set().await;
+    }
+
     /// The nodes that answer, including this one, in ascending order of their ids. Notifies of changes.
     pub fn live_nodes(&self) -> watch::Receiver<Arc<Vec<NodeInfo>>> {
         self.rooms.router.presence.live()

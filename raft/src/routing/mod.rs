@@ -7,6 +7,7 @@ pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod lifetime;
 pub(crate) mod on_leader;
+pub(crate) mod outdated;
 pub(crate) mod remote_leaders;
 pub(crate) mod rhythm;
 pub(crate) mod route;
@@ -33,6 +34,7 @@ use crate::peers::pool::PeerPool;
 use crate::routing::counters::RoutingCounters;
 use crate::routing::forward::Forwarder;
 use crate::routing::groups::Groups;
+use crate::routing::outdated::Outdated;
 use crate::routing::rhythm::Rhythm;
 
 /// The result of a public request. Boxed, so that its code is compiled here once, and not in each crate that calls it.
@@ -46,6 +48,7 @@ pub(crate) struct Router {
     pub(crate) presence: Presence,
     pub(crate) counters: RoutingCounters,
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
+    pub(crate) outdated: Outdated,
     /// Set once this node knows it for certain. It does not change while a node runs.
     pub(crate) cluster_id: SetOnce<ClusterId>,
     pub(crate) failure: Failure,
@@ -72,6 +75,7 @@ impl Router {
             presence: Presence::new(options.own(), options.members.clone()),
             counters: RoutingCounters::default(),
             catalog: setup.known.clone(),
+            outdated: Outdated::default(),
             cluster_id: SetOnce::new(),
             failure: setup.failure.clone(),
             rhythm: Rhythm::from_now(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::access::permission::RequiredPermission::{self, Admin, Cluster};
+use broker::access::permission::RequiredPermission::{self, Admin, Cluster, Listing, MoveLeaders};
 use broker::access::permission::{group, topic};
 use broker::{Broker, Caller, Fault};
 use grpc::convert::status::ToStatus;
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The request must be signed, and the answer has only the entries that its user may see.
-const FILTERED: [RequiredPermission<'static>; 0] = [];
+const FILTERED: [RequiredPermission<'static>; 1] = [Listing];
 /// The request must be signed, and the broker checks the rest: the answer calls one of [`broker::operations`].
 const BY_PERMIT: [RequiredPermission<'static>; 0] = [];
 
@@ -139,15 +139,15 @@ methods! {
         => lookups::dead_letters::handle(broker, caller, it, Handling::Retried, deadline).await;
     discard_dead_letters(ResendDeadLettersRequest) -> ResendDeadLettersResponse: [group(&it.group, &[Update])]
         => lookups::dead_letters::handle(broker, caller, it, Handling::Discarded, deadline).await;
-    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse: [Cluster(Update)]
+    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse: [MoveLeaders]
         => cluster::transfer_leader(broker, it, deadline).await;
     change_voters(ChangeVotersRequest) -> ChangeVotersResponse: [Cluster(Update)]
         => cluster::change_voters(broker, it, deadline).await;
     remove_node(RemoveNodeRequest) -> RemoveNodeResponse: [Cluster(Update)]
         => cluster::remove_node(broker, it, deadline).await;
-    drain_node(DrainNodeRequest) -> DrainNodeResponse: [Cluster(Update)]
+    drain_node(DrainNodeRequest) -> DrainNodeResponse: [MoveLeaders]
         => cluster::drain(broker, deadline).await;
-    step_aside(StepAsideRequest) -> StepAsideResponse: [Cluster(Update)]
+    step_aside(StepAsideRequest) -> StepAsideResponse: [MoveLeaders]
         => cluster::drain(broker, deadline).await.map(|drained| api::StepAsideResponse { groups: drained.groups });
     raise_feature_level(RaiseFeatureLevelRequest) -> RaiseFeatureLevelResponse: [Cluster(Update)]
         => cluster::raise_feature_level(broker, it, deadline).await;

@@ -33,13 +33,18 @@ pub struct ClusterAccess {
 impl ClusterAccess {
     /// `cluster`: the cluster's name, which permissions contain.
     pub fn new(node: Node, cluster: String, control: AccessControl) -> ClusterAccess {
-        ClusterAccess { node, cluster, authorizer: Authorizer::new(control) }
+        let authorizer = Authorizer::new(control);
+        if authorizer.is_closed() {
+            node.watch_catalog_age();
+        }
+        ClusterAccess { node, cluster, authorizer }
     }
 
     /// Checks that the caller has all permissions that the request requires.
     ///
     /// # Errors
-    /// [`Fault::Unauthorized`], [`Fault::Forbidden`]; others for names that are far too long.
+    /// [`Fault::Unauthorized`], [`Fault::Forbidden`]; [`Fault::TooManyRequests`] while this node lacks the current users;
+    /// others for names that are far too long.
     pub fn admit(&self, caller: &Caller, needs: &[RequiredPermission<'_>]) -> Result<(), Fault> {
         check_sizes(caller, needs)?;
         match self.authorizer.is_closed() {
@@ -78,7 +83,16 @@ impl ClusterAccess {
                 "this node does not have the users of its cluster yet: try again".into(),
             ));
         }
+        self.check_catalog(needs)?;
         self.authorizer.admit(catalog, &self.cluster, caller, needs)
+    }
+
+    /// An outdated catalog may lack a revocation. It may also lack a new user, so this check comes before that of the caller.
+    fn check_catalog(&self, needs: &[RequiredPermission<'_>]) -> Result<(), Fault> {
+        match self.node.is_catalog_outdated() && !allow_outdated_catalog(needs) {
+            true => Err(outdated_catalog()),
+            false => Ok(()),
+        }
     }
 
     /// The user of a caller that [`ClusterAccess::admit`] accepted. `None` without access control.
@@ -97,7 +111,7 @@ impl ClusterAccess {
     }
 
     /// Runs `work` while the caller has the permissions that the request requires. They are checked again whenever users or
-    /// rules change.
+    /// rules change. Its result is withheld if the catalog has become outdated meanwhile.
     ///
     /// # Errors
     /// The errors of `work`, or as [`ClusterAccess::admit`].
@@ -112,13 +126,22 @@ impl ClusterAccess {
         }
         tokio::select! {
             biased;
-            done = work => done.map_err(Into::into),
-            refused = self.until_refused(caller, needs) => Err(refused),
+            done = work => self.check_catalog(needs).and(done.map_err(Into::into)),
+            refused = self.until_revoked(caller, needs) => Err(refused),
+        }
+    }
+
+    /// Waits until the caller lacks a permission that the request requires, or the catalog is too old to tell.
+    pub async fn until_refused(&self, caller: &Caller, needs: &[RequiredPermission<'_>]) -> Fault {
+        tokio::select! {
+            biased;
+            fault = self.until_revoked(caller, needs) => fault,
+            () = self.node.until_catalog_is_outdated(), if !allow_outdated_catalog(needs) => outdated_catalog(),
         }
     }
 
     /// Waits until the caller lacks a permission that the request requires.
-    pub async fn until_refused(&self, caller: &Caller, needs: &[RequiredPermission<'_>]) -> Fault {
+    async fn until_revoked(&self, caller: &Caller, needs: &[RequiredPermission<'_>]) -> Fault {
         if let (Credentials::Session(session), Some(logouts)) =
             (&caller.credentials, self.authorizer.logouts())
         {
@@ -195,6 +218,18 @@ impl ClusterAccess {
     }
 }
 
+/// A request that names no permission can still act, for example as a client, so it needs a current catalog.
+fn allow_outdated_catalog(needs: &[RequiredPermission<'_>]) -> bool {
+    !needs.is_empty() && needs.iter().all(RequiredPermission::allows_outdated_catalog)
+}
+
+fn outdated_catalog() -> Fault {
+    Fault::TooManyRequests(
+        "this node's users and rules are outdated, because no leader of meta reaches it: try another node"
+            .into(),
+    )
+}
+
 /// Refuses long names before anything compares, logs, traces or repeats them. Every operation passes here first.
 fn check_sizes(caller: &Caller, needs: &[RequiredPermission<'_>]) -> Result<(), Fault> {
     let check = |what: &str, text: &str, bytes_max: usize, fault: fn(ErrorText) -> Fault| match text.len() {
@@ -210,6 +245,9 @@ fn check_sizes(caller: &Caller, needs: &[RequiredPermission<'_>]) -> Result<(), 
         RequiredPermission::Group(name, _) => {
             check("the name of the consumer group", name, ASKED_NAME_BYTES_MAX, Fault::IllegalGroup)
         }
-        RequiredPermission::Cluster(_) | RequiredPermission::Admin => Ok(()),
+        RequiredPermission::Cluster(_)
+        | RequiredPermission::Admin
+        | RequiredPermission::Listing
+        | RequiredPermission::MoveLeaders => Ok(()),
     })
 }

@@ -17,6 +17,10 @@ pub enum RequiredPermission<'a> {
     Cluster(Action),
     /// The caller must be an administrator.
     Admin,
+    /// A signature alone: the answer lists only the entries that the caller may see.
+    Listing,
+    /// [`Action::Update`] on the cluster, for a request that only moves leaderships.
+    MoveLeaders,
 }
 
 impl<'a> RequiredPermission<'a> {
@@ -28,8 +32,20 @@ impl<'a> RequiredPermission<'a> {
             RequiredPermission::Cluster(action) => {
                 Some((std::slice::from_ref(action), Target::cluster(cluster)))
             }
+            RequiredPermission::Listing => Some((&[], Target::cluster(cluster))),
+            RequiredPermission::MoveLeaders => Some((&[Action::Update], Target::cluster(cluster))),
             RequiredPermission::Admin => None,
         }
+    }
+
+    /// Whether an outdated catalog may decide it. Operators must be able to examine a node that is cut off, and to drain it.
+    pub(super) fn allows_outdated_catalog(&self) -> bool {
+        matches!(
+            self,
+            RequiredPermission::Cluster(Action::Get)
+                | RequiredPermission::Listing
+                | RequiredPermission::MoveLeaders
+        )
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::response::sse::{Event, KeepAlive, Sse};
 use broker::Broker;
-use broker::access::permission::RequiredPermission::Cluster;
+use broker::access::permission::RequiredPermission::{Cluster, Listing};
 use bytes::Bytes;
 use futures::Stream;
 use grpc::convert::status::ToStatus;
@@ -114,7 +114,7 @@ pub fn stream(
         let caller = caller(&asking);
         tokio::select! {
             biased;
-            _ = edge.access.until_refused(&caller, &[]) => {
+            _ = edge.access.until_refused(&caller, &[Listing]) => {
                 // A reader that is too slow for it learns the same when it reconnects.
                 let _ = events.try_send(Ok(Event::default().event("over").data("{}")));
             }
