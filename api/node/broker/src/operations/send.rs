@@ -168,12 +168,13 @@ impl Producer<'_> {
         let (catalog, deadline) = (broker.node.catalog(), caller.deadline());
         let topic = self.checked_topic(&catalog, &messages, queues, deadline).await?;
         self.take_quota(once((&*topic, load)).chain(planned.iter().map(|(queue, load)| (queue, *load))))?;
-        let light = match copies.is_empty() {
-            true => Vec::new(),
+        let (light, deadline) = match copies.is_empty() {
+            true => (Vec::new(), deadline),
             false => {
                 // A send that its own topic refuses must not create light queues.
                 broker.node.messages().check_no_copy(&topic)?;
-                Box::pin(light_queues::create(&copies)).await?
+                // The creation of many light queues must not use up the time for the write.
+                (Box::pin(light_queues::create(&copies)).await?, caller.deadline())
             }
         };
 
