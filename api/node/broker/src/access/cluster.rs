@@ -111,7 +111,7 @@ impl ClusterAccess {
     }
 
     /// Runs `work` while the caller has the permissions that the request requires. They are checked again whenever users or
-    /// rules change. Its result is withheld if the catalog has become outdated meanwhile.
+    /// rules change, and when the catalog becomes outdated. A finished result is never dropped: it can hold leases.
     ///
     /// # Errors
     /// The errors of `work`, or as [`ClusterAccess::admit`].
@@ -126,8 +126,8 @@ impl ClusterAccess {
         }
         tokio::select! {
             biased;
-            done = work => self.check_catalog(needs).and(done.map_err(Into::into)),
-            refused = self.until_revoked(caller, needs) => Err(refused),
+            done = work => done.map_err(Into::into),
+            refused = self.until_refused(caller, needs) => Err(refused),
         }
     }
 
