@@ -49,6 +49,9 @@ struct Stored {
     /// An operator vouches for the directory. That holds for the next start, and not in a copy of the file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     trusted: bool,
+    /// The last run kept the [`stamps`]. An older version drops this field, and may have replaced replicas since the last stamp.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    stamps: bool,
 }
 
 /// When a file was created, in nanoseconds since 1970. 0 if the file system does not know.
@@ -60,7 +63,7 @@ pub(super) fn birth(file: &File) -> io::Result<u64> {
 impl Stored {
     fn of(known: &KnownRuns) -> Stored {
         let peers = known.peers.iter().map(|(id, run)| (*id, (run.number, run.process))).collect();
-        Stored { number: known.own.number, peers, ..Stored::default() }
+        Stored { number: known.own.number, peers, stamps: true, ..Stored::default() }
     }
 
     /// The content, and whether the file is a copy. A damaged file counts as one.
@@ -117,6 +120,9 @@ pub(crate) fn begin(options: &NodeOptions, identity: &mut Identity) -> Result<(K
         )));
     }
     let has_moved = before.peer != own.peer;
+    if !stored.stamps {
+        stamps::accept(data).map_err(failed)?;
+    }
     if is_checked && !identity.unfounded {
         doubt_restored(data, identity)?;
     }
@@ -299,6 +305,24 @@ mod tests {
             reads_up_to: FeatureLevel::NEWEST,
             tls: Default::default(),
         }
+    }
+
+    #[test]
+    fn stamps_from_before_the_run_of_an_older_version_do_not_stop_a_node() {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path();
+        let options = options(data, "single", "single:1");
+        let mut identity = Identity::new(&options, 1, AssignedIdentity::of_founder(&options));
+        identity.write(data).unwrap();
+        let mut starts = || begin(&options, &mut identity).is_ok();
+        assert!(starts());
+        let meta = data.join(GROUPS).join("meta");
+        fs::create_dir_all(&meta).unwrap();
+        stamps::renew(data);
+        fs::remove_file(meta.join("stamp.json")).unwrap();
+        assert!(!starts());
+        Stored { stamps: false, ..Stored::read(data).unwrap().0 }.write(data).unwrap();
+        assert!(starts() && starts());
     }
 
     #[test]

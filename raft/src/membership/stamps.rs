@@ -96,7 +96,7 @@ fn write_all(data: &Path) -> io::Result<()> {
     write(data, number, all.iter().map(|(group, _)| *group).collect())
 }
 
-/// Accepts the replicas as they are, because an operator vouches for them.
+/// Accepts the replicas as they are, because an operator vouches for them, or because an older version has run since the last stamp.
 ///
 /// # Errors
 /// If the disk fails.
