@@ -91,25 +91,16 @@ fn a_node_that_only_calls_out_refuses_a_disabled_user_and_can_be_examined() {
     }
     admin(1, &["topic", "create", "orders", "--queues", "1"]).code(0);
     admin(1, &["user", "create", "op", "--admin", "--secret-file", &secret]).code(0);
-    // The command line could move to another node.
     let ask = |user: &str, route: &str| {
         let basic = BASE64_STANDARD.encode(format!("{user}:{SECRET}"));
-        let body = if route.starts_with("POST") { "x" } else { "" };
-        let head = format!("authorization: Basic {basic}\r\ncontent-length: {}", body.len());
-        let mut stream = TcpStream::connect(machines.address(3, HTTP)).expect("a connection");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
-        stream.write_all(format!("{route} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes()).expect("sent");
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).expect("an answer");
-        answer
+        ask_n3(&machines, route, &format!("authorization: Basic {basic}\r\n"))
     };
-    let is_ok = |answer: &str| answer.starts_with("HTTP/1.0 200");
     let send = "POST /api/v1/topics/orders/send";
     until("a send through n3", || is_ok(&ask("op", send)));
 
     relay.cut();
     admin(1, &["user", "update", "op", "--disable"]).code(0);
-    until("a refusal", || ask("op", send).contains("users and rules are outdated"));
+    until("a refusal", || ask("op", send).contains("has missed changes"));
     let deleted = ask("op", "DELETE /api/v1/topics/orders");
     assert!(deleted.starts_with("HTTP/1.0 503"), "{deleted}");
     for route in ["GET /api/v1/cluster", "GET /api/v1/groups"] {
@@ -120,4 +111,42 @@ fn a_node_that_only_calls_out_refuses_a_disabled_user_and_can_be_examined() {
     relay.mend();
     until("n3 serves again", || is_ok(&ask("admin", send)));
     assert!(ask("op", send).starts_with("HTTP/1.0 401"));
+}
+
+#[test]
+fn a_node_that_only_calls_out_decides_nothing_by_old_settings() {
+    let mut machines = Machines::with_seeds(&[1, 2, 3]).steady();
+    let relay = Relay::before(&machines, 3);
+    (1..=2).for_each(|node| machines.start_with(node, "", &[]));
+    machines.start_with(3, &relay.settings, &[]);
+    machines.until_ready(&[1, 2, 3]);
+    ["meta", "g1"].iter().for_each(|group| machines.lead(group, 1));
+    machines.cli(1, &["topic", "create", "orders", "--queues", "1"]).code(0);
+    let ask = |route: &str| ask_n3(&machines, route, "");
+    let send = "POST /api/v1/topics/orders/send";
+    until("a send through n3", || is_ok(&ask(send)));
+
+    relay.cut();
+    machines.cli(1, &["topic", "update", "orders", "--queues", "4"]).code(0);
+    until("a refusal", || ask(send).contains("has missed changes"));
+    assert!(is_ok(&ask("GET /api/v1/cluster")));
+
+    relay.mend();
+    until("n3 serves again", || is_ok(&ask(send)));
+}
+
+/// Asks over HTTP, because the command line could move to another node. Each of the `headers` ends with a line break.
+fn ask_n3(machines: &Machines, route: &str, headers: &str) -> String {
+    let body = if route.starts_with("POST") { "x" } else { "" };
+    let request = format!("{route} HTTP/1.0\r\n{headers}content-length: {}\r\n\r\n{body}", body.len());
+    let mut stream = TcpStream::connect(machines.address(3, HTTP)).expect("a connection");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    stream.write_all(request.as_bytes()).expect("sent");
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).expect("an answer");
+    answer
+}
+
+fn is_ok(answer: &str) -> bool {
+    answer.starts_with("HTTP/1.0 200")
 }

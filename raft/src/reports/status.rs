@@ -250,6 +250,7 @@ impl Reports {
             settings: self.settings.get().cloned().unwrap_or_default(),
             certificate_ends_unix_ms: certificate.ends_unix_ms,
             certificate_refusal: certificate.refusal,
+            catalog_version: Some(self.router.catalog.latest().version),
         }
     }
 

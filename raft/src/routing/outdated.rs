@@ -1,9 +1,10 @@
 //! Finds out that `meta` commits changes that do not reach this node.
 //!
-//! Such a node may still reach the leaders of broker groups, which trust its checks of users and rules. It asks its peers only while
-//! it hears no leader of `meta`, so a node that follows the leader never counts as outdated, however slow it is.
+//! Such a node may still reach the leaders of broker groups, which trust its settings and its checks of users. It asks its peers only
+//! while it hears no leader of `meta`, so a node that follows the leader never counts as outdated, however slow it is.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures::future::join_all;
 use machine::names::RaftGroupId;
@@ -73,14 +74,22 @@ impl Router {
         }
     }
 
-    /// The last committed index of `meta`, if this node lacks it and hears no leader, while a peer has one.
+    /// The last committed index of `meta`, if this node hears no leader and lacks a change of the catalog.
     async fn missed_commit(&self, meta: &Group) -> Option<u64> {
         if self.hears_leader(meta) {
             return None;
         }
+        self.missed_change(meta, CATALOG_PEER_WAIT).await
+    }
+
+    /// The last committed index of `meta`, if this node lacks it, and a peer that has a leader shows another catalog within `wait`.
+    pub(crate) async fn missed_change(&self, meta: &Group, wait: Duration) -> Option<u64> {
         let others = self.peers.ids().into_iter().filter(|id| *id != self.id);
-        let answers = join_all(others.map(|id| self.status_of_peer(id, CATALOG_PEER_WAIT))).await;
-        let committed = answers.iter().flatten().filter_map(committed_under_leader).max()?;
+        let answers = join_all(others.map(|id| self.status_of_peer(id, wait))).await;
+        let version = self.catalog.latest().version;
+        // Some entries change no catalog, such as the first one of each leader. Older peers report no version.
+        let differing = answers.iter().flatten().filter(|status| status.catalog_version != Some(version));
+        let committed = differing.filter_map(committed_under_leader).max()?;
         (committed > meta.raft_state().applied).then_some(committed)
     }
 

@@ -33,20 +33,18 @@ pub struct ClusterAccess {
 impl ClusterAccess {
     /// `cluster`: the cluster's name, which permissions contain.
     pub fn new(node: Node, cluster: String, control: AccessControl) -> ClusterAccess {
-        let authorizer = Authorizer::new(control);
-        if authorizer.is_closed() {
-            node.watch_catalog_age();
-        }
-        ClusterAccess { node, cluster, authorizer }
+        node.watch_catalog_age();
+        ClusterAccess { node, cluster, authorizer: Authorizer::new(control) }
     }
 
     /// Checks that the caller has all permissions that the request requires.
     ///
     /// # Errors
-    /// [`Fault::Unauthorized`], [`Fault::Forbidden`]; [`Fault::TooManyRequests`] while this node lacks the current users;
+    /// [`Fault::Unauthorized`], [`Fault::Forbidden`]; [`Fault::TooManyRequests`] while this node lacks the current catalog;
     /// others for names that are far too long.
     pub fn admit(&self, caller: &Caller, needs: &[RequiredPermission<'_>]) -> Result<(), Fault> {
         check_sizes(caller, needs)?;
+        self.check_catalog(needs)?;
         match self.authorizer.is_closed() {
             true => self.user(&self.node.catalog(), caller, needs).map(drop),
             false => Ok(()),
@@ -61,6 +59,7 @@ impl ClusterAccess {
         needs: &[RequiredPermission<'_>],
     ) -> Result<Cow<'c, str>, Fault> {
         check_sizes(caller, needs)?;
+        self.check_catalog(needs)?;
         if !self.authorizer.is_closed() {
             return Ok(Cow::Borrowed(&caller.client_id));
         }
@@ -83,11 +82,10 @@ impl ClusterAccess {
                 "this node does not have the users of its cluster yet: try again".into(),
             ));
         }
-        self.check_catalog(needs)?;
         self.authorizer.admit(catalog, &self.cluster, caller, needs)
     }
 
-    /// An outdated catalog may lack a revocation. It may also lack a new user, so this check comes before that of the caller.
+    /// An outdated catalog may lack a setting or a revocation. It may also lack a new user, so the caller is checked after it.
     fn check_catalog(&self, needs: &[RequiredPermission<'_>]) -> Result<(), Fault> {
         match self.node.is_catalog_outdated() && !allow_outdated_catalog(needs) {
             true => Err(outdated_catalog()),
@@ -121,9 +119,6 @@ impl ClusterAccess {
         needs: &[RequiredPermission<'_>],
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Fault> {
-        if !self.authorizer.is_closed() {
-            return work.await.map_err(Into::into);
-        }
         tokio::select! {
             biased;
             done = work => done.map_err(Into::into),
@@ -142,6 +137,9 @@ impl ClusterAccess {
 
     /// Waits until the caller lacks a permission that the request requires.
     async fn until_revoked(&self, caller: &Caller, needs: &[RequiredPermission<'_>]) -> Fault {
+        if !self.authorizer.is_closed() {
+            return std::future::pending().await;
+        }
         if let (Credentials::Session(session), Some(logouts)) =
             (&caller.credentials, self.authorizer.logouts())
         {
@@ -223,10 +221,9 @@ fn allow_outdated_catalog(needs: &[RequiredPermission<'_>]) -> bool {
     !needs.is_empty() && needs.iter().all(RequiredPermission::allows_outdated_catalog)
 }
 
-fn outdated_catalog() -> Fault {
+pub(crate) fn outdated_catalog() -> Fault {
     Fault::TooManyRequests(
-        "this node's users and rules are outdated, because no leader of meta reaches it: try another node"
-            .into(),
+        "this node has missed changes of topics, consumer groups or users: try another node".into(),
     )
 }
 

@@ -50,8 +50,8 @@ impl Broker {
         self.access.admit(caller, needs).map(|()| Admitted(()))
     }
 
-    /// As [`Broker::admit_request`], for a request that must be parsed to find its permissions. Without access control nothing is
-    /// parsed or checked.
+    /// As [`Broker::admit_request`], for a request that must be parsed to find its permissions. Without access control it is
+    /// parsed only while the catalog is outdated.
     ///
     /// # Errors
     /// As [`Broker::admit_request`], or the error of `parse`.
@@ -60,7 +60,7 @@ impl Broker {
         caller: &Caller,
         parse: impl FnOnce() -> Result<Vec<RequiredPermission<'n>>, E>,
     ) -> Result<Admitted, E> {
-        if !self.access.authorizer.is_closed() {
+        if !self.access.authorizer.is_closed() && !self.node.is_catalog_outdated() {
             return Ok(Admitted(()));
         }
         let needs = parse();

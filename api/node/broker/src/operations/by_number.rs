@@ -106,7 +106,7 @@ impl Broker {
         let Some(topic) = catalog.topic_by_id(queue.topic) else { return Ok(None) };
         let why = "the user may not subscribe to the topic of this message";
         let admitted = self.access.admit(caller, &[permission::topic(&topic.name, &[Subscribe])]);
-        admitted.map_err(|_| Fault::Forbidden(why.into()))?;
+        admitted.map_err(|fault| without_topic(fault, why))?;
         Ok(topic.queues.get(queue.number as usize).map(|group| (topic.name.clone(), *group)))
     }
 
@@ -174,11 +174,11 @@ async fn admit_ending(
     message_id: &str,
     deadline: Instant,
 ) -> Result<(), Fault> {
-    let refused = || Fault::Forbidden("the user may not publish to the topic of this transaction".into());
+    let why = "the user may not publish to the topic of this transaction";
     let catalog = broker.node.catalog();
     if let Some(topic) = catalog.topic_by_id(transaction.topic) {
         let needs = [permission::topic(&topic.name, sending(&topic.name))];
-        return broker.access.admit(caller, &needs).map_err(|_| refused());
+        return broker.access.admit(caller, &needs).map_err(|fault| without_topic(fault, why));
     }
     // A node of version 0.2.0 has stored the message, with an id that names no topic.
     let _room = broker.search_turn(caller, "", deadline).await?;
@@ -189,5 +189,13 @@ async fn admit_ending(
             return Ok(());
         }
     }
-    Err(refused())
+    Err(Fault::Forbidden(why.into()))
+}
+
+/// Replaces a refusal that may name the topic. One that clients retry names none, and must stay retryable.
+fn without_topic(fault: Fault, why: &'static str) -> Fault {
+    match fault {
+        Fault::TooManyRequests(_) => fault,
+        _ => Fault::Forbidden(why.into()),
+    }
 }

@@ -41,12 +41,9 @@ impl Client<'_> {
         self.broker.clients.sessions.set_role(&self.id, ClientRole { user, ..role })
     }
 
-    /// Waits until its user has lost a permission for this role.
+    /// Waits until its user has lost a permission for this role, or the catalog is outdated.
     pub async fn until_refused(&self, role: &ClientRole) -> Fault {
-        match self.broker.access.authorizer.is_closed() {
-            true => self.broker.access.until_refused(self.caller, &permissions(role)).await,
-            false => std::future::pending().await,
-        }
+        self.broker.access.until_refused(self.caller, &permissions(role)).await
     }
 
     /// Sends the client's commands to `commands` while `stream` runs. A stopping node does not wait for a client that does not read.
