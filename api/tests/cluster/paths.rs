@@ -128,6 +128,8 @@ fn a_node_that_only_calls_out_decides_nothing_by_old_settings() {
 
     relay.cut();
     machines.cli(1, &["topic", "update", "orders", "--queues", "4"]).code(0);
+    let described = ask("GET /api/v1/topics/orders");
+    assert!(described.contains("has missed changes"), "{described}");
     until("a refusal", || ask(send).contains("has missed changes"));
     assert!(is_ok(&ask("GET /api/v1/cluster")));
 

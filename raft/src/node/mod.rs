@@ -9,6 +9,7 @@ pub(crate) mod lifecycle;
 mod server;
 
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use machine::catalog::{Catalog, NodeInfo};
@@ -176,6 +177,13 @@ impl Node {
     /// Whether peers have had a newer catalog for seconds, while no leader of `meta` reached this node. It costs one atomic load.
     pub fn is_catalog_outdated(&self) -> bool {
         self.rooms.router.outdated.is_set()
+    }
+
+    /// Whether a peer that has a leader of `meta` shows a newer catalog within `wait`.
+    pub async fn lacks_catalog_changes(&self, wait: Duration) -> bool {
+        let router = &self.rooms.router;
+        let meta = router.groups.get(RaftGroupId::META).expect("every node has a replica of meta");
+        Box::pin(router.missed_change(meta, wait)).await.is_some()
     }
 
     /// Resolves when [`Node::is_catalog_outdated`] is true.

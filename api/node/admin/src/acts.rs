@@ -41,6 +41,7 @@ pub(super) async fn preview(
         return Err(Fault::BadRequest(errors::text!("a preview has at most {PREVIEWED_ACTS_MAX} acts")));
     }
     request.acts.iter().try_for_each(check_names)?;
+    broker::resolve::confirm_catalog(broker.node, deadline).await?;
     let _turn = broker.search_turn(caller, "", deadline).await?;
     let catalog = broker.node.catalog();
     let counter = Counter { broker, catalog: &catalog, deadline: soon(deadline) };

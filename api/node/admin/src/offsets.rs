@@ -33,6 +33,7 @@ pub(super) async fn reset_offset(
     deadline: Instant,
 ) -> Result<ResetOffsetResponse, Fault> {
     let (to, warning) = start_with_warning(request.to, request.unix_ms)?;
+    broker::resolve::confirm_catalog(broker.node, deadline).await?;
     let (group, topic) = named(broker, &request.group, request.topic)?;
     topic.check_reset()?;
     let target = target(to, request.queue, request.offset)?;

@@ -129,6 +129,8 @@ pub(super) async fn describe(
     request: DescribeTopicRequest,
     deadline: Instant,
 ) -> Result<DescribeTopicResponse, Fault> {
+    // An export reads the queues of this answer.
+    broker::resolve::confirm_catalog(broker.node, deadline).await?;
     let catalog = broker.node.catalog();
     let Some(topic) = catalog.topics.get(&request.name) else {
         return Err(Rejection::TopicNotFound { name: request.name }.into());
@@ -199,6 +201,7 @@ pub(super) async fn purge(
     request: proto::admin::PurgeTopicRequest,
     deadline: Instant,
 ) -> Result<proto::admin::PurgeTopicResponse, Fault> {
+    broker::resolve::confirm_catalog(broker.node, deadline).await?;
     let topic = broker::resolve::known_topic(broker.node, &request.name, deadline).await?;
     let (messages, delayed) = broker.node.topics().purge(&topic, deadline).await?;
     tracing::warn!(topic = topic.name, messages, "topic purged");

@@ -147,6 +147,8 @@ pub const DEADLINE_MARGIN_MIN: Duration = Duration::from_millis(100);
 /// Time that a request for an unknown topic or consumer group waits for the catalog: another node may have created it a moment
 /// ago.
 pub const CATALOG_CATCH_UP: Duration = Duration::from_millis(300);
+/// Time for `meta` to confirm the catalog, and then for the peers to show a newer one. After that the node uses its own.
+pub const CATALOG_CONFIRM_WAIT: Duration = Duration::from_secs(1);
 /// Searches for messages that run at the same time on one node. Others wait.
 pub const SEARCHES_MAX: usize = 8;
 /// Time to publish the copy of a dead letter and to mark that dead letter, even if the request has less time left.

@@ -9,8 +9,9 @@ use machine::request::{NewConsumerGroup, NewTopic, Rejection, RequestError};
 use raft::node::Node;
 use tokio::time::{Instant, timeout_at};
 
+use crate::access::cluster::outdated_catalog;
 use crate::connections::usage::LimitedResource;
-use crate::limits::CATALOG_CATCH_UP;
+use crate::limits::{CATALOG_CATCH_UP, CATALOG_CONFIRM_WAIT};
 use crate::names::DEAD_LETTERS;
 use crate::{Broker, Caller, Fault, check};
 
@@ -136,6 +137,28 @@ fn may_create_topic(broker: &Broker, caller: &Caller, name: &str) -> bool {
     broker.options.auto_create_topics
         && !check::name::is_system_topic(name)
         && broker.access.may(caller, Action::Create, Target::topic(name))
+}
+
+/// Waits until [`Node::catalog`] has every change that was answered before this call. An act on all queues of a topic needs that.
+/// Without a quorum of `meta` nothing can be confirmed, and the catalog counts as it is.
+///
+/// # Errors
+/// [`Fault::TooManyRequests`] if peers have a newer catalog, and this node does not catch up.
+pub async fn confirm_catalog(node: &Node, deadline: Instant) -> Result<(), Fault> {
+    let left = deadline.saturating_duration_since(Instant::now());
+    // Without a quorum of `meta`, the act keeps at least half of its time.
+    let wait = CATALOG_CONFIRM_WAIT.min(left / 4);
+    let confirm = |until: Instant| async move {
+        let version = node.mirrors().confirmed_catalog(until).await.ok()?.version;
+        wait_for(node, until, |catalog| (catalog.version >= version).then_some(())).await
+    };
+    if node.seems_led(RaftGroupId::META) && confirm(Instant::now() + wait).await.is_some() {
+        return Ok(());
+    }
+    match node.lacks_catalog_changes(wait).await {
+        true => confirm(deadline - left / 4).await.ok_or_else(outdated_catalog),
+        false => Ok(()),
+    }
 }
 
 /// Finds a topic by name, without creating it.

@@ -57,6 +57,12 @@ impl<'a> Call<'a> {
         Call { broker, caller, catalog: broker.node.catalog(), deadline }
     }
 
+    /// The same call with a confirmed catalog, for an act on all queues of a topic.
+    async fn confirmed(&self) -> Result<Call<'a>, Fault> {
+        broker::resolve::confirm_catalog(self.broker.node, self.deadline).await?;
+        Ok(Call { catalog: self.broker.node.catalog(), ..*self })
+    }
+
     /// The resource's name in the catalog.
     fn name(&self, resource: &Resource) -> String {
         full_name(resource, &self.caller.namespace).into_owned()

@@ -206,6 +206,7 @@ pub(super) async fn reset(
     call: &Call<'_>,
     request: ResetGroupOffsetRequest,
 ) -> Result<ResetGroupOffsetResponse, Fault> {
+    let call = &call.confirmed().await?;
     let (group, topic) = (call.group(request.group.as_ref())?, call.topic(request.topic.as_ref())?);
     let to = match &request.reset_timestamp {
         None => StartFrom::Last,

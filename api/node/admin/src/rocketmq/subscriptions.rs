@@ -104,6 +104,7 @@ pub(super) async fn delete(
     call: &Call<'_>,
     request: DeleteSubscriptionRequest,
 ) -> Result<DeleteSubscriptionResponse, Fault> {
+    let call = &call.confirmed().await?;
     let (group, topic) = (call.group(request.group.as_ref())?, call.topic(request.topic.as_ref())?);
     let clients = remote::clients_of(call.broker, &group.name, call.deadline).await;
     // A worker stays listed after it has ended. Counting workers would refuse the deletion when no client runs.

@@ -43,6 +43,7 @@ pub async fn reset(call: &Call<'_>) -> Result<Reply, Refusal> {
     let target = offset.map_or_else(by_time, Target::Offset);
     let is_forced = fields.get("isForce").is_none_or(|value| value != "false");
     let only = u32::try_from(number_or::<i64>(fields, "queueId", -1)?).ok();
+    broker::resolve::confirm_catalog(broker.node, call.deadline).await?;
     let catalog = broker.node.catalog();
     let topic = known(&catalog, topic)?;
     topic.check_reset().map_err(Fault::from)?;
