@@ -44,12 +44,13 @@ async fn the_offset_of_a_running_consumer_skips_nothing_in_a_new_topic_with_the_
     client.joins("g", "orders", "*").await.ok();
     assert_eq!(client.pulls("g", "orders", 0).await.len(), 2);
     server.node.topics().delete("orders", test_deadline()).await.expect("deleted");
-    create_orders(&server, &mut client).await;
 
     let place = [("consumerGroup", "g"), ("topic", "orders"), ("queueId", "0")];
     let commit = [&place[..], &[("commitOffset", "2")]].concat();
     let pull = [&commit[..], &[("queueOffset", "2"), ("maxMsgNums", "32"), ("sysFlag", "1")]].concat();
-    client.call(code::COMMIT, &commit, b"").await.ok();
+    assert_eq!(client.call(code::COMMIT, &commit, b"").await.code, 17);
+    create_orders(&server, &mut client).await;
+    assert_eq!(client.call(code::COMMIT, &commit, b"").await.code, 29);
     let moved = client.call(code::PULL, &pull, b"").await;
     assert_eq!((moved.code, moved.field("nextBeginOffset")), (21, "0"));
     client.tell(code::COMMIT, &commit, b"").await;

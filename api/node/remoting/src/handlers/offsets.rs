@@ -54,7 +54,7 @@ pub fn note(handler: &Handler, client: &Client, caller: &Caller, fields: &Fields
 /// Commits an offset, and answers when it is written.
 ///
 /// # Errors
-/// If it cannot be written.
+/// If it cannot be written, or is an offset of a deleted topic.
 pub async fn commit(
     handler: &Handler,
     client: &Client,
@@ -67,8 +67,14 @@ pub async fn commit(
     let arrival = consumer.arrival();
     consumer.group(false, caller.deadline()).await?;
     let offset = offset(fields, "commitOffset")?;
-    if !is_current(handler, client, (group, name(fields, "topic")?, queue), offset) {
-        return Ok(Reply::done());
+    let topic = name(fields, "topic")?;
+    if !is_current(handler, client, (group, topic, queue), offset) {
+        if !handler.broker.facts.catalog().topics.contains_key(topic) {
+            return Err(Refusal::no_topic(topic));
+        }
+        let why =
+            format!("topic {topic} was created again since this client pulled it: pull before you commit");
+        return Err(Refusal::parameter(why));
     }
     // An earlier commit of the queue must not follow this one.
     consumer.commit_later(queue, offset, false);
