@@ -1,6 +1,6 @@
 //! `ledgermq dlq retry`, `dlq resend` and `dlq discard`
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::access::{Broker, ClientError};
 use proto::admin;
@@ -40,13 +40,13 @@ impl Action {
         self,
         broker: &Broker,
         group: &str,
-        letters: &[admin::DeadLetter],
+        letters: &[&admin::DeadLetter],
     ) -> Result<Vec<admin::ResendResult>, ClientError> {
         let place = |letter: &admin::DeadLetter| admin::DeadLetterPlace {
             queue: letter.queue,
             offset: letter.offset,
         };
-        let places = letters.iter().map(place).collect();
+        let places = letters.iter().copied().map(place).collect();
         let request = admin::ResendDeadLettersRequest { group: group.to_owned(), places };
         let (mut service, request) = (broker.admin(), broker.headers.request(request, ADMIN_TIMEOUT));
         let answer = match self {
@@ -104,13 +104,27 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
     let Found { broker, letters, mut tally } = found;
     let done = action.done();
     let bar = progress(letters.len() as u64, done);
+    let mut reasons = BTreeSet::new();
     for batch in letters.chunks(DEAD_LETTERS_AT_ONCE) {
-        let results = action.call(&broker, group, batch).await.map_err(|error| {
-            Failure::Failed(format!("{error}; {} of {} were {done}.", tally.done, letters.len()))
-                .advise(format!("Repeat the command within ten minutes: then none is {done} twice"))
-        })?;
-        results.iter().for_each(|result| tally.count(action, result.kind()));
-        bar.inc(batch.len() as u64);
+        let mut open: Vec<&admin::DeadLetter> = batch.iter().collect();
+        // The node waits for a quota before it answers, so this loop needs no pause.
+        while !open.is_empty() {
+            let results = action.call(&broker, group, &open).await.map_err(|error| {
+                Failure::Failed(format!("{error}; {} of {} were {done}.", tally.done, letters.len()))
+                    .advise(format!("Repeat the command within ten minutes: then none is {done} twice"))
+            })?;
+            for (letter, result) in std::mem::take(&mut open).into_iter().zip(results) {
+                if result.kind() == Kind::Throttled {
+                    open.push(letter);
+                    continue;
+                }
+                tally.count(action, result.kind());
+                if result.kind() == Kind::Refused {
+                    reasons.insert(result.reason);
+                }
+                bar.inc(1);
+            }
+        }
     }
     bar.finish_and_clear();
     common.output.print(&tally.value(action, group), || tally.sentence(action));
@@ -119,6 +133,13 @@ async fn apply(action: Action, found: Found, group: &str, common: &CommonArgs) -
             "note: to send the dead letters of a deleted topic or an expired lite topic as new messages, save them with \
              `ledgermq dlq export`, then use `ledgermq send TOPIC --from-file FILE`",
         );
+    }
+    if tally.refused > 0 {
+        let reasons = Vec::from_iter(reasons).join("; ");
+        return Err(Failure::Failed(format!(
+            "{} refused: {reasons}",
+            counted_were(tally.refused, "dead letter")
+        )));
     }
     // Released versions of `dlq resend` exit with 0 here.
     tally.failure().filter(|_| action == Action::Retry).map_or(Ok(()), Err)
@@ -191,6 +212,7 @@ struct Tally {
     not_subscribed: u64,
     full: u64,
     expired: u64,
+    refused: u64,
     unknown: u64,
 }
 
@@ -206,6 +228,7 @@ impl Tally {
             Kind::NotSubscribed => &mut self.not_subscribed,
             Kind::Full => &mut self.full,
             Kind::Expired => &mut self.expired,
+            Kind::Refused | Kind::Throttled => &mut self.refused,
             Kind::Unknown | Kind::Unspecified => &mut self.unknown,
         } += 1;
     }
@@ -219,7 +242,7 @@ impl Tally {
             [("not_subscribed", self.not_subscribed), ("full", self.full), ("expired", self.expired)];
         let others = match action {
             Action::Retry => [not_sent, not_retried].concat(),
-            Action::Resend => not_sent.to_vec(),
+            Action::Resend => [&not_sent[..], &[("refused", self.refused)]].concat(),
             Action::Discard => vec![("already_discarded", self.discarded)],
         };
         others.into_iter().for_each(|(name, count)| value[name] = json!(count));
@@ -236,6 +259,7 @@ impl Tally {
             (self.not_subscribed, "belong to a topic that the consumer group does not read"),
             (self.full, "belong to a queue with too many unacknowledged messages"),
             (self.expired, "are older than their topic's time to live"),
+            (self.refused, "were refused"),
             (self.unknown, "no longer exist"),
         ];
         for (count, what) in rest.into_iter().filter(|(count, _)| *count > 0) {

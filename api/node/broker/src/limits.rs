@@ -246,3 +246,6 @@ const _: () = assert!(INBOUND_MESSAGE_BYTES_MAX >= 2 * (BODY_BYTES_MAX + PROPERT
 const _: () = assert!(SESSION_LOST_EXPIRY.as_secs() < SESSION_EXPIRY.as_secs());
 // The messages of a send are forwarded in one call.
 const _: () = assert!(2 * INBOUND_MESSAGE_BYTES_MAX < raft::limits::PEER_MESSAGE_BYTES_MAX);
+
+/// How often the resend of a copied dead letter asks for a quota that is used up.
+pub const COPY_QUOTA_POLL: Duration = Duration::from_millis(50);

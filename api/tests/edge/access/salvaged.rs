@@ -6,12 +6,12 @@ use machine::catalog::TopicType;
 use proto::admin::admin_client::AdminClient;
 use proto::admin::resend_result::Kind;
 use proto::admin::{
-    CreateTopicRequest, DeadLetterPlace, ResendDeadLettersRequest, SalvagedMessage, StoreSalvagedRequest,
-    StoreSalvagedResponse, TopicSettings,
+    CreateTopicRequest, DeadLetterPlace, ResendDeadLettersRequest, ResendDeadLettersResponse,
+    SalvagedMessage, StoreSalvagedRequest, StoreSalvagedResponse, TopicSettings,
 };
 use store::record::MessageRecord;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::support::{Guarded, SECRET, only, sign_as};
 use crate::edge::operator::keeping;
@@ -104,6 +104,33 @@ async fn dead_copy(guarded: &Guarded, admin: &mut AdminClient<Channel>) -> Resen
     ResendDeadLettersRequest { group: "workers".into(), places }
 }
 
+fn assert_open(answer: Result<Response<ResendDeadLettersResponse>, Status>, kind: Kind, reason: &str) {
+    let results = answer.expect("a refusal is a result").into_inner().results;
+    assert!(results[0].kind() == kind && results[0].reason.contains(reason), "{results:?}");
+}
+
+#[tokio::test]
+async fn a_refused_copy_and_a_quota_do_not_stop_the_other_copies() {
+    let (guarded, mut admin) =
+        start(TopicSettings { max_messages_per_s: Some(2), ..Default::default() }).await;
+    let mut request = dead_copy(&guarded, &mut admin).await;
+    for (offset, topic) in (1..).zip(["forbidden", "jobs", "jobs", "jobs"]) {
+        let copy = MessageRecord {
+            message_id: format!("COPY{offset}"),
+            properties: vec![(RETRY_TOPIC.into(), topic.into())],
+            body: "x".into(),
+            ..Default::default()
+        };
+        let messages = vec![SalvagedMessage { record: copy.encode(), ..Default::default() }];
+        let store = StoreSalvagedRequest { topic: "%DLQ%workers".into(), messages };
+        admin.store_salvaged(signed("admin", store)).await.expect("the copy is a dead letter");
+        request.places.push(DeadLetterPlace { queue: 0, offset });
+    }
+    let answer = admin.resend_dead_letters(signed("publish", request)).await.expect("each has a result");
+    let kinds: Vec<Kind> = answer.get_ref().results.iter().map(|result| result.kind()).collect();
+    assert_eq!(kinds, [Kind::Resent, Kind::Refused, Kind::Resent, Kind::Resent, Kind::Resent]);
+}
+
 #[tokio::test]
 async fn only_a_manager_of_the_topic_resends_a_copy_past_its_type_or_read_only_flag() {
     for (kind, read_only, refusal) in [
@@ -116,8 +143,7 @@ async fn only_a_manager_of_the_topic_resends_a_copy_past_its_type_or_read_only_f
         let request = dead_copy(&guarded, &mut admin).await;
         let mut answer = admin.resend_dead_letters(signed("publish", request.clone())).await;
         if let Some(text) = refusal {
-            let refused = answer.expect_err(text);
-            assert!(refused.message().contains(text), "{refused:?}");
+            assert_open(answer, Kind::Refused, text);
             answer = admin.resend_dead_letters(signed("update", request)).await;
         }
         assert_eq!(answer.expect("it is resent").into_inner().results[0].kind(), Kind::Resent);
@@ -133,8 +159,8 @@ async fn a_copy_that_a_quota_refuses_stays_a_dead_letter() {
     let messages = vec![SalvagedMessage { record: large.encode(), ..Default::default() }];
     let overdraw = StoreSalvagedRequest { topic: "jobs".into(), messages };
     admin.store_salvaged(signed("publish", overdraw)).await.expect("one send may exceed a quota");
-    let refused = admin.resend_dead_letters(signed("publish", request.clone())).await.expect_err("no quota");
-    assert!(refused.message().contains("bytes per second"), "{refused:?}");
+    let answer = admin.resend_dead_letters(signed("publish", request.clone())).await;
+    assert_open(answer, Kind::Throttled, "bytes per second");
     let answer = admin.resend_dead_letters(signed("update", request)).await.expect("it passes the quota");
     assert_eq!(answer.into_inner().results[0].kind(), Kind::Resent);
 }
@@ -144,9 +170,8 @@ async fn only_a_manager_of_the_topic_resends_a_copy_beyond_its_maximum_backlog()
     let (guarded, mut admin) = start(TopicSettings { max_backlog: Some(1), ..keeping() }).await;
     let request = dead_copy(&guarded, &mut admin).await;
     salvage(&mut admin, "publish", "a", 1).await.expect("the topic has room");
-    let refused =
-        admin.resend_dead_letters(signed("publish", request.clone())).await.expect_err("the topic is full");
-    assert!(refused.message().contains("maximum backlog"), "{refused:?}");
+    let answer = admin.resend_dead_letters(signed("publish", request.clone())).await;
+    assert_open(answer, Kind::Refused, "maximum backlog");
     let answer = admin.resend_dead_letters(signed("update", request)).await.expect("it passes the maximum");
     assert_eq!(answer.into_inner().results[0].kind(), Kind::Resent);
 }

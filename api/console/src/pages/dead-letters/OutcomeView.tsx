@@ -15,6 +15,8 @@ const TONES: Record<ResendResultKind, Tone> = {
   KIND_COMPACTED: "bad",
   KIND_NOT_SUBSCRIBED: "bad",
   KIND_EXPIRED: "bad",
+  KIND_REFUSED: "bad",
+  KIND_THROTTLED: "warn",
   KIND_UNSPECIFIED: "neutral",
 };
 

@@ -1,7 +1,7 @@
 //! Lists dead letters, and resends, retries or discards them.
 
 use broker::names::DEAD_LETTERS;
-use broker::operations::letter_copies::original;
+use broker::operations::letter_copies::{CopyResult, QuotaWait, original};
 use broker::{Administrator, Caller, Fault};
 use machine::catalog::{Catalog, Topic};
 use machine::command::LetterAction;
@@ -167,6 +167,7 @@ pub async fn handle(
         )));
     }
     let mut results = vec![wire_result(request::ResendResult::Unknown); request.places.len()];
+    let mut wait = QuotaWait::before(deadline);
     for (number, group) in topic.queues.iter().enumerate() {
         let places = request.places.iter().enumerate().filter(|(_, place)| place.queue as usize == number);
         let (at, offsets): (Vec<usize>, Vec<u64>) = places.map(|(at, place)| (at, place.offset)).unzip();
@@ -185,15 +186,25 @@ pub async fn handle(
                 broker.retry_dead_letters(caller, consumer, letters, &offsets, deadline).await?
             }
         };
-        for (at, mut outcome) in at.into_iter().zip(outcomes) {
-            if outcome == request::ResendResult::Unknown && handling == Handling::Resent {
-                outcome =
-                    broker.resend_copy(caller, (*group, queue), request.places[at].offset, deadline).await?;
-            }
-            results[at] = wire_result(outcome);
+        for (at, outcome) in at.into_iter().zip(outcomes) {
+            results[at] = if outcome == request::ResendResult::Unknown && handling == Handling::Resent {
+                let offset = request.places[at].offset;
+                copy_result(broker.resend_copy(caller, letters, offset, &mut wait, deadline).await?)
+            } else {
+                wire_result(outcome)
+            };
         }
     }
     Ok(ResendDeadLettersResponse { results })
+}
+
+fn copy_result(result: CopyResult) -> ResendResult {
+    let (kind, fault) = match result {
+        CopyResult::Ended(result) => return wire_result(result),
+        CopyResult::Refused(fault) => (resend_result::Kind::Refused, fault),
+        CopyResult::Throttled(fault) => (resend_result::Kind::Throttled, fault),
+    };
+    ResendResult { kind: kind as i32, reason: fault.to_string(), ..ResendResult::default() }
 }
 
 fn wire_result(result: request::ResendResult) -> ResendResult {
@@ -213,5 +224,6 @@ fn wire_result(result: request::ResendResult) -> ResendResult {
         kind: kind as i32,
         queue: place.map_or(0, |(queue, _)| queue.number),
         offset: place.map_or(0, |(_, offset)| offset.0),
+        reason: String::new(),
     }
 }

@@ -1,17 +1,20 @@
 //! Dead letters that are [copies](machine::request::DeadLetter::is_copy): their origin, and sending them again.
 
+use std::collections::BTreeMap;
+
 use machine::catalog::{Topic, TopicType};
 use machine::features::FeatureLevel;
 use machine::hash::hash128;
 use machine::names::{QueueKey, RaftGroupId};
-use machine::request::{DeadLettersWanted, ResendResult};
+use machine::request::{DeadLettersWanted, RequestError, ResendResult};
 use store::record::MessageRecord;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use wire::properties::SHARDING_KEY;
 
 use super::Producer;
 use super::letter_marks::{Mark, MarkKind};
 use super::send::check_writable;
+use crate::limits::COPY_QUOTA_POLL;
 use crate::message::new::NewMessage;
 use crate::message::number::queued;
 use crate::message::publish::{Accepting, publish};
@@ -60,19 +63,66 @@ fn admit(producer: &Producer<'_>, topic: &Topic, record: &MessageRecord) -> Resu
     producer.take_quota([(topic, Load::of([record]))])
 }
 
+/// The result of resending one copy.
+#[derive(Debug)]
+pub enum CopyResult {
+    /// It has a result that any dead letter can have.
+    Ended(ResendResult),
+    /// The caller may not send it to its topic. A consumer can write a copy that names any topic.
+    Refused(Fault),
+    /// A quota is still used up after the [`QuotaWait`].
+    Throttled(Fault),
+}
+
+/// The wait for quotas that the copies of one request share.
+#[derive(Debug)]
+pub struct QuotaWait {
+    until: Instant,
+    /// The topics with a throttled copy. Their later copies must not overtake it.
+    throttled: BTreeMap<String, Fault>,
+}
+
+impl QuotaWait {
+    /// Takes half of the time, so the other dead letters are handled before the deadline.
+    pub fn before(deadline: Instant) -> QuotaWait {
+        let now = Instant::now();
+        QuotaWait { until: now + deadline.saturating_duration_since(now) / 2, throttled: BTreeMap::new() }
+    }
+
+    async fn admit(
+        &mut self,
+        producer: &Producer<'_>,
+        topic: &Topic,
+        record: &MessageRecord,
+    ) -> Result<(), Fault> {
+        loop {
+            if let Some(fault) = self.throttled.get(&topic.name) {
+                return Err(fault.clone());
+            }
+            match admit(producer, topic, record) {
+                Err(Fault::TooManyRequests(_)) if Instant::now() < self.until => sleep(COPY_QUOTA_POLL).await,
+                Err(fault @ Fault::TooManyRequests(_)) => {
+                    self.throttled.insert(topic.name.clone(), fault);
+                }
+                admitted => return admitted,
+            }
+        }
+    }
+}
+
 impl Administrator<'_> {
     /// Publishes a copy to the queue of its original, then marks it as sent again.
     ///
     /// # Errors
-    /// If the caller may not send to that topic: a consumer can write a copy that names any topic. Also below the feature level,
-    /// and if the cluster cannot store the message now.
+    /// If the cluster cannot read or store the message now.
     pub async fn resend_copy(
         &self,
         caller: &Caller,
         (group, queue): (RaftGroupId, QueueKey),
         offset: u64,
+        wait: &mut QuotaWait,
         deadline: Instant,
-    ) -> Result<ResendResult, Fault> {
+    ) -> Result<CopyResult, Fault> {
         let wanted = DeadLettersWanted { group, queue, from: offset, max: 1, with_records: true };
         let letter = self.node.search().dead_letters(&wanted, deadline).await?.pop();
         let letter = letter.filter(|letter| letter.offset.0 == offset && letter.is_copy());
@@ -81,26 +131,34 @@ impl Administrator<'_> {
         let found = stored.map(original);
         let Some((record, attempts)) = found.filter(|(record, _)| !record.topic.starts_with(DEAD_LETTERS))
         else {
-            return Ok(ResendResult::Unknown);
+            return Ok(CopyResult::Ended(ResendResult::Unknown));
         };
-        let producer = self.producer(caller, record.topic.clone().into())?;
+        let producer = match self.producer(caller, record.topic.clone().into()) {
+            Ok(producer) => producer,
+            Err(fault) => return Ok(CopyResult::Refused(fault)),
+        };
         let catalog = self.node.catalog();
         let level = catalog.feature_level;
         if level < FeatureLevel::RESENT_COPIES {
-            return Err(Fault::BadRequest(errors::needs_level(FeatureLevel::RESENT_COPIES, level)));
+            let why = errors::needs_level(FeatureLevel::RESENT_COPIES, level);
+            return Ok(CopyResult::Refused(Fault::BadRequest(why)));
         }
         let topic = match catalog.topics.get(&record.topic) {
-            Some(topic) if topic.settings.is_compacted() => return Ok(ResendResult::Compacted),
+            Some(topic) if topic.settings.is_compacted() => {
+                return Ok(CopyResult::Ended(ResendResult::Compacted));
+            }
             Some(topic) if (topic.kind == TopicType::Lite) == record.lite_topic.is_some() => topic,
-            _ => return Ok(ResendResult::TopicGone),
+            _ => return Ok(CopyResult::Ended(ResendResult::TopicGone)),
         };
         // With its dedup property the topic could take the message for a repeat of the original.
         let mut plain = Topic { settings: Default::default(), ..topic.clone() };
         // A consumer can write a copy itself, so a copy does not prove that the topic has accepted its message.
         if !self.may_pass_limits(caller, &topic.name) {
             plain.settings.max_backlog = topic.settings.max_backlog;
-            if let Err(fault) = admit(&producer, topic, &record) {
-                return Err(self.refused_copy(caller, &topic.name, fault).await);
+            if let Err(fault) = wait.admit(&producer, topic, &record).await {
+                let is_quota = matches!(fault, Fault::TooManyRequests(_));
+                let fault = self.refused_copy(caller, &topic.name, fault).await;
+                return Ok(if is_quota { CopyResult::Throttled(fault) } else { CopyResult::Refused(fault) });
             }
         }
         let place = [group.0.into(), queue.topic.0.into(), queue.number.into(), offset].map(u64::to_be_bytes);
@@ -111,7 +169,10 @@ impl Administrator<'_> {
         let copy = publish(message, &plain, node);
         let mark = Mark { group, queue, offset, kind: MarkKind::Resent { attempts } };
         match self.publish_and_mark(caller, topic, copy, mark, deadline).await {
-            Ok(result) => Ok(result),
+            Ok(result) => Ok(CopyResult::Ended(result)),
+            Err(error @ RequestError::Rejected(_)) => {
+                Ok(CopyResult::Refused(self.refused_copy(caller, &topic.name, error).await))
+            }
             Err(error) => Err(self.refused_copy(caller, &topic.name, error).await),
         }
     }

@@ -83,6 +83,8 @@ const deadLettersGroup = {
     KIND_UNKNOWN: (n: number) => `${form(n, "was", "were")} deleted`,
     KIND_TOPIC_GONE: (_n: number) => "came from a topic that was deleted",
     KIND_COMPACTED: (n: number) => `would replace ${form(n, "a newer value", "newer values")} of a compacted topic`,
+    KIND_REFUSED: (n: number) => `${form(n, "was", "were")} refused: check your permissions and the topic's settings`,
+    KIND_THROTTLED: (_n: number) => "must be sent again later: a send quota is used up",
     KIND_UNSPECIFIED: (n: number) => `${form(n, "has", "have")} an unknown outcome`,
   },
   none: "There are no dead letters.",

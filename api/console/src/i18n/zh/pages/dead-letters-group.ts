@@ -83,6 +83,8 @@ const deadLettersGroup: Like<typeof en> = {
     KIND_UNKNOWN: (_n: number) => "条已不存在",
     KIND_TOPIC_GONE: (_n: number) => "条的来源主题已删除",
     KIND_COMPACTED: (_n: number) => "条会覆盖压缩主题中较新的值",
+    KIND_REFUSED: (_n: number) => "条被拒绝：请检查权限和主题的设置",
+    KIND_THROTTLED: (_n: number) => "条需稍后重新发送：发送配额已用完",
     KIND_UNSPECIFIED: (_n: number) => "条结果未知",
   },
   none: "没有死信。",
