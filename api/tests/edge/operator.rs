@@ -103,7 +103,11 @@ impl Operator {
         let wanted = listed.iter().filter(|letter| &letter.body[..] == text.as_bytes());
         let places =
             wanted.map(|letter| admin::DeadLetterPlace { queue: letter.queue, offset: letter.offset });
-        admin::ResendDeadLettersRequest { group: group.into(), places: places.collect() }
+        admin::ResendDeadLettersRequest {
+            group: group.into(),
+            places: places.collect(),
+            ..Default::default()
+        }
     }
 
     pub async fn retry(&self, letters: &admin::ResendDeadLettersRequest) -> Vec<Kind> {

@@ -47,7 +47,8 @@ impl Action {
             offset: letter.offset,
         };
         let places = letters.iter().copied().map(place).collect();
-        let request = admin::ResendDeadLettersRequest { group: group.to_owned(), places };
+        let request =
+            admin::ResendDeadLettersRequest { group: group.to_owned(), places, refusals_as_results: true };
         let (mut service, request) = (broker.admin(), broker.headers.request(request, ADMIN_TIMEOUT));
         let answer = match self {
             Action::Retry => service.retry_dead_letters(request).await,

@@ -101,7 +101,7 @@ async fn dead_copy(guarded: &Guarded, admin: &mut AdminClient<Channel>) -> Resen
     admin.store_salvaged(signed("admin", request)).await.expect("the copy is a dead letter");
 
     let places = vec![DeadLetterPlace { queue: 0, offset: 0 }];
-    ResendDeadLettersRequest { group: "workers".into(), places }
+    ResendDeadLettersRequest { group: "workers".into(), places, refusals_as_results: true }
 }
 
 fn assert_open(answer: Result<Response<ResendDeadLettersResponse>, Status>, kind: Kind, reason: &str) {
@@ -126,6 +126,10 @@ async fn a_refused_copy_and_a_quota_do_not_stop_the_other_copies() {
         admin.store_salvaged(signed("admin", store)).await.expect("the copy is a dead letter");
         request.places.push(DeadLetterPlace { queue: 0, offset });
     }
+    let places = request.places[1..2].to_vec();
+    let older = ResendDeadLettersRequest { places, refusals_as_results: false, ..request.clone() };
+    let refused = admin.resend_dead_letters(signed("publish", older)).await.expect_err("it knows no refusal");
+    assert_eq!(refused.code(), Code::PermissionDenied);
     let answer = admin.resend_dead_letters(signed("publish", request)).await.expect("each has a result");
     let kinds: Vec<Kind> = answer.get_ref().results.iter().map(|result| result.kind()).collect();
     assert_eq!(kinds, [Kind::Resent, Kind::Refused, Kind::Resent, Kind::Resent, Kind::Resent]);

@@ -70,7 +70,7 @@ fn of(group: &str) -> ListDeadLettersRequest {
 async fn resend(admin: &mut AdminClient<Channel>, group: &str, letters: &[DeadLetter]) -> Vec<Kind> {
     let place = |letter: &DeadLetter| DeadLetterPlace { queue: letter.queue, offset: letter.offset };
     let places = letters.iter().map(place).collect();
-    let request = ResendDeadLettersRequest { group: group.into(), places };
+    let request = ResendDeadLettersRequest { group: group.into(), places, ..Default::default() };
     let answer = admin.resend_dead_letters(request).await.unwrap().into_inner();
     answer.results.iter().map(|result| result.kind()).collect()
 }

@@ -79,7 +79,7 @@ async fn a_dead_letter_outlives_its_original_but_not_its_consumer_group() {
     let letter = admin.list_dead_letters(list.clone()).await.unwrap().into_inner().dead_letters.remove(0);
     assert_eq!((&letter.body[..], letter.topic.as_str(), letter.attempts), (&b"bad"[..], "orders", 2));
     let places = vec![DeadLetterPlace { queue: letter.queue, offset: letter.offset }];
-    let resend = ResendDeadLettersRequest { group: "g".into(), places };
+    let resend = ResendDeadLettersRequest { group: "g".into(), places, ..Default::default() };
     let mut resend =
         async || admin.resend_dead_letters(resend.clone()).await.unwrap().into_inner().results[0].kind();
     assert_eq!(resend().await, Kind::TopicGone);
@@ -176,7 +176,10 @@ async fn a_dead_letter_without_its_original_is_resent_to_the_queue_of_that_origi
     let letters = admin.list_dead_letters(list).await.unwrap().into_inner().dead_letters;
     assert!(letters.len() == 3 && letters.iter().all(|it| it.is_copy), "{letters:?}");
     let places = letters.iter().map(|it| DeadLetterPlace { queue: it.queue, offset: it.offset }).collect();
-    admin.resend_dead_letters(ResendDeadLettersRequest { group: "g".into(), places }).await.unwrap();
+    admin
+        .resend_dead_letters(ResendDeadLettersRequest { group: "g".into(), places, ..Default::default() })
+        .await
+        .unwrap();
     assert_eq!(client.pulls("g", "orders", 0).await.len(), 3);
 }
 
@@ -204,7 +207,8 @@ async fn a_copy_is_marked_although_its_call_is_dropped_after_the_publish() {
         client.sends("%DLQ%g", "bad", &[("UNIQ_KEY", &*id), ("RETRY_TOPIC", "orders")]).await.ok();
         let letter = open().await.remove(0);
         let places = vec![DeadLetterPlace { queue: letter.queue, offset: letter.offset }];
-        let request = Request::new(ResendDeadLettersRequest { group: "g".into(), places });
+        let request =
+            Request::new(ResendDeadLettersRequest { group: "g".into(), places, ..Default::default() });
         let (before, deadline) = (end(topic).await, test_deadline());
         let mut call = match topic {
             "orders" => service.resend_dead_letters(request),

@@ -168,6 +168,7 @@ pub async fn handle(
     }
     let mut results = vec![wire_result(request::ResendResult::Unknown); request.places.len()];
     let mut wait = QuotaWait::before(deadline);
+    let mut first_refusal = None;
     for (number, group) in topic.queues.iter().enumerate() {
         let places = request.places.iter().enumerate().filter(|(_, place)| place.queue as usize == number);
         let (at, offsets): (Vec<usize>, Vec<u64>) = places.map(|(at, place)| (at, place.offset)).unzip();
@@ -189,13 +190,21 @@ pub async fn handle(
         for (at, outcome) in at.into_iter().zip(outcomes) {
             results[at] = if outcome == request::ResendResult::Unknown && handling == Handling::Resent {
                 let offset = request.places[at].offset;
-                copy_result(broker.resend_copy(caller, letters, offset, &mut wait, deadline).await?)
+                let result = broker.resend_copy(caller, letters, offset, &mut wait, deadline).await?;
+                if let CopyResult::Refused(fault) | CopyResult::Throttled(fault) = &result {
+                    first_refusal.get_or_insert_with(|| fault.clone());
+                }
+                copy_result(result)
             } else {
                 wire_result(outcome)
             };
         }
     }
-    Ok(ResendDeadLettersResponse { results })
+    // An older command would take the refusal for a dead letter that no longer exists, and report success.
+    match first_refusal {
+        Some(fault) if !request.refusals_as_results => Err(fault),
+        _ => Ok(ResendDeadLettersResponse { results }),
+    }
 }
 
 fn copy_result(result: CopyResult) -> ResendResult {

@@ -138,7 +138,8 @@ fn preview(kind: Kind, group: &str, topic: &str) -> admin::PreviewActsRequest {
 
 pub fn messages() -> Vec<Case> {
     let (topic, group, id) = ("orders".to_owned(), "workers".to_owned(), "00".to_owned());
-    let letters = admin::ResendDeadLettersRequest { group: group.clone(), places: Vec::new() };
+    let letters =
+        admin::ResendDeadLettersRequest { group: group.clone(), places: Vec::new(), ..Default::default() };
     vec![
         case(
             path!(own "QueryMessages"),
