@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::group::Group;
+use crate::latest::Latest;
 use crate::limits::{CATALOG_BEHIND_MAX, CATALOG_LOOK_EVERY, CATALOG_PEER_WAIT};
 use crate::routing::Router;
 
