@@ -1,8 +1,8 @@
 //! Deletes idle lite topics, with their queues and all cursors in them.
 //!
 //! A lite topic without messages is idle. A lite topic with messages is idle if its topic sets an idle time, nothing
-//! was published to it for that time, and none of its messages is leased or in the pause before a retry. It does not
-//! matter whether its messages were read.
+//! was published to it for that time, and none of its messages is leased, in the pause before a retry, or a
+//! retried dead letter. It does not matter whether its messages were read.
 
 use store::tables::TableStore;
 use store::tables::consumers::cursor::CursorRow;
@@ -83,10 +83,13 @@ impl<T: TableStore> Machine<T> {
             return false;
         }
         let Some(newest_ms) = self.queues.newest_ms(queue) else { return true };
-        let is_leased = |cursor: &Cursor| cursor.deadlines.last_ms().is_some_and(|end_ms| end_ms > now_ms);
+        // Only a retry at `FeatureLevel::PULL_SUBSCRIPTIONS` or above marks its message, so older replicas decide alike.
+        let holds = |cursor: &Cursor| {
+            !cursor.retried.is_empty() || cursor.deadlines.last_ms().is_some_and(|end_ms| end_ms > now_ms)
+        };
         idle_ms > 0
             && newest_ms.saturating_add(idle_ms) <= now_ms
-            && !self.cursors_in(queue).iter().any(|key| is_leased(&self.cursors[key]))
+            && !self.cursors_in(queue).iter().any(|key| holds(&self.cursors[key]))
     }
 
     /// Number of messages that consumer groups have not acknowledged. Without a cursor, all messages count once.
