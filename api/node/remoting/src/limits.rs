@@ -73,6 +73,10 @@ pub const SUBSCRIPTION_WAIT: Duration = Duration::from_secs(1);
 /// Most failed attempts that a popped message shows. From 16 on, the Java client acknowledges a message that it has not processed,
 /// unless its user has chosen another limit.
 pub const POP_FAILURES_SHOWN_MAX: u16 = 15;
+/// Lowest tag of a popped message's lease. In the same field, RocketMQ marks a pop in order with 999.
+pub const POP_TAG_MIN: u64 = 1000;
+/// Highest tag of such a lease: Java clients read it as an `int`.
+pub const POP_TAG_MAX: u64 = i32::MAX as u64;
 /// Shortest wait of a pop with a SQL filter: the leader reads messages before it leases them.
 pub const SQL_POP_WAIT_MIN: Duration = Duration::from_millis(500);
 /// After a start, clients of RocketMQ 4 connect again within this time: they repeat a failed pull after 3 s.

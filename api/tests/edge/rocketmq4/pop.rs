@@ -98,6 +98,32 @@ async fn a_popped_message_comes_again_until_it_is_acknowledged() {
 }
 
 #[tokio::test]
+async fn a_composed_text_names_only_the_lease_that_was_changed() {
+    let server = Server::start().await;
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    client.joins("g", "orders", "*").await.ok();
+    client.sends("orders", "slow", &[]).await.ok();
+    let composed = |changed: Frame| {
+        let [time, length, tag] = ["popTime", "invisibleTime", "reviveQid"].map(|name| changed.field(name));
+        format!("0 {time} {length} {tag} 0 test 0 0")
+    };
+    let first = messages(client.pops("g", "orders", MINUTE, "20000").await.ok().body).remove(0);
+    let ended =
+        composed(about(&mut client, code::CHANGE_LEASE, &first, first.property("POP_CK"), "1").await.ok());
+    let second = messages(client.pops("g", "orders", MINUTE, "20000").await.ok().body).remove(0);
+    for request in [code::CHANGE_LEASE, code::ACK] {
+        assert_ne!(about(&mut client, request, &first, &ended, "1").await.code, 0, "that lease has ended");
+    }
+
+    let changed = about(&mut client, code::CHANGE_LEASE, &second, second.property("POP_CK"), MINUTE).await;
+    let current = composed(changed.ok());
+    // The text stays valid after a further change, whose answer can be lost.
+    about(&mut client, code::CHANGE_LEASE, &second, &current, MINUTE).await.ok();
+    about(&mut client, code::ACK, &second, &current, "0").await.ok();
+}
+
+#[tokio::test]
 async fn a_client_sees_fewer_failures_than_would_make_it_drop_the_message() {
     let server = Server::start_with(1, |options| options.default_max_attempts = 30).await;
     let mut client = Older::connect(serve(&server).await.broker, "c").await;

@@ -1,8 +1,9 @@
 //! Pop consumers: they lease messages, as the simple consumers of gRPC do, and acknowledge each one.
 //!
 //! A client names a lease by a text of eight parts, separated by blanks: the first offset of the answer, its time, the time of the
-//! lease, two numbers without a meaning here, the broker, the queue and the offset. This broker adds its own handle as a ninth part.
-//! Where a client composes the text itself, the broker looks the lease up by the offset.
+//! lease, its tag, a number without a meaning here, the broker, the queue and the offset. This broker adds its own handle as a ninth
+//! part. Where a client composes the text itself, it copies the tag from the field `reviveQid` of an answer. The broker then looks the
+//! lease up by the offset, and the tag shows whether that is still the client's lease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,21 +17,25 @@ use broker::operations::offsets::MissingTopic;
 use broker::operations::receive::ReceiveRequest;
 use broker::operations::received::Delivery;
 use broker::{Caller, Fault};
+use machine::request::Rejection;
 use raft::clock;
 
 use super::{Handler, gzip, offsets};
 use crate::commands::pull::filter;
 use crate::commands::{Code, Refusal, Reply, is_true, number, offset, text};
 use crate::frame::Fields;
-use crate::limits::{POP_BYTES_MAX, POP_FAILURES_SHOWN_MAX, SQL_POP_WAIT_MIN};
+use crate::limits::{POP_BYTES_MAX, POP_FAILURES_SHOWN_MAX, POP_TAG_MAX, POP_TAG_MIN, SQL_POP_WAIT_MIN};
 use crate::message::names::{LEASE, RECONSUME_TIMES};
 use crate::message::number::of_queued;
 use crate::message::stored::{self, Place};
 use crate::server::client::Client;
 
-/// The places of the time and of the handle in the text of a lease.
+/// The places of the time, the tag and the handle in the text of a lease.
 const TIME_PART: usize = 1;
+const TAG_PART: usize = 3;
 const HANDLE_PART: usize = 8;
+/// The tag in an answer that is not about one lease.
+const NO_TAG: u64 = 0;
 
 /// Leases messages, after a wait if there are none.
 ///
@@ -83,7 +88,7 @@ pub async fn pop(
         }
         // As an empty topic: clients ask again, wherever the leader is then.
         Err(fault) if matches!(fault, Fault::NoMessage) || fault.is_outage() => {
-            Ok(Reply { code: Code::PollingTimeout, ..leased(clock::now_ms(), lease_ms) })
+            Ok(Reply { code: Code::PollingTimeout, ..leased(clock::now_ms(), lease_ms, NO_TAG) })
         }
         Err(fault) => Err(fault.into()),
     }
@@ -125,8 +130,8 @@ fn popped(
         let (key, offset) = (handle.receipt.queue, handle.receipt.offset.0);
         let (queue, offsets) = (key.number, by_queue.entry(key.number).or_default());
         offsets.push(offset.to_string());
-        let lease =
-            format!("{} {now_ms} {lease_ms} 0 0 {cluster} {queue} {offset} {}", offsets[0], handle.encode());
+        let (tag, own) = (tag_of(&handle), handle.encode());
+        let lease = format!("{} {now_ms} {lease_ms} {tag} 0 {cluster} {queue} {offset} {own}", offsets[0]);
         let failures = handle.attempt.saturating_sub(1).min(POP_FAILURES_SHOWN_MAX);
         let added = [(LEASE, lease), (RECONSUME_TIMES, failures.to_string())];
         record.properties.retain(|(name, _)| name != LEASE && name != RECONSUME_TIMES);
@@ -144,14 +149,19 @@ fn popped(
             .map(|(queue, all)| format!("0 {queue} {}", all[..count.min(all.len())].join(",")));
         queues.collect::<Vec<_>>().join(";")
     };
-    let mut reply = Reply { body: body.into(), ..leased(now_ms, lease_ms) };
+    let mut reply = Reply { body: body.into(), ..leased(now_ms, lease_ms, NO_TAG) };
     reply.fields.extend([("startOffsetInfo", listed(1)), ("msgOffsetInfo", listed(usize::MAX))]);
     reply
 }
 
+/// Tells the leases of one message apart. A change of the lease keeps its tag, so a client can repeat a change whose answer was lost.
+fn tag_of(handle: &Handle) -> u64 {
+    POP_TAG_MIN + handle.receipt.lease % (POP_TAG_MAX - POP_TAG_MIN + 1)
+}
+
 /// The fields about a lease. The number of remaining messages is not known.
-fn leased(now_ms: u64, lease_ms: u64) -> Reply {
-    let fields = [("popTime", now_ms), ("invisibleTime", lease_ms), ("reviveQid", 0), ("restNum", 0)];
+fn leased(now_ms: u64, lease_ms: u64, tag: u64) -> Reply {
+    let fields = [("popTime", now_ms), ("invisibleTime", lease_ms), ("reviveQid", tag), ("restNum", 0)];
     Reply::with(fields.map(|(name, value)| (name, value.to_string())))
 }
 
@@ -174,8 +184,8 @@ pub async fn change_lease(handler: &Handler, caller: &Caller, fields: &Fields) -
     let consumer = offsets::consumer(handler, caller, fields)?;
     let (handle, lease_ms) = (handle(&consumer, fields).await?, number(fields, "invisibleTime")?);
     let change = LeaseChange { duration: Duration::from_millis(lease_ms), ..LeaseChange::default() };
-    consumer.change_lease(Leased { handle: &handle, message_id: "" }, change).await?;
-    Ok(leased(clock::now_ms(), lease_ms))
+    let changed = consumer.change_lease(Leased { handle: &handle, message_id: "" }, change).await?;
+    Ok(leased(clock::now_ms(), lease_ms, tag_of(&changed)))
 }
 
 /// The handle of the lease that a request names.
@@ -192,5 +202,11 @@ async fn handle(consumer: &Consumer<'_>, fields: &Fields) -> Result<String, Refu
     let got_ms = got_ms
         .ok_or_else(|| Refusal::parameter(format!("the field extraInfo is {lease:?}, which is not valid")))?;
     let queue = consumer.queue(queue.into(), MissingTopic::Refuse).await?;
-    Ok(consumer.handle_at(&queue, offset, got_ms).await?.encode())
+    let latest = consumer.handle_at(&queue, offset, got_ms).await?;
+    // A lower number is no tag: older nodes answer with 0.
+    let tag = part(TAG_PART).and_then(|tag| tag.parse::<u64>().ok());
+    if tag.is_some_and(|tag| tag >= POP_TAG_MIN && tag != tag_of(&latest)) {
+        return Err(Fault::from(Rejection::InvalidReceipt).into());
+    }
+    Ok(latest.encode())
 }
