@@ -112,9 +112,11 @@ impl Session {
         Session { sign_in: Some(sign_in), ..Session::begin(name, String::new(), now_ms) }
     }
 
-    /// Reads the session from the cookie in the headers. `None` if there is none or it has expired.
+    /// Reads the session from the cookie in the headers. `None` if there is none or it has expired. A cookie from a clock that was
+    /// far ahead counts as expired: it would outlast its limits by that clock's error.
     pub fn of_headers(headers: &HeaderMap, key: &SecretsKey, now_ms: u64) -> Option<Session> {
-        SESSION.read(headers, key).filter(|session: &Session| now_ms < session.ends_ms())
+        let valid_ms = |it: &Session| it.used_ms.saturating_sub(IDLE_MAX.as_millis() as u64)..it.ends_ms();
+        SESSION.read(headers, key).filter(|session: &Session| valid_ms(session).contains(&now_ms))
     }
 
     /// As [`Session::of_headers`], but also if this cookie was idle for too long: a copy of it may have been renewed.
@@ -191,6 +193,15 @@ mod tests {
         }
         assert_eq!(used.ends_ms(), 1_000_000 + 12 * 60 * minute_ms, "a session lasts at most twelve hours");
         assert_eq!(Session::of_headers(&headers("theme=dark"), &key, 0), None);
+    }
+
+    #[test]
+    fn a_cookie_from_a_clock_that_was_far_ahead_is_no_session() {
+        let (key, hour_ms) = (SecretsKey::of_bytes(&[7; 32]), 3_600_000);
+        let session = Session::begin("eve".into(), "secret".into(), 72 * hour_ms);
+        let sent = headers(&value_of(&session.set_cookie(&key, true).unwrap()));
+        assert_eq!(Session::of_headers(&sent, &key, 71 * hour_ms), None);
+        assert_eq!(Session::of_headers(&sent, &key, 72 * hour_ms - 60_000), Some(session));
     }
 
     #[test]
