@@ -140,7 +140,10 @@ fn a_node_that_only_calls_out_decides_nothing_by_old_settings() {
 /// Asks over HTTP, because the command line could move to another node. Each of the `headers` ends with a line break.
 fn ask_n3(machines: &Machines, route: &str, headers: &str) -> String {
     let body = if route.starts_with("POST") { "x" } else { "" };
-    let request = format!("{route} HTTP/1.0\r\n{headers}content-length: {}\r\n\r\n{body}", body.len());
+    let request = format!(
+        "{route} HTTP/1.0\r\nhost: localhost\r\n{headers}content-length: {}\r\n\r\n{body}",
+        body.len()
+    );
     let mut stream = TcpStream::connect(machines.address(3, HTTP)).expect("a connection");
     stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
     stream.write_all(request.as_bytes()).expect("sent");

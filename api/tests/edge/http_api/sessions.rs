@@ -196,7 +196,8 @@ async fn a_cookie_is_secure_if_the_client_uses_tls_and_stays_so() {
         assert_eq!(answer.header("set-cookie").unwrap().ends_with("; Secure"), is_secure, "{header:?}");
         let (key, cookie) = (SecretsKey::of_bytes(&KEY), answer.cookie().parse().unwrap());
         let sent = [("cookie".parse().unwrap(), cookie)].into_iter().collect();
-        let renewed = Session::of_headers(&sent, &key, 0).unwrap().set_cookie(&key, false).unwrap();
+        let renewed =
+            Session::of_headers(&sent, &key, raft::clock::now_ms()).unwrap().set_cookie(&key, false).unwrap();
         assert_eq!(renewed.ends_with("; Secure"), is_secure, "{header:?}");
     }
 }
