@@ -130,7 +130,7 @@ pub enum Found {
         group: RaftGroupId,
     },
     /// A broker group has a replica on this node, but no directory. The number of its messages is unknown. `meta` stands
-    /// for any broker group, if nothing lists them any more.
+    /// for all broker groups, if the list of them is lost, too.
     LostGroup {
         /// The Raft group.
         group: RaftGroupId,

@@ -17,7 +17,7 @@ pub type Key<'a> = (&'a str, &'a str, u32);
 #[derive(Clone, Copy, Debug)]
 struct PulledTopic {
     id: TopicId,
-    /// A later topic with this name, and the offset in it that the client was told.
+    /// A later topic with this name, and the offset in it at which the client must continue.
     moved_to: Option<(TopicId, u64)>,
 }
 
@@ -47,7 +47,7 @@ impl PulledTopics {
         }
     }
 
-    /// Notes that the client is told to continue at an offset of a later topic.
+    /// Notes that the client must continue at an offset of a later topic.
     pub fn note_move(&self, key: Key<'_>, topic: TopicId, offset: u64) {
         let (mut pulled, hash) = self.lock(key);
         if let Some(earlier) = pulled.get_mut(&hash) {
