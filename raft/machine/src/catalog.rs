@@ -67,7 +67,7 @@ pub struct Topic {
     pub mapping: Mapping,
 }
 
-/// The spreads of a topic: they assign its message groups to more queues.
+/// The earlier changes of a topic that a send must respect. Most are spreads: they assign its message groups to more queues.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mapping {
     /// The last spread that ended, 0 for none. A message with a message group names the generation that chose its
@@ -91,6 +91,10 @@ pub struct Mapping {
     /// The last times at which the topic got more queues, the oldest first. A repeated send must find its earlier queue.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub growths: Vec<Growth>,
+    /// Messages that entered their queues up to this log time have expired under an earlier time to live. Consumer groups may have
+    /// skipped them, so their business keys do not count. 0: none.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub expired_ms: u64,
 }
 
 /// A topic got more queues.

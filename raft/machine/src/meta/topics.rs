@@ -203,6 +203,15 @@ impl<T: TableStore> MetaMachine<T> {
             let old = growths[..beyond].iter().take_while(may_go).count();
             growths.drain(..old);
         }
+        if let Some(before) = self.catalog.topics.get(&topic.name)
+            && let Some(ttl_ms @ 1..) = before.settings.ttl_ms
+            && topic.settings.ttl_ms != Some(ttl_ms)
+            && topic.settings.dedup_property.is_some()
+            && self.catalog.feature_level >= FeatureLevel::KEY_LIVES
+        {
+            let expired_ms = self.progress.log_time_ms().saturating_sub(ttl_ms);
+            topic.mapping.expired_ms = topic.mapping.expired_ms.max(expired_ms);
+        }
         self.put(CatalogKey::Topic(&topic.name), &topic);
         self.change().topics.insert(topic.name.clone(), topic.clone());
         topic

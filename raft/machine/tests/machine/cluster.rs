@@ -1,11 +1,13 @@
-//! What `meta` stores about the cluster itself: its id, and the zones of its nodes.
+//! The notes of `meta`: the id of the cluster, the zones of its nodes, and the earlier settings of a topic.
 
 use std::sync::Arc;
 
-use machine::catalog::{Catalog, NodeInfo};
+use machine::catalog::{Catalog, NodeInfo, TopicType};
 use machine::features::FeatureLevel;
 use machine::names::{ClusterId, NodeId, RaftGroupId};
 use machine::outcome::Outcome;
+use machine::request::NewTopic;
+use machine::settings::TopicSettings;
 use machine::{MetaAction, PlacementVersion};
 
 use crate::metadata::Meta;
@@ -34,6 +36,27 @@ fn the_note_of_a_marked_place_outlasts_a_restart() {
     assert_eq!(meta.act(MetaAction::NoteMarkedPlace(7)), Outcome::Done);
     meta.reopened();
     assert_eq!(meta.machine.catalog().marked_place, Some(7));
+}
+
+#[test]
+fn a_topic_notes_the_messages_that_expired_under_an_earlier_time_to_live() {
+    // The log time is always 7.
+    for (level, expected) in [(FeatureLevel::KEY_LIVES, [2, 5, 5]), (FeatureLevel::WORK_QUEUES, [0; 3])] {
+        let mut meta = Meta::with_groups(&[1]);
+        assert_eq!(meta.act(MetaAction::RaiseFeatureLevel(level)), Outcome::Done);
+        let with_ttl = |ttl_ms| TopicSettings { ttl_ms: Some(ttl_ms), ..TopicSettings::default() };
+        let settings = TopicSettings { dedup_property: Some("order".into()), ..with_ttl(5) };
+        let topic =
+            NewTopic { name: "a".into(), kind: TopicType::Normal, queues: 1, if_not_exists: false, settings };
+        assert!(matches!(meta.act(MetaAction::CreateTopic(topic)), Outcome::Topic(_)));
+        let noted = [2, 6, 0].map(|ttl_ms| {
+            let settings = with_ttl(ttl_ms);
+            meta.act(MetaAction::UpdateTopic { name: "a".into(), kind: None, queues: None, settings });
+            meta.reopened();
+            meta.machine.catalog().topics["a"].mapping.expired_ms
+        });
+        assert_eq!(noted, expected);
+    }
 }
 
 fn node(id: u64) -> NodeInfo {

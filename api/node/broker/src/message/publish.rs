@@ -105,7 +105,7 @@ fn without_record(message: &NewMessage, topic: &Topic, node: Accepting<'_>, now_
     let mut dedup = identity(message, topic);
     match business_key {
         Some(hash) if node.level >= FeatureLevel::BUSINESS_KEYS => {
-            options.business_key = Some(timed_key(hash, &topic.settings, node.level));
+            options.business_key = Some(timed_key(hash, topic, node.level, now_ms));
         }
         // Older nodes know one key for a message. The end of a transaction needs it to be the id.
         Some(hash) if !record.half => {
@@ -226,10 +226,13 @@ fn identity(message: &NewMessage, topic: &Topic) -> u128 {
 
 /// A business key with the times for which an earlier message counts. After its time to live or its retention, no consumer may have
 /// got that message. The new message has no say in these times.
-fn timed_key(hash: u128, settings: &TopicSettings, level: FeatureLevel) -> BusinessKey {
+fn timed_key(hash: u128, topic: &Topic, level: FeatureLevel, now_ms: u64) -> BusinessKey {
+    let (settings, expired_ms) = (&topic.settings, topic.mapping.expired_ms);
     let window_ms = settings.dedup_window_ms.unwrap_or(DEDUP_WINDOW_MS);
     let retention_ms = settings.retention_ms.filter(|_| !settings.keeps_unacknowledged());
-    let lives = [settings.ttl_ms, retention_ms].into_iter().flatten();
+    // The age of the newest message that has expired under an earlier time to live.
+    let expired_age_ms = (expired_ms != 0).then(|| now_ms.saturating_sub(expired_ms).max(1));
+    let lives = [settings.ttl_ms, retention_ms, expired_age_ms].into_iter().flatten();
     match lives.filter(|ms| (1..=window_ms).contains(ms)).min() {
         Some(life_ms) if level >= FeatureLevel::KEY_LIVES => BusinessKey { hash, window_ms, life_ms },
         // Older nodes count only from the send. A second delivery is better than none.
@@ -387,6 +390,14 @@ pub(crate) mod tests {
         assert!(business_key_of(&record, &settings).is_some());
         record.properties[0].1.clear();
         assert_eq!(business_key_of(&record, &settings), None);
+    }
+
+    #[test]
+    fn a_message_that_expired_under_an_earlier_time_to_live_holds_no_key() {
+        let mut topic = topic();
+        (topic.settings.ttl_ms, topic.mapping.expired_ms) = (Some(60_000), 5_000);
+        let life_ms = |now_ms| timed_key(1, &topic, FeatureLevel::KEY_LIVES, now_ms).life_ms;
+        assert_eq!([4_000, 8_000, 900_000].map(life_ms), [1, 3_000, 60_000]);
     }
 
     #[test]
