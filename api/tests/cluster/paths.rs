@@ -132,6 +132,8 @@ fn a_node_that_only_calls_out_decides_nothing_by_old_settings() {
     assert!(described.contains("has missed changes"), "{described}");
     until("a refusal", || ask(send).contains("has missed changes"));
     assert!(is_ok(&ask("GET /api/v1/cluster")));
+    let examined = ask("GET /api/v1/doctor");
+    assert!(examined.contains("it refuses clients"), "{examined}");
 
     relay.mend();
     until("n3 serves again", || is_ok(&ask(send)));

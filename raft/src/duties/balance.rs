@@ -151,6 +151,7 @@ mod tests {
             reads_up_to: FeatureLevel::NEWEST,
             settings: Default::default(),
             certificate: Default::default(),
+            catalog_outdated: false,
         };
         let replica = |id: u64| ReplicaStatus {
             node: NodeId(id),

@@ -123,6 +123,8 @@ pub struct ProgramStatus {
     pub settings: HashMap<String, String>,
     /// Its certificate for peers.
     pub certificate: OwnCertificate,
+    /// Whether it refuses clients, because its catalog is outdated.
+    pub catalog_outdated: bool,
 }
 
 impl ProgramStatus {
@@ -138,7 +140,8 @@ impl ProgramStatus {
             refusal: answer.certificate_refusal.clone(),
         };
         let (version, settings) = (answer.version.clone(), answer.settings.clone());
-        ProgramStatus { version, clock_ahead_ms, reads_up_to, settings, certificate }
+        let catalog_outdated = answer.catalog_outdated;
+        ProgramStatus { version, clock_ahead_ms, reads_up_to, settings, certificate, catalog_outdated }
     }
 }
 
@@ -251,6 +254,7 @@ impl Reports {
             certificate_ends_unix_ms: certificate.ends_unix_ms,
             certificate_refusal: certificate.refusal,
             catalog_version: Some(self.router.catalog.latest().version),
+            catalog_outdated: self.router.outdated.is_set(),
         }
     }
 

@@ -47,10 +47,22 @@ fn nodes(status: &ClusterStatusResponse, found: &mut Vec<Finding>) {
     for node in &dead {
         let advice = LocalizedText::new(
             "start_node",
-            "start it, or check its log to see why it stopped. If its data is damaged: `ledgermq cluster repair`",
+            "start it, or check its log to see why it stopped. If it runs, check the network to its peer address. If its \
+             data is damaged: `ledgermq cluster repair`",
         );
         let what = LocalizedText::new("node_silent", "it does not answer");
         found.push(Finding::new(Level::Bad, "nodes", name(node), what, advice));
+    }
+    for node in living(status).filter(|node| node.catalog_outdated) {
+        let what = LocalizedText::new(
+            "node_outdated",
+            "it refuses clients, because it has missed changes of topics, consumer groups or users",
+        );
+        let advice = LocalizedText::new(
+            "reach_node",
+            "check that the leader of meta can connect to {peer}: the node then catches up. Until then, use other nodes",
+        );
+        found.push(Finding::new(Level::Bad, "nodes", name(node), what, advice.with("peer", &node.peer)));
     }
     if dead.is_empty() {
         let what = LocalizedText::new("nodes_answer", "all nodes answer ({nodes})")
@@ -313,7 +325,8 @@ mod tests {
     #[test]
     fn each_thing_that_is_wrong_is_found() {
         type Change = fn(&mut ClusterStatusResponse);
-        let cases: [(&[&str], Change); 14] = [
+        let cases: [(&[&str], Change); 15] = [
+            (&["bad nodes node2 (2)"], |it| it.nodes[1].catalog_outdated = true),
             (&["warn feature level cluster"], |it| it.feature_level = 1),
             (
                 &[

@@ -54,6 +54,7 @@ pub(super) async fn status(broker: &Administrator<'_>) -> ClusterStatusResponse 
         peer_certificate_refusal: program(info.id)
             .and_then(|program| program.certificate.refusal.clone())
             .unwrap_or_default(),
+        catalog_outdated: program(info.id).is_some_and(|program| program.catalog_outdated),
         ..Node::default()
     };
     let zones = zones(&status.nodes, &status.groups);

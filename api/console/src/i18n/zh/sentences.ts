@@ -5,7 +5,9 @@
 const sentences: Readonly<Record<string, string>> = {
   // The doctor: findings and advice.
   node_silent: "没有响应",
-  start_node: "启动该节点，或查看其日志了解退出原因；若数据已损坏，请使用 `ledgermq cluster repair`",
+  start_node: "启动该节点，或查看其日志了解退出原因；若它仍在运行，请检查通往其节点间通信地址的网络；若数据已损坏，请使用 `ledgermq cluster repair`",
+  node_outdated: "它错过了主题、消费者组或用户的变更，因此拒绝客户端的请求",
+  reach_node: "请检查 meta 的 Leader 能否连接到 {peer}：连通后该节点会自动追上。在此之前请使用其他节点",
   nodes_answer: "全部 {nodes} 个节点均有响应",
   disk_used: "已用 {percent} %，剩余 {mib} MiB",
   disk_too_small: "它的磁盘只有 {mib} MiB，而它的日志需要 {needed} MiB",
