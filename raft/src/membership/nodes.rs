@@ -26,6 +26,18 @@ use crate::space::DiskStatus;
 /// Maximum wait for the registration of the founders.
 const STEP_WITHIN: Duration = Duration::from_secs(4);
 
+/// The error of a request that has already added these broker groups. It is no refusal: that would invite a repeat, which adds
+/// all of them again.
+fn after_adding(added: &[RaftGroupId], error: RequestError) -> RequestError {
+    if added.is_empty() {
+        return error;
+    }
+    let names: Vec<String> = added.iter().map(ToString::to_string).collect();
+    RequestError::Unknown {
+        reason: format!("added {}, but the next broker group failed: {error}", names.join(", ")),
+    }
+}
+
 impl Membership {
     /// Adds broker groups, on the given nodes or on all, and waits until they have leaders. Returns their ids.
     ///
@@ -127,7 +139,8 @@ impl Membership {
             self.check_space(&status, |node| chosen.iter().filter(|nodes| nodes.contains(&node)).count())?;
             let mut added = Vec::new();
             for nodes in chosen {
-                added.extend(self.add_groups(1, Some(nodes), deadline).await?);
+                let new = self.add_groups(1, Some(nodes), deadline).await;
+                added.extend(new.map_err(|error| after_adding(&added, error))?);
             }
             Ok(added)
         })
@@ -232,6 +245,16 @@ mod tests {
     use super::*;
     use crate::group::members::MembershipView;
     use crate::node::{DiskMarks, Node, NodeOptions, Tuning};
+
+    #[test]
+    fn a_failure_names_the_broker_groups_that_were_added_before_it() {
+        assert_eq!(after_adding(&[], RequestError::Stopping), RequestError::Stopping);
+        let said = after_adding(&[RaftGroupId(2), RaftGroupId(3)], RequestError::Stopping).to_string();
+        assert!(
+            said.contains("added g2, g3") && said.contains(&RequestError::Stopping.to_string()),
+            "{said}"
+        );
+    }
 
     fn info(id: u64, peer: &str) -> NodeInfo {
         NodeInfo {
