@@ -157,7 +157,10 @@ fn r10_a_new_topic_does_not_get_the_messages_of_one_that_the_catalog_missed() {
     let local = with_lagging_catalog();
     let (data, saved) = (data_of(&local, 1), local.data.path().join("saved.jsonl"));
     let refused = local.local(&["restart", "1"]).code(1);
-    assert!(refused.err.contains("is older than the rest of the data directory"), "{refused:?}");
+    assert!(
+        refused.err.contains("is older than the rest of the data directory, or lacks the stamp"),
+        "{refused:?}"
+    );
     assert!(recover(&data, &["--yes"]).code(1).err.contains("ledgermq log salvage"));
     ledgermq(&["log", "salvage", arg(&data), "--to", arg(&saved)]).code(0);
     assert_eq!(std::fs::read_to_string(saved).expect("UTF-8").lines().count(), 8);

@@ -163,9 +163,9 @@ fn doubt_restored(data: &Path, identity: &mut Identity) -> Result<(), StartError
     if identity.members.len() == 1 && older.contains(&RaftGroupId::META) {
         let data = data.display();
         return Err(StartError::Options(format!(
-            "{data}/{GROUPS}/meta is older than the rest of the data directory, so a new topic could get the id and the messages of \
-             another one. Nothing was changed. Restore the whole data directory from one moment. To continue with this `meta`, run \
-             `ledgermq cluster recover --data {data}`"
+            "{data}/{GROUPS}/meta is older than the rest of the data directory, or lacks the stamp that shows its age. So a new \
+             topic could get the id and the messages of another one. Nothing was changed. Restore the whole data directory from one \
+             moment. To continue with this `meta`, run `ledgermq cluster recover --data {data}`"
         )));
     }
     if older.is_empty() && copied.is_empty() {
