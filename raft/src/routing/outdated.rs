@@ -84,9 +84,11 @@ impl Router {
     }
 
     /// The last committed index of `meta`, if this node lacks it, and a peer that has a leader shows another catalog within `wait`.
+    /// A peer that is not connected gets at most [`CATALOG_PEER_WAIT`].
     pub(crate) async fn missed_change(&self, meta: &Group, wait: Duration) -> Option<u64> {
         let others = self.peers.ids().into_iter().filter(|id| *id != self.id);
-        let answers = join_all(others.map(|id| self.status_of_peer(id, wait))).await;
+        let wait_for = |id| if self.presence.is_up(id) { wait } else { wait.min(CATALOG_PEER_WAIT) };
+        let answers = join_all(others.map(|id| self.status_of_peer(id, wait_for(id)))).await;
         let version = self.catalog.latest().version;
         // Some entries change no catalog, such as the first one of each leader. Older peers report no version.
         let differing = answers.iter().flatten().filter(|status| status.catalog_version != Some(version));

@@ -147,7 +147,7 @@ pub const DEADLINE_MARGIN_MIN: Duration = Duration::from_millis(100);
 /// Time that a request for an unknown topic or consumer group waits for the catalog: another node may have created it a moment
 /// ago.
 pub const CATALOG_CATCH_UP: Duration = Duration::from_millis(300);
-/// Time for `meta` to confirm the catalog, and then for the peers to show a newer one. After that the node uses its own.
+/// Time for `meta` to confirm the catalog. After that the node asks its peers for a newer one.
 pub const CATALOG_CONFIRM_WAIT: Duration = Duration::from_secs(1);
 /// Searches for messages that run at the same time on one node. Others wait.
 pub const SEARCHES_MAX: usize = 8;

@@ -155,7 +155,8 @@ pub async fn confirm_catalog(node: &Node, deadline: Instant) -> Result<(), Fault
     if node.seems_led(RaftGroupId::META) && confirm(Instant::now() + wait).await.is_some() {
         return Ok(());
     }
-    match node.lacks_catalog_changes(wait).await {
+    // A connected peer may only be busy, and without its answer an outdated catalog would count.
+    match node.lacks_catalog_changes(left / 4).await {
         true => confirm(deadline - left / 4).await.ok_or_else(outdated_catalog),
         false => Ok(()),
     }
