@@ -10,10 +10,11 @@ use proto::admin::{
     SalvagedMessage, StoreSalvagedRequest, StoreSalvagedResponse, TopicSettings,
 };
 use store::record::MessageRecord;
+use testkit::{command, ended};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-use super::support::{Guarded, SECRET, only, sign_as};
+use super::support::{Guarded, SECRET, all_but, only, sign_as};
 use crate::edge::operator::keeping;
 
 fn signed<T>(user: &str, body: T) -> Request<T> {
@@ -178,4 +179,26 @@ async fn only_a_manager_of_the_topic_resends_a_copy_beyond_its_maximum_backlog()
     assert_open(answer, Kind::Refused, "maximum backlog");
     let answer = admin.resend_dead_letters(signed("update", request)).await.expect("it passes the maximum");
     assert_eq!(answer.into_inner().results[0].kind(), Kind::Resent);
+}
+
+#[tokio::test]
+async fn the_command_repeats_a_copy_until_its_quota_allows_it() {
+    let (guarded, mut admin) = start(TopicSettings { max_bytes_per_s: Some(1), ..Default::default() }).await;
+    dead_copy(&guarded, &mut admin).await;
+    guarded
+        .user("operator", Role::Normal, all_but(&[("create", "topic:jobs"), ("update", "topic:jobs")]))
+        .await;
+    // This uses the quota up for nine seconds. The node waits for at most half of the 15 seconds of one call.
+    let large =
+        MessageRecord { message_id: "LARGE".into(), body: vec![b'x'; 10].into(), ..Default::default() };
+    let messages = vec![SalvagedMessage { record: large.encode(), ..Default::default() }];
+    let overdraw = StoreSalvagedRequest { topic: "jobs".into(), messages };
+    admin.store_salvaged(signed("publish", overdraw)).await.expect("one send may exceed a quota");
+
+    let endpoint = guarded.server.address.to_string();
+    let mut resend =
+        command(&["dlq", "resend", "workers", "--all", "--yes", "-o", "json", "--endpoint", &endpoint]);
+    resend.env("LEDGERMQ_ACCESS_KEY", "operator").env("LEDGERMQ_SECRET_KEY", SECRET);
+    let tally = tokio::task::spawn_blocking(move || ended(resend)).await.expect("no panic").code(0).json();
+    assert_eq!((tally["resent"].as_u64(), tally["refused"].as_u64()), (Some(1), Some(0)), "{tally}");
 }
