@@ -329,4 +329,26 @@ mod tests {
         commits.forget("g", "t").await;
         assert_eq!(commits.waiting(&key()), None, "the offset was reset");
     }
+
+    /// The commits of a node that has not run for a while, and the time at which it last ran.
+    fn frozen() -> (Commits, u64) {
+        let commits = Commits::default();
+        let ran_ms = raft::clock::now_ms() - 10 * crate::limits::FREEZE_MIN_MS;
+        assert_eq!(commits.freezes.lock().unwrap().tick(ran_ms), None);
+        (commits, ran_ms)
+    }
+
+    #[tokio::test]
+    async fn both_kinds_of_commit_date_from_the_start_of_a_freeze() {
+        let dated = |it: Arrival| (it.at_ms, it.follows_freeze, it.is_deferred);
+        let (commits, ran_ms) = frozen();
+        assert_eq!(dated(commits.arrival()), (ran_ms, true, false));
+
+        let (commits, ran_ms) = frozen();
+        let key = ("g".to_owned(), "t".to_owned(), 0);
+        assert!(commits.note(key.clone(), TARGET, 5, false));
+        assert_eq!(dated(commits.lock()[&key].arrival), (ran_ms, true, true));
+
+        assert!(!Commits::default().arrival().follows_freeze, "a start is no freeze");
+    }
 }
