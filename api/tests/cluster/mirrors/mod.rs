@@ -266,3 +266,25 @@ fn a_star_takes_light_queues_along() {
     let received = target.client(&["receive", "%LMQ%phone-7", "--group", "g", "-o", "json"]).code(0).json();
     assert_eq!(received["body"], "unread");
 }
+
+#[test]
+fn a_send_for_a_mirrored_light_queue_stores_nothing() {
+    let (source, _) = Local::start(1, 1);
+    let (target, _) = Local::start(1, 1);
+    source.client(&["send", "%LMQ%phone-7", "--body", "unread"]).code(0);
+    target.client(&["topic", "create", "commands", "--queues", "1"]).code(0);
+    target.client(&["mirror", "create", "dr", "--from", &source.endpoint, "--topics", "*"]).code(0);
+    testkit::until("the copy", || target.client(&["topic", "describe", "%LMQ%phone-7"]).code == 0);
+
+    let refused = target.client(&[
+        "send",
+        "commands",
+        "--body",
+        "x",
+        "--property",
+        "INNER_MULTI_DISPATCH=%LMQ%phone-7",
+    ]);
+    assert!(refused.code != 0 && refused.err.contains("ledgermq mirror promote"), "{refused:?}");
+    let topic = target.client(&["topic", "describe", "commands", "-o", "json"]).code(0).json();
+    assert_eq!(topic["queues"][0]["next_offset"], 0, "{topic}");
+}
