@@ -243,3 +243,18 @@ async fn silent_strangers_keep_no_peer_out() {
         assert!(Instant::now() < deadline, "the peer gets in only after the silent connections, or never");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_shows_its_certificate_on_every_connection() {
+    let authority = Authority::new();
+    let cluster = secured(&authority).await;
+    // This client resumes a session if it has a ticket. A ticket would arrive before the first frame.
+    let peer = client(&authority, Some(&of_node(&cluster, 2)));
+    for _ in 0..2 {
+        let stream = TcpStream::connect(cluster.peer_address(1)).await.expect("it listens");
+        let name = ServerName::try_from(host(&cluster, 1)).expect("an address");
+        let mut stream = peer.connect(name, stream).await.expect("a handshake");
+        assert!(is_spoken_to(&mut stream).await);
+        assert_ne!(stream.get_ref().1.handshake_kind(), Some(rustls::HandshakeKind::Resumed));
+    }
+}
