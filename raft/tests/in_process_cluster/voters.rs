@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use machine::catalog::TopicType;
+use machine::catalog::{StartFrom, TopicType};
 use machine::names::{NodeId, RaftGroupId};
 use machine::request::{Rejection, RequestError};
 use raft::node::{ClusterStatus, Node};
@@ -254,4 +254,27 @@ async fn a_repair_does_not_discard_the_only_replica_of_a_group() {
     let is_only = [GROUP, group].map(|group| repair.look(group, |_| ()).is_only);
     assert_eq!(is_only, [false, true]);
     repair.rejoin(&[GROUP]).expect("nodes 1 and 2 have the data");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reset_moves_no_cursor_while_one_broker_group_has_no_quorum() {
+    let mut cluster = Cluster::start(3, 2).await;
+    let topic = cluster.topic("orders", TopicType::Normal, 2).await;
+    let consumer = cluster.consumer("workers", false).await;
+    let lost = topic.queues.iter().position(|group| *group == GROUP).expect("a queue in g1") as u32;
+    let led = topic.queues.iter().position(|group| *group != GROUP).expect("a queue in g2") as u32;
+    assert_eq!(change(cluster.node(1), 3, false).await, [1, 2]);
+    cluster.stop(2).await;
+
+    let node = cluster.node(1);
+    let soon = || Instant::now() + testkit::STEADY_ELECTION_TIMEOUT;
+    // A leader answers until its lease ends.
+    let deadline = test_deadline();
+    while node.offsets().cursor(&topic, lost, None, soon()).await.is_ok() {
+        assert!(Instant::now() < deadline, "g1 answers without a quorum");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    node.offsets().reset(&consumer, &topic, StartFrom::Last, soon()).await.expect_err("g1 has no quorum");
+    let place = node.offsets().cursor(&topic, led, Some(consumer.id), test_deadline()).await;
+    assert!(!place.expect("g2 has a quorum").begun, "the reset is half done");
 }
