@@ -285,3 +285,19 @@ fn partly_deleted(name: &str, error: RequestError) -> RequestError {
         },
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deletion_that_has_begun_fails_with_an_unknown_outcome() {
+        let error = partly_deleted("orders", RequestError::Stopping);
+        assert!(
+            matches!(&error, RequestError::Unknown { reason } if reason.contains("orders may be partly deleted")),
+            "{error:?}"
+        );
+        let rejected = RequestError::from(Rejection::TopicNotFound { name: "orders".into() });
+        assert_eq!(partly_deleted("orders", rejected.clone()), rejected);
+    }
+}
