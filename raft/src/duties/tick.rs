@@ -169,3 +169,45 @@ async fn keep_snapshotting(duties: Arc<Duties>, group: Group) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use machine::access::{Effect, Role, Rule, User};
+
+    use super::*;
+
+    #[test]
+    fn a_renewal_needs_an_enabled_user_that_may_subscribe_from_its_address() {
+        let allow = |action: Action, resource: &str| Rule {
+            resource: resource.parse().expect("a resource"),
+            actions: [action].into(),
+            sources: ["10.0.0.0/8".parse().expect("a network")].into(),
+            effect: Effect::Allow,
+        };
+        let user = |name: &str, enabled: bool| {
+            let rules = vec![allow(Action::Subscribe, "topic:read"), allow(Action::Publish, "topic:written")];
+            let user = User {
+                name: name.into(),
+                secret: Vec::new(),
+                role: Role::Normal,
+                enabled,
+                created_ms: 0,
+                revision: 0,
+                rules,
+            };
+            (name.to_owned(), user)
+        };
+        let users = Arc::new([user("app", true), user("disabled", false)].into());
+        let catalog = Catalog { users, ..Catalog::default() };
+        let renews = |name: &str, source: [u8; 4], target: Target<'_>| {
+            may_read(&catalog, &(name.to_owned(), IpAddr::from(source)), target)
+        };
+        let (inside, outside) = ([10, 0, 0, 1], [192, 0, 2, 1]);
+        assert!(renews("app", inside, Target::topic("read")));
+        assert!(!renews("app", outside, Target::topic("read")));
+        assert!(!renews("app", inside, Target::topic("written")));
+        assert!(!renews("app", inside, Target::group("read")));
+        assert!(!renews("disabled", inside, Target::topic("read")));
+        assert!(!renews("deleted", inside, Target::topic("read")));
+    }
+}
