@@ -3,6 +3,7 @@
 
 mod backup;
 mod clock;
+mod confirmed;
 mod corruptions;
 mod crowd;
 mod damage;
