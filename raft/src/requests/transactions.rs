@@ -89,17 +89,14 @@ async fn ask_all(requests: &Requests, group: &Group, due: Vec<HalfRow>, now_ms: 
     let mut notes: BTreeMap<(bool, Duration), Vec<u64>> = BTreeMap::new();
     let mut all_expired = true;
     let expired_before_ms = clock::stored_before_ms(checks.open_max.as_millis() as u64);
-    // If no producer of a topic is connected, all of its transactions together cost only one search.
     let mut silent = BTreeSet::new();
     for half in due {
-        let topic = half.message.queue.0;
         let open = Duration::from_millis(now_ms.saturating_sub(half.stored_ms));
         if half.checks >= checks.limit || half.stored_ms < expired_before_ms {
             all_expired &= give_up(requests, group, &half).await;
-        } else if !silent.contains(&topic) && ask(requests, group, &half).await {
+        } else if ask(requests, group, &half, &mut silent).await {
             notes.entry((true, checks.interval)).or_default().push(half.number);
         } else {
-            silent.insert(topic);
             notes.entry((false, unheard_again(open, checks.interval))).or_default().push(half.number);
         }
     }
@@ -131,8 +128,12 @@ async fn give_up(requests: &Requests, group: &Group, half: &HalfRow) -> bool {
     ended.is_ok()
 }
 
-/// Sends the transaction check to a producer, on this node or another one. Returns whether a producer was connected.
-async fn ask(requests: &Requests, group: &Group, half: &HalfRow) -> bool {
+/// The producers that can get a check: those of a topic, and over the protocol of RocketMQ 4 those of one producer group.
+type Audience = (TopicId, Option<String>);
+
+/// Sends the transaction check to a producer, on this node or another one. Returns whether a producer was connected. `silent`
+/// collects the audiences without one, so that all their transactions together cost only one search.
+async fn ask(requests: &Requests, group: &Group, half: &HalfRow, silent: &mut BTreeSet<Audience>) -> bool {
     let entry = half.message.entry;
     let log = group.store.log().clone();
     let work = move || log.read_record(entry.position, entry.length).map_err(cannot_read);
@@ -145,6 +146,11 @@ async fn ask(requests: &Requests, group: &Group, half: &HalfRow) -> bool {
         Err(AskError::NotLeader) => return false,
     };
     let transaction = transaction_of(group.id, half);
+    let message = MessageRecord::decode(&record).unwrap_or_default();
+    let audience = (transaction.topic, message.producer_group().map(str::to_owned));
+    if silent.contains(&audience) {
+        return false;
+    }
     if requests.check_transaction_here(&transaction, &record) {
         return true;
     }
@@ -153,6 +159,7 @@ async fn ask(requests: &Requests, group: &Group, half: &HalfRow) -> bool {
             return true;
         }
     }
+    silent.insert(audience);
     false
 }
 

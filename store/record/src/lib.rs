@@ -21,6 +21,8 @@ use crate::coding::Reader;
 
 /// Version, flags and checksum. In version 2 the message id follows, as 16 bytes if it has the usual form.
 pub const HEADER_BYTES: usize = 8;
+/// The property of a half message of RocketMQ 4 with the producer group that ends its transaction.
+const PRODUCER_GROUP: &str = "PGROUP";
 /// Space for the header, the numbers, and the lengths of all texts that are in no list.
 const FIXED_BYTES: usize = 64;
 /// Space for the length of a key, or of a property's name or value.
@@ -290,6 +292,11 @@ impl MessageRecord {
         let properties = self.properties.iter().flat_map(|(name, value)| [name, value]);
         let listed: usize = self.keys.iter().chain(properties).map(|text| LENGTH_BYTES + text.len()).sum();
         FIXED_BYTES + texts + optional + listed + self.body.len()
+    }
+
+    /// The producer group that gets the checks of this half message. Without one, the producers of its topic get them.
+    pub fn producer_group(&self) -> Option<&str> {
+        self.properties.iter().find(|(name, _)| name == PRODUCER_GROUP).map(|(_, group)| group.as_str())
     }
 
     /// Decodes a record of any version. The body shares the memory of `bytes`.

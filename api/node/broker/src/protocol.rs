@@ -10,9 +10,6 @@ use store::record::MessageRecord;
 use crate::reports::stuck::Subscribed;
 use crate::session::report::ClientReport;
 
-/// The property of a half message with the producer group that ends its transaction. Sessions have no producer groups.
-const PRODUCER_GROUP: &str = "PGROUP";
-
 /// The clients of one protocol that are connected to this node.
 pub trait Protocol: Send + Sync + 'static {
     /// Its name in errors.
@@ -53,7 +50,7 @@ impl Protocols {
     /// the message names no producer group.
     pub(crate) fn check_transaction(&self, transaction: &Transaction, record: &Bytes) -> Option<bool> {
         let record = MessageRecord::decode(record).ok()?;
-        let (_, group) = record.properties.iter().find(|(name, _)| name == PRODUCER_GROUP)?;
+        let group = record.producer_group()?;
         Some(self.all().iter().any(|protocol| protocol.check_transaction(group, transaction, &record)))
     }
 }

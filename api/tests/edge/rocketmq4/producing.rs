@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use machine::catalog::TopicType;
+use machine::names::QueueKey;
+use machine::request::{Publish, PublishOptions};
 use serde_json::json;
+use store::record::MessageRecord;
+use testkit::test_deadline;
 use tokio::time::Instant;
 
 use super::client::*;
@@ -243,4 +247,41 @@ async fn a_producer_ends_its_transactions_also_after_a_check() {
     assert_eq!(received[0].1, "true");
     client.sends("orders", "forwarded", &[received[0], received[1], ("PGROUP", "first")]).await.ok();
     assert_eq!(client.pulls("g", "orders", 2).await[0].body, "forwarded");
+}
+
+#[tokio::test]
+async fn an_absent_producer_group_does_not_stop_the_checks_of_another() {
+    let server = Server::start_with_endless_checks().await;
+    let remoting = serve(&server).await;
+    server.topic("orders", TopicType::Mixed, 1).await;
+    let mut client = Older::connect(remoting.broker, "c").await;
+    // This send makes the client a member of its producer group.
+    let late = [("TRAN_MSG", "true"), ("PGROUP", "p"), ("CHECK_IMMUNITY_TIME_IN_SECONDS", "3600")];
+    client.sends("orders", "late", &late).await.ok();
+
+    // The checks of one batch are due together.
+    let topic = server.node.catalog().topics.get("orders").cloned().expect("the topic exists");
+    let half = |dedup: u128, group: &str| {
+        let record = MessageRecord {
+            topic: "orders".into(),
+            message_id: format!("of-{group}"),
+            properties: vec![("PGROUP".into(), group.into())],
+            half: true,
+            ..MessageRecord::default()
+        };
+        Publish {
+            queue: QueueKey { topic: topic.id, number: 0 },
+            group: topic.queues[0],
+            dedup,
+            tag_hash: 0,
+            order_hash: 0,
+            options: PublishOptions { check_after_ms: Some(1), ..PublishOptions::default() },
+            record: record.encode(),
+        }
+    };
+    let halves = vec![half(1, "absent"), half(2, "p")];
+    for stored in server.node.messages().publish_to(halves, test_deadline()).await {
+        stored.expect("committed");
+    }
+    assert_eq!(client.asked(code::CHECK).await.field("msgId"), "of-p");
 }
