@@ -257,10 +257,14 @@ pub(super) fn find(group: &Group, search: &Search) -> Result<(Found, Candidates)
             }
         }
         By::NewestOfKey { hash, .. } => found.places = find_key::newest(group, &search.queues, *hash)?,
-        By::Id { id, dedup, hash, born_ms } => {
+        By::Id { id, dedup, hash, born_ms, half } => {
             let topic = search.queues.first().map(|queue| queue.topic);
             let recent = topic.map(|topic| group.replica().broker().find_recent(topic, *dedup));
             found.places.extend(recent.transpose().map_err(failed)?.flatten());
+            if let Some((topic, number)) = topic.zip(*half) {
+                let numbered = group.replica().broker().find_half(topic, number).map_err(failed)?;
+                add_others(&mut found.places, numbered.into_iter().collect());
+            }
             // A cluster has rows with `hash` from before its feature level had the other one.
             for hash in [id_hash(id), *hash] {
                 let (places, cut) = by_key(group, search, hash, room, &mut candidates)?;

@@ -9,7 +9,8 @@ use machine::hash::id_hash;
 use machine::names::{NodeId, QueueKey, RaftGroupId};
 use machine::query::{By, Pull};
 use machine::request::{
-    ChangeKind, Filter, Publish, PublishOptions, Published, Receive, RequestError, TopicRules,
+    ChangeKind, Filter, MessageLocation, Publish, PublishOptions, Published, Receive, RequestError,
+    TopicRules,
 };
 use raft::node::MessageQuery;
 use store::record::MessageRecord;
@@ -118,12 +119,31 @@ async fn an_id_is_found_by_its_hash_of_any_feature_level() {
         let options = PublishOptions { key_hashes: vec![hash], ..PublishOptions::default() };
         let send = Publish { dedup: 0, options, ..message(&topic, 0, id, None) };
         cluster.any().messages().publish_to(vec![send], test_deadline()).await.remove(0).expect("committed");
-        let by = By::Id { id: id.to_owned(), dedup: 1, hash: EARLIER_HASH, born_ms: None };
+        let by = By::Id { id: id.to_owned(), dedup: 1, hash: EARLIER_HASH, born_ms: None, half: None };
         let query = MessageQuery { topic: topic.clone(), by, after: None, limit: 10, from_replica: false };
         let page = cluster.any().search().messages(query, test_deadline()).await.expect("answered");
         let found: Vec<_> =
             page.messages.iter().map(|message| MessageRecord::peek_id(&message.record)).collect();
         assert!(matches!(found[..], [Some(found)] if found.as_str() == id), "{found:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_half_message_without_index_rows_is_found_by_its_number_in_its_own_topic() {
+    let cluster = Cluster::start(1, 1).await;
+    let topic = cluster.topic("orders", TopicType::Mixed, 1).await;
+    let other = cluster.topic("other", TopicType::Mixed, 1).await;
+    let options = PublishOptions { check_after_ms: Some(3_600_000), ..PublishOptions::default() };
+    let send = Publish { options, ..message(&topic, 0, "open", None) };
+    let stored = cluster.any().messages().publish_to(vec![send], test_deadline()).await.remove(0);
+    let MessageLocation::Waiting(number) = stored.expect("committed").place else {
+        panic!("a half message waits");
+    };
+    for (topic, half, count) in [(&topic, None, 0), (&topic, Some(number), 1), (&other, Some(number), 0)] {
+        let by = By::Id { id: "open".to_owned(), dedup: 1, hash: 1, born_ms: None, half };
+        let query = MessageQuery { topic: topic.clone(), by, after: None, limit: 10, from_replica: false };
+        let page = cluster.any().search().messages(query, test_deadline()).await.expect("answered");
+        assert_eq!(page.messages.len(), count, "{} {half:?}", topic.name);
     }
 }
 
@@ -395,7 +415,7 @@ async fn an_id_that_tells_when_it_was_made_is_found_by_the_time_of_storage() {
     let born_ms = now.as_secs() * 1000 - 2000;
     let query = |id: &str, born_ms| MessageQuery {
         topic: topic.clone(),
-        by: By::Id { id: id.to_owned(), dedup: 1, hash: 1, born_ms },
+        by: By::Id { id: id.to_owned(), dedup: 1, hash: 1, born_ms, half: None },
         after: None,
         limit: 10,
         from_replica: false,

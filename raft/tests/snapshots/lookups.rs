@@ -48,7 +48,7 @@ async fn what_retention_took_is_not_found_and_a_pull_goes_on_behind_it() {
     }
     let id = |number: u64| {
         let dedup = message(&topic, number).dedup;
-        By::Id { id: format!("m{number}"), dedup, hash: 1, born_ms: None }
+        By::Id { id: format!("m{number}"), dedup, hash: 1, born_ms: None, half: None }
     };
     assert_eq!((find(id(3)).await, find(id(12)).await), (vec![], vec![12]));
 
@@ -77,7 +77,7 @@ async fn offsets(cluster: &Cluster, topic: &Topic, by: By) -> Vec<u64> {
 
 /// A search for a message that the window for repeated sends does not know.
 fn old_id(number: u64, born_ms: Option<u64>) -> By {
-    By::Id { id: format!("m{number}"), dedup: 1, hash: 1, born_ms }
+    By::Id { id: format!("m{number}"), dedup: 1, hash: 1, born_ms, half: None }
 }
 
 async fn publish(cluster: &Cluster, message: Publish) {

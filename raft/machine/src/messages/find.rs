@@ -49,6 +49,14 @@ impl<T: TableStore> Machine<T> {
         }
     }
 
+    /// Finds the message of a transaction that is open or ended recently, by its number, if it belongs to this topic.
+    ///
+    /// # Errors
+    /// The tables cannot be read.
+    pub fn find_half(&self, topic: TopicId, number: u64) -> Result<Option<FoundPlace>, MachineFailure> {
+        Ok(self.half_at(number)?.filter(|found| found.queue.topic == topic))
+    }
+
     /// The queue of a lite topic, by the hash of its name, if it exists.
     pub fn lite_queue(&self, topic: TopicId, name_hash: u64) -> Option<QueueKey> {
         self.lite.get(topic, name_hash)

@@ -109,6 +109,10 @@ pub enum By {
         hash: u64,
         /// The second in which the id was created, in milliseconds since 1970, if the id contains it.
         born_ms: Option<u64>,
+        /// The number of its half message, if the caller knows it. An open transaction can outlast its rows in the key index.
+        /// A node of an older version ignores the number.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        half: Option<u64>,
     },
     /// One of the message's keys.
     Key {

@@ -94,8 +94,8 @@ async fn find(
 ) -> Result<(InTopic, Option<FoundMessage>), RequestError> {
     let search = |from_replica| {
         let hash = index_hash(message_id, FeatureLevel::FIRST);
-        // Every message that has waited is in the index.
-        let by = By::Id { id: message_id.to_owned(), dedup, hash, born_ms: None };
+        // A delayed message is in the index. A half message leaves it when the topic's messages of the same hour are deleted.
+        let by = By::Id { id: message_id.to_owned(), dedup, hash, born_ms: None, half: Some(number) };
         let query =
             MessageQuery { topic: topic.clone(), by, after: None, limit: FIND_MESSAGES_MAX, from_replica };
         node.search().messages_in(Some(group), query, deadline)

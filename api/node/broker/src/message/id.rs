@@ -59,6 +59,7 @@ pub fn by_id(message_id: &str) -> By {
         dedup: dedup_key(message_id),
         hash: index_hash(message_id, FeatureLevel::FIRST),
         born_ms: born_ms(message_id),
+        half: None,
     }
 }
 
