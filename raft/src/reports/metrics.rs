@@ -164,7 +164,8 @@ impl Reports {
         let voters: Vec<u64> = state.voters.iter().map(|id| id.0).collect();
         let is_led = match self.router.leader(group.id) {
             Leader::Here => self.router.hears_a_quorum(&state),
-            Leader::At(id) => self.router.presence.is_up(id),
+            // A leader without a quorum keeps the followers that it still reaches.
+            Leader::At(_) => self.router.seems_led(group.id),
             Leader::Unknown => false,
         };
         let broker = broker_measures(group, reports_timers(state.leads(), is_led));

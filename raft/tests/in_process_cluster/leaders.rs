@@ -234,6 +234,30 @@ async fn a_node_without_a_replica_names_no_leader_that_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_follower_of_a_leader_without_a_quorum_reports_no_leader() {
+    let mut cluster = Cluster::start(5, 1).await;
+    let group = RaftGroupId(1);
+    let leader = cluster.leader(group).await;
+    let follower = leader % 5 + 1;
+    let until_led_is = async |node: &raft::node::Node, wanted: bool| {
+        let deadline = test_deadline();
+        loop {
+            let metrics = node.reports().metrics().await;
+            if metrics.groups.iter().any(|it| it.group == group && it.is_led == wanted) {
+                break;
+            }
+            assert!(Instant::now() < deadline, "the metric does not become {wanted}");
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    };
+    until_led_is(cluster.node(follower), true).await;
+    for id in (1..=5).filter(|id| *id != leader && *id != follower) {
+        cluster.stop(id).await;
+    }
+    until_led_is(cluster.node(follower), false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_broker_group_without_a_leader_completes_deletions_later() {
     let mut cluster = Cluster::start(3, 1).await;
     let added = cluster.node(3).cluster().add_groups(1, Some(vec![NodeId(3)]), test_deadline()).await;
