@@ -360,6 +360,8 @@ async fn a_leader_that_no_quorum_answers_is_not_told_as_one() {
         server.node.drain(Instant::now() + Duration::from_secs(1)).await;
     }
     until_led_is(0.0).await;
+    let page = get(&http, "*/*").await.1;
+    assert!(!page.contains("ledgermq_timers_waiting{"), "a successor would count the same timers");
 }
 
 #[tokio::test]

@@ -71,10 +71,14 @@ pub(super) fn write(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
     )
 }
 
-/// Every replica has the half messages. Only the leader reports them, so that sums over nodes are right.
+/// Every replica has the timers and the half messages. Only the leader reports them, so that sums over nodes are right. A leader
+/// without a quorum may have a successor.
+fn led(scrape: &Scrape) -> impl Iterator<Item = &GroupMetrics> {
+    scrape.measures.groups.iter().filter(|group| group.leads && group.is_led)
+}
+
 fn halves(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
-    let led = scrape.measures.groups.iter().filter(|group| group.leads);
-    let halves = led.filter_map(|group| group.broker.as_ref()).flat_map(|broker| &broker.halves);
+    let halves = led(scrape).filter_map(|group| group.broker.as_ref()).flat_map(|broker| &broker.halves);
     let mut by_topic: BTreeMap<TopicId, u64> = BTreeMap::new();
     halves.for_each(|(topic, count)| *by_topic.entry(*topic).or_default() += count);
     let named = by_topic.into_iter().map(|(topic, count)| (scrape.names.topic(topic), [count]));
@@ -87,8 +91,7 @@ fn halves(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
 }
 
 fn timers(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
-    let led = || scrape.measures.groups.iter().filter(|group| group.leads);
-    let brokers = || led().filter_map(|group| Some((label(group), group.broker.as_ref()?)));
+    let brokers = || led(scrape).filter_map(|group| Some((label(group), group.broker.as_ref()?)));
     page.gauges(
         "ledgermq_timers_waiting",
         "Delayed messages before their due time, in broker groups that this node leads.",
