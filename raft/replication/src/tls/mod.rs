@@ -16,6 +16,7 @@ mod own;
 mod stream;
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Instant, SystemTime};
@@ -213,13 +214,16 @@ impl Current {
     }
 }
 
-/// Identifies the version of a file by its time of change and its length. `None` if there is no file.
-pub type Stamp = Option<(SystemTime, u64)>;
+/// Identifies the version of a file. `None` if there is no file.
+///
+/// The time of modification and the length are not enough: archives and package stores set that time, and certificates often
+/// have the same length. So the stamp also has the inode and the time of its last change, which no program can choose.
+pub type Stamp = Option<(SystemTime, u64, u64, (i64, i64))>;
 
 /// The version of a file.
 pub fn stamp(path: &Path) -> Stamp {
     let found = std::fs::metadata(path).ok()?;
-    Some((found.modified().ok()?, found.len()))
+    Some((found.modified().ok()?, found.len(), found.ino(), (found.ctime(), found.ctime_nsec())))
 }
 
 impl PeerTlsFiles {
@@ -230,4 +234,25 @@ impl PeerTlsFiles {
 
 fn wrong(path: &Path, reason: impl ToString) -> TlsError {
     TlsError { path: path.display().to_string(), reason: reason.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replaced_file_is_noticed_although_its_time_and_length_are_the_same() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let [used, new] = ["old", "new"].map(|text| {
+            let path = directory.path().join(text);
+            std::fs::write(&path, text).expect("written");
+            let file = std::fs::OpenOptions::new().write(true).open(&path).expect("a file");
+            file.set_modified(SystemTime::UNIX_EPOCH).expect("a time");
+            path
+        });
+        let before = stamp(&used);
+        assert_eq!(stamp(&used), before);
+        std::fs::rename(&new, &used).expect("replaced");
+        assert_ne!(stamp(&used), before);
+    }
 }
