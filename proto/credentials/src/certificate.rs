@@ -34,15 +34,24 @@ pub fn is_of(certificate: &CertificateDer<'_>, user: &str) -> bool {
     EndEntityCert::try_from(certificate).is_ok_and(|parsed| parsed.valid_dns_names().any(|name| name == user))
 }
 
+/// The start of a certificate's validity (RFC 5280), in milliseconds since 1970.
+pub fn starts_unix_ms(der: &[u8]) -> Option<i64> {
+    date_unix_ms(der, 0)
+}
+
 /// The end of a certificate's validity (RFC 5280), in milliseconds since 1970.
 pub fn ends_unix_ms(der: &[u8]) -> Option<i64> {
+    date_unix_ms(der, 1)
+}
+
+fn date_unix_ms(der: &[u8], index: usize) -> Option<i64> {
     let body: Vec<AnyRef<'_>> = sequence(der)?.first()?.decode_as().ok()?;
     // After the optional version come the serial number, the signature and the issuer.
     let validity = body.iter().filter(|field| !field.tag().is_context_specific()).nth(3)?;
-    let end = *validity.decode_as::<Vec<AnyRef<'_>>>().ok()?.get(1)?;
-    let since_1970 = match end.decode_as::<UtcTime>() {
+    let date = *validity.decode_as::<Vec<AnyRef<'_>>>().ok()?.get(index)?;
+    let since_1970 = match date.decode_as::<UtcTime>() {
         Ok(time) => time.to_unix_duration(),
-        Err(_) => end.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
+        Err(_) => date.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
     };
     since_1970.as_millis().try_into().ok()
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use credentials::certificate::ends_unix_ms;
+use credentials::certificate::{ends_unix_ms, starts_unix_ms};
 use proto::admin::Node;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
@@ -29,16 +29,12 @@ pub async fn finding(place: &str, grpc: &str) -> Finding {
     let told = match asked {
         Err(_) => Err("no answer in time".to_owned()),
         Ok(Err(error)) => Err(error),
-        Ok(Ok(der)) => ends_unix_ms(&der).ok_or_else(|| "the certificate cannot be read".to_owned()),
+        Ok(Ok(chain)) => {
+            of_chain(place, &chain, now_ms()).ok_or_else(|| "the certificate cannot be read".to_owned())
+        }
     };
     match told {
-        Ok(ends_ms) => {
-            let advice = LocalizedText::new(
-                "new_certificate",
-                "replace the files grpc.tls_cert and grpc.tls_key: the node loads them within seconds",
-            );
-            judge(CHECK, advice, place, ends_ms, now_ms())
-        }
+        Ok(found) => found,
         Err(error) => {
             let advice = LocalizedText::new(
                 "reach_port",
@@ -49,6 +45,29 @@ pub async fn finding(place: &str, grpc: &str) -> Finding {
             Finding::new(Level::Unknown, CHECK, place, what, advice)
         }
     }
+}
+
+/// Checks the dates of all certificates that a client port sends, its own first. `None` if its own cannot be read.
+fn of_chain(place: &str, chain: &[CertificateDer<'_>], now_ms: i64) -> Option<Finding> {
+    let advice = LocalizedText::new(
+        "new_certificate",
+        "replace the files grpc.tls_cert and grpc.tls_key: the node loads them within seconds",
+    );
+    let own = judge(CHECK, advice.clone(), place, ends_unix_ms(chain.first()?)?, now_ms);
+    if own.level != Level::Ok {
+        return Some(own);
+    }
+    // This is only a warning: clients may not need every certificate of the chain, and their clocks may differ.
+    let doubt = chain.iter().enumerate().find_map(|(index, der)| {
+        let (starts_ms, ends_ms) = (starts_unix_ms(der)?, ends_unix_ms(der)?);
+        let what = LocalizedText::new(
+            "chain_dates",
+            "certificate {number} of its chain is valid only from {start_unix_ms} until {end_unix_ms}",
+        );
+        let what = what.with("number", index + 1).at("start_unix_ms", starts_ms).at("end_unix_ms", ends_ms);
+        (now_ms < starts_ms || ends_ms - now_ms < WARN_MS).then_some(what)
+    });
+    Some(doubt.map_or(own, |what| Finding::new(Level::Warn, CHECK, place, what, advice)))
 }
 
 /// Checks the certificate that a node presents to its peers. `None` if the node reports none.
@@ -123,7 +142,7 @@ impl ServerCertVerifier for AnyCertificate {
     }
 }
 
-async fn served(grpc: &str) -> Result<Vec<u8>, String> {
+async fn served(grpc: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let mut config = config
@@ -138,8 +157,7 @@ async fn served(grpc: &str) -> Result<Vec<u8>, String> {
     let connected = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await;
     let connected = connected.map_err(|error| error.to_string())?;
     let (_, session) = connected.get_ref();
-    let first = session.peer_certificates().and_then(<[_]>::first);
-    first.map(|it| it.as_ref().to_vec()).ok_or_else(|| "the port sent no certificate".to_owned())
+    session.peer_certificates().map(<[_]>::to_vec).ok_or_else(|| "the port sent no certificate".to_owned())
 }
 
 #[cfg(test)]
@@ -162,6 +180,28 @@ mod tests {
                 assert_eq!(ends_unix_ms(&made.der()[..cut]), None, "cut at {cut}");
             }
         }
+    }
+
+    #[test]
+    fn both_dates_of_every_certificate_in_a_chain_count() {
+        let level = |years: &[(i32, i32)]| {
+            let mut chain = Vec::new();
+            for &(first, last) in years {
+                let mut parameters = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
+                parameters.not_before = rcgen::date_time_ymd(first, 1, 1);
+                parameters.not_after = rcgen::date_time_ymd(last, 1, 1);
+                let key = rcgen::KeyPair::generate().unwrap();
+                chain.push(parameters.self_signed(&key).unwrap().der().clone());
+            }
+            // A day in 2024.
+            of_chain("node1", &chain, 20_000 * DAY_MS).map(|found| found.level)
+        };
+        let (valid, expired, future) = ((2020, 2030), (2020, 2021), (2029, 2030));
+        assert_eq!(level(&[]), None);
+        assert_eq!(level(&[valid, valid]), Some(Level::Ok));
+        assert_eq!(level(&[future]), Some(Level::Warn));
+        assert_eq!(level(&[valid, expired]), Some(Level::Warn));
+        assert_eq!(level(&[expired, valid]), Some(Level::Bad));
     }
 
     #[test]

@@ -84,6 +84,7 @@ const sentences: Readonly<Record<string, string>> = {
   tls_fails: "与 {address} 的 TLS 连接失败：{error}",
   reach_port: "检查本机能否访问该端口；使用 TLS 的客户端同样无法连接",
   certificate_ends: "有效期至 {end_unix_ms}",
+  chain_dates: "其证书链中第 {number} 张证书的有效期仅为 {start_unix_ms} 至 {end_unix_ms}",
   certificate_refused: "使用同一 CA 的其他节点会拒绝新连接：{error}",
   new_certificate: "将新证书放到 grpc.tls_cert 与 grpc.tls_key：节点会在几秒内启用",
   new_peer_certificate: "将新证书放到 peer.tls_cert 与 peer.tls_key：节点会在几秒内启用",
