@@ -48,7 +48,7 @@ fn subscribes(node: &Node, group: &str) -> bool {
 /// The cursor of a new consumer group in a new topic shows that the mirror has copied the progress once more. With one broker
 /// group, one answer has all topics.
 fn until_starts_are_copied(source: &Node, copy: &Node, probe: &str) {
-    // A copy gets no cursor before its first message. The node's own retention would delete that message after a second.
+    // The node's own retention would delete the message after a second.
     source.run(&format!("ledgermq topic create {probe} --retention 1h"));
     source
         .run(&format!("ledgermq send {probe} --body probe; ledgermq receive {probe} -g {probe} --wait 60s"));

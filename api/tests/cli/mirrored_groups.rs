@@ -69,6 +69,21 @@ fn a_look_at_a_copy_does_not_lease_when_its_first_call_fails() {
 }
 
 #[test]
+fn a_promotion_copies_the_subscriptions_to_a_topic_without_messages() {
+    let source = Node::start();
+    source.run(
+        "ledgermq topic create orders --queues 2 --keep unacknowledged
+         for group in billing audit; do ledgermq group create $group; ledgermq group subscribe $group orders; done",
+    );
+    let copy = copy_of(&source);
+    copy.run("ledgermq mirror promote dr --yes");
+    until_ok(|| {
+        let shown = copy.run("ledgermq topic describe orders");
+        shown.contains("read by 2 consumer groups").then_some(()).ok_or(shown)
+    });
+}
+
+#[test]
 fn a_promotion_waits_until_a_fifo_group_has_finished_the_messages_before_a_spread() {
     let source = Node::start();
     let receive = "ledgermq receive orders -g billing --wait 60s";

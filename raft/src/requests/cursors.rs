@@ -152,7 +152,12 @@ impl<'a> Offsets<'a> {
 
     /// A broker group learns from the first append that a topic is a copy. Only then does a reset count as the consumer group's own
     /// progress, which the mirror leaves alone. So an append without messages comes first.
-    fn mark_copy(self, topic: &'a Topic, groups: Vec<RaftGroupId>, deadline: Instant) -> Reply<'a, ()> {
+    pub(crate) fn mark_copy(
+        self,
+        topic: &'a Topic,
+        groups: Vec<RaftGroupId>,
+        deadline: Instant,
+    ) -> Reply<'a, ()> {
         Box::pin(async move {
             if self.router.catalog.latest().mirror_of(topic).is_none() {
                 return Ok(());

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use machine::catalog::{Catalog, ConsumerGroup, StartFrom};
 use machine::command::{encode_mirror_cursor, encode_mirror_no_cursor, encode_mirror_start};
 use machine::features::FeatureLevel;
@@ -144,6 +145,7 @@ impl Queues<'_> {
                 new.cursors.insert(key, None);
             }
         }
+        Box::pin(self.mark_copies(&new)).await?;
         let withheld = Box::pin(self.apply(&progress, commands)).await?;
         let mut limits = BTreeMap::new();
         for (key, (start, _, offset)) in &new.starts {
@@ -159,6 +161,18 @@ impl Queues<'_> {
             Withheld::Postponed(why) => Some(Postponed { topic: queue.topic.clone(), why: why.clone() }),
         });
         Ok((progress, postponed.collect()))
+    }
+
+    /// A broker group ignores the cursors of a topic until it knows that the topic is a copy. A subscription to an empty topic must
+    /// be copied too, because it keeps later messages. Its cursors are at offset 0.
+    async fn mark_copies(&self, new: &Copied) -> Result<(), String> {
+        let unread = new.cursors.values().flatten().filter(|place| place.next == 0);
+        let ids: BTreeSet<TopicId> = unread.map(|place| place.queue.topic).collect();
+        let (deadline, mut each) = (Instant::now() + WAIT_MAX, Vec::new());
+        for topic in self.catalog.topics.values().filter(|topic| ids.contains(&topic.id)) {
+            each.push(self.duties.requests.offsets().mark_copy(topic, vec![self.group], deadline));
+        }
+        join_all(each).await.into_iter().try_for_each(|marked| marked.map_err(sentence))
     }
 
     /// Writes the new skip notes, and the commands for the queues that the source continues. Returns the other queues. The guard
