@@ -167,9 +167,10 @@ pub(super) fn differences(
         let is_equal = |retentions| {
             topic_at_source(duties, copy, original, retentions).promoted == copy.settings.clone().for_copy()
         };
-        let text = if copy.kind != original.kind || copy.queues.len() < original.queues as usize {
+        let text = if !has_layout_of(copy, original) {
             format!(
-                "topic {name} has another type or more queues at the source, and its copy cannot follow: delete the copy, and copy it again"
+                "topic {name} has another type, more queues or a later spread at the source, and its copy cannot follow: delete the \
+                 copy, and copy it again"
             )
         } else if catalog.feature_level < needed {
             format!(
@@ -217,6 +218,14 @@ pub(super) fn differences(
         found.push(LeftBehind::new("", name, Cause::Settings(text)));
     }
     found
+}
+
+/// Whether a copy has the type and all queues of its original, also for message groups. A copy does not change once its promotion has
+/// begun. If it missed a spread, a message group would continue in another queue, and overtake its copied messages.
+fn has_layout_of(copy: &Topic, original: &Original) -> bool {
+    copy.kind == original.kind
+        && copy.queues.len() >= original.queues as usize
+        && copy.ordered().len() >= original.ordered_queues as usize
 }
 
 fn copy_of<'c>(catalog: &'c Catalog, mirror: &Mirror, original: &Original) -> Option<&'c Topic> {
@@ -271,4 +280,39 @@ fn is_followed(mirror: &Mirror, here: &ConsumerGroup, group: &NewConsumerGroup) 
 /// Whether a consumer group has had the settings of the source, and follows them.
 pub(super) fn was_equal(mirror: &Mirror, here: &ConsumerGroup) -> bool {
     mirror.followed.groups.get(&here.name).is_some_and(|before| before.id == here.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::catalog::{Mapping, TopicType};
+    use machine::names::{RaftGroupId, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn a_copy_that_has_missed_a_spread_differs_from_its_original() {
+        let copy = Topic {
+            id: TopicId(1),
+            name: "orders".into(),
+            kind: TopicType::Fifo,
+            queues: vec![RaftGroupId(1); 4],
+            created_ms: 0,
+            revision: 0,
+            settings: TopicSettings::default(),
+            spread: 1,
+            mapping: Mapping::default(),
+        };
+        let original = |queues, ordered_queues| Original {
+            name: "orders".into(),
+            id: 7,
+            kind: TopicType::Fifo,
+            queues,
+            ordered_queues,
+            settings: TopicSettings::default(),
+            via: Vec::new(),
+        };
+        assert!(has_layout_of(&copy, &original(4, 1)));
+        assert!(!has_layout_of(&copy, &original(8, 1)), "the original has got queues");
+        assert!(!has_layout_of(&copy, &original(4, 4)), "the original was spread");
+    }
 }
