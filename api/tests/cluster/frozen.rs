@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use proto::v2::ReceiveMessageRequest;
-use testkit::{BROKER, Local, PATIENCE, Printing, STEADY, command};
+use testkit::{BROKER, Local, Machines, PATIENCE, Printing, Relay, STEADY, command};
 use tonic::transport::Endpoint;
 
 use crate::edge::client::{Client, message, ok, push, system};
@@ -25,6 +25,34 @@ fn signal_others(local: &Local, spared: u64) -> impl Fn(&str) + use<> {
         .map(|node| node["pid"].as_u64().expect("a process") as u32)
         .collect();
     move |name| followers.iter().for_each(|pid| testkit::signal(*pid, name))
+}
+
+/// Three nodes, of which n3 has just stopped getting entries. Like a node after a pause, it still trusts its last heartbeat. The topic
+/// `orders` has one queue and these settings, and `g` is a consumer group.
+fn with_unreached_n3(settings: &[&str]) -> (Machines, Relay) {
+    let mut machines = Machines::with_seeds(&[1, 2, 3]).steady();
+    let relay = Relay::before(&machines, 3);
+    (1..=2).for_each(|node| machines.start_with(node, "", &[]));
+    machines.start_with(3, &relay.settings, &[]);
+    machines.until_ready(&[1, 2, 3]);
+    ["meta", "g1"].iter().for_each(|group| machines.lead(group, 1));
+    machines.cli(1, &[&["topic", "create", "orders", "--queues", "1"][..], settings].concat()).code(0);
+    machines.cli(1, &["group", "create", "g", "--from", "first"]).code(0);
+    machines.until_applied("meta", 3);
+    relay.cut();
+    (machines, relay)
+}
+
+#[tokio::test]
+async fn a_node_that_has_missed_a_longer_time_to_live_skips_no_message() {
+    let (machines, _relay) = with_unreached_n3(&["--ttl", "1ms"]);
+    machines.cli(1, &["topic", "update", "orders", "--ttl", "1h"]).code(0);
+    machines.cli(1, &["send", "orders", "--body", "one"]).code(0);
+    let endpoint = Endpoint::from_shared(format!("http://{}", machines.address(3, 0))).expect("a URI");
+    let client = Client::over(endpoint.connect().await.expect("the node listens"), "client");
+    assert!(client.receive(push("orders", "g", 1_000)).await.1.is_empty());
+    let received = machines.cli(1, &["receive", "orders", "-g", "g", "--wait", "15s", "-o", "json"]);
+    assert_eq!(received.code(0).json()["body"], "one");
 }
 
 /// The leader runs, but its followers do not answer. So the outcome of the send is unknown.

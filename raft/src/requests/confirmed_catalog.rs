@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use machine::catalog::{Catalog, Topic};
+use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId, TopicId};
 use machine::query::Query;
 use machine::request::RequestError;
@@ -127,7 +128,8 @@ impl Requests {
     }
 
     /// The time to live of a topic. A reader skips expired messages for good, so the value counts only while this node follows
-    /// the leader of `meta`. That costs no call, unlike a confirmation for each receive.
+    /// the leader of `meta`, and has its grant (`read_grants.rs`). Heartbeats are not enough: they can have waited in a socket while
+    /// this process was paused. One grant serves many receives, unlike a confirmation for each one.
     ///
     /// # Errors
     /// If the node does not follow a leader of `meta` until the deadline.
@@ -137,7 +139,10 @@ impl Requests {
         deadline: Instant,
     ) -> Result<Option<u64>, RequestError> {
         let meta = self.router.group(RaftGroupId::META)?;
-        while self.router.replica_readiness(meta).is_err() {
+        let needs_grant = self.router.knows(FeatureLevel::SHARED_READS);
+        while self.router.replica_readiness(meta).is_err()
+            || (needs_grant && !self.is_granted(meta, deadline).await)
+        {
             if self.router.is_stopping() {
                 return Err(RequestError::Stopping);
             }

@@ -56,7 +56,7 @@ impl Grant {
     }
 }
 
-/// The latest grant of each broker group.
+/// The latest grant of each Raft group. That of `meta` lets this node rely on a time to live.
 #[derive(Default)]
 pub(super) struct ReadGrants(Mutex<BTreeMap<RaftGroupId, Grant>>);
 
