@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use proto::admin::SubscribeGroupRequest;
+use proto::admin::admin_client::AdminClient;
 use proto::v2::ReceiveMessageRequest;
 use testkit::{BROKER, Local, Machines, PATIENCE, Printing, Relay, STEADY, command};
 use tonic::transport::Endpoint;
@@ -53,6 +55,17 @@ async fn a_node_that_has_missed_a_longer_time_to_live_skips_no_message() {
     assert!(client.receive(push("orders", "g", 1_000)).await.1.is_empty());
     let received = machines.cli(1, &["receive", "orders", "-g", "g", "--wait", "15s", "-o", "json"]);
     assert_eq!(received.code(0).json()["body"], "one");
+}
+
+#[tokio::test]
+async fn a_node_that_has_missed_more_queues_refuses_a_subscription() {
+    let (machines, _relay) = with_unreached_n3(&[]);
+    machines.cli(1, &["topic", "update", "orders", "--queues", "4"]).code(0);
+    let mut admin =
+        AdminClient::connect(format!("http://{}", machines.address(3, 0))).await.expect("a connection");
+    let request = SubscribeGroupRequest { group: "g".into(), topic: "orders".into(), ..Default::default() };
+    let refusal = admin.subscribe_group(request).await.expect_err("n3 knows only one queue");
+    assert!(refusal.message().contains("has missed changes"), "{refusal}");
 }
 
 /// The leader runs, but its followers do not answer. So the outcome of the send is unknown.

@@ -29,7 +29,8 @@ pub(super) async fn subscribe(
     deadline: Instant,
 ) -> Result<SubscribeGroupResponse, Fault> {
     let from = start_from(request.start_from, request.start_unix_ms)?;
-    // Both may have been created a moment ago, at another node.
+    // The subscription must cover the queues that other nodes have added.
+    resolve::confirm_catalog(broker.node, deadline).await?;
     let group = resolve::known_consumer(broker.node, &request.group, deadline).await?;
     let topic = resolve::known_topic(broker.node, &request.topic, deadline).await?;
     let act = Act::Subscription {
