@@ -22,6 +22,9 @@ use crate::caller::Credentials;
 use crate::limits::{ASKED_NAME_BYTES_MAX, CLIENT_TEXT_BYTES_MAX};
 use crate::{Caller, Fault};
 
+const OUTDATED_CATALOG: &str =
+    "this node has missed changes of topics, consumer groups or users: try another node";
+
 /// Checks callers against the users and rules of the cluster.
 pub struct ClusterAccess {
     node: Node,
@@ -221,10 +224,14 @@ fn allow_outdated_catalog(needs: &[RequiredPermission<'_>]) -> bool {
     !needs.is_empty() && needs.iter().all(RequiredPermission::allows_outdated_catalog)
 }
 
-pub(crate) fn outdated_catalog() -> Fault {
-    Fault::TooManyRequests(
-        "this node has missed changes of topics, consumer groups or users: try another node".into(),
-    )
+/// The refusal of a node whose catalog is outdated. Another node can serve the request at once.
+pub fn outdated_catalog() -> Fault {
+    Fault::TooManyRequests(OUTDATED_CATALOG.into())
+}
+
+/// Whether this is the refusal of [`outdated_catalog`].
+pub fn is_outdated_catalog(fault: &Fault) -> bool {
+    matches!(fault, Fault::TooManyRequests(text) if text.starts_with(OUTDATED_CATALOG))
 }
 
 /// Refuses long names before anything compares, logs, traces or repeats them. Every operation passes here first.

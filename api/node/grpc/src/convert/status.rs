@@ -1,6 +1,7 @@
 //! The errors of the broker as statuses of this protocol, and of gRPC itself.
 
 use broker::Fault;
+use broker::access::cluster::is_outdated_catalog;
 use broker::caller::ClientLanguage;
 use broker::redact_paths::without_paths;
 use machine::request::{Rejection, RequestError};
@@ -19,6 +20,10 @@ impl ToStatus for Fault {
         let message = without_paths(self.to_string());
         let code = match Code::try_from(self.code().0).unwrap_or(Code::InternalError) {
             Code::BadRequest if language == ClientLanguage::Own && is_about_topic(self) => Code::IllegalTopic,
+            // The Python client repeats a send at the next node after every error but 42900.
+            Code::TooManyRequests if language == ClientLanguage::Python && is_outdated_catalog(self) => {
+                Code::HaNotAvailable
+            }
             code => code,
         };
         Status { code: known(language, code) as i32, message }
@@ -154,6 +159,14 @@ mod tests {
         assert_eq!(codes(Fault::BadRequest(errors::topics_apart("a", "b", "g1"))), [40002, 40000]);
         assert_eq!(codes(Rejection::Invalid(errors::topic_is_copy("a", "m")).into()), [40002, 40000]);
         assert_eq!(codes(Fault::BadRequest(errors::receipts_apart())), [40000, 40000]);
+    }
+
+    #[test]
+    fn the_python_client_gets_a_code_from_an_outdated_node_that_it_retries() {
+        let codes =
+            |fault: Fault| [ClientLanguage::Python, ClientLanguage::Java].map(|it| fault.status(it).code);
+        assert_eq!(codes(broker::access::cluster::outdated_catalog()), [50002, 42900]);
+        assert_eq!(codes(Fault::TooManyRequests("a quota".into())), [42900, 42900]);
     }
 
     #[test]
