@@ -93,7 +93,7 @@ impl<T: TableStore> Machine<T> {
         };
         let key = CursorKey { consumer, queue };
         let at = self.add_dead_letter(key, offset.0, (entry, attempts), dead_letters)?;
-        self.dedup.put(dead_letters, MessageLocation::Queued(QueueOffset(at)), id, window);
+        self.dedup.put(dead_letters, MessageLocation::Queued(QueueOffset(at)), id);
         Ok(Outcome::Done)
     }
 

@@ -59,7 +59,7 @@ impl<T: TableStore> Machine<T> {
                 other => unreachable!("a checked message was not stored: {other:?}"),
             }
         }
-        self.dedup.put(all[0].queue, all[0].place, id, window);
+        self.dedup.put(all[0].queue, all[0].place, id);
         Ok(Outcome::AllPublished(all))
     }
 

@@ -3,7 +3,6 @@
 
 use store::tables::TableStore;
 
-use super::window::Window;
 use crate::Machine;
 use crate::hash::hash128;
 use crate::limits::DEDUP_WINDOW_MS;
@@ -33,22 +32,19 @@ impl<T: TableStore> Machine<T> {
     /// because its window began with the send.
     pub(crate) fn note_release(&mut self, key: BusinessKey, queue: QueueKey, number: u64, offset: u64) {
         if self.waits_with(key, queue.topic, number).is_some() {
-            let window = Window { now_ms: self.progress.log_time_ms(), length_ms: oldest_age_ms(key) };
-            self.dedup.put(queue, MessageLocation::Queued(QueueOffset(offset)), release_id(number), window);
+            self.dedup.put(queue, MessageLocation::Queued(QueueOffset(offset)), release_id(number));
         }
     }
 
     /// From now on, messages with this key are repeats of the one at this place.
     pub(crate) fn take_key(&mut self, key: BusinessKey, queue: QueueKey, place: MessageLocation) {
-        let length_ms = oldest_age_ms(key).or(own_window(key));
-        let window = Window { now_ms: self.progress.log_time_ms(), length_ms };
-        self.dedup.put(queue, place, key.hash, window);
+        self.dedup.put(queue, place, key.hash);
     }
 
     /// Frees the key of the delayed message with this number, unless a later message has taken it.
     pub(crate) fn free_key(&mut self, key: BusinessKey, topic: TopicId, number: u64) {
         if let Some(holder) = self.waits_with(key, topic, number) {
-            self.dedup.forget(holder.queue, key.hash, self.progress.log_time_ms());
+            self.dedup.forget(holder.queue, key.hash);
         }
     }
 
@@ -69,7 +65,7 @@ pub(super) fn oldest_age_ms(key: BusinessKey) -> Option<u64> {
     key.life_ms.checked_sub(1)
 }
 
-/// `None` for the general window, which needs no memory for the time of each key.
+/// `None` for the general window.
 fn own_window(key: BusinessKey) -> Option<u64> {
     (key.window_ms < DEDUP_WINDOW_MS).then_some(key.window_ms)
 }

@@ -13,8 +13,8 @@ use crate::names::QueueKey;
 /// Ids that differ only in this number of lowest bits are in one block.
 const BLOCK_BITS: u32 = 6;
 
-/// The queue of a message, its place there, and the hash of its content.
-type Location = (QueueKey, u64, u32);
+/// The queue of a message, its place there, the hash of its content, and the number of the last frame that stored its id.
+type Location = (QueueKey, u64, u32, u32);
 
 /// A map of ids. It cannot be iterated: its order differs between replicas (rule R4).
 #[derive(Default)]
@@ -91,11 +91,11 @@ impl KnownIds {
         was_known
     }
 
-    /// Removes an id, if it is known.
-    pub(super) fn remove(&mut self, id: u128) {
+    /// Removes an id, if `frame` was the last to store it.
+    pub(super) fn remove(&mut self, id: u128, frame: u32) {
         let (number, bit) = split(id);
         let Some(block) = self.blocks.get_mut(&number) else { return };
-        if block.known & bit == 0 {
+        if block.known & bit == 0 || block.locations[block.index_of(bit)].3 != frame {
             return;
         }
         block.known &= !bit;
@@ -174,14 +174,14 @@ mod tests {
     #[test]
     fn the_last_known_id_of_a_block_frees_it() {
         let (mut ids, queue) = (KnownIds::default(), QueueKey { topic: TopicId(1), number: 0 });
-        (0..64).for_each(|id| assert!(!ids.insert(id, (queue, id as u64, 0))));
-        (0..63).for_each(|id| ids.remove(id));
-        assert_eq!((ids.get(62), ids.get(63), ids.len()), (None, Some((queue, 63, 0)), 1));
+        (0..64).for_each(|id| assert!(!ids.insert(id, (queue, id as u64, 0, 0))));
+        (0..63).for_each(|id| ids.remove(id, 0));
+        assert_eq!((ids.get(62), ids.get(63), ids.len()), (None, Some((queue, 63, 0, 0)), 1));
         assert!(ids.blocks.values().all(|block| !block.locations.spilled()), "one id keeps the memory of 64");
         // An id that comes back gets its new location.
-        assert!(!ids.insert(5, (queue, 100, 0)));
-        assert_eq!((ids.get(5), ids.get(63)), (Some((queue, 100, 0)), Some((queue, 63, 0))));
-        [5, 63].into_iter().for_each(|id| ids.remove(id));
+        assert!(!ids.insert(5, (queue, 100, 0, 0)));
+        assert_eq!((ids.get(5), ids.get(63)), (Some((queue, 100, 0, 0)), Some((queue, 63, 0, 0))));
+        [5, 63].into_iter().for_each(|id| ids.remove(id, 0));
         assert_eq!((ids.len(), ids.blocks.len()), (0, 0));
     }
 
@@ -194,9 +194,9 @@ mod tests {
                 let id = if id % 3 == 0 { id << 100 } else { id };
                 let queue = QueueKey { topic: TopicId(1), number: place as u32 };
                 match step {
-                    0 | 1 => prop_assert_eq!(ids.insert(id, (queue, place, 1)), plain.insert(id, (queue, place, 1)).is_some()),
+                    0 | 1 => prop_assert_eq!(ids.insert(id, (queue, place, 1, 0)), plain.insert(id, (queue, place, 1, 0)).is_some()),
                     _ => {
-                        ids.remove(id);
+                        ids.remove(id, 0);
                         plain.remove(&id);
                     }
                 }
@@ -204,7 +204,7 @@ mod tests {
                 prop_assert_eq!(ids.len(), plain.len());
             }
             prop_assert!(plain.iter().all(|(id, location)| ids.get(*id) == Some(*location)));
-            plain.keys().for_each(|id| ids.remove(*id));
+            plain.keys().for_each(|id| ids.remove(*id, 0));
             prop_assert_eq!((ids.len(), ids.blocks.len()), (0, 0));
         }
     }

@@ -69,16 +69,16 @@ impl Repeats {
         let (id, known) = (message.dedup, Known { queue, place, content: message.content });
         let is_official = is_plain(message) && born_ms(id).abs_diff(window.now_ms) <= DEDUP_BORN_APART_MS;
         if is_official && self.find(queue.topic, id, window).is_none() {
-            self.counted.put(known, id, window);
+            self.counted.put(known, id);
             return false;
         }
-        self.put_other_content(Known { content: message.options.other_content, ..known }, id, window);
+        self.put_other_content(Known { content: message.options.other_content, ..known }, id);
         self.put_known(known, id, window)
     }
 
     /// Makes a message known by a second content, unless that is 0. See [`crate::request::PublishOptions::other_content`].
-    pub(crate) fn put_other_content(&mut self, known: Known, id: u128, window: Window) {
-        self.general.put(known, variant_id(id, known.content), window);
+    pub(crate) fn put_other_content(&mut self, known: Known, id: u128) {
+        self.general.put(known, variant_id(id, known.content));
     }
 
     /// As [`Repeats::put_message`], for a message that is stored whether it is a repeat or not. A repeat takes the place of the first.
@@ -87,7 +87,7 @@ impl Repeats {
         // The first message keeps the id, because its producer may repeat it, too.
         let is_taken =
             known.content != 0 && first().is_some_and(|first| !is_same(first.content, known.content));
-        self.general.put(known, if is_taken { variant_id(id, known.content) } else { id }, window);
+        self.general.put(known, if is_taken { variant_id(id, known.content) } else { id });
         is_taken
     }
 
@@ -107,13 +107,13 @@ impl Repeats {
     }
 
     /// Stores an id that is recognized whatever the content: see [`DedupWindow::put`].
-    pub(crate) fn put(&mut self, queue: QueueKey, place: MessageLocation, id: u128, window: Window) {
-        self.general.put(Known { queue, place, content: 0 }, id, window);
+    pub(crate) fn put(&mut self, queue: QueueKey, place: MessageLocation, id: u128) {
+        self.general.put(Known { queue, place, content: 0 }, id);
     }
 
     /// Makes an id of [`Repeats::put`] unknown.
-    pub(crate) fn forget(&mut self, queue: QueueKey, id: u128, now_ms: u64) {
-        self.general.forget(queue, id, now_ms);
+    pub(crate) fn forget(&mut self, queue: QueueKey, id: u128) {
+        self.general.forget(queue, id);
     }
 
     /// Evicts the ids that are too old at `log_time_ms`.

@@ -1,11 +1,11 @@
 //! The deduplication window for message ids, limited by count and by log time.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use store::tables::Batch;
 use store::tables::queues::dedup::{DedupEntry, DedupForm, DedupRow};
 
-use super::known_ids::{IdHashing, KnownIds};
+use super::known_ids::KnownIds;
 use crate::limits::{DEDUP_IDS_MAX, DEDUP_WINDOW_MS};
 use crate::names::{QueueKey, QueueOffset, TopicId};
 use crate::request::MessageLocation;
@@ -32,25 +32,13 @@ pub(crate) struct Known {
     pub content: u32,
 }
 
-/// The last frame that stored an id.
-#[derive(Clone, Copy)]
-struct Stored {
-    log_time_ms: u64,
-    /// Counted from the first one that the window had when it was opened. Two frames can have the same log time.
-    frame: u64,
-}
-
 /// Message ids and the locations of their messages. Whole frames are evicted, the oldest first.
 #[derive(Default)]
 pub(super) struct DedupWindow {
     locations: KnownIds,
     frames: VecDeque<Frame>,
-    /// Number of frames that were evicted since the window was opened.
-    evicted: u64,
-    /// When an id was last stored, for ids with a window of their own and ids that were stored again. Any other id is in one
-    /// frame only, which has the time.
-    /// Never iterate over it (rule R4).
-    stored: HashMap<u128, Stored, IdHashing>,
+    /// The number of the oldest frame. Numbers start at 0 when the window is opened, and wrap around.
+    oldest: u32,
     /// The ids of the current frame.
     entries: Vec<DedupEntry>,
 }
@@ -83,51 +71,40 @@ impl DedupWindow {
     /// The message with this id, if it was stored within the window.
     pub(super) fn get(&self, topic: TopicId, id: u128, window: Window) -> Option<Known> {
         let id = id_within(topic, id)?;
-        let (queue, place, content) = self.locations.get(id).filter(|(_, place, _)| *place != FORGOTTEN)?;
+        let (queue, place, content, frame) =
+            self.locations.get(id).filter(|(_, place, ..)| *place != FORGOTTEN)?;
         if let Some(length_ms) = window.length_ms
-            && self.stored_at(id, window.now_ms).saturating_add(length_ms) < window.now_ms
+            && self.stored_at(frame, window.now_ms).saturating_add(length_ms) < window.now_ms
         {
             return None;
         }
         Some(Known { queue, place: from_number(place), content })
     }
 
-    /// When a known id was stored.
-    fn stored_at(&self, id: u128, now_ms: u64) -> u64 {
-        if let Some(stored) = self.stored.get(&id) {
-            return stored.log_time_ms;
-        }
-        // Rare: after a start, or if the topic's window was set recently.
-        let frame = self.frames.iter().rev().find(|frame| frame.ids.contains(&id));
-        frame.map_or(now_ms, |frame| frame.log_time_ms)
+    /// The log time of the frame with this number. The current frame is not among the frames yet.
+    fn stored_at(&self, frame: u32, now_ms: u64) -> u64 {
+        self.frames.get(frame.wrapping_sub(self.oldest) as usize).map_or(now_ms, |frame| frame.log_time_ms)
     }
 
     /// Stores an id. The id 0 means none. An id that is known already gets the new location: its own window has ended, or a
     /// mirror copies a message that was sent twice at the source.
-    pub(super) fn put(&mut self, Known { queue, place, content }: Known, id: u128, window: Window) {
+    pub(super) fn put(&mut self, Known { queue, place, content }: Known, id: u128) {
         if let Some(id) = id_within(queue.topic, id) {
             let place = to_number(place);
-            let again = self.locations.insert(id, (queue, place, content));
-            if again || window.length_ms.is_some() {
-                let stored = Stored { log_time_ms: window.now_ms, frame: self.next_frame() };
-                self.stored.insert(id, stored);
-            }
+            let frame = self.next_frame();
+            self.locations.insert(id, (queue, place, content, frame));
             self.entries.push(DedupEntry { id, queue: queue.numbers(), place, content });
         }
     }
 
     /// Makes an id unknown. The rows of earlier frames do not change, so this is stored like a new location.
-    pub(super) fn forget(&mut self, queue: QueueKey, id: u128, now_ms: u64) {
-        self.put(
-            Known { queue, place: from_number(FORGOTTEN), content: 0 },
-            id,
-            Window { now_ms, length_ms: None },
-        );
+    pub(super) fn forget(&mut self, queue: QueueKey, id: u128) {
+        self.put(Known { queue, place: from_number(FORGOTTEN), content: 0 }, id);
     }
 
     /// The number of the frame that is stored next.
-    fn next_frame(&self) -> u64 {
-        self.evicted + self.frames.len() as u64
+    fn next_frame(&self) -> u32 {
+        self.oldest.wrapping_add(self.frames.len() as u32)
     }
 
     /// Evicts the frames that are too old at `log_time_ms`.
@@ -158,12 +135,10 @@ impl DedupWindow {
 
     /// Loads a row. Rows must be loaded in the order of their frames.
     pub(super) fn load(&mut self, row: DedupRow) {
-        let stored = Stored { log_time_ms: row.log_time_ms, frame: self.next_frame() };
+        let frame = self.next_frame();
         for entry in &row.entries {
             let queue = QueueKey { topic: TopicId(entry.queue.0), number: entry.queue.1 };
-            if self.locations.insert(entry.id, (queue, entry.place, entry.content)) {
-                self.stored.insert(entry.id, stored);
-            }
+            self.locations.insert(entry.id, (queue, entry.place, entry.content, frame));
         }
         self.frames.push_back(frame_of(&row));
     }
@@ -171,16 +146,9 @@ impl DedupWindow {
     pub(super) fn evict_oldest(&mut self, batch: &mut Batch) -> Frame {
         let frame = self.frames.pop_front().expect("ids belong to frames");
         for id in &frame.ids {
-            if !self.stored.is_empty() {
-                // Keep an id that was stored again in a later frame.
-                if self.stored.get(id).is_some_and(|stored| stored.frame > self.evicted) {
-                    continue;
-                }
-                self.stored.remove(id);
-            }
-            self.locations.remove(*id);
+            self.locations.remove(*id, self.oldest);
         }
-        self.evicted += 1;
+        self.oldest = self.oldest.wrapping_add(1);
         DedupRow::delete(frame.index, frame.form, batch);
         frame
     }
@@ -246,12 +214,32 @@ mod tests {
     }
 
     #[test]
+    fn the_age_of_an_id_needs_no_search_after_a_start() {
+        let (tables, mut batch) = (MemoryTables::new(), Batch::default());
+        let mut steady = DedupWindow { oldest: u32::MAX, ..DedupWindow::default() };
+        let own = |now_ms| Window { now_ms, length_ms: Some(100) };
+        for index in 1..=3 {
+            steady.put(at(index), u128::from(index));
+            steady.end_frame(index, index * 10, false, &mut batch);
+        }
+        steady.evict_oldest(&mut batch);
+        tables.write(&batch).unwrap();
+        for mut window in [steady, reopened(&tables)] {
+            // A search of the frames would find nothing.
+            window.frames.iter_mut().for_each(|frame| frame.ids.clear());
+            let found = |now_ms| [1, 2, 3].map(|id| window.get(QUEUE.topic, id, own(now_ms)));
+            assert_eq!(found(120), [None, Some(at(2)), Some(at(3))]);
+            assert_eq!(found(121), [None, None, Some(at(3))]);
+        }
+    }
+
+    #[test]
     fn an_id_of_two_frames_with_the_same_log_time_is_known_until_both_are_evicted() {
         let (tables, mut steady, mut batch) = (MemoryTables::new(), DedupWindow::default(), Batch::default());
         let now = Window { now_ms: 5, length_ms: None };
         // A mirror copies a dead letter that was sent again at the source: both messages have the same id.
         for offset in [3, 4] {
-            steady.put(at(offset), 7, now);
+            steady.put(at(offset), 7);
             steady.end_frame(offset, 5, false, &mut batch);
         }
         steady.evict_oldest(&mut batch);

@@ -135,11 +135,7 @@ impl<T: TableStore> Machine<T> {
             Known { queue, place, content: message.content },
             Window { now_ms: log_time_ms, length_ms: None },
         );
-        self.dedup.put_other_content(
-            Known { content: message.other_content, ..known },
-            message.dedup,
-            window,
-        );
+        self.dedup.put_other_content(Known { content: message.other_content, ..known }, message.dedup);
         if self.dedup.put_known(known, message.dedup, window) && message.compacted.is_none() {
             self.index_keys(
                 &[crate::hash::reused_id_hash(message.dedup)],
