@@ -91,6 +91,7 @@ fn a_node_that_only_calls_out_refuses_a_disabled_user_and_can_be_examined() {
     }
     admin(1, &["topic", "create", "orders", "--queues", "1"]).code(0);
     admin(1, &["user", "create", "op", "--admin", "--secret-file", &secret]).code(0);
+    admin(1, &["user", "create", "other", "--secret-file", &secret]).code(0);
     let ask = |user: &str, route: &str| {
         let basic = BASE64_STANDARD.encode(format!("{user}:{SECRET}"));
         ask_n3(&machines, route, &format!("authorization: Basic {basic}\r\n"))
@@ -100,6 +101,9 @@ fn a_node_that_only_calls_out_refuses_a_disabled_user_and_can_be_examined() {
 
     relay.cut();
     admin(1, &["user", "update", "op", "--disable"]).code(0);
+    // n3 does not know yet that it is cut off.
+    let changed = ask("op", "DELETE /api/v1/users/other");
+    assert!(changed.starts_with("HTTP/1.0 503"), "{changed}");
     until("a refusal", || ask("op", send).contains("has missed changes"));
     let deleted = ask("op", "DELETE /api/v1/topics/orders");
     assert!(deleted.starts_with("HTTP/1.0 503"), "{deleted}");

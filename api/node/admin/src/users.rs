@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use broker::{Administrator, Broker, Caller, Fault, check};
+use broker::access::permission::RequiredPermission;
+use broker::{Administrator, Broker, Caller, Fault, check, resolve};
 use credentials::secret;
 use credentials::secrets_key::SecretsKey;
 use machine::AccessAction;
@@ -24,6 +25,7 @@ pub(super) async fn create(
     request: CreateUserRequest,
     deadline: Instant,
 ) -> Result<UserResponse, Fault> {
+    confirm_admin(broker, caller, deadline).await?;
     let name = request.name;
     check::name::user(&name)?;
     let (secret, made) = match request.secret.is_empty() {
@@ -44,6 +46,7 @@ pub(super) async fn update(
     request: UpdateUserRequest,
     deadline: Instant,
 ) -> Result<UserResponse, Fault> {
+    confirm_admin(broker, caller, deadline).await?;
     let name = request.name;
     known(broker, &name)?;
     let (secret, made) = match (request.secret.is_empty(), request.new_secret) {
@@ -80,6 +83,7 @@ pub(super) async fn delete(
     request: DeleteUserRequest,
     deadline: Instant,
 ) -> Result<DeleteUserResponse, Fault> {
+    confirm_admin(broker, caller, deadline).await?;
     let action = AccessAction::DeleteUser { name: request.name.clone() };
     delete_at_leader(broker, &request.name, action, deadline).await?;
     audit(broker, caller, format!("deleted user {}", request.name));
@@ -103,6 +107,7 @@ pub(super) async fn set_rule(
     request: SetRuleRequest,
     deadline: Instant,
 ) -> Result<SetRuleResponse, Fault> {
+    confirm_admin(broker, caller, deadline).await?;
     let user = known(broker, &request.user)?;
     let rule = rule(&request.rule.unwrap_or_default())?;
     let is_it = |it: &Rule| it.resource == rule.resource && it.effect == rule.effect;
@@ -138,6 +143,7 @@ pub(super) async fn delete_rules(
     request: DeleteRulesRequest,
     deadline: Instant,
 ) -> Result<DeleteRulesResponse, Fault> {
+    confirm_admin(broker, caller, deadline).await?;
     let resource = resource(&request.resource)?;
     let effect = request.deny.map(effect);
     let goes = |rule: &&Rule| rule.resource == resource && effect.is_none_or(|effect| effect == rule.effect);
@@ -185,6 +191,13 @@ pub(super) fn test(
         _ => None,
     };
     Ok(TestAccessResponse { allowed: decision.is_allowed(), why, rule })
+}
+
+/// Checks the caller again, by a confirmed catalog. A node that was paused or cut off can have missed a revocation, and a change of
+/// users or rules could undo that revocation for good.
+async fn confirm_admin(broker: &Administrator<'_>, caller: &Caller, deadline: Instant) -> Result<(), Fault> {
+    resolve::confirm_catalog(broker.node, deadline).await?;
+    broker.admit_request(caller, &[RequiredPermission::Admin]).map(drop)
 }
 
 /// Deletes a user or its rules. The leader is asked even if this node knows none: its catalog may be old, and a tool must not
