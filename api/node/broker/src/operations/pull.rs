@@ -163,7 +163,10 @@ impl Consumer<'_> {
             }
             let until = (wait_until, deadline);
             let mut results = unless_paused(broker, (group, topic), &read, how, until).await?;
-            if let Some(ttl_ms) = broker.node.messages().time_to_live_ms(topic, deadline).await? {
+            // The time to live can cost a call to `meta`, which an idle pull does not need.
+            if results.iter().any(|(_, pulled)| !pulled.found.places.is_empty())
+                && let Some(ttl_ms) = broker.node.messages().time_to_live_ms(topic, deadline).await?
+            {
                 results.iter_mut().for_each(|(_, pulled)| keep_living(pulled, ttl_ms));
             }
             within_rate(broker, (group, topic), results, until).await
