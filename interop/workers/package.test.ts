@@ -248,6 +248,16 @@ test('a worker warns once of a topic that does not exist', async () => {
   assert.equal(lines.filter((line) => line.includes('topic typescript-misspelled does not exist')).length, 1);
 });
 
+test('an answer that is still arriving outlasts the time limit', async () => {
+  const server = createHttpServer(async (_, response) => {
+    for (let piece = 0; piece < 150; piece++) await new Promise((resolve) => response.write(' ', () => setTimeout(resolve, 20)));
+    response.end('{}');
+  });
+  await once(server.on('connection', (socket) => socket.unref()).listen(0, '127.0.0.1'), 'listening');
+  const url = `http://127.0.0.1:${(server.unref().address() as AddressInfo).port}`;
+  assert.ok(await new Client(url, { timeout: '2s' }).cancelTimer('t', 'k'));
+});
+
 test('a failure holds back the later jobs of its order', async () => {
   for (const [order, failed] of [[{ queue_order: true }, 1], [{ lite_topic: 'a' }, 1], [{}, 2]] as const) {
     const worker = new Client(await nodeWithBatch(order)).worker(GROUP, 't', { concurrency: 2, untilIdle: '0s', log: () => {} });

@@ -80,20 +80,24 @@ export class Node {
             else
                 socket.once(socket instanceof TLSSocket ? 'secureConnect' : 'connect', () => (state.isOpen = true));
         });
+        const pieces = [];
         request.once('response', (response) => {
-            const pieces = [];
             response.on('error', fail);
             response.on('data', (piece) => pieces.push(piece));
             response.once('end', () => end({ status: response.statusCode ?? 0, content: Buffer.concat(pieces).toString() }));
         });
         request.end(body);
         while (!state.result) {
+            const arrived = pieces.length;
             if (await ended.wait(limits.QUIET))
                 continue;
             // Timers run before sockets. After a handler has blocked the event loop, the answer may be there already.
             await new Promise(setImmediate);
             if (state.result)
                 break;
+            // An answer that is still arriving may take any time. Its repeat would be as slow, and its jobs would never start.
+            if (pieces.length > arrived && !abandoned?.isSet)
+                continue;
             if (abandoned?.isSet)
                 end({ ...LATE, wasSent: state.isOpen });
             else if (state.isOpen)

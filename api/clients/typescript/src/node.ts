@@ -116,8 +116,8 @@ export class Node {
       if (request.reusedSocket) state.isOpen = true;
       else socket.once(socket instanceof TLSSocket ? 'secureConnect' : 'connect', () => (state.isOpen = true));
     });
+    const pieces: Buffer[] = [];
     request.once('response', (response) => {
-      const pieces: Buffer[] = [];
       response.on('error', fail);
       response.on('data', (piece: Buffer) => pieces.push(piece));
       response.once('end', () => end({ status: response.statusCode ?? 0, content: Buffer.concat(pieces).toString() }));
@@ -125,10 +125,13 @@ export class Node {
     request.end(body);
 
     while (!state.result) {
+      const arrived = pieces.length;
       if (await ended.wait(limits.QUIET)) continue;
       // Timers run before sockets. After a handler has blocked the event loop, the answer may be there already.
       await new Promise(setImmediate);
       if (state.result) break;
+      // An answer that is still arriving may take any time. Its repeat would be as slow, and its jobs would never start.
+      if (pieces.length > arrived && !abandoned?.isSet) continue;
       if (abandoned?.isSet) end({ ...LATE, wasSent: state.isOpen });
       else if (state.isOpen) void watch().then((miss) => miss && end({ ...miss, wasSent: true }));
       else if (performance.now() - began >= patience) end({ ...SILENT, wasSent: false });
