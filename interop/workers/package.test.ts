@@ -258,6 +258,15 @@ test('an answer that is still arriving outlasts the time limit', async () => {
   assert.ok(await new Client(url, { timeout: '2s' }).cancelTimer('t', 'k'));
 });
 
+test('the JSON error of a proxy is repeated', async () => {
+  const statuses = [504, 429];
+  const server = createHttpServer((_, response) => {
+    response.writeHead(statuses.shift() ?? 200).end('{"error": {"code": "OfProxy", "message": "later"}}');
+  });
+  await once(server.on('connection', (socket) => socket.unref()).listen(0, '127.0.0.1'), 'listening');
+  assert.ok(await new Client(`http://127.0.0.1:${(server.unref().address() as AddressInfo).port}`).cancelTimer('t', 'k'));
+});
+
 test('a failure holds back the later jobs of its order', async () => {
   for (const [order, failed] of [[{ queue_order: true }, 1], [{ lite_topic: 'a' }, 1], [{}, 2]] as const) {
     const worker = new Client(await nodeWithBatch(order)).worker(GROUP, 't', { concurrency: 2, untilIdle: '0s', log: () => {} });

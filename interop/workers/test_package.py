@@ -179,6 +179,18 @@ class Package(unittest.TestCase):
         self.assertTrue(Client([unready_node(None), unready_node(0)], timeout=14).cancel_timer("t", "k"))
         self.assertTrue(Client([unready_node(2), unready_node(2)], timeout=14).cancel_timer("t", "k"))
 
+    def test_the_json_error_of_a_proxy_is_repeated(self) -> None:
+        statuses = [200, 429, 504]
+
+        class Answers(BaseHTTPRequestHandler):
+            def do_POST(self) -> None:  # pylint: disable=invalid-name
+                self.rfile.read(int(self.headers["content-length"]))
+                self.wfile.write(b'HTTP/1.0 %d \r\n\r\n{"error": {"code": "OfProxy", "message": "later"}}' % statuses.pop())
+
+        server = ThreadingHTTPServer(("127.0.0.1", 0), Answers)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.assertTrue(Client(f"http://127.0.0.1:{server.server_port}").cancel_timer("t", "k"))
+
     def test_the_copy_of_a_signal_is_no_second_signal(self):
         seen = []
         for number in (signal.SIGINT, signal.SIGTERM):

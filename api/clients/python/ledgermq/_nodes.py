@@ -126,12 +126,15 @@ class Nodes:
             if status == 200 and isinstance(answer, dict):
                 return answer
             refusal = Refusal(answer["error"], answer.get("results", ()))
+            # A proxy can answer in the same form. With these statuses a node never calls a request invalid.
+            if refusal.kind != "invalid" or (status < 500 and status != 429):
+                raise refusal
         except (ValueError, LookupError, TypeError, AttributeError):
-            # A proxy has answered, or another program.
-            kind: ErrorKind = "unavailable" if status >= 500 or status in (408, 429) else "invalid" if status in (413, 431) else "config"
-            said = content[:200].decode(errors="replace").strip()
-            raise Error(kind, f"{node.url} answers with status {status}, and not as LedgerMQ's API: {said}", status >= 500) from None
-        raise refusal
+            pass
+        # A proxy has answered, or another program.
+        kind: ErrorKind = "unavailable" if status >= 500 or status in (408, 429) else "invalid" if status in (413, 431) else "config"
+        said = content[:200].decode(errors="replace").strip()
+        raise Error(kind, f"{node.url} answers with status {status}, and not as LedgerMQ's API: {said}", status >= 500)
 
     def _leave(self, failed: Node) -> Node:
         """Chooses the next node, unless another call has done that."""

@@ -123,8 +123,12 @@ function readAnswer(node, { status, content }) {
     }
     if (status === 200 && answer && typeof answer === 'object')
         return answer;
-    if (typeof answer?.error?.code === 'string')
-        return new Refusal(answer.error, answer.results);
+    if (typeof answer?.error?.code === 'string') {
+        const refusal = new Refusal(answer.error, answer.results);
+        // A proxy can answer in the same form. With these statuses a node never calls a request invalid.
+        if (refusal.kind !== 'invalid' || (status < 500 && status !== 429))
+            return refusal;
+    }
     const kind = status >= 500 || [408, 429].includes(status) ? 'unavailable' : [413, 431].includes(status) ? 'invalid' : 'config';
     const text = `${node.url} answers with status ${status}, and not as LedgerMQ's API: ${content.slice(0, 200).trim()}`;
     return new ClientError(kind, text, status >= 500);
