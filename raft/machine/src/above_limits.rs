@@ -1,7 +1,5 @@
 //! Tests one above the limits that are too large to reach. [`crate::limits`] has small values for them in this crate's own tests.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use store::position::LogPosition;
 use store::tables::consumers::dead_letter::DeadLetterRow;
@@ -13,6 +11,7 @@ use crate::command::{
 };
 use crate::deliveries::acknowledged_window::AcknowledgedWindow;
 use crate::deliveries::cursor::{Cursor, CursorKey};
+use crate::deliveries::cursors::Cursors;
 use crate::limits::{
     ACKNOWLEDGED_RUNS_MAX, DEAD_LETTER_ORIGINS_MAX, HALVES_MAX, LITE_TOPICS_MAX, MIRROR_COPIES_MAX, PACKS_MAX,
 };
@@ -94,7 +93,8 @@ fn one_more_pack_is_refused() {
 fn one_more_run_of_acknowledgements_ends_only_the_oldest() {
     let (mut window, mut batch) = (AcknowledgedWindow::default(), Batch::default());
     let key = CursorKey::of((1, 1, 0));
-    let mut cursors = BTreeMap::from([(key, Cursor::default())]);
+    let mut cursors = Cursors::default();
+    cursors.insert(key, Cursor::default());
     for lease in 0..=ACKNOWLEDGED_RUNS_MAX as u64 {
         assert!(lease == 0 || cursors[&key].was_acknowledged(0, 0));
         window.put(key, cursors.get_mut(&key).unwrap(), (lease, lease), 1);

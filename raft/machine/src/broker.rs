@@ -18,6 +18,7 @@ use super::{AppliedFrame, Effects, FRAME_HEADER_BYTES, FrameContext, MachineFail
 use crate::command::{Command, CommandError, Commands};
 use crate::deliveries::acknowledged_window::AcknowledgedWindow;
 use crate::deliveries::cursor::{Cursor, CursorKey};
+use crate::deliveries::cursors::Cursors;
 use crate::deliveries::dead_letter::DeadLetters;
 use crate::deliveries::failures::Failures;
 use crate::deliveries::journal::Journal;
@@ -48,7 +49,7 @@ use crate::waiting::transactions::Halves;
 pub struct Machine<T> {
     pub(crate) progress: Progress<T>,
     pub(crate) queues: Queues,
-    pub(crate) cursors: BTreeMap<CursorKey, Cursor>,
+    pub(crate) cursors: Cursors,
     /// The cursors with unacked messages.
     pub(crate) unacked_cursors: UnackedCursors,
     pub(crate) dedup: Repeats,
@@ -118,7 +119,7 @@ impl<T: TableStore> Machine<T> {
             backlogs: BTreeMap::new(),
             accepts_all: false,
             compacted: BTreeSet::new(),
-            cursors: BTreeMap::new(),
+            cursors: Cursors::default(),
             unacked_cursors: UnackedCursors::default(),
             dedup: Repeats::default(),
             acknowledged: AcknowledgedWindow::default(),
@@ -164,7 +165,7 @@ impl<T: TableStore> Machine<T> {
             }
             Some(())
         })?;
-        for (key, cursor) in cursors {
+        for (key, cursor) in cursors.iter_mut() {
             cursor.take_dirty_rows();
             cursor.is_changed = false;
             self.unacked_cursors.note(*key, cursor);

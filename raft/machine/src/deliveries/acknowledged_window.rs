@@ -1,12 +1,13 @@
 //! The window in which a repeated acknowledgement is recognized: the client may not have got the answer to the first
 //! one.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use store::tables::Batch;
 use store::tables::consumers::acknowledged::{AcknowledgedRow, Run};
 
 use super::cursor::{Cursor, CursorKey};
+use super::cursors::Cursors;
 use super::subscription::DeletedSubscriptions;
 use crate::limits::{ACKNOWLEDGED_RUNS_MAX, ACKNOWLEDGED_WINDOW_MS};
 
@@ -51,12 +52,7 @@ impl AcknowledgedWindow {
     }
 
     /// Evicts the frames that are too old at `log_time_ms`.
-    pub(crate) fn begin_frame(
-        &mut self,
-        log_time_ms: u64,
-        cursors: &mut BTreeMap<CursorKey, Cursor>,
-        batch: &mut Batch,
-    ) {
+    pub(crate) fn begin_frame(&mut self, log_time_ms: u64, cursors: &mut Cursors, batch: &mut Batch) {
         while self
             .frames
             .front()
@@ -71,7 +67,7 @@ impl AcknowledgedWindow {
         &mut self,
         index: u64,
         log_time_ms: u64,
-        cursors: &mut BTreeMap<CursorKey, Cursor>,
+        cursors: &mut Cursors,
         batch: &mut Batch,
     ) {
         if self.runs.is_empty() {
@@ -90,7 +86,7 @@ impl AcknowledgedWindow {
     pub(crate) fn load(
         &mut self,
         row: AcknowledgedRow,
-        cursors: &mut BTreeMap<CursorKey, Cursor>,
+        cursors: &mut Cursors,
         deleted_subscriptions: &DeletedSubscriptions,
     ) {
         for run in &row.runs {
@@ -106,7 +102,7 @@ impl AcknowledgedWindow {
         self.frames.push_back(row);
     }
 
-    fn evict_oldest(&mut self, cursors: &mut BTreeMap<CursorKey, Cursor>, batch: &mut Batch) {
+    fn evict_oldest(&mut self, cursors: &mut Cursors, batch: &mut Batch) {
         let frame = self.frames.pop_front().expect("runs belong to frames");
         for run in &frame.runs {
             // The cursor may have been deleted with its topic or consumer group.

@@ -4,6 +4,7 @@ pub(crate) mod acknowledge;
 pub(crate) mod acknowledged_window;
 pub(crate) mod batch_size;
 pub(crate) mod cursor;
+pub(crate) mod cursors;
 pub(crate) mod dead_letter;
 pub(crate) mod delivery;
 pub(crate) mod failures;

@@ -119,7 +119,7 @@ impl<T: TableStore> Machine<T> {
         let key = CursorKey { consumer, queue };
         let next = self.resolve(queue, to)?;
         let before = self.deleted_subscriptions.last_lease(key);
-        let cursor = self.cursors.entry(key).or_insert_with(|| Cursor::at(next, before));
+        let cursor = self.cursors.get_or_create(key, || Cursor::at(next, before));
         cursor.reset(key, next, self.progress.batch());
         for (offset, slot) in owed.into_iter().take_while(|(offset, _)| *offset < next) {
             cursor.insert(

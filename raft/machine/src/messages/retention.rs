@@ -6,7 +6,7 @@
 //! the log below a position, [`Machine::raise_floor`] raises the floor on every replica, and each may delete its files
 //! below it.
 
-use std::ops::{Bound, RangeBounds};
+use std::ops::RangeBounds;
 
 use store::position::LogPosition;
 use store::tables::TableStore;
@@ -141,18 +141,8 @@ impl<T: TableStore> Machine<T> {
 
     /// The cursors of all consumer groups in a queue, ascending.
     pub(crate) fn cursors_in(&self, queue: QueueKey) -> Vec<CursorKey> {
-        let mut found = Vec::new();
-        let mut least = Bound::Unbounded;
-        while let Some((next, _)) = self.cursors.range((least, Bound::Unbounded)).next() {
-            let consumer = next.consumer;
-            let key = CursorKey { consumer, queue };
-            if self.cursors.contains_key(&key) {
-                found.push(key);
-            }
-            let last = QueueKey { topic: TopicId(u32::MAX), number: u32::MAX };
-            least = Bound::Excluded(CursorKey { consumer, queue: last });
-        }
-        found
+        let keys = self.cursors.readers_of(queue.topic).map(|consumer| CursorKey { consumer, queue });
+        keys.filter(|key| self.cursors.contains_key(key)).collect()
     }
 
     /// Updates the owners of the pinned record at `from`: they use its copy of `length` bytes at `to`. Also removes the

@@ -40,7 +40,7 @@ impl<T: TableStore> Machine<T> {
             next = beyond;
             unacked.retain(|offset| *offset < beyond);
         }
-        let cursor = self.cursors.entry(key).or_insert_with(|| Cursor::at(next, last_lease));
+        let cursor = self.cursors.get_or_create(key, || Cursor::at(next, last_lease));
         let acked = cursor.unacked.offsets().filter(|offset| !unacked.contains(offset));
         for offset in acked.collect::<Vec<_>>() {
             cursor.remove(offset);
