@@ -83,6 +83,26 @@ fn a_promotion_copies_the_subscriptions_to_a_topic_without_messages() {
     });
 }
 
+#[tokio::test]
+async fn a_commit_in_a_copy_without_messages_is_not_replaced_by_the_progress_at_the_source() {
+    let source = Node::start();
+    source.run("ledgermq topic create orders --queues 1; ledgermq group create billing");
+    let copy = copy_of(&source);
+    until("the copy and its consumer group", || {
+        let both =
+            "ledgermq topic describe orders && ledgermq group describe billing && echo both-exist || true";
+        copy.run(both).contains("both-exist")
+    });
+    let mut client = Older::connect(([127, 0, 0, 1], copy.port + BROKER).into(), "c").await;
+    let fields = [("consumerGroup", "billing"), ("topic", "orders"), ("queueId", "0"), ("commitOffset", "0")];
+    client.call(code::COMMIT, &fields, b"").await.ok();
+    drop(client);
+
+    source.run("ledgermq send orders --body new; ledgermq receive orders -g billing --wait 60s");
+    copy.run("ledgermq mirror promote dr --yes");
+    assert_eq!(next_offset(&copy), Some(0));
+}
+
 #[test]
 fn a_promotion_waits_until_a_fifo_group_has_finished_the_messages_before_a_spread() {
     let source = Node::start();

@@ -150,8 +150,8 @@ impl<'a> Offsets<'a> {
         })
     }
 
-    /// A broker group learns from the first append that a topic is a copy. Only then does a reset count as the consumer group's own
-    /// progress, which the mirror leaves alone. So an append without messages comes first.
+    /// A broker group learns from the first append that a topic is a copy. Only then does a reset or a commit count as the consumer
+    /// group's own progress, which the mirror leaves alone. So an append without messages comes first.
     pub(crate) fn mark_copy(
         self,
         topic: &'a Topic,
@@ -165,7 +165,11 @@ impl<'a> Offsets<'a> {
             let (nothing, mut commands) =
                 (MirrorAppend { expected: 0, end: 0, messages: Vec::new() }, Vec::new());
             for group in groups {
-                if let Some(queue) = topic.queues_of(group).next() {
+                // An idle client repeats its commit, which must not cost a second log entry each time.
+                let local = self.router.groups.get(group);
+                let is_marked =
+                    local.is_some_and(|it| it.replica().broker().unsealed_copies().contains(&topic.id));
+                if !is_marked && let Some(queue) = topic.queues_of(group).next() {
                     commands.push((group, command::encode_mirror_append(queue, &nothing)));
                 }
             }
@@ -192,6 +196,10 @@ impl<'a> Offsets<'a> {
         Box::pin(async move {
             let (group, queue) = queue_of(topic, number)?;
             self.forget_cleared(consumer.id, topic, deadline).await?;
+            // A queue that has never had a message has no other offset.
+            if offset == 0 {
+                self.mark_copy(topic, vec![group], deadline).await?;
+            }
             let command = match self.letters_of_retried(consumer, group) {
                 Some(dead_letters) => command::encode_commit(Commit {
                     consumer: consumer.id,
