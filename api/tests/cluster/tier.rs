@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use proto::v2::Code;
@@ -27,6 +28,19 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
         assert!(Instant::now() < deadline, "not in time: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+}
+
+/// The settings of nodes whose messages leave the disks for this place as early as possible.
+fn tiering(url: &str) -> [(&str, &str); 6] {
+    [
+        ("LEDGERMQ_TIER__PLACE", url),
+        ("LEDGERMQ_TIER__LOCAL_MS", "0"),
+        ("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "1s"),
+        ("LEDGERMQ_LOG__SEGMENT_BYTES", "64MiB"),
+        // The log goes only below a snapshot.
+        ("LEDGERMQ_RAFT__SNAPSHOT_LOG_BYTES", "8MiB"),
+        ("LEDGERMQ_RAFT__SNAPSHOT_ENTRIES_KEPT", "1"),
+    ]
 }
 
 /// Whether there is a pack below a directory, or a part of one.
@@ -58,15 +72,7 @@ async fn old_messages_leave_the_disks_and_are_read_from_a_directory_that_was_awa
     let dir = tempfile::tempdir().expect("a directory");
     let (place, away) = (dir.path().join("old"), dir.path().join("away"));
     let url = format!("file://{}", place.display());
-    let environment = [
-        ("LEDGERMQ_TIER__PLACE", url.as_str()),
-        ("LEDGERMQ_TIER__LOCAL_MS", "0"),
-        ("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "1s"),
-        ("LEDGERMQ_LOG__SEGMENT_BYTES", "64MiB"),
-        // The log goes only below a snapshot.
-        ("LEDGERMQ_RAFT__SNAPSHOT_LOG_BYTES", "8MiB"),
-        ("LEDGERMQ_RAFT__SNAPSHOT_ENTRIES_KEPT", "1"),
-    ];
+    let environment = tiering(&url);
     let (local, started) = Local::start_with(3, 1, &environment);
     local.client(&["topic", "create", "orders", "--queues", "1", "--tier"]).code(0);
     local.client(&["group", "create", "audit"]).code(0);
@@ -117,4 +123,37 @@ async fn old_messages_leave_the_disks_and_are_read_from_a_directory_that_was_awa
         assert_eq!((system.queue_offset, system.delivery_attempt), (Some(offset), Some(1)));
     }
     local.client(&["tier", "check"]).code(0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mirror_copies_other_topics_while_the_object_store_of_its_source_hangs() {
+    let place = tempfile::tempdir().expect("a directory");
+    let url = format!("file://{}", place.path().display());
+    let (source, started) = Local::start_with(1, 1, &tiering(&url));
+    source.client(&["topic", "create", "orders", "--queues", "1", "--tier"]).code(0);
+    let (load, _stop) = Load::over(channels(&started));
+    send(&load).await;
+    let first_segment = source.data.path().join("node1/data/groups/g1/log/00000000000000000000.log");
+    until("the messages leave the disk", || !first_segment.exists()).await;
+
+    // A named pipe without a writer never opens, like a file on a mount that hangs.
+    let entries = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|it| it.path());
+    let packs: Vec<_> = entries(place.path()).flat_map(|cluster| entries(&cluster.join("g1"))).collect();
+    assert!(!packs.is_empty());
+    for pack in packs {
+        std::fs::remove_file(&pack).expect("removed");
+        assert!(Command::new("mkfifo").arg(&pack).status().expect("mkfifo runs").success());
+    }
+
+    let (target, _) = Local::start(1, 1);
+    source.client(&["topic", "create", "plain", "--queues", "1"]).code(0);
+    target
+        .client(&["mirror", "create", "dr", "--from", &source.endpoint, "--topics", "orders,plain"])
+        .code(0);
+    let status = || target.client(&["mirror", "status", "dr"]).out;
+    until("the cause is shown", || status().contains("check its object store")).await;
+    source.client(&["send", "plain", "--body", "x"]).code(0);
+    until("the copy has it", || target.client(&["topic", "export", "plain"]).out.lines().count() == 1).await;
+    // A kill does not wait for the reads that hang.
+    source.local(&["kill", "1"]).code(0);
 }

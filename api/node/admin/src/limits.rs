@@ -53,6 +53,9 @@ pub const RECORD_OVERHEAD: u64 = 128;
 pub const SOURCE_QUEUE_MESSAGES_MAX: u16 = 1024;
 /// How long a request waits for the leader of a broker group. Its queues are refused then, and the others are read.
 pub const SOURCE_LEADER_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long a request reads tiered topics, whose object store may hang. A mirror waits longer for the answer, so it still gets the
+/// other topics.
+pub const SOURCE_TIER_WAIT_MAX: Duration = Duration::from_secs(6);
 /// How long a request waits for a leader if its answer must be complete.
 pub const SOURCE_ELECTION_WAIT_MAX: Duration = Duration::from_secs(3);
 /// The lags that an inventory asks for at the same time.

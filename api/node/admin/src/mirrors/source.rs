@@ -22,13 +22,13 @@ use proto::admin::{
     ReadTopic, RefusedTopic, SourceQueues, SourceTopic,
 };
 use store::record::MessageRecord;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::convert::{start_from, topic_type, wire_group, wire_topic};
 use crate::limits::{
     RECORD_OVERHEAD, SOURCE_BYTES_MAX, SOURCE_ELECTION_WAIT_MAX, SOURCE_LEADER_WAIT_MAX,
     SOURCE_LOOK_EVERY_MAX, SOURCE_LOOK_EVERY_MIN, SOURCE_QUEUE_MESSAGES_MAX, SOURCE_READS_AT_ONCE,
-    SOURCE_WAIT_MAX,
+    SOURCE_TIER_WAIT_MAX, SOURCE_WAIT_MAX,
 };
 use crate::mirrors::keeping;
 use crate::settings::{rate, retry_policy, topic_settings};
@@ -40,6 +40,7 @@ pub(super) struct Wanted {
     group: RaftGroupId,
     pub queue: QueueKey,
     offset: u64,
+    is_tiered: bool,
 }
 
 pub(crate) async fn describe(
@@ -192,11 +193,22 @@ async fn look(
     let _reserved = broker.usage.reserve(caller.peer(), LimitedResource::AnswerBytes, room)?;
     // A queue that still has messages after its turn gets another one, so one queue alone can fill the answer.
     let (mut room, mut is_new) = (max_bytes, false);
+    let tier_until = Instant::now() + SOURCE_TIER_WAIT_MAX;
     while room > 0 && !behind.is_empty() {
         let some: Vec<Wanted> = behind.drain(..behind.len().min(SOURCE_READS_AT_ONCE)).collect();
         let share = (room / some.len() as u64).max(1);
-        let found = join_all(some.iter().map(|it| pull(broker, it, share, deadline))).await;
+        let found =
+            join_all(some.iter().map(|it| pull_in_time(broker, it, share, tier_until, deadline))).await;
         for (mut it, found) in some.into_iter().zip(found) {
+            let Ok(found) = found else {
+                let queue = &mut topics[it.place.0].queues[it.place.1];
+                // A mirror drops the messages of a refused queue, so those of an earlier turn would never arrive.
+                if queue.records.is_empty() {
+                    queue.refusal =
+                        "the source cannot read tiered messages in time: check its object store".to_owned();
+                }
+                continue;
+            };
             let Some(mut found) = found.filter(|found| found.found.next > it.offset) else { continue };
             // A replica can apply entries before its leader. A copy must not pass the leader's end: it would stop for good.
             let end = topics[it.place.0].queues[it.place.1].end_offset;
@@ -268,6 +280,27 @@ pub(super) fn by_group(wanted: &[Wanted]) -> BTreeMap<RaftGroupId, Vec<(RaftGrou
     groups
 }
 
+/// The time for tiered topics has ended.
+struct Late;
+
+/// As [`pull`], but reads a tiered topic only until `tier_until`.
+async fn pull_in_time(
+    broker: &Administrator<'_>,
+    wanted: &Wanted,
+    max_bytes: u64,
+    tier_until: Instant,
+    deadline: Instant,
+) -> Result<Option<Pulled>, Late> {
+    let pulled = pull(broker, wanted, max_bytes, deadline);
+    if !wanted.is_tiered {
+        Ok(pulled.await)
+    } else if Instant::now() < tier_until {
+        timeout_at(tier_until, pulled).await.map_err(|_| Late)
+    } else {
+        Err(Late)
+    }
+}
+
 /// Reads a queue: from this node's replica, or from the leader if the replica lacks the messages. Without an answer, the next
 /// request reads it.
 async fn pull(
@@ -313,7 +346,8 @@ pub(super) fn resolve(
                 for (place, (number, offset)) in asked.queues.iter().zip(offsets).enumerate() {
                     let group = topic.queues[*number as usize];
                     let queue = QueueKey { topic: topic.id, number: *number };
-                    wanted.push(Wanted { place: (at, place), group, queue, offset });
+                    let is_tiered = topic.settings.is_tiered();
+                    wanted.push(Wanted { place: (at, place), group, queue, offset, is_tiered });
                 }
                 (String::new(), topic.queues.len() as u32)
             }
