@@ -33,6 +33,15 @@ type Waiting = (TopicId, ConsumerGroupId, u32);
 struct Asked(BTreeMap<Waiting, (Instant, Instant)>);
 
 impl Asked {
+    /// Chooses the consumer groups for the next queries, and forgets those that do not wait. The most overdue come first, so each
+    /// gets its turn.
+    fn choose<T>(&mut self, waiting: &BTreeMap<Waiting, T>, now: Instant) -> Vec<Waiting> {
+        self.0.retain(|before, _| waiting.contains_key(before));
+        let mut all: Vec<Waiting> = waiting.keys().copied().collect();
+        all.sort_by_cached_key(|it| self.0.get(it).map(|(_, next)| *next));
+        all.into_iter().filter(|it| self.is_due(*it, now)).take(CLEARINGS_AT_ONCE).collect()
+    }
+
     fn is_due(&mut self, waiting: Waiting, now: Instant) -> bool {
         let (since, next) = *self.0.entry(waiting).or_insert((now, now));
         if now < next {
@@ -91,23 +100,20 @@ pub(crate) async fn keep_clearing(duties: Arc<Duties>, group: Group) {
 }
 
 async fn look(duties: &Duties, group: &Group, known: &Known, asked: &mut Asked) {
-    let mut waiting = Vec::new();
+    let mut waiting = BTreeMap::new();
     for topic in &known.topics {
         fence_if_missing(duties, group, topic).await;
         let replica = group.replica();
         let waits = |consumer: &ConsumerGroupId| {
             let queues = topic.queues_of(group.id);
             let generation = replica.broker().waits_for_clearance(topic.id, *consumer, queues)?;
-            Some((topic, *consumer, generation))
+            Some(((topic.id, *consumer, generation), topic))
         };
         waiting.extend(known.consumers.iter().filter_map(waits));
     }
-    let name =
-        |(topic, consumer, generation): &(&Topic, ConsumerGroupId, u32)| (topic.id, *consumer, *generation);
-    asked.0.retain(|before, _| waiting.iter().any(|now| name(now) == *before));
-    let now = Instant::now();
-    let due = waiting.into_iter().filter(|it| asked.is_due(name(it), now)).take(CLEARINGS_AT_ONCE);
-    let cleared = due.map(|(topic, consumer, generation)| clear(duties, group, topic, consumer, generation));
+    let due = asked.choose(&waiting, Instant::now()).into_iter();
+    let cleared =
+        due.map(|it @ (_, consumer, generation)| clear(duties, group, waiting[&it], consumer, generation));
     for error in futures::future::join_all(cleared).await.into_iter().filter_map(Result::err) {
         tracing::debug!(group = %group.id, %error, "consumer group not cleared yet");
     }
@@ -162,6 +168,15 @@ async fn clear(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn slow_queries_for_the_first_consumer_groups_do_not_keep_the_last_one_waiting() {
+        let (mut asked, begun) = (Asked::default(), Instant::now());
+        let of = |number: usize| (TopicId(1), ConsumerGroupId(number as u32), 1);
+        let waiting: BTreeMap<Waiting, ()> = (0..=CLEARINGS_AT_ONCE).map(|number| (of(number), ())).collect();
+        assert!(!asked.choose(&waiting, begun).contains(&of(CLEARINGS_AT_ONCE)));
+        assert_eq!(asked.choose(&waiting, begun + WAIT_MAX)[0], of(CLEARINGS_AT_ONCE));
+    }
 
     #[test]
     fn who_waits_long_is_asked_for_less_often() {
