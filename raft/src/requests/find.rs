@@ -62,6 +62,8 @@ pub struct MessagePage {
     pub next: Option<Mark>,
     /// The search reached a limit: messages may be missing from the results.
     pub cut: bool,
+    /// See [`Found::half_committed`].
+    pub half_committed: bool,
 }
 
 impl<'a> super::Search<'a> {
@@ -111,6 +113,7 @@ impl<'a> super::Search<'a> {
                 let last = found.places.last().filter(|_| found.more);
                 end = end.into_iter().chain(last.map(|last| last.mark)).min();
                 page.cut |= found.cut;
+                page.half_committed |= found.half_committed;
                 for (place, record) in found.places.into_iter().zip(records) {
                     // The deduplication window answers for all queues of its broker group.
                     let is_known =
@@ -264,6 +267,7 @@ pub(super) fn find(group: &Group, search: &Search) -> Result<(Found, Candidates)
             if let Some((topic, number)) = topic.zip(*half) {
                 let numbered = group.replica().broker().find_half(topic, number).map_err(failed)?;
                 add_others(&mut found.places, numbered.into_iter().collect());
+                found.half_committed = group.replica().broker().has_committed(topic, number);
             }
             // A cluster has rows with `hash` from before its feature level had the other one.
             for hash in [id_hash(id), *hash] {

@@ -8,7 +8,7 @@ use machine::request::{Timer, Transaction};
 use proto::v2::TransactionResolution::{self, Commit, Rollback};
 use proto::v2::telemetry_command::Command;
 use proto::v2::{Code, EndTransactionRequest, Message, MessageType, RecallMessageRequest, SendResultEntry};
-use testkit::BEFORE_TIMERS;
+use testkit::{BEFORE_TIMERS, test_deadline};
 use tokio::time::timeout;
 
 use super::support::{Guarded, only};
@@ -73,6 +73,23 @@ async fn another_topic_in_a_transaction_id_ends_nothing() {
         }
         assert_eq!(end(&shop, "demo", &entry, foreign).await, Code::InvalidTransactionId, "after {own:?}");
     }
+}
+
+#[tokio::test]
+async fn a_commit_is_remembered_after_its_message_was_deleted() {
+    let (guarded, shop, rival) = scene().await;
+    let entry = sent(&shop, half()).await;
+    assert_eq!(end(&shop, "demo", &entry, Commit).await, Code::Ok);
+    let catalog = guarded.server.node.catalog();
+    let purged = guarded.server.node.topics().purge(&catalog.topics["demo"], test_deadline()).await;
+    assert_eq!(purged.expect("purged"), (1, 0));
+    assert_eq!(end(&shop, "demo", &entry, Commit).await, Code::Ok);
+    assert_eq!(end(&shop, "demo", &entry, Rollback).await, Code::InvalidTransactionId);
+
+    let transaction = read_transaction_id(&entry.transaction_id).expect("a transaction");
+    let transaction_id = transaction_id(&Transaction { topic: catalog.topics["other"].id, ..transaction });
+    let changed = SendResultEntry { transaction_id, ..entry };
+    assert_eq!(end(&rival, "other", &changed, Commit).await, Code::InvalidTransactionId);
 }
 
 #[tokio::test]

@@ -57,6 +57,12 @@ impl<T: TableStore> Machine<T> {
         Ok(self.half_at(number)?.filter(|found| found.queue.topic == topic))
     }
 
+    /// Whether the transaction with this number was committed recently, in this topic. Its message may be deleted already.
+    pub fn has_committed(&self, topic: TopicId, number: u64) -> bool {
+        let end = self.resolved.get(number).map(|ended| ended.end);
+        matches!(end, Some(End::Committed { queue, .. }) if TopicId(queue.0) == topic)
+    }
+
     /// The queue of a lite topic, by the hash of its name, if it exists.
     pub fn lite_queue(&self, topic: TopicId, name_hash: u64) -> Option<QueueKey> {
         self.lite.get(topic, name_hash)

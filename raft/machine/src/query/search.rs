@@ -175,4 +175,8 @@ pub struct Found {
     pub more: bool,
     /// Whether a limit ended the search early.
     pub cut: bool,
+    /// Whether the half message that [`By::Id`] names by its number was committed in the topic. A node of an older version does
+    /// not say so.
+    #[serde(default)]
+    pub half_committed: bool,
 }

@@ -21,6 +21,8 @@ use crate::message::id::index_hash;
 pub enum InTopic {
     /// The message itself. It still waits, or has entered its queue.
     Message,
+    /// Only the commit of its transaction. The message was deleted since, or has repeated another one.
+    Committed,
     /// Only other messages with its message id, or the search was not complete.
     Unclear,
     /// No message with its message id in its broker group.
@@ -113,6 +115,7 @@ async fn find(
     let has_none = page.messages.is_empty() && !page.cut;
     Ok(match page.messages.into_iter().find(is_it) {
         Some(found) => (InTopic::Message, Some(found)),
+        None if page.half_committed => (InTopic::Committed, None),
         None if has_none => (InTopic::Nothing, None),
         None => (InTopic::Unclear, None),
     })

@@ -42,6 +42,7 @@ impl Producer<'_> {
                             "the transaction belongs to another message, or has ended".into(),
                         ));
                     }
+                    InTopic::Committed => {}
                     // A rollback leaves nothing of its message, and may be repeated.
                     InTopic::Nothing if resolution == Resolution::Rollback => return Ok(()),
                     InTopic::Nothing | InTopic::Unclear => {
