@@ -7,7 +7,7 @@ use machine::by_name::ByName;
 use machine::catalog::Catalog;
 use machine::command::encode_receive;
 use machine::names::{ConsumerGroupId, TopicId};
-use machine::request::{Filter, Receive};
+use machine::request::{Filter, Receive, TopicRules};
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
@@ -69,6 +69,28 @@ impl Requests {
     fn is_paused(&self, consumer: ConsumerGroupId) -> bool {
         let catalog = self.router.catalog.latest();
         self.paused.contains(&catalog, consumer)
+    }
+
+    /// The receive with a longer time to live or more attempts, if the catalog has changed since `version` and now has them.
+    /// Updates `version`. A receive ends messages for good by both values, so neither one is ever lowered here.
+    pub(super) fn relaxed_since(&self, version: &mut u64, receive: &Receive) -> Option<Box<Receive>> {
+        let catalog = self.router.catalog.latest();
+        if std::mem::replace(version, catalog.version) == catalog.version {
+            return None;
+        }
+        let ttl_ms = match receive.rules.ttl_ms {
+            0 => 0,
+            old => match catalog.topic_by_id(receive.topic).map(|it| it.settings.ttl_ms) {
+                Some(None | Some(0)) => 0,
+                Some(Some(new)) => new.max(old),
+                None => old,
+            },
+        };
+        let consumer = catalog.consumers.values().find(|it| it.id == receive.consumer);
+        let max_attempts = consumer.map_or(0, |it| it.max_attempts).max(receive.max_attempts);
+        let rules = TopicRules { ttl_ms, ..receive.rules };
+        ((rules, max_attempts) != (receive.rules, receive.max_attempts))
+            .then(|| Box::new(Receive { rules, max_attempts, ..receive.clone() }))
     }
 
     /// Gives a paused consumer group its cursors in a topic that keeps unacknowledged messages, which keeps them only for its readers.

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
 use crate::group::propose::ProposeError;
+use crate::latest::Latest;
 use crate::limits::RECEIVE_LAST_STEP;
 use crate::requests::ask::AskError;
 use crate::requests::leader_filter::LeaderFilter;
@@ -169,7 +170,10 @@ impl Requests {
         let filter = LeaderFilter::of(receive, old_until(steps_until, deadline))?;
         let mut arrival = Some(self.lines.arrive(receive));
         let mut is_first = true;
+        let mut version = self.router.catalog.latest().version;
+        let mut relaxed: Option<Box<Receive>> = None;
         loop {
+            let receive = relaxed.as_deref().unwrap_or(receive);
             let then = Then::Lease { is_first };
             let seen = self.until_due(group, receive, filter.as_ref(), wait_until, then).await?;
             let Due { command, is_old, claim, turn } = match seen {
@@ -182,6 +186,11 @@ impl Requests {
                 Seen::Unfiltered | Seen::Elected if Instant::now() < steps_until => continue,
                 _ => return Ok(Found::default()),
             };
+            // The edge restarts a receive after a change of its settings, unless that node is paused or cut off.
+            if let Some(changed) = self.relaxed_since(&mut version, receive) {
+                relaxed = Some(changed);
+                continue;
+            }
             is_first = false;
             let arrival = arrival.take().filter(|_| claim.is_none());
             let ahead = match is_old {

@@ -7,7 +7,7 @@ use machine::catalog::{ConsumerGroup, Topic, TopicType};
 use machine::limits::RECEIVE_SCAN_MAX;
 use machine::names::RaftGroupId;
 use machine::request::{BatchSize, Delivered, Filter, Isolation, Publish, Receive, TopicRules};
-use machine::settings::GroupChange;
+use machine::settings::{GroupChange, TopicSettings};
 use raft::node::Node;
 use store::record::MessageRecord;
 use testkit::{Cluster, test_deadline};
@@ -301,6 +301,35 @@ async fn all_waiting_polls_get_the_messages_of_a_pause_at_its_end() {
     assert!(rig.polls.try_join_next().is_none(), "a poll has ended in the pause");
     rig.node().topics().update_group("workers", pause(false), test_deadline()).await.expect("resumed");
     assert_each_arrives_once(&mut rig, ids).await;
+}
+
+/// No edge restarts this poll, as if its node were paused.
+#[tokio::test]
+async fn a_waiting_poll_skips_no_message_by_a_time_to_live_that_was_raised() {
+    let mut rig = Rig::start(false).await;
+    let live = |ms| TopicSettings { ttl_ms: Some(ms), ..TopicSettings::default() };
+    let pause = |paused| GroupChange { paused: Some(paused), ..GroupChange::default() };
+    rig.node().topics().update("orders", None, None, live(1), test_deadline()).await.expect("set");
+    rig.wait(Receive { rules: TopicRules { ttl_ms: 1, ..TopicRules::default() }, ..rig.one(1) }).await;
+    rig.node().topics().update_group("workers", pause(true), test_deadline()).await.expect("paused");
+    rig.node().topics().update("orders", None, None, live(3_600_000), test_deadline()).await.expect("raised");
+    rig.send_ids(&["a"]).await;
+    // The message must be older than the first time to live.
+    sleep(Duration::from_millis(5)).await;
+    rig.node().topics().update_group("workers", pause(false), test_deadline()).await.expect("resumed");
+    assert_eq!(id_of(&rig.next().await.1), "a");
+}
+
+#[tokio::test]
+async fn a_waiting_poll_makes_no_dead_letter_by_a_limit_that_was_raised() {
+    let mut rig = Rig::start(false).await;
+    rig.send_ids(&["a"]).await;
+    let first = rig.take(rig.one(1)).await.remove(0);
+    rig.wait(Receive { max_attempts: 1, ..rig.one(2) }).await;
+    let raise = GroupChange { max_attempts: Some(77), ..GroupChange::default() };
+    rig.node().topics().update_group("workers", raise, test_deadline()).await.expect("raised");
+    rig.node().messages().change_lease(first.receipt, 0, test_deadline()).await.expect("nacked");
+    assert_eq!(id_of(&rig.next().await.1), "a");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
