@@ -165,7 +165,7 @@ impl<'a> Offsets<'a> {
             let (nothing, mut commands) =
                 (MirrorAppend { expected: 0, end: 0, messages: Vec::new() }, Vec::new());
             for group in groups {
-                // An idle client repeats its commit, which must not cost a second log entry each time.
+                // Idle clients and mirrors ask again and again, which must not cost a log entry each time.
                 let local = self.router.groups.get(group);
                 let is_marked =
                     local.is_some_and(|it| it.replica().broker().unsealed_copies().contains(&topic.id));

@@ -167,13 +167,7 @@ impl Queues<'_> {
     /// be copied too, because it keeps later messages. Its cursors are at offset 0.
     async fn mark_copies(&self, new: &Copied) -> Result<(), String> {
         let unread = new.cursors.values().flatten().filter(|place| place.next == 0);
-        let mut ids: BTreeSet<TopicId> = unread.map(|place| place.queue.topic).collect();
-        // The cursors of a withheld queue are new in every round, and must not cost a log entry each time.
-        if let Some(group) = self.duties.router.groups.get(self.group) {
-            for known in group.replica().broker().unsealed_copies() {
-                ids.remove(&known);
-            }
-        }
+        let ids: BTreeSet<TopicId> = unread.map(|place| place.queue.topic).collect();
         let (deadline, mut each) = (Instant::now() + WAIT_MAX, Vec::new());
         for topic in self.catalog.topics.values().filter(|topic| ids.contains(&topic.id)) {
             each.push(self.duties.requests.offsets().mark_copy(topic, vec![self.group], deadline));
