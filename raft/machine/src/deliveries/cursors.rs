@@ -10,7 +10,7 @@ use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 #[derive(Default)]
 pub(crate) struct Cursors {
     by_key: BTreeMap<CursorKey, Cursor>,
-    /// One entry for all queues of a topic, so that a million lite topics need no more memory.
+    /// One entry for all queues of a topic, so the index does not grow with the number of lite topics.
     readers: BTreeSet<(TopicId, ConsumerGroupId)>,
 }
 
