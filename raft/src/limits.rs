@@ -281,6 +281,8 @@ pub const PACKS_CHECKED_AT_ONCE: usize = 32;
 pub const PACK_DELETE_AFTER: Duration = Duration::from_secs(60 * 60);
 /// It is deleted once more after this time, and then forgotten: an earlier leader's upload may have ended late.
 pub const PACK_FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
+/// Failed deletions of objects in one pass. A store that refuses all deletions gets only this many requests.
+pub const PACK_DELETE_FAILURES_MAX: usize = 32;
 /// Packs that one comparison with the object store reads at once.
 pub const PACKS_LISTED_AT_ONCE: usize = 1000;
 

@@ -31,6 +31,8 @@ pub struct Bucket {
     hangs: AtomicBool,
     /// While it is set, the upload of a pack has its effect, and no answer.
     pub holds_uploads: AtomicBool,
+    /// While it is set, the upload of a pack has its effect and fails, and the first pack cannot be deleted.
+    is_faulty: AtomicBool,
     /// Notified of each read of a pack while it is away.
     refused: Notify,
 }
@@ -52,6 +54,9 @@ impl TierStore for Bucket {
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), TierError>> {
         let answer = self.answer(|objects| {
             objects.insert(name.to_owned(), bytes);
+            if self.is_faulty.load(Ordering::Relaxed) && name.contains("/g1/") {
+                return Err(TierError::Failed("the answer is lost".to_owned()));
+            }
             Ok(())
         });
         Box::pin(async move {
@@ -77,6 +82,10 @@ impl TierStore for Bucket {
 
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), TierError>> {
         self.answer(|objects| {
+            let is_first = objects.keys().next().is_some_and(|first| first == name);
+            if self.is_faulty.load(Ordering::Relaxed) && is_first {
+                return Err(TierError::Failed("the object is locked".to_owned()));
+            }
             objects.remove(name);
             Ok(())
         })
@@ -418,4 +427,24 @@ async fn a_lost_or_damaged_object_is_reported_until_it_is_back() {
     // Only a read shows the damage.
     assert!(poll(&cluster, receive_of(&topic, &workers, 1, 1), Duration::from_secs(1)).await.is_none());
     until(&cluster, "the damage is named", |it| problem(it).is_some_and(|why| why.contains(&name))).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_that_cannot_be_deleted_does_not_keep_later_objects() {
+    let bucket = Arc::new(Bucket::default());
+    bucket.is_faulty.store(true, Ordering::Relaxed);
+    let mut cluster = Cluster::with_short_log(1, tiered(&bucket)).await;
+    let topic = tiered_topic(&cluster, 1).await;
+    cluster.send(1, &topic, 0..100).await;
+    let is_locked = |status: &TierGroup| status.fault.as_ref().is_some_and(|it| it.text.contains("locked"));
+    until(&cluster, "the first deletion fails", is_locked).await;
+
+    // A new leader uploads at once, and leaves a second object to delete.
+    cluster.stop(1).await;
+    cluster.start_node(1).await;
+    cluster.node(1).ready(test_deadline()).await.expect("leaders");
+    let packs =
+        || bucket.objects.lock().expect("no test panicked").keys().filter(|it| it.contains("/g1/")).count();
+    until(&cluster, "only the locked object stays", |it| it.ending >= 2 && is_locked(it) && packs() == 1)
+        .await;
 }

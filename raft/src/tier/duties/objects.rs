@@ -20,8 +20,8 @@ use tokio::time::{Instant, timeout_at};
 use super::{DECISION_WAIT_MAX, Pass, PassError, SHARED_LOOK_EVERY};
 use crate::clock;
 use crate::limits::{
-    PACK_DELETE_AFTER, PACK_FORGET_AFTER, PACKS_CHECKED_AT_ONCE, PINNED_AT_ONCE, RELOCATE_BYTES_AT_ONCE,
-    RELOCATE_PAUSE,
+    PACK_DELETE_AFTER, PACK_DELETE_FAILURES_MAX, PACK_FORGET_AFTER, PACKS_CHECKED_AT_ONCE, PINNED_AT_ONCE,
+    RELOCATE_BYTES_AT_ONCE, RELOCATE_PAUSE,
 };
 use crate::requests::ask::{blocking, failed};
 use crate::requests::old_messages::within_limit;
@@ -31,12 +31,16 @@ use crate::tier::reader::object_name;
 /// Time for relocating records in one pass. The uploads wait meanwhile, and an object store that hangs needs a minute for each
 /// answer.
 const RELOCATED_WITHIN: Duration = Duration::from_secs(10);
+/// After this time, a pass stops deleting objects at the next failure, for the same reason.
+const FAILURES_PASSED_WITHIN: Duration = Duration::from_secs(10);
 
 /// What this leader has done with the packs.
 #[derive(Default)]
 pub(super) struct Objects {
     /// The packs whose objects were deleted once.
     deleted: BTreeSet<u64>,
+    /// The last pack whose object could not be deleted. The next pass starts after that pack, so that each object gets its turn.
+    failed: u64,
     /// The last stored pack that was checked for being needed.
     checked_to: u64,
     /// When a deletion last found that the place is shared.
@@ -51,11 +55,12 @@ impl Objects {
 }
 
 impl Pass<'_> {
-    /// Cancels the unfinished packs of earlier leaders, and deletes the objects of those that have ended.
+    /// Cancels the unfinished packs of earlier leaders, and deletes the objects of those that have ended. An object that
+    /// cannot be deleted keeps its row and fails the pass, but does not keep other objects.
     pub(super) async fn end_packs(&self, objects: &mut Objects) -> Result<(), PassError> {
         let packs = self.group.replica().broker().other_packs();
         objects.deleted.retain(|number| packs.iter().any(|pack| pack.number == *number));
-        let (begun, ended): (Vec<_>, Vec<_>) =
+        let (begun, mut ended): (Vec<_>, Vec<_>) =
             packs.into_iter().partition(|pack| pack.state == PackState::Begun);
         for pack in begun {
             // This leader writes one pack at a time, and waits for its end.
@@ -65,6 +70,9 @@ impl Pass<'_> {
             return Ok(());
         }
         let (were_kept, mut alone_at) = (objects.kept_at.take().is_some(), None::<Instant>);
+        let tried = ended.partition_point(|pack| pack.number <= objects.failed);
+        ended.rotate_left(tried);
+        let (mut result, mut failures, until) = (Ok(()), 0, Instant::now() + FAILURES_PASSED_WITHIN);
         for pack in ended {
             let first = match pack.state {
                 PackState::Dropped => PACK_DELETE_AFTER,
@@ -89,14 +97,22 @@ impl Pass<'_> {
                         return Ok(());
                     }
                 }
-                self.delete(&pack).await?;
+                if let Err(error) = self.delete(&pack).await {
+                    objects.failed = pack.number;
+                    result = result.and(Err(error));
+                    failures += 1;
+                    if failures >= PACK_DELETE_FAILURES_MAX || Instant::now() >= until {
+                        break;
+                    }
+                    continue;
+                }
                 objects.deleted.insert(pack.number);
             }
             if is_last {
                 self.submit(encode_end_pack(pack.number, PackEnd::Forget)).await?;
             }
         }
-        Ok(())
+        result
     }
 
     async fn delete(&self, pack: &PackHead) -> Result<(), PassError> {
