@@ -285,6 +285,13 @@ pub const PACK_FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 pub const PACK_DELETE_FAILURES_MAX: usize = 32;
 /// Packs that one comparison with the object store reads at once.
 pub const PACKS_LISTED_AT_ONCE: usize = 1000;
+/// Ranges of unreadable offsets that one comparison reports.
+pub const TIER_GAPS_MAX: usize = 1000;
+/// Consumer groups that are named for each of these ranges.
+pub const TIER_GAP_CONSUMERS_MAX: usize = 20;
+/// Messages that the search for these ranges checks at once. It leaves a queue after this many messages in a row that are newer
+/// than all missing objects.
+pub const TIER_GAP_SCAN_MESSAGES: usize = 1 << 18;
 
 /// Queues that retention checks at once, while it locks the state machine.
 pub const QUEUES_AT_ONCE: usize = 256;

@@ -62,6 +62,7 @@ pub use crate::space::{DiskLevel, DiskStatus};
 pub use crate::start_error::StartError;
 pub use crate::tier::cache::TierCacheCounts;
 pub use crate::tier::options::TierOptions;
+pub use crate::tier::reports::gaps::{TierGap, TierGaps};
 pub use crate::tier::reports::{Tier, TierComparison};
 pub use crate::tier::store::{StoredObject, TierError, TierStore};
 pub use edges::EdgeHandler;

@@ -1,6 +1,8 @@
 //! Reports about tiered storage, and a comparison of the packs with the objects that are there.
 
-use std::collections::VecDeque;
+pub(crate) mod gaps;
+
+use std::collections::{BTreeSet, VecDeque};
 
 use machine::features::FeatureLevel;
 use machine::names::RaftGroupId;
@@ -104,7 +106,17 @@ impl<'a> Tier<'a> {
                 // In a place that is not mounted, nothing is lost.
                 let unknown = |error: TierError| RequestError::Unknown { reason: error.to_string() };
                 if !tier.options.has_marker(cluster).await.map_err(unknown)? {
-                    return Err(unknown(tier.options.not_here()));
+                    // A restored cluster writes no marker if all objects of its original are gone. The original's marker counts.
+                    let writers: BTreeSet<String> = found
+                        .missing
+                        .iter()
+                        .filter_map(|name| Some(name.split_once('/')?.0.to_owned()))
+                        .collect();
+                    for writer in writers {
+                        if !tier.options.has_marker(writer).await.map_err(unknown)? {
+                            return Err(unknown(tier.options.not_here()));
+                        }
+                    }
                 }
             }
             Ok(found)

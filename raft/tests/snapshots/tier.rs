@@ -13,7 +13,8 @@ use machine::names::QueueKey;
 use machine::request::{DeadLettersWanted, Filter, NewTopic, Publish, PublishOptions, Receipt, Receive};
 use machine::settings::TopicSettings;
 use machine::tier::TierGroup;
-use raft::node::{StoredObject, TierError, TierOptions, TierStore, Tuning};
+use raft::node::{StoredObject, TierError, TierGap, TierOptions, TierStore, Tuning};
+use store::pack::{PackFooter, PackIndex};
 use store::record::MessageRecord;
 use testkit::{Cluster, LOOK_EVERY, test_deadline};
 use tokio::sync::Notify;
@@ -447,4 +448,28 @@ async fn an_object_that_cannot_be_deleted_does_not_keep_later_objects() {
         || bucket.objects.lock().expect("no test panicked").keys().filter(|it| it.contains("/g1/")).count();
     until(&cluster, "only the locked object stays", |it| it.ending >= 2 && is_locked(it) && packs() == 1)
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_gap_of_a_missing_object_ends_at_the_first_readable_message() {
+    let bucket = Arc::new(Bucket::default());
+    let cluster = Cluster::with_short_log(1, tiered(&bucket)).await;
+    let topic = tiered_topic(&cluster, 1).await;
+    let workers = cluster.consumer_at(1, "workers").await;
+    cluster.send(1, &topic, 0..1).await;
+    assert_eq!(lease(cluster.node(1), &topic, &workers, 1, 1).await.len(), 1);
+    cluster.send(1, &topic, 1..700).await;
+    until_deleted(&cluster, 1..=1).await;
+    let (_, object) = bucket.objects.lock().expect("no test panicked").pop_first().expect("a pack");
+    let footer = PackFooter::range(object.len() as u64).expect("a footer");
+    let footer =
+        PackFooter::read(&object.slice(footer.start as usize..), object.len() as u64).expect("a footer");
+    let index = footer.index_range();
+    let index = PackIndex::read(&object.slice(index.start as usize..index.end as usize), &footer);
+    let lost = index.expect("an index").len() as u64;
+
+    let compared = cluster.node(1).tier().compare(GROUP, test_deadline()).await.expect("a comparison");
+    let gaps = cluster.node(1).tier().gaps(GROUP, &compared.missing, test_deadline()).await;
+    let gap = TierGap { topic: topic.name, queue: 0, offsets: 0..lost, consumers: vec![workers.name] };
+    assert_eq!((gaps.found, gaps.is_complete), (vec![gap], true));
 }

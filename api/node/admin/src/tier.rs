@@ -12,7 +12,7 @@ use machine::names::{NodeId, RaftGroupId};
 use machine::request::RequestError;
 use machine::tier::{TierFault, TierGroup};
 use proto::admin::{self, CompareTierRequest, CompareTierResponse, GetTierResponse};
-use raft::node::TierComparison;
+use raft::node::{TierComparison, TierGaps};
 use tokio::time::Instant;
 
 use super::cluster::parse_group;
@@ -93,8 +93,12 @@ pub(super) async fn compare(
         0 => COMPARE_TIMEOUT,
         timeout_ms => Duration::from_millis(timeout_ms).min(COMPARE_TIME_MAX),
     };
-    match broker.node.tier().compare(group, Instant::now() + timeout).await {
-        Ok(found) => Ok(wire_comparison(found)),
+    let deadline = Instant::now() + timeout;
+    match broker.node.tier().compare(group, deadline).await {
+        Ok(found) => {
+            let gaps = broker.node.tier().gaps(group, &found.missing, deadline).await;
+            Ok(wire_comparison(found, gaps))
+        }
         // It only reads, so nothing has an unknown outcome.
         Err(RequestError::Unknown { reason }) => {
             Err(Fault::TooManyRequests(errors::tier_not_compared(name, reason)))
@@ -103,18 +107,27 @@ pub(super) async fn compare(
     }
 }
 
-fn wire_comparison(mut found: TierComparison) -> CompareTierResponse {
+fn wire_comparison(mut found: TierComparison, gaps: TierGaps) -> CompareTierResponse {
     let more = |count: usize| count.saturating_sub(COMPARED_OBJECTS_MAX) as u64;
     let (more_missing, more_unknown) = (more(found.missing.len()), more(found.unknown.len()));
     found.missing.truncate(COMPARED_OBJECTS_MAX);
     found.unknown.truncate(COMPARED_OBJECTS_MAX);
     let unknown = found.unknown.into_iter().map(|it| admin::StoredObject { name: it.name, bytes: it.bytes });
+    let ranges = gaps.found.into_iter().map(|it| admin::TierGap {
+        topic: it.topic,
+        queue: it.queue,
+        first: it.offsets.start,
+        end: it.offsets.end,
+        consumer_groups: it.consumers,
+    });
     CompareTierResponse {
         intact: found.intact,
         missing: found.missing,
         unknown: unknown.collect(),
         more_missing,
         more_unknown,
+        gaps: ranges.collect(),
+        gaps_complete: gaps.is_complete,
     }
 }
 
@@ -174,7 +187,7 @@ mod tests {
             missing: vec!["a/g1/1".into()],
             unknown: (0..COMPARED_OBJECTS_MAX + 2).map(object).collect(),
         };
-        let wire = wire_comparison(found);
+        let wire = wire_comparison(found, TierGaps::default());
         assert_eq!((wire.intact, wire.missing.len(), wire.more_missing), (7, 1, 0));
         assert_eq!((wire.unknown.len(), wire.more_unknown), (COMPARED_OBJECTS_MAX, 2));
     }

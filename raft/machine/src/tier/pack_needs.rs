@@ -2,6 +2,7 @@
 //! reason.
 
 use std::fmt;
+use std::ops::Range;
 
 use store::planted::{PlantedBug, planted};
 use store::position::LogPosition;
@@ -113,6 +114,18 @@ impl<T: TableStore> Machine<T> {
             Some(row) => self.need_of(&row),
             None => Ok(None),
         }
+    }
+
+    /// The topics with records in a pack, each with the part of the pack's range that is below the floor. Only the pack has these
+    /// records.
+    ///
+    /// # Errors
+    /// The tables cannot be read.
+    pub fn only_in_pack(&self, number: u64) -> Result<Vec<(TopicId, Range<LogPosition>)>, MachineFailure> {
+        let row = self.packs.row(self.progress.tables(), number)?;
+        let Some(pack) = row.filter(|row| row.from < self.floor) else { return Ok(Vec::new()) };
+        let topics = pack.topics.iter().filter(|(_, bytes)| *bytes > 0);
+        Ok(topics.map(|(topic, _)| (TopicId(*topic), pack.from..pack.to.min(self.floor))).collect())
     }
 
     /// The first `max` pins of records that may be in a pack, each with the record's length and whether its owner still uses it.

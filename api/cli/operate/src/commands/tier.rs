@@ -12,6 +12,7 @@ use terminal::output::spinner;
 use terminal::report::ask_until_known;
 use terminal::{CommonArgs, Running, ask};
 use wire::moment::print_unix_ms;
+use wire::shell::word;
 use wire::table::table;
 use wire::values::parse_duration;
 
@@ -255,9 +256,16 @@ type Compared = (String, admin::CompareTierResponse);
 
 fn compared_value((group, found): &Compared) -> Value {
     let unknown = found.unknown.iter().map(|it| json!({ "name": it.name, "bytes": it.bytes }));
+    let gaps = found.gaps.iter().map(|it| {
+        json!({
+            "topic": it.topic, "queue": it.queue, "first": it.first, "end": it.end,
+            "consumer_groups": it.consumer_groups,
+        })
+    });
     json!({
         "group": group, "intact": found.intact, "missing": found.missing, "unknown": unknown.collect::<Vec<_>>(),
         "more_missing": found.more_missing, "more_unknown": found.more_unknown,
+        "gaps": gaps.collect::<Vec<_>>(), "gaps_complete": found.gaps_complete,
     })
 }
 
@@ -292,6 +300,38 @@ fn compared_text(compared: &[Compared]) -> String {
         text += "\nAn interrupted upload can leave an object for a day. You may delete such objects once they are older than two \
                  days: this cluster does not refer to them. But if a copy of its data uses the same bucket, they may be the messages \
                  of that copy.";
+    }
+    text.extend(compared.iter().map(gaps_text));
+    text
+}
+
+/// The unreadable offsets of a broker group, and the commands that move consumer groups past them.
+fn gaps_text((group, found): &Compared) -> String {
+    let mut text = String::new();
+    if !found.gaps.is_empty() {
+        text += &format!(
+            "\n\nConsumers wait at these messages of {group}. Skip the messages only if you cannot restore the objects:"
+        );
+    }
+    for gap in &found.gaps {
+        let admin::TierGap { topic, queue, first, end, consumer_groups } = gap;
+        text += &format!("\ntopic {topic}, queue {queue}, offsets {first} to {}", end.saturating_sub(1));
+        let mut names: Vec<String> = consumer_groups.iter().map(|name| word(name)).collect();
+        if names.is_empty() {
+            text += ", for each GROUP that has reached them";
+            names.push("GROUP".to_owned());
+        }
+        for name in names {
+            text += &format!(
+                "\n    ledgermq group reset-offset {name} {} --queue {queue} --to-offset {end}",
+                word(topic)
+            );
+        }
+    }
+    if missing_of(found) > 0 && !found.gaps_complete {
+        text += &format!(
+            "\n\nNot all unreadable offsets of {group} are listed. Ask an upgraded node with a replica of {group}, or raise --timeout."
+        );
     }
     text
 }
@@ -376,6 +416,17 @@ mod tests {
         };
         assert!(text("").contains("set `tier.place`"));
         assert!(text("s3://old").contains("ledgermq topic create NAME --tier"));
+    }
+
+    #[test]
+    fn a_gap_has_the_command_that_skips_it() {
+        let consumer_groups = vec!["a|b".to_owned()];
+        let gap = admin::TierGap { topic: "audit".into(), queue: 2, first: 5, end: 70, consumer_groups };
+        let found = admin::CompareTierResponse { more_missing: 1, gaps: vec![gap], ..Default::default() };
+        let text = compared_text(&[("g1".to_owned(), found)]);
+        for part in ["offsets 5 to 69", "reset-offset 'a|b' audit --queue 2 --to-offset 70", "Not all"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
     }
 
     #[test]
