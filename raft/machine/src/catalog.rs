@@ -308,8 +308,8 @@ pub struct ConsumerGroup {
     /// Its starts in the topics to which a mirror's change of `start` does not apply.
     #[serde(default, skip_serializing_if = "FormerStarts::is_empty")]
     pub former_starts: FormerStarts,
-    /// Its subscriptions to topics with `keep`, which must outlast their cursors. Each has its earliest start, in milliseconds since
-    /// 1970. `None` marks a deleted one: see [`crate::rules::keeping::SubscriptionNote`].
+    /// Its subscriptions to topics with `keep`, which must outlast their cursors, and those of pulls without a cursor. Each has its
+    /// earliest start, in milliseconds since 1970. `None` marks a deleted one: see [`crate::rules::keeping::SubscriptionNote`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub subscribed: BTreeMap<TopicId, Option<u64>>,
 }

@@ -9,7 +9,7 @@ use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{Query, QueuePlace};
 use machine::request::{Rejection, RequestError};
-use machine::rules::{keeping, names};
+use machine::rules::keeping;
 use tokio::time::Instant;
 
 use crate::latest::Latest;
@@ -215,8 +215,8 @@ impl<'a> Offsets<'a> {
     }
 
     /// Notes that a consumer group pulls from a queue at an offset, unless the log has that already. Only in a topic that keeps
-    /// unacknowledged messages does this create a cursor: elsewhere a client may rely on having no offset before its first commit.
-    /// `commits`: see [`machine::command::Command::Subscribe`].
+    /// unacknowledged messages does this create a cursor: elsewhere a client may rely on having no offset before its first commit,
+    /// so the catalog notes the subscription instead. `commits`: see [`machine::command::Command::Subscribe`].
     ///
     /// # Errors
     /// As [`Offsets::cursor`].
@@ -247,9 +247,8 @@ impl<'a> Offsets<'a> {
             let is_news =
                 is_pulled.map_or(topic.settings.keeps_unacknowledged(), |is_pulled| commits && !is_pulled);
             if !is_news {
-                // Every consumer of RocketMQ 4 pulls its retries, perhaps before the topic for which it waits.
-                if is_pulled.is_none() && names::owner(&topic.name).is_none() {
-                    self.note_look(consumer).await;
+                if is_pulled.is_none() {
+                    self.note_pull_without_cursor(consumer, topic, deadline).await;
                 }
                 return Ok(());
             }

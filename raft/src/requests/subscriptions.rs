@@ -9,6 +9,7 @@ use machine::features::FeatureLevel;
 use machine::names::{ConsumerGroupId, QueueKey, TopicId};
 use machine::request::RequestError;
 use machine::rules::keeping::{self, SkipNote, SubscriptionNote, Subscriptions};
+use machine::rules::names;
 use tokio::time::Instant;
 
 use crate::latest::Latest;
@@ -219,6 +220,36 @@ impl<'a> Offsets<'a> {
         Box::pin(async move {
             done(self.router.change(MetaAction::NoteSkip { consumer, topic, note }, deadline).await?)
         })
+    }
+
+    /// Notes the subscription of a pull in a topic without `keep`, so that it counts if the topic gets `keep`. The pull needs no
+    /// leader of `meta`: this takes at most a quarter of its time, and after a failure the next pull tries again.
+    pub(super) async fn note_pull_without_cursor(
+        self,
+        consumer: &ConsumerGroup,
+        topic: &Topic,
+        deadline: Instant,
+    ) {
+        let is_unnoted = keeping::needs_pull_note(&self.router.catalog.latest(), consumer, topic);
+        // Every consumer of RocketMQ 4 pulls its retries, perhaps before the topic for which it waits.
+        let ends_waiting = !consumer.is_in_use() && names::owner(&topic.name).is_none();
+        if !is_unnoted && !ends_waiting {
+            return;
+        }
+        let now = Instant::now();
+        let until = now + READ_NOTE_WAIT.min(deadline.saturating_duration_since(now) / 4);
+        let mut noted = Ok(());
+        if is_unnoted {
+            // No start is later, so the note has the consumer group's own start, and moves no read.
+            noted = self.note_subscription((consumer.id, topic.id), Some(u64::MAX), until).await;
+        }
+        // Until its subscription is noted, a new consumer group must keep the messages of all topics.
+        if ends_waiting && noted.is_ok() {
+            noted = self.note_read(consumer.id, until).await;
+        }
+        if let Err(error) = noted {
+            tracing::debug!(group = consumer.name, topic = topic.name, %error, "cannot note the pull");
+        }
     }
 
     /// Notes that a consumer group reads without a subscription, so that no topic keeps messages for it. A failure only delays

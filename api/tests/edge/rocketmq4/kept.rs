@@ -41,6 +41,35 @@ async fn a_consumer_group_keeps_messages_from_its_first_pull_on() {
 }
 
 #[tokio::test]
+async fn a_pull_before_the_topic_keeps_messages_subscribes_without_an_offset() {
+    let server = Server::start().await;
+    let operator = Operator::at(server.address);
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    operator.topic("jobs", 1, Default::default()).await;
+    operator.group("audit", 0).await;
+    operator.send("jobs", &["a", "b"]).await;
+    client.joins("audit", "jobs", "*").await.ok();
+    // A note that takes too long is repeated by the next pull.
+    let deadline = test_deadline();
+    while !server.node.catalog().consumers["audit"].has_read {
+        assert!(tokio::time::Instant::now() < deadline, "the catalog does not know that it reads");
+        assert_eq!(client.pulls("audit", "jobs", 0).await.len(), 2);
+    }
+    assert!(!has_cursor(&server, "audit", "jobs").await);
+
+    let keep =
+        admin::UpdateTopicRequest { name: "jobs".into(), settings: Some(keeping()), ..Default::default() };
+    operator.admin().update_topic(keep).await.expect("updated");
+    operator.consume("jobs", "workers", 2).await;
+    operator.until_retention_has_run("first").await;
+    assert_eq!(operator.stored("jobs").await, 2);
+
+    let done = [("consumerGroup", "audit"), ("topic", "jobs"), ("queueId", "0"), ("commitOffset", "2")];
+    client.call(code::COMMIT, &done, b"").await.ok();
+    operator.until_stored("jobs", 0).await;
+}
+
+#[tokio::test]
 async fn a_consumer_that_pulls_the_messages_before_its_start_has_not_skipped_them() {
     let server = Server::start().await;
     let operator = Operator::at(server.address);

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{Catalog, ConsumerGroup, StartFrom, Topic, TopicType};
+use crate::catalog::{Catalog, ConsumerGroup, RETRIES_PREFIX, StartFrom, Topic, TopicType};
 use crate::features::FeatureLevel;
 use crate::names::{ConsumerGroupId, TopicId};
 use crate::settings::TopicSettings;
@@ -79,12 +79,24 @@ impl SubscriptionNote {
     }
 }
 
-/// Whether the catalog notes the subscriptions to a topic. In a copy it does not, because the mirror creates and deletes the cursors.
-pub fn notes_subscriptions(catalog: &Catalog, topic: &Topic) -> bool {
-    topic.settings.keeps_unacknowledged()
-        && topic.kind != TopicType::Lite
+/// Whether the catalog can note a subscription to a topic. In a copy it cannot, because the mirror creates and deletes the cursors.
+fn can_note(catalog: &Catalog, topic: &Topic) -> bool {
+    topic.kind != TopicType::Lite
         && catalog.feature_level >= FeatureLevel::LASTING_KEEPING
         && catalog.mirror_of(topic).is_none()
+}
+
+/// Whether the catalog notes all subscriptions to a topic.
+pub fn notes_subscriptions(catalog: &Catalog, topic: &Topic) -> bool {
+    topic.settings.keeps_unacknowledged() && can_note(catalog, topic)
+}
+
+/// Whether a pull that creates no cursor needs a [`SubscriptionNote::Made`]. The note counts once the topic has `keep`. Every consumer
+/// of RocketMQ 4 pulls its own retries, which [`needs`] keeps without a note.
+pub fn needs_pull_note(catalog: &Catalog, group: &ConsumerGroup, topic: &Topic) -> bool {
+    group.noted_start_ms(topic.id).is_none()
+        && topic.name.strip_prefix(RETRIES_PREFIX) != Some(group.name.as_str())
+        && can_note(catalog, topic)
 }
 
 /// The start to note for a cursor that is set to `from` after `now_ms`. "Last" and a time in the future both mean the present end of
@@ -93,7 +105,8 @@ pub fn start_ms(group: &ConsumerGroup, from: StartFrom, now_ms: u64) -> u64 {
     from.time_ms().min(now_ms.max(group.created_ms))
 }
 
-/// Whether a subscription needs a [`SubscriptionNote::Made`] with this start.
+/// Whether a subscription needs a [`SubscriptionNote::Made`] with this start. Without `keep` it never does, even if a pull has left a
+/// note: reads and resets in such a topic must not depend on `meta`.
 pub fn needs_subscription_note(
     catalog: &Catalog,
     group: &ConsumerGroup,
@@ -102,7 +115,9 @@ pub fn needs_subscription_note(
 ) -> bool {
     match group.subscribed.get(&topic.id) {
         None => notes_subscriptions(catalog, topic),
-        Some(noted) => noted.is_none_or(|noted_ms| start_ms < noted_ms),
+        Some(noted) => {
+            topic.settings.keeps_unacknowledged() && noted.is_none_or(|noted_ms| start_ms < noted_ms)
+        }
     }
 }
 
