@@ -183,6 +183,40 @@ async fn certificates_are_exchanged_while_the_cluster_works() {
     assert!(is_taken(&cluster, &client(&new, Some(&known))).await);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_authority_ends_its_open_connections_and_no_others() {
+    let (old, new) = (Authority::new(), Authority::new());
+    let cluster = secured(&old).await;
+    let topic = cluster.topic("orders", TopicType::Normal, 1).await;
+    write_authority(&cluster, &format!("{}{}", old.0.pem(), new.0.pem()));
+    reload(&cluster);
+    for id in 1..=3 {
+        new.sign(&of_node(&cluster, id), &[host(&cluster, id), format!("node{id}.test")]);
+    }
+    reload(&cluster);
+    let mut open = Vec::new();
+    for (authority, stays) in [(&old, false), (&new, true)] {
+        let directory = cluster.dir.path().join(format!("stays-{stays}"));
+        authority.sign(&directory, &["node2.test".to_owned()]);
+        let stream = TcpStream::connect(cluster.peer_address(1)).await.expect("it listens");
+        let name = ServerName::try_from(host(&cluster, 1)).expect("an address");
+        let stream = client(&new, Some(&directory)).connect(name, stream).await.expect("a handshake");
+        open.push((stream, stays));
+    }
+
+    write_authority(&cluster, &new.0.pem());
+    reload(&cluster);
+    for (stream, stays) in open {
+        assert_eq!(is_spoken_to(stream).await, stays);
+    }
+    // The connections between the nodes began with the old certificates, too.
+    for id in 1..=3 {
+        let messages = vec![message(&topic, 0, &format!("at-{id}"), None)];
+        let sent = cluster.node(id).messages().publish_to(messages, test_deadline()).await;
+        assert!(sent[0].is_ok(), "{sent:?}");
+    }
+}
+
 #[test]
 fn a_node_knows_that_peers_refuse_its_certificate() {
     let (authority, other) = (Authority::new(), Authority::new());

@@ -17,10 +17,10 @@ use rustls::pki_types::ServerName;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
-use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint, Error};
 
+use super::secured::Secured;
 use super::{PeerTls, Shared, Transport};
 use crate::limits::{PEER_ACCEPT_RETRY_PAUSE, PEER_HANDSHAKE_WAIT_MAX, PEER_HANDSHAKES_MAX};
 use crate::peers::names::NAMES;
@@ -69,26 +69,21 @@ fn connector(
     tower::service_fn(move |uri: Uri| -> Dialled {
         let (shared, via) = (shared.clone(), via.clone());
         Box::pin(async move {
-            Ok(TokioIo::new(JoinedWrites::new(transport_to(&uri, via, shared.as_deref(), wait).await?)))
+            Ok(TokioIo::new(JoinedWrites::new(transport_to(&uri, via, shared.as_ref(), wait).await?)))
         })
     })
 }
 
 /// Opens a connection to `host:port` without HTTP/2.
 pub(crate) async fn connect_plain(address: &str, tls: &PeerTls, wait: Duration) -> io::Result<Transport> {
-    transport_to(
-        &format!("http://{address}").parse().map_err(io::Error::other)?,
-        None,
-        tls.0.as_deref(),
-        wait,
-    )
-    .await
+    transport_to(&format!("http://{address}").parse().map_err(io::Error::other)?, None, tls.0.as_ref(), wait)
+        .await
 }
 
 async fn transport_to(
     uri: &Uri,
     via: Option<String>,
-    tls: Option<&Shared>,
+    tls: Option<&Arc<Shared>>,
     wait: Duration,
 ) -> io::Result<Transport> {
     let invalid = || io::Error::new(io::ErrorKind::InvalidInput, format!("no host and port in {uri}"));
@@ -114,15 +109,13 @@ async fn dial(name: &str, wait: Duration) -> io::Result<TcpStream> {
 
 impl Shared {
     /// The other side's certificate must be for the host of the URI.
-    async fn secure(&self, stream: TcpStream, uri: &Uri) -> io::Result<Transport> {
+    async fn secure(self: &Arc<Self>, stream: TcpStream, uri: &Uri) -> io::Result<Transport> {
         let secured = async {
             let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']');
             let name = ServerName::try_from(host.to_owned()).map_err(|_| {
                 io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is not a host name"))
             })?;
-            let stream = TlsConnector::from(self.current().client).connect(name, stream).await?;
-            self.check_name(stream.get_ref().1.peer_certificates())?;
-            Ok(Transport::Tls(Box::new(stream.into())))
+            Ok(Transport::Tls(Box::new(Secured::open(self, stream, Some(name)).await?)))
         };
         secured.await.inspect_err(|error: &io::Error| {
             // If the peer is down, the watch over it reports that.
@@ -133,11 +126,9 @@ impl Shared {
         })
     }
 
-    async fn take(&self, stream: TcpStream) -> io::Result<Transport> {
+    async fn take(self: &Arc<Self>, stream: TcpStream) -> io::Result<Transport> {
         stream.set_nodelay(true)?;
-        let stream = TlsAcceptor::from(self.current().server).accept(stream).await?;
-        self.check_name(stream.get_ref().1.peer_certificates())?;
-        Ok(Transport::Tls(Box::new(stream.into())))
+        Ok(Transport::Tls(Box::new(Secured::open(self, stream, None).await?)))
     }
 }
 

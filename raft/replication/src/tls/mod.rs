@@ -6,18 +6,20 @@
 //! belongs to the same cluster.
 //!
 //! Certificates can be replaced while they are in use: [`PeerTls::reload`] reads the files again, and new connections
-//! use the new content.
+//! use the new content. An open connection ends if the new authorities refuse the certificate of its peer.
 
 // A simulation has only nodes of one cluster, and uses nothing of this module.
 #![cfg_attr(feature = "simulation", allow(dead_code, unused_imports))]
 
 pub(crate) mod accept;
 mod own;
+mod secured;
 mod stream;
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Instant, SystemTime};
 
@@ -71,6 +73,8 @@ struct Shared {
     files: PeerTlsFiles,
     names: Vec<ServerName<'static>>,
     current: RwLock<Current>,
+    /// Counts the changes of `current`, each after it is made.
+    reloads: AtomicU64,
     told: Mutex<Option<Instant>>,
 }
 
@@ -103,7 +107,13 @@ impl PeerTls {
     pub fn of_files(files: PeerTlsFiles, names: &[String]) -> Result<PeerTls, TlsError> {
         let names = names_of_hosts(names)?;
         let current = RwLock::new(Current::read(&files)?);
-        Ok(PeerTls(Some(Arc::new(Shared { files, names, current, told: Mutex::default() }))))
+        Ok(PeerTls(Some(Arc::new(Shared {
+            files,
+            names,
+            current,
+            reloads: AtomicU64::new(0),
+            told: Mutex::default(),
+        }))))
     }
 
     /// Whether TLS is on.
@@ -118,7 +128,7 @@ impl PeerTls {
         OwnCertificate::check(&current.chain, &current.trust)
     }
 
-    /// Reads the files again if they have changed. Returns whether they had. Open connections are not affected.
+    /// Reads the files again if they have changed. Returns whether they had.
     ///
     /// # Errors
     /// [`TlsError`]. The old content stays in use.
@@ -129,6 +139,7 @@ impl PeerTls {
         }
         let new = Current::read(&shared.files)?;
         *shared.current.write().unwrap_or_else(PoisonError::into_inner) = new;
+        shared.reloads.fetch_add(1, Ordering::Release);
         Ok(true)
     }
 }
@@ -136,6 +147,10 @@ impl PeerTls {
 impl Shared {
     fn current(&self) -> Current {
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn reloads(&self) -> u64 {
+        self.reloads.load(Ordering::Acquire)
     }
 
     fn check_name(&self, presented: Option<&[CertificateDer<'_>]>) -> io::Result<()> {
