@@ -54,10 +54,19 @@ pub enum Credentials {
         /// The signed date.
         date_time: Option<String>,
     },
-    /// By a signature of its content: the user's name or the error, from [`crate::access::authorizer::Authorizer::signer`].
-    Verified(Result<String, Fault>),
+    /// By a signature of its content: the signer or the error, from [`crate::access::authorizer::Authorizer::signer`].
+    Verified(Result<Signer, Fault>),
     /// By a session of the console.
     Session(Arc<Session>),
+}
+
+/// The user whose signature was verified. The signature counts only while the user has the same secret.
+#[derive(Clone, Debug)]
+pub struct Signer {
+    /// The user's name.
+    pub name: String,
+    /// The secret that made the signature, encrypted as in the catalog.
+    pub sealed: Vec<u8>,
 }
 
 impl Caller {

@@ -179,7 +179,7 @@ impl Authorizer {
     pub fn name_of<'c>(&self, caller: &'c Caller) -> Option<&'c str> {
         let header = match &caller.credentials {
             Credentials::Missing => return None,
-            Credentials::Verified(signer) => return signer.as_deref().ok(),
+            Credentials::Verified(signer) => return signer.as_ref().ok().map(|signer| signer.name.as_str()),
             Credentials::Session(session) => return Some(session.owner.name()),
             Credentials::Claimed { authorization, .. } => authorization,
         };
@@ -205,6 +205,12 @@ impl Authorizer {
         let Some(closed) = &self.closed else { return true };
         closed.who(catalog, caller).is_ok_and(|user| user.may_on_all_topics(action, prefix, source(caller)))
     }
+}
+
+/// Whether `sealed` is the user's secret. Each encryption of the same secret has other bytes.
+pub fn has_secret(user: &User, sealed: &[u8], key: &SecretsKey) -> bool {
+    let open = |sealed: &[u8]| key.open(&user.name, sealed).ok();
+    user.secret == sealed || open(sealed).is_some_and(|secret| open(&user.secret) == Some(secret))
 }
 
 /// Logs a refusal. A caller with many refusals gets only some lines; each line then has the number of suppressed ones.
@@ -267,8 +273,10 @@ impl Closed {
         let refused = |why: &str| Fault::Unauthorized(why.into());
         let (header, date_time) = match &caller.credentials {
             Credentials::Missing => return Err(refused("the request is not signed")),
-            Credentials::Verified(Ok(name)) => {
-                return catalog.users.get(name).map(Cow::Borrowed).ok_or_else(unknown_signer);
+            Credentials::Verified(Ok(signer)) => {
+                let user = catalog.users.get(&signer.name);
+                let user = user.filter(|user| has_secret(user, &signer.sealed, &self.key));
+                return user.map(Cow::Borrowed).ok_or_else(unknown_signer);
             }
             Credentials::Session(session) => {
                 return session.user(catalog, &self.logouts, |user, is_by| self.verify(user, is_by));
@@ -337,6 +345,7 @@ mod tests {
     use machine::access::{Effect, Role, Rule};
 
     use super::*;
+    use crate::caller::Signer;
 
     const DATE: &str = "2026-11-29T12:00:00Z";
 
@@ -366,6 +375,21 @@ mod tests {
             date_time: Some(date_time.into()),
         };
         Caller { credentials: authorization.map(claimed).unwrap_or_default(), ..Caller::default() }
+    }
+
+    #[test]
+    fn a_verified_signature_counts_only_while_its_secret_does() {
+        let key = Arc::new(SecretsKey::of_bytes(&[7; 32]));
+        let mut catalog = catalog(&key);
+        let authorizer = Authorizer::new(AccessControl::On(key.clone()));
+        let signer = Signer { name: "shop".into(), sealed: catalog.users["shop"].secret.clone() };
+        let caller = Caller { credentials: Credentials::Verified(Ok(signer)), ..Caller::default() };
+        assert!(authorizer.knows(&catalog, &caller));
+        for (secret, counts) in [("secret", true), ("new", false)] {
+            let sealed = key.seal("shop", secret.as_bytes()).unwrap();
+            Arc::make_mut(&mut catalog.users).get_mut("shop").unwrap().secret = sealed;
+            assert_eq!(authorizer.admit(&catalog, "test", &caller, &[]).is_ok(), counts, "{secret}");
+        }
     }
 
     #[test]

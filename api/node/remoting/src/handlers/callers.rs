@@ -3,8 +3,9 @@
 use std::borrow::Cow;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use broker::caller::{ClientLanguage, Credentials};
+use broker::caller::{ClientLanguage, Credentials, Signer};
 use broker::{Caller, Fault};
+use machine::access::User;
 
 use crate::frame::Frame;
 use crate::server::client::Client;
@@ -20,33 +21,36 @@ struct Known {
     is_identified: bool,
     /// Only a known language is remembered: a client can send any text, and have many connections.
     language: &'static str,
-    user: Option<String>,
+    /// The user's encrypted secret. No other user has the same bytes.
+    sealed: Option<Vec<u8>>,
     caller: Arc<Caller>,
 }
 
 /// The caller of a request. `user`: the user that signed it, or the error of its signature; `None` without access control.
-pub fn caller(client: &Client, asked: &Frame, user: Result<Option<String>, Fault>) -> Arc<Caller> {
+pub fn caller(client: &Client, asked: &Frame, user: Result<Option<&User>, Fault>) -> Arc<Caller> {
     let user = match user {
         Ok(user) => user,
         Err(refused) => return new_caller(client, asked, Some(Err(refused))),
     };
+    let sealed = user.map(|user| &user.secret);
     let is_identified = client.id().is_some();
     let mut last = client.last_caller.0.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(known) = &*last
         && known.is_identified == is_identified
         && known.language == asked.language
-        && known.user == user
+        && known.sealed.as_ref() == sealed
     {
         return known.caller.clone();
     }
-    let caller = new_caller(client, asked, user.clone().map(Ok));
+    let signer = user.map(|user| Signer { name: user.name.clone(), sealed: user.secret.clone() });
+    let caller = new_caller(client, asked, signer.map(Ok));
     if let Cow::Borrowed(language) = asked.language {
-        *last = Some(Known { is_identified, language, user, caller: caller.clone() });
+        *last = Some(Known { is_identified, language, sealed: sealed.cloned(), caller: caller.clone() });
     }
     caller
 }
 
-fn new_caller(client: &Client, asked: &Frame, user: Option<Result<String, Fault>>) -> Arc<Caller> {
+fn new_caller(client: &Client, asked: &Frame, user: Option<Result<Signer, Fault>>) -> Arc<Caller> {
     // The id goes into logs and traces. One that is not printable is replaced by the address.
     let id = client.id().filter(|id| id.bytes().all(|byte| matches!(byte, b' '..=b'~')));
     Arc::new(Caller {

@@ -44,8 +44,10 @@ use broker::protocol::Protocol;
 use broker::reports::stuck::Subscribed;
 use broker::session::report::ClientReport;
 use broker::shorten::shortened_error;
-use broker::{Broker, Fault};
+use broker::{Broker, Caller, Fault};
 use futures::future::BoxFuture;
+use machine::access::User;
+use machine::catalog::Catalog;
 use machine::request::Transaction;
 use raft::clock;
 use store::record::MessageRecord;
@@ -122,7 +124,7 @@ impl Handler {
         client: Arc<Client>,
         asked: Frame,
     ) -> BoxFuture<'static, Option<Outgoing>> {
-        let caller = callers::caller(&client, &asked, self.signer(&client, &asked));
+        let caller = self.caller(&client, &asked);
         let admitted = table::admit(&self, &caller, &asked);
         let is = |code: i32| asked.code == code && admitted.is_ok();
         let is_noted = is(request::UPDATE_CONSUMER_OFFSET)
@@ -153,7 +155,7 @@ impl Handler {
 
     /// As [`Handler::respond`], for a request that stores messages. Its future is small, because a connection has many of them.
     pub async fn respond_to_send(&self, client: &Arc<Client>, asked: Frame) -> Option<Outgoing> {
-        let caller = callers::caller(client, &asked, self.signer(client, &asked));
+        let caller = self.caller(client, &asked);
         let pending = Pending::new(self, client, &asked);
         let replied = match pending.refusal(self) {
             Some(refusal) => Err(refusal),
@@ -167,19 +169,27 @@ impl Handler {
         self.members.disconnected(client);
     }
 
-    /// The user who signed a request. `None` without access control. The connection remembers its secret.
-    fn signer(&self, client: &Client, asked: &Frame) -> Result<Option<String>, Fault> {
+    /// The caller of a request. The connection remembers the secret that signed the request.
+    fn caller(&self, client: &Client, asked: &Frame) -> Arc<Caller> {
         if !self.broker.access.authorizer.is_closed() {
-            return Ok(None);
+            return callers::caller(client, asked, Ok(None));
         }
+        let catalog = self.broker.facts.catalog();
+        let user = self.signer(&catalog, asked);
+        if let Ok(Some(user)) = &user {
+            client.signers.note(user);
+        }
+        callers::caller(client, asked, user)
+    }
+
+    /// The user who signed a request.
+    fn signer<'c>(&self, catalog: &'c Catalog, asked: &Frame) -> Result<Option<&'c User>, Fault> {
         let unsigned = || Fault::Unauthorized("the request is not signed".into());
         let access_key = asked.fields.get(ACCESS_KEY).ok_or_else(unsigned)?;
         let signature = asked.fields.get(SIGNATURE).ok_or_else(unsigned)?;
         let signature = STANDARD.decode(signature).unwrap_or_default();
         let content = signed_content(asked);
-        let catalog = self.broker.facts.catalog();
-        let user = self.broker.access.authorizer.signer(&catalog, access_key, &content, &signature)?;
-        Ok(user.inspect(|user| client.signers.note(user)).map(|user| user.name.clone()))
+        self.broker.access.authorizer.signer(catalog, access_key, &content, &signature)
     }
 
     /// The address of this node in messages for a client. The client takes message ids apart, and may send requests there.

@@ -8,6 +8,7 @@ use std::future::pending;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use broker::Broker;
+use broker::access::authorizer::has_secret;
 use credentials::secrets_key::SecretsKey;
 use machine::access::{User, Users};
 
@@ -68,10 +69,4 @@ impl Signers {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, String>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Whether `sealed` is the user's secret. Each encryption of the same secret has other bytes.
-fn has_secret(user: &User, sealed: &[u8], key: &SecretsKey) -> bool {
-    let open = |sealed: &[u8]| key.open(&user.name, sealed).ok();
-    user.secret == sealed || open(sealed).is_some_and(|secret| open(&user.secret) == Some(secret))
 }

@@ -59,7 +59,7 @@ pub fn version(call: &Call<'_>) -> Result<Reply, Refusal> {
 
 /// Creates an account, or changes it.
 pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
-    let (name, secret) = (call.text("accessKey")?, optional(call, "secretKey"));
+    let name = call.text("accessKey")?;
     let default = |field: &str| match optional(call, field) {
         "" => Ok(None),
         text => Permission::read(text).map(Some),
@@ -71,6 +71,26 @@ pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
     ];
     check_addresses(optional(call, "whiteRemoteAddress"))?;
 
+    // A new secret ends the rights of a request that the old secret has signed. So the caller's own user changes last.
+    let is_own = call.broker().access.authorizer.name_of(call.caller) == Some(name);
+    if !is_own {
+        set_user(call, name).await?;
+    }
+    let rules = list(call, name).await?.into_iter().flat_map(|user| user.rules).collect::<Vec<_>>();
+    for (kind, default, listed) in wanted {
+        for part in parts(kind, &rules, default, listed) {
+            change(call, name, &rules, part).await?;
+        }
+    }
+    if is_own {
+        set_user(call, name).await?;
+    }
+    Ok(Reply::done())
+}
+
+/// Creates the user of an account, or changes its secret and role.
+async fn set_user(call: &Call<'_>, name: &str) -> Result<(), Refusal> {
+    let secret = optional(call, "secretKey");
     let admin = optional(call, "admin") == "true";
     if call.broker().node.catalog().users.contains_key(name) {
         let (name, secret) = (name.to_owned(), secret.to_owned());
@@ -81,13 +101,7 @@ pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
     } else {
         add(call, name, secret, admin).await?;
     }
-    let rules = list(call, name).await?.into_iter().flat_map(|user| user.rules).collect::<Vec<_>>();
-    for (kind, default, listed) in wanted {
-        for part in parts(kind, &rules, default, listed) {
-            change(call, name, &rules, part).await?;
-        }
-    }
-    Ok(Reply::done())
+    Ok(())
 }
 
 async fn change(call: &Call<'_>, user: &str, rules: &[AccessRule], part: Part) -> Result<(), Refusal> {
