@@ -368,7 +368,7 @@ impl<T: TableStore> StateMachine for Machine<T> {
         self.acknowledged.begin_frame(log_time_ms, &mut self.cursors, self.progress.batch());
         self.resolved.begin_frame(log_time_ms, self.progress.batch());
         self.journal.begin_frame(log_time_ms, self.progress.batch());
-        self.timers.begin_frame();
+        self.timers.begin_frame(frame.position);
         self.backlogs.clear();
         let mut outcomes = Vec::with_capacity(self.last_count);
         let mut commands = Commands::new(body);

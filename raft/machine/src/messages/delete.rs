@@ -85,6 +85,7 @@ impl<T: TableStore> Machine<T> {
         self.mirrored.forget_topic(topic, self.progress.batch());
         self.handovers.forget_topic(topic, self.progress.batch());
         self.packs.forget_topic(topic, self.progress.batch());
+        self.timers.changed_at.retain(|queue, _| queue.topic != topic);
         self.effects.ready.retain(|queue| queue.topic != topic);
         Ok(())
     }

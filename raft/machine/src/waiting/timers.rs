@@ -36,6 +36,10 @@ fn local_clock_ms() -> u64 {
 pub(crate) struct Timers {
     /// Number of delayed messages by queue, also of deleted topics. Queues without any are not listed.
     pub counts: BTreeMap<QueueKey, u64>,
+    /// See [`crate::handover::QueueOwed::timers_changed_at`]. No row stores it, so no command may depend on it.
+    pub changed_at: BTreeMap<QueueKey, u64>,
+    /// The log position of the current frame.
+    frame_at: u64,
     /// No message is due before this time, in milliseconds since 1970. `None` if there are no delayed messages.
     pub next_due_ms: Option<u64>,
     /// All rows up to this one are deleted. Scans start after it, to skip deleted rows that RocksDB has not compacted
@@ -57,6 +61,7 @@ impl Timers {
         each_row(tables, RowKind::Timer, |key, value| {
             let row = TimerRow::read(key, value)?;
             *timers.counts.entry(queue_of(&row.message)).or_default() += 1;
+            timers.note_change(&row);
             timers.next_due_ms.get_or_insert(row.key.due_ms);
             if planted(PlantedBug::LastTimerIsNext) {
                 timers.next_due_ms = Some(row.key.due_ms);
@@ -66,7 +71,8 @@ impl Timers {
         Ok(timers)
     }
 
-    pub(crate) fn begin_frame(&mut self) {
+    pub(crate) fn begin_frame(&mut self, position: LogPosition) {
+        self.frame_at = position.0;
         self.removed.clear();
         self.moved.clear();
         self.keyed.clear();
@@ -87,6 +93,12 @@ impl Timers {
         Some(row)
     }
 
+    /// Notes that a row was added or cancelled. An added row counts with its number, which a restart finds again.
+    fn note_change(&mut self, row: &TimerRow) {
+        let at = self.changed_at.entry(queue_of(&row.message)).or_default();
+        *at = (*at).max(self.frame_at).max(row.key.number);
+    }
+
     /// Updates the numbers for an added row.
     fn added(&mut self, queue: QueueKey, due_ms: u64) {
         let earlier = |before: Option<u64>| Some(before.map_or(due_ms, |before| before.min(due_ms)));
@@ -104,6 +116,7 @@ impl<T: TableStore> Machine<T> {
         self.give_timer_key(&row);
         self.pinned.put(message.entry.position, message.entry.length, owner_of(key));
         self.timers.added(queue_of(&message), key.due_ms);
+        self.timers.note_change(&row);
         self.effects.waiting_changed = true;
     }
 
@@ -198,6 +211,9 @@ impl<T: TableStore> Machine<T> {
     /// Deletes a delayed message without releasing it.
     pub(crate) fn cancel_timer(&mut self, row: &TimerRow) -> Result<(), MachineFailure> {
         self.timers.removed.insert(row.key);
+        if !self.is_deleted(queue_of(&row.message).topic) {
+            self.timers.note_change(row);
+        }
         self.delete_timer(row)
     }
 

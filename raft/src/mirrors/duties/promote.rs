@@ -45,7 +45,7 @@ const NOW_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Timeout of a question that a later step asks again.
 const SHORT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The queues of copies, as an inventory found them.
+/// The queues of copies, as the last answer of the source had them. See also [`keep_first_timers`].
 type Seen = BTreeMap<TopicId, Vec<QueuePair>>;
 
 /// Refuses a planned promotion that would leave something behind. The mirror then continues as before.
@@ -170,14 +170,41 @@ async fn promote(
     let mirror = catalog.mirrors.get(name)?;
     let copies = promoting(catalog, mirror, now);
     let promotion = Promotion { duties, catalog, mirror, client, copies, is_whole: mirror.ended, patience };
-    let before = match &looked {
+    let mut before = match &looked {
         Ok(_) => promotion.compare().await,
         Err(why) => Comparison::unknown(why),
     };
+    keep_first_timers(&mut before.queues, seen);
+    // An attempt without an answer must not lose the state of the timers.
+    let mut latest: Seen =
+        promotion.copies.iter().filter_map(|copy| Some((copy.id, seen.get(&copy.id)?.clone()))).collect();
     let mut attempt = Attempt { promotion, now, found: looked.unwrap_or_default(), hindrances: Vec::new() };
     attempt.run(&before, seen).await;
     duties.mirrors.link(&mirror.link, |report| report.error = summary(&attempt.hindrances));
-    Some(before.queues)
+    latest.extend(before.queues);
+    Some(latest)
+}
+
+/// A later attempt does not read the timers again that an earlier one has taken over. So such a queue keeps the state of its timers
+/// from before that attempt, for [`changed_timers`].
+fn keep_first_timers(queues: &mut Seen, seen: &Seen) {
+    for (topic, pairs) in queues {
+        for (now, then) in pairs.iter_mut().zip(seen.get(topic).into_iter().flatten()) {
+            if now.has_begun {
+                now.there.timers_changed_at = then.there.timers_changed_at;
+            }
+        }
+    }
+}
+
+/// An item for each copy whose timers have changed at the source between two inventories.
+fn changed_timers(before: &Seen, after: &Seen) -> Vec<LeftBehind> {
+    let item = |(topic, pairs): (&TopicId, &Vec<QueuePair>)| {
+        let mut both = pairs.iter().zip(before.get(topic)?);
+        let (changed, _) = both.find(|(now, then)| now.there.has_other_timers_than(&then.there))?;
+        Some(LeftBehind::new(&changed.there.queue.topic, "", Cause::ChangedTimers))
+    };
+    after.iter().filter_map(item).collect()
 }
 
 /// The steps of a promotion. Each removes the copies that must wait for the next attempt.
@@ -229,6 +256,7 @@ impl Attempt<'_> {
         self.found.extend(self.promotion.old_retries(false).await);
         let retries = self.promotion.take_retries(&after).await;
         after.left_behind.extend(retries);
+        self.found.extend(changed_timers(&before.queues, &after.queues));
         begun.extend(self.promotion.copies.iter().map(|copy| copy.id));
         self.wait_for(after.left_behind.clone(), &begun);
         if !self.promotion.copies.is_empty() {
@@ -320,7 +348,9 @@ fn has_caught_up(pairs: &[QueuePair], earlier: Option<&[QueuePair]>) -> bool {
         return pairs.iter().all(|it| it.next >= it.there.end);
     }
     let rests = |(now, then): (&QueuePair, &QueuePair)| {
-        now.there.final_end() == then.there.final_end() && now.next >= then.there.end
+        now.there.final_end() == then.there.final_end()
+            && !now.there.has_other_timers_than(&then.there)
+            && now.next >= then.there.end
     };
     earlier.is_some_and(|earlier| pairs.iter().zip(earlier).all(rests))
 }
@@ -392,7 +422,30 @@ mod tests {
 
     fn pair(next: u64, end: u64, delayed: u64) -> [QueuePair; 1] {
         let queue = SourceQueue { topic: "orders".into(), original: 7, queue: 0, offset: 0 };
-        [QueuePair { there: OwedQueue { queue, end, delayed, kept_from: None }, next, has_begun: false }]
+        let there = OwedQueue { queue, end, delayed, timers_changed_at: None, kept_from: None };
+        [QueuePair { there, next, has_begun: false }]
+    }
+
+    /// A copy with one queue, whose counts never change.
+    fn timers(changed_at: Option<u64>, has_begun: bool) -> Seen {
+        let [mut only] = pair(5, 5, 10);
+        (only.there.timers_changed_at, only.has_begun) = (changed_at, has_begun);
+        Seen::from([(TopicId(1), vec![only])])
+    }
+
+    #[test]
+    fn a_replaced_timer_holds_up_a_promotion_or_is_listed() {
+        let (first, replaced) = (timers(Some(100), false), timers(Some(200), true));
+        let (earlier, later) = (first[&TopicId(1)].as_slice(), replaced[&TopicId(1)].as_slice());
+        assert!(has_caught_up(earlier, Some(earlier)) && !has_caught_up(later, Some(earlier)));
+        assert_eq!(changed_timers(&first, &replaced), [LeftBehind::new("orders", "", Cause::ChangedTimers)]);
+        assert!(changed_timers(&first, &timers(Some(50), true)).is_empty(), "the source has restarted");
+        assert!(changed_timers(&timers(None, false), &replaced).is_empty(), "the source was upgraded");
+        for has_begun in [false, true] {
+            let mut second = timers(Some(200), has_begun);
+            keep_first_timers(&mut second, &first);
+            assert_eq!(changed_timers(&second, &replaced).len(), usize::from(has_begun), "a second attempt");
+        }
     }
 
     #[test]

@@ -238,6 +238,7 @@ impl Inventory {
                     queue: queue.clone(),
                     end: read.end,
                     delayed: 0,
+                    timers_changed_at: None,
                     kept_from: None,
                 }),
             }
@@ -255,6 +256,8 @@ pub struct OwedQueue {
     pub end: u64,
     /// The delayed messages that will follow.
     pub delayed: u64,
+    /// See [`machine::handover::QueueOwed::timers_changed_at`]. `None`: the source does not say.
+    pub timers_changed_at: Option<u64>,
     /// The first offset that the copy must still have. `None`: the source does not say.
     pub kept_from: Option<u64>,
 }
@@ -263,6 +266,11 @@ impl OwedQueue {
     /// Where it ends once all delayed messages are due. Only producers change this.
     pub fn final_end(&self) -> u64 {
         self.end.saturating_add(self.delayed)
+    }
+
+    /// Whether a client is known to have changed its timers since an earlier inventory. A replacement changes no count.
+    pub(super) fn has_other_timers_than(&self, earlier: &OwedQueue) -> bool {
+        self.timers_changed_at.zip(earlier.timers_changed_at).is_some_and(|(now, then)| now > then)
     }
 }
 

@@ -378,6 +378,7 @@ fn wire_queue(topic: &Topic, owed: &QueueOwed, first_offset: u64) -> OwedQueue {
         end_offset: owed.end,
         delayed: owed.delayed,
         unexpired_offset: owed.first,
+        timers_changed_at: owed.timers_changed_at,
     }
 }
 
@@ -396,6 +397,7 @@ pub fn inventory(answer: ReadInventoryResponse) -> raft::node::Inventory {
         },
         end: it.end_offset,
         delayed: it.delayed,
+        timers_changed_at: it.timers_changed_at,
         kept_from: Some(it.unexpired_offset),
     };
     let item = |admin::LeftBehind { kind, topic, group, messages, text }| LeftBehind {

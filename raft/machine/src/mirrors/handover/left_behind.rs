@@ -36,6 +36,8 @@ pub enum Cause {
     Uncounted,
     /// Delayed messages that are not due.
     Delayed(u64),
+    /// Timers have changed at the source since the promotion began to take them over.
+    ChangedTimers,
     /// Messages that a consumer group gets again from a topic for retries.
     Retries(u64),
     /// Retries in this cluster that have outlived an earlier topic with the name of the copy.
@@ -103,6 +105,14 @@ impl LeftBehind {
                 Some(count),
                 format!(
                     "{count} delayed messages of {of} are not copied: keep the source until they are due"
+                ),
+            ),
+            Cause::ChangedTimers => (
+                "delayed",
+                None,
+                format!(
+                    "timers of {of} changed at the source while they were copied: compare `ledgermq timer list {topic}` in both \
+                     clusters, and repeat the missing changes here"
                 ),
             ),
             Cause::Retries(count) => (

@@ -24,6 +24,10 @@ pub struct QueueOwed {
     pub end: u64,
     /// The delayed messages that will be appended to it.
     pub delayed: u64,
+    /// A log position that rises whenever one of them is added, replaced, moved or cancelled, and never by a release. A restart can
+    /// lower it to the position of the newest one that still waits. Older nodes report none.
+    #[serde(default)]
+    pub timers_changed_at: Option<u64>,
     /// The open transactions of its topic, in the whole broker group.
     pub transactions: u64,
     /// The consumer groups with a cursor, each with its first unacked offset.
@@ -71,6 +75,7 @@ impl<T: TableStore> Machine<T> {
             first,
             end,
             delayed: self.timers.count_in(queue),
+            timers_changed_at: Some(self.timers.changed_at.get(&queue).copied().unwrap_or(0)),
             transactions: self.half_counts().get(&queue.topic).copied().unwrap_or(0),
             readers: cursors.map(|key| (key.consumer, self.cursors[&key].acked_below())).collect(),
         }

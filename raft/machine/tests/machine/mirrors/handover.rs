@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use machine::catalog::{Catalog, ConsumerGroup};
 use machine::command::{
-    Due, TakeOver, encode_mirror_no_cursor, encode_mirror_start, encode_release_due, encode_take_over,
+    Due, TakeOver, encode_mirror_no_cursor, encode_mirror_start, encode_recall, encode_release_due,
+    encode_take_over,
 };
 use machine::handover::{Followed, FollowedGroup, FollowedTopic, Lane, NO_COPIED_START, Taken};
-use machine::request::NewConsumerGroup;
+use machine::request::{NewConsumerGroup, Timer};
 
 use super::*;
 use crate::rig::EPOCH_MS;
@@ -60,6 +61,27 @@ fn a_delayed_message_is_taken_over_once_and_keeps_its_time() {
     target.one(encode_delete_topic(QUEUE.topic));
     target.stored(0);
     assert_eq!(target.0.machine.taken(Lane::own(QUEUE)), None);
+}
+
+#[test]
+fn an_inventory_shows_each_change_of_the_timers_and_no_release() {
+    let (mut target, due_ms) = (Target::new(), EPOCH_MS + 500);
+    let changed_at = |target: &Target| target.0.machine.owed(QUEUE).timers_changed_at.unwrap();
+    target.one(take(0, due_ms));
+    let first = changed_at(&target);
+    target.one(take(1, due_ms + 1));
+    let second = changed_at(&target);
+    assert!(second > first);
+    target.stored(0);
+    assert_eq!(changed_at(&target), second, "after a restart");
+    let (_, number) = target.0.machine.delayed(QUEUE, (0, 0)).unwrap().last;
+    let timer = Timer { group: RaftGroupId(1), topic: QUEUE.topic, due_ms: due_ms + 1, number, id: 1001 };
+    assert_eq!(target.one(encode_recall(&timer)), Outcome::Done);
+    let recalled = changed_at(&target);
+    assert!(recalled > second);
+    target.0.now_ms = due_ms;
+    target.one(encode_release_due(due_ms, 9));
+    assert_eq!((target.0.machine.owed(QUEUE).delayed, changed_at(&target)), (0, recalled));
 }
 
 #[test]
