@@ -168,9 +168,14 @@ pub(super) fn differences(
             topic_at_source(duties, copy, original, retentions).promoted == copy.settings.clone().for_copy()
         };
         let text = if !has_layout_of(copy, original) {
+            // A mirror that has ended creates no copies.
+            let again = match mirror.ended {
+                true => "create a new mirror for this topic",
+                false => "let the mirror copy it again",
+            };
             format!(
                 "topic {name} has another type, more queues or a later spread at the source, and its copy cannot follow: delete the \
-                 copy, and copy it again"
+                 copy, and {again}"
             )
         } else if catalog.feature_level < needed {
             format!(

@@ -357,13 +357,8 @@ impl PromoteArgs {
         bar.finish_and_clear();
         let waits = mirror.copies.iter().filter(|copy| copy.state == "promoting").count();
         if waits > 0 {
-            let mut errors = [&mirror.error].into_iter().chain(mirror.copies.iter().map(|copy| &copy.error));
-            let why = match errors.find(|error| !error.is_empty()) {
-                None => format!("{} messages are missing", mirror.behind),
-                Some(error) => error.clone(),
-            };
-            return Err(Failure::Failed(format!("{waits} topics are not promoted yet: {why}"))
-                .advise("stop the producers at the source, or add --now if the source is lost"));
+            let (why, advice) = why_not_promoted(&mirror);
+            return Err(Failure::Failed(format!("{waits} topics are not promoted yet: {why}")).advise(advice));
         }
         self.of.print(&mirror);
         if !self.now
@@ -376,6 +371,20 @@ impl PromoteArgs {
             return Err(Failure::Failed(why.to_owned()).advise("stop its clients, and read the rest there"));
         }
         Ok(())
+    }
+}
+
+/// The reason why a promotion still waits, and the advice for it. An error has its own remedy, and stays when the producers stop.
+fn why_not_promoted(mirror: &admin::Mirror) -> (String, &'static str) {
+    let mut errors = [&mirror.error].into_iter().chain(mirror.copies.iter().map(|copy| &copy.error));
+    match errors.find(|error| !error.is_empty()) {
+        Some(error) => {
+            (error.clone(), "remove that cause, or add --now to promote without the missing messages")
+        }
+        None => (
+            format!("{} messages are missing", mirror.behind),
+            "stop the producers at the source, or add --now if the source is lost",
+        ),
     }
 }
 
@@ -453,5 +462,14 @@ mod tests {
             from_tls_server_name: None,
         };
         assert!(matches!(args.read(), Err(Failure::Usage(_))));
+    }
+
+    #[test]
+    fn only_a_promotion_without_an_error_waits_for_producers() {
+        let behind = admin::Mirror::default();
+        assert!(why_not_promoted(&behind).1.contains("stop the producers"));
+        let held_up = admin::Mirror { error: "the copy cannot follow".to_owned(), ..behind };
+        let (why, advice) = why_not_promoted(&held_up);
+        assert!(why == held_up.error && !advice.contains("producers"), "{why}: {advice}");
     }
 }
