@@ -1,5 +1,7 @@
 //! The metrics of a node, read from the HTTP port as Prometheus does it.
 
+mod letter_copies;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 

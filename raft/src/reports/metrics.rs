@@ -1,5 +1,6 @@
 //! Collects the metrics of a node: its counters, and the state of its Raft groups.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -114,6 +115,10 @@ pub struct NodeMetrics {
     pub unreachable_groups: Vec<RaftGroupId>,
     /// The lag of consumer groups in the broker groups that this node leads.
     pub lag: Arc<LagReport>,
+    /// Dead letters that this node stored as copies, by topic and consumer group (see [`tally::pair`]).
+    pub letter_copies: Counted<1>,
+    /// The same copies, for each broker group of the cluster.
+    pub letter_copies_by_group: BTreeMap<RaftGroupId, u64>,
 }
 
 fn transactions(counted: Counted<TRANSACTION_FIELDS>) -> Vec<(Option<TopicId>, TransactionMetrics)> {
@@ -225,12 +230,15 @@ impl Reports {
     pub fn metrics(&self) -> BoxFuture<'_, NodeMetrics> {
         Box::pin(async move {
             let lag = self.lags().await;
+            let broker_groups = self.router.catalog.borrow().groups.clone();
             NodeMetrics {
                 members: self.router.nodes().len(),
                 routed: self.router.counters.read(),
                 groups: self.router.groups.values().map(|group| self.group_measures(group)).collect(),
                 unreachable_groups: self.unreachable_groups(),
                 lag,
+                letter_copies: self.letter_copies.by_origin.read(),
+                letter_copies_by_group: self.letter_copies.of_groups(&broker_groups),
             }
         })
     }
@@ -243,11 +251,13 @@ impl Reports {
 
     /// Frees counters of deleted topics and consumer groups if many counters are in use.
     pub fn forget_counts(&self, gone: impl Fn(TopicId, Option<ConsumerGroupId>) -> bool) {
+        let pair_is_gone = |key: u64| {
+            let (topic, consumer) = tally::pair(key);
+            gone(TopicId(topic), Some(ConsumerGroupId(consumer)))
+        };
+        self.letter_copies.by_origin.forget(pair_is_gone);
         for group in self.router.groups.values() {
-            group.counters.dead_letters.forget(|key| {
-                let (topic, consumer) = tally::pair(key);
-                gone(TopicId(topic), Some(ConsumerGroupId(consumer)))
-            });
+            group.counters.dead_letters.forget(pair_is_gone);
             group.counters.transactions.forget(|key| gone(TopicId(tally::pair(key).0), None));
         }
     }

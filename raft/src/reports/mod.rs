@@ -7,6 +7,7 @@ pub(crate) mod digest;
 pub(crate) mod growth;
 pub(crate) mod jobs;
 pub(crate) mod lag;
+mod letter_copies;
 pub(crate) mod metrics;
 pub(crate) mod status;
 pub(crate) mod stuck;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 
 use crate::options::{NodeOptions, Retention};
 use crate::reports::lag::LagCache;
+use crate::reports::letter_copies::LetterCopies;
 use crate::requests::Requests;
 use crate::routing::Router;
 use crate::tls::PeerTls;
@@ -30,6 +32,7 @@ pub struct Reports {
     /// Locked while the rows of a replica are read for a digest: one digest at a time.
     digesting: Arc<tokio::sync::Mutex<()>>,
     lag: Arc<LagCache>,
+    letter_copies: LetterCopies,
     messages_skipped: AtomicU64,
     /// When an operator last chose leaders through this node.
     leaders_chosen: Mutex<Option<Instant>>,
@@ -48,6 +51,7 @@ impl Reports {
         Reports {
             digesting: Arc::default(),
             lag: Arc::default(),
+            letter_copies: LetterCopies::new(),
             messages_skipped: AtomicU64::default(),
             leaders_chosen: Mutex::default(),
             joined: AtomicBool::default(),

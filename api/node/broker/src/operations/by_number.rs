@@ -15,6 +15,7 @@ use store::record::MessageRecord;
 use tokio::time::Instant;
 
 use super::Producer;
+use super::letter_copies::RETRY_TOPIC;
 use super::waiting::ending;
 use crate::access::permission::{self, sending};
 use crate::access::waiting::{InTopic, half_message};
@@ -143,8 +144,15 @@ impl Producer<'_> {
         let (broker, caller) = (self.client.broker, self.client.caller);
         let topic = resolve::known_topic(&broker.node, &self.topic, deadline).await?;
         broker.quotas.charge(self.client_quota(), Load::of([&record]), Instant::now());
-        match broker.node.messages().publish_copy(&topic, publish(record, &topic), deadline).await {
-            Ok(()) => Ok(()),
+        let origin =
+            record.properties.iter().find(|(name, _)| name == RETRY_TOPIC).map(|(_, value)| value.clone());
+        let copy = publish(record, &topic);
+        let group = copy.group;
+        match broker.node.messages().publish_copy(&topic, copy, deadline).await {
+            Ok(()) => {
+                broker.count_letter_copy(&self.topic, group, origin.as_deref());
+                Ok(())
+            }
             Err(error) => Err(broker.refused_copy(caller, &self.topic, error).await),
         }
     }

@@ -21,7 +21,7 @@ use crate::message::publish::{Accepting, publish};
 use crate::meters::counts::MessageKind;
 use crate::names::DEAD_LETTERS;
 use crate::quota::Load;
-use crate::{Administrator, Caller, Fault, check};
+use crate::{Administrator, Broker, Caller, Fault, check};
 
 /// The property of a retry with the topic of its original.
 pub const RETRY_TOPIC: &str = "RETRY_TOPIC";
@@ -107,6 +107,19 @@ impl QuotaWait {
                 admitted => return admitted,
             }
         }
+    }
+}
+
+impl Broker {
+    /// Counts a stored copy for the metrics, if `topic` is a topic of dead letters. `origin`: its [`RETRY_TOPIC`]. A copy without a
+    /// known origin counts under `topic`, so that the metric still names its consumer group.
+    pub fn count_letter_copy(&self, topic: &str, group: RaftGroupId, origin: Option<&str>) {
+        let Some(consumer) = topic.strip_prefix(DEAD_LETTERS) else { return };
+        let catalog = self.node.catalog();
+        let Some(consumer) = catalog.consumers.get(consumer) else { return };
+        let origin =
+            origin.and_then(|name| catalog.topics.get(name)).map_or(consumer.dead_letters, |it| it.id);
+        self.node.reports().count_letter_copy(group, origin, consumer.id);
     }
 }
 

@@ -100,6 +100,12 @@ pub async fn send(
     }
     let queues = header.queues_of_new.min(broker.options.default_queues).max(1);
     let results = producer.send(messages, Some(queues)).await?;
+    if header.topic.starts_with(DEAD_LETTERS) {
+        let origin = properties::get(&header.properties, names::RETRY_TOPIC);
+        for accepted in results.iter().filter_map(|result| result.outcome.as_ref().ok()) {
+            broker.count_letter_copy(&header.topic, accepted.group, origin);
+        }
+    }
     if let Some(user) = &awaiting
         && let Ok(accepted) = &results[0].outcome
     {

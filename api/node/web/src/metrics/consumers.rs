@@ -106,19 +106,23 @@ fn dead_letters(page: &mut Page<'_>, scrape: &Scrape) -> fmt::Result {
         Some((scrape.names.topic(TopicId(topic))?, scrape.names.consumer(ConsumerGroupId(consumer))?))
     };
     let groups = &scrape.measures.groups;
-    let named = groups.iter().flat_map(|group| &group.dead_letters.names);
+    let all: Vec<_> =
+        groups.iter().map(|group| &group.dead_letters).chain([&scrape.measures.letter_copies]).collect();
+    let named = all.iter().flat_map(|counted| &counted.names);
     let named = named.map(|(key, counts)| (name(*key), *counts));
-    let others = groups.iter().map(|group| (None, group.dead_letters.others));
+    let others = all.iter().map(|counted| (None, counted.others));
     let bounded = scrape.bounded(named.chain(others), (OTHER, OTHER)).without_nothing();
     let label = |(topic, group)| [("topic", topic), ("consumer_group", group)];
     page.counters(
         "rocketmq_send_to_dlq_messages",
-        "Messages that became dead letters while this node led their broker group.",
+        "Messages that became dead letters while this node led their broker group, and copies that it stored as dead letters.",
         bounded.rows.iter().map(|(labels, [count])| (label(*labels), *count)),
     )?;
-    let sums = groups.iter().filter(|group| group.broker.is_some()).map(|group| {
+    let mut sums = scrape.measures.letter_copies_by_group.clone();
+    for group in groups.iter().filter(|group| group.broker.is_some()) {
         let named: u64 = group.dead_letters.names.iter().map(|(_, [count])| count).sum();
-        ([("group", group.group.to_string())], named + group.dead_letters.others[0])
-    });
+        *sums.entry(group.group).or_default() += named + group.dead_letters.others[0];
+    }
+    let sums = sums.into_iter().map(|(group, sum)| ([("group", group.to_string())], sum));
     page.counters("ledgermq_dead_letters", "Dead letters by broker group. Starts at 0.", sums)
 }
