@@ -328,6 +328,18 @@ fn an_export_that_no_topic_accepts_warns() {
 }
 
 #[test]
+fn an_export_warns_of_leased_messages_past_the_retention() {
+    let node = Node::logged_with(&[("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "200")]);
+    node.run(
+        "ledgermq topic create jobs --queues 1; ledgermq group create g --from first; ledgermq send jobs --body x --count 3
+         ledgermq receive jobs -g g --max 1 --wait 60s --receipts --lease 1h
+         ledgermq topic update jobs --retention 1s --yes",
+    );
+    until("the trim", || node.stored("jobs") == 0);
+    node.fails(3, "ledgermq topic export jobs", &["has 1 unacknowledged message past its retention"]);
+}
+
+#[test]
 fn a_dash_after_out_means_standard_output() {
     let node = Node::start();
     node.run("ledgermq send demo --body x --count 2");

@@ -416,6 +416,9 @@ pub struct QueueState {
     /// Offsets without a message, because compaction removed it.
     #[serde(default, skip_serializing_if = "Gone::is_none")]
     pub gone: Gone,
+    /// Messages that have left the queue, and are retained for a consumer group. A node of an older version does not count them.
+    #[serde(default)]
+    pub retained: u64,
 }
 
 impl QueueState {

@@ -45,6 +45,8 @@ pub struct Description {
     pub topic: admin::Topic,
     /// The offsets in each queue.
     pub queues: Vec<Range<u64>>,
+    /// The unacknowledged messages that have left the queues. 0 if the node does not say.
+    pub retained: u64,
     /// Empty if the node does not say.
     pub cluster_id: String,
     /// Empty if the node does not say.
@@ -125,6 +127,7 @@ impl<'a> StoredTopic<'a> {
             Ok((answer, recoveries)) => Ok(Some(Description {
                 topic: answer.topic.unwrap_or_default(),
                 queues: answer.queues.iter().map(|queue| queue.first_offset..queue.next_offset).collect(),
+                retained: answer.queues.iter().map(|queue| queue.retained).sum(),
                 cluster_id: answer.cluster_id,
                 recoveries,
             })),

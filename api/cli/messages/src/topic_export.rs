@@ -187,6 +187,14 @@ impl ExportArgs {
                     "warning: {missing} messages are left out: they expired or were deleted before they were read"
                 ));
             }
+            // In a compacted topic they can be replaced values, which do not belong in an export.
+            if now.retained > 0 && !now.is_compacted() {
+                note(&format!(
+                    "warning: the topic has {} past its retention, which an export cannot read: keep the topic until its \
+                     consumer groups have no lag",
+                    counted(now.retained, "unacknowledged message")
+                ));
+            }
             exported.obstacles_to_import().iter().for_each(|obstacle| note(&format!("warning: {obstacle}")));
             return match exported.count {
                 0 => Err(Failure::Nothing(format!("topic {} has no messages to export", self.name))),
@@ -375,6 +383,7 @@ mod tests {
             let found = Description {
                 topic: admin::Topic { id: 1, created_unix_ms: 2, ..Default::default() },
                 queues: Vec::new(),
+                retained: 0,
                 cluster_id: "ab".to_owned(),
                 recoveries: (1..)
                     .zip(recoveries)

@@ -143,6 +143,7 @@ pub(super) async fn describe(
         first_offset: place.state.first,
         next_offset: place.state.end,
         messages: Some(place.state.messages()),
+        retained: place.state.retained,
     };
     let queues = topic.queues.iter().zip(places).enumerate().map(status).collect();
     let behind = broker.node.search().behind_spread(topic, deadline).await?.into_iter();

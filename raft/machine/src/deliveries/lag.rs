@@ -140,6 +140,7 @@ impl<T: TableStore> Machine<T> {
             next: cursor.next,
             unsettled: cursor.unacked.len() as u64,
             in_flight: cursor.deadlines.count_after(now_ms.max(self.progress.log_time_ms())),
+            retained: self.queues.retained.get(&queue).map_or(0, |retained| retained.len() as u64),
             gone: Gone {
                 in_queue: without_message(first),
                 unsettled: without_message(cursor.acked_below()),
