@@ -59,8 +59,9 @@ fn is_guess(configs: &[GroupConfig]) -> bool {
         .is_none_or(|first| attempts(first).is_none() || configs.iter().any(|other| other != first))
 }
 
+/// A huge number means that a message should never become a dead letter, so it counts as the highest one.
 fn attempts(config: &GroupConfig) -> Option<u16> {
-    u16::try_from(config.retry_max_times).ok().filter(|attempts| *attempts > 0)
+    (config.retry_max_times > 0).then(|| u16::try_from(config.retry_max_times).unwrap_or(u16::MAX))
 }
 
 #[cfg(test)]
@@ -79,6 +80,7 @@ mod tests {
         assert_eq!(of(&[(true, 100), (true, 100)]), (true, 100, false));
         assert_eq!(of(&[]), (false, SOURCE_ATTEMPTS, true));
         assert_eq!(of(&[(true, -1)]), (true, SOURCE_ATTEMPTS, true));
+        assert_eq!(of(&[(true, i64::from(i32::MAX))]), (true, u16::MAX, false));
         assert_eq!(of(&[(false, 100), (false, 16)]), (false, 100, true));
         assert_eq!(of(&[(true, 3), (false, 3)]), (true, 3, true));
     }
