@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker::check;
 use machine::catalog::StartFrom;
 use machine::mirrors::{NewMirror, Original, matches};
 use machine::request::NewConsumerGroup;
@@ -12,7 +13,8 @@ use super::{GET_ALL_GROUP_CONFIG, RocketMq, table};
 use crate::limits::SOURCE_ATTEMPTS;
 
 impl RocketMq {
-    /// The consumer groups that have read these topics, and the names of those whose settings are a guess.
+    /// The selected consumer groups that have read these topics, are FIFO, or are selected by their whole name. Also returns the names
+    /// of those whose settings are a guess.
     pub(super) async fn groups(
         &self,
         link: &NewMirror,
@@ -21,14 +23,20 @@ impl RocketMq {
     ) -> Result<(Vec<NewConsumerGroup>, BTreeSet<String>), String> {
         let mut names = BTreeSet::new();
         let mut settings: BTreeMap<String, Vec<GroupConfig>> = BTreeMap::new();
+        let is_wanted = |group: &str| matches(&link.groups, group) && !is_reserved_group(group);
         for broker in brokers {
             let offsets = self.offsets(broker).await?;
             let readers =
                 topics.iter().flat_map(|topic| offsets.of_topic(&topic.name)).map(|(group, _)| group);
-            let is_wanted = |group: &&str| matches(&link.groups, group) && !is_reserved_group(group);
-            names.extend(readers.filter(is_wanted).map(str::to_owned));
+            names.extend(readers.filter(|group| is_wanted(group)).map(str::to_owned));
             let known: Groups = table(&self.ask(broker, GET_ALL_GROUP_CONFIG).await?)?;
             for (name, config) in known.subscription_group_table {
+                // A first receive here would create the consumer group without its order. A pattern also matches RocketMQ's own
+                // consumer groups, but none of those is FIFO.
+                let is_needed = config.consume_message_orderly || link.groups.contains(&name);
+                if is_needed && is_wanted(&name) && check::name::group(&name).is_ok() {
+                    names.insert(name.clone());
+                }
                 settings.entry(name).or_default().push(config);
             }
         }

@@ -74,7 +74,8 @@ fn answer(asked: &Frame, address: &str) -> (Fields, Bytes) {
         ),
         201 => table(
             r#"{"subscriptionGroupTable":{"billing":{"consumeMessageOrderly":true,"groupName":"billing",
-            "retryMaxTimes":3}}}"#,
+            "retryMaxTimes":3},"unread_fifo":{"consumeMessageOrderly":true,"retryMaxTimes":5},
+            "unread":{"retryMaxTimes":7}}}"#,
         ),
         30 => offset([BOUNDS[1], 0]),
         31 => offset([BOUNDS[0], 0]),
@@ -140,6 +141,14 @@ fn catalog() -> Arc<Catalog> {
 }
 
 #[tokio::test]
+async fn a_named_consumer_group_is_copied_before_its_first_read() {
+    let link = NewMirror { groups: vec!["unread".to_owned()], ..link() };
+    let facts = source().await.describe(&link, &Catalog::default()).await.unwrap();
+    let groups: Vec<_> = facts.groups.iter().map(|group| (group.name.as_str(), group.max_attempts)).collect();
+    assert_eq!(groups, [("unread", 7)]);
+}
+
+#[tokio::test]
 async fn a_topic_comes_over_with_its_offsets_and_consumer_groups() {
     let source = source().await;
     let facts = source.describe(&link(), &Catalog::default()).await.unwrap();
@@ -147,7 +156,7 @@ async fn a_topic_comes_over_with_its_offsets_and_consumer_groups() {
     assert_eq!((facts.name.as_str(), topics), ("DefaultCluster", vec![("orders", 2)]));
     let groups: Vec<_> =
         facts.groups.iter().map(|group| (group.name.as_str(), group.fifo, group.max_attempts)).collect();
-    assert_eq!(groups, [("billing", true, 3)]);
+    assert_eq!(groups, [("billing", true, 3), ("unread_fifo", true, 5)]);
 
     let queue = |queue, offset| SourceQueue {
         topic: "orders".to_owned(),
