@@ -14,7 +14,7 @@ pub(super) fn apply(definitions: &str, flags: &str) -> String {
 }
 
 /// Consumer group `mail` reads a topic with `keep`, and has one open dead letter. `feed` reads an ordinary topic.
-fn node_with_a_dead_letter() -> Node {
+pub(super) fn node_with_a_dead_letter() -> Node {
     let node = Node::logged();
     node.run(&apply(QUEUES, ""));
     node.run(

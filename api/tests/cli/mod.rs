@@ -6,6 +6,7 @@ mod answers;
 mod apply_question;
 mod bench;
 mod continued;
+mod dead_letters;
 mod definitions;
 mod dev;
 mod exec;

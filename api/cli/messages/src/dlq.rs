@@ -10,14 +10,13 @@ use terminal::exit::Failure;
 use terminal::output::ConfirmArgs;
 use terminal::{CommonArgs, Running, ask};
 use wire::moment::{Span, print_unix_ms};
-use wire::plural::counted;
 use wire::printable::one_line;
 use wire::properties::BROKER_PROPERTIES;
 use wire::shell::word;
 use wire::table::table;
 
 use super::dlq_export::ExportArgs;
-use super::dlq_handle::{Action, handle, resend};
+use super::dlq_handle::{Action, discard, resend, retry};
 use super::{body, failures, times};
 
 /// Characters of a body that a table shows.
@@ -110,7 +109,7 @@ pub struct LettersArgs {
     pub(super) group: String,
     /// All dead letters
     #[arg(long, conflicts_with_all = ["ids", "time"], required_unless_present_any = ["ids", "time"])]
-    all: bool,
+    pub(super) all: bool,
     #[command(flatten)]
     pub(super) selection: SelectionArgs,
 }
@@ -155,32 +154,12 @@ impl DlqCommand {
                 print_letters(&group, &letters, &common);
                 Ok(())
             }
-            DlqCommand::Retry { letters, yes: _, common } => handle(Action::Retry, &letters, &common).await,
-            DlqCommand::Discard { letters, confirm, common } => {
-                let count = if confirm.yes { None } else { count_open(&letters, &common).await };
-                let which = match count {
-                    Some(count) => counted(count, "open dead letter"),
-                    None if letters.all => "all dead letters".to_owned(),
-                    None => "the selected dead letters".to_owned(),
-                };
-                confirm.confirm(&format!(
-                    "This discards {which} of consumer group {}: they cannot be retried afterwards.",
-                    letters.group
-                ))?;
-                handle(Action::Discard, &letters, &common).await
-            }
+            DlqCommand::Retry { letters, yes: _, common } => retry(&letters, &common).await,
+            DlqCommand::Discard { letters, confirm, common } => discard(&letters, confirm, &common).await,
             DlqCommand::Export(args) => args.run().await,
             DlqCommand::Resend { letters, confirm, common } => resend(&letters, confirm, &common).await,
         }
     }
-}
-
-/// The number of selected dead letters that are open. `None` after an error, which the command reports after its question.
-async fn count_open(letters: &LettersArgs, common: &CommonArgs) -> Option<usize> {
-    let broker = common.target.connect().await.ok()?;
-    let request =
-        admin::ListDeadLettersRequest { places_only: true, ..letters.selection.request(&letters.group) };
-    Some(collect(&broker, request, u64::MAX).await.ok()?.len())
 }
 
 /// Reads the next page, and moves the request's cursor. After the last page the cursor is empty.

@@ -11,7 +11,7 @@ use terminal::ask;
 use terminal::exit::Failure;
 use terminal::output::{ConfirmArgs, note, progress};
 use terminal::target::ADMIN_TIMEOUT;
-use wire::plural::counted_were;
+use wire::plural::{counted, counted_were};
 
 use super::dlq::{LettersArgs, collect, handling, nothing};
 use super::jobs::Jobs;
@@ -59,9 +59,29 @@ impl Action {
     }
 }
 
-/// Retries or discards the selected dead letters, and prints their numbers.
-pub async fn handle(action: Action, selected: &LettersArgs, common: &CommonArgs) -> Result<(), Failure> {
-    apply(action, select(action, selected, common).await?, &selected.group, common).await
+/// Retries the selected dead letters, and prints their numbers.
+pub async fn retry(selected: &LettersArgs, common: &CommonArgs) -> Result<(), Failure> {
+    apply(Action::Retry, select(Action::Retry, selected, common).await?, &selected.group, common).await
+}
+
+/// Discards the dead letters that the question has counted, and none that arrive while it waits for the answer.
+pub async fn discard(
+    selected: &LettersArgs,
+    confirm: ConfirmArgs,
+    common: &CommonArgs,
+) -> Result<(), Failure> {
+    let group = &selected.group;
+    // A missing --yes is reported even if no node answers.
+    let found = select(Action::Discard, selected, common).await;
+    let which = match &found {
+        Ok(found) => counted(found.letters.len(), "open dead letter"),
+        Err(_) if selected.all => "all dead letters".to_owned(),
+        Err(_) => "the selected dead letters".to_owned(),
+    };
+    confirm.confirm(&format!(
+        "This discards {which} of consumer group {group}: they cannot be retried afterwards."
+    ))?;
+    apply(Action::Discard, found?, group, common).await
 }
 
 /// Resends the selected dead letters. The warnings about their topics come before the question.

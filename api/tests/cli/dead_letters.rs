@@ -1,0 +1,18 @@
+//! The dead letters that a question counts, and that a list shows.
+
+use super::keeping::node_with_a_dead_letter;
+
+#[test]
+fn a_discard_leaves_the_dead_letters_that_arrive_during_its_question() {
+    let node = node_with_a_dead_letter();
+    node.run(
+        "{ until grep -qs y/N asked || [ $SECONDS -gt 60 ]; do sleep 0.1; done
+           ledgermq send jobs --body latecomer >&2; ledgermq receive jobs -g mail --wait 60s --nack >&2
+           until ledgermq dlq list mail | grep -q latecomer || [ $SECONDS -gt 120 ]; do sleep 0.1; done
+           echo y
+         } | script -qec 'ledgermq dlq discard mail --all' /dev/null > asked",
+    );
+    let asked = node.run("cat asked");
+    assert!(asked.contains("discards 1 open dead letter") && asked.contains("1 discarded"), "{asked}");
+    assert_eq!(node.json("ledgermq dlq list mail")["dead_letters"][0]["body"], "latecomer");
+}
