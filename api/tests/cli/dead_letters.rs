@@ -1,5 +1,7 @@
 //! The dead letters that a question counts, and that a list shows.
 
+use testkit::until;
+
 use super::keeping::node_with_a_dead_letter;
 
 #[test]
@@ -15,4 +17,17 @@ fn a_discard_leaves_the_dead_letters_that_arrive_during_its_question() {
     let asked = node.run("cat asked");
     assert!(asked.contains("discards 1 open dead letter") && asked.contains("1 discarded"), "{asked}");
     assert_eq!(node.json("ledgermq dlq list mail")["dead_letters"][0]["body"], "latecomer");
+}
+
+#[test]
+fn a_list_of_dead_letters_says_that_it_is_cut() {
+    let node = node_with_a_dead_letter();
+    node.run("ledgermq send jobs --body second; ledgermq receive jobs -g mail --wait 60s --nack");
+    let list = |limit: u32| {
+        let listed = node.json(&format!("ledgermq dlq list mail --limit {limit}"));
+        (listed["dead_letters"].as_array().unwrap().len(), listed["more"].as_bool())
+    };
+    until("the second dead letter", || list(2) == (2, Some(false)));
+    assert_eq!(list(1), (1, Some(true)));
+    assert!(node.run("ledgermq dlq list mail --limit 1").contains("There are more"));
 }

@@ -150,8 +150,11 @@ impl DlqCommand {
                 let broker = common.target.connect().await?;
                 let request =
                     admin::ListDeadLettersRequest { resent: include_resent, ..selection.request(&group) };
-                let letters = collect(&broker, request, limit).await?;
-                print_letters(&group, &letters, &common);
+                // One more than the limit, to see whether there are more.
+                let mut letters = collect(&broker, request, limit.saturating_add(1)).await?;
+                let more = letters.len() as u64 > limit;
+                letters.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+                print_letters(&group, &letters, more, &common);
                 Ok(())
             }
             DlqCommand::Retry { letters, yes: _, common } => retry(&letters, &common).await,
@@ -205,14 +208,14 @@ pub(super) fn handling(letter: &admin::DeadLetter) -> Option<Action> {
     }
 }
 
-fn print_letters(group: &str, letters: &[admin::DeadLetter], common: &CommonArgs) {
+fn print_letters(group: &str, letters: &[admin::DeadLetter], more: bool, common: &CommonArgs) {
     let value = |letter: &admin::DeadLetter| {
         let mut fields = facts(letter);
         body::put(&letter.body, letter.gzip, &mut fields);
         fields
     };
     let values: Vec<_> = letters.iter().map(value).collect();
-    common.output.print(&json!({ "group": group, "dead_letters": values }), || {
+    common.output.print(&json!({ "group": group, "dead_letters": values, "more": more }), || {
         if letters.is_empty() {
             return format!("consumer group {group} has no dead letters");
         }
@@ -220,6 +223,9 @@ fn print_letters(group: &str, letters: &[admin::DeadLetter], common: &CommonArgs
         let mut text = table(["MESSAGE", "FROM", "ATTEMPTS", "FAILED", "HANDLED", "BODY"], &rows);
         for letter in letters.iter().filter(|letter| !letter.failures.is_empty()) {
             text += &format!("\n{}{}\n", one_line(&letter.message_id), failures::lines(&letter.failures));
+        }
+        if more {
+            text += "\nThere are more: see them with a higher --limit, or with `ledgermq dlq export`\n";
         }
         if let Some(open) = letters.iter().find(|letter| handling(letter).is_none()) {
             let (id, flags) = (word(&open.message_id), common.target.flags());
