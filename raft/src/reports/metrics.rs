@@ -12,6 +12,7 @@ use placement::zones::{Located, change};
 
 use crate::group::Group;
 use crate::group::counters::{FINISH_BOUNDS_MS, TRANSACTION_FIELDS};
+use crate::latest::Latest;
 use crate::measure::{Counted, Distribution, tally};
 use crate::options::Retention;
 use crate::reports::Reports;
@@ -230,7 +231,7 @@ impl Reports {
     pub fn metrics(&self) -> BoxFuture<'_, NodeMetrics> {
         Box::pin(async move {
             let lag = self.lags().await;
-            let broker_groups = self.router.catalog.borrow().groups.clone();
+            let broker_groups = self.router.catalog.peek(|catalog| catalog.groups.clone());
             NodeMetrics {
                 members: self.router.nodes().len(),
                 routed: self.router.counters.read(),
