@@ -31,6 +31,7 @@ pub mod names;
 pub mod outcome;
 mod progress;
 pub mod query;
+mod queue_state;
 mod replica;
 pub mod request;
 mod request_error;
