@@ -177,7 +177,7 @@ impl Opening {
         let cuts = is_http2.then_some(cuts);
         let certificate = match &io {
             Transport::Tls(stream) => stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned(),
-            Transport::Plain(_) => None,
+            Transport::Plain(_) | Transport::Peer(_) => None,
         };
         let is_tls = matches!(io, Transport::Tls(_));
         let certificate = certificate.map(Arc::new);

@@ -115,7 +115,7 @@ impl Shared {
             let name = ServerName::try_from(host.to_owned()).map_err(|_| {
                 io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is not a host name"))
             })?;
-            Ok(Transport::Tls(Box::new(Secured::open(self, stream, Some(name)).await?)))
+            Ok(Transport::Peer(Box::new(Secured::open(self, stream, Some(name)).await?)))
         };
         secured.await.inspect_err(|error: &io::Error| {
             // If the peer is down, the watch over it reports that.
@@ -128,7 +128,7 @@ impl Shared {
 
     async fn take(self: &Arc<Self>, stream: TcpStream) -> io::Result<Transport> {
         stream.set_nodelay(true)?;
-        Ok(Transport::Tls(Box::new(Secured::open(self, stream, None).await?)))
+        Ok(Transport::Peer(Box::new(Secured::open(self, stream, None).await?)))
     }
 }
 
