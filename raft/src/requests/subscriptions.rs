@@ -240,8 +240,8 @@ impl<'a> Offsets<'a> {
         let until = now + READ_NOTE_WAIT.min(deadline.saturating_duration_since(now) / 4);
         let mut noted = Ok(());
         if is_unnoted {
-            // No start is later, so the note has the consumer group's own start, and moves no read.
-            noted = self.note_subscription((consumer.id, topic.id), Some(u64::MAX), until).await;
+            // A client can pull any offset of any queue, also before the consumer group's start.
+            noted = self.note_subscription((consumer.id, topic.id), Some(0), until).await;
         }
         // Until its subscription is noted, a new consumer group must keep the messages of all topics.
         if ends_waiting && noted.is_ok() {

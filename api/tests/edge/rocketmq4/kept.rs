@@ -46,8 +46,15 @@ async fn a_pull_before_the_topic_keeps_messages_subscribes_without_an_offset() {
     let operator = Operator::at(server.address);
     let mut client = Older::connect(serve(&server).await.broker, "c").await;
     operator.topic("jobs", 1, Default::default()).await;
-    operator.group("audit", 0).await;
     operator.send("jobs", &["a", "b"]).await;
+    // It pulls messages before its own start.
+    let audit = admin::CreateGroupRequest {
+        name: "audit".into(),
+        start_from: admin::StartFrom::Time as i32,
+        start_unix_ms: raft::clock::now_ms() as i64 + 3_600_000,
+        ..Default::default()
+    };
+    operator.admin().create_group(audit).await.expect("created");
     client.joins("audit", "jobs", "*").await.ok();
     // A note that takes too long is repeated by the next pull.
     let deadline = test_deadline();
@@ -56,6 +63,9 @@ async fn a_pull_before_the_topic_keeps_messages_subscribes_without_an_offset() {
         assert_eq!(client.pulls("audit", "jobs", 0).await.len(), 2);
     }
     assert!(!has_cursor(&server, "audit", "jobs").await);
+    let catalog = server.node.catalog();
+    let start = catalog.start_of(&catalog.consumers["audit"], &catalog.topics["jobs"]);
+    assert!(start.time_ms() > 0, "the note moves no read before the topic has keep");
 
     let keep =
         admin::UpdateTopicRequest { name: "jobs".into(), settings: Some(keeping()), ..Default::default() };

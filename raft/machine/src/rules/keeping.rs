@@ -94,7 +94,7 @@ pub fn notes_subscriptions(catalog: &Catalog, topic: &Topic) -> bool {
 /// Whether a pull that creates no cursor needs a [`SubscriptionNote::Made`]. The note counts once the topic has `keep`. Every consumer
 /// of RocketMQ 4 pulls its own retries, which [`needs`] keeps without a note.
 pub fn needs_pull_note(catalog: &Catalog, group: &ConsumerGroup, topic: &Topic) -> bool {
-    group.noted_start_ms(topic.id).is_none()
+    group.noted_start_ms(topic.id) != Some(0)
         && topic.name.strip_prefix(RETRIES_PREFIX) != Some(group.name.as_str())
         && can_note(catalog, topic)
 }

@@ -33,10 +33,11 @@ impl Mirror {
 }
 
 impl Catalog {
-    /// Where a consumer group reads a queue of this topic without a cursor. The cursor may be lost, so this is never later than the
-    /// noted start of the subscription.
+    /// Where a consumer group reads a queue of this topic without a cursor. The cursor may be lost, so with `keep` this is never later
+    /// than the noted start of the subscription. Without `keep`, the note of a pull must move no read.
     pub fn start_of(&self, group: &ConsumerGroup, topic: &Topic) -> StartFrom {
-        group.or_noted(self.first_start_of(group, topic), topic.id)
+        let own = self.first_start_of(group, topic);
+        if topic.settings.keeps_unacknowledged() { group.or_noted(own, topic.id) } else { own }
     }
 
     /// Where a new subscription to this topic starts. A copied start can overrule the time: see [`Machine::copied_start`].
