@@ -6,7 +6,7 @@ use machine::MetaAction;
 use machine::catalog::{Catalog, ConsumerGroup, StartFrom, Topic, TopicType};
 use machine::command::{encode_subscribe, encode_subscribe_from};
 use machine::features::FeatureLevel;
-use machine::names::{ConsumerGroupId, QueueKey, TopicId};
+use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId, TopicId};
 use machine::request::RequestError;
 use machine::rules::keeping::{self, SkipNote, SubscriptionNote, Subscriptions};
 use machine::rules::names;
@@ -17,7 +17,7 @@ use crate::limits::{READ_NOTE_WAIT, SUBSCRIPTION_NOTES_AT_ONCE};
 use crate::requests::ask::Source;
 use crate::requests::{Offsets, Requests};
 use crate::routing::Reply;
-use crate::routing::route::invalid;
+use crate::routing::route::{Leader, invalid};
 use crate::routing::submit::done;
 
 impl<'a> Offsets<'a> {
@@ -223,7 +223,7 @@ impl<'a> Offsets<'a> {
     }
 
     /// Notes the subscription of a pull in a topic without `keep`, so that it counts if the topic gets `keep`. The pull needs no
-    /// leader of `meta`: this takes at most a quarter of its time, and after a failure the next pull tries again.
+    /// leader of `meta`: this waits for no election, and takes at most a quarter of its time. After a failure the next pull tries again.
     pub(super) async fn note_pull_without_cursor(
         self,
         consumer: &ConsumerGroup,
@@ -233,7 +233,7 @@ impl<'a> Offsets<'a> {
         let is_unnoted = keeping::needs_pull_note(&self.router.catalog.latest(), consumer, topic);
         // Every consumer of RocketMQ 4 pulls its retries, perhaps before the topic for which it waits.
         let ends_waiting = !consumer.is_in_use() && names::owner(&topic.name).is_none();
-        if !is_unnoted && !ends_waiting {
+        if !(is_unnoted || ends_waiting) || matches!(self.router.leader(RaftGroupId::META), Leader::Unknown) {
             return;
         }
         let now = Instant::now();
