@@ -343,6 +343,8 @@ pub const CATALOG_BEHIND_MAX: Duration = Duration::from_secs(3);
 pub const CATALOG_LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Time for a peer to answer in such a check.
 pub const CATALOG_PEER_WAIT: Duration = Duration::from_secs(1);
+/// Time for a leader to say whether it has a quorum, in a check of readiness. Probes and gateways wait for that check.
+pub const READY_LEADER_WAIT: Duration = Duration::from_millis(200);
 
 /// A raise of the feature level is announced and proposed within this time.
 pub const RAISE_WAIT_MAX: Duration = Duration::from_secs(10);

@@ -16,7 +16,7 @@ impl Membership {
     /// See [`crate::node::Node::ready`].
     pub(crate) async fn until_node_is_ready(&self, deadline: Instant) -> Result<(), NotReady> {
         loop {
-            let ready = self.readiness();
+            let ready = self.readiness().await;
             if ready.is_ok() || Instant::now() >= deadline {
                 return ready;
             }
@@ -36,18 +36,23 @@ impl Membership {
         yields_to_rival(meta.is_some_and(|meta| self.router.hears_leader(meta)), founded_alone)
     }
 
-    fn readiness(&self) -> Result<(), NotReady> {
+    async fn readiness(&self) -> Result<(), NotReady> {
         self.router.peers.runs().tag().ok_or(NotReady::NotFounded)?;
         if let Some(address) = self.members.rival().filter(|_| self.yields_to_rival()) {
             return Err(NotReady::Rival(address));
         }
         let catalog = self.router.catalog.latest();
+        let mut groups = vec![RaftGroupId::META];
         // Not the groups that are only on other nodes: load balancers leave out a node that is not ready, and the loss of one
         // of these groups would take away every node of the cluster.
-        let own =
-            catalog.groups.iter().copied().filter(|group| catalog.is_in_placement(self.router.id, *group));
-        for id in [RaftGroupId::META].into_iter().chain(own) {
+        groups.extend(
+            catalog.groups.iter().copied().filter(|group| catalog.is_in_placement(self.router.id, *group)),
+        );
+        for &id in &groups {
             self.router.replica_readiness(self.router.groups.get(id).ok_or(NotReady::Incomplete(id))?)?;
+        }
+        if let Some(id) = self.router.first_without_quorum(&groups).await {
+            return Err(NotReady::NoLeader(id));
         }
         match (catalog.groups.is_empty(), self.reports.has_joined()) {
             (true, _) => Err(NotReady::NotFounded),

@@ -1,5 +1,6 @@
 //! Whether leaders have their quorums, and whether the replicas of this node follow them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use machine::names::{NodeId, RaftGroupId};
@@ -10,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::group::Group;
 use crate::group::state::RaftState;
 use crate::latest::Latest;
-use crate::limits::READY_LAG_ENTRIES_MAX;
+use crate::limits::{READY_LAG_ENTRIES_MAX, READY_LEADER_WAIT};
 use crate::routing::Router;
 use crate::routing::route::Leader;
 
@@ -36,7 +37,7 @@ pub enum NotReady {
          cluster leads it. See \"Two clusters of one name\" in docs/troubleshooting.md"
     )]
     Rival(String),
-    /// No leader reaches this process.
+    /// No leader with a quorum reaches this process.
     #[error("{0} has no leader that reaches this node")]
     NoLeader(RaftGroupId),
     /// The replica may be an earlier image, and waits for its peers.
@@ -87,6 +88,31 @@ impl Router {
             true => Ok(()),
             false => Err(NotReady::Behind(id, committed.max(at_first).saturating_sub(state.applied).max(1))),
         }
+    }
+
+    /// The first of these Raft groups whose leader, another node, says that it has no quorum.
+    ///
+    /// Such a leader keeps the followers that it still reaches. But a follower that misses most voters can also be healthy: it
+    /// needs only the leader. So that follower asks, and only the leader's answer counts against it.
+    pub(crate) async fn first_without_quorum(&self, groups: &[RaftGroupId]) -> Option<RaftGroupId> {
+        let mut doubted: BTreeMap<NodeId, Vec<RaftGroupId>> = BTreeMap::new();
+        for group in groups {
+            if let Leader::At(leader) = self.leader(*group)
+                && !self.seems_led(*group)
+            {
+                doubted.entry(leader).or_default().push(*group);
+            }
+        }
+        let until = Instant::now() + READY_LEADER_WAIT;
+        for (leader, led) in doubted {
+            let status = self.status_of_peer(leader, until.saturating_duration_since(Instant::now())).await;
+            for replica in status.map(|status| status.replicas).unwrap_or_default() {
+                if replica.unheard && led.contains(&RaftGroupId(replica.group)) {
+                    return Some(RaftGroupId(replica.group));
+                }
+            }
+        }
+        None
     }
 
     /// Whether this replica leads with a quorum, or its leader has recently reached it and answers.

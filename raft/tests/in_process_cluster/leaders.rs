@@ -234,7 +234,7 @@ async fn a_node_without_a_replica_names_no_leader_that_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_follower_of_a_leader_without_a_quorum_reports_no_leader() {
+async fn the_follower_of_a_leader_without_a_quorum_reports_no_leader_and_is_not_ready() {
     let mut cluster = Cluster::start(5, 1).await;
     let group = RaftGroupId(1);
     let leader = cluster.leader(group).await;
@@ -255,6 +255,14 @@ async fn the_follower_of_a_leader_without_a_quorum_reports_no_leader() {
         cluster.stop(id).await;
     }
     until_led_is(cluster.node(follower), false).await;
+    let deadline = test_deadline();
+    while cluster.node(follower).ready(Instant::now()).await.is_ok() {
+        assert!(Instant::now() < deadline, "the follower stays ready");
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    let third = follower % 5 + 1;
+    cluster.start_node(third).await;
+    cluster.node(follower).ready(test_deadline()).await.expect("three of five nodes are a quorum");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
