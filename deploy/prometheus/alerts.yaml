@@ -1,5 +1,8 @@
 # Alerts for Prometheus. docs/metrics.md explains the series, docs/alerts.md what to do. `make check-observability` checks that
 # each alert fires in its fault, and none on a healthy cluster.
+#
+# A node that is cut off cannot know that another leader does its overdue work. So the alerts about such work leave out a node
+# without a leader, if another node has one.
 groups:
   - name: ledgermq-cluster
     rules:
@@ -173,7 +176,9 @@ groups:
             longer, or speed up the consumers.
           runbook_url: docs/operations.md#alert-MessagesSkipped
       - alert: CompactionStalled
-        expr: max by (cluster, group) (ledgermq_compaction_overdue_seconds) > 300
+        expr: >-
+          max by (cluster, group) (ledgermq_compaction_overdue_seconds
+          unless (ledgermq_raft_has_leader == 0 and on (cluster, group) ledgermq_raft_has_leader == 1)) > 300
         for: 5m
         labels:
           severity: warning
@@ -261,7 +266,8 @@ groups:
           runbook_url: docs/operations.md#alert-DeadLetters
       - alert: TimerLate
         expr: >-
-          (max by (cluster, group) (ledgermq_timer_overdue_seconds) > 5)
+          (max by (cluster, group) (ledgermq_timer_overdue_seconds
+          unless (ledgermq_raft_has_leader == 0 and on (cluster, group) ledgermq_raft_has_leader == 1)) > 5)
           or (histogram_quantile(0.99, sum by (cluster, group, le) (rate(ledgermq_timer_lateness_seconds_bucket[5m]))) > 1)
         for: 1m
         labels:
@@ -315,7 +321,9 @@ groups:
             Check the network to the source and the disks of both clusters. `ledgermq mirror status` shows the topics.
           runbook_url: docs/operations.md#alert-MirrorBehind
       - alert: OldMessagesNotUploaded
-        expr: max by (cluster, group) (ledgermq_tier_overdue_seconds) > 600
+        expr: >-
+          max by (cluster, group) (ledgermq_tier_overdue_seconds
+          unless (ledgermq_raft_has_leader == 0 and on (cluster, group) ledgermq_raft_has_leader == 1)) > 600
         for: 5m
         labels:
           severity: warning

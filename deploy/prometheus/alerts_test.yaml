@@ -298,3 +298,37 @@ tests:
       - expr: sum by (alertname, group) (ALERTS{alertname="CompactionStalled", alertstate="firing"})
         eval_time: 30m
         exp_samples: []
+
+  # g1: n1 is cut off, and n2 leads. g2: no node has a leader. g3: the leader is late.
+  - interval: 1m
+    input_series:
+      - series: ledgermq_raft_has_leader{cluster="c", node_id="n1", group="g1"}
+        values: "0x30"
+      - series: ledgermq_raft_has_leader{cluster="c", node_id="n2", group="g1"}
+        values: "1x30"
+      - series: ledgermq_raft_has_leader{cluster="c", node_id="n1", group="g2"}
+        values: "0x30"
+      - series: ledgermq_raft_has_leader{cluster="c", node_id="n2", group="g2"}
+        values: "0x30"
+      - series: ledgermq_raft_has_leader{cluster="c", node_id="n1", group="g3"}
+        values: "1x30"
+      - series: ledgermq_raft_has_leader{cluster="c", node_id="n2", group="g3"}
+        values: "0x30"
+      - series: ledgermq_timer_overdue_seconds{cluster="c", node_id="n1", group="g1"}
+        values: "900x30"
+      - series: ledgermq_timer_overdue_seconds{cluster="c", node_id="n1", group="g2"}
+        values: "900x30"
+      - series: ledgermq_timer_overdue_seconds{cluster="c", node_id="n1", group="g3"}
+        values: "900x30"
+      - series: ledgermq_compaction_overdue_seconds{cluster="c", node_id="n1", group="g1"}
+        values: "900x30"
+      - series: ledgermq_compaction_overdue_seconds{cluster="c", node_id="n1", group="g3"}
+        values: "900x30"
+      - series: ledgermq_tier_overdue_seconds{cluster="c", node_id="n1", group="g1"}
+        values: "900x30"
+      - series: ledgermq_tier_overdue_seconds{cluster="c", node_id="n1", group="g3"}
+        values: "900x30"
+    promql_expr_test:
+      - expr: count by (group) (ALERTS{alertname=~"TimerLate|CompactionStalled|OldMessagesNotUploaded", alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{ labels: '{group="g2"}', value: 1 }, { labels: '{group="g3"}', value: 3 }]
