@@ -320,3 +320,23 @@ test('a job waits for room for its result without an attempt', async () => {
   assert.deepEqual(await worker.run(() => new Message('typescript-full', 'second')), { ...NOTHING, done: 1 });
   assert.equal((await madeRoom)?.[0].text, 'first');
 });
+
+test('an upload that moves outlasts the time limit of a request', async () => {
+  let tries = 0;
+  const server = createHttpServer(async (request, response) => {
+    // The body exceeds the buffers of the kernel, and takes 20 seconds.
+    const [began, size] = [performance.now(), Number(request.headers['content-length'])];
+    if (++tries > 1) return void response.writeHead(413).end();
+    let read = 0;
+    request.on('end', () => response.end('{"results": [{"message_id": "m", "queue": 0, "offset": 0}]}'));
+    request.on('data', (piece: Buffer) => {
+      read += piece.length;
+      request.pause();
+      setTimeout(() => request.resume(), Math.max(0, began + (20_000 * read) / size - performance.now()));
+    });
+  });
+  await once(server.on('connection', (socket) => socket.unref()).listen(0, '127.0.0.1'), 'listening');
+  const slow = new Client(`http://127.0.0.1:${(server.unref().address() as AddressInfo).port}`, { timeout: '2m' });
+  await slow.send(new Message('t', 'x'.repeat(15 << 20)));
+  assert.equal(tries, 1);
+});

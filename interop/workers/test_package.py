@@ -357,3 +357,22 @@ class Package(unittest.TestCase):
         worker = client.worker(GROUP, "python-waits", lease=9, max_jobs=1)
         self.assertEqual(worker.run(lambda _: Message("python-full", "second")), Summary(done=1))
         self.assertEqual(made_room.result()[0].text, "first")
+
+    def test_an_upload_that_moves_outlasts_the_time_limit_of_a_request(self):
+        sizes = []
+
+        class Answers(BaseHTTPRequestHandler):
+            def do_POST(self):  # pylint: disable=invalid-name
+                # The body exceeds the buffers of the kernel, and takes 20 seconds.
+                began, size, read = time.monotonic(), int(self.headers["content-length"]), 0
+                sizes.append(size)
+                while piece := self.rfile.read(min(1 << 16, size - read)):
+                    read += len(piece)
+                    time.sleep(max(0, began + 20 * read / size - time.monotonic()) if len(sizes) == 1 else 0)
+                with contextlib.suppress(OSError):
+                    self.wfile.write(b'HTTP/1.0 200 \r\n\r\n{"results": [{"message_id": "m", "queue": 0, "offset": 0}]}')
+
+        server = ThreadingHTTPServer(("127.0.0.1", 0), Answers)
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        Client(f"http://127.0.0.1:{server.server_port}", timeout=120).send(Message("t", "x" * (15 << 20)))
+        self.assertEqual(len(sizes), 1)

@@ -22,8 +22,8 @@ from ._errors import Error
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
-Watch = Callable[[], None]
-"""Is called while nothing moves on a connection. It raises an OSError to end the request."""
+Watch = Callable[[float], None]
+"""Is called while nothing moves on a connection, with the time of the upload's last progress. It raises an OSError to end the request."""
 
 
 class Silent(OSError):
@@ -39,6 +39,7 @@ class _Watched(io.RawIOBase):
 
     def __init__(self, stream: socket.socket, watch: Watch) -> None:
         self._stream, self._watch = stream, watch
+        self._uploaded = monotonic()
 
     def readable(self) -> bool:
         return True
@@ -50,6 +51,7 @@ class _Watched(io.RawIOBase):
         rest = memoryview(data)
         while rest:
             rest = rest[self._patiently(self._stream.send, rest):]
+            self._uploaded = monotonic()
 
     def makefile(self, _mode: str) -> io.BufferedReader:
         return io.BufferedReader(_Watched(self._stream, self._watch))
@@ -62,7 +64,7 @@ class _Watched(io.RawIOBase):
                 # With a number, the kernel has given the connection up.
                 if error.errno is not None:
                     raise
-            self._watch()
+            self._watch(self._uploaded)
 
 
 class Node:
@@ -101,7 +103,7 @@ class Node:
         """Raises Silent unless the node shows that it lives. Requests that wait at the same time share one probe."""
         asked = monotonic()
 
-        def watch() -> None:
+        def watch(_uploaded: float) -> None:
             if monotonic() > asked + patience:
                 raise Silent
 

@@ -111,9 +111,9 @@ class Nodes:
              needs_ready: bool) -> Json:
         began = monotonic()
 
-        def watch() -> None:
+        def watch(uploaded: float) -> None:
             now = monotonic()
-            if now >= deadline or now - began > wait + limits.REQUEST_MAX + patience:
+            if now >= deadline or now - uploaded > wait + limits.REQUEST_MAX + patience:
                 raise OSError("no answer in time")
             if len(self._nodes) > 1 and now - began >= wait + limits.QUIET:
                 node.probe(min(patience, deadline - now))

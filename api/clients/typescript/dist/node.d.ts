@@ -15,8 +15,8 @@ export interface Miss {
     /** False if the node cannot have got the request. */
     wasSent: boolean;
 }
-/** Is called while a request waits. A result ends the request. */
-export type Watch = () => Promise<Omit<Miss, 'wasSent'> | undefined>;
+/** Is called while nothing moves on a connection, with the time of the upload's last progress. A result ends the request. */
+export type Watch = (uploaded: number) => Promise<Omit<Miss, 'wasSent'> | undefined>;
 export declare const SILENT: {
     readonly cause: 'silent';
     readonly text: 'the node is silent';
@@ -33,7 +33,7 @@ export declare class Node {
     /** Whether a recent probe has found that the node lacks a leader or entries, as when it is cut off from its peers. */
     get isUnready(): boolean;
     /** `patience` is the time for opening a connection. `abandoned` ends the request in any state. */
-    request(path: string, body: string | undefined, headers: Record<string, string>, patience: number, watch: Watch, abandoned?: Latch): Promise<Answer | Miss>;
+    request(path: string, body: Buffer | undefined, headers: Record<string, string>, patience: number, watch: Watch, abandoned?: Latch): Promise<Answer | Miss>;
     /** Whether the node shows that it lives. Requests that wait at the same time share one probe. */
     lives(patience: number, abandoned?: Latch): Promise<boolean>;
     /** Closes the idle connections. */

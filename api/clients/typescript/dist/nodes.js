@@ -21,7 +21,7 @@ export class Nodes {
     /** The answer, or the last error. */
     async call(path, request, options = {}) {
         const { timeout = this.timeout, wait = 0, clientId, goesOn = () => true, abandoned, slots } = options;
-        const body = JSON.stringify(request);
+        const body = Buffer.from(JSON.stringify(request));
         const headers = clientId ? { ...this.#headers, 'x-mq-client-id': clientId } : this.#headers;
         const deadline = performance.now() + wait + timeout;
         const tried = new Set();
@@ -89,9 +89,9 @@ export class Nodes {
     }
     #watch(node, wait, patience, deadline, needsReady, abandoned) {
         const began = performance.now();
-        return async () => {
+        return async (uploaded) => {
             const now = performance.now();
-            if (now >= deadline || now - began > wait + limits.REQUEST_MAX + patience)
+            if (now >= deadline || now - uploaded > wait + limits.REQUEST_MAX + patience)
                 return LATE;
             const isDoubted = this.#nodes.length > 1 && now - began >= wait + limits.QUIET / 2;
             if (!isDoubted)

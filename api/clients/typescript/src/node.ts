@@ -27,8 +27,8 @@ export interface Miss {
   wasSent: boolean;
 }
 
-/** Is called while a request waits. A result ends the request. */
-export type Watch = () => Promise<Omit<Miss, 'wasSent'> | undefined>;
+/** Is called while nothing moves on a connection, with the time of the upload's last progress. A result ends the request. */
+export type Watch = (uploaded: number) => Promise<Omit<Miss, 'wasSent'> | undefined>;
 
 export const SILENT = { cause: 'silent', text: 'the node is silent' } as const;
 export const LATE = { cause: 'late', text: 'no answer in time' } as const;
@@ -78,7 +78,7 @@ export class Node {
   /** `patience` is the time for opening a connection. `abandoned` ends the request in any state. */
   async request(
     path: string,
-    body: string | undefined,
+    body: Buffer | undefined,
     headers: Record<string, string>,
     patience: number,
     watch: Watch,
@@ -122,23 +122,35 @@ export class Node {
       response.on('data', (piece: Buffer) => pieces.push(piece));
       response.once('end', () => end({ status: response.statusCode ?? 0, content: Buffer.concat(pieces).toString() }));
     });
-    request.end(body);
+    let uploaded = began;
+    const upload = (rest: Buffer | undefined): void => {
+      if (!rest || rest.length <= limits.UPLOAD_PIECE_BYTES) return void request.end(rest);
+      request.write(rest.subarray(0, limits.UPLOAD_PIECE_BYTES), (error) => {
+        if (error) return;
+        uploaded = performance.now();
+        upload(rest.subarray(limits.UPLOAD_PIECE_BYTES));
+      });
+    };
+    if (body) request.setHeader('content-length', body.length);
+    upload(body);
 
     while (!state.result) {
-      const arrived = pieces.length;
+      const [arrived, uploadedBefore] = [pieces.length, uploaded];
       if (await ended.wait(limits.QUIET)) continue;
       // Timers run before sockets. After a handler has blocked the event loop, the answer may be there already.
       await new Promise(setImmediate);
       if (state.result) break;
-      // An answer that is still arriving may take any time. Its repeat would be as slow, and its jobs would never start.
-      if (pieces.length > arrived && !abandoned?.isSet) continue;
+      // A body or an answer that still moves may take any time: its repeat would be as slow.
+      if ((pieces.length > arrived || uploaded > uploadedBefore) && !abandoned?.isSet) continue;
       if (abandoned?.isSet) end({ ...LATE, wasSent: state.isOpen });
-      else if (state.isOpen) void watch().then((miss) => miss && end({ ...miss, wasSent: true }));
+      else if (state.isOpen) void watch(uploaded).then((miss) => miss && end({ ...miss, wasSent: true }));
       else if (performance.now() - began >= patience) end({ ...SILENT, wasSent: false });
     }
     if ('status' in state.result) {
       this.#heard = performance.now();
       this.#missed = -Infinity;
+      // A refusal can come before the end of the body. The rest must not use the link.
+      if (!request.writableEnded) request.destroy();
     } else {
       request.destroy();
       // The other connections to this node have mostly met the same fate.

@@ -43,7 +43,7 @@ export class Nodes {
   /** The answer, or the last error. */
   async call<T extends object>(path: string, request: object, options: CallOptions = {}): Promise<T | ClientError> {
     const { timeout = this.timeout, wait = 0, clientId, goesOn = () => true, abandoned, slots } = options;
-    const body = JSON.stringify(request);
+    const body = Buffer.from(JSON.stringify(request));
     const headers = clientId ? { ...this.#headers, 'x-mq-client-id': clientId } : this.#headers;
     const deadline = performance.now() + wait + timeout;
     const tried = new Set<Node>();
@@ -102,9 +102,9 @@ export class Nodes {
 
   #watch(node: Node, wait: number, patience: number, deadline: number, needsReady: boolean, abandoned?: Latch): Watch {
     const began = performance.now();
-    return async () => {
+    return async (uploaded) => {
       const now = performance.now();
-      if (now >= deadline || now - began > wait + limits.REQUEST_MAX + patience) return LATE;
+      if (now >= deadline || now - uploaded > wait + limits.REQUEST_MAX + patience) return LATE;
       const isDoubted = this.#nodes.length > 1 && now - began >= wait + limits.QUIET / 2;
       if (!isDoubted) return undefined;
       if (!(await node.lives(patience, abandoned))) return SILENT;
