@@ -28,6 +28,7 @@ pub(crate) mod replicas;
 pub(crate) mod runs;
 pub(crate) mod stamps;
 pub(crate) mod successors;
+pub(crate) mod unfinished_restore;
 pub(crate) mod upgrade;
 pub(crate) mod voters;
 

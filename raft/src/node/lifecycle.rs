@@ -18,7 +18,7 @@ use crate::group::{Group, GroupSetup};
 use crate::latest::Latest;
 use crate::limits::PEER_EVENTS_QUEUED_MAX;
 use crate::membership::members::Members;
-use crate::membership::{Membership, cluster_id, hello, identity, runs, stamps};
+use crate::membership::{Membership, cluster_id, hello, identity, runs, stamps, unfinished_restore};
 use crate::node::{Node, Rooms, server};
 use crate::options::NodeOptions;
 use crate::peers::pool::PeerPool;
@@ -41,6 +41,7 @@ pub(crate) async fn start(mut options: NodeOptions, data_lock: DataLock) -> Resu
         return Err(StartError::Options(format!("node {} is not among the members", options.id)));
     }
     assert!(data_lock.is_of(&options.data), "the lock is for another directory");
+    unfinished_restore::warn_if_present(&options.data);
     let configured = options.seeds.is_empty().then(|| options.members.clone());
     let mut identity = identity::establish(&mut options).await?;
     let configured = configured.unwrap_or_else(|| identity.restored.clone());

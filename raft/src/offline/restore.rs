@@ -42,10 +42,9 @@ use crate::data_lock::DataLock;
 use crate::group::encode_voters;
 use crate::membership::bootstrap::callers;
 use crate::membership::identity::{self, Identity};
+use crate::membership::unfinished_restore::UNFINISHED;
 use crate::start_error::StartError;
 
-/// The directory for unfinished work.
-const UNFINISHED: &str = "restoring";
 /// The directory at the top of a new file system. Often only root can read it.
 pub const LOST_AND_FOUND: &str = "lost+found";
 /// Names that an empty data directory may contain: the lock, the rest of an interrupted restore or of a node's very first

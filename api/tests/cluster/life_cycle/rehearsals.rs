@@ -67,6 +67,21 @@ fn an_only_seed_that_was_restored_in_its_running_cluster_is_not_ready() {
 }
 
 #[test]
+fn a_node_warns_at_each_start_until_its_unfinished_restore_is_deleted() {
+    let warning = "holds an unfinished restore";
+    let mut machines = Machines::with_seeds(&[1]);
+    std::fs::create_dir_all(machines.path("node1/restoring/groups")).expect("made");
+    for _ in 0..2 {
+        machines.start_all(&[1]);
+        machines.until_logged(1, warning);
+        machines.kill(1);
+    }
+    std::fs::remove_dir_all(machines.path("node1/restoring")).expect("removed");
+    machines.start_all(&[1]);
+    assert!(!machines.log(1).contains(warning));
+}
+
+#[test]
 fn a_restore_fits_the_segments_to_the_broker_groups_of_the_backup() {
     let mut machines = Machines::with_seeds(&[1]);
     machines.start_all(&[1]);
