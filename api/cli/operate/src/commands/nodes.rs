@@ -284,6 +284,17 @@ fn replaced<'v>(view: &'v ClusterView, node: &str) -> Result<&'v NodeView, Failu
     })
 }
 
+/// The error for a node that cannot take the place of another node now.
+fn cannot_take_over(node: &NodeView) -> Option<Failure> {
+    let (state, next) = match (node.alive, node.joining) {
+        (false, _) => ("does not answer", "start it, and wait for it"),
+        (true, true) => ("has not joined yet", "wait for it"),
+        (true, false) => return None,
+    };
+    let next = format!("{next} with `ledgermq cluster add-node {}`", node.name);
+    Some(Failure::Failed(format!("node {} ({}) {state}", node.id, node.name)).advise(next))
+}
+
 /// Replaces one node by another: the new one gets the votes and replicas, and the old one is removed.
 pub async fn replace(old: &str, new: &str, args: WaitArgs, confirm: ConfirmArgs) -> Result<(), Failure> {
     let broker = args.common.target.connect().await?;
@@ -292,12 +303,8 @@ pub async fn replace(old: &str, new: &str, args: WaitArgs, confirm: ConfirmArgs)
     if old.id == new.id {
         return Err(Failure::Usage("a node cannot replace itself".to_owned()));
     }
-    if let Some(failure) = blocked(&before, new) {
+    if let Some(failure) = blocked(&before, new).or_else(|| cannot_take_over(new)) {
         return Err(failure);
-    }
-    if !new.alive || new.joining {
-        return Err(Failure::Failed(format!("node {} ({}) has not joined yet", new.id, new.name))
-            .advise(format!("wait for it with `ledgermq cluster add-node {}`", new.name)));
     }
     confirm.confirm(&format!(
         "Node {} ({}) will replace node {} ({}), which is removed from the cluster for good.",
@@ -430,6 +437,13 @@ mod tests {
         assert!(!placed(&[1, 4, 5]), "both nodes had a replica before");
         assert!(!placed(&[2, 3, 4]), "the replica has moved");
         assert!(!placed(&[]), "the group is on all nodes");
+    }
+
+    #[test]
+    fn a_replacement_that_is_down_is_not_called_a_joining_node() {
+        let nodes = vec![admin::Node { id: 3, alive: false, ..Default::default() }];
+        let view = ClusterView::from(admin::ClusterStatusResponse { nodes, ..Default::default() });
+        assert!(format!("{:?}", cannot_take_over(&view.nodes[0])).contains("does not answer"));
     }
 
     #[test]
