@@ -36,6 +36,16 @@ async function unreadyNode(millisecondsToAnswer: number): Promise<string> {
   return `http://127.0.0.1:${(server.unref().address() as AddressInfo).port}`;
 }
 
+/** The URL of a node that knows no access key, and answers /readyz with this status. */
+async function denyingNode(readiness: number): Promise<string> {
+  const error = { code: 'UNAUTHENTICATED', reason: 'UNAUTHORIZED', message: 'unknown access key' };
+  const server = createHttpServer((request, response) => {
+    response.writeHead(request.method === 'GET' ? readiness : 401).end(JSON.stringify({ error }));
+  });
+  await once(server.on('connection', (socket) => socket.unref()).listen(0, '127.0.0.1'), 'listening');
+  return `http://127.0.0.1:${(server.unref().address() as AddressInfo).port}`;
+}
+
 /** The URL of a node that delivers two messages with these fields, once. */
 async function nodeWithBatch(order: object): Promise<string> {
   const fields = { receipt: 'r', attempt: 1, topic: 't', queue: 0, stored_unix_ms: 0, keys: [], properties: {}, body: 'x' };
@@ -79,6 +89,14 @@ test('a message arrives unchanged and once', async () => {
   const [job, ...more] = await drain('typescript-whole');
   assert.deepEqual([job.id, job.tag, job.keys, job.properties, job.messageGroup, more], [message.id, 't', ['k'], { größe: '1' }, 'g', []]);
   assert.ok(body.equals(job.body));
+});
+
+test('a key is denied only by a ready node or by all nodes', async () => {
+  const closed = String(process.env.CLOSED_URL).replace('https:', 'http:');
+  assert.ok(await new Client([await denyingNode(503), closed, await unreadyNode(0)]).cancelTimer('t', 'k'));
+  for (const urls of [[denyingNode(200), unreadyNode(0)], [denyingNode(503), denyingNode(503)]]) {
+    await assert.rejects(new Client(await Promise.all(urls)).cancelTimer('t', 'k'), { kind: 'denied', outcomeUnknown: false });
+  }
 });
 
 test('a message refuses values of the wrong type', () => {

@@ -67,6 +67,23 @@ def unready_node(seconds_to_answer):
     return f"http://127.0.0.1:{server.server_port}"
 
 
+def denying_node(readiness: int) -> str:
+    """The URL of a node that knows no access key, and answers /readyz with this status."""
+    error = {"code": "UNAUTHENTICATED", "reason": "UNAUTHORIZED", "message": "unknown access key"}
+
+    class Answers(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:  # pylint: disable=invalid-name
+            self.wfile.write(b"HTTP/1.0 %d \r\n\r\n" % readiness)
+
+        def do_POST(self) -> None:  # pylint: disable=invalid-name
+            self.rfile.read(int(self.headers["content-length"]))
+            self.wfile.write(b"HTTP/1.0 401 \r\n\r\n" + json.dumps({"error": error}).encode())
+
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Answers)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return f"http://127.0.0.1:{server.server_port}"
+
+
 def node_with_batch(order: dict[str, object]) -> str:
     """The URL of a node that delivers two messages with these fields, once."""
     fields = {"receipt": "r", "attempt": 1, "topic": "t", "queue": 0, "stored_unix_ms": 0, "keys": [], "properties": {}, "body": "x"}
@@ -173,6 +190,12 @@ class Package(unittest.TestCase):
             pass
         relay.is_silent = True
         self.assertEqual(self.refusal(hasty.send, message), ("unavailable", True))
+
+    def test_a_key_is_denied_only_by_a_ready_node_or_by_all_nodes(self) -> None:
+        closed = os.environ["CLOSED_URL"].replace("https:", "http:")
+        self.assertTrue(Client([denying_node(503), closed, unready_node(0)]).cancel_timer("t", "k"))
+        for urls in ([denying_node(200), unready_node(0)], [denying_node(503), denying_node(503)]):
+            self.assertEqual(self.refusal(Client(urls).cancel_timer, "t", "k"), ("denied", False))
 
     def test_a_call_leaves_a_node_without_peers_but_waits_if_no_node_is_ready(self):
         # Both timeouts end before a call gives up a node that lives.

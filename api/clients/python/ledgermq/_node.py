@@ -99,8 +99,9 @@ class Node:
         """The status and the body of the answer. Raises NotSent, OSError or HTTPException."""
         return self._exchange(self._take(patience), "POST", path, body, headers, watch)
 
-    def probe(self, patience: float) -> None:
-        """Raises Silent unless the node shows that it lives. Requests that wait at the same time share one probe."""
+    def probe(self, patience: float, *, asks_readiness: bool = False) -> None:
+        """Raises Silent unless the node shows that it lives. Requests that wait at the same time share one probe. A recent answer
+        shows that the node lives, but not that it is ready."""
         asked = monotonic()
 
         def watch(_uploaded: float) -> None:
@@ -108,7 +109,7 @@ class Node:
                 raise Silent
 
         with self._probing:
-            if self._heard > asked - limits.QUIET:
+            if self.is_unready if asks_readiness else self._heard > asked - limits.QUIET:
                 return
             if self._missed > asked:
                 raise Silent("the node is silent")

@@ -64,6 +64,7 @@ class Nodes:
         stored: dict[int, Json] = {}
         tried: set[Node] = set()
         distrusted: set[Node] = set()
+        denying: set[Node] = set()
         answered: Error | None = None
         while True:
             try:
@@ -87,7 +88,13 @@ class Nodes:
                 if isinstance(error, Refusal):
                     error.has_unknown_try |= not isinstance(problem, NotSent)
             except Error as refusal:
-                error = answered = refusal
+                error = refusal
+                # A node that is not ready may lack the user, or have a wrong secrets key. So the other nodes decide.
+                if refusal.code in ("UNAUTHORIZED", "UNAUTHENTICATED"):
+                    denying.add(node)
+                    if len(denying) < len(self._nodes) and _is_unready(node, min(patience, deadline - monotonic())):
+                        error = Error("unavailable", f"{node.url}: the node is not ready, and answers: {refusal.message}")
+                answered = error
                 if isinstance(refusal, Refusal):
                     refusal.has_unknown_try = is_unknown
                     is_unknown |= any("error" in entry and Refusal(entry["error"]).outcome_unknown for entry in refusal.results)
@@ -142,6 +149,14 @@ class Nodes:
             after, now = self._nodes.index(failed) + 1, monotonic()
             self._current = min([*self._nodes[after:], *self._nodes[:after]], key=lambda node: max(node.avoided_until, now))
         return self._current
+
+
+def _is_unready(node: Node, patience: float) -> bool:
+    try:
+        node.probe(max(limits.PAUSE_MIN, patience), asks_readiness=True)
+    except Silent:
+        return True
+    return node.is_unready
 
 
 def _described(cause: BaseException | None, node: Node) -> str:

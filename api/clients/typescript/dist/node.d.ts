@@ -34,8 +34,10 @@ export declare class Node {
     get isUnready(): boolean;
     /** `patience` is the time for opening a connection. `abandoned` ends the request in any state. */
     request(path: string, body: Buffer | undefined, headers: Record<string, string>, patience: number, watch: Watch, abandoned?: Latch): Promise<Answer | Miss>;
-    /** Whether the node shows that it lives. Requests that wait at the same time share one probe. */
+    /** Whether the node shows that it lives. */
     lives(patience: number, abandoned?: Latch): Promise<boolean>;
+    /** Whether the node is silent, or says that it is not ready. A recent answer does not show that it is ready. */
+    provesUnready(patience: number, abandoned?: Latch): Promise<boolean>;
     /** Closes the idle connections. */
     close(): void;
 }

@@ -26,6 +26,7 @@ export class Nodes {
         const deadline = performance.now() + wait + timeout;
         const tried = new Set();
         const distrusted = new Set();
+        const denying = new Set();
         let patience = limits.PATIENCE;
         let pause = limits.PAUSE_MIN;
         let isUnknown = false;
@@ -49,7 +50,15 @@ export class Nodes {
                 const read = readAnswer(node, result);
                 if (!(read instanceof ClientError))
                     return read;
-                error = answered = read;
+                error = read;
+                // A node that is not ready may lack the user, or have a wrong secrets key. So the other nodes decide.
+                if (read.code === 'UNAUTHORIZED' || read.code === 'UNAUTHENTICATED') {
+                    denying.add(node);
+                    const toProbe = Math.min(patience, deadline - performance.now());
+                    if (denying.size < this.#nodes.length && (await node.provesUnready(toProbe, abandoned)))
+                        error = new ClientError('unavailable', `${node.url}: the node is not ready, and answers: ${read.message}`);
+                }
+                answered = error;
                 if (read instanceof Refusal) {
                     read.hasUnknownTry = isUnknown;
                     isUnknown ||= read.results.some((entry) => 'error' in entry && new Refusal(entry.error).outcomeUnknown);

@@ -160,10 +160,19 @@ export class Node {
     return state.result;
   }
 
-  /** Whether the node shows that it lives. Requests that wait at the same time share one probe. */
+  /** Whether the node shows that it lives. */
   async lives(patience: number, abandoned?: Latch): Promise<boolean> {
+    return this.#heard > performance.now() - limits.QUIET || this.#ask(patience, abandoned);
+  }
+
+  /** Whether the node is silent, or says that it is not ready. A recent answer does not show that it is ready. */
+  async provesUnready(patience: number, abandoned?: Latch): Promise<boolean> {
+    return this.isUnready || !(await this.#ask(patience, abandoned)) || this.isUnready;
+  }
+
+  /** Whether the node lives. Requests that wait at the same time share one probe. */
+  #ask(patience: number, abandoned?: Latch): Promise<boolean> {
     const asked = performance.now();
-    if (this.#heard > asked - limits.QUIET) return true;
     const watch: Watch = async () => (performance.now() - asked >= patience ? SILENT : undefined);
     this.#probe ??= this.request('/readyz', undefined, {}, patience, watch, abandoned)
       .then((result) => {
