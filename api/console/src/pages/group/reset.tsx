@@ -29,14 +29,15 @@ export function ResetTab(props: { data: DescribeGroupResponse; reload: () => voi
     changes.current += 1;
     setPreview(null);
   };
-  const look = async (request: ResetRequest) => {
+  // A preview can be hours old, so the confirmation gets a new one.
+  const look = async (request: ResetRequest, thenConfirm = false) => {
     const before = changes.current;
     const [now, then] = await Promise.all([
       calls.offsets(group.name, request.topic),
       calls.reset(group.name, { ...request, preview: true }),
     ]);
     if (changes.current !== before) return;
-    confirm(false);
+    confirm(thenConfirm);
     setPreview({ request, moves: movesOf(now.queues, then, group.start_from === "START_FROM_FIRST") });
   };
   const move = async () => {
@@ -55,7 +56,7 @@ export function ResetTab(props: { data: DescribeGroupResponse; reload: () => voi
         <Card title={t.to.previewTitle} lead={t.to.previewLead}>
           <Shown moves={preview.moves} />
           <div class="actions">
-            <Button kind="danger" need="operate" onClick={() => confirm(true)} unusable={isNothing(preview.moves) ? t.to.sumNone : ""}>
+            <Button kind="danger" need="operate" onClick={() => look(preview.request, true)} unusable={isNothing(preview.moves) ? t.to.sumNone : ""}>
               {skip ? t.to.doSkip : t.to.do}
             </Button>
           </div>
