@@ -52,6 +52,7 @@ function TopicTable(props: { topics: Topic[]; all: boolean; setAll: (all: boolea
   const lags = useLoad((signal) => observe.lags({}, signal), [], LAGS_MS);
   const usage = useLoad((signal) => observe.usage({}, signal), [], USAGE_MS);
   const copies = useCopies();
+  const hasLags = lags.data !== null && !lacksGroups(lags.data);
   const rows = useMemo<Row[]>(() => {
     const sums = lagsBy("topic", lags.data && !lacksGroups(lags.data) ? lags.data.lags : []);
     const used = usage.data && new Map(usage.data.topics.map((one) => [one.topic, one]));
@@ -81,7 +82,7 @@ function TopicTable(props: { topics: Topic[]; all: boolean; setAll: (all: boolea
     { key: "lag", title: t.lag, cell: ({ lag }) => (lag ? number(lag.messages) : "–"), value: ({ lag }) => lag?.messages, text: () => "", end: true },
     { key: "waiting", title: t.waiting, cell: ({ waiting }) => (waiting === undefined ? "–" : number(waiting)), value: ({ waiting }) => waiting, text: () => "", end: true },
     { key: "newest", title: t.newest, cell: ({ usage: used }) => <Time ms={used?.newest_unix_ms} show="relative" />, value: ({ usage: used }) => used?.newest_unix_ms, text: () => "" },
-    { key: "readers", title: t.readers, cell: ({ lag }) => <Readers names={lag?.names ?? []} />, value: ({ lag }) => lag?.names.length ?? 0, text: ({ lag }) => lag?.names.join(" ") ?? "" },
+    { key: "readers", title: t.readers, cell: ({ lag }) => (hasLags ? <Readers names={lag?.names ?? []} /> : "–"), value: ({ lag }) => lag?.names.length ?? 0, text: ({ lag }) => lag?.names.join(" ") ?? "" },
   ];
   return (
     <>
