@@ -331,7 +331,7 @@ test("a topic is deleted once its name is typed", async ({ page, cluster }) => {
   await page.getByRole("button", { name: "Delete" }).click();
   const dialog = page.getByRole("dialog", { name: `Delete topic ${name}` });
   await expect(dialog).toContainText("This also deletes 1 message.");
-  await expect(dialog).toContainText("No consumer group reads it.");
+  await expect(dialog).toContainText("No consumer group that you may see reads it.");
   const typed = dialog.getByRole("textbox", { name: `Type ${name} to confirm` });
   await typed.fill(name.slice(0, -1));
   await dialog.getByRole("button", { name: "Delete" }).click();

@@ -183,7 +183,7 @@ const topic = {
     waiting: "Messages that are not due yet are deleted too.",
     none: "Its queues have no messages. This cannot be undone.",
     readers: (n: number) => `${plural(n, "consumer group reads", "consumer groups read")} it:`,
-    noReaders: "No consumer group reads it.",
+    noReaders: "No consumer group that you may see reads it.",
     asking: "Loading the consumer groups that read it …",
     unknown: "The consumer groups that read it are unknown.",
     behind: (n: number) => `lag ${number(n)}`,

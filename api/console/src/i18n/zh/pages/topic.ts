@@ -183,7 +183,7 @@ const topic: Like<typeof en> = {
     waiting: "等待投递时间的消息也会删除。",
     none: "队列中没有消息。删除后无法恢复。",
     readers: (n: number) => `有 ${number(n)} 个消费者组在读取它：`,
-    noReaders: "没有消费者组在读取它。",
+    noReaders: "在你有权查看的消费者组中，没有任何一个读取它。",
     asking: "正在查询有哪些消费者组读取它……",
     unknown: "无法获知有哪些消费者组读取它。",
     behind: (n: number) => `积压 ${number(n)}`,
