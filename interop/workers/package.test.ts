@@ -36,11 +36,14 @@ async function unreadyNode(millisecondsToAnswer: number): Promise<string> {
   return `http://127.0.0.1:${(server.unref().address() as AddressInfo).port}`;
 }
 
-/** The URL of a node that knows no access key, and answers /readyz with this status. */
-async function denyingNode(readiness: number): Promise<string> {
+/** The URL of a node that knows no access key, and answers /readyz with this status. It can catch up during that probe. */
+async function denyingNode(readiness: number, catchesUp = false): Promise<string> {
+  let isProbed = false;
   const error = { code: 'UNAUTHENTICATED', reason: 'UNAUTHORIZED', message: 'unknown access key' };
   const server = createHttpServer((request, response) => {
-    response.writeHead(request.method === 'GET' ? readiness : 401).end(JSON.stringify({ error }));
+    isProbed ||= request.method === 'GET';
+    if (catchesUp && isProbed) response.end('{}');
+    else response.writeHead(request.method === 'GET' ? readiness : 401).end(JSON.stringify({ error }));
   });
   await once(server.on('connection', (socket) => socket.unref()).listen(0, '127.0.0.1'), 'listening');
   return `http://127.0.0.1:${(server.unref().address() as AddressInfo).port}`;
@@ -94,6 +97,7 @@ test('a message arrives unchanged and once', async () => {
 test('a key is denied only by a ready node or by all nodes', async () => {
   const closed = String(process.env.CLOSED_URL).replace('https:', 'http:');
   assert.ok(await new Client([await denyingNode(503), closed, await unreadyNode(0)]).cancelTimer('t', 'k'));
+  assert.ok(await new Client([await denyingNode(200, true), closed]).cancelTimer('t', 'k'));
   for (const urls of [[denyingNode(200), unreadyNode(0)], [denyingNode(503), denyingNode(503)]]) {
     await assert.rejects(new Client(await Promise.all(urls)).cancelTimer('t', 'k'), { kind: 'denied', outcomeUnknown: false });
   }

@@ -67,17 +67,20 @@ def unready_node(seconds_to_answer):
     return f"http://127.0.0.1:{server.server_port}"
 
 
-def denying_node(readiness: int) -> str:
-    """The URL of a node that knows no access key, and answers /readyz with this status."""
+def denying_node(readiness: int, catches_up: bool = False) -> str:
+    """The URL of a node that knows no access key, and answers /readyz with this status. It can catch up during that probe."""
+    probed = threading.Event()
     error = {"code": "UNAUTHENTICATED", "reason": "UNAUTHORIZED", "message": "unknown access key"}
 
     class Answers(BaseHTTPRequestHandler):
         def do_GET(self) -> None:  # pylint: disable=invalid-name
+            probed.set()
             self.wfile.write(b"HTTP/1.0 %d \r\n\r\n" % readiness)
 
         def do_POST(self) -> None:  # pylint: disable=invalid-name
             self.rfile.read(int(self.headers["content-length"]))
-            self.wfile.write(b"HTTP/1.0 401 \r\n\r\n" + json.dumps({"error": error}).encode())
+            denial = b"HTTP/1.0 401 \r\n\r\n" + json.dumps({"error": error}).encode()
+            self.wfile.write(b"HTTP/1.0 200 \r\n\r\n{}" if catches_up and probed.is_set() else denial)
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Answers)
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -194,6 +197,7 @@ class Package(unittest.TestCase):
     def test_a_key_is_denied_only_by_a_ready_node_or_by_all_nodes(self) -> None:
         closed = os.environ["CLOSED_URL"].replace("https:", "http:")
         self.assertTrue(Client([denying_node(503), closed, unready_node(0)]).cancel_timer("t", "k"))
+        self.assertTrue(Client([denying_node(200, catches_up=True), closed]).cancel_timer("t", "k"))
         for urls in ([denying_node(200), unready_node(0)], [denying_node(503), denying_node(503)]):
             self.assertEqual(self.refusal(Client(urls).cancel_timer, "t", "k"), ("denied", False))
 

@@ -65,6 +65,7 @@ class Nodes:
         tried: set[Node] = set()
         distrusted: set[Node] = set()
         denying: set[Node] = set()
+        found_ready: set[Node] = set()
         answered: Error | None = None
         while True:
             try:
@@ -92,7 +93,11 @@ class Nodes:
                 # A node that is not ready may lack the user, or have a wrong secrets key. So the other nodes decide.
                 if refusal.code in ("UNAUTHORIZED", "UNAUTHENTICATED"):
                     denying.add(node)
-                    if len(denying) < len(self._nodes) and _is_unready(node, min(patience, deadline - monotonic())):
+                    if len(denying) < len(self._nodes) and node not in found_ready:
+                        if not _is_unready(node, min(patience, deadline - monotonic())):
+                            # The node may have caught up after its denial, so only its next denial counts.
+                            found_ready.add(node)
+                            continue
                         error = Error("unavailable", f"{node.url}: the node is not ready, and answers: {refusal.message}")
                 answered = error
                 if isinstance(refusal, Refusal):

@@ -27,6 +27,7 @@ export class Nodes {
         const tried = new Set();
         const distrusted = new Set();
         const denying = new Set();
+        const foundReady = new Set();
         let patience = limits.PATIENCE;
         let pause = limits.PAUSE_MIN;
         let isUnknown = false;
@@ -55,8 +56,14 @@ export class Nodes {
                 if (read.code === 'UNAUTHORIZED' || read.code === 'UNAUTHENTICATED') {
                     denying.add(node);
                     const toProbe = Math.min(patience, deadline - performance.now());
-                    if (denying.size < this.#nodes.length && (await node.provesUnready(toProbe, abandoned)))
+                    if (denying.size < this.#nodes.length && !foundReady.has(node)) {
+                        if (!(await node.provesUnready(toProbe, abandoned))) {
+                            // The node may have caught up after its denial, so only its next denial counts.
+                            foundReady.add(node);
+                            continue;
+                        }
                         error = new ClientError('unavailable', `${node.url}: the node is not ready, and answers: ${read.message}`);
+                    }
                 }
                 answered = error;
                 if (read instanceof Refusal) {

@@ -49,6 +49,7 @@ export class Nodes {
     const tried = new Set<Node>();
     const distrusted = new Set<Node>();
     const denying = new Set<Node>();
+    const foundReady = new Set<Node>();
     let patience = limits.PATIENCE;
     let pause = limits.PAUSE_MIN;
     let isUnknown = false;
@@ -75,8 +76,14 @@ export class Nodes {
         if (read.code === 'UNAUTHORIZED' || read.code === 'UNAUTHENTICATED') {
           denying.add(node);
           const toProbe = Math.min(patience, deadline - performance.now());
-          if (denying.size < this.#nodes.length && (await node.provesUnready(toProbe, abandoned)))
+          if (denying.size < this.#nodes.length && !foundReady.has(node)) {
+            if (!(await node.provesUnready(toProbe, abandoned))) {
+              // The node may have caught up after its denial, so only its next denial counts.
+              foundReady.add(node);
+              continue;
+            }
             error = new ClientError('unavailable', `${node.url}: the node is not ready, and answers: ${read.message}`);
+          }
         }
         answered = error;
         if (read instanceof Refusal) {
