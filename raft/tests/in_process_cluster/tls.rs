@@ -217,6 +217,29 @@ async fn a_removed_authority_ends_its_open_connections_and_no_others() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_keeps_its_connections_until_its_own_certificate_follows_a_new_authority() {
+    let (old, new) = (Authority::new(), Authority::new());
+    let cluster = secured(&old).await;
+    let directory = cluster.dir.path().join("peer");
+    old.sign(&directory, &["node2.test".to_owned()]);
+    let open = async || {
+        let stream = TcpStream::connect(cluster.peer_address(1)).await.expect("it listens");
+        let name = ServerName::try_from(host(&cluster, 1)).expect("an address");
+        client(&old, Some(&directory)).connect(name, stream).await.expect("a handshake")
+    };
+    let (first, second) = (open().await, open().await);
+
+    write_authority(&cluster, &new.0.pem());
+    reload(&cluster);
+    assert!(is_spoken_to(first).await);
+    for id in 1..=3 {
+        new.sign(&of_node(&cluster, id), &[host(&cluster, id), format!("node{id}.test")]);
+    }
+    reload(&cluster);
+    assert!(!is_spoken_to(second).await);
+}
+
 #[test]
 fn a_node_knows_that_peers_refuse_its_certificate() {
     let (authority, other) = (Authority::new(), Authority::new());

@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::Shared;
+use super::own::OwnCertificate;
 
 /// A connection with a peer whose certificate was accepted.
 pub struct Secured {
@@ -54,12 +55,17 @@ impl Secured {
         Ok(Secured { stream, shared: shared.clone(), dialled, begun: UnixTime::now(), checked })
     }
 
-    /// The stream, unless the current authorities refuse the peer's certificate.
+    /// The stream, unless the current authorities refuse the peer's certificate and accept this node's own. A node whose new
+    /// authority came before its new certificate cannot connect again, so the whole cluster would stop if it ended its connections.
     pub(super) fn trusted(&mut self) -> io::Result<Pin<&mut TlsStream<TcpStream>>> {
         let reloads = self.shared.reloads();
         if reloads != self.checked {
-            self.verify(&self.shared.current().trust)
-                .map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error))?;
+            let current = self.shared.current();
+            if let Err(error) = self.verify(&current.trust)
+                && OwnCertificate::check(&current.chain, &current.trust).refusal.is_none()
+            {
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, error));
+            }
             self.checked = reloads;
         }
         Ok(Pin::new(&mut self.stream))
