@@ -61,6 +61,8 @@ class Group:
     progress: defaultdict[Entry, Progress] = field(default_factory=lambda: defaultdict(Progress))
     # The topics that it is known to read, so that reports must have its lag.
     subscriptions: set[Topic] = field(default_factory=set)
+    # The topics that it has pulled without `keep` and without a commit. It subscribes to them while they have `keep`.
+    noted_pulls: set[Topic] = field(default_factory=set)
     retries: list[Copy] = field(default_factory=list)
     # The entries that its consumers of RocketMQ 4 have made dead letters.
     abandoned: set[Entry] = field(default_factory=set)
@@ -184,6 +186,7 @@ class Group:
     def begin(self, topic: Topic) -> None:
         """Forgets all progress in a topic."""
         self.subscriptions.discard(topic)
+        self.noted_pulls.discard(topic)
         self.skips.pop(topic, None)
         self.retried.difference_update(topic.entries)
         self.may_be_retried.difference_update(topic.entries)
@@ -202,6 +205,11 @@ class Group:
         self.visited.add(topic)
         early = [entry for entry in self.having(topic, State.BEFORE_START) if entry in pulled or not self.matches(entry)]
         self.progress.update({entry: _unread(entry) for entry in early})
+
+    def follow_keep(self, topic: Topic) -> None:
+        """Call it after a change of the topic's settings."""
+        if topic in self.noted_pulls:
+            (self.subscriptions.add if topic.keeps else self.subscriptions.discard)(topic)
 
     def doubt_skip(self, topic: Topic) -> None:
         """A poll without messages may not have reached the broker, so another request may have been the first one."""
@@ -422,6 +430,7 @@ class Model:
             # As with a deleted topic, a copy keeps the messages that its source has purged.
             group.progress.update({entry: Progress() for entry in group.having(topic, State.PURGED) if entry.may_be_in_copy})
             group.has_looked = False
+            group.noted_pulls.discard(topic)
             # The source had no skipped messages, or the promotion would have been refused. The copy can still have a note, even for
             # a group that has lost its own at the source, or never had one.
             if topic.was_skipped:

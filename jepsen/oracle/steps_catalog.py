@@ -67,6 +67,9 @@ def note_update(world: World, topic: Topic, settings: dict[str, Any]) -> None:
     if not settings.get("keep_unacknowledged", True):
         _take_away(world, topic)
     topic.settings.update(settings)
+    if "keep_unacknowledged" in settings:
+        for group in world.model.groups.values():
+            group.follow_keep(topic)
     topic.generation += "dedup_property" in settings
 
 

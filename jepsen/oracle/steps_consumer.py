@@ -193,6 +193,8 @@ def pull(world: World, group: str, topic: str, then: str = "ack", stays: bool = 
     consumer: it also does the group's next pulls, from its own offsets."""
     reader, source, broker = world.group(group), world.topic(topic), world.broker
     require(source.type != "lite" and not reader.settings.get("paused"))
+    # With a later `keep`, only the queues without a cursor would deliver the messages before the start. The model knows no cursors.
+    require(not dies or source.keeps or not reader.having(source, State.BEFORE_START))
     if stays or group in broker.push_consumers:
         (broker.push_consumers.get(group) or broker.connect(group)).subscribe(topic, reader.tag)
     world.await_due()
@@ -210,6 +212,8 @@ def pull(world: World, group: str, topic: str, then: str = "ack", stays: bool = 
         broker.kill_consumers(group)
         if source.keeps:
             reader.subscribe(source, entries)
+        elif source not in reader.subscriptions and world.has_level(SUBSCRIPTIONS):
+            reader.noted_pulls.add(source)
         return
     for delivery, entry in zip(deliveries, entries, strict=True):
         try:

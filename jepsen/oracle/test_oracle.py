@@ -160,6 +160,16 @@ class WorkQueueTest(WithTopicAndGroup):
         self.model.free_space()
         self.assertEqual((self.deletable(), other.owed(self.topic)), ([], self.topic.entries))
 
+    def test_an_earlier_pull_subscribes_while_the_topic_keeps(self):
+        self.group.noted_pulls.add(self.topic)
+        for keeps in (True, False, True):
+            self.topic.settings["keep_unacknowledged"] = keeps
+            self.group.follow_keep(self.topic)
+            self.assertEqual(self.topic in self.group.subscriptions, keeps)
+        self.group.begin(self.topic)
+        self.group.follow_keep(self.topic)
+        self.assertFalse(self.group.subscriptions)
+
     def test_dead_letters_outlast_the_retention_of_the_nodes_only_with_a_topic_that_keeps(self):
         self.model.default_retention = 1
         self.deliver(self.send())
