@@ -103,6 +103,16 @@ fn dead_letters_that_consumers_cannot_read_stop_a_promotion() {
 }
 
 #[test]
+fn a_promotion_names_the_brokers_that_it_compared() {
+    let copy = Node::start();
+    Source::start(0).mirror_to(&copy);
+    let warning = "compared only with these brokers: a.";
+    until_shown(&copy, "mirror promote old --dry-run", warning);
+    let promoted = copy.run("ledgermq mirror promote old --yes");
+    assert!(promoted.contains(warning), "{promoted}");
+}
+
+#[test]
 fn a_consumer_group_follows_its_settings_at_rocketmq() {
     let source = Source::start(0);
     let copy = Node::start();

@@ -126,6 +126,12 @@ impl RocketMq {
             }
             tables.insert(broker.to_owned(), offsets);
         }
+        // A cluster of LedgerMQ has no tables, and answers for all its nodes.
+        if !tables.is_empty() {
+            let names: BTreeSet<&str> = layouts.iter().flatten().flat_map(|it| it.names()).collect();
+            let names = names.into_iter().map(str::to_owned).collect();
+            found.push(LeftBehind::new("", "", Cause::ComparedBrokers(names)));
+        }
         // The topics of consumer groups, each with its consumer group and with the topic that its messages came from.
         let mut own = BTreeMap::new();
         for (group, topic) in readers.iter().filter(|(group, _)| group != READER) {

@@ -83,6 +83,11 @@ impl Layout {
         self.brokers.iter().map(|queues| queues.address.as_str())
     }
 
+    /// The names of the brokers.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.brokers.iter().map(|queues| queues.broker.as_str())
+    }
+
     /// Why a copy that began with the layout `original` does not get all queues of the topic, if so.
     pub fn uncopied(&self, topic: &str, original: u32) -> Option<String> {
         if self.id != original {
@@ -94,7 +99,7 @@ impl Layout {
 
     /// Why a copy does not continue whose original had other brokers.
     pub fn has_changed(&self, topic: &str) -> String {
-        let brokers: Vec<&str> = self.brokers.iter().map(|queues| queues.broker.as_str()).collect();
+        let brokers: Vec<&str> = self.names().collect();
         format!(
             "topic {topic} is on other brokers of the source than before, now on {}. If one is down, the copy continues when it is \
              back. Otherwise delete the topic here: the mirror then copies it again, from all brokers",

@@ -11,6 +11,7 @@ const UNKNOWN: &str = "unknown";
 const FINISHED_GROUP: &str = "finished_group";
 const OLD_RETRIES: &str = "old_retries";
 const PROMOTED_NAME: &str = "promoted_name";
+const COMPARED_BROKERS: &str = "compared_brokers";
 
 /// Something that the source has and a copy does not get. It stops a planned promotion, unless it is only a warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +78,8 @@ pub enum Cause {
     PromotedName(String),
     /// A topic or a consumer group would behave in another way here.
     Settings(String),
+    /// The names of the brokers of Apache RocketMQ that were compared. Only its operator knows whether they are all.
+    ComparedBrokers(Vec<String>),
     /// The source could not be asked.
     Unknown(String),
 }
@@ -231,6 +234,15 @@ impl LeftBehind {
             Cause::Topic(text) => ("topic", None, text),
             Cause::PromotedName(text) => (PROMOTED_NAME, None, text),
             Cause::Settings(text) => ("settings", None, text),
+            Cause::ComparedBrokers(names) => {
+                let text = format!(
+                    "the copies were compared only with these brokers: {}. A name server omits a broker that is down or has not \
+                     registered there, so check that no other broker has these topics. RocketMQ can also count too few delayed \
+                     messages: keep it running for your longest delay",
+                    names.join(", ")
+                );
+                (COMPARED_BROKERS, None, text)
+            }
             Cause::Unknown(why) if topic.is_empty() => {
                 (UNKNOWN, None, format!("messages may be missing: {why}"))
             }
@@ -244,9 +256,9 @@ impl LeftBehind {
         LeftBehind::new(topic, "", Cause::Unknown(why.to_string()))
     }
 
-    /// Whether no message is lost by it, so that it stops no promotion.
+    /// Whether no message is known to be lost by it, so that it stops no promotion.
     pub fn is_warning(&self) -> bool {
-        self.kind == FINISHED_GROUP || self.kind == OLD_RETRIES || self.kind == PROMOTED_NAME
+        [FINISHED_GROUP, OLD_RETRIES, PROMOTED_NAME, COMPARED_BROKERS].contains(&self.kind.as_str())
     }
 
     /// Whether its cause is [`Cause::Uncounted`].
