@@ -50,7 +50,7 @@ impl RocketMq {
             // A promotion relies on these ends.
             let places = self.exact_places(queues).await?;
             let mut reads = self.ends(queues, &places).await;
-            refuse_replicas(&mut reads, &places);
+            refuse_replicas(&mut reads, &places, |_| true);
             return Ok(reads);
         }
         let places = self.places(queues).await?;
@@ -58,6 +58,8 @@ impl RocketMq {
         let until = Instant::now() + SOURCE_WAIT;
         loop {
             let mut reads = self.ends(queues, &places).await;
+            // A replica that ends before the copy is no sign that the source has lost messages.
+            refuse_replicas(&mut reads, &places, |read| read.end < read.next);
             let messages = self.messages(queues, &places, &mut reads, max_bytes).await;
             if reads.iter().zip(queues).any(|(read, queue)| read.next > queue.offset) {
                 let names: Vec<String> = queues.iter().map(|queue| queue.topic.clone()).collect();
@@ -222,10 +224,12 @@ impl RocketMq {
     }
 }
 
-/// Refuses queues whose master is down: its last messages may be missing where they were read.
-fn refuse_replicas(reads: &mut [QueueRead], places: &[Located]) {
+/// Refuses the doubtful queues whose master is down: its last messages may be missing where they were read.
+fn refuse_replicas(reads: &mut [QueueRead], places: &[Located], is_doubtful: fn(&QueueRead) -> bool) {
     for (read, place) in reads.iter_mut().zip(places) {
-        if let Ok(Some(Place { address, has_master: false, .. })) = place {
+        if let Ok(Some(Place { address, has_master: false, .. })) = place
+            && is_doubtful(read)
+        {
             let why = format!("{address} is a replica whose master is down: it may lack messages");
             read.refusal.get_or_insert(why);
         }

@@ -210,6 +210,17 @@ async fn only_a_master_says_that_nothing_is_missing() {
 }
 
 #[tokio::test]
+async fn a_replica_behind_the_copy_is_no_loss() {
+    let source = source().await;
+    let original = source.describe(&link(), &Catalog::default()).await.unwrap().topics[0].id;
+    for (offset, is_refused) in [(BOUNDS[1], false), (BOUNDS[1] + 1, true)] {
+        let queue = SourceQueue { topic: "without_master".to_owned(), original, queue: 0, offset };
+        let read = source.read(&[queue], 4096, catalog()).await.unwrap().remove(0);
+        assert_eq!(read.refusal.is_some_and(|why| why.contains("master is down")), is_refused, "{offset}");
+    }
+}
+
+#[tokio::test]
 async fn a_copy_does_not_continue_with_other_brokers() {
     let source = source().await;
     let queue = SourceQueue { topic: "orders".to_owned(), original: 1, queue: 0, offset: 0 };
