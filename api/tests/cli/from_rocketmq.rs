@@ -103,13 +103,13 @@ fn dead_letters_that_consumers_cannot_read_stop_a_promotion() {
 }
 
 #[test]
-fn a_promotion_names_the_brokers_that_it_compared() {
+fn a_promotion_warns_that_it_may_not_know_all_brokers() {
     let copy = Node::start();
     Source::start(0).mirror_to(&copy);
-    let warning = "compared only with these brokers: a.";
-    until_shown(&copy, "mirror promote old --dry-run", warning);
-    let promoted = copy.run("ledgermq mirror promote old --yes");
-    assert!(promoted.contains(warning), "{promoted}");
+    let brokers = "compared only with these brokers: a.";
+    until_shown(&copy, "mirror promote old --dry-run", brokers);
+    let promoted = copy.run("ledgermq mirror promote old --yes 2>&1");
+    assert!(promoted.contains("Before you remove RocketMQ") && !promoted.contains(brokers), "{promoted}");
 }
 
 #[test]

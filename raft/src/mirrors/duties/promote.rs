@@ -300,6 +300,7 @@ impl Attempt<'_> {
         // A failure stops no promotion: an item already says that these copies may lack messages.
         let last = promotion.last_known_lacks(after).await.unwrap_or_default();
         let mut items = [&after.left_behind[..], &self.found].concat();
+        items.retain(|item| !item.is_for_dry_run());
         for copy in &promotion.copies {
             let noted = &promotion.mirror.copies[&copy.name];
             let is_stopped = (0..copy.queues.len() as u32).any(|it| noted.history(it) == QueueHistory::LOST);

@@ -261,6 +261,11 @@ impl LeftBehind {
         [FINISHED_GROUP, OLD_RETRIES, PROMOTED_NAME, COMPARED_BROKERS].contains(&self.kind.as_str())
     }
 
+    /// Whether only a dry run lists it. Scripts expect an empty list after a promotion that left nothing behind.
+    pub fn is_for_dry_run(&self) -> bool {
+        self.kind == COMPARED_BROKERS
+    }
+
     /// Whether its cause is [`Cause::Uncounted`].
     pub fn is_uncounted(&self) -> bool {
         self.kind == MESSAGES && self.messages.is_none()

@@ -361,6 +361,12 @@ impl PromoteArgs {
             return Err(Failure::Failed(format!("{waits} topics are not promoted yet: {why}")).advise(advice));
         }
         self.of.print(&mirror);
+        if mirror.from.iter().any(|address| matches!(address.parse(), Ok(SourceAddress::NameServer(_)))) {
+            note(
+                "warning: RocketMQ does not report a broker that its name server lacks, and can count too few delayed messages. \
+                 Before you remove RocketMQ, wait for your longest delay, and compare its topics with the copies",
+            );
+        }
         if !self.now
             && mirror
                 .copies
