@@ -318,7 +318,7 @@ fn gaps_text((group, found): &Compared) -> String {
         text += &format!("\ntopic {topic}, queue {queue}, offsets {first} to {}", end.saturating_sub(1));
         let mut names: Vec<String> = consumer_groups.iter().map(|name| word(name)).collect();
         if names.is_empty() {
-            text += ", for each GROUP that has reached them";
+            text += ", only for a GROUP whose ACKED offset in `ledgermq group describe GROUP` is among them";
             names.push("GROUP".to_owned());
         }
         for name in names {
@@ -327,6 +327,11 @@ fn gaps_text((group, found): &Compared) -> String {
                 word(topic)
             );
         }
+    }
+    if !found.gaps.is_empty() {
+        // A batch with one unreadable message fails whole.
+        text += "\nA consumer group can wait before these offsets, and a reset would then skip intact messages. Let its consumers \
+                 receive with a batch size of 1 until they wait again, and repeat this check.";
     }
     if missing_of(found) > 0 && !found.gaps_complete {
         text += &format!(
@@ -425,6 +430,16 @@ mod tests {
         let found = admin::CompareTierResponse { more_missing: 1, gaps: vec![gap], ..Default::default() };
         let text = compared_text(&[("g1".to_owned(), found)]);
         for part in ["offsets 5 to 69", "reset-offset 'a|b' audit --queue 2 --to-offset 70", "Not all"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+
+    #[test]
+    fn the_advice_for_a_gap_skips_no_intact_message() {
+        let gap = admin::TierGap { topic: "audit".into(), first: 68, end: 134, ..Default::default() };
+        let found = admin::CompareTierResponse { more_missing: 1, gaps: vec![gap], ..Default::default() };
+        let text = compared_text(&[("g1".to_owned(), found)]);
+        for part in ["only for a GROUP whose ACKED offset", "a batch size of 1"] {
             assert!(text.contains(part), "{part}: {text}");
         }
     }
