@@ -63,7 +63,8 @@ impl RocketMq {
         let topics: BTreeSet<String> = queues.iter().map(|queue| queue.topic.clone()).collect();
         // The ends come last: a delayed message that is released meanwhile is in one of both.
         let waiting = self.left_behind(link, &Vec::from_iter(topics)).await;
-        let mut reads = self.read(queues, 0, catalog.clone()).await?;
+        let unlisted = self.unlisted(link).await?;
+        let (_, mut reads) = self.exact_ends(queues).await?;
         for (queue, read) in queues.iter().zip(&mut reads) {
             if catalog
                 .topics
@@ -76,6 +77,7 @@ impl RocketMq {
         let mut inventory = Inventory::of_ends(queues, reads);
         self.add_kept_from(link, &mut inventory.queues).await?;
         inventory.left_behind.extend(waiting.unwrap_or_else(|why| vec![LeftBehind::unknown("", why)]));
+        inventory.left_behind.extend(unlisted);
         Ok(inventory)
     }
 
@@ -90,9 +92,8 @@ impl RocketMq {
         }
         let mut brokers: BTreeMap<String, Vec<(&mut OwedQueue, u32)>> = BTreeMap::new();
         for (it, place) in owed.iter_mut().zip(self.exact_places(&queues).await?) {
-            if let Some(place) = place? {
-                brokers.entry(place.address).or_default().push((it, place.queue));
-            }
+            let place = place?;
+            brokers.entry(place.address).or_default().push((it, place.queue));
         }
         for (broker, there) in brokers {
             let first = |(it, queue): &(&mut OwedQueue, u32)| {

@@ -65,12 +65,12 @@ impl Layout {
         Some(Layout { id, queues: longest.saturating_mul(brokers.len() as u32), cluster, brokers, closed })
     }
 
-    /// The address of the broker with a queue of the copy, and the queue's number there. `None`: other brokers have more queues than
-    /// this one.
-    pub fn place(&self, queue: u32) -> Option<(&str, u32)> {
+    /// The address of the broker with a queue of the copy, and the queue's number there. The flag says whether the route lists
+    /// the queue. If not, the broker never had it, or `readQueueNums` was lowered: then the queue keeps its messages.
+    pub fn place(&self, queue: u32) -> (&str, u32, bool) {
         let count = self.brokers.len() as u32;
         let (number, broker) = (queue / count, &self.brokers[(queue % count) as usize]);
-        (number < broker.count).then_some((broker.address.as_str(), number))
+        (broker.address.as_str(), number, number < broker.count)
     }
 
     /// Whether the master of the broker with a queue of the copy is there. Another replica may lack its last messages.
@@ -149,12 +149,10 @@ mod tests {
         let before = Layout::of(route(&[("b", 6, 2), ("a", 4, 2), ("closed", 2, 8)])).unwrap();
         let after = Layout::of(route(&[("a", 6, 3), ("b", 6, 2)])).unwrap();
         assert_eq!((before.queues, after.queues, before.id), (4, 6, after.id));
-        let places = |layout: &Layout| {
-            (0..4).map(|at| layout.place(at).map(|it| (it.0.to_owned(), it.1))).collect::<Vec<_>>()
-        };
+        let places = |layout: &Layout| (0..4).map(|at| format!("{:?}", layout.place(at))).collect::<Vec<_>>();
         assert_eq!(places(&before), places(&after));
-        assert_eq!(before.place(3), Some(("b:10911", 1)));
-        assert_eq!((after.place(4), after.place(5)), (Some(("a:10911", 2)), None));
+        assert_eq!(before.place(3), ("b:10911", 1, true));
+        assert_eq!((after.place(4), after.place(5)), (("a:10911", 2, true), ("b:10911", 2, false)));
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod groups;
 mod inventory;
 mod layout;
 mod messages;
+mod name_servers;
 mod reading;
 pub mod retries;
 mod tables;
@@ -66,13 +67,15 @@ struct Place {
     address: String,
     /// See [`Layout::has_master`].
     has_master: bool,
+    /// See [`Layout::place`]. A broker names the bounds of a queue that is not listed, but refuses to read it.
+    is_listed: bool,
     queue: u32,
     /// The number of queues of the copy.
     queues: u32,
 }
 
-/// Where a queue of the copy is at the source. `None`: the broker has no such queue, but others do.
-type Located = Result<Option<Place>, String>;
+/// Where a queue of the copy is at the source.
+type Located = Result<Place, String>;
 
 impl RocketMq {
     /// A source with these name servers (`host:port`). Connects when it is first used.
@@ -169,8 +172,7 @@ impl RocketMq {
         queues: &[SourceQueue],
     ) -> Result<Vec<SourceCursor>, String> {
         let places = self.places(queues).await?;
-        let brokers: BTreeSet<&String> =
-            places.iter().flatten().flatten().map(|place| &place.address).collect();
+        let brokers: BTreeSet<&String> = places.iter().flatten().map(|place| &place.address).collect();
         let asked = brokers.into_iter().map(|broker| async move { (broker, self.offsets(broker).await) });
         // The progress on a broker that does not answer follows later.
         let found = join_all(asked.collect::<Vec<_>>()).await.into_iter();
@@ -178,7 +180,7 @@ impl RocketMq {
             found.filter_map(|(broker, offsets)| Some((broker, offsets.ok()?))).collect();
         let mut cursors = Vec::new();
         for (wanted, place) in queues.iter().zip(&places) {
-            let Ok(Some(place)) = place else { continue };
+            let Ok(place) = place else { continue };
             let Some(offsets) = tables.get(&place.address) else { continue };
             for (group, offsets) in offsets.of_topic(&wanted.topic) {
                 let next = offsets.get(&place.queue).and_then(|next| u64::try_from(*next).ok());
@@ -251,13 +253,9 @@ impl RocketMq {
     }
 
     async fn routes_of(&self, topics: &[String]) -> Result<Vec<Option<Route>>, String> {
-        let route = |topic: &String| (request::GET_ROUTEINFO_BY_TOPIC, fields([("topic", topic.clone())]));
-        let answers = self.ask_names(topics.iter().map(route).collect()).await?;
-        let found = |answer: &Frame| match answer.code == Code::TopicNotExist as i32 {
-            true => Ok(None),
-            false => table(answer).map(Some),
-        };
-        answers.iter().map(found).collect()
+        let requests = topics.iter().map(|topic| route_request(topic)).collect();
+        let answers = self.ask_names(requests).await?;
+        answers.iter().map(route_in).collect()
     }
 
     /// Asks the first name server that answers.
@@ -288,12 +286,26 @@ fn locate(queue: &SourceQueue, layout: Option<&Layout>) -> Located {
     if layout.id != queue.original {
         return Err(layout.has_changed(&queue.topic));
     }
-    Ok(layout.place(queue.queue).map(|(address, number)| Place {
+    let (address, number, is_listed) = layout.place(queue.queue);
+    Ok(Place {
+        is_listed,
         address: address.to_owned(),
         has_master: layout.has_master(queue.queue),
         queue: number,
         queues: layout.queues,
-    }))
+    })
+}
+
+fn route_request(topic: &str) -> Asked {
+    (request::GET_ROUTEINFO_BY_TOPIC, fields([("topic", topic.to_owned())]))
+}
+
+/// The route in an answer. `None`: there is no such topic.
+fn route_in(answer: &Frame) -> Result<Option<Route>, String> {
+    match answer.code == Code::TopicNotExist as i32 {
+        true => Ok(None),
+        false => table(answer).map(Some),
+    }
 }
 
 /// The id of every source of this kind: clusters of RocketMQ have none.

@@ -47,10 +47,15 @@ impl RocketMq {
         catalog: Arc<Catalog>,
     ) -> Result<Vec<QueueRead>, String> {
         if max_bytes == 0 {
-            // A promotion relies on these ends.
-            let places = self.exact_places(queues).await?;
-            let mut reads = self.ends(queues, &places).await;
-            refuse_replicas(&mut reads, &places, |_| true);
+            let (places, mut reads) = self.exact_ends(queues).await?;
+            for ((read, place), queue) in reads.iter_mut().zip(&places).zip(queues) {
+                if let Ok(place) = place
+                    && !place.is_listed
+                    && read.end > queue.offset
+                {
+                    read.refusal.get_or_insert(unreadable(place, &queue.topic));
+                }
+            }
             return Ok(reads);
         }
         let places = self.places(queues).await?;
@@ -74,6 +79,17 @@ impl RocketMq {
         }
     }
 
+    /// The places and the ends on which a promotion relies.
+    pub(super) async fn exact_ends(
+        &self,
+        queues: &[SourceQueue],
+    ) -> Result<(Vec<Located>, Vec<QueueRead>), String> {
+        let places = self.exact_places(queues).await?;
+        let mut reads = self.ends(queues, &places).await;
+        refuse_replicas(&mut reads, &places, |_| true);
+        Ok((places, reads))
+    }
+
     /// Where the queues end. A broker that does not answer does not hold up the others.
     async fn ends(&self, queues: &[SourceQueue], places: &[Located]) -> Vec<QueueRead> {
         let read = |queue: &SourceQueue| QueueRead { next: queue.offset, ..QueueRead::default() };
@@ -82,8 +98,7 @@ impl RocketMq {
         for (at, place) in places.iter().enumerate() {
             match place {
                 Err(why) => reads[at].refusal = Some(why.clone()),
-                Ok(None) => {}
-                Ok(Some(place)) => {
+                Ok(place) => {
                     reads[at].topic_queues = place.queues;
                     brokers.entry(&place.address).or_default().push((at, place.queue));
                 }
@@ -108,6 +123,12 @@ impl RocketMq {
                 }
             }
         }
+        for (read, place) in reads.iter_mut().zip(places) {
+            if place.as_ref().is_ok_and(|place| !place.is_listed) {
+                // No message can be read for a comparison with the copy, as in a queue that retention has emptied.
+                read.first = read.end;
+            }
+        }
         reads
     }
 
@@ -129,7 +150,7 @@ impl RocketMq {
             let share = (room / some.len() as u64).max(1);
             let mut asked = Vec::new();
             for at in some.iter().copied() {
-                if let Ok(Some(place)) = &places[at] {
+                if let Ok(place) = &places[at] {
                     let (wanted, end) = (&queues[at], reads[at].end);
                     asked.push(async move { (at, self.pull(place, wanted, end, share).await) });
                 }
@@ -180,6 +201,9 @@ impl RocketMq {
         let first = self.connections.ask(broker, vec![(request::GET_MIN_OFFSET, fields.clone())]).await?;
         let first = first.first().map_or(Ok(0), offset)?;
         (found.first, found.next) = (first, wanted.offset.max(first));
+        if !place.is_listed && found.next < end {
+            return Err(unreadable(place, &wanted.topic));
+        }
         // A broker returns few messages at once. So several pulls are sent together, each from where the one before it
         // probably ends.
         let (mut step, mut pulls) = (1, 1);
@@ -227,13 +251,24 @@ impl RocketMq {
 /// Refuses the doubtful queues whose master is down: its last messages may be missing where they were read.
 fn refuse_replicas(reads: &mut [QueueRead], places: &[Located], is_doubtful: fn(&QueueRead) -> bool) {
     for (read, place) in reads.iter_mut().zip(places) {
-        if let Ok(Some(Place { address, has_master: false, .. })) = place
+        if let Ok(Place { address, has_master: false, .. }) = place
             && is_doubtful(read)
         {
             let why = format!("{address} is a replica whose master is down: it may lack messages");
             read.refusal.get_or_insert(why);
         }
     }
+}
+
+/// Why the messages of a queue that the route does not list are not copied.
+fn unreadable(place: &Place, topic: &str) -> String {
+    format!(
+        "queue {} of topic {topic} on {} has messages that are not copied, and consumers cannot read it: raise `readQueueNums` there \
+         to at least {}",
+        place.queue,
+        place.address,
+        place.queue.saturating_add(1)
+    )
 }
 
 pub(super) fn queue_fields(topic: &str, queue: u32) -> Fields {

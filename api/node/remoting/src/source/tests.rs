@@ -22,23 +22,32 @@ const BOUNDS: [u64; 2] = [5, 45];
 const PULLED: u64 = 8;
 
 async fn source() -> RocketMq {
+    RocketMq::new(vec![server("broker-a").await], None, None)
+}
+
+/// Starts a server whose broker has this name, and returns its address.
+async fn server(broker: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let own = address.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(serve(stream, own.clone()));
+            tokio::spawn(serve(stream, own.clone(), broker));
         }
     });
-    RocketMq::new(vec![address], None, None)
+    address
 }
 
-async fn serve(mut stream: TcpStream, address: String) {
+async fn serve(mut stream: TcpStream, address: String, broker: &'static str) {
     while let Ok(length) = stream.read_u32().await {
         let mut bytes = vec![0; length as usize];
         stream.read_exact(&mut bytes).await.unwrap();
         let asked = Frame::decode(&bytes.into()).unwrap();
         let (fields, body) = answer(&asked, &address);
+        let body = match asked.code {
+            105 => Bytes::from(String::from_utf8_lossy(&body).replace("broker-a", broker)),
+            _ => body,
+        };
         let frame = Frame { fields, body, ..asked.answer() };
         stream.write_all(&frame.encode_head()).await.unwrap();
         stream.write_all(&frame.body).await.unwrap();
@@ -64,6 +73,11 @@ fn answer(asked: &Frame, address: &str) -> (Fields, Bytes) {
             r#"{"brokerDatas":[{"brokerAddrs":{0:"ADDRESS"},"brokerName":"broker-a"},{"brokerAddrs":{0:"ADDRESS"},"brokerName":"broker-b"}],
             "queueDatas":[{"brokerName":"broker-a","perm":6,"readQueueNums":2},{"brokerName":"broker-b","perm":6,"readQueueNums":2}]}"#,
         ),
+        105 if asked.fields.get("topic") == Some("narrower") => table(
+            r#"{"brokerDatas":[{"brokerAddrs":{0:"ADDRESS"},"brokerName":"broker-a"}],
+            "queueDatas":[{"brokerName":"broker-a","perm":6,"readQueueNums":1}]}"#,
+        ),
+        30 if asked.fields.get("topic") == Some("narrower") => offset([BOUNDS[1]; 2]),
         105 => table(
             r#"{"brokerDatas":[{"brokerAddrs":{0:"ADDRESS"},"brokerName":"broker-a","cluster":"DefaultCluster"}],
             "filterServerTable":{},"queueDatas":[{"brokerName":"broker-a","perm":6,"readQueueNums":2,"topicSysFlag":0,
@@ -226,6 +240,30 @@ async fn a_copy_does_not_continue_with_other_brokers() {
     let queue = SourceQueue { topic: "orders".to_owned(), original: 1, queue: 0, offset: 0 };
     let read = source.read(&[queue], 4096, catalog()).await.unwrap().remove(0);
     assert!(read.refusal.is_some_and(|why| why.contains("broker-a")) && read.messages.is_empty());
+}
+
+#[tokio::test]
+async fn a_removed_queue_is_refused_only_with_uncopied_messages() {
+    let source = source().await;
+    let original = source.describe(&link(), &Catalog::default()).await.unwrap().topics[0].id;
+    for (offset, max_bytes) in [(7, 0), (7, 4096), (BOUNDS[1], 0), (BOUNDS[1], 4096)] {
+        let queue = SourceQueue { topic: "narrower".to_owned(), original, queue: 1, offset };
+        let read = source.read(&[queue], max_bytes, catalog()).await.unwrap().remove(0);
+        assert_eq!((read.first, read.end), (BOUNDS[1], BOUNDS[1]));
+        assert_eq!(read.refusal.map(|why| why.contains("readQueueNums")), (offset == 7).then_some(true));
+    }
+}
+
+#[tokio::test]
+async fn a_broker_of_another_name_server_is_reported() {
+    let link = NewMirror { topics: vec!["orders".to_owned()], ..link() };
+    for (second, count) in [("broker-a", 0), ("broker-b", 1)] {
+        // The address without a port fails like a name server that is down.
+        let servers = vec![server("broker-a").await, "127.0.0.1".to_owned(), server(second).await];
+        let found = RocketMq::new(servers, None, None).unlisted(&link).await.unwrap();
+        assert_eq!(found.len(), count);
+        assert!(found.iter().all(|item| item.topic == "orders" && item.text.contains("broker-b")));
+    }
 }
 
 #[test]
