@@ -301,6 +301,11 @@ fn compared_text(compared: &[Compared]) -> String {
                  days: this cluster does not refer to them. But if a copy of its data uses the same bucket, they may be the messages \
                  of that copy.";
     }
+    if compared.iter().any(|(_, found)| missing_of(found) > 0) {
+        // Retention does not ask whether the object of a stored pack exists.
+        text += "\nMessages of missing objects can still be on the disks, until they are older than `tier.local_ms`. Raise that key \
+                 on every node now, and consume or export those messages.";
+    }
     text.extend(compared.iter().map(gaps_text));
     text
 }
@@ -442,6 +447,16 @@ mod tests {
         for part in ["only for a GROUP whose ACKED offset", "a batch size of 1"] {
             assert!(text.contains(part), "{part}: {text}");
         }
+    }
+
+    #[test]
+    fn a_missing_object_names_the_key_that_keeps_its_local_messages() {
+        let text = |more_missing| {
+            let found = admin::CompareTierResponse { more_missing, ..Default::default() };
+            compared_text(&[("g1".to_owned(), found)])
+        };
+        assert!(text(1).contains("tier.local_ms"));
+        assert!(!text(0).contains("tier.local_ms"));
     }
 
     #[test]
