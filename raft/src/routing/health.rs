@@ -38,7 +38,7 @@ pub enum NotReady {
     )]
     Rival(String),
     /// No leader with a quorum reaches this process.
-    #[error("{0} has no leader that reaches this node")]
+    #[error("{0} has no leader that reaches this node and has a quorum")]
     NoLeader(RaftGroupId),
     /// The replica may be an earlier image, and waits for its peers.
     #[error(

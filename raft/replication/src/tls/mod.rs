@@ -6,7 +6,7 @@
 //! belongs to the same cluster.
 //!
 //! Certificates can be replaced while they are in use: [`PeerTls::reload`] reads the files again, and new connections
-//! use the new content. An open connection ends if the new authorities refuse the certificate of its peer.
+//! use the new content. An open connection ends if the new authorities refuse its peer's certificate, but not the node's own.
 
 // A simulation has only nodes of one cluster, and uses nothing of this module.
 #![cfg_attr(feature = "simulation", allow(dead_code, unused_imports))]

@@ -1,4 +1,4 @@
-//! A TLS connection that carries bytes only while this node trusts the peer's certificate.
+//! A TLS connection that ends when the authority of the peer's certificate is removed.
 //!
 //! After a reload of the files, the next read or write checks the certificate again. An idle connection needs no signal: it
 //! is checked before it carries anything, and its pings make that happen within seconds.

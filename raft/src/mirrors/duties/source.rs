@@ -268,7 +268,7 @@ impl OwedQueue {
         self.end.saturating_add(self.delayed)
     }
 
-    /// Whether a client is known to have changed its timers since an earlier inventory. A replacement changes no count.
+    /// Whether its timers show a change since an earlier inventory. A replacement changes no count.
     pub(super) fn has_other_timers_than(&self, earlier: &OwedQueue) -> bool {
         self.timers_changed_at.zip(earlier.timers_changed_at).is_some_and(|(now, then)| now > then)
     }

@@ -303,8 +303,8 @@ fn compared_text(compared: &[Compared]) -> String {
     }
     if compared.iter().any(|(_, found)| missing_of(found) > 0) {
         // Retention does not ask whether the object of a stored pack exists.
-        text += "\nMessages of missing objects can still be on the disks, until they are older than `tier.local_ms`. Raise that key \
-                 on every node now, and consume or export those messages.";
+        text += "\nMessages of missing objects can still be on the disks, until they are older than `tier.local_ms`. Raise that \
+                 setting on every node now, and consume or export those messages.";
     }
     text.extend(compared.iter().map(gaps_text));
     text
@@ -340,7 +340,8 @@ fn gaps_text((group, found): &Compared) -> String {
     }
     if missing_of(found) > 0 && !found.gaps_complete {
         text += &format!(
-            "\n\nNot all unreadable offsets of {group} are listed. Ask an upgraded node with a replica of {group}, or raise --timeout."
+            "\n\nNot all unreadable offsets of {group} are listed. Ask an upgraded node with a replica of {group}, or raise --timeout. \
+             The list ends after 1,000 ranges."
         );
     }
     text

@@ -42,7 +42,7 @@ impl RocketMq {
             if !others.is_empty() {
                 let text = format!(
                     "topic {topic} has queues on {} that are not copied, because the first name server does not list them: add all \
-                     name servers to `namesrvAddr` there",
+                     name servers to `namesrvAddr` on those brokers",
                     others.join(", ")
                 );
                 found.push(LeftBehind::new(&topic, "", Cause::Topic(text)));

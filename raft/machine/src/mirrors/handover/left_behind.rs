@@ -37,7 +37,7 @@ pub enum Cause {
     Uncounted,
     /// Delayed messages that are not due.
     Delayed(u64),
-    /// Timers have changed at the source since the promotion began to take them over.
+    /// Timers may have changed at the source since the promotion began to take them over.
     ChangedTimers,
     /// Messages that a consumer group gets again from a topic for retries.
     Retries(u64),
@@ -114,8 +114,8 @@ impl LeftBehind {
                 "delayed",
                 None,
                 format!(
-                    "timers of {of} changed at the source while they were copied: compare `ledgermq timer list {topic}` in both \
-                     clusters, and repeat the missing changes here"
+                    "timers of {of} may have changed at the source while they were copied: compare `ledgermq timer list {topic}` in \
+                     both clusters, and repeat the missing changes here"
                 ),
             ),
             Cause::Retries(count) => (
