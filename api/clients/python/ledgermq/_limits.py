@@ -6,7 +6,7 @@ QUIET = 0.5
 PATIENCE = 1.0
 # A silent node is the last choice for this long.
 AVOID = 10.0
-# Time limit of one request, beside its wait and its upload. A node gives up after ten seconds.
+# Time limit of one request, not counting its wait and its upload. A node's own time limit is ten seconds.
 REQUEST_MAX = 15.0
 # The pause between repeats doubles from the first value to the second.
 PAUSE_MIN, PAUSE_MAX = 0.05, 1.0

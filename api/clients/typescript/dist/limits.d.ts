@@ -4,7 +4,7 @@ export declare const QUIET = 500;
 export declare const PATIENCE = 1000;
 /** A silent node is the last choice for this long. */
 export declare const AVOID = 10000;
-/** Time limit of one request, beside its wait and its upload. A node gives up after ten seconds. */
+/** Time limit of one request, not counting its wait and its upload. A node's own time limit is ten seconds. */
 export declare const REQUEST_MAX = 15000;
 /** A larger body is written in pieces of this size, which show the progress of its upload. */
 export declare const UPLOAD_PIECE_BYTES: number;

@@ -6,7 +6,7 @@ export const QUIET = 500;
 export const PATIENCE = 1_000;
 /** A silent node is the last choice for this long. */
 export const AVOID = 10_000;
-/** Time limit of one request, beside its wait and its upload. A node gives up after ten seconds. */
+/** Time limit of one request, not counting its wait and its upload. A node's own time limit is ten seconds. */
 export const REQUEST_MAX = 15_000;
 /** A larger body is written in pieces of this size, which show the progress of its upload. */
 export const UPLOAD_PIECE_BYTES = 64 << 10;
