@@ -1,5 +1,6 @@
 //! The older protocol, with a simple client of its frames.
 
+mod added_queues;
 mod administration;
 mod as_rocketmq;
 pub mod client;

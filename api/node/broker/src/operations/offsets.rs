@@ -185,6 +185,26 @@ impl<'a> Consumer<'a> {
         })
     }
 
+    /// The first offset of an added queue, if the consumer group must read all of it: it has an offset in one of the topic's original
+    /// queues, and is older than every message of this queue.
+    ///
+    /// A consumer group that is just starting also has offsets in only some queues. Its age keeps it from reading old messages.
+    pub async fn first_added(&self, queue: &Queue<'_>, deadline: Instant) -> Result<Option<u64>, Fault> {
+        let (node, topic) = (&self.client.broker.node, self.topic_of(queue));
+        let catalog = node.catalog();
+        let is_added = topic.spread > 0 && queue.number >= topic.spread;
+        let Some(group) = catalog.consumers.get(&self.group).filter(|_| is_added) else { return Ok(None) };
+        // Replicas answer without a leader, so an election in another broker group does not hold up this queue.
+        let places = node.offsets().local_cursors(topic, Some(group.id), deadline).await?;
+        if !places.iter().take(topic.spread as usize).any(|place| place.begun) {
+            return Ok(None);
+        }
+        // In this order, a deletion between the two answers cannot make the queue seem older than the consumer group.
+        let since_creation = queue.offset_at(group.created_ms, deadline).await?;
+        let first = queue.offset_at(0, deadline).await?;
+        Ok((since_creation <= first).then_some(first))
+    }
+
     /// Dates a commit for [`Consumer::commit`]. Call it before the request waits for anything: the thaw of a frozen node is short.
     pub fn arrival(&self) -> Arrival {
         self.client.broker.commits.arrival()

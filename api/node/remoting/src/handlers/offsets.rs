@@ -130,12 +130,15 @@ pub async fn committed(handler: &Handler, caller: &Caller, fields: &Fields) -> R
         // The client would start at the end, and skip what was sent since the broker group was given up.
         _ if was_lost && !place.begun => Ok(offset_reply(place.state.first)),
         Some(offset) if place.begun || may_start => Ok(offset_reply(offset)),
-        // The client would start at the end, and skip messages that were kept for it.
+        // The client would start at the end, and skip messages that were kept for it, or those of an added queue.
         None if may_start => {
             let queue =
                 consumer.queue(queue.into(), MissingTopic::Refuse).await.map_err(|_| Refusal::Silence)?;
-            let kept = consumer.first_kept(&queue, place.state.first, deadline).await;
-            kept.map_err(|_| Refusal::Silence)?.map(offset_reply).ok_or_else(none)
+            let first = match consumer.first_kept(&queue, place.state.first, deadline).await {
+                Ok(None) => consumer.first_added(&queue, deadline).await,
+                kept => kept,
+            };
+            first.map_err(|_| Refusal::Silence)?.map(offset_reply).ok_or_else(none)
         }
         _ => Err(none()),
     }
