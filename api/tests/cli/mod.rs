@@ -15,6 +15,7 @@ mod exec_start;
 mod exports;
 mod flow;
 mod from_rocketmq;
+mod full_backlog;
 mod gauges;
 mod interrupted;
 mod keeping;

@@ -16,6 +16,7 @@ mod dlq_handle;
 mod export_state;
 mod failures;
 mod figures;
+mod full_backlog;
 pub mod group;
 mod group_view;
 mod import_state;

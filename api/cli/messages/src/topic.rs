@@ -27,7 +27,7 @@ use super::topic_get::GetArgs;
 use super::topic_import::ImportArgs;
 use super::topic_purge::PurgeArgs;
 use super::topic_spread::SpreadArgs;
-use super::{acts, dedup_property, work_queues};
+use super::{acts, dedup_property, full_backlog, work_queues};
 
 /// `ledgermq topic ...`
 #[derive(Debug, Subcommand)]
@@ -305,6 +305,7 @@ impl TopicCommand {
                     note(&format!("warning: {warning}"));
                 }
                 check_keeping(&broker, confirm, Kind::UpdateTopic, &name, &settings).await?;
+                let sets_keep = settings.keep_unacknowledged == Some(true);
                 let change = admin::UpdateTopicRequest {
                     name: name.clone(),
                     r#type: kind.map(TopicKind::wire),
@@ -315,6 +316,7 @@ impl TopicCommand {
                 let answer =
                     ask!(broker.update_topic(change)).map_err(|error| Failure::topic_error(error, &name))?;
                 size_limit::warn(before, answer.topic.as_ref());
+                full_backlog::warn(&broker, answer.topic.as_ref().filter(|_| sets_keep)).await;
                 let view = TopicView::of(answer.topic);
                 let next_step = view.next_step(&broker, &common).await;
                 common.output.print(&view, || view.sentence() + &next_step);

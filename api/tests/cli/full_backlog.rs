@@ -1,0 +1,14 @@
+//! `topic update --keep unacknowledged` warns if the stored messages can fill the maximum backlog.
+
+use super::shell::Node;
+
+#[test]
+fn keeping_warns_if_the_stored_messages_reach_the_maximum_backlog() {
+    let node = Node::logged();
+    for (topic, max, warns) in [("full", 3, true), ("roomy", 4, false)] {
+        node.run(&format!("ledgermq topic create {topic} --queues 1; ledgermq send {topic} --count 3"));
+        let done =
+            node.ends(0, &format!("ledgermq topic update {topic} --keep unacknowledged --max-backlog {max}"));
+        assert_eq!(done.err.contains("can fill its --max-backlog"), warns, "{done:?}");
+    }
+}
