@@ -44,6 +44,22 @@ fn a_full_file_has_only_whole_messages() {
     assert_eq!(node.run("cat out"), bodies[0]);
 }
 
+/// What `script` prints if its pipe is read only after its end. The warning shows that `receive` has waited for the reader.
+fn read_late(script: &str) -> String {
+    let node = Node::start();
+    node.run("ledgermq send jobs --body unread; mkfifo ended");
+    let receive = "receive() { ledgermq receive jobs -g g --wait 60s --invisible 15s \"$@\"; }";
+    let late =
+        node.ends(0, &format!("{receive}; {{ {script} || true; : > ended; }} | {{ cat ended; cat; }}"));
+    assert!(late.err.contains("the reader of the pipe is slow"), "{late:?}");
+    late.out
+}
+
+#[test]
+fn a_header_in_the_pipe_does_not_skip_the_wait_for_its_reader() {
+    assert_eq!(read_late("echo header; receive -o raw"), "header\nunread\n");
+}
+
 #[test]
 fn topics_are_exported_and_imported() {
     let node = Node::start();

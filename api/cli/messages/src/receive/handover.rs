@@ -35,11 +35,13 @@ pub struct Handover {
 }
 
 impl Handover {
-    /// `lease`: the time in which the messages must be acknowledged.
-    pub fn begin(lease: Duration) -> Handover {
+    /// `lease`: the time in which the messages must be acknowledged. `was_late`: whether an earlier wait has ended late.
+    pub fn begin(lease: Duration, was_late: bool) -> Handover {
         let output = io::stdout().as_fd().try_clone_to_owned().map(File::from).ok();
-        // A reader that is behind already is not waited for again.
-        let waits = output.as_ref().is_some_and(|file| is_pipe(file) && ioctl_fionread(file) == Ok(0));
+        // A reader that is behind already is not waited for again. Unread bytes alone do not show that: another program may
+        // have just written them, such as a header.
+        let is_behind = |pipe: &File| was_late && ioctl_fionread(pipe) != Ok(0);
+        let waits = output.as_ref().is_some_and(|file| is_pipe(file) && !is_behind(file));
         Handover { output, deadline: waits.then(|| Instant::now() + PATIENCE_MAX.min(lease / 3)) }
     }
 

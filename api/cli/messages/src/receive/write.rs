@@ -18,7 +18,8 @@ use crate::received::{is_compressed, text, value};
 impl ReceiveArgs {
     /// Prints messages. Returns how many of the first ones have arrived, and so may be acknowledged.
     pub(super) fn hand_over(&self, messages: &[v2::Message]) -> (usize, Result<(), Stop>) {
-        let (handover, mut written) = (Handover::begin(self.invisible), 0);
+        let was_late = self.warned.get().is_some();
+        let (handover, mut written) = (Handover::begin(self.invisible, was_late), 0);
         let printed = messages.iter().try_for_each(|message| {
             self.print(message)?;
             if handover.until_read().map_err(Stop::Output)? == Reader::Late && self.warned.set(()).is_ok() {
