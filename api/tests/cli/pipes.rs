@@ -61,6 +61,11 @@ fn a_header_in_the_pipe_does_not_skip_the_wait_for_its_reader() {
 }
 
 #[test]
+fn the_reader_of_a_pipe_for_bodies_is_waited_for() {
+    assert_eq!(read_late("receive --out /dev/fd/3 3>&1 > /dev/null"), "unread");
+}
+
+#[test]
 fn topics_are_exported_and_imported() {
     let node = Node::start();
     every_field_survives(&node);

@@ -27,7 +27,7 @@ pub enum Reader {
     Late,
 }
 
-/// Standard output, while the messages of one receive are written.
+/// An output, while the messages of one receive are written.
 pub struct Handover {
     output: Option<File>,
     /// The end of the wait for the reader of a pipe. `None` if there is no wait.
@@ -36,8 +36,8 @@ pub struct Handover {
 
 impl Handover {
     /// `lease`: the time in which the messages must be acknowledged. `was_late`: whether an earlier wait has ended late.
-    pub fn begin(lease: Duration, was_late: bool) -> Handover {
-        let output = io::stdout().as_fd().try_clone_to_owned().map(File::from).ok();
+    pub fn begin(output: impl AsFd, lease: Duration, was_late: bool) -> Handover {
+        let output = output.as_fd().try_clone_to_owned().map(File::from).ok();
         // A reader that is behind already is not waited for again. Unread bytes alone do not show that: another program may
         // have just written them, such as a header.
         let is_behind = |pipe: &File| was_late && ioctl_fionread(pipe) != Ok(0);

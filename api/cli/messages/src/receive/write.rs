@@ -19,10 +19,14 @@ impl ReceiveArgs {
     /// Prints messages. Returns how many of the first ones have arrived, and so may be acknowledged.
     pub(super) fn hand_over(&self, messages: &[v2::Message]) -> (usize, Result<(), Stop>) {
         let was_late = self.warned.get().is_some();
-        let (handover, mut written) = (Handover::begin(self.invisible, was_late), 0);
+        let (handover, mut written) = (Handover::begin(io::stdout(), self.invisible, was_late), 0);
+        let bodies = self.written.get().map(|file| Handover::begin(file, self.invisible, was_late));
         let printed = messages.iter().try_for_each(|message| {
             self.print(message)?;
-            if handover.until_read().map_err(Stop::Output)? == Reader::Late && self.warned.set(()).is_ok() {
+            let of_output = handover.until_read().map_err(Stop::Output)?;
+            let of_bodies = bodies.as_ref().map_or(Ok(Reader::InTime), Handover::until_read);
+            let of_bodies = of_bodies.map_err(|error| self.body_failure(&error))?;
+            if [of_output, of_bodies].contains(&Reader::Late) && self.warned.set(()).is_ok() {
                 note(
                     "warning: the reader of the pipe is slow, so messages are acknowledged before it has read them. They \
                      are lost if the reader ends early. To prevent that, write to a file, or use --receipts",
