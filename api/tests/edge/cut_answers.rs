@@ -8,6 +8,7 @@ use futures::future::join_all;
 use grpc::limits::QUEUES_REPORTED_MAX;
 use machine::catalog::TopicType;
 use machine::limits::{FIND_RECORDS_MAX, TIMERS_LISTED_MAX, TIMERS_LOOKED_AT_MAX};
+use machine::query::TimersWanted;
 use proto::admin::admin_client::AdminClient;
 use proto::admin::query_messages_request::{By, Time};
 use proto::admin::{
@@ -19,7 +20,8 @@ use proto::v2::{Message, MessageType, SendMessageRequest};
 use raft::limits::{
     FIND_BYTES_MAX, FIND_LITE_TOPICS_MAX, HALVES_AT_ONCE, NEW_DEAD_LETTERS_MAX, TRANSACTIONS_LISTED_MAX,
 };
-use testkit::PATIENCE;
+use store::record::MessageRecord;
+use testkit::{PATIENCE, test_deadline};
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 use wire::limits::BODY_BYTES_MAX;
@@ -253,6 +255,33 @@ async fn many_open_transactions_are_reported_as_cut_and_hide_no_topic() {
     assert_eq!(list(u32::MAX).await, (TRANSACTIONS_LISTED_MAX, true));
     send_many(&client, 1, || half("demo")).await;
     assert_eq!(stuck(&server, |stuck| stuck.topic == "demo").await.messages, 1);
+}
+
+/// A follower gets each list from the leader in one answer, whose size is limited.
+#[tokio::test]
+async fn lists_of_timers_and_transactions_carry_no_bodies() {
+    let server = Server::start().await;
+    server.topic("demo", TopicType::Mixed, 1).await;
+    let client = server.client("c").await;
+    // The leader needs two reads for each list.
+    let count = FIND_BYTES_MAX / BODY_BYTES_MAX + 1;
+    let large = "x".repeat(BODY_BYTES_MAX);
+    for _ in 0..count {
+        let timer = Message { body: large.clone().into(), ..due_at("demo", now_s() + 3600) };
+        let half =
+            message_with("demo", &large, |system| system.message_type = MessageType::Transaction as i32);
+        for message in [timer, half] {
+            assert_eq!(client.send_all(vec![message]).await.status, Some(ok()));
+        }
+    }
+    let wanted = TimersWanted { topic: None, from_ms: 0, from_number: 0, max: count, key: None };
+    let timers = server.node.search().timers(wanted, test_deadline()).await.expect("a list").messages;
+    let halves = server.node.search().transactions(count, test_deadline()).await.expect("a list").messages;
+    assert_eq!((timers.len(), halves.len()), (count, count));
+    for bytes in timers.iter().map(|it| &it.record).chain(halves.iter().map(|it| &it.record)) {
+        let record = MessageRecord::decode(bytes).expect("a record");
+        assert_eq!((record.topic.as_str(), record.body.len()), ("demo", 0));
+    }
 }
 
 #[tokio::test]

@@ -11,12 +11,13 @@ use machine::tier::{TierFault, TierGroup};
 use proto::peer::{self, ask_response::Kind};
 use store::commit_log::ReadError;
 use store::position::LogPosition;
+use store::record::MessageRecord;
 use tokio::time::Instant;
 
 use crate::clock;
 use crate::group::Group;
 use crate::latest::Latest;
-use crate::limits::{FRAME_BYTES_TARGET, PACKS_LISTED_AT_ONCE};
+use crate::limits::{FIND_BYTES_MAX, FRAME_BYTES_TARGET, PACKS_LISTED_AT_ONCE};
 use crate::mirrors::requests::cursor_places;
 use crate::peers::pool::Lane;
 use crate::requests::expected::{Expected, expected};
@@ -135,7 +136,7 @@ impl Requests {
                 let found = transactions::places(group.replica().broker(), max);
                 let found = self.confirmed(group, term, found).await?;
                 let places = found.iter().map(|it| (it.message.position, it.message.length)).collect();
-                let records = self.read_records(group, source, places).await?;
+                let records = self.read_without_bodies(group, source, places).await?;
                 Ok((Answer::Transactions(found), records))
             }
             Query::Pause => Ok((Answer::Offset(self.pause_here(group, wait_until).await?), Vec::new())),
@@ -152,6 +153,8 @@ impl Requests {
             other => {
                 let term = self.until_serving(group, source, wait_until).await?;
                 let held = group.clone();
+                // A timer that is asked for by its key keeps its body, because a move publishes its record again.
+                let is_list = matches!(&other, Query::Timers(wanted) if wanted.key.is_none());
                 let answer = match other {
                     Query::Find(search) => {
                         Answer::Found(Box::pin(self.find_here(group, source, search)).await?)
@@ -182,10 +185,40 @@ impl Requests {
                     }
                     _ => Vec::new(),
                 };
-                let records = self.read_records(group, source, places).await?;
+                let records = match is_list {
+                    true => self.read_without_bodies(group, source, places).await?,
+                    false => self.read_records(group, source, places).await?,
+                };
                 Ok((answer, records))
             }
         }
+    }
+
+    /// Reads the records of a list that is limited only by a count. With their bodies they could exceed the limit of an answer to
+    /// a peer. A record that cannot be decoded becomes empty.
+    async fn read_without_bodies(
+        &self,
+        group: &Group,
+        source: Source,
+        mut places: Vec<(LogPosition, u32)>,
+    ) -> Result<Vec<Bytes>, AskError> {
+        let without_body = |bytes: &Bytes| match MessageRecord::decode(bytes) {
+            Ok(record) => MessageRecord { body: Bytes::new(), ..record }.encode(),
+            Err(_) => Bytes::new(),
+        };
+        let mut records = Vec::with_capacity(places.len());
+        while !places.is_empty() {
+            let mut bytes = 0;
+            let too_much = places.iter().position(|place| {
+                bytes += place.1 as usize;
+                bytes > FIND_BYTES_MAX
+            });
+            let later = places.split_off(too_much.unwrap_or(places.len()).max(1));
+            let read = self.read_records(group, source, places).await?;
+            records.extend(read.iter().map(without_body));
+            places = later;
+        }
+        Ok(records)
     }
 
     /// Waits until this replica may answer. Fails if another node leads. Returns the term in which this node serves as the

@@ -19,7 +19,7 @@ use crate::routing::Reply;
 pub struct WaitingMessage {
     /// Identifies the message.
     pub timer: Timer,
-    /// The record, as it was published.
+    /// The record. It has its body only if the timer was found by its key.
     pub record: Bytes,
 }
 

@@ -220,7 +220,7 @@ pub struct HalfMessage {
     pub group: RaftGroupId,
     /// Its transaction, and the location of its record.
     pub place: TransactionPlace,
-    /// The record, as it was published.
+    /// The record, without its body.
     pub record: Bytes,
 }
 

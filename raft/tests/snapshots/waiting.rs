@@ -1,7 +1,6 @@
 //! Timers, half messages, leases and lite topics survive the deletion of their log segments and a restart of all
 //! nodes. They also work on a replica that got them with a snapshot and then leads.
 
-use bytes::Bytes;
 use machine::catalog::{ConsumerGroup, Topic, TopicType};
 use machine::names::NodeId;
 use machine::request::{
@@ -14,7 +13,7 @@ use testkit::{Cluster, PATIENCE, test_deadline};
 use tokio::time::Instant;
 
 use crate::snapshots::retention::{eager, has_caught_up, left_behind, let_go, number_of, until_deleted};
-use crate::snapshots::traffic::{GROUP, Sends, body, lease, message, receive_of};
+use crate::snapshots::traffic::{GROUP, Sends, lease, message, receive_of};
 
 /// The numbers of the messages.
 const LEASED: u64 = 10_000;
@@ -80,9 +79,11 @@ impl Waiting {
     pub async fn goes_on(self, cluster: &Cluster, id: u64) {
         let node = cluster.node(id);
         let open = node.search().transactions(10, test_deadline()).await.expect("answered").messages;
-        let bodies: Vec<Bytes> =
-            open.iter().map(|half| MessageRecord::decode(&half.record).expect("a record").body).collect();
-        assert_eq!(bodies, [body(COMMITTED), body(DROPPED)]);
+        let ids: Vec<String> = open
+            .iter()
+            .map(|half| MessageRecord::decode(&half.record).expect("a record").message_id)
+            .collect();
+        assert_eq!(ids, [format!("m{COMMITTED}"), format!("m{DROPPED}")]);
         for _ in 0..2 {
             let end =
                 node.messages().end_transaction(self.committed, Resolution::Commit, test_deadline()).await;
