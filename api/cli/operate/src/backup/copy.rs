@@ -177,5 +177,31 @@ pub fn is_outrun(error: &ClientError) -> bool {
 
 /// The failure that the command reports.
 pub fn failure(group: &str, error: ClientError) -> Failure {
-    Failure::from(error).reworded(|reason| format!("{group}: {reason}"))
+    failure_of_call(error).reworded(|reason| format!("{group}: {reason}"))
+}
+
+/// The failure of any call of a backup. The node's refusal names only the permission for that call, which is not enough.
+pub fn failure_of_call(error: ClientError) -> Failure {
+    match &error {
+        ClientError::Status(status) if status.code() == tonic::Code::PermissionDenied => {
+            Failure::Failed(format!("a backup needs the key of an administrator ({error})"))
+                .advise("repeat the command with such a key, because no rule allows a backup")
+        }
+        _ => Failure::from(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_permission_asks_for_an_administrator() {
+        let asks = |status| {
+            let failure = failure("g1", ClientError::Status(Box::new(status)));
+            format!("{failure:?}").contains("key of an administrator")
+        };
+        assert!(asks(tonic::Status::permission_denied("no rule allows it")));
+        assert!(!asks(tonic::Status::internal("the disk failed")));
+    }
 }

@@ -14,7 +14,7 @@ use terminal::ask;
 use terminal::exit::Failure;
 use terminal::output::note;
 
-use super::copy::{GroupCopy, Wanted, failure, is_outrun};
+use super::copy::{GroupCopy, Wanted, failure, failure_of_call, is_outrun};
 use super::manifest::{FileEntry, GroupEntry, Mark, hex};
 use super::unfinished::{LOG_PART_BYTES, Saved, Unfinished, log_part_name};
 use super::{Destination, Pace};
@@ -56,7 +56,7 @@ pub async fn save(
 
 /// The name of the cluster, its status and its feature level.
 async fn status(broker: &Broker) -> Result<(String, ClusterView, FeatureLevel), Failure> {
-    let status = ask!(broker.cluster_status(admin::ClusterStatusRequest {}))?;
+    let status = ask!(broker.cluster_status(admin::ClusterStatusRequest {})).map_err(failure_of_call)?;
     let level = FeatureLevel::of_wire(status.feature_level);
     Ok((status.cluster.clone(), ClusterView::from(status), level))
 }
