@@ -313,3 +313,26 @@ async fn tools_change_users_in_the_terms_of_both_versions() {
     let refused = tool.call_as(("nobody", SECRET), DELETE_USER, &named, "").await;
     assert_eq!(refused.code, 16, "{}", refused.remark);
 }
+
+#[tokio::test]
+async fn a_refused_change_of_an_account_changes_nothing() {
+    let guarded = Guarded::start().await;
+    let remoting = serve(&guarded.server).await;
+    let mut tool = Older::connect(remoting.broker, "tool").await;
+    let admin = ("admin", SECRET);
+    let many: String =
+        (0..machine::limits::RULES_PER_USER_MAX).map(|number| format!("t{number}=PUB,")).collect();
+    let before = tool.call_as(admin, ACCOUNTS, &[], "").await.ok().json();
+    for (name, secret, is_admin, topics, why) in [
+        ("admin", "short", "true", "orders=PUB", "a secret has"),
+        ("admin", SECRET, "false", "orders=PUB", "only administrator"),
+        ("shop", SECRET, "false", "orders=PUB,a*b=PUB", "is no resource"),
+        ("nobody", SECRET, "true", many.as_str(), "as many as there may be"),
+    ] {
+        let account =
+            [("accessKey", name), ("secretKey", secret), ("admin", is_admin), ("topicPerms", topics)];
+        let refused = tool.call_as(admin, UPDATE_ACCOUNT, &account, "").await;
+        assert!(refused.code == 1 && refused.remark.contains(why), "{refused:?}");
+        assert_eq!(tool.call_as(admin, ACCOUNTS, &[], "").await.ok().json(), before, "{why}");
+    }
+}

@@ -1,9 +1,15 @@
 //! Users and their rules, in the terms of RocketMQ's ACL 1.0: a user is an account with [permissions](super::permissions).
 
+use std::collections::BTreeSet;
+
+use errors::ErrorText;
+use machine::access::Resource;
+use machine::limits::RULES_PER_USER_MAX;
 use proto::admin::admin_server::Admin;
 use proto::admin::{AccessRule, SetRuleRequest, UpdateUserRequest, User};
 use serde::Serialize;
 use serde_json::json;
+use tonic::Status;
 
 use super::permissions::{Kind, Part, Permission, parts, same};
 use super::topics::data_version;
@@ -71,21 +77,59 @@ pub async fn update(call: &Call<'_>) -> Result<Reply, Refusal> {
     ];
     check_addresses(optional(call, "whiteRemoteAddress"))?;
 
+    let users = list(call, "").await?;
+    let rules =
+        users.iter().find(|user| user.name == name).map(|user| user.rules.clone()).unwrap_or_default();
+    let changes: Vec<Part> =
+        wanted.into_iter().flat_map(|(kind, default, listed)| parts(kind, &rules, default, listed)).collect();
+    // Each change is a command of its own, and none is undone. So all checks come before the first change.
+    check_user(call, name, &users)
+        .and_then(|()| check_rules(name, &rules, &changes))
+        .map_err(|why| Status::invalid_argument(why.to_string()))?;
+
     // A new secret ends the rights of a request that the old secret has signed. So the caller's own user changes last.
     let is_own = call.broker().access.authorizer.name_of(call.caller) == Some(name);
     if !is_own {
         set_user(call, name).await?;
     }
-    let rules = list(call, name).await?.into_iter().flat_map(|user| user.rules).collect::<Vec<_>>();
-    for (kind, default, listed) in wanted {
-        for part in parts(kind, &rules, default, listed) {
-            change(call, name, &rules, part).await?;
-        }
+    for part in changes {
+        change(call, name, &rules, part).await?;
     }
     if is_own {
         set_user(call, name).await?;
     }
     Ok(Reply::done())
+}
+
+/// Checks the secret and the role that [`set_user`] would set.
+fn check_user(call: &Call<'_>, name: &str, users: &[User]) -> Result<(), ErrorText> {
+    let secret = optional(call, "secretKey");
+    if !secret.is_empty() {
+        credentials::secret::check(secret)?;
+    }
+    let admins = users.iter().filter(|user| user.admin && user.enabled).map(|user| user.name.as_str());
+    match optional(call, "admin") != "true" && admins.eq([name]) {
+        true => Err(errors::last_administrator(name)),
+        false => Ok(()),
+    }
+}
+
+/// Checks the resource of each new rule, and the number of rules after each change.
+fn check_rules(name: &str, rules: &[AccessRule], changes: &[Part]) -> Result<(), ErrorText> {
+    let mut held: BTreeSet<(&str, bool)> =
+        rules.iter().map(|rule| (rule.resource.as_str(), rule.deny)).collect();
+    for part in changes {
+        let key = (part.resource.as_str(), part.deny);
+        if part.rule(rules).is_none() {
+            held.remove(&key);
+            continue;
+        }
+        part.resource.parse::<Resource>()?;
+        if held.insert(key) && held.len() > RULES_PER_USER_MAX {
+            return Err(errors::rules_many(name, RULES_PER_USER_MAX));
+        }
+    }
+    Ok(())
 }
 
 /// Creates the user of an account, or changes its secret and role.
