@@ -101,8 +101,11 @@ impl Operator {
         let request = admin::ListDeadLettersRequest { group: group.into(), ..Default::default() };
         let listed = self.admin().list_dead_letters(request).await.expect("a list").into_inner().dead_letters;
         let wanted = listed.iter().filter(|letter| &letter.body[..] == text.as_bytes());
-        let places =
-            wanted.map(|letter| admin::DeadLetterPlace { queue: letter.queue, offset: letter.offset });
+        let places = wanted.map(|letter| admin::DeadLetterPlace {
+            queue: letter.queue,
+            offset: letter.offset,
+            ..Default::default()
+        });
         admin::ResendDeadLettersRequest {
             group: group.into(),
             places: places.collect(),

@@ -45,6 +45,9 @@ impl Action {
         let place = |letter: &admin::DeadLetter| admin::DeadLetterPlace {
             queue: letter.queue,
             offset: letter.offset,
+            // A list of places has no message ids.
+            message_id: None,
+            dead_lettered_unix_ms: Some(letter.dead_lettered_unix_ms),
         };
         let places = letters.iter().copied().map(place).collect();
         let request =

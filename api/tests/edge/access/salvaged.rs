@@ -101,7 +101,7 @@ async fn dead_copy(guarded: &Guarded, admin: &mut AdminClient<Channel>) -> Resen
     let request = StoreSalvagedRequest { topic: "%DLQ%workers".into(), messages };
     admin.store_salvaged(signed("admin", request)).await.expect("the copy is a dead letter");
 
-    let places = vec![DeadLetterPlace { queue: 0, offset: 0 }];
+    let places = vec![DeadLetterPlace { queue: 0, offset: 0, ..Default::default() }];
     ResendDeadLettersRequest { group: "workers".into(), places, refusals_as_results: true }
 }
 
@@ -125,7 +125,7 @@ async fn a_refused_copy_and_a_quota_do_not_stop_the_other_copies() {
         let messages = vec![SalvagedMessage { record: copy.encode(), ..Default::default() }];
         let store = StoreSalvagedRequest { topic: "%DLQ%workers".into(), messages };
         admin.store_salvaged(signed("admin", store)).await.expect("the copy is a dead letter");
-        request.places.push(DeadLetterPlace { queue: 0, offset });
+        request.places.push(DeadLetterPlace { queue: 0, offset, ..Default::default() });
     }
     let places = request.places[1..2].to_vec();
     let older = ResendDeadLettersRequest { places, refusals_as_results: false, ..request.clone() };

@@ -68,11 +68,41 @@ fn of(group: &str) -> ListDeadLettersRequest {
 }
 
 async fn resend(admin: &mut AdminClient<Channel>, group: &str, letters: &[DeadLetter]) -> Vec<Kind> {
-    let place = |letter: &DeadLetter| DeadLetterPlace { queue: letter.queue, offset: letter.offset };
+    let place = |letter: &DeadLetter| DeadLetterPlace {
+        queue: letter.queue,
+        offset: letter.offset,
+        ..Default::default()
+    };
     let places = letters.iter().map(place).collect();
     let request = ResendDeadLettersRequest { group: group.into(), places, ..Default::default() };
     let answer = admin.resend_dead_letters(request).await.unwrap().into_inner();
     answer.results.iter().map(|result| result.kind()).collect()
+}
+
+#[tokio::test]
+async fn a_request_that_expects_another_dead_letter_leaves_this_one_alone() {
+    let server = Server::start().await;
+    server.topic("orders", TopicType::Normal, 1).await;
+    let client = server.client("c1").await;
+    let mut admin = admin(&server).await;
+    bury(&client, "orders", "g", &["a"]).await;
+    let letter = list(&mut admin, of("g")).await.remove(0);
+    let (id, ms) = (letter.message_id.as_str(), letter.dead_lettered_unix_ms);
+    let place = |id: Option<&str>, ms: Option<i64>| DeadLetterPlace {
+        queue: letter.queue,
+        offset: letter.offset,
+        message_id: id.map(str::to_owned),
+        dead_lettered_unix_ms: ms,
+    };
+    let beyond = DeadLetterPlace { offset: letter.offset + 1, ..place(None, Some(ms)) };
+    let stale = vec![place(Some("other"), None), place(None, Some(ms - 1)), beyond];
+    let right = vec![place(Some(id), Some(ms))];
+    for (places, kinds, open) in [(stale, vec![Kind::Unknown; 3], 1), (right, vec![Kind::Discarded], 0)] {
+        let request = ResendDeadLettersRequest { group: "g".into(), places, ..Default::default() };
+        let results = admin.discard_dead_letters(request).await.unwrap().into_inner().results;
+        assert_eq!(results.iter().map(|result| result.kind()).collect::<Vec<_>>(), kinds);
+        assert_eq!(list(&mut admin, of("g")).await.len(), open);
+    }
 }
 
 #[tokio::test]

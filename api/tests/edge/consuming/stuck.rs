@@ -198,7 +198,10 @@ async fn new_dead_letters_are_listed_until_they_are_sent_again() {
 
     let list = ListDeadLettersRequest { group: "billing".into(), ..Default::default() };
     let letters = admin.list_dead_letters(list).await.unwrap().into_inner().dead_letters;
-    let places = letters.iter().map(|it| DeadLetterPlace { queue: it.queue, offset: it.offset }).collect();
+    let places = letters
+        .iter()
+        .map(|it| DeadLetterPlace { queue: it.queue, offset: it.offset, ..Default::default() })
+        .collect();
     let resend = ResendDeadLettersRequest { group: "billing".into(), places, ..Default::default() };
     admin.resend_dead_letters(resend).await.unwrap();
     mended(&mut admin, &default, "dead_letters").await;

@@ -340,7 +340,8 @@ async fn a_message_that_fails_comes_again_and_then_is_a_dead_letter() {
     let letters = admin.list_dead_letters(of_group).await.unwrap().into_inner().dead_letters;
     let listed = letters.iter().map(|it| (&it.body[..], it.topic.as_str(), it.topic_offset, it.attempts));
     assert_eq!(listed.collect::<Vec<_>>(), [(&b"bad"[..], "orders", 0, 2), (&b"worse"[..], "orders", 1, 3)]);
-    let places = vec![DeadLetterPlace { queue: letters[1].queue, offset: letters[1].offset }];
+    let places =
+        vec![DeadLetterPlace { queue: letters[1].queue, offset: letters[1].offset, ..Default::default() }];
     let resend = ResendDeadLettersRequest { group: "g".into(), places, ..Default::default() };
     admin.resend_dead_letters(resend).await.unwrap();
     assert_eq!(client.pulls("g", "orders", 2).await[0].body, "worse");

@@ -78,7 +78,7 @@ async fn a_dead_letter_outlives_its_original_but_not_its_consumer_group() {
     let list = ListDeadLettersRequest { group: "g".into(), ..Default::default() };
     let letter = admin.list_dead_letters(list.clone()).await.unwrap().into_inner().dead_letters.remove(0);
     assert_eq!((&letter.body[..], letter.topic.as_str(), letter.attempts), (&b"bad"[..], "orders", 2));
-    let places = vec![DeadLetterPlace { queue: letter.queue, offset: letter.offset }];
+    let places = vec![DeadLetterPlace { queue: letter.queue, offset: letter.offset, ..Default::default() }];
     let resend = ResendDeadLettersRequest { group: "g".into(), places, ..Default::default() };
     let mut resend =
         async || admin.resend_dead_letters(resend.clone()).await.unwrap().into_inner().results[0].kind();
@@ -175,7 +175,10 @@ async fn a_dead_letter_without_its_original_is_resent_to_the_queue_of_that_origi
     let list = ListDeadLettersRequest { group: "g".into(), ..Default::default() };
     let letters = admin.list_dead_letters(list).await.unwrap().into_inner().dead_letters;
     assert!(letters.len() == 3 && letters.iter().all(|it| it.is_copy), "{letters:?}");
-    let places = letters.iter().map(|it| DeadLetterPlace { queue: it.queue, offset: it.offset }).collect();
+    let places = letters
+        .iter()
+        .map(|it| DeadLetterPlace { queue: it.queue, offset: it.offset, ..Default::default() })
+        .collect();
     admin
         .resend_dead_letters(ResendDeadLettersRequest { group: "g".into(), places, ..Default::default() })
         .await
@@ -206,7 +209,8 @@ async fn a_copy_is_marked_although_its_call_is_dropped_after_the_publish() {
         let id = format!("ID{round}");
         client.sends("%DLQ%g", "bad", &[("UNIQ_KEY", &*id), ("RETRY_TOPIC", "orders")]).await.ok();
         let letter = open().await.remove(0);
-        let places = vec![DeadLetterPlace { queue: letter.queue, offset: letter.offset }];
+        let places =
+            vec![DeadLetterPlace { queue: letter.queue, offset: letter.offset, ..Default::default() }];
         let request =
             Request::new(ResendDeadLettersRequest { group: "g".into(), places, ..Default::default() });
         let (before, deadline) = (end(topic).await, test_deadline());

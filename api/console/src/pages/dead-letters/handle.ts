@@ -34,10 +34,10 @@ const PAGE = 1_000;
 
 export const total = (outcome: Outcome): number => Object.values(outcome).reduce((all, n) => all + n, 0);
 
-/** Handles dead letters by their queue and offset. */
+/** Handles dead letters by their queue and offset. The time keeps an old page from handling those of a newer consumer group. */
 export async function handlePlaces(control: StepsControl, job: Job, letters: readonly DeadLetterPlace[], outcome: Outcome = {}): Promise<void> {
   for (let at = 0; at < letters.length && !control.stopped; at += PLACES_MAX) {
-    const places = letters.slice(at, at + PLACES_MAX).map(({ queue, offset }) => ({ queue, offset }));
+    const places = letters.slice(at, at + PLACES_MAX).map(({ queue, offset, dead_lettered_unix_ms }) => ({ queue, offset, dead_lettered_unix_ms }));
     const { results } = await deadLetters[job.handling](job.group, { places });
     for (const { kind } of results) outcome[kind] = (outcome[kind] ?? 0) + 1;
     job.report({ ...outcome });

@@ -12,12 +12,12 @@ import { OutcomeView } from "../dead-letters/OutcomeView";
 /** Gives a dead letter to its own consumer group again. Nothing for any other message. */
 export function RetryLetter(props: { message: FoundMessage; onChanged: () => void }): VNode | null {
   const t = useText().deadLettersGroup;
-  const { topic, queue, offset } = props.message;
+  const { topic, queue, offset, message_id } = props.message;
   const [isAsked, ask] = useState(false);
   const [done, setDone] = useState<{ handling: Handling; outcome: Outcome } | null>(null);
   if (!topic.startsWith(PREFIX) || typeof offset !== "number") return null;
   const group = topic.slice(PREFIX.length);
-  const places = [{ queue, offset }];
+  const places = [{ queue, offset, message_id }];
   const handle = async (handling: Handling) => {
     const { results } = await deadLetters[handling](group, { places });
     setDone({ handling, outcome: Object.fromEntries(results.map(({ kind }) => [kind, 1])) });

@@ -1,15 +1,17 @@
 //! Lists dead letters, and resends, retries or discards them.
 
+use std::collections::BTreeMap;
+
 use broker::names::DEAD_LETTERS;
 use broker::operations::letter_copies::{CopyResult, QuotaWait, original};
 use broker::{Administrator, Caller, Fault};
 use machine::catalog::{Catalog, Topic};
 use machine::command::LetterAction;
 use machine::limits::{DEAD_LETTERS_PAGE_MAX, RESEND_MAX};
-use machine::names::QueueKey;
+use machine::names::{QueueKey, RaftGroupId};
 use machine::request::{self, DeadLettersWanted, Handling, Rejection};
 use proto::admin::{
-    DeadLetter, ListDeadLettersRequest, ListDeadLettersResponse, ResendDeadLettersRequest,
+    DeadLetter, DeadLetterPlace, ListDeadLettersRequest, ListDeadLettersResponse, ResendDeadLettersRequest,
     ResendDeadLettersResponse, ResendResult, resend_result,
 };
 use store::record::{BodyEncoding, MessageRecord};
@@ -170,12 +172,12 @@ pub async fn handle(
     let mut wait = QuotaWait::before(deadline);
     let mut first_refusal = None;
     for (number, group) in topic.queues.iter().enumerate() {
-        let places = request.places.iter().enumerate().filter(|(_, place)| place.queue as usize == number);
-        let (at, offsets): (Vec<usize>, Vec<u64>) = places.map(|(at, place)| (at, place.offset)).unzip();
+        let queue = QueueKey { topic: topic.id, number: number as u32 };
+        let at = as_expected(broker, (*group, queue), &request.places, deadline).await?;
+        let offsets: Vec<u64> = at.iter().map(|at| request.places[*at].offset).collect();
         if offsets.is_empty() {
             continue;
         }
-        let queue = QueueKey { topic: topic.id, number: number as u32 };
         let (search, letters) = (broker.node.search(), (*group, queue));
         let outcomes = match handling {
             Handling::Resent => search.resend_dead_letters(*group, queue, &offsets, deadline).await?,
@@ -205,6 +207,44 @@ pub async fn handle(
         Some(fault) if !request.refusals_as_results => Err(fault),
         _ => Ok(ResendDeadLettersResponse { results }),
     }
+}
+
+/// The indexes of the places in a queue, except those that expect another dead letter than the queue has. The result stays true
+/// until the command is applied: the id of a topic is never reused (rule R10).
+async fn as_expected(
+    broker: &Administrator<'_>,
+    (group, queue): (RaftGroupId, QueueKey),
+    places: &[DeadLetterPlace],
+    deadline: Instant,
+) -> Result<Vec<usize>, Fault> {
+    let mut kept = Vec::new();
+    let mut unchecked = BTreeMap::<u64, Vec<usize>>::new();
+    for (at, place) in places.iter().enumerate().filter(|(_, place)| place.queue == queue.number) {
+        match place.message_id.is_some() || place.dead_lettered_unix_ms.is_some() {
+            true => unchecked.entry(place.offset).or_default().push(at),
+            false => kept.push(at),
+        }
+    }
+    let with_records = places.iter().any(|place| place.message_id.is_some());
+    while let Some(from) = unchecked.keys().next().copied() {
+        let max = unchecked.len().min(DEAD_LETTERS_PAGE_MAX);
+        let wanted = DeadLettersWanted { group, queue, from, max, with_records };
+        let page = broker.node.search().dead_letters(&wanted, deadline).await?;
+        let Some(last) = page.last().map(|letter| letter.offset.0.max(from)) else { break };
+        for letter in &page {
+            let asking = unchecked.remove(&letter.offset.0).unwrap_or_default();
+            kept.extend(asking.into_iter().filter(|at| is_expected(&places[*at], letter)));
+        }
+        unchecked.retain(|offset, _| *offset > last);
+    }
+    kept.sort_unstable();
+    Ok(kept)
+}
+
+fn is_expected(place: &DeadLetterPlace, letter: &request::DeadLetter) -> bool {
+    let has_id = |id: &str| MessageRecord::decode(&letter.record).is_ok_and(|record| record.message_id == id);
+    place.dead_lettered_unix_ms.is_none_or(|ms| ms == letter.dead_lettered_ms as i64)
+        && place.message_id.as_deref().is_none_or(has_id)
 }
 
 fn copy_result(result: CopyResult) -> ResendResult {
