@@ -50,7 +50,7 @@ impl LeaderFilter {
         let places = within_limit(scan.old, OLD_AHEAD_BYTES_MAX);
         let positions: Vec<LogPosition> = places.iter().map(|(position, _)| *position).collect();
         let mut old = OldRecords::new();
-        match timeout_at(self.old_until, requests.read_records(group, Source::Leader, places)).await {
+        match timeout_at(self.old_until, requests.read_first(group, Source::Leader, places)).await {
             Ok(Ok(records)) => old.extend(positions.into_iter().zip(records)),
             Ok(Err(error)) => {
                 tracing::debug!(group = %group.id, %error, "waiting");

@@ -269,7 +269,7 @@ impl<'a> Messages<'a> {
         }
     }
 
-    async fn release_receipts(
+    pub(super) async fn release_receipts(
         &self,
         receipts: &[Receipt],
         kind: ChangeKind,

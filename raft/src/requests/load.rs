@@ -32,6 +32,26 @@ impl Requests {
         Ok(self.read_checked(group, source, places).await?.0)
     }
 
+    /// As [`Requests::read_records`], up to the first record that the object store does not deliver. Fails only if that is the first
+    /// one: an unreadable message must not keep a consumer from the messages before it.
+    pub(super) async fn read_first(
+        &self,
+        group: &Group,
+        source: Source,
+        places: Vec<(LogPosition, u32)>,
+    ) -> Result<Vec<Bytes>, AskError> {
+        let (mut logged, _) = self.read_logged(group, source, places).await?;
+        if let Some(first) = logged.1.iter().position(Option::is_none) {
+            match self.fill_old(group, source, &mut logged).await {
+                Err(AskError::Failed(_)) if first > 0 => {}
+                filled => filled?,
+            }
+            let readable = logged.1.iter().take_while(|record| record.is_some()).count();
+            logged.1.truncate(readable.max(1));
+        }
+        complete(logged)
+    }
+
     /// As [`Requests::read_records`], with the flag of [`Requests::read_logged`].
     pub(super) async fn read_checked(
         &self,
@@ -39,14 +59,22 @@ impl Requests {
         source: Source,
         places: Vec<(LogPosition, u32)>,
     ) -> Result<(Vec<Bytes>, bool), AskError> {
-        let ((places, mut records), is_checked) = self.read_logged(group, source, places).await?;
-        let lacking = places.iter().zip(&records).filter(|(_, record)| record.is_none());
-        let lacking: Vec<_> = lacking.map(|(place, _)| *place).collect();
-        if !lacking.is_empty() {
-            let old = self.until_read((group.id, source), pin!(self.read_old(group, &lacking))).await?;
-            records.iter_mut().filter(|it| it.is_none()).zip(old).for_each(|(it, old)| *it = Some(old));
+        let (mut logged, is_checked) = self.read_logged(group, source, places).await?;
+        let has_packs = || group.replica().broker().has_packs();
+        while logged.1.iter().any(Option::is_none) && has_packs() {
+            self.fill_old(group, source, &mut logged).await?;
         }
-        Ok((complete((places, records))?, is_checked))
+        Ok((complete(logged)?, is_checked))
+    }
+
+    /// Adds lacking records from packs, up to the first one that cannot be read. Fails if that is the first lacking one.
+    async fn fill_old(&self, group: &Group, source: Source, logged: &mut Logged) -> Result<(), AskError> {
+        let (places, records) = logged;
+        let lacking = places.iter().zip(records.iter()).filter(|(_, record)| record.is_none());
+        let lacking: Vec<_> = lacking.map(|(place, _)| *place).collect();
+        let old = self.until_read((group.id, source), pin!(self.read_old(group, &lacking))).await?;
+        records.iter_mut().filter(|it| it.is_none()).zip(old).for_each(|(it, old)| *it = Some(old));
+        Ok(())
     }
 
     /// As [`Requests::read_records`], without packs. Returns the places, too. Reads from memory never wait for those from disk.
@@ -104,7 +132,7 @@ impl Requests {
         }
     }
 
-    /// Reads records that the log does not have any longer. Returns none if the broker group has no packs.
+    /// Reads the first records that the log does not have any longer. Returns none if the broker group has no packs.
     async fn read_old(&self, group: &Group, places: &[(LogPosition, u32)]) -> Result<Vec<Bytes>, AskError> {
         if !group.replica().broker().has_packs() {
             return Ok(Vec::new());
@@ -113,9 +141,11 @@ impl Requests {
             return Err(AskError::Failed(errors::tier_unreadable().to_string()));
         };
         let read = tier.audits.watch(group.id, places);
-        match tier.read(group, places).await {
+        match tier.read_first(group, places).await {
             Ok(records) => {
-                read.succeeded();
+                if records.len() == places.len() {
+                    read.succeeded();
+                }
                 Ok(records)
             }
             Err(error) => {

@@ -1,12 +1,13 @@
 //! Reads old messages from packs before a receive leases them. Otherwise the leases would run while the object store
-//! answers, and attempts would be used up.
+//! answers, and attempts would be used up. After a failed read, a receive leases only those old messages that were read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use machine::features::FeatureLevel;
 use machine::outcome::LeasedMessage;
-use machine::request::Receive;
+use machine::request::{ChangeKind, Receive};
 use store::position::LogPosition;
 use tokio::time::{Instant, timeout_at};
 
@@ -28,8 +29,16 @@ pub(crate) type OldRecords = BTreeMap<LogPosition, Bytes>;
 #[derive(Default)]
 pub(crate) struct Ahead {
     pub records: OldRecords,
-    /// The command to propose instead, because the old messages in some queues cannot be read now.
+    /// The command to propose instead, because some old messages cannot be read now.
     pub command: Option<Bytes>,
+}
+
+impl Ahead {
+    /// Whether some of the leased messages are old, and were not read before. Another receive may have taken the predicted ones.
+    pub(super) fn has_missed(&self, group: &Group, leases: &[LeasedMessage]) -> bool {
+        let floor = group.replica().broker().floor();
+        leases.iter().any(|lease| lease.position < floor && !self.records.contains_key(&lease.position))
+    }
 }
 
 /// Until when a receive may wait for old messages. The rest of its time is for the lease.
@@ -40,12 +49,14 @@ pub(crate) fn old_until(wait_until: Instant, deadline: Instant) -> Instant {
 
 impl Requests {
     /// Reads the old messages that a receive would lease. Returns `None` if they do not come in time, or this node has no place
-    /// for them: then the receive must lease nothing. The cache gets them nevertheless, for the next one.
+    /// for them: then the receive must lease nothing. The cache gets them nevertheless, for the next one. `has_failed`: this receive
+    /// has already met an unreadable message.
     pub(crate) async fn read_ahead(
         &self,
         group: &Group,
         receive: &Receive,
         filter: Option<&LeaderFilter>,
+        mut has_failed: bool,
         wait_until: Instant,
         deadline: Instant,
     ) -> Result<Option<Ahead>, AskError> {
@@ -54,32 +65,59 @@ impl Requests {
             return Ok(Some(Ahead::default()));
         }
         let until = old_until(wait_until, deadline);
+        let mut turned = receive.clone();
         loop {
-            let (looked, wanted) = (group.clone(), receive.clone());
+            let (looked, wanted) = (group.clone(), turned.clone());
             let places = blocking(move || {
                 let found = looked.replica().broker_mut().next_old_records(&wanted, clock::now_ms());
                 found.map_err(failed)
             });
             let places = within_limit(places.await?, OLD_AHEAD_BYTES_MAX);
             let positions: Vec<LogPosition> = places.iter().map(|(position, _)| *position).collect();
-            match timeout_at(until, self.read_records(group, Source::Leader, places)).await {
-                Ok(Ok(records)) => {
-                    let records = positions.into_iter().zip(records).collect();
-                    return Ok(Some(Ahead { records, command: None }));
+            let mut records = OldRecords::new();
+            match timeout_at(until, self.read_first(group, Source::Leader, places)).await {
+                Ok(Ok(read)) => {
+                    let is_whole = read.len() == positions.len();
+                    records.extend(positions.into_iter().zip(read));
+                    if is_whole && !has_failed {
+                        return Ok(Some(Ahead { records, command: None }));
+                    }
                 }
                 Ok(Err(AskError::NotLeader)) => return Err(AskError::NotLeader),
                 // The store is away, or retention has relocated a record a moment ago.
                 Ok(Err(AskError::Failed(reason))) => tracing::debug!(group = %group.id, reason, "waiting"),
                 Err(_) => tracing::debug!(group = %group.id, "the object store does not answer in time"),
             }
-            if let Some(command) = command_without_old(self, group, receive, filter).await? {
-                return Ok(Some(Ahead { command: Some(command), ..Ahead::default() }));
+            if let Some(command) = command_within(self, group, receive, filter, &records).await? {
+                return Ok(Some(Ahead { records, command: Some(command) }));
             }
+            has_failed = true;
+            // A queue that waits at an unreadable message must not hide the old messages of the other queues.
+            turned.queues.rotate_left(1);
             if Instant::now() + RETRY_PAUSE >= until {
                 return Ok(None);
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// Ends the leases of messages that this node cannot send, so that they count as no attempt. Returns whether that was decided.
+    pub(super) async fn withdraw(
+        &self,
+        receive: &Receive,
+        leases: &[LeasedMessage],
+        deadline: Instant,
+    ) -> bool {
+        // From this level on, a call that its client can repeat has a sender. Such a repeat may have sent the messages.
+        if !self.router.knows(FeatureLevel::WITHDRAWALS) {
+            return false;
+        }
+        let kind = if receive.rules.sender == 0 { ChangeKind::Postpones } else { ChangeKind::Withdraws };
+        let receipts: Vec<_> =
+            leases.iter().map(|lease| lease.receipt(receive.consumer, receive.group)).collect();
+        let messages = self.messages();
+        let released = messages.release_receipts(&receipts, kind, deadline).await;
+        released.is_ok()
     }
 
     /// The records of leased messages. Those in `ahead` were read before.
@@ -101,26 +139,38 @@ impl Requests {
     }
 }
 
-/// The command of a receive from only those queues whose next messages are in the log. `None` if it would get nothing.
-async fn command_without_old(
+/// The command of a receive that leases only messages in the log or in `records`: it has fewer queues, or a smaller batch. `None`
+/// if it would get nothing.
+async fn command_within(
     requests: &Requests,
     group: &Group,
     receive: &Receive,
     filter: Option<&LeaderFilter>,
+    records: &OldRecords,
 ) -> Result<Option<Bytes>, AskError> {
-    let (looked, mut wanted) = (group.clone(), receive.clone());
+    let (looked, mut wanted, read) = (group.clone(), receive.clone(), records.clone());
     let (wanted, is_due, has_room) = blocking(move || {
         let now_ms = clock::now_ms();
-        let mut queues = Vec::new();
+        let (mut queues, mut most) = (Vec::new(), u16::MAX);
         for number in std::mem::take(&mut wanted.queues) {
             wanted.queues = vec![number];
             // Each step locks the state machine anew, so that others can use it between two steps.
             let old = looked.replica().broker_mut().next_old_records(&wanted, now_ms);
-            if old.map_err(failed)?.is_empty() {
+            let old = old.map_err(failed)?;
+            let readable = old.iter().take_while(|(position, _)| read.contains_key(position)).count();
+            if readable == old.len() {
                 queues.push(number);
+            } else if readable > 0 {
+                queues.push(number);
+                // The whole batch may come from this queue.
+                most = most.min(u16::try_from(readable).unwrap_or(u16::MAX));
             }
         }
         wanted.queues = queues;
+        wanted.max = wanted.max.min(most);
+        if let Some(large) = &mut wanted.rules.size.large {
+            large.max = large.max.min(most);
+        }
         let replica = looked.replica();
         let machine = replica.broker();
         let (is_due, has_room) = (machine.would_deliver(&wanted, now_ms), machine.has_room(&wanted, now_ms));
@@ -129,7 +179,7 @@ async fn command_without_old(
     .await?;
     // Only verdicts say whether a SQL filter accepts the unread messages.
     let scan = match filter {
-        Some(filter) if has_room => filter.scan_with(requests, group, &wanted, OldRecords::new()).await?,
+        Some(filter) if has_room => filter.scan_with(requests, group, &wanted, records.clone()).await?,
         _ => Scan::default(),
     };
     Ok((is_due || scan.due).then(|| command_of(&wanted, &scan.verdicts)))

@@ -68,8 +68,9 @@ impl Requests {
                 return Err(AskError::NotLeader);
             }
             let term = self.until_serving(group, source, wait_until).await?;
-            let places = look_for(group, &read).await?;
-            let records = self.read_records(group, source, whole(&places)).await?;
+            let mut places = look_for(group, &read).await?;
+            let records = self.read_first(group, source, whole(&places)).await?;
+            keep_first(&mut places, records.len());
             let (places, records) = only_matching(filter.as_ref(), (places, records));
             // The scan continues at `next`, which is beyond the end only if the offset is.
             let beyond = source == Source::Leader && places.iter().any(|(_, found)| found.next > found.end);
@@ -140,6 +141,23 @@ fn advance(read: &mut Read, places: &Places) -> bool {
     }
     read.from.rotate_left(1);
     places.len() == read.from.len() && places.iter().all(|(_, found)| found.next >= found.end)
+}
+
+/// Ends a result after `count` messages. The next read then starts at the first message that is left out.
+fn keep_first(places: &mut Places, mut count: usize) {
+    let mut is_cut = false;
+    places.retain_mut(|(_, found)| {
+        if is_cut {
+            return false;
+        }
+        if let Some(left_out) = found.places.get(count) {
+            found.next = left_out.offset;
+            found.places.truncate(count);
+            is_cut = true;
+        }
+        count -= found.places.len();
+        true
+    });
 }
 
 fn whole(places: &Places) -> Vec<(LogPosition, u32)> {

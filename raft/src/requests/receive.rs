@@ -170,6 +170,7 @@ impl Requests {
         let filter = LeaderFilter::of(receive, old_until(steps_until, deadline))?;
         let mut arrival = Some(self.lines.arrive(receive));
         let mut is_first = true;
+        let mut has_failed = false;
         let mut version = self.router.catalog.latest().version;
         let mut relaxed: Option<Box<Receive>> = None;
         loop {
@@ -194,13 +195,16 @@ impl Requests {
             is_first = false;
             let arrival = arrival.take().filter(|_| claim.is_none());
             let ahead = match is_old {
-                true => self.read_ahead(group, receive, filter.as_ref(), wait_until, deadline).await,
+                true => {
+                    self.read_ahead(group, receive, filter.as_ref(), has_failed, wait_until, deadline).await
+                }
                 false => Ok(Some(Ahead::default())),
             };
-            let Some(ahead) = ahead.map_err(unknown)? else { return Ok(Found::default()) };
+            let Some(mut ahead) = ahead.map_err(unknown)? else { return Ok(Found::default()) };
             // This call may be dropped before the log answers. Its repeat must then find the claim, and look again.
             self.lines.wake_repeats(receive.attempt);
-            let leased = self.lease(group, receive, ahead.command.unwrap_or(command), deadline).await?;
+            let leased =
+                self.lease(group, receive, ahead.command.take().unwrap_or(command), deadline).await?;
             let leases = match leased {
                 Some(Found { leases, rejection: None, .. }) => leases,
                 ended => return Ok(ended.unwrap_or_default()),
@@ -212,8 +216,20 @@ impl Requests {
                 continue;
             }
             let read: Vec<_> = leases.iter().filter(|lease| !is_within(lease, left_out)).copied().collect();
-            let (records, is_checked) =
-                self.leased_records(group, &read, &ahead.records).await.map_err(unknown)?;
+            let (records, is_checked) = match self.leased_records(group, &read, &ahead.records).await {
+                Ok(read) => read,
+                Err(error @ AskError::Failed(_)) if ahead.has_missed(group, &read) => {
+                    if !Box::pin(self.withdraw(receive, &leases, deadline)).await {
+                        return Err(unknown(error));
+                    }
+                    if Instant::now() >= steps_until {
+                        return Ok(Found::default());
+                    }
+                    has_failed = true;
+                    continue;
+                }
+                Err(error) => return Err(unknown(error)),
+            };
             return Ok(Found { leases, records, is_checked, rejection: None });
         }
     }

@@ -144,6 +144,20 @@ impl TierReader {
         group: &Group,
         places: &[(LogPosition, u32)],
     ) -> Result<Vec<Bytes>, TierError> {
+        let mut records = Vec::with_capacity(places.len());
+        while records.len() < places.len() {
+            let some = self.read_first(group, &places[records.len()..]).await?;
+            records.extend(some);
+        }
+        Ok(records)
+    }
+
+    /// As [`TierReader::read`], up to the first record that cannot be read. Fails only if that is the first one.
+    pub(crate) async fn read_first(
+        &self,
+        group: &Group,
+        places: &[(LogPosition, u32)],
+    ) -> Result<Vec<Bytes>, TierError> {
         let bytes: u64 = places.iter().map(|(_, length)| u64::from(*length)).sum();
         let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).min(OLD_READING_KIB_MAX);
         let room = self.reading.acquire_many(kib).await;
@@ -153,7 +167,11 @@ impl TierReader {
         for (position, length) in places {
             let located = match last.take().and_then(|last| last.object.find(*position, *length)) {
                 Some(located) => located,
-                None => self.locate(group, *position, *length).await?,
+                None => match self.locate(group, *position, *length).await {
+                    Ok(located) => located,
+                    Err(error) if joined.is_empty() => return Err(error),
+                    Err(_) => break,
+                },
             };
             if !joined.last_mut().is_some_and(|joined| joined.add(&located)) {
                 let (name, length) = (located.object.name.clone(), located.object.length);
@@ -164,8 +182,16 @@ impl TierReader {
         let mut records = Vec::with_capacity(places.len());
         for some in joined.chunks(PACK_READS_AT_ONCE) {
             let reads: Vec<_> = some.iter().map(|joined| self.read_joined(joined)).collect();
-            for read in futures::future::join_all(reads).await {
-                records.extend(read?);
+            for (read, joined) in futures::future::join_all(reads).await.into_iter().zip(some) {
+                let read = match read {
+                    Err(error) if records.is_empty() => return Err(error),
+                    read => read.unwrap_or_default(),
+                };
+                let is_short = read.len() < joined.records.len();
+                records.extend(read);
+                if is_short {
+                    return Ok(records);
+                }
             }
         }
         Ok(records)
@@ -240,6 +266,7 @@ impl TierReader {
         read.map_err(|error| damaged(footer.index_range(), error))
     }
 
+    /// Reads the records before the first damaged one. Fails if there are none.
     async fn read_joined(&self, joined: &Joined) -> Result<Vec<Bytes>, TierError> {
         let Joined { name, length, records } = joined;
         let (Some(first), Some(last)) = (records.first(), records.last()) else { return Ok(Vec::new()) };
@@ -254,7 +281,7 @@ impl TierReader {
                 None => {
                     let why = format!("object {name}: the record at byte {} is damaged", range.start);
                     self.cache.forget_damaged(name, range);
-                    return Err(TierError::Failed(why));
+                    return if found.is_empty() { Err(TierError::Failed(why)) } else { Ok(found) };
                 }
             }
         }

@@ -7,6 +7,7 @@ mod damaged_follower;
 mod divergence;
 mod full_disk;
 mod lookups;
+mod lost_objects;
 mod refusals;
 mod restarts;
 mod retention;

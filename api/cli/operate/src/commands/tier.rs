@@ -334,9 +334,9 @@ fn gaps_text((group, found): &Compared) -> String {
         }
     }
     if !found.gaps.is_empty() {
-        // A batch with one unreadable message fails whole.
-        text += "\nA consumer group can wait before these offsets, and a reset would then skip intact messages. Let its consumers \
-                 receive with a batch size of 1 until they wait again, and repeat this check.";
+        // A consumer group that is behind has not reached the gap yet.
+        text += "\nA consumer group can be before these offsets, and a reset would then skip intact messages. Let its consumers \
+                 receive until they wait, and repeat this check.";
     }
     if missing_of(found) > 0 && !found.gaps_complete {
         text += &format!(
@@ -445,7 +445,7 @@ mod tests {
         let gap = admin::TierGap { topic: "audit".into(), first: 68, end: 134, ..Default::default() };
         let found = admin::CompareTierResponse { more_missing: 1, gaps: vec![gap], ..Default::default() };
         let text = compared_text(&[("g1".to_owned(), found)]);
-        for part in ["only for a GROUP whose ACKED offset", "a batch size of 1"] {
+        for part in ["only for a GROUP whose ACKED offset", "receive until they wait"] {
             assert!(text.contains(part), "{part}: {text}");
         }
     }
