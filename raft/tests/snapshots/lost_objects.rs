@@ -2,17 +2,18 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use machine::names::QueueKey;
 use machine::query::Pull;
 use machine::request::Filter;
-use testkit::{Cluster, test_deadline};
+use testkit::{Cluster, LOOK_EVERY, test_deadline};
 use tokio::time::Instant;
 
-use crate::snapshots::retention::{number_of, until_deleted};
-use crate::snapshots::tier::{Bucket, tiered, tiered_topic};
-use crate::snapshots::traffic::{GROUP, Sends, lease};
+use crate::snapshots::retention::{let_go, number_of, until_deleted};
+use crate::snapshots::tier::{Bucket, tiered, tiered_topic, until};
+use crate::snapshots::traffic::{GROUP, Sends, lease, read_all};
 
 /// Removes the object of a pack, if the bucket has more than `before` packs.
 fn take_pack(bucket: &Bucket, before: usize) -> Option<(String, Bytes)> {
@@ -66,4 +67,35 @@ async fn a_batch_ends_before_the_first_message_of_a_lost_object() {
     bucket.objects.lock().expect("no test panicked").insert(name, object);
     let batch = lease(cluster.node(1), &topic, &workers, 1, next + 1).await;
     assert_eq!((number_of(&batch[0]), batch[0].attempt), (lost, 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_stay_on_the_disk_while_their_object_is_missing() {
+    let bucket = Arc::new(Bucket::default());
+    bucket.holds_uploads.store(true, Ordering::Relaxed);
+    let cluster = Cluster::with_short_log(1, tiered(&bucket)).await;
+    let topic = tiered_topic(&cluster, 1).await;
+    let (filler, workers) = (cluster.topic_at(1, "filler").await, cluster.consumer_at(1, "workers").await);
+    cluster.send(1, &topic, 0..700).await;
+    let deadline = test_deadline();
+    let (name, object) = loop {
+        if let Some(taken) = take_pack(&bucket, 0) {
+            break taken;
+        }
+        assert!(Instant::now() < deadline, "nothing is uploaded");
+        tokio::time::sleep(LOOK_EVERY).await;
+    };
+    bucket.holds_uploads.store(false, Ordering::Relaxed);
+    until(&cluster, "the first segment is packed", |it| it.objects > 0 && it.behind_bytes < 1 << 20).await;
+
+    // Each trim takes another pass of retention.
+    for number in 700..703 {
+        cluster.send(1, &filler, number..number + 1).await;
+        let_go(&cluster, &filler).await;
+    }
+    assert_eq!(only_in(&cluster, &name).await, None);
+    read_all(cluster.node(1), &topic, &workers, 0..700).await;
+
+    bucket.objects.lock().expect("no test panicked").insert(name, object);
+    until_deleted(&cluster, 1..=1).await;
 }

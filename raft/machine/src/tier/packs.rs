@@ -417,6 +417,14 @@ impl<T: TableStore> Machine<T> {
         heads.filter(|head| position < head.to).collect()
     }
 
+    /// The stored packs with a part of their range from the floor up to `end`, ascending by the start of their range.
+    pub fn packs_in_log(&self, end: LogPosition) -> Vec<PackHead> {
+        let least = LogPosition(self.floor.0.saturating_sub(PACK_RANGE_BYTES_MAX));
+        let near = self.packs.stored.range((least, 0)..).take_while(|(from, _)| *from < end);
+        let heads = near.filter_map(|(_, number)| self.packs.heads.get(number).copied());
+        heads.filter(|head| self.floor < head.to).collect()
+    }
+
     /// Number and bytes of the stored packs.
     pub fn stored_packs(&self) -> (u64, u64) {
         (self.packs.stored.len() as u64, self.packs.stored_bytes)

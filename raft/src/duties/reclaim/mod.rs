@@ -215,7 +215,8 @@ impl RetentionPass {
         };
         loop {
             if let Some(ceiling) = self.blocking(look).await? {
-                return self.without_local(ceiling).await;
+                let ceiling = self.without_local(ceiling).await?;
+                return Box::pin(self.before_lost_packs(ceiling)).await;
             }
         }
     }

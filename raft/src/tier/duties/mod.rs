@@ -8,6 +8,7 @@
 
 pub(crate) mod audit;
 mod expired;
+mod lost;
 mod objects;
 mod place;
 mod ranges;

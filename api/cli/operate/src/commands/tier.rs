@@ -302,9 +302,8 @@ fn compared_text(compared: &[Compared]) -> String {
                  of that copy.";
     }
     if compared.iter().any(|(_, found)| missing_of(found) > 0) {
-        // Retention does not ask whether the object of a stored pack exists.
-        text += "\nMessages of missing objects can still be on the disks, until they are older than `tier.local_ms`. Raise that \
-                 setting on every node now, and consume or export those messages.";
+        text += "\nMessages of missing objects that are still on the disks stay there, with all later messages of their broker \
+                 group. The disks fill until you restore the objects, or those messages are deleted.";
     }
     text.extend(compared.iter().map(gaps_text));
     text
@@ -451,13 +450,13 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_object_names_the_key_that_keeps_its_local_messages() {
+    fn a_missing_object_warns_that_the_disks_fill() {
         let text = |more_missing| {
             let found = admin::CompareTierResponse { more_missing, ..Default::default() };
             compared_text(&[("g1".to_owned(), found)])
         };
-        assert!(text(1).contains("tier.local_ms"));
-        assert!(!text(0).contains("tier.local_ms"));
+        assert!(text(1).contains("The disks fill"));
+        assert!(!text(0).contains("The disks fill"));
     }
 
     #[test]
