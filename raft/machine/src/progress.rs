@@ -20,6 +20,8 @@ pub struct Progress<T> {
     pub(crate) durability: Durability<T>,
     applied: Option<AppliedEntryId>,
     log_time_ms: u64,
+    /// The log position of the last entry, or 0 before the first entry after a start. No row stores it, so no command may depend on it.
+    pub(crate) position: u64,
     pub(crate) set_backs: SetBacks,
     membership: Option<(AppliedEntryId, Bytes)>,
     pub(crate) batch: Batch,
@@ -65,6 +67,7 @@ impl<T: TableStore> Progress<T> {
         let membership = Membership::get(&tables)?;
         let durable = applied.map_or(0, |applied| applied.entry.index + 1);
         Ok(Progress {
+            position: 0,
             set_backs: SetBacks::get(&tables)?,
             durability: Durability { tables, durable: Arc::new(AtomicU64::new(durable)) },
             applied: applied.map(|applied| applied.entry),
@@ -107,6 +110,7 @@ impl<T: TableStore> Progress<T> {
             return Err(MachineFailure::OutOfOrder { expected: applied.index + 1, found: frame.index });
         }
         self.batch.clear();
+        self.position = frame.position.0;
         self.log_time_ms = self.log_time_ms.max(frame.log_time_ms);
         Ok(())
     }

@@ -192,6 +192,7 @@ fn keep_first_timers(queues: &mut Seen, seen: &Seen) {
         for (now, then) in pairs.iter_mut().zip(seen.get(topic).into_iter().flatten()) {
             if now.has_begun {
                 now.there.timers_changed_at = then.there.timers_changed_at;
+                now.there.position = then.there.position;
             }
         }
     }
@@ -423,7 +424,7 @@ mod tests {
 
     fn pair(next: u64, end: u64, delayed: u64) -> [QueuePair; 1] {
         let queue = SourceQueue { topic: "orders".into(), original: 7, queue: 0, offset: 0 };
-        let there = OwedQueue { queue, end, delayed, timers_changed_at: None, kept_from: None };
+        let there = OwedQueue { queue, end, delayed, timers_changed_at: None, position: 0, kept_from: None };
         [QueuePair { there, next, has_begun: false }]
     }
 
@@ -447,6 +448,19 @@ mod tests {
             keep_first_timers(&mut second, &first);
             assert_eq!(changed_timers(&second, &replaced).len(), usize::from(has_begun), "a second attempt");
         }
+    }
+
+    #[test]
+    fn an_old_change_that_only_the_new_leader_remembers_is_not_listed() {
+        let at = |changed_at, position| {
+            let mut seen = timers(Some(changed_at), true);
+            seen.values_mut().flatten().for_each(|pair| pair.there.position = position);
+            seen
+        };
+        let (restarted, mut second) = (at(50, 300), at(200, 400));
+        assert!(changed_timers(&restarted, &second).is_empty());
+        keep_first_timers(&mut second, &restarted);
+        assert_eq!(changed_timers(&second, &at(350, 400)).len(), 1, "a change between two attempts");
     }
 
     #[test]

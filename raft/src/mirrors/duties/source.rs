@@ -239,6 +239,7 @@ impl Inventory {
                     end: read.end,
                     delayed: 0,
                     timers_changed_at: None,
+                    position: 0,
                     kept_from: None,
                 }),
             }
@@ -258,6 +259,8 @@ pub struct OwedQueue {
     pub delayed: u64,
     /// See [`machine::handover::QueueOwed::timers_changed_at`]. `None`: the source does not say.
     pub timers_changed_at: Option<u64>,
+    /// See [`machine::handover::QueueOwed::position`]. 0: the source does not say.
+    pub position: u64,
     /// The first offset that the copy must still have. `None`: the source does not say.
     pub kept_from: Option<u64>,
 }
@@ -268,9 +271,12 @@ impl OwedQueue {
         self.end.saturating_add(self.delayed)
     }
 
-    /// Whether its timers show a change since an earlier inventory. A replacement changes no count.
+    /// Whether its timers show a change since an earlier inventory. A replacement changes no count. Another node may have answered
+    /// then, and have forgotten an old change in a restart. So only a change after the earlier position counts.
     pub(super) fn has_other_timers_than(&self, earlier: &OwedQueue) -> bool {
-        self.timers_changed_at.zip(earlier.timers_changed_at).is_some_and(|(now, then)| now > then)
+        self.timers_changed_at
+            .zip(earlier.timers_changed_at)
+            .is_some_and(|(now, then)| now > then.max(earlier.position))
     }
 }
 

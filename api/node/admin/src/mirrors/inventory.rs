@@ -379,6 +379,7 @@ fn wire_queue(topic: &Topic, owed: &QueueOwed, first_offset: u64) -> OwedQueue {
         delayed: owed.delayed,
         unexpired_offset: owed.first,
         timers_changed_at: owed.timers_changed_at,
+        position: owed.position,
     }
 }
 
@@ -398,6 +399,7 @@ pub fn inventory(answer: ReadInventoryResponse) -> raft::node::Inventory {
         end: it.end_offset,
         delayed: it.delayed,
         timers_changed_at: it.timers_changed_at,
+        position: it.position,
         kept_from: Some(it.unexpired_offset),
     };
     let item = |admin::LeftBehind { kind, topic, group, messages, text }| LeftBehind {

@@ -28,6 +28,9 @@ pub struct QueueOwed {
     /// lower it to the position of the newest one that still waits. Older nodes report none.
     #[serde(default)]
     pub timers_changed_at: Option<u64>,
+    /// The log position of that moment. Every later change has a higher one, on every replica. Older nodes report 0.
+    #[serde(default)]
+    pub position: u64,
     /// The open transactions of its topic, in the whole broker group.
     pub transactions: u64,
     /// The consumer groups with a cursor, each with its first unacked offset.
@@ -76,6 +79,7 @@ impl<T: TableStore> Machine<T> {
             end,
             delayed: self.timers.count_in(queue),
             timers_changed_at: Some(self.timers.changed_at.get(&queue).copied().unwrap_or(0)),
+            position: self.progress.position,
             transactions: self.half_counts().get(&queue.topic).copied().unwrap_or(0),
             readers: cursors.map(|key| (key.consumer, self.cursors[&key].acked_below())).collect(),
         }

@@ -71,7 +71,7 @@ fn an_inventory_shows_each_change_of_the_timers_and_no_release() {
     let first = changed_at(&target);
     target.one(take(1, due_ms + 1));
     let second = changed_at(&target);
-    assert!(second > first);
+    assert!(second > first && target.0.machine.owed(QUEUE).position >= first);
     target.stored(0);
     assert_eq!(changed_at(&target), second, "after a restart");
     let (_, number) = target.0.machine.delayed(QUEUE, (0, 0)).unwrap().last;
