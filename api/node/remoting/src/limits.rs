@@ -163,5 +163,13 @@ pub const SOURCE_QUEUES_AT_ONCE: usize = 8;
 pub const SOURCE_PULL_MESSAGES: u32 = 1024;
 /// Pulls of one queue that are sent together.
 pub const SOURCE_PULLS_AT_ONCE: u64 = 16;
+/// Messages in the log of a broker's timers. An inventory does not read a longer log.
+pub const SOURCE_TIMERS_MAX: u64 = 100_000;
+/// Bytes of that log that are read at once.
+pub const SOURCE_TIMERS_PAGE_BYTES: u64 = 4 << 20;
+/// Time to read those logs of all brokers. It must leave time for the rest of an inventory.
+pub const SOURCE_TIMERS_WAIT: Duration = Duration::from_secs(2);
+/// A broker may still have a timer for this long after its due time, by the clock of this node.
+pub const SOURCE_TIMERS_LATE_MS: u64 = 60_000;
 /// Attempts of a consumer group whose settings name no valid number.
 pub const SOURCE_ATTEMPTS: u16 = 16;

@@ -12,13 +12,14 @@ use machine::settings::RETRY_LEVELS_MS;
 use raft::node::{Inventory, OwedQueue, SourceQueue};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout_at};
 
 use super::layout::all_queues;
 use super::reading::{READER, offset, queue_fields};
 use super::tables::Offsets;
 use super::{GET_ALL_CONSUMER_OFFSET, RocketMq, fields, succeeded, table};
 use crate::commands::{Code, request};
-use crate::limits::SOURCE_TOPICS_AT_ONCE;
+use crate::limits::{SOURCE_TIMERS_WAIT, SOURCE_TOPICS_AT_ONCE};
 
 /// Asks a broker for its configuration.
 const GET_BROKER_CONFIG: i32 = 26;
@@ -112,6 +113,7 @@ impl RocketMq {
         let layouts = self.look_up(topics).await?;
         let brokers: BTreeSet<&str> = layouts.iter().flatten().flat_map(|it| it.addresses()).collect();
         let (mut found, mut readers, mut tables) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+        let until = Instant::now() + SOURCE_TIMERS_WAIT;
         for broker in brokers {
             let Some(offsets) = self.table_if_served::<Offsets>(broker, GET_ALL_CONSUMER_OFFSET).await?
             else {
@@ -121,7 +123,7 @@ impl RocketMq {
             for topic in topics {
                 readers.extend(offsets.of_topic(topic).map(|(group, _)| (group.to_owned(), topic.as_str())));
             }
-            for mut item in self.waiting(broker, &offsets, topics).await? {
+            for mut item in self.waiting(broker, &offsets, topics, until).await? {
                 item.text = format!("broker {broker}: {}", item.text);
                 found.push(item);
             }
@@ -179,12 +181,14 @@ impl RocketMq {
         Ok(found)
     }
 
-    /// The delayed and half messages of a broker. Retries that are not due are delayed messages.
+    /// The delayed and half messages of a broker. Retries that are not due are delayed messages. Its log of timers is read only `until`
+    /// that time.
     async fn waiting(
         &self,
         broker: &str,
         offsets: &Offsets,
         topics: &[String],
+        until: Instant,
     ) -> Result<Vec<LeftBehind>, String> {
         let halves = self.unread(broker, HALVES.0, &[(0, committed(offsets, HALVES, 0))]).await?;
         let mut open = LeftBehind::new("", "", Cause::Transactions(halves));
@@ -207,8 +211,18 @@ impl RocketMq {
         }
         if config.contains("timerWheelEnable=true") {
             let timers: TimerMetrics = table(&self.ask(broker, GET_TIMER_METRICS).await?)?;
+            let mut hidden = BTreeMap::new();
+            // A topic keeps its entry after its first timer.
+            if topics.iter().any(|topic| timers.timing_count.contains_key(topic)) {
+                let read = timeout_at(until, Box::pin(self.hidden_timers(broker, topics))).await;
+                match read.unwrap_or_else(|_| Err("its log of timers was not read in time".to_owned())) {
+                    Ok(counts) => hidden = counts,
+                    Err(why) => found.push(LeftBehind::new("", "", Cause::UncheckedTimers(why))),
+                }
+            }
             for topic in topics {
                 let count = timers.timing_count.get(topic).and_then(|it| u64::try_from(it.count).ok());
+                let count = count.max(hidden.get(topic).copied());
                 found.extend(count.map(|count| LeftBehind::new(topic, "", Cause::Delayed(count))));
             }
         }

@@ -1,5 +1,6 @@
 //! Messages as brokers of RocketMQ return them: see [`crate::message::stored`].
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use broker::message::mirrored::mirrored;
@@ -116,6 +117,11 @@ impl StoredMessage {
     /// Bytes of memory, roughly.
     pub fn bytes(&self) -> u64 {
         (size_of::<StoredMessage>() + self.body.len() + self.properties.len()) as u64
+    }
+
+    /// Its properties, in the form that [`properties::get`] reads.
+    pub fn properties(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.properties)
     }
 
     /// Checks that it is one intact message.

@@ -13,6 +13,7 @@ mod name_servers;
 mod reading;
 pub mod retries;
 mod tables;
+mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,6 +1,7 @@
 //! Reads messages, for the queues of the copy that lack some.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures::future::join_all;
@@ -187,6 +188,20 @@ impl RocketMq {
             Err(why) if found.messages.is_empty() => Err(why),
             _ => Ok(found),
         }
+    }
+
+    /// The next messages of a topic that RocketMQ keeps for itself, in one queue. None are left if the result is empty.
+    pub(super) async fn pull_own(
+        &self,
+        broker: &str,
+        topic: &str,
+        offsets: Range<u64>,
+        max_bytes: u64,
+    ) -> Result<Vec<StoredMessage>, String> {
+        let place =
+            Place { address: broker.to_owned(), has_master: true, is_listed: true, queue: 0, queues: 1 };
+        let wanted = SourceQueue { topic: topic.to_owned(), original: 0, queue: 0, offset: offsets.start };
+        Ok(self.pull(&place, &wanted, offsets.end, max_bytes).await?.messages)
     }
 
     async fn pull_into(

@@ -12,6 +12,7 @@ const FINISHED_GROUP: &str = "finished_group";
 const OLD_RETRIES: &str = "old_retries";
 const PROMOTED_NAME: &str = "promoted_name";
 const COMPARED_BROKERS: &str = "compared_brokers";
+const UNCHECKED_TIMERS: &str = "unchecked_timers";
 
 /// Something that the source has and a copy does not get. It stops a planned promotion, unless it is only a warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +81,8 @@ pub enum Cause {
     Settings(String),
     /// The names of the brokers of Apache RocketMQ that were compared. Only its operator knows whether they are all.
     ComparedBrokers(Vec<String>),
+    /// Why the count of timers at a broker of Apache RocketMQ, which can be too low, was not checked.
+    UncheckedTimers(String),
     /// The source could not be asked.
     Unknown(String),
 }
@@ -237,11 +240,17 @@ impl LeftBehind {
             Cause::ComparedBrokers(names) => {
                 let text = format!(
                     "the copies were compared only with these brokers: {}. A name server omits a broker that is down or has not \
-                     registered there, so check that no other broker has these topics. RocketMQ can also count too few delayed \
-                     messages: keep it running for your longest delay",
+                     registered there, so check that no other broker has these topics",
                     names.join(", ")
                 );
                 (COMPARED_BROKERS, None, text)
+            }
+            Cause::UncheckedTimers(why) => {
+                let text = format!(
+                    "a repeated recall can hide delayed messages, and that was not checked: {why}. If producers recall messages, \
+                     keep RocketMQ running for your longest delay"
+                );
+                (UNCHECKED_TIMERS, None, text)
             }
             Cause::Unknown(why) if topic.is_empty() => {
                 (UNKNOWN, None, format!("messages may be missing: {why}"))
@@ -258,12 +267,12 @@ impl LeftBehind {
 
     /// Whether no message is known to be lost by it, so that it stops no promotion.
     pub fn is_warning(&self) -> bool {
-        [FINISHED_GROUP, OLD_RETRIES, PROMOTED_NAME, COMPARED_BROKERS].contains(&self.kind.as_str())
+        [FINISHED_GROUP, OLD_RETRIES, PROMOTED_NAME].contains(&self.kind.as_str()) || self.is_for_dry_run()
     }
 
     /// Whether only a dry run lists it. Scripts expect an empty list after a promotion that left nothing behind.
     pub fn is_for_dry_run(&self) -> bool {
-        self.kind == COMPARED_BROKERS
+        self.kind == COMPARED_BROKERS || self.kind == UNCHECKED_TIMERS
     }
 
     /// Whether its cause is [`Cause::Uncounted`].
