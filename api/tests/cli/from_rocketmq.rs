@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -17,6 +18,8 @@ struct Source {
     dead_letters: u64,
     /// The settings of `billing`. Null: the table has no entry.
     settings: Mutex<Value>,
+    /// Whether it counts 0 timers of `orders`, and refuses to show its log of timers.
+    has_timers: AtomicBool,
 }
 
 impl Source {
@@ -24,7 +27,7 @@ impl Source {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let settings = Mutex::new(json!({ "retryMaxTimes": 3 }));
-        let source = Arc::new(Source { address, dead_letters, settings });
+        let source = Arc::new(Source { address, dead_letters, settings, has_timers: AtomicBool::new(false) });
         let served = source.clone();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -73,6 +76,9 @@ impl Source {
                 settings => (0, 0, json!({ "subscriptionGroupTable": { "billing": settings } })),
             },
             (30, Some("%DLQ%billing")) => (0, self.dead_letters, json!({})),
+            (26, _) => (0, 0, json!(format!("timerWheelEnable={}", self.has_timers.load(Ordering::SeqCst)))),
+            (61, _) => (0, 0, json!({ "timingCount": { "orders": { "count": 0 } } })),
+            (30, Some("rmq_sys_wheel_timer")) => (16, 0, json!({})),
             _ => (0, 0, json!({})),
         }
     }
@@ -110,6 +116,19 @@ fn a_promotion_warns_that_it_may_not_know_all_brokers() {
     until_shown(&copy, "mirror promote old --dry-run", brokers);
     let promoted = copy.run("ledgermq mirror promote old --yes 2>&1");
     assert!(promoted.contains("Before you remove RocketMQ") && !promoted.contains(brokers), "{promoted}");
+    assert!(promoted.contains("nothing was missing from a; other brokers were not checked"), "{promoted}");
+    let status = copy.json("ledgermq mirror status old");
+    assert_eq!((&status["left_behind"], &status["copies"][0]["missing"]), (&json!([]), &json!(0)));
+}
+
+#[test]
+fn a_promotion_claims_nothing_about_timers_that_it_could_not_read() {
+    let (source, copy) = (Source::start(0), Node::start());
+    source.has_timers.store(true, Ordering::SeqCst);
+    source.mirror_to(&copy);
+    until_shown(&copy, DRY_RUN, "unchecked_timers");
+    let promoted = copy.run("ledgermq mirror promote old --yes");
+    assert!(promoted.contains("the queues of a were copied; delayed messages and other"), "{promoted}");
 }
 
 #[test]

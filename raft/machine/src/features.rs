@@ -154,6 +154,8 @@ impl FeatureLevel {
     pub const FORGOTTEN_COPIES: FeatureLevel = FeatureLevel(12);
     /// At their limit, the [`crate::settings::GroupSettings::pop_topics`] lose the names without a topic.
     pub const EXISTING_POP_TOPICS: FeatureLevel = FeatureLevel(12);
+    /// A copy notes the brokers that its promotion has checked ([`crate::mirrors::Compared`]).
+    pub const COMPARED_BROKERS: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

@@ -61,6 +61,8 @@ pub const MIRROR_COPIES_MAX: usize = if cfg!(test) { 8 } else { 4096 };
 pub const MIRROR_HOPS_MAX: usize = 4;
 /// Entries that a mirror keeps about the things that its promotions left at the source.
 pub const LEFT_BEHIND_MAX: usize = 100;
+/// Brokers of Apache RocketMQ that a promoted copy names as compared.
+pub const COMPARED_BROKERS_MAX: usize = 32;
 /// Bytes of delayed messages that a promotion reads at once. A longer message is read alone.
 pub const DELAYED_PAGE_BYTES: usize = 1 << 20;
 /// Dead letters of a queue whose topics a promotion looks up. The others may be from any topic.

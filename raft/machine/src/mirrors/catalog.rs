@@ -13,7 +13,7 @@ use crate::limits::{LEFT_BEHIND_MAX, MIRROR_COPIES_MAX, MIRROR_HOPS_MAX, MIRROR_
 use crate::meta::machine::MetaMachine;
 use crate::meta::topics::topic_not_found;
 use crate::mirrors::handover::{Followed, FollowedGroup, LeftBehind};
-use crate::mirrors::{Copied, CopyState, Mirror, NewMirror, Original, QueueHistory, SealedCopy};
+use crate::mirrors::{Compared, Copied, CopyState, Mirror, NewMirror, Original, QueueHistory, SealedCopy};
 use crate::names::TopicId;
 use crate::outcome::Outcome;
 use crate::request::{NewConsumerGroup, Rejection};
@@ -121,6 +121,9 @@ pub enum MirrorAction {
         /// Everything that they did not get. Needs [`crate::features::FeatureLevel::HANDOVER`].
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         left_behind: Vec<LeftBehind>,
+        /// See [`Copied::compared`]. Needs [`crate::features::FeatureLevel::COMPARED_BROKERS`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        compared: Option<Compared>,
     },
 }
 
@@ -155,8 +158,8 @@ impl<T: TableStore> MetaMachine<T> {
             }
             MirrorAction::CopyGroup { mirror, group } => self.copy_group(&mirror, group),
             MirrorAction::Promote { name, topic, now } => self.promote(&name, topic.as_deref(), now),
-            MirrorAction::Promoted { name, copies, left_behind } => {
-                self.promoted(&name, &copies, left_behind)
+            MirrorAction::Promoted { name, copies, left_behind, compared } => {
+                self.promoted(&name, &copies, left_behind, compared.as_ref())
             }
             MirrorAction::Follow { name, source } => {
                 let mut mirror = self.mirror(&name)?;
@@ -284,6 +287,7 @@ impl<T: TableStore> MetaMachine<T> {
                     left_out: Vec::new(),
                     gaps: Vec::new(),
                     histories: Vec::new(),
+                    compared: None,
                 };
                 mirror.copies.insert(original.name, copied);
                 self.put_mirror(mirror);
@@ -382,6 +386,7 @@ impl<T: TableStore> MetaMachine<T> {
         name: &str,
         sealed: &[SealedCopy],
         left_behind: Vec<LeftBehind>,
+        compared: Option<&Compared>,
     ) -> Result<Outcome, Rejection> {
         let mut mirror = self.mirror(name)?;
         let at_ms = self.progress.log_time_ms();
@@ -390,6 +395,7 @@ impl<T: TableStore> MetaMachine<T> {
                 sealed.iter().find(|it| it.topic == copy.topic)
             {
                 copy.state = CopyState::Promoted { at_ms, missing: *missing, answered: *answered };
+                copy.compared = compared.cloned();
                 if let Some(source) = mirror.followed.topics.remove(topic) {
                     self.follow_finally(topic, &source);
                 }

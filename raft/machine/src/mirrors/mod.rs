@@ -103,6 +103,18 @@ pub struct Copied {
     /// The [`QueueHistory::history`] that each queue is copied from, by the queue's number. 0: it is not known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub histories: Vec<u64>,
+    /// The extent of its promotion from Apache RocketMQ, if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compared: Option<Compared>,
+}
+
+/// The parts of Apache RocketMQ that a promotion has checked. Its result says nothing about other parts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Compared {
+    /// The names of the brokers.
+    pub brokers: Vec<String>,
+    /// Whether their counts of timers were checked.
+    pub timers: bool,
 }
 
 /// The history of a queue at the source.

@@ -19,7 +19,7 @@ use machine::command::encode_seal_mirrored;
 use machine::features::FeatureLevel;
 use machine::handover::{Cause, LeftBehind};
 use machine::limits::LEFT_BEHIND_MAX;
-use machine::mirrors::{CopyState, Mirror, QueueHistory, SealedCopy};
+use machine::mirrors::{Compared, CopyState, Mirror, QueueHistory, SealedCopy};
 use machine::names::{RaftGroupId, TopicId};
 use machine::outcome::Outcome;
 use machine::query::Query;
@@ -336,7 +336,9 @@ impl Attempt<'_> {
         let copies = promotion.copies.iter().map(sealed).collect();
         let is_kept = promotion.catalog.feature_level >= FeatureLevel::HANDOVER;
         left_behind.truncate(if is_kept { LEFT_BEHIND_MAX } else { 0 });
-        let promoted = MirrorAction::Promoted { name: name.clone(), copies, left_behind };
+        let compared = Compared::of(&after.left_behind)
+            .filter(|_| promotion.catalog.feature_level >= FeatureLevel::COMPARED_BROKERS);
+        let promoted = MirrorAction::Promoted { name: name.clone(), copies, left_behind, compared };
         if let Err(error) = duties.requests.change_mirror(promoted, Instant::now() + WAIT_MAX).await {
             tracing::warn!(mirror = name, %error, "sealed copies are not promoted yet");
         }

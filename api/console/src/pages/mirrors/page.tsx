@@ -127,7 +127,7 @@ function Copies(props: { mirror: Mirror }): VNode {
     { key: "state", title: t.state, cell: (c) => <State of={c} />, value: (c) => c.state, text: (c) => t.states[c.state] },
     { key: "behind", title: t.behind, cell: behind, value: (c) => c.behind ?? 0, text: () => "" },
     { key: "nodes", title: t.nodes, cell: (c) => c.nodes.join(", ") || "–", text: () => "" },
-    { key: "note", title: t.note, cell: (c) => <Note copy={c} />, text: (c) => c.error },
+    { key: "note", title: t.note, cell: (c) => <Note mirror={props.mirror} copy={c} />, text: (c) => c.error },
   ];
   return (
     <Table
@@ -143,13 +143,16 @@ function Copies(props: { mirror: Mirror }): VNode {
   );
 }
 
-function Note(props: { copy: MirroredTopic }): VNode | null {
+function Note(props: { mirror: Mirror; copy: MirroredTopic }): VNode | null {
   const t = useText().mirrors;
   const { copy } = props;
   if (copy.error) return <Foreign text={copy.error} />;
   if (copy.promoted_unix_ms) {
     const isComplete = copy.source_answered && copy.missing === 0;
-    const missing = copy.missing ? t.wereMissing(copy.missing) : isComplete ? t.nothingMissing : copy.source_answered ? t.incomplete : "";
+    const isFromRocketMq = props.mirror.from.some((address) => address.startsWith("rocketmq://"));
+    const brokers = copy.compared_brokers.join(", ") || t.knownBrokers;
+    const complete = !isFromRocketMq ? t.nothingMissing : copy.timers_compared ? t.nothingMissingFrom(brokers) : t.queuesCopied(brokers);
+    const missing = copy.missing ? t.wereMissing(copy.missing) : isComplete ? complete : copy.source_answered ? t.incomplete : "";
     return <span><Time ms={copy.promoted_unix_ms} /> {missing} {!copy.source_answered && t.maybeMissing}</span>;
   }
   return copy.missed > 0 ? <span>{t.missed(copy.missed)}</span> : null;

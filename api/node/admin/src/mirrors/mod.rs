@@ -355,6 +355,9 @@ fn wire_copies(
             wire.state = "promoted".to_owned();
             (wire.promoted_unix_ms, wire.missing) = (Some(at_ms as i64), missing);
             wire.source_answered = answered;
+            if let Some(compared) = &copy.compared {
+                (wire.compared_brokers, wire.timers_compared) = (compared.brokers.clone(), compared.timers);
+            }
             return wire;
         }
         let Some(topic) = topic else {

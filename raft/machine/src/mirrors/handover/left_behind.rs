@@ -5,6 +5,8 @@ use std::fmt::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::RETRIES_PREFIX;
+use crate::limits::COMPARED_BROKERS_MAX;
+use crate::mirrors::Compared;
 
 const MESSAGES: &str = "messages";
 const UNKNOWN: &str = "unknown";
@@ -13,6 +15,11 @@ const OLD_RETRIES: &str = "old_retries";
 const PROMOTED_NAME: &str = "promoted_name";
 const COMPARED_BROKERS: &str = "compared_brokers";
 const UNCHECKED_TIMERS: &str = "unchecked_timers";
+/// The text of [`Cause::ComparedBrokers`] before and after the names.
+const AROUND_BROKERS: (&str, &str) = (
+    "the copies were compared only with these brokers: ",
+    ". A name server omits a broker that is down or has not registered there, so check that no other broker has these topics",
+);
 
 /// Something that the source has and a copy does not get. It stops a planned promotion, unless it is only a warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +92,18 @@ pub enum Cause {
     UncheckedTimers(String),
     /// The source could not be asked.
     Unknown(String),
+}
+
+impl Compared {
+    /// The extent of an inventory with these items. `None`: it is not one of Apache RocketMQ, or has failed.
+    pub fn of(items: &[LeftBehind]) -> Option<Compared> {
+        let item = items.iter().find(|item| item.kind == COMPARED_BROKERS)?;
+        let names = item.text.strip_prefix(AROUND_BROKERS.0)?.strip_suffix(AROUND_BROKERS.1)?;
+        Some(Compared {
+            brokers: names.split(", ").take(COMPARED_BROKERS_MAX).map(str::to_owned).collect(),
+            timers: !items.iter().any(|item| item.kind == UNCHECKED_TIMERS),
+        })
+    }
 }
 
 impl LeftBehind {
@@ -238,12 +257,7 @@ impl LeftBehind {
             Cause::PromotedName(text) => (PROMOTED_NAME, None, text),
             Cause::Settings(text) => ("settings", None, text),
             Cause::ComparedBrokers(names) => {
-                let text = format!(
-                    "the copies were compared only with these brokers: {}. A name server omits a broker that is down or has not \
-                     registered there, so check that no other broker has these topics",
-                    names.join(", ")
-                );
-                (COMPARED_BROKERS, None, text)
+                (COMPARED_BROKERS, None, [AROUND_BROKERS.0, &names.join(", "), AROUND_BROKERS.1].concat())
             }
             Cause::UncheckedTimers(why) => {
                 let text = format!(

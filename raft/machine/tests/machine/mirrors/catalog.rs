@@ -50,8 +50,12 @@ fn a_copy_has_the_queues_of_the_original_and_follows_it() {
     let found = meta.act(copy(original("orders", 8, 9)));
     assert!(matches!(found, Outcome::Topic(topic) if topic.queues.len() == 6), "no queue is added");
     let sealed = SealedCopy { topic: anew.id, missing: Some(3), answered: false };
-    let promoted =
-        MirrorAction::Promoted { left_behind: Vec::new(), name: "dr".into(), copies: vec![sealed] };
+    let promoted = MirrorAction::Promoted {
+        compared: None,
+        left_behind: Vec::new(),
+        name: "dr".into(),
+        copies: vec![sealed],
+    };
     for _ in 0..2 {
         assert_eq!(meta.act(MetaAction::Mirror(promoted.clone())), Outcome::Done);
         assert_eq!(state(&meta), CopyState::Promoted { at_ms: 7, missing: Some(3), answered: false });

@@ -173,6 +173,7 @@ fn settings_follow_the_source_unless_an_operator_has_changed_them() {
         name: "dr".into(),
         copies,
         left_behind: Vec::new(),
+        compared: None,
     }));
     meta.act(follow(3));
     assert_eq!(state(&meta), (TopicType::Mixed, Some(2), Some(7), Some(2)));
@@ -326,6 +327,7 @@ fn a_followed_start_moves_forward_only_in_the_copies_that_follow_and_in_later_to
             name: "dr".into(),
             copies,
             left_behind: Vec::new(),
+            compared: None,
         }));
     };
     let follow = |meta: &mut Meta, time_ms| {

@@ -361,10 +361,10 @@ impl PromoteArgs {
             return Err(Failure::Failed(format!("{waits} topics are not promoted yet: {why}")).advise(advice));
         }
         self.of.print(&mirror);
-        if mirror.from.iter().any(|address| matches!(address.parse(), Ok(SourceAddress::NameServer(_)))) {
+        if status::is_from_rocketmq(&mirror) {
             note(
-                "warning: RocketMQ does not report a broker that its name server lacks, and can count too few delayed messages. \
-                 Before you remove RocketMQ, wait for your longest delay, and compare its topics with the copies",
+                "warning: RocketMQ does not report a broker that its name server lacks. Before you remove RocketMQ, compare its \
+                 topics with the copies. If delayed messages were not checked, also wait for your longest delay",
             );
         }
         if !self.now

@@ -1,5 +1,6 @@
 //! Prints the state of mirrors.
 
+use client::source_address::SourceAddress;
 use doctor::log_time::span;
 use proto::admin;
 use serde_json::{Value, json};
@@ -47,6 +48,7 @@ pub(super) fn value(mirror: &admin::Mirror) -> Value {
             "missed": copy.missed, "error": copy.error, "nodes": copy.nodes, "read_unix_ms": copy.read_unix_ms,
             "promoted_unix_ms": copy.promoted_unix_ms, "missing": copy.missing,
             "source_answered": copy.source_answered, "health": copy.health,
+            "compared_brokers": copy.compared_brokers, "timers_compared": copy.timers_compared,
         })
     });
     let refused = mirror.refused.iter().map(|it| json!({ "topic": it.topic, "why": it.why }));
@@ -82,7 +84,7 @@ pub(super) fn text(mirror: &admin::Mirror) -> String {
             Some(messages) if copy.health != GOOD => format!("{messages} at the last count"),
             Some(messages) => lag(messages, copy.behind_ms),
         };
-        [copy.topic.clone(), copy.state.clone(), behind, nodes.join(","), note(copy)]
+        [copy.topic.clone(), copy.state.clone(), behind, nodes.join(","), note(mirror, copy)]
     };
     let rows: Vec<_> = mirror.copies.iter().map(row).collect();
     if !rows.is_empty() {
@@ -154,10 +156,30 @@ fn loss(mirror: &admin::Mirror) -> Option<String> {
     Some(text)
 }
 
+/// Whether the source is read through name servers, which do not know all brokers.
+pub(super) fn is_from_rocketmq(mirror: &admin::Mirror) -> bool {
+    mirror.from.iter().any(|address| matches!(address.parse(), Ok(SourceAddress::NameServer(_))))
+}
+
+/// The result of a promotion from Apache RocketMQ that has found no missing message. It claims only the parts that were checked.
+fn compared(copy: &admin::MirroredTopic) -> String {
+    let brokers = match copy.compared_brokers.is_empty() {
+        true => "the brokers that the mirror knew".to_owned(),
+        false => copy.compared_brokers.join(", "),
+    };
+    match copy.timers_compared {
+        true => format!("nothing was missing from {brokers}; other brokers were not checked"),
+        false => format!(
+            "the queues of {brokers} were copied; delayed messages and other brokers were not checked"
+        ),
+    }
+}
+
 /// The last column of the table of copies.
-fn note(copy: &admin::MirroredTopic) -> String {
+fn note(mirror: &admin::Mirror, copy: &admin::MirroredTopic) -> String {
     if let Some(at_ms) = copy.promoted_unix_ms {
         let missing = match (copy.missing, copy.source_answered) {
+            (Some(0), true) if is_from_rocketmq(mirror) => compared(copy),
             (Some(0), true) => "nothing was missing".to_owned(),
             (Some(missing), true) => format!("{missing} messages were missing"),
             (None, true) => "not everything was copied".to_owned(),

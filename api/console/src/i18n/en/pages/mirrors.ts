@@ -33,6 +33,9 @@ const mirrors = {
   noCopiesHint: "Topics are looked for every ten seconds.",
   missed: (messages: number) => `The source deleted ${plural(messages, "message", "messages")} before ${form(messages, "it was", "they were")} copied.`,
   nothingMissing: "Nothing was missing.",
+  knownBrokers: "the brokers that the mirror knew",
+  nothingMissingFrom: (brokers: string) => `Nothing was missing from ${brokers}. Other brokers were not checked.`,
+  queuesCopied: (brokers: string) => `The queues of ${brokers} were copied. Delayed messages and other brokers were not checked.`,
   wereMissing: (messages: number) => `${plural(messages, "message was", "messages were")} missing.`,
   maybeMissing: "The source did not answer: more messages may be missing.",
   lossNow: (messages: number) =>

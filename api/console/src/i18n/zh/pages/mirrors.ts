@@ -35,6 +35,9 @@ const mirrors: Like<typeof en> = {
   noCopiesHint: "每十秒查找一次主题。",
   missed: (messages: number) => `有 ${number(messages)} 条消息在复制前已被源集群删除。`,
   nothingMissing: "没有缺失消息。",
+  knownBrokers: "镜像已知的 Broker",
+  nothingMissingFrom: (brokers: string) => `${brokers} 上的消息没有缺失。未检查其他 Broker。`,
+  queuesCopied: (brokers: string) => `已复制 ${brokers} 上的队列。未检查延时消息和其他 Broker。`,
   wereMissing: (messages: number) => `缺失 ${number(messages)} 条消息。`,
   maybeMissing: "源集群没有响应：可能还缺失其他消息。",
   lossNow: (messages: number) =>
