@@ -103,6 +103,16 @@ impl<T: TableStore> MetaMachine<T> {
         }
     }
 
+    /// Removes the notes of deleted subscriptions when a topic gets `keep`. Without `keep` a new cursor does not replace such a note,
+    /// and the note would block [`SubscriptionNote::Found`]. No note exists below [`FeatureLevel::LASTING_KEEPING`].
+    pub(crate) fn forget_deleted_subscriptions(&mut self, topic: TopicId) {
+        let noted = self.catalog.consumers.values().filter(|it| it.subscribed.get(&topic) == Some(&None));
+        for mut consumer in noted.cloned().collect::<Vec<_>>() {
+            consumer.subscribed.remove(&topic);
+            self.put_consumer(consumer);
+        }
+    }
+
     /// See [`crate::MetaAction::KeepFailures`].
     pub(crate) fn keep_failures(&mut self, mut ids: Vec<ConsumerGroupId>) {
         ids.sort_unstable();

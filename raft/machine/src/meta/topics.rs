@@ -212,6 +212,11 @@ impl<T: TableStore> MetaMachine<T> {
             let expired_ms = self.progress.log_time_ms().saturating_sub(ttl_ms);
             topic.mapping.expired_ms = topic.mapping.expired_ms.max(expired_ms);
         }
+        if topic.settings.keeps_unacknowledged()
+            && self.catalog.topics.get(&topic.name).is_some_and(|it| !it.settings.keeps_unacknowledged())
+        {
+            self.forget_deleted_subscriptions(topic.id);
+        }
         self.put(CatalogKey::Topic(&topic.name), &topic);
         self.change().topics.insert(topic.name.clone(), topic.clone());
         topic

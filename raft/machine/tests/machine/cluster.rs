@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use machine::catalog::{Catalog, NodeInfo, TopicType};
+use machine::catalog::{Catalog, NodeInfo, StartFrom, TopicType};
 use machine::features::FeatureLevel;
 use machine::names::{ClusterId, NodeId, RaftGroupId};
 use machine::outcome::Outcome;
-use machine::request::NewTopic;
+use machine::request::{NewConsumerGroup, NewTopic};
+use machine::rules::keeping::{self, SubscriptionNote, Subscriptions};
 use machine::settings::TopicSettings;
 use machine::{MetaAction, PlacementVersion};
 
@@ -56,6 +57,36 @@ fn a_topic_notes_the_messages_that_expired_under_an_earlier_time_to_live() {
             meta.machine.catalog().topics["a"].mapping.expired_ms
         });
         assert_eq!(noted, expected);
+    }
+}
+
+#[test]
+fn a_subscription_that_was_deleted_before_keep_can_be_found_again() {
+    let mut meta = Meta::with_groups(&[1]);
+    assert_eq!(meta.act(MetaAction::RaiseFeatureLevel(FeatureLevel::LASTING_KEEPING)), Outcome::Done);
+    let settings = TopicSettings::default();
+    let topic =
+        NewTopic { name: "a".into(), kind: TopicType::Normal, queues: 1, if_not_exists: false, settings };
+    meta.act(MetaAction::CreateTopic(topic));
+    meta.act(MetaAction::CreateConsumer(NewConsumerGroup {
+        name: "g".into(),
+        fifo: false,
+        max_attempts: 16,
+        start: StartFrom::First,
+        if_not_exists: false,
+        settings: Default::default(),
+    }));
+    let catalog = meta.machine.catalog();
+    let pair = Subscriptions::from([(catalog.consumers["g"].id, catalog.topics["a"].id)]);
+    // Only the first round adds `keep`. Afterwards the note of a deletion must outlast other changes of the topic.
+    for (queues, expected) in [(2, 1), (3, 0)] {
+        let deleted = MetaAction::NoteSubscriptions(SubscriptionNote::Deleted, pair.clone());
+        assert_eq!(meta.act(deleted), Outcome::Done);
+        let settings = TopicSettings { keep_unacknowledged: Some(true), ..TopicSettings::default() };
+        let update = MetaAction::UpdateTopic { name: "a".into(), kind: None, queues: Some(queues), settings };
+        assert!(matches!(meta.act(update), Outcome::Topic(_)));
+        meta.reopened();
+        assert_eq!(keeping::unnoted(&meta.machine.catalog(), &pair).len(), expected);
     }
 }
 
