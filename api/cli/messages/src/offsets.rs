@@ -190,21 +190,13 @@ impl DeleteSubscriptionArgs {
 /// offsets leave out the cursors in lite topics.
 async fn is_subscribed(broker: &Broker, group: &str, topic: &str) -> Option<bool> {
     let request = admin::GroupOffsetsRequest { group: group.to_owned(), topic: topic.to_owned() };
-    if ask!(broker.group_offsets(request)).ok()?.queues.iter().any(|queue| queue.has_cursor) {
+    let offsets = ask!(broker.group_offsets(request)).ok()?;
+    if offsets.in_catalog || offsets.queues.iter().any(|queue| queue.has_cursor) {
         return Some(true);
     }
     let request = admin::DescribeTopicRequest { name: topic.to_owned() };
     let described = ask!(broker.describe_topic(request)).ok()?.topic?;
-    if described.r#type() == admin::TopicType::Lite {
-        return None;
-    }
-    if described.settings.and_then(|settings| settings.keep_unacknowledged) != Some(true) {
-        return Some(false);
-    }
-    // The catalog can note a subscription whose cursors are lost. The list hides names from some users, so it proves no absence.
-    let request = admin::ListSubscriptionsRequest { kept_only: true };
-    let listed = ask!(broker.list_subscriptions(request)).ok()?.subscriptions;
-    listed.iter().any(|it| it.group == group && it.topic == topic).then_some(true)
+    (described.r#type() != admin::TopicType::Lite).then_some(false)
 }
 
 /// The queues as JSON.

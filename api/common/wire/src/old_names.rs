@@ -151,7 +151,7 @@ mod tests {
         assert_eq!(status.groups[0].placement, [1, 2, 3]);
 
         let queue = admin::GroupQueueStatus { settled_offset: 5, begun: true, ..Default::default() };
-        let mut offsets = admin::GroupOffsetsResponse { queues: vec![queue] };
+        let mut offsets = admin::GroupOffsetsResponse { queues: vec![queue], ..Default::default() };
         fill(&mut offsets);
         assert_eq!((offsets.queues[0].acked_offset, offsets.queues[0].has_cursor), (5, true));
     }

@@ -24,7 +24,8 @@ pub(super) async fn group_offsets(
 ) -> Result<GroupOffsetsResponse, Fault> {
     let (group, topic) = named(broker, &request.group, request.topic)?;
     let places = broker.node.offsets().lags(&topic, &group, deadline).await?;
-    Ok(GroupOffsetsResponse { queues: queue_statuses(&topic, &places).collect() })
+    let in_catalog = group.noted_start_ms(topic.id).is_some();
+    Ok(GroupOffsetsResponse { queues: queue_statuses(&topic, &places).collect(), in_catalog })
 }
 
 pub(super) async fn reset_offset(

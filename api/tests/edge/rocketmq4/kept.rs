@@ -157,6 +157,45 @@ async fn a_retry_at_another_node_reaches_a_consumer_group_that_has_changed_to_pu
 }
 
 #[tokio::test]
+async fn the_command_that_deletes_a_subscription_knows_that_of_a_pull_before_keep() {
+    let server = Server::start().await;
+    let operator = Operator::at(server.address);
+    let mut client = Older::connect(serve(&server).await.broker, "c").await;
+    operator.topic("jobs", 1, Default::default()).await;
+    operator.group("audit", 0).await;
+    operator.send("jobs", &["a"]).await;
+    let pull = [
+        ("consumerGroup", "audit"),
+        ("topic", "jobs"),
+        ("queueId", "0"),
+        ("queueOffset", "0"),
+        ("maxMsgNums", "32"),
+        ("sysFlag", "4"),
+        ("commitOffset", "0"),
+        ("suspendTimeoutMillis", "0"),
+        ("subscription", "*"),
+        ("subVersion", "0"),
+        ("expressionType", "TAG"),
+    ];
+    // A note that takes too long is repeated by the next pull.
+    let (jobs, deadline) = (server.node.catalog().topics["jobs"].id, test_deadline());
+    while server.node.catalog().consumers["audit"].noted_start_ms(jobs).is_none() {
+        assert!(tokio::time::Instant::now() < deadline, "the catalog has no note of the pull");
+        client.call(code::PULL, &pull, b"").await.ok();
+    }
+    assert!(!has_cursor(&server, "audit", "jobs").await);
+
+    for existed in [true, false] {
+        let line =
+            format!("group delete-subscription audit jobs --yes -o json --endpoint {}", server.address);
+        // The node runs in this runtime.
+        let command = move || testkit::ledgermq(&line.split(' ').collect::<Vec<_>>());
+        let answer = tokio::task::spawn_blocking(command).await.expect("no panic").code(0).json();
+        assert_eq!(answer["existed"], existed, "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn a_pull_without_a_heartbeat_subscribes_a_new_consumer_group_and_leaves_its_retries_to_leases() {
     let server = Server::start().await;
     let operator = Operator::at(server.address);
