@@ -234,7 +234,7 @@ impl CheckArgs {
             compared.push((group, answer?));
         }
         let value = json!({ "groups": compared.iter().map(compared_value).collect::<Vec<_>>() });
-        self.common.output.print(&value, || compared_text(&compared));
+        self.common.output.print(&value, || compared_text(&compared, &self.common.target.flags()));
         outcome(&compared).and_then(|()| same_place(&tier))
     }
 }
@@ -277,7 +277,7 @@ fn unknown_of(found: &admin::CompareTierResponse) -> u64 {
     found.unknown.len() as u64 + found.more_unknown
 }
 
-fn compared_text(compared: &[Compared]) -> String {
+fn compared_text(compared: &[Compared], flags: &str) -> String {
     if compared.is_empty() {
         return "no topic is tiered, so there are no objects to compare".to_owned();
     }
@@ -305,12 +305,12 @@ fn compared_text(compared: &[Compared]) -> String {
         text += "\nMessages of missing objects that are still on the disks stay there, with all later messages of their broker \
                  group. The disks fill until you restore the objects, or those messages are deleted.";
     }
-    text.extend(compared.iter().map(gaps_text));
+    text.extend(compared.iter().map(|it| gaps_text(it, flags)));
     text
 }
 
 /// The unreadable offsets of a broker group, and the commands that move consumer groups past them.
-fn gaps_text((group, found): &Compared) -> String {
+fn gaps_text((group, found): &Compared, flags: &str) -> String {
     let mut text = String::new();
     if !found.gaps.is_empty() {
         text += &format!(
@@ -322,12 +322,14 @@ fn gaps_text((group, found): &Compared) -> String {
         text += &format!("\ntopic {topic}, queue {queue}, offsets {first} to {}", end.saturating_sub(1));
         let mut names: Vec<String> = consumer_groups.iter().map(|name| word(name)).collect();
         if names.is_empty() {
-            text += ", only for a GROUP whose ACKED offset in `ledgermq group describe GROUP` is among them";
+            text += &format!(
+                ", only for a GROUP whose ACKED offset in `ledgermq group describe GROUP{flags}` is among them"
+            );
             names.push("GROUP".to_owned());
         }
         for name in names {
             text += &format!(
-                "\n    ledgermq group reset-offset {name} {} --queue {queue} --to-offset {end}",
+                "\n    ledgermq group reset-offset {name} {} --queue {queue} --to-offset {end}{flags}",
                 word(topic)
             );
         }
@@ -433,8 +435,10 @@ mod tests {
         let consumer_groups = vec!["a|b".to_owned()];
         let gap = admin::TierGap { topic: "audit".into(), queue: 2, first: 5, end: 70, consumer_groups };
         let found = admin::CompareTierResponse { more_missing: 1, gaps: vec![gap], ..Default::default() };
-        let text = compared_text(&[("g1".to_owned(), found)]);
-        for part in ["offsets 5 to 69", "reset-offset 'a|b' audit --queue 2 --to-offset 70", "Not all"] {
+        let text = compared_text(&[("g1".to_owned(), found)], " --profile b");
+        for part in
+            ["offsets 5 to 69", "reset-offset 'a|b' audit --queue 2 --to-offset 70 --profile b", "Not all"]
+        {
             assert!(text.contains(part), "{part}: {text}");
         }
     }
@@ -443,7 +447,7 @@ mod tests {
     fn the_advice_for_a_gap_skips_no_intact_message() {
         let gap = admin::TierGap { topic: "audit".into(), first: 68, end: 134, ..Default::default() };
         let found = admin::CompareTierResponse { more_missing: 1, gaps: vec![gap], ..Default::default() };
-        let text = compared_text(&[("g1".to_owned(), found)]);
+        let text = compared_text(&[("g1".to_owned(), found)], "");
         for part in ["only for a GROUP whose ACKED offset", "receive until they wait"] {
             assert!(text.contains(part), "{part}: {text}");
         }
@@ -453,7 +457,7 @@ mod tests {
     fn a_missing_object_warns_that_the_disks_fill() {
         let text = |more_missing| {
             let found = admin::CompareTierResponse { more_missing, ..Default::default() };
-            compared_text(&[("g1".to_owned(), found)])
+            compared_text(&[("g1".to_owned(), found)], "")
         };
         assert!(text(1).contains("The disks fill"));
         assert!(!text(0).contains("The disks fill"));
@@ -465,7 +469,7 @@ mod tests {
         let good = admin::CompareTierResponse { intact: 9, unknown, ..admin::CompareTierResponse::default() };
         let compared = vec![("g1".to_owned(), good.clone())];
         assert!(outcome(&compared).is_ok());
-        let text = compared_text(&compared);
+        let text = compared_text(&compared, "");
         assert!(
             text.contains("not needed: a/g1/7 (2.0 KiB)") && text.contains("older than two days"),
             "{text}"
@@ -476,7 +480,7 @@ mod tests {
         let compared = vec![("g2".to_owned(), bad)];
         let failure = outcome(&compared).unwrap_err().to_string();
         assert!(failure.starts_with("26 objects are missing or damaged"), "{failure}");
-        let text = compared_text(&compared);
+        let text = compared_text(&compared, "");
         assert!(text.contains("missing: a/g2/19") && text.contains("... and 6 others"), "{text}");
     }
 }
