@@ -10,6 +10,7 @@ use machine::{PackHead, PackNeed};
 use store::position::LogPosition;
 use tokio::time::timeout;
 
+use super::shared::is_of_cluster;
 use crate::duties::retention::{RetentionError, RetentionPass};
 use crate::group::Group;
 use crate::limits::{PACKS_LISTED_AT_ONCE, PINNED_AT_ONCE};
@@ -51,7 +52,12 @@ impl RetentionPass {
         while let Some(first) = packs.get(at).copied() {
             let Some(listed) = self.list_from(first).await else {
                 let own = self.duties.router.cluster_id.get().copied();
-                lost.extend(packs[at..].iter().filter(|pack| Some(pack.cluster) != own).copied());
+                lost.extend(
+                    packs[at..]
+                        .iter()
+                        .filter(|pack| own.is_none_or(|own| !is_of_cluster(pack.cluster, own)))
+                        .copied(),
+                );
                 break;
             };
             // A full page says nothing about later names.

@@ -57,7 +57,7 @@ impl Origin {
 impl Pass<'_> {
     /// Whether a pack with this id in its name is of this cluster, and not of the original of a restored one.
     pub(super) fn is_own(&self, id: ClusterId) -> bool {
-        id.0 >> ALIAS_BITS == self.cluster.0 >> ALIAS_BITS
+        is_of_cluster(id, self.cluster)
     }
 
     /// An id for the names of packs that no other process uses.
@@ -156,6 +156,11 @@ impl Pass<'_> {
             "two clusters may share the object store, so no object is deleted: delete the notice when only one uses it");
         Ok(())
     }
+}
+
+/// Whether the id in the name of a pack is that of `cluster`, or an alias of it.
+pub(super) fn is_of_cluster(id: ClusterId, cluster: ClusterId) -> bool {
+    id.0 >> ALIAS_BITS == cluster.0 >> ALIAS_BITS
 }
 
 /// Whether an object with this prefix is named like a pack. Other programs leave files in directories, too.
