@@ -12,7 +12,7 @@
 //! No message is trimmed before a quorum of `meta` has confirmed the settings of its topic (`requests/confirmed_catalog.rs`).
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,6 +40,7 @@ use crate::limits::QUEUES_AT_ONCE;
 use crate::requests::ask::AskError;
 use crate::requests::confirmed_catalog::ConfirmedCatalog;
 use crate::space::DiskLevel;
+use crate::tier::duties::lost::Listing;
 
 /// Timeout for a proposed command.
 pub(super) const DECISION_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -66,7 +67,12 @@ pub(crate) enum RetentionError {
 /// Trims the queues of a broker group, and raises the floor of its log, until the node stops.
 pub(super) async fn keep_trimming(duties: Arc<Duties>, group: Group) {
     let mut space = duties.requests.space.changes();
-    let look = RetentionPass { duties: duties.clone(), group: group.clone(), sizes: Arc::default() };
+    let look = RetentionPass {
+        duties: duties.clone(),
+        group: group.clone(),
+        sizes: Arc::default(),
+        listing: Mutex::default(),
+    };
     let mut state = PassState::default();
     let mut ticks = duties.router.ticks(duties.tuning.retention.look_every);
     loop {
@@ -122,6 +128,8 @@ pub(crate) struct RetentionPass {
     pub(crate) duties: Arc<Duties>,
     pub(crate) group: Group,
     sizes: Arc<Sizes>,
+    /// Never locked across an await.
+    pub(crate) listing: Mutex<Listing>,
 }
 
 /// The state between passes.

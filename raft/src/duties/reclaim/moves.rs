@@ -23,6 +23,10 @@ impl RetentionPass {
     /// Frees the log below `end`, and deletes no message. Returns whether the floor has risen.
     pub(super) async fn free_below(&self, end: LogPosition) -> Result<bool, RetentionError> {
         self.catch_up().await?;
+        // The ceiling rests on an older listing, and the survey may have moved pins into packs since.
+        if !Box::pin(self.has_objects_below(end)).await? {
+            return Ok(false);
+        }
         if self.duties.router.knows(FeatureLevel::COMPACTION) {
             self.pin_queues(end).await?;
             self.catch_up().await?;

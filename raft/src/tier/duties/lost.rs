@@ -4,13 +4,16 @@
 //! retention lists the objects before the floor rises over their packs. While the object store does not answer, a pack counts only
 //! if this cluster has uploaded it: an outage must not fill the disks with messages that are uploaded.
 
+use std::collections::BTreeSet;
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use machine::{PackHead, PackNeed};
 use store::position::LogPosition;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::shared::is_of_cluster;
+use crate::condition_log::ConditionLog;
 use crate::duties::retention::{RetentionError, RetentionPass};
 use crate::group::Group;
 use crate::limits::{PACKS_LISTED_AT_ONCE, PINNED_AT_ONCE};
@@ -19,29 +22,75 @@ use crate::tier::store::StoredObject;
 
 /// Maximum wait for one request of a listing. Other topics must not wait for the object store.
 const LIST_WAIT_MAX: Duration = Duration::from_secs(5);
+/// While the floor does not rise, a listing serves this many regular passes.
+const PASSES_A_LISTING: u32 = 6;
+
+/// The last listing of the objects of the packs in a log.
+#[derive(Default)]
+pub(crate) struct Listing {
+    valid_until: Option<Instant>,
+    /// The numbers of the packs without an object.
+    lost: BTreeSet<u64>,
+    /// Holds while such a pack keeps the log.
+    held: ConditionLog,
+}
+
+impl Listing {
+    fn is_valid(&self, now: Instant) -> bool {
+        self.valid_until.is_some_and(|until| now < until)
+    }
+
+    fn renew(&mut self, lost: BTreeSet<u64>, now: Instant, look_every: Duration) {
+        self.lost = lost;
+        self.valid_until = Some(now + look_every * PASSES_A_LISTING);
+    }
+}
 
 impl RetentionPass {
-    /// Lowers `ceiling` to the start of the first pack that messages need, and whose object is not known to exist.
+    /// Whether the floor may rise to `end`, by a new listing.
+    pub(crate) async fn has_objects_below(&self, end: LogPosition) -> Result<bool, RetentionError> {
+        self.last_listing().valid_until = None;
+        Ok(self.before_lost_packs(end).await? >= end)
+    }
+
+    /// Lowers `ceiling` to the start of the first pack that messages need, and whose object a recent listing did not find. Other
+    /// topics can keep the floor below the ceiling for days, so not every pass lists the objects.
     pub(crate) async fn before_lost_packs(
         &self,
         ceiling: LogPosition,
     ) -> Result<LogPosition, RetentionError> {
         let floor = self.group.replica().broker().floor();
         let segments = self.group.store.log().segments();
-        if !segments.iter().filter_map(|segment| segment.end).any(|end| floor < end && end <= ceiling) {
-            // Only whole segments leave the disk, so the object store is rarely asked.
+        let mut packs = self.group.replica().broker().packs_in_log(ceiling);
+        // Only whole segments leave the disk.
+        let can_rise = segments.iter().filter_map(|it| it.end).any(|end| floor < end && end <= ceiling);
+        if packs.is_empty() || !can_rise {
             return Ok(ceiling);
         }
-        let packs = self.group.replica().broker().packs_in_log(ceiling);
-        let mut lost = self.without_objects(packs).await;
-        lost.sort_unstable_by_key(|pack| pack.from);
-        for PackHead { number, from, .. } in lost {
+        let is_valid = self.last_listing().is_valid(Instant::now());
+        if !is_valid {
+            // Later passes can have a higher ceiling.
+            let end = self.group.store.log().pointers().next_position;
+            let all = self.group.replica().broker().packs_in_log(end);
+            let lost = self.without_objects(all).await.iter().map(|pack| pack.number).collect();
+            self.last_listing().renew(lost, Instant::now(), self.duties.tuning.retention.look_every);
+        }
+        packs.retain(|pack| self.last_listing().lost.contains(&pack.number));
+        for PackHead { number, cluster, from, .. } in packs {
             if self.blocking(move |group| is_needed(group, number)).await? {
-                tracing::debug!(group = %self.group.id, number, "the log stays: no object of a pack is found");
+                if self.last_listing().held.holds(Instant::now()) {
+                    let object = object_name(cluster, self.group.id, number);
+                    tracing::warn!(group = %self.group.id, %object,
+                        "the log cannot shrink, because an object of tiered messages is missing or cannot be listed: run `ledgermq tier check`");
+                }
                 return Ok(from.max(floor));
             }
         }
         Ok(ceiling)
+    }
+
+    fn last_listing(&self) -> MutexGuard<'_, Listing> {
+        self.listing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Those of the packs whose objects are not known to exist.
@@ -97,4 +146,23 @@ fn is_needed(group: &Group, number: u64) -> Result<bool, RetentionError> {
     let floor = group.replica().broker().floor();
     let pins = group.replica().broker_mut().pinned_in_pack(number, PINNED_AT_ONCE)?;
     Ok(pins.iter().any(|(pin, _, in_use)| *in_use && pin.position >= floor))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_serves_several_passes() {
+        let (start, look_every) = (Instant::now(), Duration::from_secs(10));
+        let (mut listing, mut listed) = (Listing::default(), Vec::new());
+        for pass in 0..13_u32 {
+            let now = start + look_every * pass;
+            if !listing.is_valid(now) {
+                listing.renew(BTreeSet::new(), now, look_every);
+                listed.push(pass);
+            }
+        }
+        assert_eq!(listed, [0, 6, 12]);
+    }
 }

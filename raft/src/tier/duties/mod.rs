@@ -8,7 +8,7 @@
 
 pub(crate) mod audit;
 mod expired;
-mod lost;
+pub(crate) mod lost;
 mod objects;
 mod place;
 mod ranges;
