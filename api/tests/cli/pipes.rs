@@ -44,6 +44,20 @@ fn a_full_file_has_only_whole_messages() {
     assert_eq!(node.run("cat out"), bodies[0]);
 }
 
+#[test]
+fn bodies_and_a_standard_stream_can_share_a_file() {
+    let node = Node::start();
+    node.run("ledgermq send jobs --body whole");
+    let receive = "ledgermq receive jobs --wait 60s";
+    let new = node.run(&format!("{receive} -g new --out /dev/stdout > new; cat new"));
+    assert!(new.starts_with("wholewhole\n"), "the report follows the body: {new}");
+    for (name, append) in [("stdout", ">>"), ("stderr", "2>>")] {
+        node.run(&format!("echo earlier > log; {receive} -g {name} --out /dev/{name} {append} log"));
+        let log = node.run("cat log");
+        assert!(log.starts_with("earlier\n") && log.contains("whole"), "{log}");
+    }
+}
+
 /// What `script` prints if its pipe is read only after its end. The warning shows that `receive` has waited for the reader.
 fn read_late(script: &str) -> String {
     let node = Node::start();

@@ -196,9 +196,7 @@ impl ReceiveArgs {
         let is_free = self.output == ReceiveFormat::Text && !self.receipts;
         self.prints_bodies = self.out.as_deref().is_some_and(|out| output::is_named_by(out, is_free));
         if let Some(path) = self.out.as_ref().filter(|_| !self.prints_bodies) {
-            // The file may be the only copy of messages that an earlier command acknowledged. It stays until a message arrives.
-            let opened = File::options().write(true).create(true).truncate(false).open(path);
-            let created = opened.map(|file| self.written.set(file).expect("set once, here"));
+            let created = self.open_for_bodies(path);
             created.map_err(|error| Failure::io(format!("create {}", path.display()), &error))?;
         }
         if without_group {

@@ -1,6 +1,10 @@
 //! Writes received messages to standard output, and their bodies to the file of `--out`.
 
+use std::fs::File;
 use std::io::{self, IsTerminal};
+use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::Arc;
 
 use proto::v2;
@@ -15,7 +19,30 @@ use crate::body;
 use crate::limits::INTERRUPTED_PRINT_WAIT;
 use crate::received::{is_compressed, text, value};
 
+/// Standard output or standard error, if that stream writes to the same regular file.
+fn stream_into(file: &File) -> Option<File> {
+    let identity =
+        |file: &File| file.metadata().ok().filter(|it| it.is_file()).map(|it| (it.dev(), it.ino()));
+    let wanted = identity(file)?;
+    let output = io::stdout().as_fd().try_clone_to_owned();
+    let errors = io::stderr().as_fd().try_clone_to_owned();
+    [output, errors].into_iter().flatten().map(File::from).find(|stream| identity(stream) == Some(wanted))
+}
+
 impl ReceiveArgs {
+    /// Opens the file of `--out`. Call it once, before the first message.
+    pub(super) fn open_for_bodies(&self, path: &Path) -> io::Result<()> {
+        // The file may be the only copy of messages that an earlier command acknowledged. It stays until a message arrives.
+        let opened = File::options().write(true).create(true).truncate(false).open(path)?;
+        // Two positions in one file would overwrite each other's bytes. The shell has already emptied such a file, or appends to it.
+        let stream = stream_into(&opened);
+        if stream.is_some() {
+            self.replaced.set(()).expect("no body is written yet");
+        }
+        self.written.set(stream.unwrap_or(opened)).expect("set once, here");
+        Ok(())
+    }
+
     /// Prints messages. Returns how many of the first ones have arrived, and so may be acknowledged.
     pub(super) fn hand_over(&self, messages: &[v2::Message]) -> (usize, Result<(), Stop>) {
         let was_late = self.warned.get().is_some();
