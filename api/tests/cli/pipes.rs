@@ -42,6 +42,9 @@ fn a_full_file_has_only_whole_messages() {
     assert_eq!(node.run("cat raw").lines().collect::<Vec<_>>(), bodies);
     node.fails(1, &format!("{limit}; {} --max 3 --out out > /dev/null", receive("out")), &["write a body"]);
     assert_eq!(node.run("cat out"), bodies[0]);
+    let dash = format!("{limit}; {} --max 3 --out - > dash", receive("dash"));
+    node.fails(1, &dash, &["cannot write to standard output"]);
+    assert_eq!(node.run("cat dash"), bodies[0]);
 }
 
 #[test]

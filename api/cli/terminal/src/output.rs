@@ -160,8 +160,8 @@ pub fn warn_of_dash(flag: &str, file: &std::path::Path) {
 /// Standard output cannot be written.
 pub fn try_bytes(bytes: &[u8]) -> std::io::Result<()> {
     let mut out = standard_output()?;
-    out.write_all(bytes)?;
-    out.flush()
+    out.flush()?;
+    write_whole(&out, bytes)
 }
 
 /// Standard output, if it is open for writing. The standard library would report a write to any other descriptor as done.
