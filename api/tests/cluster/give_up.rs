@@ -119,6 +119,25 @@ fn a_lost_group_blocks_nothing_else_and_is_given_up() {
 }
 
 #[test]
+fn the_successor_of_a_placed_group_begins_while_a_node_is_still_joining() {
+    let mut machines = Machines::founded();
+    machines.cli(1, &["cluster", "add-groups", "--nodes", "n1,n2,n3"]).code(0);
+    machines.cli(1, &["topic", "create", "orders", "--broker-group", "g2"]).code(0);
+    machines.cli(1, &["cluster", "remove-voter", "n1", "--group", "g2", "--yes"]).code(0);
+    let old = id_of(&machines, "n3");
+    machines.wipe(3);
+    machines.start(3);
+    until("the new node has the votes of meta and g1", || {
+        machines.voters(1)[..2].iter().all(|voters| voters.len() == 3 && !voters.contains(&old))
+    });
+    until("g2 is lost", || machines.cli(1, &["cluster", "give-up", "g2", "--dry-run"]).code == 0);
+
+    machines.cli(1, &["cluster", "give-up", "g2", "--yes", "--wait", "2m"]).code(0);
+    machines.cli(1, &["send", "orders", "--timeout", "60s"]).code(0);
+    machines.until_ready(&[1, 2, 3]);
+}
+
+#[test]
 fn r6_the_replica_of_a_group_that_was_given_up_is_not_served_and_not_deleted() {
     let mut machines = with_a_group_on_one_node();
     let before = send(&machines, 1, "before");

@@ -169,9 +169,8 @@ impl Membership {
         let has_space =
             |id: NodeId| self.check_logs_fit(status, |node| usize::from(node == id), |_| 0).is_ok();
         running.sort_by_key(|info| (!has_space(info.id), placed(info.id), info.id));
-        let (able, joining): (Vec<&NodeInfo>, Vec<&NodeInfo>) =
-            running.into_iter().partition(|info| can_found(status, info.id));
-        let able: Vec<Located<'_>> = able.into_iter().map(located).collect();
+        running.retain(|info| can_found(status, info.id));
+        let able: Vec<Located<'_>> = running.into_iter().map(located).collect();
         // A replica that was moving made the number even.
         let replicas = lost.placed.as_ref().map(|placed| placed.len().saturating_sub(1) / 2 * 2 + 1);
         let chosen = match replicas {
@@ -186,12 +185,9 @@ impl Membership {
                 "no node can begin a broker group: all that answer are still joining".into(),
             ));
         }
-        // A node that replaces a lost one cannot finish joining before this. It gets its replica and its vote afterwards.
-        let others: Option<Vec<NodeId>> = replicas.map(|replicas| {
-            joining.iter().map(|info| info.id).take(replicas.saturating_sub(founders.len())).collect()
-        });
-        let gets =
-            |id: NodeId| founders.contains(&id) || others.as_ref().is_none_or(|others| others.contains(&id));
+        // A placed broker group begins only while its founders are its whole placement: see `decisions::may_found`.
+        let others: Option<Vec<NodeId>> = replicas.map(|_| Vec::new());
+        let gets = |id: NodeId| founders.contains(&id) || replicas.is_none();
         self.check_logs_fit(status, |node| usize::from(gets(node)), |_| 0)?;
         Ok(Successor::New { founders, others })
     }
