@@ -130,6 +130,28 @@ fn one_broker_group_continues_inside_its_cluster() {
 }
 
 #[test]
+fn a_recovered_broker_group_gets_three_replicas_when_its_lost_nodes_are_removed() {
+    let (local, _) = Local::start(5, 1);
+    local.client(&["cluster", "add-groups", "--nodes", "3,4,5"]).code(0);
+    local.client(&["topic", "create", "orders", "--broker-group", "g2"]).code(0);
+    local.client(&["send", "orders", "--timeout", "60s"]).code(0);
+    local.until_applied("g2", 3);
+    for node in ["5", "4", "3"] {
+        local.local(&["kill", node]).code(0);
+    }
+    let args = ["--group", "g2", "--yes", "--endpoint", &local.endpoint_of(1)];
+    until("the recovery", || recover(&data_of(&local, 3), &args).code == 0);
+    local.local(&["restart", "3"]).code(0);
+    local.client(&["send", "orders", "--timeout", "60s"]).code(0);
+    for node in ["4", "5"] {
+        local.client(&["cluster", "remove-node", node, "--yes"]).code(0);
+    }
+    until("three replicas", || {
+        crate::cluster::placement::group_at(&local, 1, "g2")["placement"] == json!([1, 2, 3])
+    });
+}
+
+#[test]
 fn a_broker_group_is_recovered_only_if_it_is_lost_and_from_its_best_replica() {
     let (local, _) = Local::start(5, 1);
     local.local(&["kill", "5"]).code(0);

@@ -163,7 +163,14 @@ impl Membership {
     /// possible, and the one with the fewest replicas. `None` if no node is free.
     fn free_node(&self, status: &ClusterStatus, group: &GroupStatus, removed: NodeId) -> Option<NodeId> {
         let placement = group.placed.as_ref()?;
-        let has_begun = |id: NodeId| !group.voters.contains(&id) && is_moving(placement.len(), &group.voters);
+        // After `cluster recover`, the lost nodes of a group of three have no votes either. No replica moves to them.
+        let can_be_target = |id: NodeId| {
+            placement.len().is_multiple_of(2)
+                || status.nodes.iter().any(|node| node.info.id == id && node.alive)
+        };
+        let has_begun = |id: NodeId| {
+            !group.voters.contains(&id) && is_moving(placement.len(), &group.voters) && can_be_target(id)
+        };
         if let Some(node) = placement.iter().find(|id| **id != removed && has_begun(**id)) {
             // An earlier attempt has chosen it.
             return Some(*node);
