@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use machine::hash::hash64;
-use proto::v2::{Code, Message, MessageType, SendMessageRequest};
+use proto::v2::{Code, FilterExpression, FilterType, Message, MessageType, SendMessageRequest};
 use serde_json::Value;
 use testkit::{Ended, Local, PATIENCE, ledgermq};
 use tokio::task::JoinSet;
@@ -378,4 +378,40 @@ async fn a_cancelled_spread_does_not_stop_a_broker_group_without_message_groups(
         client.send(plain_in(queue, 4)).await;
     }
     lease_all(&client, "plain", 4).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unwanted_message_from_before_a_spread_does_not_stop_a_consumer_group() {
+    let (local, started) = Local::start(1, 1);
+    local.client(&["topic", "create", TOPIC, "--type", "fifo", "--queues", "1"]).code(0);
+    local.client(&["topic", "update", TOPIC, "--queues", "2"]).code(0);
+    let client = Client::over(Load::over(&started).endpoints[0].clone(), "client");
+    let tagged = |tag: &str| {
+        message_with(TOPIC, tag, |it| {
+            it.message_group = Some("order-1".into());
+            it.tag = Some(tag.into());
+        })
+    };
+    let mut requests = Vec::new();
+    for (group, kind, text) in
+        [("tags", FilterType::Tag, "wanted"), ("sql", FilterType::Sql, "TAGS = 'wanted'")]
+    {
+        local.client(&["group", "create", group, "--fifo"]).code(0);
+        let mut request = receive(TOPIC, group, 1_000);
+        request.filter_expression = Some(FilterExpression { r#type: kind as i32, expression: text.into() });
+        // A receive that creates cursors also skips messages, so the cursors must exist first.
+        assert!(client.bodies(request.clone()).await.is_empty());
+        requests.push((group, request));
+    }
+    client.send(tagged("unwanted")).await;
+    local.client(&["topic", "spread", TOPIC, "--yes", "--timeout", "60s", "--wait", "0s"]).code(0);
+    client.send(tagged("wanted")).await;
+    for (group, request) in requests {
+        let (began, mut bodies) = (Instant::now(), Vec::new());
+        while bodies.is_empty() {
+            assert!(began.elapsed() < PATIENCE, "the consumer group {group} stays before the fence");
+            bodies = client.bodies(request.clone()).await;
+        }
+        assert_eq!(bodies, ["wanted"], "{group}");
+    }
 }

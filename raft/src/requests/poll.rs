@@ -212,10 +212,12 @@ impl Requests {
                 _ => Err(ProposeError::NotLeader(group.leader())),
             };
         }
-        // In such a topic unwanted messages count as backlog until they are skipped, so they are skipped at once.
+        // Unwanted messages count as unacknowledged until they are skipped. The backlog of a keeping topic and the clearance for
+        // a spread depend on that count, so there they are skipped at once.
         let skips = may_skip
             && receive.filter != Filter::All
-            && self.keeping.contains(&self.router.catalog.latest(), receive.topic);
+            && (self.keeping.contains(&self.router.catalog.latest(), receive.topic)
+                || receive.fifo && is_before_fence(group, receive));
         let view = view(group, receive, skips);
         let scan = match filter {
             Some(filter) if view.has_room => filter.scan(self, group, receive).await.map_err(unknown)?,
@@ -274,6 +276,12 @@ fn with_queues<'a>(group: &Group, receive: &'a Receive) -> Cow<'a, Receive> {
     }
     let queues = group.replica().broker().lite_queues(receive, clock::now_ms());
     Cow::Owned(Receive { queues, lite: None, ..receive.clone() })
+}
+
+/// Whether a receive has unread messages from before a spread.
+fn is_before_fence(group: &Group, receive: &Receive) -> bool {
+    let replica = group.replica();
+    replica.broker().is_before_fence(receive)
 }
 
 /// `skips`: whether a receive is also due for messages that its tags do not accept.

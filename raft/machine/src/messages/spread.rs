@@ -24,7 +24,7 @@ use crate::limits::{CLEARED_AFTER_OFFSET_SET_MS, LITE_QUEUES_FROM};
 use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 use crate::outcome::Outcome;
 use crate::query::{KnownMessage, UnackedCount};
-use crate::request::{MessageLocation, Published, Rejection};
+use crate::request::{MessageLocation, Published, Receive, Rejection};
 use crate::{Machine, MachineFailure};
 
 /// The spreads of all topics, and the consumer groups that are cleared for them.
@@ -214,6 +214,17 @@ impl<T: TableStore> Machine<T> {
             waits.then_some(spread.generation)
         };
         queues.filter(|queue| queue.topic == topic).filter_map(waits_at).min()
+    }
+
+    /// Whether one of the cursors of a receive has not reached its fence. Its consumer group is not cleared until it has, even if
+    /// its filter accepts none of the remaining messages.
+    pub fn is_before_fence(&self, receive: &Receive) -> bool {
+        self.spreads.by_topic.contains_key(&receive.topic)
+            && receive.cursors().any(|key| {
+                let (fence, first) = (self.spreads.fence(key), self.queues.bounds(key.queue).0);
+                fence != u64::MAX
+                    && self.cursors.get(&key).is_some_and(|cursor| cursor.next.max(first) < fence)
+            })
     }
 
     /// The unacked messages of a consumer group here from before a spread; `None` if the spread has not started here.
