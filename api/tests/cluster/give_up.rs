@@ -7,6 +7,8 @@ use std::time::Instant;
 use serde_json::{Value, json};
 use testkit::{Ended, Image, Local, Machines, PATIENCE, ledgermq, until};
 
+use crate::cluster::placement::group_at;
+
 /// Three nodes. `g2` is only on the third, and has queue 0 of the topic `orders`.
 fn with_a_group_on_one_node() -> Machines {
     let machines = Machines::founded();
@@ -135,6 +137,44 @@ fn the_successor_of_a_placed_group_begins_while_a_node_is_still_joining() {
     machines.cli(1, &["cluster", "give-up", "g2", "--yes", "--wait", "2m"]).code(0);
     machines.cli(1, &["send", "orders", "--timeout", "60s"]).code(0);
     machines.until_ready(&[1, 2, 3]);
+}
+
+#[test]
+fn a_successor_with_fewer_replicas_grows_to_three() {
+    let (local, _) = Local::start(5, 1);
+    local.client(&["cluster", "add-groups", "--nodes", "3,4,5"]).code(0);
+    local.client(&["topic", "create", "orders", "--broker-group", "g2"]).code(0);
+    // Two nodes can then keep `meta` running, and only those two can begin the successor.
+    for node in ["3", "4", "5"] {
+        local.client(&["cluster", "remove-voter", node, "--group", "meta", "--yes"]).code(0);
+    }
+    for node in ["3", "4", "5"] {
+        local.local(&["kill", node]).code(0);
+    }
+    until("g2 is lost", || local.client(&["cluster", "give-up", "g2", "--dry-run"]).code == 0);
+    let given_up = local.client(&["cluster", "give-up", "g2", "--yes", "--wait", "2m"]).code(0);
+    assert!(given_up.err.contains("cluster add-voter NODE --group g3"), "{given_up:?}");
+    local.client(&["send", "orders", "--timeout", "60s"]).code(0);
+
+    for node in ["3", "4"] {
+        local.local(&["restart", node]).code(0);
+    }
+    until("node 3 votes", || local.client(&["cluster", "add-voter", "3", "--group", "g3"]).code == 0);
+    until("three voters", || group_at(&local, 1, "g3")["voters"] == json!([1, 2, 3]));
+    let refused = local.client(&["cluster", "add-voter", "4", "--group", "g3"]).code(1);
+    assert!(refused.err.contains("g3 has no replica at node 4"), "{refused:?}");
+    assert_eq!(group_at(&local, 1, "g3")["placement"], json!([1, 2, 3]));
+}
+
+#[test]
+fn a_broker_group_on_one_node_grows_and_survives_the_loss_of_that_node() {
+    let mut machines = with_a_group_on_one_node();
+    let sent = send(&machines, 1, "before");
+    for node in ["n1", "n2"] {
+        machines.cli(1, &["cluster", "add-voter", node, "--group", "g2"]).code(0);
+    }
+    machines.wipe(3);
+    receive(&machines, 1, sent);
 }
 
 #[test]

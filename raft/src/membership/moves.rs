@@ -9,18 +9,23 @@
 //!
 //! An old node that is down loses its vote just before the new one gets one. If both votes counted, the quorum could be
 //! larger, and the failure of the new node would stop the broker group.
+//!
+//! A broker group with fewer than three replicas grows by the first steps of a move: see [`Membership::prepare_voter`].
 
 use machine::MetaAction;
 use machine::catalog::Catalog;
 use machine::names::{NodeId, RaftGroupId};
-use tokio::time::Instant;
+use machine::request::RequestError;
+use tokio::time::{Instant, sleep};
 
 use crate::group::Group;
 use crate::group::rejoin::ROLE_REJOINING;
 use crate::latest::Latest;
 use crate::membership::Membership;
 use crate::membership::join::CAUGHT_UP_WITHIN;
-use crate::reports::status::GroupStatus;
+use crate::membership::lost::status_of;
+use crate::membership::voters::VoterChange;
+use crate::reports::status::{ClusterStatus, GroupStatus};
 use crate::routing::Reply;
 use crate::routing::route::{Leader, invalid};
 use crate::routing::submit::done;
@@ -29,6 +34,10 @@ use crate::routing::submit::done;
 const STEP_WITHIN: std::time::Duration = std::time::Duration::from_secs(4);
 /// Maximum wait for `meta` to confirm a placement. The callers ask again, and have other work meanwhile.
 const PLACEMENT_WITHIN: std::time::Duration = std::time::Duration::from_secs(2);
+/// Pause before the answer that a new voter is not ready. The callers ask again at once.
+const ASK_AGAIN_AFTER: std::time::Duration = std::time::Duration::from_millis(200);
+/// The number of nodes to which a placement can grow. One more would look like an unfinished move, and block other moves.
+const GROWS_TO: usize = 3;
 
 /// Progress of a move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -99,17 +108,11 @@ impl Membership {
             if !self.answers(to, until()).await {
                 return Err(invalid(errors::node_no_answer(to)));
             }
-            let place_new = MetaAction::Place { group, node: to, placed: true };
-            if !placement.contains(&to) {
-                self.check_space(&status, |node| usize::from(node == to && !status.has_data(to, group)))?;
-                self.router.change(place_new.clone(), until()).await.and_then(done)?;
-            }
-            self.change_replica(group, to, true, until()).await?;
-            if let Some(progress) = known.and_then(|known| progress_before_vote(known, to)) {
+            if let Some(progress) =
+                self.add_replica(&status, group, to, placement.contains(&to), deadline).await?
+            {
                 return Ok(progress);
             }
-            // This fails if `to` is removed, and makes a running removal check again: see `removal.rs`.
-            self.router.change(place_new, until()).await.and_then(done)?;
             let runs = status.nodes.iter().any(|node| node.info.id == from && node.alive);
             if !runs && voters.len() > 1 && voters.contains(&from) {
                 let change = self.change_voters_from(&[], group, from, false, until()).await?;
@@ -136,6 +139,71 @@ impl Membership {
             tracing::info!(%group, %from, %to, "replica moved");
             Ok(moved)
         })
+    }
+
+    /// Gives a node a replica of a placed broker group. Returns its progress, or `None` if it can get a vote now.
+    async fn add_replica(
+        &self,
+        status: &ClusterStatus,
+        group: RaftGroupId,
+        node: NodeId,
+        is_placed: bool,
+        deadline: Instant,
+    ) -> Result<Option<Move>, RequestError> {
+        let until = || deadline.min(Instant::now() + STEP_WITHIN);
+        let place = MetaAction::Place { group, node, placed: true };
+        if !is_placed {
+            self.check_space(status, |id| usize::from(id == node && !status.has_data(node, group)))?;
+            self.router.change(place.clone(), until()).await.and_then(done)?;
+        }
+        self.change_replica(group, node, true, until()).await?;
+        if let Some(progress) = status_of(status, group).and_then(|known| progress_before_vote(known, node)) {
+            return Ok(Some(progress));
+        }
+        // This fails if the node is removed, and makes a running removal check again: see `removal.rs`.
+        self.router.change(place, until()).await.and_then(done)?;
+        Ok(None)
+    }
+
+    /// Gives a replica to a node that is to vote in a placed broker group, if the group then has at most three. Returns the
+    /// progress while that replica is not ready for its vote. `None`: the leader can give the vote, or refuse it.
+    pub(super) async fn prepare_voter(
+        &self,
+        group: RaftGroupId,
+        node: NodeId,
+        deadline: Instant,
+    ) -> Result<Option<VoterChange>, RequestError> {
+        let was_placed =
+            self.router.catalog.latest().placements.get(&group).map(|nodes| nodes.contains(&node));
+        let Some(was_placed) = was_placed else { return Ok(None) };
+        let until = || deadline.min(Instant::now() + STEP_WITHIN);
+        let status = self.reports.status().await;
+        let led = |id: RaftGroupId| status_of(&status, id).filter(|known| known.leader.is_some());
+        // A broker group with a leader has begun. One that has not would never begin with another placement: see
+        // `decisions::may_found`.
+        let known = led(group).ok_or(RequestError::NoLeader { group })?;
+        // A replica that exists can get its vote without `meta`.
+        if known.voters.contains(&node) || (was_placed && led(RaftGroupId::META).is_none()) {
+            return Ok(None);
+        }
+        let catalog = self.requests.confirmed_catalog(until()).await?.catalog;
+        let Some(placement) = catalog.placements.get(&group) else { return Ok(None) };
+        let is_placed = placement.contains(&node);
+        if placement.len() + usize::from(!is_placed) > GROWS_TO {
+            return Ok(None);
+        }
+        if !self.answers(node, until()).await {
+            return if is_placed { Ok(None) } else { Err(invalid(errors::node_no_answer(node))) };
+        }
+        let Some(progress) = self.add_replica(&status, group, node, is_placed, deadline).await? else {
+            return Ok(None);
+        };
+        sleep(ASK_AGAIN_AFTER).await;
+        Ok(Some(VoterChange {
+            done: false,
+            voters: known.voters.clone(),
+            behind: progress.behind.unwrap_or(0),
+        }))
     }
 
     fn known_leader(&self, group: RaftGroupId) -> Option<NodeId> {

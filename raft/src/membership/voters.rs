@@ -147,7 +147,7 @@ impl Membership {
     }
 
     /// Adds or removes a node's vote in a Raft group. Works on it until the deadline. If the change is not done then,
-    /// repeat the call, through any node.
+    /// repeat the call, through any node. A placed broker group with fewer than three replicas first gets one on the node.
     ///
     /// # Errors
     /// [`machine::request::Rejection::Invalid`] if no voter would remain, fewer than a quorum of the remaining voters
@@ -163,6 +163,9 @@ impl Membership {
         self.reports.note_chosen_leaders();
         Box::pin(async move {
             self.refuse_lost(&[group], deadline).await?;
+            if votes && let Some(waiting) = self.prepare_voter(group, node, deadline).await? {
+                return Ok(waiting);
+            }
             self.change_voters_from(&[], group, node, votes, deadline).await
         })
     }

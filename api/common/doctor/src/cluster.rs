@@ -425,5 +425,7 @@ mod tests {
         assert!(advice(&status, "voters", "g1").contains("cluster add-voter"));
         status.groups[1].replicas.truncate(1);
         assert!(advice(&status, "voters", "g1").starts_with("add nodes"));
+        status.groups[1].placement = status.groups[1].voters.clone();
+        assert!(advice(&status, "voters", "g1").contains("cluster add-voter NODE --group g1"));
     }
 }

@@ -68,6 +68,18 @@ fn voters(status: &ClusterStatusResponse, group: &BrokerGroup, found: &mut Vec<F
         let sentence = LocalizedText::new(code, template).with("alive", alive);
         sentence.with("voters", voters).with("majority", majority)
     };
+    // A node that joins gets no replica of a placed broker group.
+    let or_grow = |advice: LocalizedText| {
+        match group.placement.len() {
+        1 | 2 => LocalizedText::new(
+            "add_replicas",
+            "it needs three running replicas: run `ledgermq cluster add-voter NODE --group {group}` for other nodes. Until \
+             then, back it up often",
+        )
+        .with("group", group.name.as_str()),
+        _ => advice,
+    }
+    };
     let (level, what, advice) = if alive < majority {
         (
             Level::Bad,
@@ -90,7 +102,10 @@ fn voters(status: &ClusterStatusResponse, group: &BrokerGroup, found: &mut Vec<F
         (
             Level::Warn,
             LocalizedText::new("voter_alone", "only one node has a replica"),
-            LocalizedText::new("add_nodes", "add nodes, or back it up often: its disk is the only copy"),
+            or_grow(LocalizedText::new(
+                "add_nodes",
+                "add nodes, or back it up often: its disk is the only copy",
+            )),
         )
     } else if alive == majority {
         (
@@ -99,10 +114,10 @@ fn voters(status: &ClusterStatusResponse, group: &BrokerGroup, found: &mut Vec<F
                 "voters_none_to_spare",
                 "{alive} of {voters} voters run, {majority} are needed: none to spare",
             ),
-            LocalizedText::new(
+            or_grow(LocalizedText::new(
                 "next_failure_stops",
                 "the next failure stops it: start the other voters, or `ledgermq cluster add-voter`",
-            ),
+            )),
         )
     } else if voters.is_multiple_of(2) {
         (

@@ -159,9 +159,13 @@ Examples:
         confirm: ConfirmArgs,
     },
     /// Give a node its votes again, after it has caught up
-    #[command(after_help = "Examples:
+    #[command(
+        after_help = "With --group, a placed broker group that has fewer than three replicas first gets one on the node.
+
+Examples:
   ledgermq cluster add-voter node3
-  ledgermq cluster add-voter 3 --group g1 --wait 1h")]
+  ledgermq cluster add-voter 3 --group g1 --wait 1h"
+    )]
     AddVoter(VoterArgs),
     /// Take a node's votes: it keeps its replicas, but does not count for a majority
     #[command(

@@ -10,7 +10,7 @@ use proto::admin::{ClusterStatusRequest, GiveUpBrokerGroupRequest, GiveUpBrokerG
 use serde_json::{Value, json};
 use terminal::ask;
 use terminal::exit::Failure;
-use terminal::output::ConfirmArgs;
+use terminal::output::{ConfirmArgs, note};
 use wire::table::table;
 
 use super::nodes::WaitArgs;
@@ -46,7 +46,8 @@ impl GiveUpArgs {
         }
         let status = ask!(broker.cluster_status(ClusterStatusRequest {}))?;
         let level = FeatureLevel::of_wire(status.feature_level);
-        let list = list(group, &loss, &ClusterView::from(status), level);
+        let before = ClusterView::from(status);
+        let list = list(group, &loss, &before, level);
         if self.dry_run {
             output.print(&value(group, &loss, ""), || format!("{list}\nNothing was changed."));
             return Ok(());
@@ -62,6 +63,12 @@ impl GiveUpArgs {
                  replica of {group}: `ledgermq log salvage DIR` reads its messages"
             )
         });
+        // The broker group is given up, even if this call fails.
+        if let Ok(status) = ask!(broker.cluster_status(ClusterStatusRequest {}))
+            && let Some(warning) = fewer_replicas(group, &before, successor, &ClusterView::from(status))
+        {
+            note(&warning);
+        }
         Ok(())
     }
 
@@ -83,6 +90,23 @@ impl GiveUpArgs {
             }
         }
     }
+}
+
+/// A warning if the successor of a placed broker group has fewer replicas. It begins only on nodes that run and have joined.
+fn fewer_replicas(group: &str, before: &ClusterView, successor: &str, after: &ClusterView) -> Option<String> {
+    let replicas = |view: &ClusterView, name: &str| {
+        view.groups.iter().find(|known| known.name == name)?.placement.as_ref().map(Vec::len)
+    };
+    let (had, has) = (replicas(before, group)?, replicas(after, successor)?);
+    let advice = match has {
+        0..3 => format!(
+            ". When more nodes have joined, add replicas until it has three: ledgermq cluster add-voter NODE --group {successor}"
+        ),
+        _ => String::new(),
+    };
+    (has < had).then(|| {
+        format!("warning: {successor} has fewer replicas than {group}: {has} instead of {had}{advice}")
+    })
 }
 
 /// The result for programs. `successor` is empty if the group is not given up.

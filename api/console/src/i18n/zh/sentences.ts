@@ -59,6 +59,7 @@ const sentences: Readonly<Record<string, string>> = {
   add_voters: "该节点故障会使该组停止：请用 `ledgermq cluster add-voter NODE` 为其他节点授予投票权",
   voter_alone: "仅由一个节点持有",
   add_nodes: "该磁盘丢失的数据无法恢复：请添加节点，或经常备份",
+  add_replicas: "需要三个运行中的副本：请对其他节点运行 `ledgermq cluster add-voter NODE --group {group}`。在此之前请经常备份",
   voters_none_to_spare: "{voters} 个投票者中有 {alive} 个在运行，需要 {majority} 个：没有余量",
   next_failure_stops: "再出现一次故障就会停止：启动其余节点，或 `ledgermq cluster add-voter`",
   voters_even: "{voters} 个投票者能承受的故障并不比 {fewer} 个多",
