@@ -9,6 +9,7 @@ use super::error::is_passing;
 use super::segment::{SPARE_NAME, SegmentHeader, Watermark};
 use super::state::Shared;
 use crate::disk::{Disk, DiskFile, DiskSpace};
+use crate::limits::free_bytes_beside_spare;
 
 /// Creates the spare file, which becomes a segment later. Its space is reserved and synced.
 pub(crate) fn make_spare(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
@@ -23,14 +24,19 @@ pub(crate) fn make_spare(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<
     Ok(file)
 }
 
-/// As [`make_spare`], but does not even try if the disk has less free space. The attempt would take all of it for a
-/// moment, and every other write to the disk would fail.
-pub(crate) fn make_spare_if_room(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
+/// As [`make_spare`], but does not even try unless `left_bytes` stay free. On a full disk the attempt would take all
+/// free space for a moment, and every other write to the disk would fail.
+pub(crate) fn make_spare_if_room(
+    disk: &dyn Disk,
+    dir: &Path,
+    bytes: u64,
+    left_bytes: u64,
+) -> io::Result<Arc<dyn DiskFile>> {
     // An interrupted attempt may have left one, whose space counts as used.
     let _ = disk.remove(&dir.join(SPARE_NAME));
     match disk.space(dir) {
         // Some file systems do not know their size.
-        Ok(DiskSpace { total, free }) if total > 0 && free < bytes => {
+        Ok(DiskSpace { total, free }) if total > 0 && free < bytes + left_bytes => {
             let reason = format!(
                 "a segment needs {bytes} bytes, but only {free} are free: free space, or lower log.segment_bytes"
             );
@@ -208,7 +214,7 @@ fn work(state: &PrepareState, disk: &dyn Disk, dir: &Path, segment_bytes: u64, s
             drop(jobs);
             let spare = match awaited {
                 true => make_spare(disk, dir, segment_bytes),
-                false => make_spare_if_room(disk, dir, segment_bytes),
+                false => make_spare_if_room(disk, dir, segment_bytes, free_bytes_beside_spare(segment_bytes)),
             };
             let lacks_room = spare.as_ref().is_err_and(is_out_of_room);
             let may_succeed_later = lacks_room || spare.as_ref().is_err_and(is_passing);

@@ -131,7 +131,7 @@ fn initialize(disk: &dyn Disk, dir: &Path, identity: &LogIdentity, options: &Log
     let marker = dir.join(INITIALIZING_NAME);
     disk.create(&marker)?;
     disk.sync_dir(dir)?;
-    let spare = make_spare_if_room(disk, dir, options.segment_bytes)?;
+    let spare = make_spare_if_room(disk, dir, options.segment_bytes, 0)?;
     let header = SegmentHeader {
         base: LogPosition(0),
         base_index: 0,

@@ -201,6 +201,24 @@ fn a_log_reserves_no_segment_that_the_disk_has_no_room_for() {
 }
 
 #[test]
+fn a_log_takes_the_last_free_space_only_when_it_must_write() {
+    let disk = SimulatedDisk::new(1);
+    // Two segments fit, but they leave less than the tables need.
+    disk.set_capacity(Some(2 * options().segment_bytes + (12 << 10)));
+    let log = CommitLog::open(Arc::new(disk.clone()), Path::new("log"), identity(), options()).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !log.lacks_room() {
+        assert!(Instant::now() < deadline, "it has reserved the last free space");
+        std::thread::yield_now();
+    }
+    for index in 0..40 {
+        append(&log, vec![frame(index, 1, 1500)]);
+    }
+    assert_eq!(log.segments().len(), 2);
+    log.close();
+}
+
+#[test]
 fn a_log_without_a_file_for_its_next_segment_asks_again_when_it_needs_one() {
     let disk = SimulatedDisk::new(1);
     let options = LogOptions { segment_bytes: 16 << 10, ..LogOptions::default() };
