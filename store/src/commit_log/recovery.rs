@@ -186,9 +186,14 @@ pub(crate) fn load_segments(
 }
 
 /// Checks that no segment is missing, and returns the last purged entry.
-fn check_chain(segments: &[SegmentEntry], fields: &SuperblockFields) -> Result<Option<EntryId>, OpenError> {
-    let damaged = |position, reason: String| {
-        OpenError::Damaged(Damage { segment: super::segment::segment_name(position), position, reason })
+pub(crate) fn check_chain(
+    segments: &[SegmentEntry],
+    fields: &SuperblockFields,
+) -> Result<Option<EntryId>, Damage> {
+    let damaged = |position, reason: String| Damage {
+        segment: super::segment::segment_name(position),
+        position,
+        reason,
     };
     let (Some(first), Some(last)) = (segments.first(), segments.last()) else {
         return Err(damaged(fields.oldest, "there are no segments".into()));

@@ -145,6 +145,23 @@ fn every_missing_part_of_a_log_is_reported() {
 }
 
 #[test]
+fn a_check_finds_each_missing_segment_that_prevents_a_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path());
+    append(&log, (0..150).map(|index| frame(index, 1, 1500)).collect());
+    log.close();
+    let inspect = || Inspection::open(Arc::new(RealDisk), dir.path()).unwrap();
+    for segment in inspect().segments {
+        let path = dir.path().join(&segment.name);
+        let bytes = std::fs::read(&path).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(inspect().check(|_| {}).unwrap().damages.len(), 1, "without {}", segment.name);
+        std::fs::write(&path, bytes).unwrap();
+    }
+    assert_eq!(inspect().check(|_| {}).unwrap().damages, []);
+}
+
+#[test]
 fn a_log_says_that_the_next_segment_has_no_room_and_goes_on_when_it_has() {
     let disk = SimulatedDisk::new(1);
     // There is space for two segments, but not for three.

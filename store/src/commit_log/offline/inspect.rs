@@ -9,7 +9,7 @@ use super::scan::Scanner;
 use crate::commit_log::frame::{FrameError, FrameHeader};
 use crate::commit_log::identity::IDENTITY_NAME;
 use crate::commit_log::prepare::index_bytes;
-use crate::commit_log::recovery::{load_segments, read_watermark, scan_open, tried};
+use crate::commit_log::recovery::{check_chain, load_segments, read_watermark, scan_open, tried};
 use crate::commit_log::segment::segment_name;
 use crate::commit_log::state::SegmentEntry;
 use crate::commit_log::superblock::{SUPERBLOCK_NAME, Superblock, SuperblockFields};
@@ -114,6 +114,8 @@ pub struct Inspection {
     /// The segments, ascending.
     pub segments: Vec<SegmentLine>,
     entries: Vec<SegmentEntry>,
+    /// The first missing segment, by the rule of a start.
+    missing: Option<Damage>,
 }
 
 impl Inspection {
@@ -157,6 +159,7 @@ impl Inspection {
             durable: last.footer.map_or(watermark.position, |footer| footer.end),
             torn,
             segments: entries.iter().map(line).collect(),
+            missing: check_chain(&entries, &fields).err(),
             entries,
             disk,
         })
@@ -225,14 +228,7 @@ impl Inspection {
                 report.damages.push(damage);
             }
         }
-        for pair in self.entries.windows(2) {
-            let (footer, header) = (pair[0].footer.expect("only the last one is open"), pair[1].header);
-            let joins = footer.end == header.base && footer.last == header.previous;
-            if !(joins || header.after_reset) {
-                let reason = format!("it does not continue {}", pair[0].name());
-                report.damages.push(Damage { segment: pair[1].name(), position: header.base, reason });
-            }
-        }
+        report.damages.extend(self.missing.clone());
         Ok(report)
     }
 
