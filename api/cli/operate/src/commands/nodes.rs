@@ -250,11 +250,13 @@ async fn remove_until(broker: &Broker, node: &str, until: Instant) -> Result<(),
     }
 }
 
-/// Whether the new node still needs the replica of the old one. With both of them, an even number of nodes has the group while
-/// its replica moves: an earlier command was interrupted, and the new node may have no vote.
+/// Whether the new node still needs the replica of the old one. An even number of nodes has the group if a move was interrupted.
+/// If both nodes are among them, the new one may have no vote. Else an old node without a vote is only removed: it was the target.
 fn must_move(group: &GroupView, old: u64, new: u64) -> bool {
     let placement = group.placement.as_deref().unwrap_or_default();
-    placement.contains(&old) && (!placement.contains(&new) || placement.len().is_multiple_of(2))
+    let is_even = placement.len().is_multiple_of(2);
+    let is_target = is_even && placement.len() > 2 && !group.voters.contains(&old);
+    placement.contains(&old) && if placement.contains(&new) { is_even } else { !is_target }
 }
 
 /// The changes of a Raft group's votes before the old node is removed. The removal takes the rest of its votes, and gives them
@@ -431,9 +433,8 @@ mod tests {
             let status = admin::ClusterStatusResponse { groups: vec![group], ..Default::default() };
             must_move(&ClusterView::from(status).groups[0], 1, 4)
         };
-        assert!(placed(&[1, 2, 3]));
-        assert!(placed(&[1, 2, 3, 4]), "node 4 was added, but may have no vote");
-        assert!(placed(&[1, 4]));
+        assert!(placed(&[1, 2, 3]) && !placed(&[1, 2, 3, 5]), "the target of a move is only removed");
+        assert!(placed(&[1, 2, 3, 4]) && placed(&[1, 4]), "node 4 was added, but may have no vote");
         assert!(!placed(&[1, 4, 5]), "both nodes had a replica before");
         assert!(!placed(&[2, 3, 4]), "the replica has moved");
         assert!(!placed(&[]), "the group is on all nodes");
