@@ -61,6 +61,14 @@ fn bodies_and_a_standard_stream_can_share_a_file() {
     }
 }
 
+#[test]
+fn bodies_are_appended_to_a_descriptor_of_the_shell() {
+    let node = Node::start();
+    node.run("ledgermq send jobs --body whole; echo earlier > log");
+    node.run("ledgermq receive jobs -g g --wait 60s --out /dev/fd/3 3>> log");
+    assert_eq!(node.run("cat log"), "earlier\nwhole");
+}
+
 /// What `script` prints if its pipe is read only after its end. The warning shows that `receive` has waited for the reader.
 fn read_late(script: &str) -> String {
     let node = Node::start();

@@ -32,11 +32,14 @@ fn stream_into(file: &File) -> Option<File> {
 impl ReceiveArgs {
     /// Opens the file of `--out`. Call it once, before the first message.
     pub(super) fn open_for_bodies(&self, path: &Path) -> io::Result<()> {
+        let is_descriptor = path.starts_with("/dev/fd") || path.starts_with("/proc/self/fd");
         // The file may be the only copy of messages that an earlier command acknowledged. It stays until a message arrives.
-        let opened = File::options().write(true).create(true).truncate(false).open(path)?;
-        // Two positions in one file would overwrite each other's bytes. The shell has already emptied such a file, or appends to it.
+        let opened =
+            File::options().write(true).append(is_descriptor).create(true).truncate(false).open(path)?;
+        // Two positions in one file would overwrite each other's bytes.
         let stream = stream_into(&opened);
-        if stream.is_some() {
+        if is_descriptor || stream.is_some() {
+            // The shell has already emptied such a file, or appends to it.
             self.replaced.set(()).expect("no body is written yet");
         }
         self.written.set(stream.unwrap_or(opened)).expect("set once, here");
