@@ -69,6 +69,20 @@ fn bodies_are_appended_to_a_descriptor_of_the_shell() {
     assert_eq!(node.run("cat log"), "earlier\nwhole");
 }
 
+#[test]
+fn two_commands_cannot_write_bodies_to_one_file() {
+    let node = Node::start();
+    node.run("ledgermq send jobs --body whole; echo earlier > bodies");
+    let other = fs::File::options().append(true).open(node.scratch.path().join("bodies")).unwrap();
+    other.lock().unwrap();
+    let receive = "ledgermq receive jobs -g g --wait 60s --out bodies";
+    node.fails(1, receive, &["another command is using it"]);
+    assert_eq!(node.run("cat bodies"), "earlier\n");
+    other.unlock().unwrap();
+    node.run(receive);
+    assert_eq!(node.run("cat bodies"), "whole");
+}
+
 /// What `script` prints if its pipe is read only after its end. The warning shows that `receive` has waited for the reader.
 fn read_late(script: &str) -> String {
     let node = Node::start();

@@ -1,6 +1,6 @@
 //! Writes received messages to standard output, and their bodies to the file of `--out`.
 
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
@@ -29,6 +29,12 @@ fn stream_into(file: &File) -> Option<File> {
     [output, errors].into_iter().flatten().map(File::from).find(|stream| identity(stream) == Some(wanted))
 }
 
+/// Locks a regular file until it is closed, and returns whether another command has the lock: the two commands would overwrite
+/// each other's acknowledged messages. Some network file systems have no locks.
+fn is_in_use(file: &File) -> bool {
+    file.metadata().is_ok_and(|it| it.is_file()) && matches!(file.try_lock(), Err(TryLockError::WouldBlock))
+}
+
 impl ReceiveArgs {
     /// Opens the file of `--out`. Call it once, before the first message.
     pub(super) fn open_for_bodies(&self, path: &Path) -> io::Result<()> {
@@ -41,6 +47,8 @@ impl ReceiveArgs {
         if is_descriptor || stream.is_some() {
             // The shell has already emptied such a file, or appends to it.
             self.replaced.set(()).expect("no body is written yet");
+        } else if is_in_use(&opened) {
+            return Err(io::Error::other("another command is using it: name another file with --out"));
         }
         self.written.set(stream.unwrap_or(opened)).expect("set once, here");
         Ok(())
