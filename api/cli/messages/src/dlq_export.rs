@@ -17,7 +17,7 @@ use wire::plural::counted;
 use super::dlq::{SelectionArgs, facts, next_page, nothing};
 use super::input::warn_of_table_name;
 use super::record::mark_empty_body;
-use super::work_file::{new_file, rename_durably, with_suffix};
+use super::work_file::{new_file, rename_to_new, with_suffix};
 use super::{body, work_queues};
 
 /// Arguments of `dlq export`.
@@ -126,5 +126,5 @@ fn json_line(letter: &admin::DeadLetter) -> String {
 }
 
 fn finish(file: BufWriter<File>, partial: &Path, path: &Path) -> io::Result<()> {
-    rename_durably(&file.into_inner()?, partial, path)
+    rename_to_new(&file.into_inner()?, partial, path)
 }

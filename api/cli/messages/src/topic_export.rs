@@ -28,7 +28,7 @@ use super::limits::{EXPORT_DELAYED_MAX, EXPORT_PASSES_MAX};
 use super::record::{QUEUE_ORDER, Record, mark_empty_body};
 use super::send::file::continued;
 use super::stored::{Description, StoredTopic, place};
-use super::work_file::{new_file, open_locked, refuse_existing, rename_durably, with_suffix};
+use super::work_file::{new_file, open_locked, refuse_existing, rename_to_new, with_suffix};
 
 /// Arguments of `topic export`.
 #[derive(Debug, Args)]
@@ -140,7 +140,7 @@ impl ExportArgs {
                 return Err(continued(failure, &state, "to continue, repeat the command"));
             }
         }
-        rename_durably(&file, &partial, path).map_err(failed)?;
+        rename_to_new(&file, &partial, path).map_err(failed)?;
         let (count, file) = (exported.count, path.display().to_string());
         let value =
             json!({ "topic": self.name, "exported": count, "delayed": exported.delayed, "file": file });

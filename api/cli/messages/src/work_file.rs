@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use terminal::exit::Failure;
 
 /// The path with a longer file name.
@@ -35,7 +36,24 @@ pub fn open_locked(path: &Path) -> Result<File, Failure> {
 pub fn rename_durably(file: &File, from: &Path, to: &Path) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(from, to)?;
-    let directory = to.parent().filter(|parent| !parent.as_os_str().is_empty());
+    sync_name(to)
+}
+
+/// As [`rename_durably`], but fails if the name exists: another command may have just finished its export there.
+pub fn rename_to_new(file: &File, from: &Path, to: &Path) -> io::Result<()> {
+    file.sync_all()?;
+    if renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE).is_err() {
+        if to.symlink_metadata().is_ok() {
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, format!("{} exists", to.display())));
+        }
+        // Some network file systems lack that flag. Any other error comes again.
+        fs::rename(from, to)?;
+    }
+    sync_name(to)
+}
+
+fn sync_name(path: &Path) -> io::Result<()> {
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
@@ -53,5 +71,25 @@ pub fn refuse_existing(path: &Path) -> Result<(), Failure> {
             Err(Failure::Usage(format!("{} exists", path.display())).advise("name a new file with --out"))
         }
         Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_finished_export_does_not_replace_another() {
+        let path = std::env::temp_dir().join(format!("ledgermq-{}.export", std::process::id()));
+        let partial = with_suffix(&path, ".partial");
+        let finished = ["first", "second"].map(|content| {
+            fs::write(&partial, content).unwrap();
+            rename_to_new(&File::open(&partial).unwrap(), &partial, &path).map_err(|error| error.kind())
+        });
+        let contents = [&path, &partial].map(|file| fs::read_to_string(file).unwrap());
+        fs::remove_file(&path).unwrap();
+        fs::remove_file(&partial).unwrap();
+        assert_eq!(finished, [Ok(()), Err(io::ErrorKind::AlreadyExists)]);
+        assert_eq!(contents, ["first", "second"]);
     }
 }
