@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
 use std::time::Instant;
 
+use rustix::fs::{FlockOperation, fcntl_lock};
 use serde_json::{Value, json};
 use testkit::PATIENCE;
 
@@ -74,12 +75,12 @@ fn two_commands_cannot_write_bodies_to_one_file() {
     let node = Node::start();
     node.run("ledgermq send jobs --body whole; echo earlier > bodies");
     let other = fs::File::options().append(true).open(node.scratch.path().join("bodies")).unwrap();
-    other.lock().unwrap();
+    fcntl_lock(&other, FlockOperation::LockExclusive).unwrap();
     let receive = "ledgermq receive jobs -g g --wait 60s --out bodies";
     node.fails(1, receive, &["another command is using it"]);
     assert_eq!(node.run("cat bodies"), "earlier\n");
-    other.unlock().unwrap();
-    node.run(receive);
+    fcntl_lock(&other, FlockOperation::Unlock).unwrap();
+    node.run(&format!("flock bodies {receive}"));
     assert_eq!(node.run("cat bodies"), "whole");
 }
 

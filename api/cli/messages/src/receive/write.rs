@@ -1,6 +1,6 @@
 //! Writes received messages to standard output, and their bodies to the file of `--out`.
 
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
@@ -8,6 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use proto::v2;
+use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::io::Errno;
 use terminal::exit::Failure;
 use terminal::output::{self, Format, OutputArgs, note};
 use terminal::whole::write_whole;
@@ -30,9 +32,11 @@ fn stream_into(file: &File) -> Option<File> {
 }
 
 /// Locks a regular file until it is closed, and returns whether another command has the lock: the two commands would overwrite
-/// each other's acknowledged messages. Some network file systems have no locks.
+/// each other's acknowledged messages. Some network file systems have no locks. This kind of lock does not conflict with that of
+/// `flock FILE ledgermq receive --out FILE`.
 fn is_in_use(file: &File) -> bool {
-    file.metadata().is_ok_and(|it| it.is_file()) && matches!(file.try_lock(), Err(TryLockError::WouldBlock))
+    file.metadata().is_ok_and(|it| it.is_file())
+        && fcntl_lock(file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::AGAIN)
 }
 
 impl ReceiveArgs {
