@@ -112,7 +112,7 @@ pub struct FrameFacts {
 /// The unacked messages of a consumer group from before a spread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnackedCount {
-    /// The number of offsets from its cursor to the end that each queue had when the spread started.
+    /// The most messages that can lie between its cursor and the end that each queue had when the spread started.
     pub messages: u64,
     /// Whether it has a cursor in one of the queues.
     pub begun: bool,

@@ -209,8 +209,8 @@ impl<T: TableStore> Machine<T> {
             let key = CursorKey { consumer, queue };
             let spread = self.spreads.first_uncleared(key)?;
             let limit = spread.end_of(queue.number);
-            let (first, end) = self.queues.bounds(queue);
-            let waits = self.cursors.get(&key)?.next.max(first) >= limit && end > limit;
+            let next = self.cursors.get(&key)?.next;
+            let waits = self.queues.bounds(queue).1 > limit && self.unread_before(queue, next, limit) == 0;
             waits.then_some(spread.generation)
         };
         queues.filter(|queue| queue.topic == topic).filter_map(waits_at).min()
@@ -221,10 +221,28 @@ impl<T: TableStore> Machine<T> {
     pub fn is_before_fence(&self, receive: &Receive) -> bool {
         self.spreads.by_topic.contains_key(&receive.topic)
             && receive.cursors().any(|key| {
-                let (fence, first) = (self.spreads.fence(key), self.queues.bounds(key.queue).0);
+                let fence = self.spreads.fence(key);
                 fence != u64::MAX
-                    && self.cursors.get(&key).is_some_and(|cursor| cursor.next.max(first) < fence)
+                    && self
+                        .cursors
+                        .get(&key)
+                        .is_some_and(|it| self.unread_before(key.queue, it.next, fence) > 0)
             })
+    }
+
+    /// The number of messages in a queue from the offset `next` up to a fence. Offsets without a message must not count, because a
+    /// cursor crosses a gap only to reach a later message, which the fence hides. Reads rows only in a queue with gaps.
+    fn unread_before(&self, queue: QueueKey, next: u64, fence: u64) -> u64 {
+        let from = next.max(self.queues.bounds(queue).0);
+        if from >= fence {
+            return 0;
+        }
+        let count_from = |offset| self.queues.count_exactly_from(self.progress.tables(), queue, offset);
+        match (count_from(from), count_from(fence)) {
+            (Ok(all), Ok(later)) => all.saturating_sub(later),
+            // A count that is too low would break the order.
+            _ => fence - from,
+        }
     }
 
     /// The unacked messages of a consumer group here from before a spread; `None` if the spread has not started here.
@@ -239,14 +257,12 @@ impl<T: TableStore> Machine<T> {
         let mut found = UnackedCount::default();
         for (number, end) in spread.ends.iter().filter(|(number, _)| *number < spread.from) {
             let queue = QueueKey { topic, number: *number };
-            let (first, _) = self.queues.bounds(queue);
             let cursor = self.cursors.get(&CursorKey { consumer, queue });
             found.begun |= cursor.is_some();
-            let acked_below = cursor.map_or(first, |cursor| match cursor.unacked.is_empty() {
-                true => cursor.next.max(first),
-                false => cursor.acked_below(),
-            });
-            found.messages += end.saturating_sub(acked_below);
+            found.messages += match cursor {
+                Some(cursor) if !cursor.unacked.is_empty() => end.saturating_sub(cursor.acked_below()),
+                _ => self.unread_before(queue, cursor.map_or(0, |cursor| cursor.next), *end),
+            };
         }
         Some(found)
     }

@@ -4,10 +4,10 @@ use bytes::{Bytes, BytesMut};
 use machine::StateMachine;
 use machine::catalog::StartFrom;
 use machine::command::{
-    OffsetTarget, encode_acknowledge, encode_clear_spread, encode_delete_consumer,
+    MirrorAppend, OffsetTarget, encode_acknowledge, encode_clear_spread, encode_delete_consumer,
     encode_delete_subscription, encode_delete_topic, encode_end_transaction, encode_fence_growth,
-    encode_fence_queues, encode_postpone, encode_publish, encode_receive, encode_set_offset,
-    encode_short_publish_in, encode_trim,
+    encode_fence_queues, encode_mirror_append, encode_postpone, encode_publish, encode_receive,
+    encode_seal_mirrored, encode_set_offset, encode_short_publish_in, encode_trim,
 };
 use machine::limits::CLEARED_AFTER_OFFSET_SET_MS;
 use machine::names::{ConsumerGroupId, QueueKey, QueueOffset, RaftGroupId, TopicId};
@@ -294,4 +294,29 @@ fn a_late_attempt_that_was_routed_among_fewer_queues_is_refused_until_the_fence_
     broker.one(encode_delete_topic(TOPIC));
     broker.reopen();
     assert_eq!(broker.0.machine.fenced_queues(TOPIC), 0);
+}
+
+#[test]
+fn a_gap_before_a_fence_does_not_stop_a_consumer_group() {
+    let mut broker = Broker::new();
+    let next = receive(FIFO, true, &[0], 1);
+    assert_eq!(broker.send(&publish(0, 1, 5, 0)), Ok(false));
+    let gap = MirrorAppend { expected: 1, end: 3, messages: Vec::new() };
+    assert_eq!(broker.one(encode_mirror_append(queue(0), &gap)), Outcome::Mirrored { end: 3 });
+    broker.one(encode_seal_mirrored(TOPIC));
+    assert_eq!(broker.one(encode_fence_queues(TOPIC, 1, 1, 2)), Outcome::Done);
+    assert_eq!(broker.send(&publish(0, 2, 5, 1)), Ok(false));
+    let unacked = |broker: &Broker| broker.0.machine.unacked_before(TOPIC, 1, FIFO).unwrap().messages;
+    assert_eq!(unacked(&broker), 1);
+    let first = broker.take(&next).remove(0);
+    assert_ne!(unacked(&broker), 0);
+    broker.one(settle(FIFO, &first));
+    for _ in 0..2 {
+        assert_eq!(unacked(&broker), 0);
+        assert_eq!(broker.0.machine.waits_for_clearance(TOPIC, FIFO, [queue(0)].into_iter()), Some(1));
+        assert!(!broker.0.machine.is_before_fence(&next));
+        broker.reopen();
+    }
+    assert_eq!(broker.one(encode_clear_spread(TOPIC, FIFO, 1, 0)), Outcome::Done);
+    assert_eq!(broker.offsets(&next), [(0, 3)]);
 }
