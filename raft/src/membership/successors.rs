@@ -163,17 +163,9 @@ impl Membership {
     /// possible, and the one with the fewest replicas. `None` if no node is free.
     fn free_node(&self, status: &ClusterStatus, group: &GroupStatus, removed: NodeId) -> Option<NodeId> {
         let placement = group.placed.as_ref()?;
-        // After `cluster recover`, the lost nodes of a group of three have no votes either. No replica moves to them.
-        let can_be_target = |id: NodeId| {
-            placement.len().is_multiple_of(2)
-                || status.nodes.iter().any(|node| node.info.id == id && node.alive)
-        };
-        let has_begun = |id: NodeId| {
-            !group.voters.contains(&id) && is_moving(placement.len(), &group.voters) && can_be_target(id)
-        };
-        if let Some(node) = placement.iter().find(|id| **id != removed && has_begun(**id)) {
-            // An earlier attempt has chosen it.
-            return Some(*node);
+        let runs = |id: NodeId| status.nodes.iter().any(|node| node.info.id == id && node.alive);
+        if let Some(node) = earlier_target(placement, &group.voters, removed, runs) {
+            return Some(node);
         }
         let catalog = self.router.catalog.latest();
         let replicas = |id: NodeId| catalog.placements.values().filter(|nodes| nodes.contains(&id)).count();
@@ -190,5 +182,38 @@ impl Membership {
         let nodes: Vec<Located<'_>> = nodes.map(located).collect();
         let mut chosen = spread(&nodes, placement.len()).into_iter().map(|node| NodeId(node.node));
         chosen.find(|id| !is_placed(*id))
+    }
+}
+
+/// The node that an earlier attempt has chosen for the replica of `removed`.
+///
+/// After `cluster recover`, the lost nodes have no votes either. So a node that runs comes first, and a node that is down counts
+/// only if the placement has an even number of nodes.
+fn earlier_target(
+    placement: &[NodeId],
+    voters: &[NodeId],
+    removed: NodeId,
+    runs: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
+    if !is_moving(placement.len(), voters) {
+        return None;
+    }
+    let learners = placement.iter().copied().filter(|id| *id != removed && !voters.contains(id));
+    learners.min_by_key(|id| !runs(*id)).filter(|id| runs(*id) || placement.len().is_multiple_of(2))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{NodeId, earlier_target};
+
+    #[test]
+    fn a_move_continues_to_the_node_that_runs_and_not_to_a_lost_one() {
+        let target = |placement: &[NodeId], running: u64| {
+            earlier_target(placement, &[NodeId(1)], NodeId(2), |id| id == NodeId(running))
+        };
+        let nodes = [1, 2, 3, 4].map(NodeId);
+        assert_eq!(target(&nodes[..3], 4), None, "no move has begun");
+        assert_eq!(target(&nodes, 4), Some(NodeId(4)));
+        assert_eq!(target(&nodes, 3), Some(NodeId(3)));
     }
 }
