@@ -69,16 +69,17 @@ fn voters(status: &ClusterStatusResponse, group: &BrokerGroup, found: &mut Vec<F
         sentence.with("voters", voters).with("majority", majority)
     };
     // A node that joins gets no replica of a placed broker group.
+    let can_grow = matches!(group.placement.len(), 1 | 2) && status.nodes.len() > group.placement.len();
     let or_grow = |advice: LocalizedText| {
-        match group.placement.len() {
-        1 | 2 => LocalizedText::new(
+        if !can_grow {
+            return advice;
+        }
+        let grow = LocalizedText::new(
             "add_replicas",
             "it needs three running replicas: run `ledgermq cluster add-voter NODE --group {group}` for other nodes. Until \
              then, back it up often",
-        )
-        .with("group", group.name.as_str()),
-        _ => advice,
-    }
+        );
+        grow.with("group", group.name.as_str())
     };
     let (level, what, advice) = if alive < majority {
         (
@@ -195,4 +196,26 @@ fn spread(status: &ClusterStatusResponse, found: &mut Vec<Finding>) {
     let what = what.with("fewest", &fewest.name).with("few", fewest.before);
     let advice = LocalizedText::new("rebalance", "distribute them with `ledgermq cluster rebalance`");
     found.push(Finding::new(Level::Warn, "spread", "cluster", what, advice));
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::admin::{Node, Replica};
+
+    use super::*;
+
+    #[test]
+    fn more_replicas_are_advised_only_if_another_node_exists() {
+        let advice = |count: u64| {
+            let nodes = (1..=count).map(|id| Node { id, alive: true, ..Default::default() }).collect();
+            let status = ClusterStatusResponse { nodes, ..Default::default() };
+            let replicas = vec![Replica { node: 1, ..Default::default() }];
+            let group = BrokerGroup { voters: vec![1], placement: vec![1], replicas, ..Default::default() };
+            let mut found = Vec::new();
+            voters(&status, &group, &mut found);
+            found[0].advice.to_string()
+        };
+        assert!(advice(1).starts_with("add nodes"), "{}", advice(1));
+        assert!(advice(2).contains("cluster add-voter NODE --group"), "{}", advice(2));
+    }
 }
