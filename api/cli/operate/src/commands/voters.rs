@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::access::Broker;
+use doctor::cluster_view::ClusterView;
 use proto::admin;
 use serde::Serialize;
 use serde_json::json;
@@ -60,12 +61,7 @@ impl VoterArgs {
         let view = view(&broker).await?;
         let groups: Vec<String> = match &self.group {
             Some(group) => vec![group.clone()],
-            None => {
-                // Only groups with a replica on this node. For an unknown node, the broker reports the error.
-                let id = find(&view, &self.node).map(|node| node.id);
-                let on = view.groups.iter().filter(|group| id.is_none_or(|id| group.is_on(id)));
-                on.map(|group| group.name.clone()).collect()
-            }
+            None => groups_on(&view, &self.node),
         };
         let until = Instant::now() + self.wait;
         let mut changed = Vec::with_capacity(groups.len());
@@ -83,6 +79,15 @@ impl VoterArgs {
         });
         Ok(())
     }
+}
+
+/// The groups with a replica on a node. For an unknown node, the broker reports the error.
+fn groups_on(view: &ClusterView, node: &str) -> Vec<String> {
+    // An id comes before a name, as in the broker. Else a placed broker group of another node could grow.
+    let by_id = view.nodes.iter().find(|of| node.parse::<u64>() == Ok(of.id));
+    let id = by_id.or(find(view, node)).map(|of| of.id);
+    let on = view.groups.iter().filter(|group| id.is_none_or(|id| group.is_on(id)));
+    on.map(|group| group.name.clone()).collect()
 }
 
 /// Makes a node a voter of a group, or a learner. Repeats the call until the change is complete: each call is one step.
@@ -113,4 +118,24 @@ fn text(changed: &[Changed]) -> String {
         [changed.group.clone(), voters.join(" "), changed.took_ms.to_string()]
     };
     table(["GROUP", "VOTERS", "MS"], &changed.iter().map(row).collect::<Vec<_>>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_selects_the_groups_even_if_another_node_has_it_as_its_name() {
+        let node = |id: u64, name: &str| admin::Node { id, name: name.to_owned(), ..Default::default() };
+        let group = |name: &str, id: u64| admin::BrokerGroup {
+            name: name.to_owned(),
+            placement: vec![id],
+            ..Default::default()
+        };
+        let (nodes, groups) = (vec![node(1, "0"), node(2, "1")], vec![group("g1", 1), group("g2", 2)]);
+        let view = ClusterView::from(admin::ClusterStatusResponse { nodes, groups, ..Default::default() });
+        for text in ["0", "1"] {
+            assert_eq!(groups_on(&view, text), ["g1"]);
+        }
+    }
 }
