@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-use testkit::{Local, PATIENCE, STEADY, until_more};
+use serde_json::{Value, json};
+use testkit::{Local, PATIENCE, STEADY, until, until_more};
 
 /// Messages between two events. Every second one is for `g2`.
 const SENT_BETWEEN: u64 = 20;
@@ -17,7 +17,7 @@ const SENT_BETWEEN: u64 = 20;
 fn placed(environment: &[(&str, &str)]) -> Local {
     let (local, _) = Local::start_with(5, 1, environment);
     let added = local.client_of(5, &["cluster", "add-groups", "--nodes", "node1,node2,3", "-o", "json"]);
-    assert_eq!(added.code(0).json()["groups"], serde_json::json!(["g2"]));
+    assert_eq!(added.code(0).json()["groups"], json!(["g2"]));
     // The topic has a queue in g1, which is on all nodes, and one in g2.
     local.client_of(4, &["topic", "create", "orders", "--queues", "2"]).code(0);
     local.client_of(4, &["group", "create", "readers"]).code(0);
@@ -67,7 +67,7 @@ pub fn receive_all(local: &Local, node: u64, sent: &BTreeSet<String>) {
 #[test]
 fn who_does_not_hold_a_group_serves_it_while_its_leader_is_killed() {
     let local = placed(&[]);
-    assert_eq!(group(&local, "g2")["placement"], serde_json::json!([1, 2, 3]));
+    assert_eq!(group(&local, "g2")["placement"], json!([1, 2, 3]));
     assert_eq!(group(&local, "g2")["replicas"].as_array().map(Vec::len), Some(3));
     assert_eq!(group(&local, "g1")["placement"], Value::Null);
     assert!(dir(&local, 3, "g2").exists() && !dir(&local, 5, "g2").exists());
@@ -134,7 +134,7 @@ fn what_looks_at_all_groups_looks_at_those_that_are_elsewhere() {
     local.client_of(1, &["cluster", "remove-node", "node5", "--yes"]).code(0);
     let removed = local.client_of(1, &["cluster", "remove-node", "node3", "--yes"]).code(0);
     assert!(removed.out.contains("node 4 is now a voter in meta, g1, g2"), "{removed:?}");
-    assert_eq!(group_at(&local, 1, "g2")["placement"], serde_json::json!([1, 2, 4]));
+    assert_eq!(group_at(&local, 1, "g2")["placement"], json!([1, 2, 4]));
 }
 
 /// The answer of the first node's HTTP port.
@@ -208,4 +208,25 @@ fn broker_groups_are_not_placed_where_they_cannot_be() {
     local.local(&["kill", "3"]).code(0);
     let refused = local.client(&["cluster", "add-groups", "--nodes", "1,2,3"]).code(1);
     assert!(refused.err.contains("node 3 does not answer"), "{refused:?}");
+}
+
+#[test]
+fn the_removal_of_a_node_without_a_vote_adds_no_second_voter() {
+    let (local, _) = Local::start(4, 1);
+    local.client(&["cluster", "add-groups", "--nodes", "3"]).code(0);
+    // The nodes and votes are then those of an interrupted move from node 3 to node 4.
+    local.client(&["cluster", "add-voter", "4", "--group", "g2"]).code(0);
+    local.client(&["cluster", "remove-voter", "4", "--group", "g2", "--yes"]).code(0);
+    local.local(&["kill", "4"]).code(0);
+    local.client(&["cluster", "remove-node", "4", "--yes"]).code(0);
+    until("one replica", || group_at(&local, 1, "g2")["placement"] == json!([3]));
+}
+
+#[test]
+fn a_removed_replica_moves_to_a_free_node_although_another_replica_has_no_vote() {
+    let (local, _) = Local::start(4, 1);
+    local.client(&["cluster", "add-groups", "--nodes", "1,2,3"]).code(0);
+    local.client(&["cluster", "remove-voter", "3", "--group", "g2", "--yes"]).code(0);
+    local.client(&["cluster", "remove-node", "2", "--yes"]).code(0);
+    until("three replicas", || group_at(&local, 1, "g2")["placement"] == json!([1, 3, 4]));
 }

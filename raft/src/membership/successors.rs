@@ -164,8 +164,14 @@ impl Membership {
     fn free_node(&self, status: &ClusterStatus, group: &GroupStatus, removed: NodeId) -> Option<NodeId> {
         let placement = group.placed.as_ref()?;
         let runs = |id: NodeId| status.nodes.iter().any(|node| node.info.id == id && node.alive);
-        if let Some(node) = earlier_target(placement, &group.voters, removed, runs) {
-            return Some(node);
+        let earlier = earlier_target(placement, &group.voters, removed, runs);
+        // With an odd number of nodes no move has added one. An operator may have taken that vote, so a free node comes first.
+        if earlier.is_some() && placement.len().is_multiple_of(2) {
+            return earlier;
+        }
+        // This node was the target of a single replica's move. A successor would be a second voter, and either could stop the group.
+        if placement.len() == 2 && !group.voters.contains(&removed) {
+            return None;
         }
         let catalog = self.router.catalog.latest();
         let replicas = |id: NodeId| catalog.placements.values().filter(|nodes| nodes.contains(&id)).count();
@@ -181,7 +187,7 @@ impl Membership {
         let nodes = all.filter(|info| is_placed(info.id) && info.id != removed).chain(free);
         let nodes: Vec<Located<'_>> = nodes.map(located).collect();
         let mut chosen = spread(&nodes, placement.len()).into_iter().map(|node| NodeId(node.node));
-        chosen.find(|id| !is_placed(*id))
+        chosen.find(|id| !is_placed(*id)).or(earlier)
     }
 }
 

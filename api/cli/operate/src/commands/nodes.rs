@@ -229,7 +229,7 @@ fn votes_text(groups: &[GroupVoters]) -> String {
     if !weak.is_empty() {
         text.push_str(&format!(
             "\nonly two voters are left in {weak}: both must run. Add a node, or give another one a vote with `ledgermq \
-             cluster add-voter NODE`"
+             cluster add-voter NODE --group GROUP`"
         ));
     }
     text
