@@ -67,7 +67,7 @@ const _: () = assert!(WRITE_BATCH_BYTES_MAX >= FRAME_BYTES_MAX);
 const _: () = assert!(QUEUE_BYTES_MAX >= WRITE_BATCH_BYTES_MAX);
 const _: () = assert!(SCAN_WINDOW_BYTES >= FRAME_HEADER_BYTES);
 
-/// The space that stays free when a log reserves its next segment in advance. The tables need it: each takes 4 MiB to open.
+/// The space that stays free when a log reserves its next segment in advance. The tables need it to open and to flush.
 pub const fn free_bytes_beside_spare(segment_bytes: u64) -> u64 {
     if segment_bytes >= SEGMENT_BYTES_MIN { SEGMENT_BYTES_MIN / 4 } else { segment_bytes / 4 }
 }

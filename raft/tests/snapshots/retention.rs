@@ -347,7 +347,7 @@ async fn a_replica_that_crashed_while_it_was_rebuilt_begins_again() {
     assert!(!dir.join("rebuilding").exists());
 }
 
-/// The logs and tables of an empty node use about 12 MiB, mostly space that RocksDB reserves.
+/// The logs and tables of an empty node use a few MiB.
 const QUOTA_BYTES: u64 = 64 << 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -198,6 +198,8 @@ fn database_options(table: TableOptions) -> Options {
     options.set_bytes_per_sync(1 << 20);
     options.set_keep_log_file_num(INFO_LOGS_KEPT);
     options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
+    // By default, each opening reserves 4 MiB. If less is free, that takes all of it, and the next write fails.
+    options.set_manifest_preallocation_size(0);
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
     options
@@ -374,6 +376,18 @@ mod tests {
         let open = || RocksTables::open(&directory.path().join("t"), TableOptions::default()).unwrap();
         apply(&open(), &Change::Put(b"a".to_vec(), b"1".to_vec()));
         assert_eq!(rows(&open()), vec![(b"a".to_vec(), b"1".to_vec())]);
+    }
+
+    #[test]
+    fn tables_need_little_space_to_open() {
+        use std::os::unix::fs::MetadataExt;
+
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("t");
+        let _tables = RocksTables::open(&path, TableOptions::default()).unwrap();
+        let files = std::fs::read_dir(&path).unwrap().filter_map(|entry| entry.ok()?.metadata().ok());
+        let bytes: u64 = files.map(|file| file.blocks() * 512).sum();
+        assert!(bytes < 2 << 20, "they take {bytes} bytes");
     }
 
     #[test]
