@@ -141,6 +141,14 @@ pub enum OpenFault {
     },
 }
 
+impl OpenFault {
+    /// Whether the disk is full, or the quota of this user. RocksDB reports that only as text.
+    fn is_disk_full(&self) -> bool {
+        let text = self.to_string().to_lowercase();
+        text.contains("no space left") || text.contains("quota exceeded")
+    }
+}
+
 /// The reason why a replica cannot be opened, with advice.
 #[derive(Debug)]
 pub struct GroupOpenError {
@@ -188,6 +196,9 @@ impl fmt::Display for GroupOpenError {
                     path.display()
                 )
             }
+            OpenFault::Tables { .. } | OpenFault::Snapshots { .. } if fault.is_disk_full() => {
+                write!(f, "{fault}. Free some space on the disk, and start the node again")
+            }
             OpenFault::Tables { .. } | OpenFault::Snapshots { .. } => {
                 write!(f, "{fault}. If they are damaged: {remedy}")
             }
@@ -221,6 +232,7 @@ impl StdError for GroupOpenError {
 mod tests {
     use store::commit_log::Damage;
     use store::position::LogPosition;
+    use store::tables::TableError;
 
     use super::*;
 
@@ -244,6 +256,18 @@ mod tests {
         let one_of_many = refused(false).to_string();
         assert!(one_of_many.contains("`ledgermq cluster repair 3 --data /data --group g1`"), "{one_of_many}");
         assert!(!one_of_many.contains("salvage"), "{one_of_many}");
+    }
+
+    #[test]
+    fn tables_on_a_full_disk_need_space_and_no_salvage() {
+        let advice = |text: &str| {
+            let source = TableError::Io { path: PathBuf::from("/data"), source: io::Error::other(text) };
+            let fault = Box::new(OpenFault::Tables { group: RaftGroupId(1), source: source.into() });
+            GroupOpenError { fault, ..refused(true) }.to_string()
+        };
+        let full = advice("IO error: No space left on device: While appending to file");
+        assert!(full.contains("Free some space") && !full.contains("salvage"), "{full}");
+        assert!(advice("Corruption: bad block").contains("salvage"));
     }
 
     #[test]
