@@ -1,5 +1,9 @@
 //! The log on a disk that is damaged or full.
 
+use std::io;
+
+use store::disk::{Disk, DiskFile, DiskSpace};
+
 use super::*;
 
 /// Opens a log that has nothing in memory, and collects the disk faults that it reports.
@@ -159,6 +163,67 @@ fn a_check_finds_each_missing_segment_that_prevents_a_start() {
         std::fs::write(&path, bytes).unwrap();
     }
     assert_eq!(inspect().check(|_| {}).unwrap().damages, []);
+}
+
+/// The real disk, on which the log deletes its old segments just before they are listed.
+#[derive(Debug)]
+struct Purging(CommitLog);
+
+impl Disk for Purging {
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        let last = self.0.frames(149..150, 0).unwrap()[0].clone();
+        wait(|done| self.0.purge(self.0.entry_id(148).unwrap().unwrap(), done));
+        self.0.set_read_floor(last.position().unwrap());
+        wait(|done| self.0.save_vote(SavedVote { term: 2, node: 1, committed: true }, done));
+        RealDisk.list(dir)
+    }
+
+    fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.create_dir_all(dir)
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.create(path)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.open(path)
+    }
+
+    fn open_read(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.open_read(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        RealDisk.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        RealDisk.remove(path)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.sync_dir(dir)
+    }
+
+    fn space(&self, dir: &Path) -> io::Result<DiskSpace> {
+        RealDisk.space(dir)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        RealDisk.lock(path)
+    }
+}
+
+#[test]
+fn a_check_misses_no_segment_that_a_running_log_has_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path());
+    append(&log, (0..150).map(|index| frame(index, 1, 1500)).collect());
+    let inspection = Inspection::open(Arc::new(Purging(log.clone())), dir.path()).unwrap();
+    log.close();
+    assert!(inspection.segments[0].base > LogPosition(0));
+    assert_eq!(inspection.check(|_| {}).unwrap().damages, []);
 }
 
 #[test]

@@ -126,6 +126,10 @@ impl Inspection {
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Inspection, OpenError> {
         let (identity, fields) = read_fields(&*disk, dir)?;
         let entries = load_segments(&*disk, dir, Some(&identity))?;
+        // A running node moves a bound before it deletes a segment, and after it creates one. So a segment is missing
+        // only if the bounds from both before and after the listing include it.
+        let (_, later) = read_fields(&*disk, dir)?;
+        let bounds = SuperblockFields { newest: fields.newest.min(later.newest), ..later };
         let last = entries.last().ok_or_else(|| Damage {
             segment: segment_name(fields.newest),
             position: fields.newest,
@@ -159,7 +163,7 @@ impl Inspection {
             durable: last.footer.map_or(watermark.position, |footer| footer.end),
             torn,
             segments: entries.iter().map(line).collect(),
-            missing: check_chain(&entries, &fields).err(),
+            missing: check_chain(&entries, &bounds).err(),
             entries,
             disk,
         })
