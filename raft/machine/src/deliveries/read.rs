@@ -245,14 +245,15 @@ impl Cursor {
         })
     }
 
-    /// Whether there is an unread message to lease or to park, or a long range of unread ones to skip.
+    /// Whether there is an unread message to lease or to park, a long range of unread ones to skip, or a gap to cross. The maximum
+    /// backlog counts the offsets after a cursor, so a gap at the end of a queue would otherwise refuse all sends.
     fn has_unread(&self, queues: &Queues, queue: QueueKey, receive: &Receive, limit: u64) -> bool {
         if self.unacked.len() >= UNACKED_MAX {
             return false;
         }
         let Some(entries) = queues.get(queue) else { return false };
-        let mut next = self.next.max(entries.first);
-        let (mut scanned, end) = (0, entries.end.min(limit));
+        let from = self.next.max(entries.first);
+        let (mut next, mut scanned, end) = (from, 0, entries.end.min(limit));
         while next < end && scanned < RECEIVE_SCAN_MAX {
             // These entries are not in memory. Answer yes instead of reading them: the receive then reads them into memory.
             let block = entries.tail_block(next).cloned().or_else(|| queues.in_memory(queue, next));
@@ -265,7 +266,7 @@ impl Cursor {
             }
             next = block.end();
         }
-        scanned >= RECEIVE_SCAN_MAX
+        scanned >= RECEIVE_SCAN_MAX || (scanned as u64) < end.saturating_sub(from)
     }
 
     /// Whether the message can be leased or parked. The number of parked messages is limited.

@@ -231,7 +231,7 @@ impl<T: TableStore> Machine<T> {
     }
 
     /// The number of messages in a queue from the offset `next` up to a fence. Offsets without a message must not count, because a
-    /// cursor crosses a gap only to reach a later message, which the fence hides. Reads rows only in a queue with gaps.
+    /// cursor stays before a gap until its next receive in that queue. Reads rows only in a queue with gaps.
     fn unread_before(&self, queue: QueueKey, next: u64, fence: u64) -> u64 {
         let from = next.max(self.queues.bounds(queue).0);
         if from >= fence {

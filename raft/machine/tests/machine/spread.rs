@@ -320,3 +320,19 @@ fn a_gap_before_a_fence_does_not_stop_a_consumer_group() {
     assert_eq!(broker.one(encode_clear_spread(TOPIC, FIFO, 1, 0)), Outcome::Done);
     assert_eq!(broker.offsets(&next), [(0, 3)]);
 }
+
+#[test]
+fn a_poll_crosses_a_final_gap_once_and_so_empties_the_backlog() {
+    let mut broker = Broker::new();
+    let next = receive(FIFO, true, &[0], 1);
+    assert_eq!(broker.send(&publish(0, 1, 5, 0)), Ok(false));
+    let first = broker.take(&next).remove(0);
+    broker.one(settle(FIFO, &first));
+    let gap = MirrorAppend { expected: 1, end: 16, messages: Vec::new() };
+    assert_eq!(broker.one(encode_mirror_append(queue(0), &gap)), Outcome::Mirrored { end: 16 });
+    broker.one(encode_seal_mirrored(TOPIC));
+    assert!(broker.0.machine.would_deliver(&next, broker.0.now_ms));
+    assert!(broker.take(&next).is_empty());
+    assert_eq!(broker.0.machine.backlog(TOPIC).messages, 0);
+    assert!(!broker.0.machine.would_deliver(&next, broker.0.now_ms), "the long poll waits");
+}
