@@ -376,3 +376,38 @@ fn a_deselected_consumer_group_skips_nothing_after_a_planned_promotion() {
     copy.run("ledgermq mirror promote dr --yes");
     assert!(copy.run("ledgermq receive jobs -g late --max 4 --wait 60s -o raw").contains("new"));
 }
+
+/// A promoted copy whose queue begins with a gap. The consumer group `worker` has acknowledged all messages before that gap.
+fn copy_with_a_gap() -> Node {
+    let source = node();
+    source.run("ledgermq topic create jobs --keep unacknowledged --retention 1s --queues 1");
+    source.run("ledgermq send jobs --body first");
+    let copy = copy_of(&source, "*");
+    copy.run("ledgermq mirror pause dr");
+    // A read that began before the pause can still copy the first of these.
+    source.run("ledgermq send jobs --body second; ledgermq send jobs --count 15 --body purged");
+    source.run("ledgermq topic purge jobs --yes");
+    copy.run("ledgermq mirror resume dr");
+    until("the gap", || end(&copy) == Some(17));
+    copy.run("ledgermq mirror promote dr --now --yes; ledgermq group create worker --from first");
+    for _ in 0..copy.stored("jobs") {
+        copy.run("ledgermq receive jobs -g worker --max 1 --wait 60s");
+    }
+    until("the retention", || copy.stored("jobs") == 0);
+    copy
+}
+
+#[test]
+fn skipped_messages_stay_behind_a_gap() {
+    let copy = copy_with_a_gap();
+    copy.run("ledgermq group delete worker --yes; ledgermq send jobs --count 3 --body kept");
+    // Otherwise retention would first delete the gap alone.
+    until_retention_has_run(&copy, "before");
+    copy.run("ledgermq group create late --from last");
+    until("the cursor", || {
+        copy.run("ledgermq receive jobs -g late --wait 1s || true");
+        subscribes(&copy, "late")
+    });
+    until_retention_has_run(&copy, "after");
+    assert_eq!((copy.stored("jobs"), skipped(&copy)), (3, 3));
+}

@@ -66,7 +66,7 @@ impl Kept {
         if let Some((_, readers)) = self.skipped.get(&queue.topic) {
             let replica = group.replica();
             let machine = replica.broker();
-            let offset = machine.bounds(queue).0;
+            let offset = machine.first_message_from(queue, 0)?;
             let oldest = machine.place_of(queue, offset)?;
             let skips_it = |(consumer, start): &Reader| match machine.copied_start(*consumer, queue, *start) {
                 Some(copied) => offset < copied,

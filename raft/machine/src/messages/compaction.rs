@@ -206,6 +206,14 @@ impl<T: TableStore> Machine<T> {
         self.queues.count_from(queue, offset)
     }
 
+    /// The offset of the first message in a queue from an offset on, or the queue's end. May read rows in a queue with gaps.
+    ///
+    /// # Errors
+    /// The tables cannot be read.
+    pub fn first_message_from(&self, queue: QueueKey, offset: u64) -> Result<u64, MachineFailure> {
+        self.queues.first_message_from(self.progress.tables(), queue, offset)
+    }
+
     /// The newest message of a key in a queue of a compacted topic. `None` if there is none.
     ///
     /// # Errors

@@ -68,6 +68,32 @@ impl Queues {
         Ok(count(from)?.saturating_sub(count(to)?))
     }
 
+    /// The offset of the first message from `offset` on; the end of the queue, or a higher `offset`, if there is none. Reads only
+    /// sparse blocks.
+    pub(crate) fn first_message_from(
+        &self,
+        tables: &impl TableStore,
+        key: QueueKey,
+        offset: u64,
+    ) -> Result<u64, MachineFailure> {
+        let mut at = offset.max(self.bounds(key).0);
+        let Some(sparse) = self.sparse.get(&key) else { return Ok(at) };
+        while let Some((_, summary)) = sparse.range(..=at).next_back().filter(|(_, it)| it.end > at) {
+            if summary.messages > 0 {
+                let block = match self.in_memory(key, at) {
+                    Some(block) => block,
+                    None => Arc::new(stored_block(tables, key, at)?),
+                };
+                let found = block.messages_from(at).next().map(|(offset, ..)| offset);
+                if let Some(found) = found {
+                    return Ok(found);
+                }
+            }
+            at = summary.end;
+        }
+        Ok(at)
+    }
+
     /// The end of the sparse blocks that follow each other from `offset` on and whose records are all pinned; `offset` if
     /// there is none. Nothing there needs the log in order.
     pub(crate) fn pinned_up_to(&self, key: QueueKey, offset: u64) -> u64 {
@@ -200,6 +226,14 @@ mod tests {
         // With the block in memory the count is exact.
         queues.block(&tables, KEY, 5).unwrap();
         assert_eq!([1, 5, 9].map(|offset| queues.count_from(KEY, offset)), [4, 3, 3]);
+    }
+
+    #[test]
+    fn the_first_message_is_found_across_gaps() {
+        let tables = tables();
+        let queues = Queues::open(&tables).unwrap();
+        let first = |offset| queues.first_message_from(&tables, KEY, offset).unwrap();
+        assert_eq!([0, 1, 5, 10, 11, 13, 20, 25].map(first), [0, 4, 9, 10, 12, 20, 20, 25]);
     }
 
     #[test]

@@ -138,7 +138,7 @@ impl Counter<'_> {
 /// The unacknowledged messages below an offset. Among the messages that were read, it is an upper limit.
 fn unacknowledged_below(state: QueueState, offset: u64) -> u64 {
     match offset >= state.next {
-        true => state.unsettled + offset.saturating_sub(state.next.max(state.first)),
+        true => state.unsettled + offset.saturating_sub(state.next.max(state.first)).min(state.unread()),
         false => state.unsettled.min(offset.saturating_sub(state.settled)),
     }
 }
