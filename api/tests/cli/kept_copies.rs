@@ -411,3 +411,14 @@ fn skipped_messages_stay_behind_a_gap() {
     until_retention_has_run(&copy, "after");
     assert_eq!((copy.stored("jobs"), skipped(&copy)), (3, 3));
 }
+
+#[test]
+fn a_gap_at_the_source_does_not_stop_a_planned_promotion() {
+    let source = copy_with_a_gap();
+    let copy = copy_of(&source, "worker");
+    until("the cursor", || subscribes(&copy, "worker"));
+    until("a complete copy", || {
+        copy.run("ledgermq mirror promote dr --dry-run > /dev/null && echo complete || true")
+            .contains("complete")
+    });
+}

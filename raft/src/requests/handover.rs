@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use machine::catalog::StartFrom;
-use machine::handover::{DelayedPage, HandoverQuery};
+use machine::handover::{DelayedPage, HandoverQuery, NO_CONSUMER};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::{Answer, Query};
 use machine::request::RequestError;
@@ -77,5 +77,8 @@ fn start_in(
         StartFrom::Last => Ok(Ok(view.end)),
         StartFrom::Time(time_ms) => view.first_stored_at(time_ms),
     })?;
+    if consumer == NO_CONSUMER {
+        return group.replica().broker().first_message_from(queue, offset).map_err(failed);
+    }
     Ok(offset.min(group.replica().broker().latest_start(consumer, queue)))
 }

@@ -102,7 +102,8 @@ impl<T: TableStore> Machine<T> {
     }
 
     /// The progress of a consumer group in a queue, for a mirror of this cluster; `None` if it has no cursor there. With
-    /// more than `max` unacked messages, the place is that of the first one that is left out.
+    /// more than `max` unacked messages, the place is that of the first one that is left out. It is never in a gap: a copy
+    /// would count the offsets of that gap as messages that it lacks.
     pub fn cursor_place(
         &self,
         consumer: ConsumerGroupId,
@@ -111,7 +112,9 @@ impl<T: TableStore> Machine<T> {
     ) -> Option<CursorPlace> {
         let cursor = self.cursors.get(&CursorKey { consumer, queue })?;
         let unacked = cursor.unacked.offsets().take(max).collect();
-        let next = cursor.unacked.offsets().nth(max).unwrap_or(cursor.next);
+        // A place that is too early loses no message.
+        let unread = || self.first_message_from(queue, cursor.next).unwrap_or(cursor.next);
+        let next = cursor.unacked.offsets().nth(max).unwrap_or_else(unread);
         let retried = cursor.retried.range(..next).copied().collect();
         Some(CursorPlace { consumer, queue, next, unacked, retried })
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use machine::catalog::{Catalog, StartFrom, Topic};
 use machine::features::FeatureLevel;
-use machine::handover::{DeadLetterCount, DelayedPage, HandoverQuery, QueueOwed};
+use machine::handover::{DeadLetterCount, DelayedPage, HandoverQuery, NO_CONSUMER, QueueOwed};
 use machine::names::{ConsumerGroupId, QueueKey, RaftGroupId};
 use machine::query::Query;
 use machine::rules::keeping;
@@ -93,7 +93,7 @@ impl<'a> Mirrors<'a> {
         })
     }
 
-    /// The first offset within its retention and time to live, for each queue of these topics in a broker group. A queue can begin
+    /// The first message within its retention and time to live, for each queue of these topics in a broker group. A queue can begin
     /// earlier, because retention deletes from time to time.
     pub fn unexpired(
         self,
@@ -116,8 +116,7 @@ impl<'a> Mirrors<'a> {
             let mut all = BTreeMap::new();
             for (life_ms, queues) in by_life {
                 let start = StartFrom::Time(clock::now_ms().saturating_sub(life_ms));
-                // Ids start at 1, so this one has no start that a mirror has copied.
-                let query = move |queues| HandoverQuery::Starts(ConsumerGroupId(0), start, queues);
+                let query = move |queues| HandoverQuery::Starts(NO_CONSUMER, start, queues);
                 let offsets: Vec<u64> = self.ask_each(group, queues.clone(), query, deadline).await?;
                 all.extend(queues.into_iter().zip(offsets));
             }

@@ -33,6 +33,10 @@ use crate::deliveries::cursor::CursorKey;
 use crate::names::{ConsumerGroupId, QueueKey, TopicId};
 use crate::query::CursorPlace;
 
+/// In place of a consumer group, it asks [`HandoverQuery::Starts`] for the first message from the start on. Ids start at 1, so no
+/// copied start applies. Older nodes can answer with an offset in a gap before that message.
+pub const NO_CONSUMER: ConsumerGroupId = ConsumerGroupId(0);
+
 /// A query for a handover. Older nodes answer it with an error.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum HandoverQuery {
@@ -42,7 +46,7 @@ pub enum HandoverQuery {
     DeadLetters(Vec<QueueKey>),
     /// At the source: the delayed messages of a queue, after the timer with this due time and number.
     Delayed(QueueKey, (u64, u64)),
-    /// At the source: where a consumer group with this start begins in queues.
+    /// At the source: where a consumer group with this start begins in queues. See also [`NO_CONSUMER`].
     Starts(ConsumerGroupId, StartFrom, Vec<QueueKey>),
     /// At the copy: for cursors of the source, how many of their messages are deleted here.
     Lacking(Vec<CursorPlace>),
