@@ -266,7 +266,9 @@ impl Cursor {
             }
             next = block.end();
         }
-        scanned >= RECEIVE_SCAN_MAX || (scanned as u64) < end.saturating_sub(from)
+        // A receive stays before a gap if its block has a message behind the fence. The clearance ends that wait.
+        let has_gap = limit >= entries.end && (scanned as u64) < end.saturating_sub(from);
+        scanned >= RECEIVE_SCAN_MAX || has_gap
     }
 
     /// Whether the message can be leased or parked. The number of parked messages is limited.

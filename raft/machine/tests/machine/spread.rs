@@ -336,3 +336,24 @@ fn a_poll_crosses_a_final_gap_once_and_so_empties_the_backlog() {
     assert_eq!(broker.0.machine.backlog(TOPIC).messages, 0);
     assert!(!broker.0.machine.would_deliver(&next, broker.0.now_ms), "the long poll waits");
 }
+
+#[test]
+fn a_poll_waits_before_a_gap_whose_block_continues_behind_a_fence() {
+    let mut broker = Broker::new();
+    let next = receive(FIFO, true, &[0], 1);
+    assert_eq!(broker.send(&publish(0, 1, 5, 0)), Ok(false));
+    let first = broker.take(&next).remove(0);
+    broker.one(settle(FIFO, &first));
+    let gap = MirrorAppend { expected: 1, end: 3, messages: Vec::new() };
+    let frame = [
+        encode_mirror_append(queue(0), &gap),
+        encode_seal_mirrored(TOPIC),
+        encode_fence_queues(TOPIC, 1, 1, 2),
+        encode_publish(&publish(0, 2, 5, 1)),
+    ];
+    broker.0.apply(&frame).unwrap();
+    assert!(broker.take(&next).is_empty());
+    assert!(!broker.0.machine.would_deliver(&next, broker.0.now_ms), "the long poll waits");
+    assert_eq!(broker.one(encode_clear_spread(TOPIC, FIFO, 1, 0)), Outcome::Done);
+    assert_eq!(broker.offsets(&next), [(0, 3)]);
+}
