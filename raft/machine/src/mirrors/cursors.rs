@@ -102,8 +102,9 @@ impl<T: TableStore> Machine<T> {
     }
 
     /// The progress of a consumer group in a queue, for a mirror of this cluster; `None` if it has no cursor there. With
-    /// more than `max` unacked messages, the place is that of the first one that is left out. It is never in a gap: a copy
-    /// would count the offsets of that gap as messages that it lacks.
+    /// more than `max` unacked messages, the place is that of the first one that is left out. It is not in a gap: a copy
+    /// would count the offsets of that gap as messages that it lacks. A compacted topic is the exception: its copy can have a value
+    /// from the gap, and not yet the newer one.
     pub fn cursor_place(
         &self,
         consumer: ConsumerGroupId,
@@ -113,7 +114,10 @@ impl<T: TableStore> Machine<T> {
         let cursor = self.cursors.get(&CursorKey { consumer, queue })?;
         let unacked = cursor.unacked.offsets().take(max).collect();
         // A place that is too early loses no message.
-        let unread = || self.first_message_from(queue, cursor.next).unwrap_or(cursor.next);
+        let unread = || match self.first_message_from(queue, cursor.next) {
+            Ok(first) if first > cursor.next && matches!(self.is_compacted(queue.topic), Ok(false)) => first,
+            _ => cursor.next,
+        };
         let next = cursor.unacked.offsets().nth(max).unwrap_or_else(unread);
         let retried = cursor.retried.range(..next).copied().collect();
         Some(CursorPlace { consumer, queue, next, unacked, retried })

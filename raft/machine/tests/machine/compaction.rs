@@ -305,6 +305,15 @@ fn a_poll_behind_a_stuck_key_waits() {
 }
 
 #[test]
+fn the_place_for_a_mirror_stays_before_an_unread_value_that_was_replaced() {
+    let mut rig = Rig::open(MemoryTables::new());
+    rig.apply(&[encode_receive(&receive(1, 1))]).unwrap();
+    rig.apply(&["old", "new"].map(|value| publish(b"eur", false, 0, value.to_owned()))).unwrap();
+    assert_eq!(clean(&mut rig, QUEUE, 0).removed, 1);
+    assert_eq!(rig.machine.cursor_place(ConsumerGroupId(1), QUEUE, 9).unwrap().next, 0);
+}
+
+#[test]
 fn a_topic_is_compacted_from_its_start_or_never() {
     let mut meta = Meta::with_groups(&[1]);
     let is_refused = |outcome: Outcome| matches!(outcome, Outcome::Rejected(Rejection::Invalid(_)));
