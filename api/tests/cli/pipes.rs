@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use rustix::fs::{FlockOperation, fcntl_lock};
 use serde_json::{Value, json};
-use testkit::PATIENCE;
+use testkit::{PATIENCE, Process, until};
 
 use super::shell::{Node, sorted};
 
@@ -82,6 +82,23 @@ fn two_commands_cannot_write_bodies_to_one_file() {
     fcntl_lock(&other, FlockOperation::Unlock).unwrap();
     node.run(&format!("flock bodies {receive}"));
     assert_eq!(node.run("cat bodies"), "whole");
+}
+
+#[test]
+fn the_file_of_bodies_stays_locked_after_the_first_message() {
+    let node = Node::start();
+    let path = |name: &str| node.scratch.path().join(name);
+    let has = |bodies: &str| fs::read_to_string(path("bodies")).is_ok_and(|it| it == bodies);
+    node.run("ledgermq send jobs --body one");
+    let follow = node.shell("exec ledgermq receive jobs -g first --follow --out bodies");
+    let _first = Process::logged(follow, path("first.log"));
+    until("the first body", || has("one"));
+    // The second body shows that the first batch has ended.
+    node.run("ledgermq send jobs --body two");
+    until("the second body", || has("onetwo"));
+    let second = "ledgermq receive jobs -g second --wait 60s --out bodies";
+    node.fails(1, second, &["another command is using it"]);
+    assert!(has("onetwo"));
 }
 
 /// What `script` prints if its pipe is read only after its end. The warning shows that `receive` has waited for the reader.

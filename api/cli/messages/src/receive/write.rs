@@ -14,7 +14,7 @@ use terminal::exit::Failure;
 use terminal::output::{self, Format, OutputArgs, note};
 use terminal::whole::write_whole;
 
-use super::handover::{Handover, Reader, sync_if_regular};
+use super::handover::{Handover, Reader, is_pipe, sync_if_regular};
 use super::interrupt::Interrupt;
 use super::{ReceiveArgs, ReceiveFormat, Stop};
 use crate::body;
@@ -33,7 +33,7 @@ fn stream_into(file: &File) -> Option<File> {
 
 /// Locks a regular file until it is closed, and returns whether another command has the lock: the two commands would overwrite
 /// each other's acknowledged messages. Some network file systems have no locks. This kind of lock does not conflict with that of
-/// `flock FILE ledgermq receive --out FILE`.
+/// `flock FILE ledgermq receive --out FILE`. It ends when the process closes any descriptor of the file, so never clone the file.
 fn is_in_use(file: &File) -> bool {
     file.metadata().is_ok_and(|it| it.is_file())
         && fcntl_lock(file, FlockOperation::NonBlockingLockExclusive) == Err(Errno::AGAIN)
@@ -62,7 +62,9 @@ impl ReceiveArgs {
     pub(super) fn hand_over(&self, messages: &[v2::Message]) -> (usize, Result<(), Stop>) {
         let was_late = self.warned.get().is_some();
         let (handover, mut written) = (Handover::begin(io::stdout(), self.invisible, was_late), 0);
-        let bodies = self.written.get().map(|file| Handover::begin(file, self.invisible, was_late));
+        // A handover clones its output, which would end the lock of a regular file.
+        let pipe = self.written.get().filter(|file| is_pipe(file));
+        let bodies = pipe.map(|pipe| Handover::begin(pipe, self.invisible, was_late));
         let printed = messages.iter().try_for_each(|message| {
             self.print(message)?;
             let of_output = handover.until_read().map_err(Stop::Output)?;
