@@ -140,7 +140,8 @@ impl ExportArgs {
                 return Err(continued(failure, &state, "to continue, repeat the command"));
             }
         }
-        rename_to_new(&file, &partial, path).map_err(failed)?;
+        rename_to_new(&file, &partial, path)
+            .map_err(|error| Failure::io(format!("write {}", path.display()), &error))?;
         let (count, file) = (exported.count, path.display().to_string());
         let value =
             json!({ "topic": self.name, "exported": count, "delayed": exported.delayed, "file": file });
