@@ -157,3 +157,23 @@ async fn a_mirror_copies_other_topics_while_the_object_store_of_its_source_hangs
     // A kill does not wait for the reads that hang.
     source.local(&["kill", "1"]).code(0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mirror_shows_an_error_while_its_source_lacks_an_object() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (place, away) = (dir.path().join("old"), dir.path().join("away"));
+    std::fs::create_dir(&place).expect("created");
+    let url = format!("file://{}", place.display());
+    let (source, started) = Local::start_with(1, 1, &tiering(&url));
+    source.client(&["topic", "create", "orders", "--queues", "1", "--tier"]).code(0);
+    let (load, _stop) = Load::over(channels(&started));
+    send(&load).await;
+    let first_segment = source.data.path().join("node1/data/groups/g1/log/00000000000000000000.log");
+    until("the messages leave the disk", || !first_segment.exists()).await;
+    std::fs::rename(&place, &away).expect("renamed");
+
+    let (target, _) = Local::start(1, 1);
+    target.client(&["mirror", "create", "dr", "--from", &source.endpoint, "--topics", "orders"]).code(0);
+    let status = || target.client(&["mirror", "status", "dr"]).out;
+    until("the cause is shown", || status().contains("check its object store")).await;
+}

@@ -280,10 +280,11 @@ pub(super) fn by_group(wanted: &[Wanted]) -> BTreeMap<RaftGroupId, Vec<(RaftGrou
     groups
 }
 
-/// The time for tiered topics has ended.
+/// A tiered topic was not read: its time has ended, or the read has failed.
 struct Late;
 
-/// As [`pull`], but reads a tiered topic only until `tier_until`.
+/// As [`pull`], but reads a tiered topic only until `tier_until`. There a failed read is an error, too: an object can be lost for
+/// good, and the mirror must show why its copy does not advance.
 async fn pull_in_time(
     broker: &Administrator<'_>,
     wanted: &Wanted,
@@ -295,7 +296,7 @@ async fn pull_in_time(
     if !wanted.is_tiered {
         Ok(pulled.await)
     } else if Instant::now() < tier_until {
-        timeout_at(tier_until, pulled).await.map_err(|_| Late)
+        timeout_at(tier_until, pulled).await.ok().flatten().map(Some).ok_or(Late)
     } else {
         Err(Late)
     }
