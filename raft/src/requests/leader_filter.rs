@@ -2,6 +2,7 @@
 //! command, so that all replicas lease the same messages.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use machine::command::{self, Verdict};
@@ -24,6 +25,8 @@ pub(crate) struct LeaderFilter {
     filter: Arc<SqlFilter>,
     /// It waits for old messages until then.
     old_until: Instant,
+    /// The number of its failed reads of old messages. Each one makes the next read begin with another queue.
+    failures: AtomicUsize,
 }
 
 impl LeaderFilter {
@@ -33,7 +36,8 @@ impl LeaderFilter {
         let Filter::Sql(text) = &receive.filter else { return Ok(None) };
         let filter = SqlFilter::parse(text)
             .map_err(|error| ProposeError::Unknown(format!("the leader cannot read the filter: {error}")))?;
-        Ok(Some(LeaderFilter { text: text.as_str().into(), filter: Arc::new(filter), old_until }))
+        let failures = AtomicUsize::new(0);
+        Ok(Some(LeaderFilter { text: text.as_str().into(), filter: Arc::new(filter), old_until, failures }))
     }
 
     /// Filters messages. Reads the next old ones from packs first. If these do not come, it filters only the others.
@@ -43,9 +47,16 @@ impl LeaderFilter {
         group: &Group,
         receive: &Receive,
     ) -> Result<Scan, AskError> {
-        let scan = self.scan_with(requests, group, receive, OldRecords::new()).await?;
+        let mut scan = self.scan_with(requests, group, receive, OldRecords::new()).await?;
         if scan.old.is_empty() || scan.due {
             return Ok(scan);
+        }
+        // A queue that waits at an unreadable message must not hide the old messages of the other queues.
+        let turn = self.failures.load(Ordering::Relaxed) % receive.queues.len().max(1);
+        if turn > 0 {
+            let mut turned = receive.clone();
+            turned.queues.rotate_left(turn);
+            scan = self.scan_with(requests, group, &turned, OldRecords::new()).await?;
         }
         let places = within_limit(scan.old, OLD_AHEAD_BYTES_MAX);
         let positions: Vec<LogPosition> = places.iter().map(|(position, _)| *position).collect();
@@ -54,6 +65,7 @@ impl LeaderFilter {
             Ok(Ok(records)) => old.extend(positions.into_iter().zip(records)),
             Ok(Err(error)) => {
                 tracing::debug!(group = %group.id, %error, "waiting");
+                self.failures.fetch_add(1, Ordering::Relaxed);
                 tokio::time::sleep_until(self.old_until.min(Instant::now() + RETRY_PAUSE)).await;
             }
             Err(_) => tracing::debug!(group = %group.id, "the object store does not answer in time"),

@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use machine::names::QueueKey;
 use machine::query::Pull;
-use machine::request::Filter;
+use machine::request::{Filter, Publish, Receive};
 use testkit::{Cluster, LOOK_EVERY, test_deadline};
 use tokio::time::Instant;
 
 use crate::snapshots::retention::{let_go, number_of, until_deleted};
 use crate::snapshots::tier::{Bucket, tiered, tiered_topic, until};
-use crate::snapshots::traffic::{GROUP, Sends, lease, read_all};
+use crate::snapshots::traffic::{GROUP, Sends, lease, message, read_all, receive_of};
 
 /// Removes the object of a pack, if the bucket has more than `before` packs.
 fn take_pack(bucket: &Bucket, before: usize) -> Option<(String, Bytes)> {
@@ -67,6 +67,30 @@ async fn a_batch_ends_before_the_first_message_of_a_lost_object() {
     bucket.objects.lock().expect("no test panicked").insert(name, object);
     let batch = lease(cluster.node(1), &topic, &workers, 1, next + 1).await;
     assert_eq!((number_of(&batch[0]), batch[0].attempt), (lost, 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sql_filter_finds_old_messages_beside_a_queue_with_a_lost_object() {
+    let bucket = Arc::new(Bucket::default());
+    let cluster = Cluster::with_short_log(1, tiered(&bucket)).await;
+    let topic = tiered_topic(&cluster, 2).await;
+    let workers = cluster.consumer_at(1, "workers").await;
+    cluster.send(1, &topic, 0..150).await;
+    let beside = Publish { queue: QueueKey { topic: topic.id, number: 1 }, ..message(&topic, 150) };
+    let published = cluster.node(1).messages().publish_to(vec![beside], test_deadline()).await;
+    published[0].as_ref().expect("committed");
+    cluster.send(1, &topic, 151..700).await;
+    until_deleted(&cluster, 1..=1).await;
+    take_pack(&bucket, 0).expect("a first pack");
+
+    let receive = Receive {
+        queues: vec![0, 1],
+        filter: Filter::Sql("city IS NULL".to_owned()),
+        ..receive_of(&topic, &workers, 1, 1)
+    };
+    let batch = cluster.node(1).messages().receive(receive, test_deadline(), test_deadline()).await;
+    let numbers: Vec<u64> = batch.expect("a batch").iter().map(number_of).collect();
+    assert_eq!(numbers, [150]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
