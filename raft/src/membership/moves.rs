@@ -179,7 +179,7 @@ impl Membership {
         let until = || deadline.min(Instant::now() + STEP_WITHIN);
         let status = self.reports.status().await;
         let led = |id: RaftGroupId| status_of(&status, id).filter(|known| known.leader.is_some());
-        // A broker group with a leader has begun. One that has not would never begin with another placement: see
+        // Only a leader proves that the broker group was founded. If its placement changed before that, it would never start: see
         // `decisions::may_found`.
         let known = led(group).ok_or(RequestError::NoLeader { group })?;
         // A replica that exists can get its vote without `meta`.

@@ -67,7 +67,7 @@ impl Requests {
         Ok((complete(logged)?, is_checked))
     }
 
-    /// Adds lacking records from packs, up to the first one that cannot be read. Fails if that is the first lacking one.
+    /// Reads the missing records from packs, up to the first unreadable one. Fails only if that is the first missing record.
     async fn fill_old(&self, group: &Group, source: Source, logged: &mut Logged) -> Result<(), AskError> {
         let (places, records) = logged;
         let lacking = places.iter().zip(records.iter()).filter(|(_, record)| record.is_none());

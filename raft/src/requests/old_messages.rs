@@ -101,7 +101,7 @@ impl Requests {
         }
     }
 
-    /// Ends the leases of messages that this node cannot send, so that they count as no attempt. Returns whether that was decided.
+    /// Ends the leases of messages that this node cannot send, so that they count as no attempt. Returns whether that succeeded.
     pub(super) async fn withdraw(
         &self,
         receive: &Receive,

@@ -46,7 +46,7 @@ pub fn rename_to_new(file: &File, from: &Path, to: &Path) -> io::Result<()> {
         if to.symlink_metadata().is_ok() {
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, format!("{} exists", to.display())));
         }
-        // Some network file systems lack that flag. Any other error comes again.
+        // Some network file systems lack that flag. After any other error, the plain rename fails too.
         fs::rename(from, to)?;
     }
     sync_name(to)

@@ -102,9 +102,9 @@ impl<T: TableStore> Machine<T> {
     }
 
     /// The progress of a consumer group in a queue, for a mirror of this cluster; `None` if it has no cursor there. With
-    /// more than `max` unacked messages, the place is that of the first one that is left out. It is not in a gap: a copy
-    /// would count the offsets of that gap as messages that it lacks. A compacted topic is the exception: its copy can have a value
-    /// from the gap, and not yet the newer one.
+    /// more than `max` unacked messages, the place is that of the first one that is left out. The place is never in a gap: a
+    /// copy would count the offsets of that gap as messages that it lacks. A compacted topic is the exception: its copy can have a
+    /// value from the gap, and not yet the newer one.
     pub fn cursor_place(
         &self,
         consumer: ConsumerGroupId,

@@ -23,7 +23,7 @@ impl RetentionPass {
     /// Frees the log below `end`, and deletes no message. Returns whether the floor has risen.
     pub(super) async fn free_below(&self, end: LogPosition) -> Result<bool, RetentionError> {
         self.catch_up().await?;
-        // The ceiling rests on an older listing, and the survey may have moved pins into packs since.
+        // The ceiling is based on an older listing of the objects, and the survey may have moved pins into packs since.
         if !Box::pin(self.has_objects_below(end)).await? {
             return Ok(false);
         }

@@ -22,7 +22,7 @@ use crate::tier::store::StoredObject;
 
 /// Maximum wait for one request of a listing. Other topics must not wait for the object store.
 const LIST_WAIT_MAX: Duration = Duration::from_secs(5);
-/// While the floor does not rise, a listing serves this many regular passes.
+/// While the floor does not rise, a listing is reused for this many regular passes.
 const PASSES_A_LISTING: u32 = 6;
 
 /// The last listing of the objects of the packs in a log.
@@ -31,7 +31,7 @@ pub(crate) struct Listing {
     valid_until: Option<Instant>,
     /// The numbers of the packs without an object.
     lost: BTreeSet<u64>,
-    /// Holds while such a pack keeps the log.
+    /// Limits the warnings while such a pack keeps the log.
     held: ConditionLog,
 }
 
@@ -47,7 +47,7 @@ impl Listing {
 }
 
 impl RetentionPass {
-    /// Whether the floor may rise to `end`, by a new listing.
+    /// Lists the objects again, and returns whether the floor may rise to `end`.
     pub(crate) async fn has_objects_below(&self, end: LogPosition) -> Result<bool, RetentionError> {
         self.last_listing().valid_until = None;
         Ok(self.before_lost_packs(end).await? >= end)

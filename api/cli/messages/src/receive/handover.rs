@@ -35,7 +35,7 @@ pub struct Handover {
 }
 
 impl Handover {
-    /// `lease`: the time in which the messages must be acknowledged. `was_late`: whether an earlier wait has ended late.
+    /// `lease`: the time in which the messages must be acknowledged. `was_late`: whether an earlier wait for the reader timed out.
     pub fn begin(output: impl AsFd, lease: Duration, was_late: bool) -> Handover {
         let output = output.as_fd().try_clone_to_owned().map(File::from).ok();
         // A reader that is behind already is not waited for again. Unread bytes alone do not show that: another program may

@@ -250,8 +250,9 @@ async fn remove_until(broker: &Broker, node: &str, until: Instant) -> Result<(),
     }
 }
 
-/// Whether the new node still needs the replica of the old one. An even number of nodes has the group if a move was interrupted.
-/// If both nodes are among them, the new one may have no vote. Else an old node without a vote is only removed: it was the target.
+/// Whether the new node still needs the replica of the old one. An interrupted move leaves an even number of nodes in the placement.
+/// If both nodes are among them, the new one may have no vote yet. Otherwise an old node without a vote was the target of that
+/// move, and is only removed.
 fn must_move(group: &GroupView, old: u64, new: u64) -> bool {
     let placement = group.placement.as_deref().unwrap_or_default();
     let is_even = placement.len().is_multiple_of(2);

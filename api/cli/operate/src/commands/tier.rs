@@ -336,7 +336,7 @@ fn gaps_text((group, found): &Compared, flags: &str) -> String {
     }
     if !found.gaps.is_empty() {
         // A consumer group that is behind has not reached the gap yet.
-        text += "\nA consumer group can be before these offsets, and a reset would then skip intact messages. Let its consumers \
+        text += "\nIf a consumer group has not reached these offsets, a reset skips intact messages. Let its consumers \
                  receive until they wait, and repeat this check.";
     }
     if missing_of(found) > 0 && !found.gaps_complete {

@@ -283,8 +283,8 @@ pub(super) fn by_group(wanted: &[Wanted]) -> BTreeMap<RaftGroupId, Vec<(RaftGrou
 /// A tiered topic was not read: its time has ended, or the read has failed.
 struct Late;
 
-/// As [`pull`], but reads a tiered topic only until `tier_until`. There a failed read is an error, too: an object can be lost for
-/// good, and the mirror must show why its copy does not advance.
+/// As [`pull`], but reads a tiered topic only until `tier_until`. A failed read of such a topic is an error, too: an object can
+/// be lost for good, and the mirror must show why its copy does not advance.
 async fn pull_in_time(
     broker: &Administrator<'_>,
     wanted: &Wanted,

@@ -181,8 +181,8 @@ impl RocketMq {
         Ok(found)
     }
 
-    /// The delayed and half messages of a broker. Retries that are not due are delayed messages. Its log of timers is read only `until`
-    /// that time.
+    /// The delayed and half messages of a broker. Retries that are not due are delayed messages. `until` is the deadline for reading
+    /// its log of timers.
     async fn waiting(
         &self,
         broker: &str,

@@ -190,7 +190,7 @@ impl RocketMq {
         }
     }
 
-    /// The next messages of a topic that RocketMQ keeps for itself, in one queue. None are left if the result is empty.
+    /// The next messages in queue 0 of a system topic of RocketMQ. An empty result means that none are left.
     pub(super) async fn pull_own(
         &self,
         broker: &str,

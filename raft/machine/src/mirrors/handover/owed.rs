@@ -28,7 +28,7 @@ pub struct QueueOwed {
     /// lower it to the position of the newest one that still waits. Older nodes report none.
     #[serde(default)]
     pub timers_changed_at: Option<u64>,
-    /// The log position of that moment. Every later change has a higher one, on every replica. Older nodes report 0.
+    /// The log position at this query. Every later change of a timer has a higher one, on every replica. Older nodes report 0.
     #[serde(default)]
     pub position: u64,
     /// The open transactions of its topic, in the whole broker group.

@@ -363,7 +363,7 @@ impl PromoteArgs {
         self.of.print(&mirror);
         if status::is_from_rocketmq(&mirror) {
             note(
-                "warning: RocketMQ does not report a broker that its name server lacks. Before you remove RocketMQ, compare its \
+                "warning: a broker that no name server lists was not checked. Before you remove RocketMQ, compare its \
                  topics with the copies. If delayed messages were not checked, also wait for your longest delay",
             );
         }
