@@ -63,8 +63,9 @@ pub fn put(body: &[u8], is_compressed: bool, fields: &mut Map<String, Value>) {
 /// that its client compressed stays so if it could not be sent again otherwise.
 pub fn put_exact(body: &[u8], is_compressed: bool, fields: &mut Map<String, Value>) {
     match is_compressed.then(|| undone(body, BODY_BYTES_MAX as usize)).flatten() {
-        Some(plain) => put_stored(&plain, false, fields),
-        None => put_stored(body, is_compressed, fields),
+        // An empty body would delete its key in a compacted topic.
+        Some(plain) if !plain.is_empty() => put_stored(&plain, false, fields),
+        _ => put_stored(body, is_compressed, fields),
     }
 }
 
@@ -189,6 +190,8 @@ mod tests {
         assert_eq!(exact(&small, true), serde_json::json!({ "body": "hello" }));
         assert_eq!(exact(&small, false), serde_json::json!({ "body_hex": hex(&small) }));
         assert_eq!(exact(&large, true), serde_json::json!({ "body_hex": hex(&large), "gzip": true }));
+        let empty = packed(b"");
+        assert_eq!(exact(&empty, true), serde_json::json!({ "body_hex": hex(&empty), "gzip": true }));
     }
 
     #[test]
