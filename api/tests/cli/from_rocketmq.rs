@@ -18,7 +18,7 @@ struct Source {
     dead_letters: u64,
     /// The settings of `billing`. Null: the table has no entry.
     settings: Mutex<Value>,
-    /// Whether it counts 0 timers of `orders`, and refuses to show its log of timers.
+    /// Whether it has counted no timer yet, and refuses to show its log of timers.
     has_timers: AtomicBool,
 }
 
@@ -77,7 +77,7 @@ impl Source {
             },
             (30, Some("%DLQ%billing")) => (0, self.dead_letters, json!({})),
             (26, _) => (0, 0, json!(format!("timerWheelEnable={}", self.has_timers.load(Ordering::SeqCst)))),
-            (61, _) => (0, 0, json!({ "timingCount": { "orders": { "count": 0 } } })),
+            (61, _) => (0, 0, json!({ "timingCount": {} })),
             (30, Some("rmq_sys_wheel_timer")) => (16, 0, json!({})),
             _ => (0, 0, json!({})),
         }

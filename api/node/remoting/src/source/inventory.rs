@@ -212,13 +212,10 @@ impl RocketMq {
         if config.contains("timerWheelEnable=true") {
             let timers: TimerMetrics = table(&self.ask(broker, GET_TIMER_METRICS).await?)?;
             let mut hidden = BTreeMap::new();
-            // A topic keeps its entry after its first timer.
-            if topics.iter().any(|topic| timers.timing_count.contains_key(topic)) {
-                let read = timeout_at(until, Box::pin(self.hidden_timers(broker, topics))).await;
-                match read.unwrap_or_else(|_| Err("its log of timers was not read in time".to_owned())) {
-                    Ok(counts) => hidden = counts,
-                    Err(why) => found.push(LeftBehind::new("", "", Cause::UncheckedTimers(why))),
-                }
+            let read = timeout_at(until, Box::pin(self.hidden_timers(broker, topics))).await;
+            match read.unwrap_or_else(|_| Err("its log of timers was not read in time".to_owned())) {
+                Ok(counts) => hidden = counts,
+                Err(why) => found.push(LeftBehind::new("", "", Cause::UncheckedTimers(why))),
             }
             for topic in topics {
                 let count = timers.timing_count.get(topic).and_then(|it| u64::try_from(it.count).ok());

@@ -1,5 +1,5 @@
 //! Counts the timers of Apache RocketMQ that its own count hides. A broker subtracts every recall from the count of a topic, also a
-//! recall that cancels nothing. Its log of timers has both timers and recalls, so they can be matched.
+//! recall that cancels nothing, and counts a timer only after it has scheduled the timer. Its log of timers has all timers and recalls.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,15 +27,17 @@ struct Logged {
 }
 
 impl Logged {
-    /// The timers that wait, if the broker counts too few. Otherwise 0: only the broker knows which timers it has just released.
-    fn waiting(mut self) -> u64 {
+    /// The timers that wait. Only the broker knows which timers it has just released, so due timers count only if a recall has made
+    /// the broker's count too low.
+    fn waiting(mut self, now_ms: u64) -> u64 {
         let cancelled = self.recalls.iter().filter(|recall| self.timers.remove(*recall)).count();
-        if cancelled < self.recalls.len() { self.timers.len() as u64 } else { 0 }
+        let is_count_low = cancelled < self.recalls.len();
+        self.timers.iter().filter(|(due_ms, _)| is_count_low || *due_ms > now_ms).count() as u64
     }
 }
 
 impl RocketMq {
-    /// The number of waiting timers in those of the topics for which a broker counts too few.
+    /// The number of waiting timers of each topic in the log of a broker.
     pub(super) async fn hidden_timers(
         &self,
         broker: &str,
@@ -78,7 +80,8 @@ impl RocketMq {
                 }
             }
         }
-        Ok(logged.into_iter().map(|(topic, logged)| (topic, logged.waiting())).collect())
+        let now_ms = clock::now_ms();
+        Ok(logged.into_iter().map(|(topic, logged)| (topic, logged.waiting(now_ms))).collect())
     }
 }
 
@@ -91,11 +94,17 @@ mod tests {
         let waiting = |recalls: &[(u64, &str)]| {
             let timers = BTreeSet::from([(9, "a".to_owned()), (9, "b".to_owned())]);
             Logged { timers, recalls: recalls.iter().map(|(ms, id)| (*ms, (*id).to_owned())).collect() }
-                .waiting()
+                .waiting(9)
         };
         assert_eq!(waiting(&[(9, "b"), (9, "b")]), 1, "a repeated recall");
         assert_eq!(waiting(&[(8, "a"), (9, "c")]), 2, "recalls of other timers");
         assert_eq!(waiting(&[(9, "a"), (9, "b"), (9, "b")]), 0);
         assert_eq!(waiting(&[(9, "a")]), 0, "the broker's own count is right");
+    }
+
+    #[test]
+    fn a_timer_that_is_not_due_counts_without_a_recall() {
+        let timers = BTreeSet::from([(8, "a".to_owned()), (9, "b".to_owned())]);
+        assert_eq!(Logged { timers, recalls: Vec::new() }.waiting(8), 1);
     }
 }
