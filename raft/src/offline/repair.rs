@@ -243,8 +243,17 @@ impl Repair {
             Ok((*group, vote))
         };
         let votes: Vec<_> = groups.iter().map(vote).collect::<Result<_, RepairError>>()?;
+        // A node stops at the first Raft group with two histories, so the others were not compared. Their old data must stay, too.
+        let has_diverged = self.groups()?.into_iter().any(|group| history::noted(&self.dir(group)).is_some());
         for (group, vote) in votes {
             let dir = self.dir(group);
+            if has_diverged && history::noted(&dir).is_none() {
+                let noted = history::note(
+                    &dir,
+                    "another replica of this node differs, and a repair of this one has begun",
+                );
+                noted.map_err(|source| RepairError::Io { path: dir.clone(), source })?;
+            }
             tracing::info!(%group, node = %self.node, ?vote, "replica marked for a rebuild");
             // The order matters: a replica that starts again must not be able to vote.
             let noted = rejoin::note(&dir).and_then(|()| rebuild::note(&dir, vote));

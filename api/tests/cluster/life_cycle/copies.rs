@@ -272,6 +272,11 @@ fn r11_a_node_keeps_committed_messages_that_its_leader_lacks() {
         std::fs::read_to_string(to).expect("UTF-8").lines().count()
     };
     assert_eq!(salvaged(&data, "before.jsonl"), 2);
+    // The node stops at the first Raft group that differs. If that is `meta`, g1 has no record of its own history.
+    let record = |group: &str| std::path::PathBuf::from(format!("{data}/groups/{group}/diverged"));
+    if record("g1").exists() {
+        std::fs::rename(record("g1"), record("meta")).expect("renamed");
+    }
     ledgermq(&repair).code(0);
     machines.start_all(&[1]);
     has(&machines, 1, &["early", "since"]);

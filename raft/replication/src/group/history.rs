@@ -83,8 +83,7 @@ impl Group {
 
     /// Stops the node, and records why.
     pub(crate) fn keep_history(&self, difference: &str) {
-        let written = fs::write(self.dir.join(MARKER), difference);
-        if let Err(error) = written.and_then(|()| File::open(&self.dir)?.sync_all()) {
+        if let Err(error) = note(&self.dir, difference) {
             tracing::warn!(group = %self.id, %error, "cannot record the two histories for the next start");
         }
         self.faults.failure.tell_loss(two_histories(difference, &self.faults.remedy()));
@@ -102,6 +101,15 @@ pub(crate) fn two_histories(difference: &str, remedy: &Remedy) -> String {
          {data}`. To continue from the others, save the messages with `ledgermq log salvage {data} --to messages.jsonl`, then \
          run `ledgermq cluster repair {node} --data {data} --group {group}`"
     )
+}
+
+/// Records durably that the replica in `dir` has, or may have, another history than its leader.
+///
+/// # Errors
+/// If the disk fails.
+pub fn note(dir: &Path, difference: &str) -> io::Result<()> {
+    fs::write(dir.join(MARKER), difference)?;
+    File::open(dir)?.sync_all()
 }
 
 /// The difference, if the replica in `dir` has another history than its leader.
