@@ -63,7 +63,7 @@ impl GiveUpArgs {
                  replica of {group}: `ledgermq log salvage DIR` reads its messages"
             )
         });
-        // The broker group is given up, even if this call fails.
+        // This call is only for a warning. The command has succeeded, so a failure here must not change its exit code.
         if let Ok(status) = ask!(broker.cluster_status(ClusterStatusRequest {}))
             && let Some(warning) = fewer_replicas(group, &before, successor, &ClusterView::from(status))
         {
