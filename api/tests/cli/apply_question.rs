@@ -36,3 +36,17 @@ fn a_confirmed_prune_spares_a_later_topic_of_the_same_name() {
     assert!(refused.out.contains("has changed since the question"), "{refused:?}");
     node.run("ledgermq topic describe old");
 }
+
+#[test]
+fn apply_subscribes_before_a_topic_deletes_acknowledged_messages_sooner() {
+    let node = Node::start();
+    node.run("ledgermq topic create jobs");
+    let file = "[topics.jobs]\nkeep = 'unacknowledged'\n[groups.mail]\nsubscriptions = ['jobs']\n\
+                [groups.late]\nfrom = 'last'\nsubscriptions = ['jobs']";
+    let shown = node.run(&apply(file, "--yes"));
+    let places =
+        ["subscription of consumer group mail", "~ topic jobs", "subscription of consumer group late"]
+            .map(|step| shown.find(step).expect(step));
+    assert!(places[0] < places[1] && places[1] < places[2], "{shown}");
+    node.run(&apply(file, "--check"));
+}

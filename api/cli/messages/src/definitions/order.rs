@@ -7,10 +7,12 @@
 use std::cmp::Reverse;
 
 use machine::access::{Effect, Rank, Rule};
+use proto::admin::TopicType;
 
 use super::model::User;
 use super::plan::Inputs;
 use super::step::{Step, Work};
+use crate::group::From as Start;
 
 /// The phases of a run, in their order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +30,10 @@ enum Phase {
     Groups,
     /// The sort is stable, so subscriptions stay behind the topics.
     Topics,
+    /// See [`awaits_subscriber`].
+    TopicsAfterSubscribers,
+    /// Subscriptions that skip messages. Their topics have `keep` by now, so the skipped messages are counted.
+    LaterStarts,
     /// Narrower and deleted rules. Nothing is deleted unless all steps up to here have succeeded.
     NarrowerRules((Rank, Effect)),
     /// Users that are demoted, enabled or deleted. The new secret of a demoted user follows, so that it never has the role.
@@ -80,11 +86,28 @@ fn phase(step: &Step, inputs: &Inputs<'_>) -> Phase {
         Work::UpdateUser(_) if will_administer => Phase::Promotions,
         Work::UpdateUser(user) if !user.is_enabled() => Phase::DisabledUsers,
         Work::CreateGroup(_) | Work::UpdateGroup { .. } => Phase::Groups,
+        Work::UpdateTopic { .. } if awaits_subscriber(step, inputs) => Phase::TopicsAfterSubscribers,
+        Work::Subscribe(_) if starts_later(name, inputs) => Phase::LaterStarts,
         Work::CreateTopic(_) | Work::UpdateTopic { .. } | Work::Subscribe(_) => Phase::Topics,
         Work::UpdateUser(_) | Work::DeleteUser => Phase::LastOfUsers,
         Work::DeleteGroup => Phase::DeletedGroups,
         Work::DeleteTopic => Phase::DeletedTopics,
     }
+}
+
+fn starts_later(group: &str, inputs: &Inputs<'_>) -> bool {
+    inputs.wanted.groups.get(group).is_some_and(|it| it.from != Start::First)
+}
+
+/// Whether an update lets a topic delete acknowledged messages sooner, although a subscriber from the first message is still missing.
+/// Until that subscription exists, a message counts as acknowledged without it.
+fn awaits_subscriber(step: &Step, inputs: &Inputs<'_>) -> bool {
+    let Work::UpdateTopic { before, after } = &step.work else { return false };
+    let mut missing = inputs.wanted.subscriptions.difference(&inputs.cluster.has.subscriptions);
+    after.settings.keeps_unacknowledged()
+        && !step.losses.is_empty()
+        && before.kind != TopicType::Lite
+        && missing.any(|(group, topic)| *topic == step.name && !starts_later(group, inputs))
 }
 
 /// The wider rule that must exist before a step narrows it. `None` if the step does only one of the two, or if no other rule of its
