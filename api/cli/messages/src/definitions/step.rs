@@ -10,7 +10,7 @@ use terminal::ask;
 use terminal::exit::Failure;
 
 use super::model::{Difference, Group, Topic, User, Values, differences, wire_rule};
-use crate::acl;
+use crate::{acl, full_backlog};
 
 /// One change. It has no `Debug`, because it can contain a secret.
 pub struct Step {
@@ -147,7 +147,11 @@ impl Step {
                 let kind = (before.kind != after.kind).then_some(after.kind as i32);
                 let queues = after.queues.filter(|_| before.queues != after.queues);
                 let request = admin::UpdateTopicRequest { name, r#type: kind, queues, settings };
-                confirm_topic(after, ask!(broker.update_topic(request))?)?;
+                let answer = ask!(broker.update_topic(request))?;
+                let sets_keep =
+                    !before.settings.keeps_unacknowledged() && after.settings.keeps_unacknowledged();
+                full_backlog::warn(broker, answer.topic.as_ref().filter(|_| sets_keep)).await;
+                confirm_topic(after, answer)?;
             }
             Work::DeleteTopic => _ = ask!(broker.delete_topic(admin::DeleteTopicRequest { name }))?,
             Work::CreateGroup(group) => create_group(broker, name, group).await?,
