@@ -177,3 +177,18 @@ async fn a_mirror_shows_an_error_while_its_source_lacks_an_object() {
     let status = || target.client(&["mirror", "status", "dr"]).out;
     until("the cause is shown", || status().contains("check its object store")).await;
 }
+
+#[test]
+fn a_broker_group_without_a_leader_may_have_objects_although_no_topic_is_tiered() {
+    let place = tempfile::tempdir().expect("a directory");
+    let url = format!("file://{}", place.path().display());
+    let (local, _) = Local::start_with(3, 1, &tiering(&url));
+    let follower = local.leader("g1") % 3 + 1;
+    local.client_of(follower, &["topic", "create", "orders", "--queues", "1", "--tier"]).code(0);
+    local.client_of(follower, &["topic", "delete", "orders", "--yes"]).code(0);
+    for node in (1..=3_u64).filter(|node| *node != follower) {
+        local.local(&["kill", &node.to_string()]).code(0);
+    }
+    let status = local.client_of(follower, &["tier", "status"]);
+    assert!(status.err.contains("no report on the objects of g1"), "{status:?}");
+}

@@ -25,14 +25,20 @@ pub(super) async fn get(broker: &Administrator<'_>, deadline: Instant) -> GetTie
     let asked = catalog.groups.iter().map(|group| broker.node.tier().status(*group, until));
     let (answers, nodes) = tokio::join!(join_all(asked), remote::tier(broker, until));
     let tiered = catalog.topics.values().filter(|topic| topic.settings.is_tiered());
-    let expected: BTreeSet<RaftGroupId> = tiered.flat_map(|topic| topic.groups()).collect();
+    let mut expected: BTreeSet<RaftGroupId> = tiered.flat_map(|topic| topic.groups()).collect();
+    let place = broker.node.tier().place();
+    if place.is_some() {
+        // Dead letters keep objects after their topic is deleted, and only the broker group knows of them.
+        let failed = catalog.groups.iter().zip(&answers).filter(|(_, answer)| answer.is_err());
+        expected.extend(failed.map(|(group, _)| *group));
+    }
     let groups: Vec<TierGroup> = answers.into_iter().flatten().flatten().collect();
     let silent = expected.iter().filter(|id| groups.iter().all(|it| it.group != **id));
     let silent_groups = silent.map(ToString::to_string).collect();
     let members = broker.node.cluster().members();
     GetTierResponse {
         silent_groups,
-        place: broker.node.tier().place().unwrap_or_default(),
+        place: place.unwrap_or_default(),
         groups: groups.into_iter().map(|group| wire_group(&catalog, group)).collect(),
         nodes: nodes.into_iter().map(|(id, report)| wire_node(&members, id, report)).collect(),
     }
