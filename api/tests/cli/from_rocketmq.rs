@@ -127,6 +127,7 @@ fn a_promotion_claims_nothing_about_timers_that_it_could_not_read() {
     source.has_timers.store(true, Ordering::SeqCst);
     source.mirror_to(&copy);
     until_shown(&copy, DRY_RUN, "unchecked_timers");
+    until_shown(&copy, DRY_RUN, "can count too few delayed messages, and its count was not checked");
     let promoted = copy.run("ledgermq mirror promote old --yes");
     assert!(promoted.contains("the queues of a were copied; delayed messages and other"), "{promoted}");
 }

@@ -261,8 +261,8 @@ impl LeftBehind {
             }
             Cause::UncheckedTimers(why) => {
                 let text = format!(
-                    "a repeated recall can hide delayed messages, and that was not checked: {why}. If producers recall messages, \
-                     keep RocketMQ running for your longest delay"
+                    "RocketMQ can count too few delayed messages, and its count was not checked: {why}. Keep RocketMQ running for \
+                     your longest delay"
                 );
                 (UNCHECKED_TIMERS, None, text)
             }
