@@ -212,7 +212,7 @@ impl RocketMq {
         if config.contains("timerWheelEnable=true") {
             let timers: TimerMetrics = table(&self.ask(broker, GET_TIMER_METRICS).await?)?;
             let mut hidden = BTreeMap::new();
-            let read = timeout_at(until, Box::pin(self.hidden_timers(broker, topics))).await;
+            let read = timeout_at(until, Box::pin(self.hidden_timers(broker, &config, topics))).await;
             match read.unwrap_or_else(|_| Err("its log of timers was not read in time".to_owned())) {
                 Ok(counts) => hidden = counts,
                 Err(why) => found.push(LeftBehind::new("", "", Cause::UncheckedTimers(why))),

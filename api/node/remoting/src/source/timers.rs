@@ -15,8 +15,21 @@ use crate::message::{names, properties};
 const LOG: &str = "rmq_sys_wheel_timer";
 /// The property with the topic of a timer or a recall.
 const TOPIC: &str = "REAL_TOPIC";
-/// The property of a recall: the topic, a `+`, and the message id of the timer.
+/// The property of a recall: the message id of the timer, in some versions after the topic and a `+`.
 const RECALLS: &str = "TIMER_DEL_UNIQKEY";
+
+/// Whether a broker with this configuration ignores a recall that lacks the topic. The versions with a request for recalls do, unless
+/// they have a setting for it.
+fn needs_topic(config: &str) -> bool {
+    config.contains("allowRecallWhenBrokerNotWriteable=")
+        && !config.contains("appendTopicForTimerDeleteKey=false")
+}
+
+/// The message id of the timer that a recall cancels. `None`: the broker ignores the recall.
+fn recalled<'a>(key: &'a str, topic: &str, needs_topic: bool) -> Option<&'a str> {
+    let id = key.strip_prefix(topic).and_then(|rest| rest.strip_prefix('+'));
+    id.or((!needs_topic).then_some(key))
+}
 
 /// The timers and the recalls of a topic, each as a due time and a message id. A recall cancels only a timer with the same two.
 #[derive(Default)]
@@ -24,6 +37,8 @@ struct Logged {
     /// A broker logs a long timer again every few days.
     timers: BTreeSet<(u64, String)>,
     recalls: Vec<(u64, String)>,
+    /// Whether the broker has subtracted a recall that it ignores.
+    has_ignored_recall: bool,
 }
 
 impl Logged {
@@ -31,7 +46,7 @@ impl Logged {
     /// the broker's count too low.
     fn waiting(mut self, now_ms: u64) -> u64 {
         let cancelled = self.recalls.iter().filter(|recall| self.timers.remove(*recall)).count();
-        let is_count_low = cancelled < self.recalls.len();
+        let is_count_low = self.has_ignored_recall || cancelled < self.recalls.len();
         self.timers.iter().filter(|(due_ms, _)| is_count_low || *due_ms > now_ms).count() as u64
     }
 }
@@ -41,6 +56,7 @@ impl RocketMq {
     pub(super) async fn hidden_timers(
         &self,
         broker: &str,
+        config: &str,
         topics: &[String],
     ) -> Result<BTreeMap<String, u64>, String> {
         let answers =
@@ -49,6 +65,7 @@ impl RocketMq {
         let released_ms = clock::now_ms().saturating_sub(SOURCE_TIMERS_LATE_MS);
         let mut logged: BTreeMap<String, Logged> =
             topics.iter().map(|topic| (topic.clone(), Logged::default())).collect();
+        let needs_topic = needs_topic(config);
         let mut next = 0;
         while next < end {
             // The first read only shows how long the log is.
@@ -69,9 +86,10 @@ impl RocketMq {
                     continue;
                 }
                 if let Some(key) = properties::get(&text, RECALLS) {
-                    // Some versions leave the topic out.
-                    let id = key.strip_prefix(topic).and_then(|rest| rest.strip_prefix('+')).unwrap_or(key);
-                    of_topic.recalls.push((due_ms, id.to_owned()));
+                    match recalled(key, topic, needs_topic) {
+                        Some(id) => of_topic.recalls.push((due_ms, id.to_owned())),
+                        None => of_topic.has_ignored_recall = true,
+                    }
                 } else {
                     let id = properties::get(&text, names::UNIQUE_KEY);
                     of_topic
@@ -93,8 +111,8 @@ mod tests {
     fn a_recall_that_cancels_nothing_hides_no_timer() {
         let waiting = |recalls: &[(u64, &str)]| {
             let timers = BTreeSet::from([(9, "a".to_owned()), (9, "b".to_owned())]);
-            Logged { timers, recalls: recalls.iter().map(|(ms, id)| (*ms, (*id).to_owned())).collect() }
-                .waiting(9)
+            let recalls = recalls.iter().map(|(ms, id)| (*ms, (*id).to_owned())).collect();
+            Logged { timers, recalls, has_ignored_recall: false }.waiting(9)
         };
         assert_eq!(waiting(&[(9, "b"), (9, "b")]), 1, "a repeated recall");
         assert_eq!(waiting(&[(8, "a"), (9, "c")]), 2, "recalls of other timers");
@@ -105,6 +123,20 @@ mod tests {
     #[test]
     fn a_timer_that_is_not_due_counts_without_a_recall() {
         let timers = BTreeSet::from([(8, "a".to_owned()), (9, "b".to_owned())]);
-        assert_eq!(Logged { timers, recalls: Vec::new() }.waiting(8), 1);
+        assert_eq!(Logged { timers, ..Logged::default() }.waiting(8), 1);
+    }
+
+    #[test]
+    fn a_recall_without_the_topic_cancels_only_where_the_broker_accepts_it() {
+        let recalls = "allowRecallWhenBrokerNotWriteable=true\n";
+        for (config, expected) in [
+            ("timerWheelEnable=true".to_owned(), Some("a")),
+            (recalls.to_owned(), None),
+            (format!("{recalls}appendTopicForTimerDeleteKey=true"), None),
+            (format!("{recalls}appendTopicForTimerDeleteKey=false"), Some("a")),
+        ] {
+            assert_eq!(recalled("a", "orders", needs_topic(&config)), expected, "{config}");
+            assert_eq!(recalled("orders+a", "orders", needs_topic(&config)), Some("a"), "{config}");
+        }
     }
 }
