@@ -2,7 +2,6 @@
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
@@ -18,8 +17,10 @@ struct Source {
     dead_letters: u64,
     /// The settings of `billing`. Null: the table has no entry.
     settings: Mutex<Value>,
-    /// Whether it has counted no timer yet, and refuses to show its log of timers.
-    has_timers: AtomicBool,
+    /// Its configuration. It always refuses to show its log of timers.
+    config: Mutex<&'static str>,
+    /// Its count of the timers of `orders`. `None`: it refuses to count.
+    timers: Mutex<Option<u64>>,
 }
 
 impl Source {
@@ -27,7 +28,8 @@ impl Source {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let settings = Mutex::new(json!({ "retryMaxTimes": 3 }));
-        let source = Arc::new(Source { address, dead_letters, settings, has_timers: AtomicBool::new(false) });
+        let (config, timers) = (Mutex::new(""), Mutex::new(Some(0)));
+        let source = Arc::new(Source { address, dead_letters, settings, config, timers });
         let served = source.clone();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -76,8 +78,12 @@ impl Source {
                 settings => (0, 0, json!({ "subscriptionGroupTable": { "billing": settings } })),
             },
             (30, Some("%DLQ%billing")) => (0, self.dead_letters, json!({})),
-            (26, _) => (0, 0, json!(format!("timerWheelEnable={}", self.has_timers.load(Ordering::SeqCst)))),
-            (61, _) => (0, 0, json!({ "timingCount": {} })),
+            (26, _) => (0, 0, json!(*self.config.lock().unwrap())),
+            (61, _) => match *self.timers.lock().unwrap() {
+                None => (1, 0, json!({})),
+                Some(0) => (0, 0, json!({ "timingCount": {} })),
+                Some(count) => (0, 0, json!({ "timingCount": { "orders": { "count": count } } })),
+            },
             (30, Some("rmq_sys_wheel_timer")) => (16, 0, json!({})),
             _ => (0, 0, json!({})),
         }
@@ -124,12 +130,24 @@ fn a_promotion_warns_that_it_may_not_know_all_brokers() {
 #[test]
 fn a_promotion_claims_nothing_about_timers_that_it_could_not_read() {
     let (source, copy) = (Source::start(0), Node::start());
-    source.has_timers.store(true, Ordering::SeqCst);
+    *source.config.lock().unwrap() = "timerWheelEnable=true";
     source.mirror_to(&copy);
     until_shown(&copy, DRY_RUN, "unchecked_timers");
     until_shown(&copy, DRY_RUN, "can count too few delayed messages, and its count was not checked");
     let promoted = copy.run("ledgermq mirror promote old --yes");
     assert!(promoted.contains("the queues of a were copied; delayed messages and other"), "{promoted}");
+}
+
+#[test]
+fn timers_stop_a_promotion_after_rocketmq_has_stopped_accepting_timers() {
+    let (source, copy) = (Source::start(0), Node::start());
+    *source.config.lock().unwrap() = "timerWheelEnable=false";
+    *source.timers.lock().unwrap() = Some(2);
+    source.mirror_to(&copy);
+    until_shown(&copy, DRY_RUN, "2 delayed messages of topic orders");
+    // A broker that has started without timers has no count, and that stops no promotion.
+    *source.timers.lock().unwrap() = None;
+    until_shown(&copy, &format!("{DRY_RUN} && echo nothing stays"), "nothing stays");
 }
 
 #[test]

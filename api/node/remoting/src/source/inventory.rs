@@ -209,8 +209,13 @@ impl RocketMq {
                 "it may have light queues, which are not copied: let their consumers finish",
             ));
         }
-        if config.contains("timerWheelEnable=true") {
-            let timers: TimerMetrics = table(&self.ask(broker, GET_TIMER_METRICS).await?)?;
+        // A running broker that is switched to `false` refuses new timers, and still releases the old ones.
+        if config.contains("timerWheelEnable=") {
+            let timers = match table::<TimerMetrics>(&self.ask(broker, GET_TIMER_METRICS).await?) {
+                // A broker that has started with `false` has no count.
+                Err(_) if config.contains("timerWheelEnable=false") => TimerMetrics::default(),
+                counted => counted?,
+            };
             let mut hidden = BTreeMap::new();
             let read = timeout_at(until, Box::pin(self.hidden_timers(broker, &config, topics))).await;
             match read.unwrap_or_else(|_| Err("its log of timers was not read in time".to_owned())) {
