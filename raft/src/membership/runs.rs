@@ -200,7 +200,10 @@ pub(crate) fn trust(data: &Path) -> io::Result<Vec<RaftGroupId>> {
     stamps::accept(data)?;
     let mut doubted = Vec::new();
     for (group, dir) in replicas(data)? {
-        history::clear(&dir)?;
+        // A repaired replica needs the record of its two histories: without the record, its old data is deleted.
+        if rejoin::Loss::noted(&dir).is_none_or(rejoin::Loss::is_doubt) {
+            history::clear(&dir)?;
+        }
         if rejoin::trust(&dir)? {
             doubted.push(group);
         }

@@ -278,6 +278,8 @@ fn r11_a_node_keeps_committed_messages_that_its_leader_lacks() {
         std::fs::rename(record("g1"), record("meta")).expect("renamed");
     }
     ledgermq(&repair).code(0);
+    // Trust in the directory must not make its old replicas count as damaged data.
+    ledgermq(&["cluster", "repair", "1", "--data", &data, "--trust", "--yes"]).code(0);
     machines.start_all(&[1]);
     has(&machines, 1, &["early", "since"]);
     let to = machines.path("after.jsonl");
