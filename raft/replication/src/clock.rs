@@ -178,7 +178,7 @@ impl LogClock {
         let (from_ms, jump) = (self.now_ms(now), self.doubted(now));
         let to_ms = from_ms.saturating_add_signed(by_ms);
         (self.anchor_ms, self.since) = (to_ms, now);
-        self.returned_at = match jump.is_some_and(|jump| jump.skipped(to_ms)) {
+        self.returned_at = match jump.is_some_and(|jump| jump.is_taken_back(from_ms, to_ms)) {
             true => Some(now),
             false => self.returned_at.filter(|_| by_ms <= SKEW_MAX_MS as i64),
         };
@@ -231,7 +231,7 @@ impl LogClock {
             self.shift(off_ms.clamp(-(SLEW_MS as i64), SLEW_MS as i64));
             return ClockUpdate::Agrees;
         }
-        let returns = self.doubted(now).is_some_and(|jump| jump.skipped(wall_ms));
+        let returns = self.doubted(now).is_some_and(|jump| jump.is_taken_back(log_ms, wall_ms));
         let slept = (returns || (0..=SLEEP_MAX_MS as i64).contains(&off_ms))
             && peers.are_all
             && 2 * (showing(wall_ms) + 1) > peers.nodes

@@ -46,6 +46,12 @@ impl Jump {
             && time_ms < self.to_ms.saturating_sub(JUMP_MIN_MS / 2)
     }
 
+    /// Whether a clock that goes back from `log_ms` to `time_ms` takes the jump back. Time has passed since the jump, so a corrected
+    /// wall clock can show a time after its end.
+    pub(super) fn is_taken_back(self, log_ms: u64, time_ms: u64) -> bool {
+        Jump { to_ms: self.to_ms.max(log_ms), ..self }.skipped(time_ms)
+    }
+
     /// The time that is as far in the past as `time_ms` seems to be, if the jump does not count.
     pub(super) fn discounted(self, time_ms: u64) -> u64 {
         if time_ms < self.to_ms { time_ms.saturating_sub(self.length_ms()) } else { time_ms }

@@ -152,6 +152,24 @@ fn one_peer_is_enough_to_correct_a_doubtful_start() {
     }
 }
 
+#[test]
+fn a_jump_is_taken_back_during_the_whole_day_of_its_doubt() {
+    for (passed_ms, returns) in [(60_000, true), (5 * HOUR_MS, true), (DAY_MS + 60_000, false)] {
+        let (mut clock, start, _) = resumed(START_MS + HOUR_MS, 0);
+        let (now, wall_ms) = (start + Duration::from_millis(passed_ms), START_MS + passed_ms);
+        let remembered = Remembered { log_ms: clock.now_ms(now), jump: clock.jump, is_new: false };
+        let started = LogClock::at(wall_ms, now).resume((now, wall_ms), Some(remembered), 0);
+        assert_eq!(started == Started::Returned, returns, "a start after {passed_ms} ms");
+
+        let alone = PeerReadings { readings: Vec::new(), are_all: true, nodes: 1 };
+        clock.lead(now, wall_ms, &alone, SKEW_MAX_MS);
+        let (now, wall_ms) = (now + AWAKE_FOR, wall_ms + AWAKE_FOR.as_millis() as u64);
+        clock.lead(now, wall_ms, &alone, SKEW_MAX_MS);
+        let found = (clock.now_ms(now) == wall_ms, clock.returned_at.is_some());
+        assert_eq!(found, (returns, returns), "a running node after {passed_ms} ms");
+    }
+}
+
 /// A jump of this many days that ends at `START_MS`.
 fn jump_of(days: u64) -> Option<Jump> {
     Some(Jump { from_ms: START_MS - days * DAY_MS, to_ms: START_MS })
