@@ -47,9 +47,11 @@ impl Jump {
     }
 
     /// Whether a clock that goes back from `log_ms` to `time_ms` takes the jump back. Time has passed since the jump, so a corrected
-    /// wall clock can show a time after its end.
+    /// wall clock can show a time after its end. That clock goes back by at most the jump's length, and some drift: the node has seen
+    /// the rest of the time pass.
     pub(super) fn is_taken_back(self, log_ms: u64, time_ms: u64) -> bool {
-        Jump { to_ms: self.to_ms.max(log_ms), ..self }.skipped(time_ms)
+        let (back_ms, margin_ms) = (log_ms.saturating_sub(time_ms), JUMP_MIN_MS / 2);
+        self.skipped(time_ms) || (back_ms > margin_ms && back_ms - margin_ms <= self.length_ms())
     }
 
     /// The time that is as far in the past as `time_ms` seems to be, if the jump does not count.
