@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::connections::usage::LimitedResource;
-use machine::catalog::StartFrom;
+use machine::catalog::{StartFrom, TopicType};
 use machine::request::NewConsumerGroup;
 use proto::v2::retry_policy::Strategy;
 use proto::v2::settings::PubSub;
@@ -115,6 +115,20 @@ async fn settings_are_answered_filled_in_and_again_when_they_change() {
     assert!(matches!(backoff.strategy, Some(Strategy::CustomizedBackoff(_))));
     let Some(PubSub::Subscription(subscription)) = filled.pub_sub else { panic!("{:?}", filled.pub_sub) };
     assert_eq!((subscription.fifo, subscription.receive_batch_size), (Some(true), Some(32)));
+}
+
+#[tokio::test]
+async fn the_first_push_consumer_of_a_fifo_topic_keeps_the_order_before_its_group_exists() {
+    let server = Server::start().await;
+    let mut client = server.client("c1").await;
+    let mut telemetry = open(&mut client).await;
+    let fifo = |filled: Settings| match filled.pub_sub {
+        Some(PubSub::Subscription(subscription)) => subscription.fifo,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(fifo(telemetry.filled(push_consumer("new")).await), Some(false));
+    server.topic("demo", TopicType::Fifo, 1).await;
+    assert_eq!(fifo(telemetry.filled(push_consumer("new")).await), Some(true));
 }
 
 #[tokio::test]

@@ -36,6 +36,16 @@ pub struct Terms<'a> {
     pub consumer: Option<&'a ConsumerGroup>,
     /// Attempts for a message, for a consumer group that does not exist yet.
     pub max_attempts: u16,
+    /// Whether the client reads a FIFO topic, for a consumer group that does not exist yet.
+    pub reads_fifo_topic: bool,
+}
+
+impl Terms<'_> {
+    /// Whether the client must process each batch in order. A push consumer decides that once, before its first read creates a
+    /// missing consumer group. For a FIFO topic that read creates a FIFO group.
+    fn is_fifo(&self) -> bool {
+        self.consumer.map_or(self.reads_fifo_topic, |consumer| consumer.fifo)
+    }
 }
 
 /// Checks a client's settings.
@@ -89,7 +99,7 @@ fn fill_publishing(publishing: Publishing, terms: &Terms<'_>) -> Publishing {
 
 fn fill_subscription(subscription: Subscription, terms: &Terms<'_>) -> Subscription {
     Subscription {
-        fifo: Some(terms.consumer.is_some_and(|consumer| consumer.fifo)),
+        fifo: Some(terms.is_fifo()),
         receive_batch_size: Some(receive_batch_size(terms)),
         long_polling_timeout: Some(wire_duration(terms.long_poll)),
         lite_subscription_quota: Some(LITE_SUBSCRIPTION_QUOTA as i32),
@@ -105,8 +115,7 @@ fn fill_subscription(subscription: Subscription, terms: &Terms<'_>) -> Subscript
 fn receive_batch_size(terms: &Terms<'_>) -> i32 {
     let minds_cache =
         matches!(terms.language, ClientLanguage::Java | ClientLanguage::Go | ClientLanguage::Node);
-    let is_fifo = terms.consumer.is_some_and(|consumer| consumer.fifo);
-    if minds_cache && !is_fifo { RECEIVE_BATCH_MAX } else { SMALL_BATCH_MAX }
+    if minds_cache && !terms.is_fifo() { RECEIVE_BATCH_MAX } else { SMALL_BATCH_MAX }
 }
 
 /// Producers support only exponential backoff.
@@ -175,6 +184,7 @@ mod tests {
             long_poll: Duration::from_secs(20),
             consumer,
             max_attempts: 16,
+            reads_fifo_topic: false,
         }
     }
 
