@@ -1,13 +1,15 @@
 //! A broker group that is lost for good: it blocks nothing else, and can be given up.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Instant;
 
 use serde_json::{Value, json};
-use testkit::{Ended, Image, Local, Machines, PATIENCE, ledgermq, until};
+use testkit::{BROKER, Ended, Image, Local, Machines, PATIENCE, ledgermq, until};
 
 use crate::cluster::placement::group_at;
+use crate::edge::rocketmq4::client::{Frame, Older, code, messages};
 
 /// Three nodes. `g2` is only on the third, and has queue 0 of the topic `orders`.
 fn with_a_group_on_one_node() -> Machines {
@@ -299,4 +301,52 @@ fn the_subscriptions_to_a_work_queue_outlast_their_broker_group() {
             run(&machines, &format!("group subscribe {group} jobs --from last -o json")).code(0).json();
         assert_eq!((&answer["created"], &answer["lag"]), (&json!(is_new), &json!(lag)), "{group}");
     }
+}
+
+/// Pulls queue 0 of `orders` and commits the same offset, until the answer is not "no new message".
+async fn pull_and_commit(client: &mut Older, offset: &str) -> Frame {
+    let fields = [
+        ("consumerGroup", "readers"),
+        ("topic", "orders"),
+        ("queueId", "0"),
+        ("queueOffset", offset),
+        ("maxMsgNums", "32"),
+        ("sysFlag", "7"),
+        ("commitOffset", offset),
+        ("suspendTimeoutMillis", "1000"),
+        ("subscription", "*"),
+        ("subVersion", "1"),
+        ("expressionType", "TAG"),
+    ];
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let answer = client.call(code::PULL, &fields, b"").await;
+        if answer.code != 19 {
+            return answer;
+        }
+        assert!(Instant::now() < deadline, "no message at offset {offset}");
+    }
+}
+
+#[tokio::test]
+async fn a_running_consumer_of_rocketmq_4_skips_no_message_of_the_successor() {
+    let (local, _) = Local::start(3, 1);
+    local.client(&["cluster", "add-groups", "--nodes", "3"]).code(0);
+    local.client(&["topic", "create", "orders", "--queues", "1", "--broker-group", "g2"]).code(0);
+    local.client(&["group", "create", "readers"]).code(0);
+    local.client(&["send", "orders", "--body", "old", "--timeout", "60s"]).code(0);
+    let mut address: SocketAddr = local.endpoint_of(1).parse().expect("an address");
+    address.set_port(address.port() + BROKER);
+    let mut client = Older::connect(address, "client").await;
+    assert_eq!(pull_and_commit(&mut client, "0").await.ok().field("nextBeginOffset"), "1");
+
+    local.local(&["kill", "3"]).code(0);
+    until("g2 is lost", || local.client(&["cluster", "give-up", "g2", "--dry-run"]).code == 0);
+    local.client(&["cluster", "give-up", "g2", "--yes", "--wait", "2m"]).code(0);
+    local.client(&["send", "orders", "--body", "new", "--count", "2", "--timeout", "60s"]).code(0);
+
+    let moved = pull_and_commit(&mut client, "1").await;
+    assert_eq!((moved.code, moved.field("nextBeginOffset")), (21, "0"), "{moved:?}");
+    let pulled = messages(pull_and_commit(&mut client, "0").await.ok().body);
+    assert_eq!((pulled[0].offset, pulled[0].body.as_str()), (0, "new"));
 }

@@ -54,7 +54,7 @@ pub fn note(handler: &Handler, client: &Client, caller: &Caller, fields: &Fields
 /// Commits an offset, and answers when it is written.
 ///
 /// # Errors
-/// If it cannot be written, or is an offset of a deleted topic.
+/// If it cannot be written, or is an offset of a deleted topic or of a broker group that was given up.
 pub async fn commit(
     handler: &Handler,
     client: &Client,
@@ -72,8 +72,9 @@ pub async fn commit(
         if !handler.broker.facts.catalog().topics.contains_key(topic) {
             return Err(Refusal::no_topic(topic));
         }
-        let why =
-            format!("topic {topic} was created again since this client pulled it: pull before you commit");
+        let why = format!(
+            "topic {topic} was created again since this client pulled it, or its broker group was given up: pull before you commit"
+        );
         return Err(Refusal::parameter(why));
     }
     // An earlier commit of the queue must not follow this one.
@@ -85,8 +86,8 @@ pub async fn commit(
 /// Whether a client's offset can be one of the topic that has the name now. Otherwise its commit is dropped. `key`: the consumer
 /// group, the topic and the queue.
 pub fn is_current(handler: &Handler, client: &Client, key: (&str, &str, u32), offset: u64) -> bool {
-    let topic = handler.broker.facts.catalog().topics.get(key.1).map(|topic| topic.id);
-    client.pulled_topics.is_current(key, topic, offset)
+    let catalog = handler.broker.facts.catalog();
+    client.pulled_topics.is_current(key, catalog.topics.get(key.1), offset)
 }
 
 /// Refuses clients that read for a consumer group with gRPC consumers. Those that send heartbeats are refused there; this finds

@@ -122,7 +122,7 @@ pub async fn pull(
     }
 }
 
-/// Notes the topic of a pull. If the offset is one of an earlier topic with that name, returns where the client must continue instead.
+/// Notes the topic of a pull. If the offset is from before the queue started again, returns where the client must continue instead.
 async fn moved_offset(
     client: &Client,
     consumer: &Consumer<'_>,
@@ -130,7 +130,7 @@ async fn moved_offset(
     key: (&str, &str, u32),
     offset: u64,
 ) -> Result<Option<u64>, Refusal> {
-    let (pulled, topic) = (&client.pulled_topics, queue.topic().id);
+    let (pulled, topic) = (&client.pulled_topics, queue.topic());
     // Tools look their offsets up for each search, and the offset 0 skips nothing in any topic.
     if key.0 != TOOLS_GROUP && offset > 0 && !pulled.is_current(key, Some(topic), offset) {
         let next = offsets::first_unconsumed(consumer, queue).await?;

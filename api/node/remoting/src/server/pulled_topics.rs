@@ -1,29 +1,41 @@
 //! The topic to which the offsets of a client belong.
 //!
-//! Requests name a topic, and a client keeps its offsets when that topic is deleted and created again. An offset of one topic must
-//! not move a cursor of another. So a connection remembers the id of the topic that it has pulled from.
+//! A queue starts at offset 0 again when its topic is deleted and created again, or when its broker group is given up. A client
+//! keeps its offsets through both, and they must not move a cursor of the new queue. So a connection remembers the [`Origin`] of
+//! each queue that it has pulled from.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use machine::names::TopicId;
+use machine::catalog::Topic;
+use machine::names::{RaftGroupId, TopicId};
 
 use crate::limits::PULLED_QUEUES_MAX;
 
 /// A consumer group in a queue: the names of group and topic, and the queue's number.
 pub type Key<'a> = (&'a str, &'a str, u32);
 
+/// The topic and the broker group of a queue. Offsets of different origins name different messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Origin(TopicId, Option<RaftGroupId>);
+
+impl Origin {
+    fn of(topic: &Topic, (_, _, queue): Key<'_>) -> Origin {
+        Origin(topic.id, topic.queues.get(queue as usize).copied())
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 struct PulledTopic {
-    id: TopicId,
-    /// A later topic with this name, and the offset in it at which the client must continue.
-    moved_to: Option<(TopicId, u64)>,
+    origin: Origin,
+    /// A later origin of the queue, and the offset in it at which the client must continue.
+    moved_to: Option<(Origin, u64)>,
 }
 
 impl PulledTopic {
-    fn owns(self, topic: TopicId, offset: u64) -> bool {
-        self.id == topic || self.moved_to == Some((topic, offset))
+    fn owns(self, origin: Origin, offset: u64) -> bool {
+        self.origin == origin || self.moved_to == Some((origin, offset))
     }
 }
 
@@ -34,24 +46,24 @@ pub struct PulledTopics(Mutex<HashMap<u64, PulledTopic>>);
 
 impl PulledTopics {
     /// Whether an offset of the client can be one of `topic`, which has the name now. `None`: no topic has it.
-    pub fn is_current(&self, key: Key<'_>, topic: Option<TopicId>, offset: u64) -> bool {
+    pub fn is_current(&self, key: Key<'_>, topic: Option<&Topic>, offset: u64) -> bool {
         let (pulled, hash) = self.lock(key);
-        pulled.get(&hash).is_none_or(|it| topic.is_some_and(|topic| it.owns(topic, offset)))
+        pulled.get(&hash).is_none_or(|it| topic.is_some_and(|topic| it.owns(Origin::of(topic, key), offset)))
     }
 
     /// Notes that the client's offsets belong to this topic from now on.
-    pub fn note(&self, key: Key<'_>, id: TopicId) {
+    pub fn note(&self, key: Key<'_>, topic: &Topic) {
         let (mut pulled, hash) = self.lock(key);
         if pulled.len() < PULLED_QUEUES_MAX || pulled.contains_key(&hash) {
-            pulled.insert(hash, PulledTopic { id, moved_to: None });
+            pulled.insert(hash, PulledTopic { origin: Origin::of(topic, key), moved_to: None });
         }
     }
 
-    /// Notes that the client must continue at an offset of a later topic.
-    pub fn note_move(&self, key: Key<'_>, topic: TopicId, offset: u64) {
+    /// Notes that the client must continue at an offset of a later origin.
+    pub fn note_move(&self, key: Key<'_>, topic: &Topic, offset: u64) {
         let (mut pulled, hash) = self.lock(key);
         if let Some(earlier) = pulled.get_mut(&hash) {
-            earlier.moved_to = Some((topic, offset));
+            earlier.moved_to = Some((Origin::of(topic, key), offset));
         }
     }
 
