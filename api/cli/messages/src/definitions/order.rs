@@ -38,6 +38,8 @@ enum Phase {
     NarrowerRules((Rank, Effect)),
     /// Users that are demoted, enabled or deleted. The new secret of a demoted user follows, so that it never has the role.
     LastOfUsers,
+    /// Consumers act at once, so the topics, the other subscriptions and the rights must be final.
+    ResumedGroups,
     DeletedGroups,
     DeletedTopics,
     /// The calls after this one would be signed with the old secret.
@@ -85,6 +87,9 @@ fn phase(step: &Step, inputs: &Inputs<'_>) -> Phase {
         Work::SetSecret(_) => Phase::OtherSecrets,
         Work::UpdateUser(_) if will_administer => Phase::Promotions,
         Work::UpdateUser(user) if !user.is_enabled() => Phase::DisabledUsers,
+        Work::UpdateGroup { before, after } if before.paused == Some(true) && after.paused == Some(false) => {
+            Phase::ResumedGroups
+        }
         Work::CreateGroup(_) | Work::UpdateGroup { .. } => Phase::Groups,
         Work::UpdateTopic { .. } if awaits_subscriber(step, inputs) => Phase::TopicsAfterSubscribers,
         Work::Subscribe(_) if starts_later(name, inputs) => Phase::LaterStarts,
@@ -136,4 +141,35 @@ fn joined(old: &Rule, new: &Rule) -> Option<Rule> {
     }
     let is_exact = old.actions == new.actions || old.sources == new.sources || rule == *old || rule == *new;
     (is_exact || rule.effect == Effect::Deny).then_some(rule)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::definitions::cluster::Cluster;
+    use crate::definitions::files::Joined;
+    use crate::definitions::plan::{Plan, Prunable};
+    use crate::definitions::secrets::Secrets;
+
+    /// The titles of the steps from one file to another, with `--prune`.
+    fn titles(old: &str, new: &str) -> Vec<String> {
+        let [has, wanted] = [old, new].map(|content| {
+            let mut joined = Joined::default();
+            joined.add("test", Path::new(""), content);
+            joined.finish().unwrap()
+        });
+        let (wanted, cluster, secrets) = (&wanted, &Cluster { has, ..Cluster::default() }, &Secrets::new());
+        let prune = &[Prunable::Topics, Prunable::Groups, Prunable::Rules];
+        let inputs = Inputs { wanted, cluster, secrets, prune, caller: None, default_retention_ms: None };
+        Plan::new(&inputs).steps.iter().map(Step::title).collect()
+    }
+
+    #[test]
+    fn a_consumer_group_is_resumed_after_topics_and_subscriptions() {
+        let old = "topics.t.ttl = '1h'\ngroups.a.paused = true\ngroups.b = {}";
+        let new = "topics.t = {}\ngroups.a.paused = false\ngroups.b.subscriptions = ['t']";
+        assert_eq!(titles(old, new), ["topic t", "subscription of consumer group b", "consumer group a"]);
+    }
 }

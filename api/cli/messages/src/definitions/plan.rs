@@ -481,7 +481,7 @@ mod tests {
         let back = "topics.t.read_only = false\ngroups.g.paused = false\nusers.u.enabled = true";
         assert_eq!(
             steps(&cluster, back, &[], None),
-            ["Update consumer group g", "Update topic t", "Update user u"]
+            ["Update topic t", "Update user u", "Update consumer group g"]
         );
     }
 }
