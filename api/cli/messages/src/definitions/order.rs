@@ -6,11 +6,11 @@
 
 use std::cmp::Reverse;
 
-use machine::access::{Effect, Rank, Rule};
+use machine::access::{Effect, Kind, Pattern, Rank, Resource, Rule};
 use proto::admin::TopicType;
 
 use super::model::User;
-use super::plan::Inputs;
+use super::plan::{Inputs, Prunable};
 use super::step::{Step, Work};
 use crate::group::From as Start;
 
@@ -42,6 +42,8 @@ enum Phase {
     ResumedGroups,
     DeletedGroups,
     DeletedTopics,
+    /// See [`guards_pruned`].
+    DenialsOfDeleted,
     /// The calls after this one would be signed with the old secret.
     OwnSecret,
 }
@@ -80,6 +82,7 @@ fn phase(step: &Step, inputs: &Inputs<'_>) -> Phase {
             Some(_) => narrower(new),
             None => Phase::ReplacedAllowances,
         },
+        Work::DeleteRule(rule) if guards_pruned(rule, inputs) => Phase::DenialsOfDeleted,
         Work::DeleteRule(rule) => narrower(rule),
         Work::SetSecret(_) if inputs.caller == Some(name) => Phase::OwnSecret,
         Work::SetSecret(_) if will_administer => Phase::SecretsOfAdministrators,
@@ -98,6 +101,25 @@ fn phase(step: &Step, inputs: &Inputs<'_>) -> Phase {
         Work::DeleteGroup => Phase::DeletedGroups,
         Work::DeleteTopic => Phase::DeletedTopics,
     }
+}
+
+/// Whether a rule is a denial for a topic or a consumer group that the run prunes. The denial must outlast the messages. No rule has a
+/// higher precedence, so the rules still shrink in ascending precedence.
+fn guards_pruned(rule: &Rule, Inputs { wanted, cluster, prune, .. }: &Inputs<'_>) -> bool {
+    let is_pruned = match &rule.resource {
+        Resource::Named(Kind::Topic, Pattern::Literal(name)) => {
+            prune.contains(&Prunable::Topics)
+                && cluster.has.topics.contains_key(name)
+                && !wanted.topics.contains_key(name)
+        }
+        Resource::Named(Kind::Group, Pattern::Literal(name)) => {
+            prune.contains(&Prunable::Groups)
+                && cluster.has.groups.contains_key(name)
+                && !wanted.groups.contains_key(name)
+        }
+        _ => false,
+    };
+    is_pruned && rule.effect == Effect::Deny
 }
 
 fn starts_later(group: &str, inputs: &Inputs<'_>) -> bool {
@@ -150,7 +172,7 @@ mod tests {
     use super::*;
     use crate::definitions::cluster::Cluster;
     use crate::definitions::files::Joined;
-    use crate::definitions::plan::{Plan, Prunable};
+    use crate::definitions::plan::Plan;
     use crate::definitions::secrets::Secrets;
 
     /// The titles of the steps from one file to another, with `--prune`.
@@ -171,5 +193,16 @@ mod tests {
         let old = "topics.t.ttl = '1h'\ngroups.a.paused = true\ngroups.b = {}";
         let new = "topics.t = {}\ngroups.a.paused = false\ngroups.b.subscriptions = ['t']";
         assert_eq!(titles(old, new), ["topic t", "subscription of consumer group b", "consumer group a"]);
+    }
+
+    #[test]
+    fn a_denial_outlasts_its_pruned_subject() {
+        for (kind, title) in [("topic", "topic x"), ("group", "consumer group x")] {
+            let old = format!(
+                "[{kind}s.x]\n[users.u]\nrules = [{{ resource = '{kind}:x', actions = ['get'], deny = true }}]"
+            );
+            let denial = format!("rule of user u that denies {kind}:x");
+            assert_eq!(titles(&old, "[users.u]"), [title, denial.as_str()]);
+        }
     }
 }
