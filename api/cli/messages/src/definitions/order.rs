@@ -205,4 +205,14 @@ mod tests {
             assert_eq!(titles(&old, "[users.u]"), [title, denial.as_str()]);
         }
     }
+
+    #[test]
+    fn the_earliest_start_is_subscribed_first() {
+        let old = "[topics.t]\n[groups.a]\nfrom = 'last'\n[groups.z]\nfrom = '2020-01-01T00:00:00Z'";
+        let new = old.replace("from", "subscriptions = ['t']\nfrom");
+        assert_eq!(
+            titles(old, &new),
+            ["subscription of consumer group z", "subscription of consumer group a"]
+        );
+    }
 }

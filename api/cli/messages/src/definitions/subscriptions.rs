@@ -54,14 +54,20 @@ pub async fn read_wanted(
     Ok(None)
 }
 
-/// Adds a step for each subscription that the cluster lacks. Those from the first message come first, so that they keep the messages
+/// Adds a step for each subscription that the cluster lacks. Those with the earliest start come first, so that they keep the messages
 /// that the others skip. Next come the topics that keep messages now, because a first subscription ends the keeping elsewhere.
 pub fn plan(plan: &mut Plan, inputs: &Inputs<'_>) {
     let mut wanted: Vec<&(String, String)> = inputs.wanted.subscriptions.iter().collect();
     wanted.sort_by_key(|(group, topic)| {
-        let starts_later = inputs.wanted.groups.get(group).is_some_and(|it| it.from != Start::First);
+        let start_ms = match inputs.wanted.groups.get(group).map(|it| &it.from) {
+            None | Some(Start::First) => i64::MIN,
+            Some(Start::Time(unix_ms)) => *unix_ms,
+            Some(Start::Last) => {
+                inputs.cluster.created.get(&("group", group.clone())).copied().unwrap_or(i64::MAX)
+            }
+        };
         let keeps = inputs.cluster.has.topics.get(topic).is_some_and(|it| it.settings.keeps_unacknowledged());
-        (starts_later, !keeps)
+        (start_ms, !keeps)
     });
     for (group, topic) in wanted {
         if let Some(mirror) = inputs.cluster.mirror_of(topic) {
