@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::layout::all_queues;
 use super::reading::{READER, offset, queue_fields};
-use super::tables::Offsets;
+use super::tables::{Offsets, Route};
 use super::{GET_ALL_CONSUMER_OFFSET, RocketMq, fields, succeeded, table};
 use crate::commands::{Code, request};
 use crate::limits::{SOURCE_TIMERS_WAIT, SOURCE_TOPICS_AT_ONCE};
@@ -147,15 +147,13 @@ impl RocketMq {
         }
         let names: Vec<String> = own.keys().cloned().collect();
         for (name, route) in names.iter().zip(self.routes_of(&names).await?) {
-            let (Some(route), (group, topic), mut count) = (route, own[name], 0) else { continue };
-            for (broker, queues) in all_queues(&route) {
-                if !tables.contains_key(broker) {
-                    tables.insert(broker.to_owned(), self.offsets(broker).await?);
+            let ((group, topic), mut count) = (own[name], 0);
+            for (broker, queue) in own_queues(route.as_ref(), &tables, name) {
+                if !tables.contains_key(&broker) {
+                    tables.insert(broker.clone(), self.offsets(&broker).await?);
                 }
-                for queue in queues {
-                    let next = committed(&tables[broker], (name, group), queue);
-                    count += self.unread(broker, name, &[(queue, next)]).await?;
-                }
+                let next = committed(&tables[&broker], (name, group), queue);
+                count += self.unread(&broker, name, &[(queue, next)]).await?;
             }
             let cause = if name.starts_with(RETRIES) {
                 Cause::Retries(count)
@@ -254,8 +252,51 @@ impl RocketMq {
     }
 }
 
+/// The queues of a consumer group's own topic, each as the address of its broker and its number there. A broker creates a topic for
+/// retries of version 5 with an offset, but the name server lists that topic only after the broker's next registration.
+fn own_queues(
+    route: Option<&Route>,
+    tables: &BTreeMap<String, Offsets>,
+    topic: &str,
+) -> BTreeSet<(String, u32)> {
+    let mut found = BTreeSet::new();
+    for (broker, queues) in route.map(all_queues).unwrap_or_default() {
+        found.extend(queues.map(|queue| (broker.to_owned(), queue)));
+    }
+    for (broker, offsets) in tables {
+        for (_, queues) in offsets.of_topic(topic) {
+            found.extend(queues.keys().map(|queue| (broker.clone(), *queue)));
+        }
+    }
+    found
+}
+
 /// The next offset of a consumer group in a queue; 0 if it has none.
 fn committed(offsets: &Offsets, (topic, group): (&str, &str), queue: u32) -> u64 {
     let queues = offsets.of_topic(topic).find(|(name, _)| *name == group);
     queues.and_then(|(_, queues)| u64::try_from(*queues.get(&queue)?).ok()).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lenient::read;
+
+    #[test]
+    fn retries_count_before_the_name_server_lists_their_topic() {
+        let offsets: Offsets =
+            read(br#"{"offsetTable":{"orders@billing":{0:1,1:1},"%RETRY%billing_orders@billing":{0:0}}}"#)
+                .unwrap();
+        let tables = BTreeMap::from([("a:10911".to_owned(), offsets)]);
+        let route: Route = read(
+            br#"{"brokerDatas":[{"brokerAddrs":{0:"b:10911"},"brokerName":"b"}],
+            "queueDatas":[{"brokerName":"b","perm":6,"readQueueNums":1}]}"#,
+        )
+        .unwrap();
+        let [a, b] = ["a:10911", "b:10911"].map(|broker| (broker.to_owned(), 0u32));
+        let retries = "%RETRY%billing_orders";
+        assert_eq!(own_queues(None, &tables, retries), BTreeSet::from([a.clone()]));
+        assert_eq!(own_queues(Some(&route), &tables, retries), BTreeSet::from([a, b]));
+        assert!(own_queues(None, &tables, "%DLQ%billing").is_empty());
+    }
 }
