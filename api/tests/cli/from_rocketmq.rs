@@ -21,6 +21,10 @@ struct Source {
     config: Mutex<&'static str>,
     /// Its count of the timers of `orders`. `None`: it refuses to count.
     timers: Mutex<Option<u64>>,
+    /// The messages in each of its delay levels.
+    delayed: Mutex<u64>,
+    /// The address of the broker with the topic of retries.
+    retries_at: Mutex<Option<String>>,
 }
 
 impl Source {
@@ -29,7 +33,9 @@ impl Source {
         let address = listener.local_addr().unwrap().to_string();
         let settings = Mutex::new(json!({ "retryMaxTimes": 3 }));
         let (config, timers) = (Mutex::new(""), Mutex::new(Some(0)));
-        let source = Arc::new(Source { address, dead_letters, settings, config, timers });
+        let (delayed, retries_at) = Default::default();
+        let source =
+            Arc::new(Source { address, dead_letters, settings, config, timers, delayed, retries_at });
         let served = source.clone();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -61,16 +67,20 @@ impl Source {
 
     /// The result code, the field `offset` and the body.
     fn answer(&self, asked: &Value) -> (i32, u64, Value) {
-        let route = |perm: u32| {
+        let route = |address: &str, perm: u32| {
             json!({
-                "brokerDatas": [{ "brokerAddrs": { "0": self.address }, "brokerName": "a", "cluster": "old" }],
+                "brokerDatas": [{ "brokerAddrs": { "0": address }, "brokerName": "a", "cluster": "old" }],
                 "queueDatas": [{ "brokerName": "a", "perm": perm, "readQueueNums": 1, "writeQueueNums": 1 }],
             })
         };
         match (asked["code"].as_i64().unwrap(), asked["extFields"]["topic"].as_str()) {
             (206, _) => (0, 0, json!({ "topicList": ["orders"] })),
-            (105, Some("orders")) => (0, 0, route(6)),
-            (105, Some("%DLQ%billing")) => (0, 0, route(2)),
+            (105, Some("orders")) => (0, 0, route(&self.address, 6)),
+            (105, Some("%DLQ%billing")) => (0, 0, route(&self.address, 2)),
+            (105, Some("%RETRY%billing")) => match &*self.retries_at.lock().unwrap() {
+                Some(address) => (0, 0, route(address, 6)),
+                None => (17, 0, json!({})),
+            },
             (105, _) => (17, 0, json!({})),
             (43, _) => (0, 0, json!({ "offsetTable": { "orders@billing": { "0": 0 } } })),
             (201, _) => match &*self.settings.lock().unwrap() {
@@ -78,6 +88,7 @@ impl Source {
                 settings => (0, 0, json!({ "subscriptionGroupTable": { "billing": settings } })),
             },
             (30, Some("%DLQ%billing")) => (0, self.dead_letters, json!({})),
+            (30, Some("SCHEDULE_TOPIC_XXXX")) => (0, *self.delayed.lock().unwrap(), json!({})),
             (26, _) => (0, 0, json!(*self.config.lock().unwrap())),
             (61, _) => match *self.timers.lock().unwrap() {
                 None => (1, 0, json!({})),
@@ -134,6 +145,17 @@ fn a_promotion_claims_nothing_about_timers_that_it_could_not_read() {
     source.mirror_to(&copy);
     until_shown(&copy, DRY_RUN, "unchecked_timers");
     until_shown(&copy, DRY_RUN, "can count too few delayed messages, and its count was not checked");
+    let promoted = copy.run("ledgermq mirror promote old --yes");
+    assert!(promoted.contains("the queues of a were copied; delayed messages and other"), "{promoted}");
+}
+
+#[test]
+fn a_promotion_warns_of_retries_that_may_wait_at_another_broker() {
+    let (source, other, copy) = (Source::start(0), Source::start(0), Node::start());
+    *source.retries_at.lock().unwrap() = Some(other.address.clone());
+    *other.delayed.lock().unwrap() = 1;
+    source.mirror_to(&copy);
+    until_shown(&copy, DRY_RUN, "delayed messages that may be retries");
     let promoted = copy.run("ledgermq mirror promote old --yes");
     assert!(promoted.contains("the queues of a were copied; delayed messages and other"), "{promoted}");
 }

@@ -114,7 +114,7 @@ impl RocketMq {
         let brokers: BTreeSet<&str> = layouts.iter().flatten().flat_map(|it| it.addresses()).collect();
         let (mut found, mut readers, mut tables) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
         let until = Instant::now() + SOURCE_TIMERS_WAIT;
-        for broker in brokers {
+        for &broker in &brokers {
             let Some(offsets) = self.table_if_served::<Offsets>(broker, GET_ALL_CONSUMER_OFFSET).await?
             else {
                 found.extend(self.left_at_ledgermq(broker, topics).await?);
@@ -162,6 +162,15 @@ impl RocketMq {
             };
             found.push(LeftBehind::new(topic, group, cause));
         }
+        // A consumer can send a retry to any broker that has its group's topic. The delayed messages there may belong to other topics.
+        for broker in tables.keys().filter(|broker| !brokers.contains(broker.as_str())) {
+            let why = match self.in_delay_levels(broker).await {
+                Ok(0) => continue,
+                Ok(count) => format!("broker {broker} has {count} delayed messages that may be retries"),
+                Err(why) => format!("broker {broker} may have retries that are not due: {why}"),
+            };
+            found.push(LeftBehind::new("", "", Cause::UncheckedTimers(why)));
+        }
         found.retain(|item| item.messages != Some(0));
         Ok(found)
     }
@@ -191,11 +200,7 @@ impl RocketMq {
         let halves = self.unread(broker, HALVES.0, &[(0, committed(offsets, HALVES, 0))]).await?;
         let mut open = LeftBehind::new("", "", Cause::Transactions(halves));
         open.text += " (RocketMQ counts ended ones until its next check, for about a minute)";
-        let released = table::<DelayOffsets>(&self.ask(broker, GET_ALL_DELAY_OFFSET).await?)?.offset_table;
-        let mut levels: BTreeMap<u32, u64> =
-            (0..RETRY_LEVELS_MS.len() as u32).map(|queue| (queue, 0)).collect();
-        levels.extend(released.into_iter().map(|(level, next)| (level.saturating_sub(1), next)));
-        let delayed = self.unread(broker, DELAYED, &Vec::from_iter(levels)).await?;
+        let delayed = self.in_delay_levels(broker).await?;
         let mut found = vec![open, LeftBehind::new("", "", Cause::Delayed(delayed))];
         let config = self.ask(broker, GET_BROKER_CONFIG).await?;
         succeeded(&config)?;
@@ -227,6 +232,15 @@ impl RocketMq {
             }
         }
         Ok(found)
+    }
+
+    /// The number of messages that wait in the delay levels of a broker, whatever their topics.
+    async fn in_delay_levels(&self, broker: &str) -> Result<u64, String> {
+        let released = table::<DelayOffsets>(&self.ask(broker, GET_ALL_DELAY_OFFSET).await?)?.offset_table;
+        let mut levels: BTreeMap<u32, u64> =
+            (0..RETRY_LEVELS_MS.len() as u32).map(|queue| (queue, 0)).collect();
+        levels.extend(released.into_iter().map(|(level, next)| (level.saturating_sub(1), next)));
+        self.unread(broker, DELAYED, &Vec::from_iter(levels)).await
     }
 
     /// The number of messages in queues of a broker, each from an offset on.
