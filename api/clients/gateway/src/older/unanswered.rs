@@ -59,11 +59,12 @@ impl Unanswered {
             let counted = self.room.take(Resource::Stored, frame.len() + STORED_OVERHEAD_BYTES)?;
             Some(Stored { number: self.count, frame: frame.to_vec(), until: now + within, _counted: counted })
         };
-        match head.code {
-            HEARTBEAT => self.heartbeat = store().map(|stored| (head.opaque, stored)),
-            // The heartbeat would make the client a member again.
-            UNREGISTER => self.heartbeat = None,
-            _ => {}
+        // A new heartbeat may need the room of the last one. After `UNREGISTER`, the last one would make the client a member again.
+        if matches!(head.code, HEARTBEAT | UNREGISTER) {
+            self.heartbeat = None;
+        }
+        if head.code == HEARTBEAT {
+            self.heartbeat = store().map(|stored| (head.opaque, stored));
         }
         if let Some(stored) = head.wants_answer().then(store).flatten() {
             self.requests.insert(head.opaque, stored);
@@ -141,5 +142,16 @@ mod tests {
         open.received(head(0, 1, 1));
         open.sent(head(SEND, 3, 0), b"c", now);
         assert_eq!(open.repeated(now), b"c");
+    }
+
+    #[test]
+    fn a_heartbeat_replaces_the_last_one_at_the_limit() {
+        let now = Instant::now();
+        let mut open = Unanswered::new(Room::of_size(STORED_OVERHEAD_BYTES + 1), now);
+        for (opaque, frame) in [(1, b"a"), (2, b"b")] {
+            open.sent(head(HEARTBEAT, opaque, 0), frame, now);
+            open.received(head(0, opaque, 1));
+        }
+        assert_eq!(open.repeated(now), b"b");
     }
 }
