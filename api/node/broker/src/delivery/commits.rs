@@ -1,7 +1,7 @@
 //! Offsets that consumers commit. Most commits expect no answer, and repeat the last one. So this node writes the latest offset
 //! of a queue in the background, and only if it is new. While a broker group has no leader, the offsets wait. A
 //! protocol that commits in this way runs [`Commits::run`]. The state machine rejects an offset that has waited beyond a later
-//! change of its cursor: see [`Arrival`]. This node drops one that has outlived its topic or its consumer group.
+//! change of its cursor: see [`Arrival`]. This node drops one that has outlived its topic, its consumer group or its broker group.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,6 +29,8 @@ pub type Key = (String, String, u32);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Target {
     topic: TopicId,
+    /// The queue's broker group: in its successor, the offsets start at 0 again. `None` if this node did not know the queue yet.
+    holder: Option<RaftGroupId>,
     /// `None` if this node did not know the consumer group yet.
     group: Option<ConsumerGroupId>,
     /// Whether the catalog noted the subscription as deleted. It has such notes for topics that keep unacknowledged messages.
@@ -36,9 +38,10 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(crate) fn of(topic: &Topic, group: Option<&ConsumerGroup>) -> Target {
+    pub(crate) fn of(topic: &Topic, queue: u32, group: Option<&ConsumerGroup>) -> Target {
         let is_unsubscribed = group.is_some_and(|it| it.subscribed.get(&topic.id) == Some(&None));
-        Target { topic: topic.id, group: group.map(|it| it.id), is_unsubscribed }
+        let holder = topic.queues.get(queue as usize).copied();
+        Target { topic: topic.id, holder, group: group.map(|it| it.id), is_unsubscribed }
     }
 }
 
@@ -53,11 +56,12 @@ struct Commit {
 }
 
 impl Commit {
-    /// The topic and the consumer group, unless they or the subscription have been deleted since the commit arrived.
+    /// The topic and the consumer group, unless they, the subscription or the broker group have ended since the commit arrived.
     fn find<'c>(&self, catalog: &'c Catalog, key: &Key) -> Option<(&'c ConsumerGroup, &'c Topic)> {
         let (group, topic) = (catalog.consumers.get(&key.0)?, catalog.topics.get(&key.1)?);
-        let (then, now) = (self.target, Target::of(topic, Some(group)));
+        let (then, now) = (self.target, Target::of(topic, key.2, Some(group)));
         let is_same = then.topic == topic.id
+            && (then.holder.is_none() || then.holder == now.holder)
             && then.group.map_or(existed(group.created_ms, self.arrival), |id| id == group.id)
             && (then.is_unsubscribed || !now.is_unsubscribed);
         (is_same && !are_newer((group, topic), self.arrival)).then_some((group, topic))
@@ -281,11 +285,12 @@ pub(crate) async fn write(
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
+    use machine::catalog::StartFrom;
 
     use super::*;
 
     const TARGET: Target =
-        Target { topic: TopicId(1), group: Some(ConsumerGroupId(1)), is_unsubscribed: false };
+        Target { topic: TopicId(1), holder: None, group: Some(ConsumerGroupId(1)), is_unsubscribed: false };
 
     #[tokio::test]
     async fn an_offset_that_was_written_for_another_topic_is_written_again() {
@@ -297,6 +302,43 @@ mod tests {
         assert_eq!(commits.waiting(&key()), Some(5));
         commits.written(&key(), TARGET, 5);
         assert_eq!(commits.waiting(&key()), Some(5), "a write for the old topic has ended late");
+    }
+
+    #[test]
+    fn a_waiting_commit_is_not_written_to_the_successor_of_its_broker_group() {
+        let group = ConsumerGroup {
+            id: ConsumerGroupId(1),
+            name: "g".to_owned(),
+            fifo: false,
+            max_attempts: 16,
+            start: StartFrom::First,
+            dead_letters: TopicId(1),
+            created_ms: 0,
+            revision: 0,
+            settings: Default::default(),
+            has_read: true,
+            skips: BTreeMap::new(),
+            keeps_failures: false,
+            is_copied: false,
+            former_starts: Default::default(),
+            subscribed: BTreeMap::new(),
+        };
+        let topic = |holders: &[u32]| Topic {
+            queues: holders.iter().copied().map(RaftGroupId).collect(),
+            ..crate::message::publish::tests::topic()
+        };
+        let is_written = |then: &[u32], now: &[u32]| {
+            let (commits, key) = (Commits::default(), ("g".to_owned(), "t".to_owned(), 1));
+            assert!(commits.note(key.clone(), Target::of(&topic(then), 1, Some(&group)), 5, false));
+            let commit = commits.lock()[&key];
+            let mut catalog = Catalog::default();
+            catalog.consumers.insert(key.0.clone(), group.clone());
+            catalog.topics.insert(key.1.clone(), topic(now));
+            commit.find(&catalog, &key).is_some()
+        };
+        assert!(!is_written(&[1, 2], &[1, 3]));
+        assert!(is_written(&[1, 2], &[3, 2]), "the broker group of another queue was given up");
+        assert!(is_written(&[1], &[1, 2]), "this node has learned of the queue meanwhile");
     }
 
     #[tokio::test]

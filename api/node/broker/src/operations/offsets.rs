@@ -227,7 +227,7 @@ impl<'a> Consumer<'a> {
         let group = resolve::known_consumer(&broker.node, &self.group, deadline).await?;
         let written = commits::write(broker, (&group, &topic), queue, offset, arrival, deadline).await;
         written.map_err(Fault::from).inspect_err(|fault| self.note_refused(fault))?;
-        broker.commits.written(&key, Target::of(&topic, Some(&group)), offset);
+        broker.commits.written(&key, Target::of(&topic, queue, Some(&group)), offset);
         Ok(())
     }
 
@@ -237,7 +237,7 @@ impl<'a> Consumer<'a> {
         let broker = self.client.broker;
         let catalog = broker.node.catalog();
         let Some(topic) = catalog.topics.get(&self.topic) else { return false };
-        let target = Target::of(topic, catalog.consumers.get(&self.group));
+        let target = Target::of(topic, queue, catalog.consumers.get(&self.group));
         broker.commits.note(self.key(queue), target, offset, at_once)
     }
 
