@@ -81,7 +81,8 @@ fn one_node_of_three_continues_as_a_new_cluster_that_grows_again() {
     assert!(machines.log(1).contains("was interrupted"), "{}", machines.log(1));
     // A recovery that has ended can be repeated, too.
     for _ in 0..2 {
-        recover(&data, &["--yes"]).code(0);
+        let done = recover(&data, &["--yes"]).code(0);
+        assert!(done.out.contains("1. Stop the consumers"), "{done:?}");
     }
 
     // The old majority returns, and elects its own leaders. They must not reach the recovered node.

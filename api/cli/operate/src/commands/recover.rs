@@ -138,7 +138,8 @@ impl RecoverArgs {
     fn next_steps(&self, plan: &RecoveryPlan) -> String {
         let node = plan.node;
         let mut steps = vec![
-            "Stop the workers of work queues, or they reconnect on their own.".to_owned(),
+            "Stop the consumers of the recovered queues. New messages reuse offsets, so a consumer that keeps running can skip them."
+                .to_owned(),
             format!("Start node {node}."),
         ];
         let done = match self.group {
