@@ -122,7 +122,8 @@ fn one_broker_group_continues_inside_its_cluster() {
     let refused = recover_g1(&local, 3).code(1);
     assert!(refused.err.contains("not complete"), "{refused:?}");
 
-    recover_g1(&local, 2).code(0);
+    let done = recover_g1(&local, 2).code(0);
+    assert!(done.out.contains("2. Stop the producers until g1"), "{done:?}");
     local.local(&["restart", "2"]).code(0);
     local.client(&["send", "orders", "--body", "later", "--timeout", "60s"]).code(0);
     assert_eq!(stored(local.client(&["topic", "describe", "orders", "-o", "json"])), 21);

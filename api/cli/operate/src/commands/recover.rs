@@ -144,6 +144,13 @@ impl RecoverArgs {
         ];
         let done = match self.group {
             Some(group) => {
+                // A commit waits in a running node while its broker group has no leader. It must arrive before new messages do.
+                steps.insert(
+                    1,
+                    format!(
+                        "Stop the producers until {group} has had a leader for a minute, or an old commit can skip new messages."
+                    ),
+                );
                 steps.push(
                     "Remove each lost node, and never start it again: ledgermq cluster remove-node NODE"
                         .to_owned(),
