@@ -29,8 +29,10 @@ pub async fn read(broker: &Broker, kept_only: bool) -> Result<Subscriptions, Cli
 /// Whether an export with these definitions has a subscription. It must be valid in an empty cluster. Only
 /// in a topic with `keep` does it decide which messages stay.
 pub fn is_exported(definitions: &Definitions, (group, topic): &(String, String)) -> bool {
-    definitions.groups.contains_key(group)
-        && names::owner(topic).is_none()
+    let is_defined = |group: &str| definitions.groups.contains_key(group);
+    let has_dead_letters = topic.strip_prefix(DEAD_LETTERS_PREFIX).is_some_and(is_defined);
+    is_defined(group.as_str())
+        && (names::owner(topic).is_none() || has_dead_letters)
         && definitions.topics.get(topic).is_some_and(|topic| topic.settings.keeps_unacknowledged())
 }
 
@@ -112,5 +114,26 @@ fn obstacle(Inputs { wanted, cluster, prune, .. }: &Inputs<'_>, name: &str) -> O
         }
         None if !comes && !cluster.hides_topics => Some(format!("topic {name} is not defined")),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::definitions::files::Joined;
+
+    #[test]
+    fn a_subscription_to_kept_dead_letters_is_exported() {
+        let mut joined = Joined::default();
+        let content = "groups = { kept = {}, timed = {}, reader = {} }
+                       topics.'%DLQ%kept'.keep = 'unacknowledged'
+                       topics.'%DLQ%timed'.retention = '30d'";
+        joined.add("test", Path::new(""), content);
+        let definitions = joined.finish().unwrap();
+        let exports = |topic: &str| is_exported(&definitions, &("reader".to_owned(), topic.to_owned()));
+        assert!(exports("%DLQ%kept"));
+        assert!(!exports("%DLQ%timed"));
     }
 }
