@@ -300,9 +300,12 @@ impl Copying {
     }
 }
 
-/// Whether `--unacked` leaves a message out. Messages of compacted topics are values, which stay after they were read.
+/// Whether `--unacked` leaves a message out. Messages of compacted topics are values, which stay after they were read. A dead
+/// letter also stays open after it was read.
 fn is_done(message: &Salvaged, compacted: &BTreeSet<String>) -> bool {
-    message.unacked_by.as_ref().is_some_and(Vec::is_empty) && !compacted.contains(&message.topic)
+    let stays =
+        compacted.contains(&message.topic) || matches!(message.state, MessageState::DeadLetter { .. });
+    message.unacked_by.as_ref().is_some_and(Vec::is_empty) && !stays
 }
 
 fn state(state: &MessageState) -> &'static str {
@@ -472,5 +475,20 @@ mod tests {
         assert!(is_left_out("orders", Some(Vec::new())));
         assert!(!is_left_out("orders", Some(vec!["billing".to_owned()])) && !is_left_out("orders", None));
         assert!(!is_left_out("prices", Some(Vec::new())));
+    }
+
+    #[test]
+    fn a_dead_letter_is_copied_although_its_readers_have_acknowledged_it() {
+        let letter = Salvaged {
+            group: RaftGroupId(1),
+            topic: "%DLQ%billing".to_owned(),
+            queue: 0,
+            offset: Some(7),
+            stored_ms: None,
+            state: MessageState::DeadLetter { attempts: 16 },
+            unacked_by: Some(Vec::new()),
+            record: Ok(MessageRecord::default()),
+        };
+        assert!(!is_done(&letter, &BTreeSet::new()));
     }
 }
