@@ -35,16 +35,24 @@ fn recover_g1(local: &Local, node: u64) -> Ended {
 /// Stops the only node of a cluster with messages of a topic `late`, which its `meta` does not have.
 pub(crate) fn with_lagging_catalog() -> Local {
     let (local, _) = Local::start(1, 1);
-    let (meta, earlier) = (data_of(&local, 1).join("groups/meta"), local.data.path().join("earlier"));
+    let send = ["send", "late", "--body", "of another topic", "--count", "8"];
+    hide_from_catalog(&local, &[&send]);
+    local
+}
+
+/// Runs the commands, stops the only node, and returns its `meta` to the state before them.
+fn hide_from_catalog(local: &Local, commands: &[&[&str]]) {
+    let (meta, earlier) = (data_of(local, 1).join("groups/meta"), local.data.path().join("earlier"));
     local.local(&["kill", "1"]).code(0);
     let copied = Command::new("cp").args(["-a", "--sparse=always"]).args([&meta, &earlier]).status();
     assert!(copied.expect("cp runs").success());
     local.local(&["restart", "1"]).code(0);
-    local.client(&["send", "late", "--body", "of another topic", "--count", "8"]).code(0);
+    for command in commands {
+        local.client(command).code(0);
+    }
     local.local(&["kill", "1"]).code(0);
     std::fs::remove_dir_all(&meta).expect("removed");
     std::fs::rename(&earlier, &meta).expect("moved back");
-    local
 }
 
 #[test]
@@ -193,6 +201,21 @@ fn r10_a_new_topic_does_not_get_the_messages_of_one_that_the_catalog_missed() {
     local.local(&["restart", "1"]).code(0);
     local.client(&["topic", "create", "fresh"]).code(0);
     assert_eq!(stored(local.client(&["topic", "describe", "fresh", "-o", "json"])), 0);
+}
+
+#[test]
+fn a_recovery_names_a_topic_with_messages_in_queues_that_the_catalog_missed() {
+    let (local, _) = Local::start(1, 1);
+    for topic in ["grown", "same"] {
+        local.client(&["topic", "create", topic, "--queues", "1"]).code(0);
+        local.client(&["send", topic, "--body", "early"]).code(0);
+    }
+    let grow = ["topic", "update", "grown", "--queues", "4"];
+    let send = ["send", "grown", "--body", "late", "--count", "40"];
+    hide_from_catalog(&local, &[&grow, &send]);
+    let shown = recover(&data_of(&local, 1), &["--dry-run"]).code(0);
+    assert!(shown.out.contains("Missing: the newest queues of grown"), "{shown:?}");
+    assert!(!shown.out.contains("queues of same"), "{shown:?}");
 }
 
 #[test]

@@ -3,12 +3,12 @@
 //! Its Raft groups ended at different moments. So its `meta` can lack topics and consumer groups that its broker groups have
 //! rows of. Their ids must never be allocated again (rule R10), or a new topic would find messages in its queues.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use machine::catalog::Catalog;
+use machine::catalog::{Catalog, TopicType};
 use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use machine::{CatalogIds, MetaAction, MetaCommand, Replica};
@@ -74,6 +74,8 @@ pub struct Gaps {
     pub unknown_topics: usize,
     /// Number of such consumer groups.
     pub unknown_consumer_groups: usize,
+    /// The topics with messages in queues that the node's catalog does not have yet. No consumer reads these queues.
+    pub topics_with_unknown_queues: BTreeSet<String>,
 }
 
 impl Gaps {
@@ -212,6 +214,7 @@ impl StoppedNode {
             groups: self.missing.iter().map(missing).collect(),
             unknown_topics: self.unknown.topics.len(),
             unknown_consumer_groups: self.unknown.consumers.len(),
+            topics_with_unknown_queues: topics_with_unknown_queues(&catalog, &self.brokers),
         }
     }
 
@@ -263,6 +266,22 @@ fn replay(
         Some(damage) => Err(damage),
         None => Replayed::open(disk.clone(), group, dir),
     }
+}
+
+/// See [`Gaps::topics_with_unknown_queues`]. The catalog never has the queues of lite topics.
+fn topics_with_unknown_queues(catalog: &Catalog, brokers: &[Replayed]) -> BTreeSet<String> {
+    let topics = catalog.topics.values().filter(|topic| topic.kind != TopicType::Lite);
+    let topics: BTreeMap<_, _> = topics.map(|topic| (topic.id, topic)).collect();
+    let mut names = BTreeSet::new();
+    for usage in brokers.iter().flat_map(|broker| broker.replica.broker().queue_usage(None, usize::MAX)) {
+        if let Some(topic) = topics.get(&usage.queue.topic)
+            && usage.messages > 0
+            && usage.queue.number as usize >= topic.queues.len()
+        {
+            names.insert(topic.name.clone());
+        }
+    }
+    names
 }
 
 /// The ids in the broker groups that are neither in the catalog nor deleted from it.

@@ -262,7 +262,13 @@ fn plan_text(plan: &RecoveryPlan) -> String {
         [end.name.clone(), end.term.to_string(), end.last_index.to_string(), time, listed(&end.voters)]
     });
     let table = table(["GROUP", "TERM", "LAST ENTRY", "WRITTEN", "VOTERS"], &rows.collect::<Vec<_>>());
-    let gaps: String = gap_lines(&plan.missing).iter().map(|line| format!("Missing: {line}\n")).collect();
+    let mut gaps: String = gap_lines(&plan.missing).iter().map(|line| format!("Missing: {line}\n")).collect();
+    for topic in &plan.missing.topics_with_unknown_queues {
+        gaps.push_str(&format!(
+            "Missing: the newest queues of {topic}, whose messages no consumer gets. Before you start the node, save the messages \
+             with `ledgermq log salvage DIR --to FILE`\n"
+        ));
+    }
     format!("node {} of cluster {} has:\n{table}{gaps}", plan.node, plan.cluster)
 }
 
