@@ -109,6 +109,13 @@ impl Reading {
         let since_ms = now.saturating_duration_since(self.at).as_millis() as u64;
         (self.log_ms.saturating_add(since_ms), self.wall_ms.saturating_add(since_ms))
     }
+
+    /// Whether the peer is known to keep a later log time, although its wall clock shows `wall_ms`.
+    fn stays_ahead_of(&self, wall_ms: u64, now: Instant) -> bool {
+        let (log_ms, _) = self.shown(now);
+        log_ms > wall_ms.saturating_add(SKEW_MAX_MS)
+            && self.jump.is_some_and(|jump| !jump.is_taken_back(log_ms, wall_ms))
+    }
 }
 
 /// The known clocks of the other nodes.
@@ -231,7 +238,10 @@ impl LogClock {
             self.shift(off_ms.clamp(-(SLEW_MS as i64), SLEW_MS as i64));
             return ClockUpdate::Agrees;
         }
-        let returns = self.doubted(now).is_some_and(|jump| jump.is_taken_back(log_ms, wall_ms));
+        // A clock that returns without most others is set to their median again. That step would end leases early.
+        let staying = peers.readings.iter().filter(|reading| reading.stays_ahead_of(wall_ms, now)).count();
+        let returns = 2 * staying <= peers.readings.len()
+            && self.doubted(now).is_some_and(|jump| jump.is_taken_back(log_ms, wall_ms));
         let slept = (returns || (0..=SLEEP_MAX_MS as i64).contains(&off_ms))
             && peers.are_all
             && 2 * (showing(wall_ms) + 1) > peers.nodes

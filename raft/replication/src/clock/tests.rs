@@ -183,6 +183,24 @@ fn a_short_jump_does_not_let_a_wrong_clock_take_back_hours() {
     assert_eq!(clock.lead(now, wall_ms, &alone, SKEW_MAX_MS), ClockUpdate::WallJumped(off_ms));
 }
 
+#[test]
+fn a_jump_is_taken_back_only_with_most_clocks() {
+    let (log_ms, wall_ms) = (START_MS + HOUR_MS, START_MS);
+    let (ahead, stays) =
+        ((log_ms, Some(Jump { from_ms: wall_ms, to_ms: log_ms })), (log_ms, Some(Jump::NONE)));
+    let has_returned = (wall_ms, Some(Jump::NONE));
+    for (others, update) in [
+        ([stays, stays], ClockUpdate::WallJumped(-(HOUR_MS as i64))),
+        ([stays, ahead], ClockUpdate::Waking),
+        ([stays, has_returned], ClockUpdate::Waking),
+    ] {
+        let (mut clock, now, _) = resumed(log_ms, START_MS);
+        let readings = others.map(|(log_ms, jump)| Reading { at: now, log_ms, wall_ms, jump }).to_vec();
+        let peers = PeerReadings { readings, are_all: true, nodes: 3 };
+        assert_eq!(clock.lead(now, wall_ms, &peers, SKEW_MAX_MS), update, "{others:?}");
+    }
+}
+
 /// A jump of this many days that ends at `START_MS`.
 fn jump_of(days: u64) -> Option<Jump> {
     Some(Jump { from_ms: START_MS - days * DAY_MS, to_ms: START_MS })
