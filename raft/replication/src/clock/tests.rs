@@ -171,16 +171,18 @@ fn a_jump_is_taken_back_during_the_whole_day_of_its_doubt() {
 }
 
 #[test]
-fn a_short_jump_does_not_let_a_wrong_clock_take_back_hours() {
-    let (mut clock, start, _) = resumed(START_MS + HOUR_MS, 0);
-    let now = start + Duration::from_millis(10 * HOUR_MS);
-    let (log_ms, behind_ms) = (clock.now_ms(now), 8 * HOUR_MS);
-    let (wall_ms, off_ms) = (log_ms - behind_ms, -(behind_ms as i64));
-    let remembered = Remembered { log_ms, jump: clock.jump, is_new: false };
-    let started = LogClock::at(wall_ms, now).resume((now, wall_ms), Some(remembered), 0);
-    assert_eq!(started, Started::Held(off_ms));
-    let alone = PeerReadings { readings: Vec::new(), are_all: true, nodes: 1 };
-    assert_eq!(clock.lead(now, wall_ms, &alone, SKEW_MAX_MS), ClockUpdate::WallJumped(off_ms));
+fn a_wrong_clock_does_not_take_back_a_jump_of_another_length() {
+    for (jump_ms, behind_ms) in [(HOUR_MS, 8 * HOUR_MS), (12 * HOUR_MS, 2 * HOUR_MS)] {
+        let (mut clock, start, _) = resumed(START_MS + jump_ms, 0);
+        let now = start + Duration::from_millis(10 * HOUR_MS);
+        let log_ms = clock.now_ms(now);
+        let (wall_ms, off_ms) = (log_ms - behind_ms, -(behind_ms as i64));
+        let remembered = Remembered { log_ms, jump: clock.jump, is_new: false };
+        let started = LogClock::at(wall_ms, now).resume((now, wall_ms), Some(remembered), 0);
+        assert_eq!(started, Started::Held(off_ms));
+        let alone = PeerReadings { readings: Vec::new(), are_all: true, nodes: 1 };
+        assert_eq!(clock.lead(now, wall_ms, &alone, SKEW_MAX_MS), ClockUpdate::WallJumped(off_ms));
+    }
 }
 
 #[test]
