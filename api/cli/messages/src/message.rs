@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use terminal::ask;
 use terminal::exit::Failure;
 use terminal::{CommonArgs, Running};
-use wire::moment::{Span, now_unix_ms, print_unix_ms};
+use wire::moment::{Span, print_unix_ms};
 use wire::printable::one_line;
 use wire::shell::word;
 use wire::table::table;
@@ -94,8 +94,8 @@ impl QueryArgs {
         let id = self.id.clone().map(By::Id);
         let key = self.key.clone().map(By::Key);
         let time = self.time.map(|span| {
-            let (from_unix_ms, to_unix_ms) =
-                (span.from_ms.unwrap_or(0), span.to_ms.unwrap_or_else(now_unix_ms));
+            // 0 leaves an end open. This machine's clock may be behind the log time.
+            let (from_unix_ms, to_unix_ms) = (span.from_ms.unwrap_or(0), span.to_ms.unwrap_or(0));
             By::Time(query_messages_request::Time { from_unix_ms, to_unix_ms })
         });
         let place = self.queue.map(|queue| {
@@ -396,4 +396,19 @@ fn text_of(message: &admin::FoundMessage) -> String {
     properties.sort();
     facts.extend(properties);
     body::above_facts(&message.body, facts)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches};
+
+    use super::*;
+
+    #[test]
+    fn a_range_without_an_end_does_not_end_at_this_clock() {
+        let command = QueryArgs::augment_args(Command::new("query"));
+        let matches = command.try_get_matches_from(["query", "orders", "--time", "2h.."]).unwrap();
+        let by = QueryArgs::from_arg_matches(&matches).unwrap().by();
+        assert!(matches!(by, Some(By::Time(time)) if time.from_unix_ms > 0 && time.to_unix_ms == 0));
+    }
 }
