@@ -77,6 +77,8 @@ pub enum MessageState {
     DeadLetter {
         /// Number of its deliveries.
         attempts: u16,
+        /// False if it was sent again or discarded.
+        is_open: bool,
     },
     /// Any of these, or deleted. Its tables are lost.
     Unknown,

@@ -145,7 +145,10 @@ impl Rows<'_> {
                     false => MessageState::Queued,
                     true => {
                         let letter = DeadLetterRow::get(self.tables, row.queue, offset)?;
-                        MessageState::DeadLetter { attempts: letter.map_or(0, |letter| letter.attempts) }
+                        MessageState::DeadLetter {
+                            attempts: letter.map_or(0, |letter| letter.attempts),
+                            is_open: letter.is_none_or(|letter| letter.resent.is_none()),
+                        }
                     }
                 };
                 let place = (row.queue, Some(offset), Some(stored_ms));

@@ -45,7 +45,7 @@ pub struct SalvageArgs {
     /// Write the messages to this new file, one JSON object per line
     #[arg(long, value_name = "FILE", required_unless_present_any = ["endpoint", "profile"])]
     to: Option<PathBuf>,
-    /// Leave out messages that every consumer group of their topic has acknowledged. Compacted topics are copied whole
+    /// Leave out messages that every consumer group of their topic has acknowledged. Compacted topics and open dead letters are copied whole
     #[arg(long)]
     unacked: bool,
     /// Let the values of compacted topics replace those of the target, even newer ones
@@ -303,8 +303,8 @@ impl Copying {
 /// Whether `--unacked` leaves a message out. Messages of compacted topics are values, which stay after they were read. A dead
 /// letter also stays open after it was read.
 fn is_done(message: &Salvaged, compacted: &BTreeSet<String>) -> bool {
-    let stays =
-        compacted.contains(&message.topic) || matches!(message.state, MessageState::DeadLetter { .. });
+    let stays = compacted.contains(&message.topic)
+        || matches!(message.state, MessageState::DeadLetter { is_open: true, .. });
     message.unacked_by.as_ref().is_some_and(Vec::is_empty) && !stays
 }
 
@@ -322,7 +322,7 @@ fn state(state: &MessageState) -> &'static str {
 /// The JSON object for a message.
 fn line(message: &Salvaged, record: &MessageRecord) -> Value {
     let attempts = match message.state {
-        MessageState::DeadLetter { attempts } => Some(attempts),
+        MessageState::DeadLetter { attempts, .. } => Some(attempts),
         _ => None,
     };
     let mut value = json!({
@@ -478,17 +478,19 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_letter_is_copied_although_its_readers_have_acknowledged_it() {
+    fn only_an_open_dead_letter_is_copied_although_its_readers_have_acknowledged_it() {
         let letter = Salvaged {
             group: RaftGroupId(1),
             topic: "%DLQ%billing".to_owned(),
             queue: 0,
             offset: Some(7),
             stored_ms: None,
-            state: MessageState::DeadLetter { attempts: 16 },
+            state: MessageState::DeadLetter { attempts: 16, is_open: true },
             unacked_by: Some(Vec::new()),
             record: Ok(MessageRecord::default()),
         };
         assert!(!is_done(&letter, &BTreeSet::new()));
+        let state = MessageState::DeadLetter { attempts: 16, is_open: false };
+        assert!(is_done(&Salvaged { state, ..letter }, &BTreeSet::new()));
     }
 }
