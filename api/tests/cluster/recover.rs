@@ -216,6 +216,9 @@ fn a_recovery_names_a_topic_with_messages_in_queues_that_the_catalog_missed() {
     let shown = recover(&data_of(&local, 1), &["--dry-run"]).code(0);
     assert!(shown.out.contains("Missing: the newest queues of grown"), "{shown:?}");
     assert!(!shown.out.contains("queues of same"), "{shown:?}");
+    let (data, to) = (data_of(&local, 1), local.data.path().join("backup"));
+    let saved = ledgermq(&["cluster", "backup", arg(&to), "--data", arg(&data)]).code(0);
+    assert!(saved.err.contains("lacks the newest queues of grown"), "{saved:?}");
 }
 
 #[test]

@@ -42,11 +42,16 @@ pub async fn save_stopped(
         StoppedNode::open(&disk, &path, &mut |group| reading.set_message(format!("reading {group}")))
     });
     let mut node = opened.await.map_err(ended)?.map_err(failure)?;
-    let missing = gap_lines(&node.gaps());
+    let gaps = node.gaps();
+    let mut missing = gap_lines(&gaps);
     if !missing.is_empty() && !allow_missing {
         return Err(Failure::Failed(format!("node {} lacks {}.", node.id(), missing.join(", and ")))
             .advise("Use a node that has everything, or accept the gap with --allow-missing"));
     }
+    // Only a warning, because the node's own data keeps these messages for a salvage.
+    let topics = gaps.topics_with_unknown_queues.iter();
+    missing
+        .extend(topics.map(|topic| format!("the newest queues of {topic}, whose messages no consumer gets")));
     block_in_place(|| node.close_gaps()).map_err(failure)?;
     let backup = Unfinished::begin(&place, node.cluster()).await?;
     let mut saving = Saving { node: Arc::new(node), place: &place, pace, bar, sent_bytes: 0 };
