@@ -94,8 +94,8 @@ impl QueryArgs {
         let id = self.id.clone().map(By::Id);
         let key = self.key.clone().map(By::Key);
         let time = self.time.map(|span| {
-            // 0 leaves an end open. This machine's clock may be behind the log time.
-            let (from_unix_ms, to_unix_ms) = (span.from_ms.unwrap_or(0), span.to_ms.unwrap_or(0));
+            // This machine's clock may be behind the log time. A node of version 0.1.0 would not take 0 for an open end.
+            let (from_unix_ms, to_unix_ms) = (span.from_ms.unwrap_or(0), span.to_ms.unwrap_or(i64::MAX));
             By::Time(query_messages_request::Time { from_unix_ms, to_unix_ms })
         });
         let place = self.queue.map(|queue| {
@@ -409,6 +409,6 @@ mod tests {
         let command = QueryArgs::augment_args(Command::new("query"));
         let matches = command.try_get_matches_from(["query", "orders", "--time", "2h.."]).unwrap();
         let by = QueryArgs::from_arg_matches(&matches).unwrap().by();
-        assert!(matches!(by, Some(By::Time(time)) if time.from_unix_ms > 0 && time.to_unix_ms == 0));
+        assert!(matches!(by, Some(By::Time(time)) if time.from_unix_ms > 0 && time.to_unix_ms == i64::MAX));
     }
 }

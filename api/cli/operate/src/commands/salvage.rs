@@ -45,7 +45,8 @@ pub struct SalvageArgs {
     /// Write the messages to this new file, one JSON object per line
     #[arg(long, value_name = "FILE", required_unless_present_any = ["endpoint", "profile"])]
     to: Option<PathBuf>,
-    /// Leave out messages that every consumer group of their topic has acknowledged. Compacted topics and open dead letters are copied whole
+    /// Leave out messages that every consumer group of their topic has acknowledged. Compacted topics and open dead letters are
+    /// copied whole
     #[arg(long)]
     unacked: bool,
     /// Let the values of compacted topics replace those of the target, even newer ones
