@@ -236,6 +236,20 @@ fn salvage_keeps_the_messages_of_a_broker_group_that_the_consumers_have_not_reac
 }
 
 #[test]
+fn salvage_keeps_a_kept_message_that_a_first_read_has_skipped() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["topic", "create", "jobs", "--queues", "1", "--keep", "unacknowledged"]).code(0);
+    local.client(&["send", "jobs", "--body", "skipped"]).code(0);
+    local.client(&["group", "create", "late", "--from", "last"]).code(0);
+    local.client(&["send", "jobs", "--body", "done"]).code(0);
+    local.client(&["receive", "jobs", "--group", "late"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let (data, saved) = (data_of(&local, 1), local.data.path().join("saved.jsonl"));
+    let args = ["log", "salvage", arg(&data), "--to", arg(&saved), "--unacked", "-o", "json"];
+    assert_eq!(ledgermq(&args).code(0).json()["written"], 1);
+}
+
+#[test]
 fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
     let with_value = |body: &str| {
         let (local, _) = Local::start(1, 1);

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use machine::catalog::{Catalog, DEAD_LETTERS_PREFIX};
 use machine::names::{RaftGroupId, TopicId};
+use machine::rules::keeping::{has_skipped, skip_start};
 use store::commit_log::Remains;
 use store::position::LogPosition;
 use store::record::MessageRecord;
@@ -50,12 +51,24 @@ struct Consumers {
     names: BTreeMap<u32, String>,
     of_topic: Readers,
     of_queue: BTreeMap<QueueNumbers, Vec<Progress>>,
+    /// By consumer group and topic: the time before which a first read has skipped messages that the topic still keeps.
+    skipped_before_ms: BTreeMap<(u32, u32), u64>,
 }
 
 impl Consumers {
     fn read(tables: &GroupTables, catalog: &Catalog, of_topic: Readers) -> Result<Consumers, TableError> {
         let names = catalog.consumers.values().map(|consumer| (consumer.id.0, consumer.name.clone()));
         let mut consumers = Consumers { names: names.collect(), of_topic, ..Consumers::default() };
+        for group in catalog.consumers.values() {
+            // A pull can subscribe without a cursor.
+            for topic in group.subscribed.keys().filter(|topic| group.noted_start_ms(**topic).is_some()) {
+                consumers.of_topic.entry(topic.0).or_default().insert(group.id.0);
+            }
+            for topic in group.skips.keys().filter(|topic| has_skipped(group, **topic)) {
+                let start_ms = skip_start(group, *topic).time_ms();
+                consumers.skipped_before_ms.insert((group.id.0, topic.0), start_ms);
+            }
+        }
         for CursorRow { cursor: (consumer, topic, queue), next, .. } in
             rows(tables, RowKind::Cursor, CursorRow::read)?
         {
@@ -72,11 +85,13 @@ impl Consumers {
     }
 
     /// The names of the consumer groups that have not acknowledged a message. `None` if no consumer group reads the topic.
-    fn unacked(&self, queue: QueueNumbers, offset: u64) -> Option<Vec<String>> {
+    fn unacked(&self, queue: QueueNumbers, offset: u64, stored_ms: u64) -> Option<Vec<String>> {
         let progress = self.of_queue.get(&queue).map(Vec::as_slice).unwrap_or_default();
         let has_acked = |consumer: &u32| {
             let progress = progress.iter().find(|progress| progress.consumer == *consumer);
-            progress.is_some_and(|it| offset < it.next && !it.unacked.contains(&offset))
+            let is_skipped =
+                self.skipped_before_ms.get(&(*consumer, queue.0)).is_some_and(|ms| stored_ms < *ms);
+            !is_skipped && progress.is_some_and(|it| offset < it.next && !it.unacked.contains(&offset))
         };
         let others = self.of_topic.get(&queue.0)?.iter().filter(|consumer| !has_acked(consumer));
         let name = |consumer: &u32| self.names.get(consumer).cloned().unwrap_or_else(|| consumer.to_string());
@@ -105,7 +120,7 @@ impl Rows<'_> {
             for RetainedRow { queue, offset, entry, stored_ms } in
                 trimmed.remove(&row.queue).unwrap_or_default()
             {
-                let unacked_by = consumers.unacked(queue, offset);
+                let unacked_by = consumers.unacked(queue, offset, stored_ms);
                 let place = (queue, Some(offset), Some(stored_ms));
                 if visit(self.message(place, &entry, MessageState::Trimmed, unacked_by)).is_break() {
                     return Ok(ControlFlow::Break(()));
@@ -152,7 +167,7 @@ impl Rows<'_> {
                     }
                 };
                 let place = (row.queue, Some(offset), Some(stored_ms));
-                let unacked_by = consumers.unacked(row.queue, offset);
+                let unacked_by = consumers.unacked(row.queue, offset, stored_ms);
                 if visit(self.message(place, entry, state, unacked_by)).is_break() {
                     return Ok(ControlFlow::Break(()));
                 }
