@@ -24,6 +24,7 @@ mod paths;
 mod placement;
 mod rebalance;
 mod recover;
+mod recover_gaps;
 mod repair;
 mod resend;
 mod spread;

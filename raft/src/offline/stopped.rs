@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use machine::catalog::{Catalog, TopicType};
 use machine::features::FeatureLevel;
-use machine::names::{NodeId, RaftGroupId};
+use machine::names::{NodeId, QueueKey, RaftGroupId};
 use machine::{CatalogIds, MetaAction, MetaCommand, Replica};
 use serde::Serialize;
 use store::commit_log::FrameKind;
@@ -268,15 +268,21 @@ fn replay(
     }
 }
 
+/// The queues of a broker group that have messages, or that delayed messages will enter.
+fn queues_with_messages(broker: &Replayed) -> Vec<QueueKey> {
+    let broker = broker.replica.broker();
+    let filled = broker.queue_usage(None, usize::MAX).into_iter().filter(|usage| usage.messages > 0);
+    filled.map(|usage| usage.queue).chain(broker.timer_counts().keys().copied()).collect()
+}
+
 /// See [`Gaps::topics_with_unknown_queues`]. The catalog never has the queues of lite topics.
 fn topics_with_unknown_queues(catalog: &Catalog, brokers: &[Replayed]) -> BTreeSet<String> {
     let topics = catalog.topics.values().filter(|topic| topic.kind != TopicType::Lite);
     let topics: BTreeMap<_, _> = topics.map(|topic| (topic.id, topic)).collect();
     let mut names = BTreeSet::new();
-    for usage in brokers.iter().flat_map(|broker| broker.replica.broker().queue_usage(None, usize::MAX)) {
-        if let Some(topic) = topics.get(&usage.queue.topic)
-            && usage.messages > 0
-            && usage.queue.number as usize >= topic.queues.len()
+    for queue in brokers.iter().flat_map(queues_with_messages) {
+        if let Some(topic) = topics.get(&queue.topic)
+            && queue.number as usize >= topic.queues.len()
         {
             names.insert(topic.name.clone());
         }

@@ -1,0 +1,35 @@
+//! `cluster recover` names the changes that a node's broker groups have, and that its `meta` lacks.
+
+use std::process::Command;
+
+use testkit::{Local, ledgermq};
+
+use crate::cluster::recover::{arg, data_of};
+
+/// The plan for a node whose broker group has all commands, and whose `meta` has only the `known` ones.
+fn plan_after(known: &[&str], missed: &[&str]) -> String {
+    let (local, _) = Local::start(1, 1);
+    let run = |commands: &[&str]| {
+        for command in commands {
+            local.client(&command.split(' ').collect::<Vec<_>>()).code(0);
+        }
+        local.local(&["kill", "1"]).code(0);
+    };
+    let data = data_of(&local, 1);
+    let (meta, earlier) = (data.join("groups/meta"), local.data.path().join("earlier"));
+    run(known);
+    let copied = Command::new("cp").args(["-a", "--sparse=always"]).args([&meta, &earlier]).status();
+    assert!(copied.expect("cp runs").success());
+    local.local(&["restart", "1"]).code(0);
+    run(missed);
+    std::fs::remove_dir_all(&meta).expect("removed");
+    std::fs::rename(&earlier, &meta).expect("moved back");
+    ledgermq(&["cluster", "recover", "--data", arg(&data), "--dry-run"]).code(0).out.clone()
+}
+
+#[test]
+fn a_recovery_names_missed_queues_that_have_only_delayed_messages() {
+    let missed = ["topic update t --queues 4", "send t --body late --count 40 --delay 1h"];
+    let plan = plan_after(&["topic create t --queues 1 --type delay"], &missed);
+    assert!(plan.contains("Missing: the newest queues of t,"), "{plan}");
+}
