@@ -33,3 +33,26 @@ fn a_recovery_names_missed_queues_that_have_only_delayed_messages() {
     let plan = plan_after(&["topic create t --queues 1 --type delay"], &missed);
     assert!(plan.contains("Missing: the newest queues of t,"), "{plan}");
 }
+
+#[test]
+fn a_recovery_names_a_missed_spread_and_a_missed_change_of_type() {
+    let known = [
+        "topic create spread --queues 1 --type fifo",
+        "topic update spread --queues 4",
+        "topic create opened --type lite",
+        "topic create closed",
+        "topic create same --type lite",
+    ];
+    let missed = [
+        "topic spread spread --yes --wait 0s",
+        "topic update opened --type normal --yes",
+        "send opened --body late",
+        "topic update closed --type lite --yes",
+        "send closed --lite x --body late",
+        "send same --lite x --body late",
+    ];
+    let plan = plan_after(&known, &missed);
+    for (topic, is_named) in [("spread", true), ("opened", true), ("closed", true), ("same", false)] {
+        assert_eq!(plan.contains(&format!("change of type of {topic},")), is_named, "{topic}: {plan}");
+    }
+}

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use machine::catalog::{Catalog, TopicType};
 use machine::features::FeatureLevel;
+use machine::limits::LITE_QUEUES_FROM;
 use machine::names::{NodeId, QueueKey, RaftGroupId};
 use machine::{CatalogIds, MetaAction, MetaCommand, Replica};
 use serde::Serialize;
@@ -76,6 +77,9 @@ pub struct Gaps {
     pub unknown_consumer_groups: usize,
     /// The topics with messages in queues that the node's catalog does not have yet. No consumer reads these queues.
     pub topics_with_unknown_queues: BTreeSet<String>,
+    /// The topics whose newest spread, or change to or from lite, the node's catalog does not have yet. Their newer messages wait
+    /// until that change is repeated.
+    pub topics_with_unknown_changes: BTreeSet<String>,
 }
 
 impl Gaps {
@@ -215,6 +219,7 @@ impl StoppedNode {
             unknown_topics: self.unknown.topics.len(),
             unknown_consumer_groups: self.unknown.consumers.len(),
             topics_with_unknown_queues: topics_with_unknown_queues(&catalog, &self.brokers),
+            topics_with_unknown_changes: topics_with_unknown_changes(&catalog, &self.brokers),
         }
     }
 
@@ -283,6 +288,23 @@ fn topics_with_unknown_queues(catalog: &Catalog, brokers: &[Replayed]) -> BTreeS
     for queue in brokers.iter().flat_map(queues_with_messages) {
         if let Some(topic) = topics.get(&queue.topic)
             && queue.number as usize >= topic.queues.len()
+        {
+            names.insert(topic.name.clone());
+        }
+    }
+    names
+}
+
+/// See [`Gaps::topics_with_unknown_changes`].
+fn topics_with_unknown_changes(catalog: &Catalog, brokers: &[Replayed]) -> BTreeSet<String> {
+    let queues = brokers.iter().flat_map(queues_with_messages);
+    let kinds: BTreeSet<_> = queues.map(|queue| (queue.topic, queue.number >= LITE_QUEUES_FROM)).collect();
+    let mut names = BTreeSet::new();
+    for topic in catalog.topics.values() {
+        // `meta` finishes a spread that it has begun.
+        let known = topic.mapping.spreading.map_or(topic.mapping.generation, |step| step.generation);
+        if brokers.iter().any(|broker| broker.replica.broker().spread_generation(topic.id) > known)
+            || kinds.contains(&(topic.id, topic.kind != TopicType::Lite))
         {
             names.insert(topic.name.clone());
         }

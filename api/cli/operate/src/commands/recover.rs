@@ -269,6 +269,12 @@ fn plan_text(plan: &RecoveryPlan) -> String {
              with `ledgermq log salvage DIR --to FILE`\n"
         ));
     }
+    for topic in &plan.missing.topics_with_unknown_changes {
+        gaps.push_str(&format!(
+            "Missing: the newest spread or change of type of {topic}, so its newer messages wait. After the start, repeat that \
+             `ledgermq topic spread` or `ledgermq topic update --type`\n"
+        ));
+    }
     format!("node {} of cluster {} has:\n{table}{gaps}", plan.node, plan.cluster)
 }
 
