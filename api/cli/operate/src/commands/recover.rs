@@ -275,6 +275,12 @@ fn plan_text(plan: &RecoveryPlan) -> String {
              `ledgermq topic spread` or `ledgermq topic update --type`\n"
         ));
     }
+    if plan.missing.unknown_consumer_groups > 0 {
+        gaps.push_str(
+            "Work queues keep no messages for the missing consumer groups. Before you start the node, save the messages with \
+             `ledgermq log salvage DIR --to FILE`\n",
+        );
+    }
     format!("node {} of cluster {} has:\n{table}{gaps}", plan.node, plan.cluster)
 }
 
