@@ -91,6 +91,7 @@ fn one_node_of_three_continues_as_a_new_cluster_that_grows_again() {
     for _ in 0..2 {
         let done = recover(&data, &["--yes"]).code(0);
         assert!(done.out.contains("1. Stop the consumers"), "{done:?}");
+        assert!(done.out.contains("2. Save the node's messages"), "{done:?}");
     }
 
     // The old majority returns, and elects its own leaders. They must not reach the recovered node.

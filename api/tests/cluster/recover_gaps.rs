@@ -56,10 +56,3 @@ fn a_recovery_names_a_missed_spread_and_a_missed_change_of_type() {
         assert_eq!(plan.contains(&format!("change of type of {topic},")), is_named, "{topic}: {plan}");
     }
 }
-
-#[test]
-fn a_recovery_warns_that_work_queues_keep_nothing_for_a_missed_consumer_group() {
-    let missed = ["group create late", "group subscribe late jobs", "send jobs --body job"];
-    let plan = plan_after(&["topic create jobs --keep unacknowledged"], &missed);
-    assert!(plan.contains("Work queues keep no messages for the missing consumer groups"), "{plan}");
-}

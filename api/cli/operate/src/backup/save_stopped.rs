@@ -52,6 +52,8 @@ pub async fn save_stopped(
     let topics = gaps.topics_with_unknown_queues.iter();
     missing
         .extend(topics.map(|topic| format!("the newest queues of {topic}, whose messages no consumer gets")));
+    let topics = gaps.topics_with_unknown_changes.iter();
+    missing.extend(topics.map(|topic| format!("the newest spread or change of type of {topic}")));
     block_in_place(|| node.close_gaps()).map_err(failure)?;
     let backup = Unfinished::begin(&place, node.cluster()).await?;
     let mut saving = Saving { node: Arc::new(node), place: &place, pace, bar, sent_bytes: 0 };

@@ -161,6 +161,15 @@ impl RecoverArgs {
                 format!("node {node} is the only voter of {group}")
             }
             None => {
+                // The node's `meta` can end before its broker groups do, and its data does not show every change that it lacks.
+                steps.insert(
+                    1,
+                    format!(
+                        "Save the node's messages, because it may have missed a change that keeps them: ledgermq log salvage {} --to FILE",
+                        self.data.display()
+                    ),
+                );
+                steps.push("Repeat your last changes of topics and consumer groups.".to_owned());
                 let give_up = |name| format!("Give up the missing group: ledgermq cluster give-up {name}");
                 steps.extend(plan.missing.groups.iter().map(|group| give_up(&group.name)));
                 steps.push(
@@ -274,12 +283,6 @@ fn plan_text(plan: &RecoveryPlan) -> String {
             "Missing: the newest spread or change of type of {topic}, so its newer messages wait. After the start, repeat that \
              `ledgermq topic spread` or `ledgermq topic update --type`\n"
         ));
-    }
-    if plan.missing.unknown_consumer_groups > 0 {
-        gaps.push_str(
-            "Work queues keep no messages for the missing consumer groups. Before you start the node, save the messages with \
-             `ledgermq log salvage DIR --to FILE`\n",
-        );
     }
     format!("node {} of cluster {} has:\n{table}{gaps}", plan.node, plan.cluster)
 }
