@@ -113,8 +113,7 @@ impl Reading {
     /// Whether the peer is known to keep a later log time, although its wall clock shows `wall_ms`.
     fn stays_ahead_of(&self, wall_ms: u64, now: Instant) -> bool {
         let (log_ms, _) = self.shown(now);
-        log_ms > wall_ms.saturating_add(SKEW_MAX_MS)
-            && self.jump.is_some_and(|jump| !jump.is_taken_back(log_ms, wall_ms))
+        log_ms > wall_ms.saturating_add(SKEW_MAX_MS) && self.jump.is_some_and(|jump| !jump.skipped(wall_ms))
     }
 }
 
@@ -185,7 +184,7 @@ impl LogClock {
         let (from_ms, jump) = (self.now_ms(now), self.doubted(now));
         let to_ms = from_ms.saturating_add_signed(by_ms);
         (self.anchor_ms, self.since) = (to_ms, now);
-        self.returned_at = match jump.is_some_and(|jump| jump.is_taken_back(from_ms, to_ms)) {
+        self.returned_at = match jump.is_some_and(|jump| jump.skipped(to_ms)) {
             true => Some(now),
             false => self.returned_at.filter(|_| by_ms <= SKEW_MAX_MS as i64),
         };
@@ -241,7 +240,7 @@ impl LogClock {
         // A clock that returns without most others is set to their median again. That step would end leases early.
         let staying = peers.readings.iter().filter(|reading| reading.stays_ahead_of(wall_ms, now)).count();
         let returns = 2 * staying <= peers.readings.len()
-            && self.doubted(now).is_some_and(|jump| jump.is_taken_back(log_ms, wall_ms));
+            && self.doubted(now).is_some_and(|jump| jump.skipped(wall_ms));
         let slept = (returns || (0..=SLEEP_MAX_MS as i64).contains(&off_ms))
             && peers.are_all
             && 2 * (showing(wall_ms) + 1) > peers.nodes

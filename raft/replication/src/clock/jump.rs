@@ -46,15 +46,6 @@ impl Jump {
             && time_ms < self.to_ms.saturating_sub(JUMP_MIN_MS / 2)
     }
 
-    /// Whether a clock that goes back from `log_ms` to `time_ms` takes the jump back. Time has passed since the jump, so a corrected
-    /// wall clock can show a time after its end. That clock must go back by the jump's length, apart from some drift. Every
-    /// ordinary stop is a jump, too, and a wall clock that goes wrong after it must not set a right log time back.
-    pub(super) fn is_taken_back(self, log_ms: u64, time_ms: u64) -> bool {
-        let back_ms = log_ms.saturating_sub(time_ms);
-        self.skipped(time_ms)
-            || (self.length_ms() >= JUMP_MIN_MS && back_ms.abs_diff(self.length_ms()) < JUMP_MIN_MS / 2)
-    }
-
     /// The time that is as far in the past as `time_ms` seems to be, if the jump does not count.
     pub(super) fn discounted(self, time_ms: u64) -> u64 {
         if time_ms < self.to_ms { time_ms.saturating_sub(self.length_ms()) } else { time_ms }

@@ -51,7 +51,7 @@ impl LogClock {
             None => return Started::AtWall,
         };
         let jump = remembered.and_then(|remembered| remembered.jump).filter(|it| it.is_doubted_at(known_ms));
-        if jump.is_some_and(|jump| jump.is_taken_back(known_ms, wall_ms)) {
+        if jump.is_some_and(|jump| jump.skipped(wall_ms)) {
             self.jump = Jump::after_step(jump, known_ms, wall_ms);
             self.returned_at = Some(now);
             return Started::Returned;

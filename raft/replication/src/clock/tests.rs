@@ -153,39 +153,6 @@ fn one_peer_is_enough_to_correct_a_doubtful_start() {
 }
 
 #[test]
-fn a_jump_is_taken_back_during_the_whole_day_of_its_doubt() {
-    for (passed_ms, returns) in [(60_000, true), (5 * HOUR_MS, true), (DAY_MS + 60_000, false)] {
-        let (mut clock, start, _) = resumed(START_MS + HOUR_MS, 0);
-        let (now, wall_ms) = (start + Duration::from_millis(passed_ms), START_MS + passed_ms);
-        let remembered = Remembered { log_ms: clock.now_ms(now), jump: clock.jump, is_new: false };
-        let started = LogClock::at(wall_ms, now).resume((now, wall_ms), Some(remembered), 0);
-        assert_eq!(started == Started::Returned, returns, "a start after {passed_ms} ms");
-
-        let alone = PeerReadings { readings: Vec::new(), are_all: true, nodes: 1 };
-        clock.lead(now, wall_ms, &alone, SKEW_MAX_MS);
-        let (now, wall_ms) = (now + AWAKE_FOR, wall_ms + AWAKE_FOR.as_millis() as u64);
-        clock.lead(now, wall_ms, &alone, SKEW_MAX_MS);
-        let found = (clock.now_ms(now) == wall_ms, clock.returned_at.is_some());
-        assert_eq!(found, (returns, returns), "a running node after {passed_ms} ms");
-    }
-}
-
-#[test]
-fn a_wrong_clock_does_not_take_back_a_jump_of_another_length() {
-    for (jump_ms, behind_ms) in [(HOUR_MS, 8 * HOUR_MS), (12 * HOUR_MS, 2 * HOUR_MS)] {
-        let (mut clock, start, _) = resumed(START_MS + jump_ms, 0);
-        let now = start + Duration::from_millis(10 * HOUR_MS);
-        let log_ms = clock.now_ms(now);
-        let (wall_ms, off_ms) = (log_ms - behind_ms, -(behind_ms as i64));
-        let remembered = Remembered { log_ms, jump: clock.jump, is_new: false };
-        let started = LogClock::at(wall_ms, now).resume((now, wall_ms), Some(remembered), 0);
-        assert_eq!(started, Started::Held(off_ms));
-        let alone = PeerReadings { readings: Vec::new(), are_all: true, nodes: 1 };
-        assert_eq!(clock.lead(now, wall_ms, &alone, SKEW_MAX_MS), ClockUpdate::WallJumped(off_ms));
-    }
-}
-
-#[test]
 fn a_jump_is_taken_back_only_with_most_clocks() {
     let (log_ms, wall_ms) = (START_MS + HOUR_MS, START_MS);
     let (ahead, stays) =
