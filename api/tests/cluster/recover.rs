@@ -3,8 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use testkit::{Ended, Local, Machines, free_base_port, ledgermq, until};
+
+use crate::cluster::damage::{FIRST_SEGMENT, flip, group_dir, written};
 
 /// The data directory of a node.
 pub(crate) fn data_of(local: &Local, node: u64) -> PathBuf {
@@ -248,6 +250,39 @@ fn salvage_keeps_a_kept_message_that_a_first_read_has_skipped() {
     let (data, saved) = (data_of(&local, 1), local.data.path().join("saved.jsonl"));
     let args = ["log", "salvage", arg(&data), "--to", arg(&saved), "--unacked", "-o", "json"];
     assert_eq!(ledgermq(&args).code(0).json()["written"], 1);
+}
+
+/// The bodies that `log salvage --unacked` saves from a stopped node, each after its topic, and the report.
+fn unacked_of(local: &Local) -> (Vec<String>, Value) {
+    let (data, saved) = (data_of(local, 1), local.data.path().join("saved.jsonl"));
+    let args = ["log", "salvage", arg(&data), "--to", arg(&saved), "--unacked", "-o", "json"];
+    let report = ledgermq(&args).code(0).json();
+    let message = |line: &str| {
+        let line: Value = serde_json::from_str(line).expect("JSON");
+        ["topic", "body"].map(|name| line[name].as_str().expect("text")).join(" ")
+    };
+    let lines = std::fs::read_to_string(&saved).expect("the file");
+    (lines.lines().map(message).collect(), report)
+}
+
+#[test]
+fn salvage_names_damage_in_meta_and_mixes_up_no_topics() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["topic", "create", "lost-name", "--queues", "1"]).code(0);
+    local.client(&["topic", "create", "prices", "--compact", "--queues", "1"]).code(0);
+    local.client(&["send", "prices", "--key", "k", "--body", "value"]).code(0);
+    local.client(&["receive", "prices", "--group", "g"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let meta = group_dir(&local, 1, "meta");
+    // The tables may have the entry already.
+    std::fs::remove_dir_all(meta.join("tables")).expect("removed");
+    let segment = meta.join("log").join(FIRST_SEGMENT);
+    let name = b"lost-name";
+    let at = written(&segment).windows(name.len()).position(|bytes| bytes == name).expect("the entry");
+    flip(&segment, at as u64);
+    let (messages, report) = unacked_of(&local);
+    assert_eq!(messages, ["prices value"]);
+    assert_eq!(report["lost_tables"], json!(["meta"]), "{report}");
 }
 
 #[test]

@@ -126,7 +126,7 @@ pub enum Found {
         /// Maximum number of lost messages: those of its commands that were not readable. `None` if unknown.
         messages: Option<u32>,
     },
-    /// The tables of a Raft group are lost: see [`MessageState::Unknown`]. Those of `meta` had the catalog.
+    /// The tables of a Raft group are lost: see [`MessageState::Unknown`]. For `meta`: all or part of the catalog is lost.
     LostTables {
         /// The Raft group.
         group: RaftGroupId,
@@ -147,6 +147,7 @@ pub struct Salvage {
     data: PathBuf,
     scratch: PathBuf,
     catalog: Arc<Catalog>,
+    is_catalog_whole: bool,
     _lock: Option<Box<dyn Any + Send>>,
 }
 
@@ -174,15 +175,27 @@ impl Salvage {
             }
             Err(error) => return Err(error.into()),
         };
-        let mut salvage = Salvage { data: data.to_owned(), scratch, catalog: Arc::default(), _lock: lock };
-        if data.join(GROUPS).join(RaftGroupId::META.to_string()).is_dir() {
-            let (replica, _) = salvage.restore(RaftGroupId::META, &mut |_| ControlFlow::Continue(()))?;
+        let (data, catalog) = (data.to_owned(), Arc::default());
+        let mut salvage = Salvage { data, scratch, catalog, is_catalog_whole: false, _lock: lock };
+        if groups.join(RaftGroupId::META.to_string()).is_dir() {
+            // Ids are counted, so after a lost entry later topics would get the ids of other topics.
+            let mut is_damaged = false;
+            let (replica, _) = salvage.restore(RaftGroupId::META, &mut |_| {
+                is_damaged = true;
+                ControlFlow::Break(())
+            })?;
             salvage.catalog = replica.map(|replica| replica.catalog()).unwrap_or_default();
+            salvage.is_catalog_whole = !is_damaged && !salvage.is_catalog_lost();
         }
         Ok(salvage)
     }
 
-    /// The topics and consumer groups. Empty if `meta` is lost.
+    /// Whether the catalog has every entry of `meta`. Otherwise it cannot show that a message is not needed.
+    pub fn is_catalog_whole(&self) -> bool {
+        self.is_catalog_whole
+    }
+
+    /// The topics and consumer groups, up to the first damage in the log of `meta`. Empty if `meta` is lost.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
     }
@@ -193,7 +206,7 @@ impl Salvage {
     /// If the disk cannot be read or written, or a newer version wrote the log.
     pub fn run(&self, visit: &mut FoundVisitor<'_>) -> Result<(), SalvageError> {
         let groups = self.broker_groups()?;
-        if self.is_catalog_lost() {
+        if !self.is_catalog_whole {
             _ = visit(Found::LostTables { group: RaftGroupId::META });
         }
         for group in self.expected_groups().into_iter().filter(|group| !groups.contains(group)) {
@@ -264,7 +277,7 @@ impl Salvage {
                 .collect();
         };
         let is_placed = |group: &RaftGroupId| {
-            self.is_catalog_lost()
+            !self.is_catalog_whole
                 || (catalog.groups.contains(group) && catalog.is_in_placement(identity.node, *group))
         };
         // The catalog can place a replica here before the node creates it, or after the node has deleted it.
@@ -347,14 +360,14 @@ impl Salvage {
         let path = self.dir(group);
         let walked = log.walk(from, &mut |piece| {
             let applied = match &piece.damage {
-                None => apply(replica, &piece),
+                None => apply(replica, &piece).map(ControlFlow::Continue),
                 Some(damage) => apply_intact(replica, &piece).map(|saved| {
                     let messages = lost_messages(&piece, saved);
-                    _ = visit(Found::LostFrame { group, damage: damage.clone(), messages });
+                    visit(Found::LostFrame { group, damage: damage.clone(), messages })
                 }),
             };
             match applied {
-                Ok(()) => ControlFlow::Continue(()),
+                Ok(flow) => flow,
                 Err(error) => {
                     failure = Some(error);
                     ControlFlow::Break(())

@@ -77,7 +77,7 @@ impl SalvageArgs {
         let mut copy = Copying {
             file: self.to.as_deref().map(NewFile::create).transpose()?,
             sender: broker.map(|broker| Sender::new(broker, salvage.catalog(), self.timeout, self.overwrite)),
-            only_unacked: self.unacked,
+            only_unacked: self.unacked && salvage.is_catalog_whole(),
             compacted: BTreeSet::new(),
             bar: spinner("reading"),
             readable: 0,
@@ -146,7 +146,7 @@ impl SalvageArgs {
 
     fn text(&self, copy: &Copying, endpoint: Option<&HostPort>) -> String {
         let mut text = format!("{} messages can be read\n", copy.readable);
-        if self.unacked {
+        if copy.only_unacked {
             text.push_str(&format!("{} of them are acknowledged, and left out\n", copy.left_out));
         }
         if let (Some(path), Some(file)) = (&self.to, &copy.file) {
@@ -167,7 +167,9 @@ impl SalvageArgs {
         }
         for group in &copy.lost.tables {
             let effect = match *group == RaftGroupId::META {
-                true => "the names and settings of topics and consumer groups are unknown",
+                true => {
+                    "names and settings of topics and consumer groups may be unknown, and --unacked omits nothing"
+                }
                 false => "all messages in its log are copied, even deleted ones",
             };
             text.push_str(&format!("The tables of {group} are lost: {effect}\n"));
