@@ -286,6 +286,17 @@ fn salvage_names_damage_in_meta_and_mixes_up_no_topics() {
 }
 
 #[test]
+fn salvage_keeps_a_retry_that_only_another_consumer_group_has_read() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["group", "create", "own"]).code(0);
+    local.client(&["topic", "create", "%RETRY%own", "--queues", "1"]).code(0);
+    local.client(&["send", "%RETRY%own", "--body", "retry"]).code(0);
+    local.client(&["receive", "%RETRY%own", "--group", "monitor"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    assert_eq!(unacked_of(&local).0, ["%RETRY%own retry"]);
+}
+
+#[test]
 fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
     let with_value = |body: &str| {
         let (local, _) = Local::start(1, 1);

@@ -64,6 +64,10 @@ impl Consumers {
             for topic in group.subscribed.keys().filter(|topic| group.noted_start_ms(**topic).is_some()) {
                 consumers.of_topic.entry(topic.0).or_default().insert(group.id.0);
             }
+            // A pull of its own retries leaves no note.
+            if let Some(retries) = group.retries_in(catalog) {
+                consumers.of_topic.entry(retries.id.0).or_default().insert(group.id.0);
+            }
             for topic in group.skips.keys().filter(|topic| has_skipped(group, **topic)) {
                 let start_ms = skip_start(group, *topic).time_ms();
                 consumers.skipped_before_ms.insert((group.id.0, topic.0), start_ms);
