@@ -297,6 +297,25 @@ fn salvage_keeps_a_retry_that_only_another_consumer_group_has_read() {
 }
 
 #[test]
+fn salvage_keeps_a_skipped_message_in_the_copy_of_a_mirror() {
+    let ((source, _), (copy, _)) = (Local::start(1, 1), Local::start(1, 1));
+    source.client(&["topic", "create", "jobs", "--queues", "1", "--keep", "unacknowledged"]).code(0);
+    source.client(&["send", "jobs", "--body", "skipped"]).code(0);
+    source.client(&["group", "create", "late", "--from", "last"]).code(0);
+    source.client(&["send", "jobs", "--body", "done"]).code(0);
+    source.client(&["receive", "jobs", "--group", "late"]).code(0);
+    let from = source.endpoint_of(1);
+    copy.client(&["mirror", "create", "dr", "--from", &from, "--topics", "jobs", "--groups", "late"]).code(0);
+    until("the skip is copied", || copy.client(&["stuck"]).out.contains("has skipped messages of jobs"));
+    until("the progress is copied", || {
+        let described = copy.client(&["group", "describe", "late", "-o", "json"]).code(0).json();
+        described["queues"][0]["acked_offset"] == 2
+    });
+    copy.local(&["kill", "1"]).code(0);
+    assert!(unacked_of(&copy).0.contains(&"jobs skipped".to_owned()));
+}
+
+#[test]
 fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
     let with_value = |body: &str| {
         let (local, _) = Local::start(1, 1);

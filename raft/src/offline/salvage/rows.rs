@@ -14,6 +14,7 @@ use store::tables::consumers::dead_letter::DeadLetterRow;
 use store::tables::consumers::lease;
 use store::tables::pinned::Floor;
 use store::tables::queues::consume_queue::{Block, Entry, QueueNumbers, QueueRow};
+use store::tables::queues::handover::CopiedStartRow;
 use store::tables::queues::retained::RetainedRow;
 use store::tables::waiting::half::HalfRow;
 use store::tables::waiting::timer::TimerRow;
@@ -53,6 +54,8 @@ struct Consumers {
     of_queue: BTreeMap<QueueNumbers, Vec<Progress>>,
     /// By consumer group and topic: the time before which a first read has skipped messages that the topic still keeps.
     skipped_before_ms: BTreeMap<(u32, u32), u64>,
+    /// By consumer group and queue: the start that a mirror has copied. The messages of a copy have later times than at the source.
+    copied_starts: BTreeMap<(u32, QueueNumbers), u64>,
 }
 
 impl Consumers {
@@ -79,6 +82,9 @@ impl Consumers {
             let progress = Progress { consumer, next, unacked: BTreeSet::new() };
             consumers.of_queue.entry((topic, queue)).or_default().push(progress);
         }
+        for row in rows(tables, RowKind::CopiedStart, CopiedStartRow::read)? {
+            consumers.copied_starts.insert((row.consumer, row.queue), row.offset);
+        }
         for ((consumer, topic, queue), slots) in rows(tables, RowKind::Leases, lease::read_row)? {
             let of_queue = consumers.of_queue.entry((topic, queue)).or_default();
             if let Some(progress) = of_queue.iter_mut().find(|progress| progress.consumer == consumer) {
@@ -93,8 +99,11 @@ impl Consumers {
         let progress = self.of_queue.get(&queue).map(Vec::as_slice).unwrap_or_default();
         let has_acked = |consumer: &u32| {
             let progress = progress.iter().find(|progress| progress.consumer == *consumer);
-            let is_skipped =
-                self.skipped_before_ms.get(&(*consumer, queue.0)).is_some_and(|ms| stored_ms < *ms);
+            let is_before_copied = self.copied_starts.get(&(*consumer, queue)).is_some_and(|it| offset < *it);
+            let is_skipped = self
+                .skipped_before_ms
+                .get(&(*consumer, queue.0))
+                .is_some_and(|ms| stored_ms < *ms || is_before_copied);
             !is_skipped && progress.is_some_and(|it| offset < it.next && !it.unacked.contains(&offset))
         };
         let others = self.of_topic.get(&queue.0)?.iter().filter(|consumer| !has_acked(consumer));
