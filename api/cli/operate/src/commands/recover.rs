@@ -169,9 +169,9 @@ impl RecoverArgs {
                         self.data.display()
                     ),
                 );
-                steps.push("Repeat your last changes of topics and consumer groups.".to_owned());
                 let give_up = |name| format!("Give up the missing group: ledgermq cluster give-up {name}");
                 steps.extend(plan.missing.groups.iter().map(|group| give_up(&group.name)));
+                steps.push("Repeat your last changes of topics and consumer groups.".to_owned());
                 steps.push(
                     "Start the other nodes with their old names and EMPTY data directories. With cluster.seeds they get their \
                      votes on their own; with fixed ids: ledgermq cluster add-voter NODE"
