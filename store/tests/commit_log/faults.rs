@@ -102,6 +102,8 @@ fn everything_around_the_damage_can_still_be_read() {
     for (damage, entry) in damages.iter().zip(["entry 10: ", "entry 20: "]) {
         assert!(damage.contains(entry) && damage.contains(" of the file)"), "{damage}");
     }
+    assert_eq!(gaps(dir.path(), 20), [frames[20].position().unwrap()]);
+    assert!(gaps(dir.path(), 21).is_empty(), "the damage is before the first wanted entry");
     let position = frames[30].body_position().unwrap();
     assert_eq!(remains.read_at(position, 1000), Ok(frames[30].body.clone()));
     assert!(remains.read_at(LogPosition(1 << 40), 1).is_err());

@@ -265,6 +265,12 @@ impl Part {
                 Err(_) if !was_durable => break,
                 Err(error) => {
                     let next = self.next_frame(file, position + 1);
+                    // The damaged bytes can only have entries before `from`.
+                    if let Some((at, index)) = next.filter(|(_, index)| *index <= from) {
+                        (position, due) = (at, Some(index));
+                        continue;
+                    }
+                    let next = next.map(|(at, _)| at);
                     // Without a watermark, the zeros after the last frame look like damage.
                     if next.is_none() && self.durable.is_none() && error == FrameError::Empty {
                         break;
@@ -284,19 +290,18 @@ impl Part {
         ControlFlow::Continue(position)
     }
 
-    /// The position of the next frame, at `from` or after it.
-    fn next_frame(&self, file: &dyn DiskFile, from: LogPosition) -> Option<LogPosition> {
+    /// The position and the index of the next frame, at `from` or after it.
+    fn next_frame(&self, file: &dyn DiskFile, from: LogPosition) -> Option<(LogPosition, u64)> {
         let mut at = from;
         while at + FRAME_HEADER_BYTES <= self.end {
             let left = self.end.bytes_since(at);
             let window = read(file, self.offset(at), SCAN_WINDOW_BYTES.min(left) as usize);
             let last = window.len().checked_sub(FRAME_HEADER_BYTES as usize)?;
-            let is_frame = |start: &usize| {
-                let bytes = &window[*start..];
-                bytes.starts_with(&FRAME_MAGIC) && header_at(bytes, at + *start as u64).is_ok()
-            };
-            if let Some(start) = (0..=last).find(is_frame) {
-                return Some(at + start as u64);
+            for start in (0..=last).filter(|start| window[*start..].starts_with(&FRAME_MAGIC)) {
+                let position = at + start as u64;
+                if let Ok(header) = header_at(&window[start..], position) {
+                    return Some((position, header.index));
+                }
             }
             // A header that starts after `last` is complete in the next window.
             at = at + (last as u64 + 1);
