@@ -282,9 +282,10 @@ fn of_a_single_node_all_but_the_damaged_message_is_salvaged() {
         (&(SINGLE - 1).into(), &1.into()),
         "{salvaged}"
     );
+    // The later messages have other offsets now, so the acknowledgements prove nothing.
     assert_eq!(
         (&salvaged["left_out"], &salvaged["written"]),
-        (&(SINGLE - 2).into(), &1.into()),
+        (&0.into(), &(SINGLE - 1).into()),
         "{salvaged}"
     );
     assert!(!Path::new(other_data).join("salvaging").exists(), "the copies of the tables are deleted");

@@ -27,6 +27,7 @@ mod recover;
 mod recover_gaps;
 mod repair;
 mod resend;
+mod salvage;
 mod spread;
 mod stand_in;
 mod strangers;

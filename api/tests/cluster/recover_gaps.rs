@@ -1,29 +1,18 @@
 //! `cluster recover` names the changes that a node's broker groups have, and that its `meta` lacks.
 
-use std::process::Command;
-
 use testkit::{Local, ledgermq};
 
-use crate::cluster::recover::{arg, data_of};
+use crate::cluster::recover::{arg, data_of, hide_from_catalog};
 
 /// The plan for a node whose broker group has all commands, and whose `meta` has only the `known` ones.
 fn plan_after(known: &[&str], missed: &[&str]) -> String {
     let (local, _) = Local::start(1, 1);
-    let run = |commands: &[&str]| {
-        for command in commands {
-            local.client(&command.split(' ').collect::<Vec<_>>()).code(0);
-        }
-        local.local(&["kill", "1"]).code(0);
-    };
+    for command in known {
+        local.client(&command.split(' ').collect::<Vec<_>>()).code(0);
+    }
+    let missed: Vec<Vec<&str>> = missed.iter().map(|command| command.split(' ').collect()).collect();
+    hide_from_catalog(&local, &missed.iter().map(Vec::as_slice).collect::<Vec<_>>());
     let data = data_of(&local, 1);
-    let (meta, earlier) = (data.join("groups/meta"), local.data.path().join("earlier"));
-    run(known);
-    let copied = Command::new("cp").args(["-a", "--sparse=always"]).args([&meta, &earlier]).status();
-    assert!(copied.expect("cp runs").success());
-    local.local(&["restart", "1"]).code(0);
-    run(missed);
-    std::fs::remove_dir_all(&meta).expect("removed");
-    std::fs::rename(&earlier, &meta).expect("moved back");
     ledgermq(&["cluster", "recover", "--data", arg(&data), "--dry-run"]).code(0).out.clone()
 }
 

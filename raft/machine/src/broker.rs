@@ -145,9 +145,14 @@ impl<T: TableStore> Machine<T> {
     }
 
     /// Only for a salvage that has skipped a damaged frame. From now on no message is refused for a lease, a backlog or a timer that
-    /// the lost commands may have changed.
+    /// the lost commands may have changed. No message is deleted by its offset, because later messages take the offsets of lost ones.
     pub fn accept_all(&mut self) {
         self.accepts_all = true;
+    }
+
+    /// False after [`Machine::accept_all`]: an acknowledgement may then name another message.
+    pub fn are_offsets_exact(&self) -> bool {
+        !self.accepts_all
     }
 
     fn load_cursors(&mut self) -> Result<(), MachineFailure> {
@@ -210,6 +215,14 @@ impl<T: TableStore> Machine<T> {
                 &messages,
                 frame.position + (FRAME_HEADER_BYTES + at as u64),
             ),
+            Command::Trim { .. }
+            | Command::TrimAcknowledged { .. }
+            | Command::Purge { .. }
+            | Command::Compact(_)
+                if self.accepts_all =>
+            {
+                Ok(Outcome::Done)
+            }
             Command::TrimAcknowledged { queue, first } => self.trim_acknowledged(queue, first),
             Command::Purge { queue, first } => self.purge(queue, first),
             Command::HandleDeadLetters { queue, offsets, action } => {

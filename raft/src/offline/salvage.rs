@@ -106,7 +106,7 @@ pub struct Salvaged {
     /// Its state.
     pub state: MessageState,
     /// The consumer groups that read the topic and have not acknowledged the message. `None` if no consumer group
-    /// reads the topic.
+    /// reads the topic, or if the acknowledgements are not known.
     pub unacked_by: Option<Vec<String>>,
     /// The message, or the damage that destroyed it.
     pub record: Result<MessageRecord, Damage>,
@@ -216,13 +216,14 @@ impl Salvage {
         let (mut restored, mut readers) = (Vec::new(), rows::Readers::new());
         for group in groups {
             let (replica, log) = self.restore(group, visit)?;
+            let are_offsets_exact = replica.as_ref().is_some_and(|it| it.broker().are_offsets_exact());
             let tables = replica.map(|replica| replica.tables().clone());
             if let Some(tables) = &tables {
                 rows::add_readers(tables, &mut readers).map_err(|source| failed(group, source.into()))?;
             }
-            restored.push((group, tables, log));
+            restored.push((group, tables, log, are_offsets_exact));
         }
-        for (group, tables, mut log) in restored {
+        for (group, tables, mut log, are_offsets_exact) in restored {
             let ended = match tables {
                 Some(tables) => {
                     let read = rows::Rows {
@@ -231,6 +232,7 @@ impl Salvage {
                         readers: &readers,
                         tables: &tables,
                         log: &mut log,
+                        are_offsets_exact,
                     };
                     read.visit(visit).map_err(|source| failed(group, source.into()))?
                 }

@@ -119,12 +119,17 @@ pub(crate) struct Rows<'a> {
     pub readers: &'a Readers,
     pub tables: &'a GroupTables,
     pub log: &'a mut Remains,
+    /// False if a damaged frame was skipped. The acknowledgements then prove nothing.
+    pub are_offsets_exact: bool,
 }
 
 impl Rows<'_> {
     /// Visits the messages of all queues, then delayed messages and half messages.
     pub(crate) fn visit(mut self, visit: &mut FoundVisitor<'_>) -> Result<ControlFlow<()>, TableError> {
-        let consumers = Consumers::read(self.tables, self.catalog, self.readers.clone())?;
+        let consumers = match self.are_offsets_exact {
+            true => Consumers::read(self.tables, self.catalog, self.readers.clone())?,
+            false => Consumers::default(),
+        };
         let mut trimmed: BTreeMap<QueueNumbers, Vec<RetainedRow>> = BTreeMap::new();
         for row in rows(self.tables, RowKind::Retained, RetainedRow::read)? {
             trimmed.entry(row.queue).or_default().push(row);

@@ -1,0 +1,140 @@
+//! `log salvage` saves every message of a stopped node that a consumer group may still need.
+
+use serde_json::{Value, json};
+use testkit::{Local, ledgermq, until};
+
+use crate::cluster::damage::{FIRST_SEGMENT, flip, group_dir, written};
+use crate::cluster::recover::{arg, data_of};
+
+#[test]
+fn salvage_keeps_the_messages_of_a_broker_group_that_the_consumers_have_not_reached() {
+    let (local, _) = Local::start(1, 2);
+    local.client(&["topic", "create", "orders", "--queues", "2"]).code(0);
+    local.client(&["send", "orders", "--count", "40"]).code(0);
+    // One consumer group has read everything, and the other one a single message.
+    local.client(&["receive", "orders", "--group", "done", "--max", "40"]).code(0);
+    local.client(&["receive", "orders", "--group", "late"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let (data, saved) = (data_of(&local, 1), local.data.path().join("saved.jsonl"));
+    let args = ["log", "salvage", arg(&data), "--to", arg(&saved), "--unacked", "-o", "json"];
+    assert_eq!(ledgermq(&args).code(0).json()["written"], 39);
+}
+
+#[test]
+fn salvage_keeps_a_kept_message_that_a_first_read_has_skipped() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["topic", "create", "jobs", "--queues", "1", "--keep", "unacknowledged"]).code(0);
+    local.client(&["send", "jobs", "--body", "skipped"]).code(0);
+    local.client(&["group", "create", "late", "--from", "last"]).code(0);
+    local.client(&["send", "jobs", "--body", "done"]).code(0);
+    local.client(&["receive", "jobs", "--group", "late"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let (data, saved) = (data_of(&local, 1), local.data.path().join("saved.jsonl"));
+    let args = ["log", "salvage", arg(&data), "--to", arg(&saved), "--unacked", "-o", "json"];
+    assert_eq!(ledgermq(&args).code(0).json()["written"], 1);
+}
+
+/// The bodies that `log salvage --unacked` saves from a stopped node, each after its topic, and the report.
+fn unacked_of(local: &Local) -> (Vec<String>, Value) {
+    let (data, saved) = (data_of(local, 1), local.data.path().join("saved.jsonl"));
+    let args = ["log", "salvage", arg(&data), "--to", arg(&saved), "--unacked", "-o", "json"];
+    let report = ledgermq(&args).code(0).json();
+    let message = |line: &str| {
+        let line: Value = serde_json::from_str(line).expect("JSON");
+        ["topic", "body"].map(|name| line[name].as_str().expect("text")).join(" ")
+    };
+    let lines = std::fs::read_to_string(&saved).expect("the file");
+    (lines.lines().map(message).collect(), report)
+}
+
+#[test]
+fn salvage_names_damage_in_meta_and_mixes_up_no_topics() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["topic", "create", "lost-name", "--queues", "1"]).code(0);
+    local.client(&["topic", "create", "prices", "--compact", "--queues", "1"]).code(0);
+    local.client(&["send", "prices", "--key", "k", "--body", "value"]).code(0);
+    local.client(&["receive", "prices", "--group", "g"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let meta = group_dir(&local, 1, "meta");
+    // The tables may have the entry already.
+    std::fs::remove_dir_all(meta.join("tables")).expect("removed");
+    let segment = meta.join("log").join(FIRST_SEGMENT);
+    let name = b"lost-name";
+    let at = written(&segment).windows(name.len()).position(|bytes| bytes == name).expect("the entry");
+    flip(&segment, at as u64);
+    let (messages, report) = unacked_of(&local);
+    assert_eq!(messages, ["prices value"]);
+    assert_eq!(report["lost_tables"], json!(["meta"]), "{report}");
+}
+
+#[test]
+fn salvage_keeps_the_message_that_takes_the_offset_of_a_damaged_and_deleted_one() {
+    let (local, _) = Local::start_with(1, 1, &[("LEDGERMQ_RETENTION__CHECK_INTERVAL_MS", "1s")]);
+    let create =
+        ["topic", "create", "jobs", "--queues", "1", "--keep", "unacknowledged", "--retention", "1s"];
+    local.client(&create).code(0);
+    for body in ["finished", "needed"] {
+        local.client(&["send", "jobs", "--body", body]).code(0);
+    }
+    local.client(&["receive", "jobs", "--group", "g", "--max", "1"]).code(0);
+    until("the finished job is deleted", || {
+        local.client(&["topic", "describe", "jobs", "-o", "json"]).code(0).json()["queues"][0]["first_offset"]
+            == 1
+    });
+    local.local(&["kill", "1"]).code(0);
+    let group = group_dir(&local, 1, "g1");
+    std::fs::remove_dir_all(group.join("tables")).expect("removed");
+    let (segment, body) = (group.join("log").join(FIRST_SEGMENT), b"finished");
+    let at = written(&segment).windows(body.len()).position(|bytes| bytes == body).expect("the message");
+    flip(&segment, at as u64);
+    assert_eq!(unacked_of(&local).0, ["jobs needed"]);
+}
+
+#[test]
+fn salvage_keeps_a_retry_that_only_another_consumer_group_has_read() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["group", "create", "own"]).code(0);
+    local.client(&["topic", "create", "%RETRY%own", "--queues", "1"]).code(0);
+    local.client(&["send", "%RETRY%own", "--body", "retry"]).code(0);
+    local.client(&["receive", "%RETRY%own", "--group", "monitor"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    assert_eq!(unacked_of(&local).0, ["%RETRY%own retry"]);
+}
+
+#[test]
+fn salvage_keeps_a_skipped_message_in_the_copy_of_a_mirror() {
+    let ((source, _), (copy, _)) = (Local::start(1, 1), Local::start(1, 1));
+    source.client(&["topic", "create", "jobs", "--queues", "1", "--keep", "unacknowledged"]).code(0);
+    source.client(&["send", "jobs", "--body", "skipped"]).code(0);
+    source.client(&["group", "create", "late", "--from", "last"]).code(0);
+    source.client(&["send", "jobs", "--body", "done"]).code(0);
+    source.client(&["receive", "jobs", "--group", "late"]).code(0);
+    let from = source.endpoint_of(1);
+    copy.client(&["mirror", "create", "dr", "--from", &from, "--topics", "jobs", "--groups", "late"]).code(0);
+    until("the skip is copied", || copy.client(&["stuck"]).out.contains("has skipped messages of jobs"));
+    until("the progress is copied", || {
+        let described = copy.client(&["group", "describe", "late", "-o", "json"]).code(0).json();
+        described["queues"][0]["acked_offset"] == 2
+    });
+    copy.local(&["kill", "1"]).code(0);
+    assert!(unacked_of(&copy).0.contains(&"jobs skipped".to_owned()));
+}
+
+#[test]
+fn salvage_warns_of_a_value_that_only_times_keep_out_and_can_overwrite() {
+    let with_value = |body: &str| {
+        let (local, _) = Local::start(1, 1);
+        local.client(&["topic", "create", "prices", "--compact", "--queues", "1"]).code(0);
+        local.client(&["send", "prices", "--key", "k", "--body", body]).code(0);
+        local
+    };
+    let source = with_value("newest");
+    source.local(&["kill", "1"]).code(0);
+    let (target, data) = (with_value("restored"), data_of(&source, 1));
+    let salvage = |more: &[&str]| target.client(&[&["log", "salvage", arg(&data)], more].concat()).code(0);
+    let warned = salvage(&[]);
+    assert!(warned.err.contains("--overwrite") && !warned.out.contains("Nothing is lost"), "{warned:?}");
+    salvage(&["--overwrite"]);
+    let repeated = salvage(&[]);
+    assert!(repeated.out.contains("Nothing is lost"), "the target has the value: {repeated:?}");
+}
