@@ -91,6 +91,23 @@ fn salvage_keeps_the_message_that_takes_the_offset_of_a_damaged_and_deleted_one(
 }
 
 #[test]
+fn salvage_keeps_the_message_that_takes_the_dedup_key_of_a_purged_one() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["topic", "create", "jobs", "--queues", "1", "--dedup-property", "KEYS"]).code(0);
+    local.client(&["send", "jobs", "--key", "other", "--body", "damaged"]).code(0);
+    local.client(&["send", "jobs", "--key", "k", "--body", "purged"]).code(0);
+    local.client(&["topic", "purge", "jobs", "--yes"]).code(0);
+    local.client(&["send", "jobs", "--key", "k", "--body", "needed"]).code(0);
+    local.local(&["kill", "1"]).code(0);
+    let group = group_dir(&local, 1, "g1");
+    std::fs::remove_dir_all(group.join("tables")).expect("removed");
+    let (segment, body) = (group.join("log").join(FIRST_SEGMENT), b"damaged");
+    let at = written(&segment).windows(body.len()).position(|bytes| bytes == body).expect("the message");
+    flip(&segment, at as u64);
+    assert_eq!(unacked_of(&local).0, ["jobs purged", "jobs needed"]);
+}
+
+#[test]
 fn salvage_keeps_a_retry_that_only_another_consumer_group_has_read() {
     let (local, _) = Local::start(1, 1);
     local.client(&["group", "create", "own"]).code(0);

@@ -12,6 +12,10 @@ use crate::request::{BusinessKey, MessageLocation, Published};
 impl<T: TableStore> Machine<T> {
     /// The message that has taken a key, as the answer to a repeat of it.
     pub(crate) fn holder_of(&self, topic: TopicId, key: BusinessKey) -> Option<Published> {
+        // After a damaged frame a salvage skips deletions, which would have freed keys.
+        if !self.are_offsets_exact() {
+            return None;
+        }
         let taken = self.known(topic, key.hash, own_window(key), 0)?;
         // The entry with the offset is as old as the message in its queue.
         let queued_id = match taken.place {
