@@ -47,6 +47,16 @@ fn unacked_of(local: &Local) -> (Vec<String>, Value) {
     (lines.lines().map(message).collect(), report)
 }
 
+/// Kills the only node, and damages the first `text` in the log of a Raft group. The tables may have that entry, so they are removed.
+fn kill_and_damage(local: &Local, group: &str, text: &[u8]) {
+    local.local(&["kill", "1"]).code(0);
+    let dir = group_dir(local, 1, group);
+    std::fs::remove_dir_all(dir.join("tables")).expect("removed");
+    let segment = dir.join("log").join(FIRST_SEGMENT);
+    let at = written(&segment).windows(text.len()).position(|bytes| bytes == text).expect("the text");
+    flip(&segment, at as u64);
+}
+
 #[test]
 fn salvage_names_damage_in_meta_and_mixes_up_no_topics() {
     let (local, _) = Local::start(1, 1);
@@ -54,14 +64,7 @@ fn salvage_names_damage_in_meta_and_mixes_up_no_topics() {
     local.client(&["topic", "create", "prices", "--compact", "--queues", "1"]).code(0);
     local.client(&["send", "prices", "--key", "k", "--body", "value"]).code(0);
     local.client(&["receive", "prices", "--group", "g"]).code(0);
-    local.local(&["kill", "1"]).code(0);
-    let meta = group_dir(&local, 1, "meta");
-    // The tables may have the entry already.
-    std::fs::remove_dir_all(meta.join("tables")).expect("removed");
-    let segment = meta.join("log").join(FIRST_SEGMENT);
-    let name = b"lost-name";
-    let at = written(&segment).windows(name.len()).position(|bytes| bytes == name).expect("the entry");
-    flip(&segment, at as u64);
+    kill_and_damage(&local, "meta", b"lost-name");
     let (messages, report) = unacked_of(&local);
     assert_eq!(messages, ["prices value"]);
     assert_eq!(report["lost_tables"], json!(["meta"]), "{report}");
@@ -81,12 +84,7 @@ fn salvage_keeps_the_message_that_takes_the_offset_of_a_damaged_and_deleted_one(
         local.client(&["topic", "describe", "jobs", "-o", "json"]).code(0).json()["queues"][0]["first_offset"]
             == 1
     });
-    local.local(&["kill", "1"]).code(0);
-    let group = group_dir(&local, 1, "g1");
-    std::fs::remove_dir_all(group.join("tables")).expect("removed");
-    let (segment, body) = (group.join("log").join(FIRST_SEGMENT), b"finished");
-    let at = written(&segment).windows(body.len()).position(|bytes| bytes == body).expect("the message");
-    flip(&segment, at as u64);
+    kill_and_damage(&local, "g1", b"finished");
     assert_eq!(unacked_of(&local).0, ["jobs needed"]);
 }
 
@@ -98,12 +96,7 @@ fn salvage_keeps_the_message_that_takes_the_dedup_key_of_a_purged_one() {
     local.client(&["send", "jobs", "--key", "k", "--body", "purged"]).code(0);
     local.client(&["topic", "purge", "jobs", "--yes"]).code(0);
     local.client(&["send", "jobs", "--key", "k", "--body", "needed"]).code(0);
-    local.local(&["kill", "1"]).code(0);
-    let group = group_dir(&local, 1, "g1");
-    std::fs::remove_dir_all(group.join("tables")).expect("removed");
-    let (segment, body) = (group.join("log").join(FIRST_SEGMENT), b"damaged");
-    let at = written(&segment).windows(body.len()).position(|bytes| bytes == body).expect("the message");
-    flip(&segment, at as u64);
+    kill_and_damage(&local, "g1", b"damaged");
     assert_eq!(unacked_of(&local).0, ["jobs purged", "jobs needed"]);
 }
 
