@@ -54,7 +54,7 @@ pub fn note(handler: &Handler, client: &Client, caller: &Caller, fields: &Fields
 /// Commits an offset, and answers when it is written.
 ///
 /// # Errors
-/// If it cannot be written, or is an offset of a deleted topic or of a broker group that was given up.
+/// If it cannot be written, or if the queue has started at offset 0 again since the client pulled it.
 pub async fn commit(
     handler: &Handler,
     client: &Client,

@@ -1,6 +1,6 @@
 //! The topic to which the offsets of a client belong.
 //!
-//! A queue starts at offset 0 again when its topic is deleted and created again, or when its broker group is given up. A client
+//! A queue starts at offset 0 again when its topic is deleted and created again, or after `cluster give-up` of its broker group. A client
 //! keeps its offsets through both, and they must not move a cursor of the new queue. So a connection remembers the [`Origin`] of
 //! each queue that it has pulled from.
 
