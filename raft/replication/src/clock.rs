@@ -37,9 +37,9 @@ use crate::latest::Latest;
 use crate::limits::{CLOCK_COMPARED_WITHIN, CLOCK_RETURNED_FOR, CLOCK_SET_ALONE_FOR};
 use crate::platform;
 
-pub use jump::Jump;
+pub use jump::{Jump, Jumps};
 pub(crate) use newcomer::learn_jump;
-pub use newcomer::reported_jump;
+pub use newcomer::reported_jumps;
 pub use start::{Remembered, Started, remembered, resume};
 
 /// Greater differences between clocks are not followed slowly. One of the clocks is corrected.
@@ -84,19 +84,19 @@ pub enum ClockUpdate {
 }
 
 /// The readings of a peer's clocks, and the moment when they arrived.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Reading {
     at: Instant,
     log_ms: u64,
     wall_ms: u64,
-    /// The peer's [`reported_jump`].
-    jump: Option<Jump>,
+    /// The peer's [`reported_jumps`]. `None`: it cannot tell.
+    jumps: Option<Jumps>,
 }
 
 impl Reading {
     /// A reading that has just arrived. An older version sends no wall clock (0), which agrees with no other clock.
-    pub(crate) fn new(log_ms: u64, wall_ms: u64, jump: Option<Jump>) -> Reading {
-        Reading { at: platform::monotonic(), log_ms, wall_ms, jump }
+    pub(crate) fn new(log_ms: u64, wall_ms: u64, jumps: Option<Jumps>) -> Reading {
+        Reading { at: platform::monotonic(), log_ms, wall_ms, jumps }
     }
 
     /// The age of the reading.
@@ -113,7 +113,8 @@ impl Reading {
     /// Whether the peer is known to keep a later log time, although its wall clock shows `wall_ms`.
     fn stays_ahead_of(&self, wall_ms: u64, now: Instant) -> bool {
         let (log_ms, _) = self.shown(now);
-        log_ms > wall_ms.saturating_add(SKEW_MAX_MS) && self.jump.is_some_and(|jump| !jump.skipped(wall_ms))
+        log_ms > wall_ms.saturating_add(SKEW_MAX_MS)
+            && self.jumps.as_ref().is_some_and(|jumps| !jumps.skipped(wall_ms))
     }
 }
 
@@ -140,9 +141,9 @@ struct LogClock {
     since: Instant,
     /// The moment since when the machine seems to have slept, and the length of the sleep.
     waking: Option<(Instant, i64)>,
-    /// The last long step forward.
-    jump: Option<Jump>,
-    /// Set while the node is new, and takes `jump` from its peers: the last moment at which it had met none.
+    /// The recent long steps forward.
+    jumps: Jumps,
+    /// Set while the node is new, and takes `jumps` from its peers: the last moment at which it had met none.
     new_at: Option<Instant>,
     /// Whether it has started with a remembered time, and nothing has confirmed or corrected that yet.
     is_held: bool,
@@ -158,7 +159,7 @@ impl LogClock {
             anchor_ms: wall_ms,
             since: now,
             waking: None,
-            jump: None,
+            jumps: Jumps::default(),
             new_at: None,
             is_held: false,
             returned_at: None,
@@ -174,21 +175,21 @@ impl LogClock {
         self.anchor_ms = self.anchor_ms.saturating_add_signed(by_ms);
     }
 
-    /// The jump that is still in doubt.
-    fn doubted(&self, now: Instant) -> Option<Jump> {
-        self.jump.filter(|jump| jump.is_doubted_at(self.now_ms(now)))
+    /// The jumps that are still in doubt.
+    fn doubted(&self, now: Instant) -> Jumps {
+        self.jumps.doubted_at(self.now_ms(now))
     }
 
     /// Sets the clock at once.
     fn step(&mut self, now: Instant, by_ms: i64) {
-        let (from_ms, jump) = (self.now_ms(now), self.doubted(now));
+        let (from_ms, jumps) = (self.now_ms(now), self.doubted(now));
         let to_ms = from_ms.saturating_add_signed(by_ms);
         (self.anchor_ms, self.since) = (to_ms, now);
-        self.returned_at = match jump.is_some_and(|jump| jump.skipped(to_ms)) {
+        self.returned_at = match jumps.skipped(to_ms) {
             true => Some(now),
             false => self.returned_at.filter(|_| by_ms <= SKEW_MAX_MS as i64),
         };
-        self.jump = Jump::after_step(jump, from_ms, to_ms);
+        self.jumps = jumps.after_step(from_ms, to_ms);
         (self.waking, self.is_held) = (None, false);
     }
 
@@ -197,15 +198,15 @@ impl LogClock {
     fn witness_ms(&self, now: Instant, wall_ms: u64, peers: &PeerReadings) -> Option<i64> {
         let [only] = peers.readings.as_slice() else { return None };
         let (log_ms, peer_wall_ms) = only.shown(now);
-        let knows = self.doubted(now).is_some_and(|jump| jump.skipped(log_ms))
-            || (self.is_held && log_ms.abs_diff(wall_ms) <= SKEW_MAX_MS);
+        let knows =
+            self.doubted(now).skipped(log_ms) || (self.is_held && log_ms.abs_diff(wall_ms) <= SKEW_MAX_MS);
         (knows && log_ms.abs_diff(peer_wall_ms) <= SKEW_MAX_MS).then(|| ahead_ms(log_ms, self.now_ms(now)))
     }
 
     /// See [`stored_before_ms`].
     fn stored_before_ms(&self, now: Instant, wall_ms: u64, age_ms: u64) -> u64 {
         let before_ms = self.now_ms(now).min(wall_ms.saturating_add(SKEW_MAX_MS)).saturating_sub(age_ms);
-        self.doubted(now).map_or(before_ms, |jump| jump.discounted(before_ms))
+        self.doubted(now).discounted(before_ms)
     }
 
     /// Updates the clock. `bound_ms`: the greatest allowed difference from the median of all clocks.
@@ -239,8 +240,7 @@ impl LogClock {
         }
         // A clock that returns without most others is set to their median again. That step would end leases early.
         let staying = peers.readings.iter().filter(|reading| reading.stays_ahead_of(wall_ms, now)).count();
-        let returns = 2 * staying <= peers.readings.len()
-            && self.doubted(now).is_some_and(|jump| jump.skipped(wall_ms));
+        let returns = 2 * staying <= peers.readings.len() && self.doubted(now).skipped(wall_ms);
         let slept = (returns || (0..=SLEEP_MAX_MS as i64).contains(&off_ms))
             && peers.are_all
             && 2 * (showing(wall_ms) + 1) > peers.nodes
@@ -339,9 +339,9 @@ pub fn stored_before_ms(age_ms: u64) -> u64 {
     platform::process_clock().lock().stored_before_ms(platform::monotonic(), platform::wall_ms(), age_ms)
 }
 
-/// A log time that has surely come: [`now_ms`] without a jump that is in doubt.
+/// A log time that has surely come: [`now_ms`] without the jumps that are in doubt.
 pub fn sure_ms() -> u64 {
-    let jumped_ms = remembered().jump.map_or(0, Jump::length_ms);
+    let jumped_ms = remembered().jumps.length_ms();
     stored_before_ms(0).min(now_ms().saturating_sub(jumped_ms))
 }
 
@@ -394,6 +394,9 @@ pub(crate) async fn synchronized() {
     // A timeout is no error: if most peers are down, no node can find out more.
     let _ = timeout(SYNCHRONIZED_WITHIN, synchronized.wait_for(|synchronized| *synchronized)).await;
 }
+
+#[cfg(test)]
+mod jumps_test;
 
 #[cfg(test)]
 mod machines_test;

@@ -8,7 +8,7 @@ use machine::features::FeatureLevel;
 use replication::limits::CLOCK_SAVED_EVERY;
 use tokio::time::Instant;
 
-use crate::clock::{self, Remembered, SKEW_MAX_MS, Started};
+use crate::clock::{self, Jumps, Remembered, SKEW_MAX_MS, Started};
 use crate::duties::Duties;
 use crate::membership::clock_file::{FILE, read, write};
 
@@ -66,16 +66,16 @@ impl Duties {
     }
 }
 
-/// Saves the time now and then, after each step of the clock or change of its jump, and when the node stops.
+/// Saves the time now and then, after each step of the clock or change of its jumps, and when the node stops.
 pub(crate) async fn keep_saving(duties: Arc<Duties>) {
     let mut ticks = duties.router.ticks(clock::LEAD_EVERY);
     // A jump may have been learned since the start wrote the file.
-    let (mut saved, mut has_failed) = (Remembered { jump: None, ..clock::remembered() }, false);
+    let (mut saved, mut has_failed) = (Remembered { jumps: Jumps::default(), ..clock::remembered() }, false);
     loop {
         let runs = ticks.next().await;
         let present = clock::remembered();
         let fresh_ms = saved.log_ms..saved.log_ms + CLOCK_SAVED_EVERY.as_millis() as u64;
-        if runs && fresh_ms.contains(&present.log_ms) && present.jump == saved.jump {
+        if runs && fresh_ms.contains(&present.log_ms) && present.jumps == saved.jumps {
             continue;
         }
         saved = present;

@@ -14,7 +14,7 @@ use machine::names::RaftGroupId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::clock::{self, Jump, Remembered};
+use crate::clock::{self, Jump, Jumps, Remembered};
 use crate::membership::Membership;
 use crate::platform;
 use crate::routing::Reply;
@@ -29,8 +29,11 @@ const VERSION: u32 = 1;
 struct ClockFile {
     version: u32,
     log_ms: u64,
+    /// The longest jump. Older versions read only this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     jump_ms: Option<(u64, u64)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    other_jumps_ms: Vec<(u64, u64)>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_new: bool,
 }
@@ -42,7 +45,7 @@ pub struct ClockReport {
     pub wall_ms: u64,
     /// The time that it writes into the logs that it leads.
     pub clock_ms: u64,
-    /// The length of a jump that retention does not count yet, and the time from which it does.
+    /// The total length of the jumps that retention does not count yet, and the time from which it counts all of them.
     pub doubted_ms: Option<(u64, u64)>,
     /// Its replicas: the Raft group, the last applied index, and the log time there.
     pub replicas: Vec<(RaftGroupId, u64, u64)>,
@@ -56,8 +59,9 @@ pub(crate) fn read(data: &Path) -> io::Result<Remembered> {
     if file.version != VERSION {
         return Err(io::Error::other(format!("version {} is unknown to this build", file.version)));
     }
-    let jump = file.jump_ms.map(|(from_ms, to_ms)| Jump { from_ms, to_ms });
-    Ok(Remembered { log_ms: file.log_ms, jump, is_new: file.is_new })
+    let steps = file.jump_ms.into_iter().chain(file.other_jumps_ms);
+    let jumps = Jumps::of(steps.map(|(from_ms, to_ms)| Jump { from_ms, to_ms }));
+    Ok(Remembered { log_ms: file.log_ms, jumps, is_new: file.is_new })
 }
 
 /// Writes the present time durably, or leaves the old file unchanged.
@@ -65,9 +69,11 @@ pub(crate) fn write(data: &Path) -> io::Result<()> {
     // The clock is read under this lock, so a time from before a correction never replaces one from after it.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
-    let Remembered { log_ms, jump, is_new } = clock::remembered();
-    let contents =
-        ClockFile { version: VERSION, log_ms, jump_ms: jump.map(|jump| (jump.from_ms, jump.to_ms)), is_new };
+    let Remembered { log_ms, jumps, is_new } = clock::remembered();
+    let jump_ms = jumps.longest().map(|jump| (jump.from_ms, jump.to_ms));
+    let all_ms = jumps.all().iter().map(|jump| (jump.from_ms, jump.to_ms));
+    let other_jumps_ms = all_ms.filter(|times_ms| Some(*times_ms) != jump_ms).collect();
+    let contents = ClockFile { version: VERSION, log_ms, jump_ms, other_jumps_ms, is_new };
     whole_file::replace(data, (FILE, NEXT_FILE), |_| Ok(serde_json::to_vec(&contents)?))
 }
 
@@ -87,8 +93,8 @@ impl Membership {
         let replicas = replicas.collect();
         let brokers = self.router.groups.values().filter(|group| group.id != RaftGroupId::META);
         let dedup = brokers.map(|group| (group.id, group.replica().broker().sizes().dedup)).collect();
-        let Remembered { log_ms, jump, .. } = clock::remembered();
-        let doubted_ms = jump.map(|jump| (jump.length_ms(), jump.doubted_until_ms()));
+        let Remembered { log_ms, jumps, .. } = clock::remembered();
+        let doubted_ms = jumps.all().last().map(|newest| (jumps.length_ms(), newest.doubted_until_ms()));
         ClockReport { wall_ms: platform::wall_ms(), clock_ms: log_ms, doubted_ms, replicas, dedup }
     }
 

@@ -179,7 +179,10 @@ impl Peer for PeerService {
             node: rooms.router.id.0,
             clock_ms: clock::now_ms(),
             wall_clock_ms: platform::wall_ms(),
-            jump: clock::reported_jump().map(|jump| ClockJump { from_ms: jump.from_ms, to_ms: jump.to_ms }),
+            jumps: clock::reported_jumps()
+                .into_iter()
+                .map(|jump| ClockJump { from_ms: jump.from_ms, to_ms: jump.to_ms })
+                .collect(),
             removed: is_ours && rooms.membership.has_removed(caller),
             ..said
         };

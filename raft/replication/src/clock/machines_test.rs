@@ -52,11 +52,11 @@ impl Machines {
         for peer in (0..self.all.len()).filter(|peer| *peer != at) {
             let now = self.start + self.all[at].ran;
             let (log_ms, wall_ms) = (self.shown_ms(peer), self.all[peer].wall_ms);
-            self.all[at].heard[peer] = Some(Reading { at: now, log_ms, wall_ms, jump: None });
+            self.all[at].heard[peer] = Some(Reading { at: now, log_ms, wall_ms, jumps: None });
         }
         let (now, nodes) = (self.start + self.all[at].ran, self.all.len());
         let machine = &mut self.all[at];
-        let readings = machine.heard.iter().flatten().copied().collect();
+        let readings = machine.heard.iter().flatten().cloned().collect();
         machine.clock.lead(
             now,
             machine.wall_ms,

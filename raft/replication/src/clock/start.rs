@@ -2,18 +2,18 @@
 
 use std::time::Instant;
 
-use super::{Jump, LogClock, SKEW_MAX_MS, SLEEP_MAX_MS, ahead_ms};
+use super::{Jumps, LogClock, SKEW_MAX_MS, SLEEP_MAX_MS, ahead_ms};
 use crate::limits::CLOCK_SAVED_EVERY;
 use crate::platform;
 
 /// What a node remembers of its clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remembered {
     /// Its time, in milliseconds since 1970.
     pub log_ms: u64,
-    /// The jump that was in doubt.
-    pub jump: Option<Jump>,
-    /// Whether it was still taking the jump from its peers. Then `jump` may lack one that its replicas already have.
+    /// The jumps that were in doubt.
+    pub jumps: Jumps,
+    /// Whether it was still taking the jumps from its peers. Then `jumps` may lack one that its replicas already have.
     pub is_new: bool,
 }
 
@@ -38,7 +38,7 @@ impl LogClock {
         remembered: Option<Remembered>,
         applied_ms: u64,
     ) -> Started {
-        let is_new = applied_ms == 0 || remembered.is_some_and(|remembered| remembered.is_new);
+        let is_new = applied_ms == 0 || remembered.as_ref().is_some_and(|remembered| remembered.is_new);
         self.new_at = is_new.then_some(now);
         // The replicas know better if the memory is out of date, but not if their log time ran ahead.
         let known_ms = match remembered {
@@ -50,20 +50,20 @@ impl LogClock {
             None if (1..wall_ms).contains(&applied_ms) => applied_ms,
             None => return Started::AtWall,
         };
-        let jump = remembered.and_then(|remembered| remembered.jump).filter(|it| it.is_doubted_at(known_ms));
-        if jump.is_some_and(|jump| jump.skipped(wall_ms)) {
-            self.jump = Jump::after_step(jump, known_ms, wall_ms);
+        let jumps = remembered.as_ref().map(|it| it.jumps.doubted_at(known_ms)).unwrap_or_default();
+        if jumps.skipped(wall_ms) {
+            self.jumps = jumps.after_step(known_ms, wall_ms);
             self.returned_at = Some(now);
             return Started::Returned;
         }
         let off_ms = ahead_ms(wall_ms, known_ms);
         // Data without a memory can be of any age: a backup, or that of an older version.
         if remembered.is_some() && !(-(SKEW_MAX_MS as i64)..=SLEEP_MAX_MS as i64).contains(&off_ms) {
-            *self = LogClock { jump, new_at: self.new_at, is_held: true, ..LogClock::at(known_ms, now) };
+            *self = LogClock { jumps, new_at: self.new_at, is_held: true, ..LogClock::at(known_ms, now) };
             return Started::Held(off_ms);
         }
-        self.jump = Jump::after_step(jump, known_ms, wall_ms);
-        match self.jump.filter(|jump| jump.from_ms == known_ms) {
+        self.jumps = jumps.after_step(known_ms, wall_ms);
+        match self.jumps.all().last().filter(|jump| jump.from_ms == known_ms) {
             Some(jump) => Started::AfterJump(jump.length_ms()),
             None => Started::AtWall,
         }
@@ -87,5 +87,5 @@ pub fn resume(remembered: Option<Remembered>, applied_ms: u64, has_peers: bool) 
 pub fn remembered() -> Remembered {
     let (process, now) = (platform::process_clock(), platform::monotonic());
     let clock = process.lock();
-    Remembered { log_ms: clock.now_ms(now), jump: clock.doubted(now), is_new: clock.new_at.is_some() }
+    Remembered { log_ms: clock.now_ms(now), jumps: clock.doubted(now), is_new: clock.new_at.is_some() }
 }

@@ -16,7 +16,7 @@ fn after_ten_seconds() -> (LogClock, Instant) {
 fn peers(now: Instant, ahead_ms: &[i64]) -> PeerReadings {
     let reading = |ahead_ms: &i64| {
         let shown_ms = (START_MS + 10_000).saturating_add_signed(*ahead_ms);
-        Reading { at: now, log_ms: shown_ms, wall_ms: shown_ms, jump: None }
+        Reading { at: now, log_ms: shown_ms, wall_ms: shown_ms, jumps: None }
     };
     let readings = ahead_ms.iter().map(reading).collect();
     PeerReadings { readings, are_all: true, nodes: ahead_ms.len() + 1 }
@@ -105,7 +105,7 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 fn resumed(wall_ms: u64, applied_ms: u64) -> (LogClock, Instant, Started) {
     let now = Instant::now();
     let mut clock = LogClock::at(wall_ms, now);
-    let remembered = Remembered { log_ms: START_MS, jump: None, is_new: false };
+    let remembered = Remembered { log_ms: START_MS, jumps: Jumps::default(), is_new: false };
     let started = clock.resume((now, wall_ms), Some(remembered), applied_ms);
     (clock, now, started)
 }
@@ -146,7 +146,7 @@ fn one_peer_is_enough_to_correct_a_doubtful_start() {
         [(START_MS + 30 * DAY_MS, START_MS), (START_MS + 400 * DAY_MS, START_MS + 400 * DAY_MS)]
     {
         let (mut clock, now, _) = resumed(wall_ms, 0);
-        let readings = vec![Reading { at: now, log_ms: right_ms, wall_ms: right_ms, jump: None }];
+        let readings = vec![Reading { at: now, log_ms: right_ms, wall_ms: right_ms, jumps: None }];
         clock.lead(now, wall_ms, &PeerReadings { readings, are_all: true, nodes: 3 }, SKEW_MAX_MS);
         assert_eq!(clock.now_ms(now), right_ms);
     }
@@ -155,16 +155,17 @@ fn one_peer_is_enough_to_correct_a_doubtful_start() {
 #[test]
 fn a_jump_is_taken_back_only_with_most_clocks() {
     let (log_ms, wall_ms) = (START_MS + HOUR_MS, START_MS);
-    let (ahead, stays) =
-        ((log_ms, Some(Jump { from_ms: wall_ms, to_ms: log_ms })), (log_ms, Some(Jump::NONE)));
-    let has_returned = (wall_ms, Some(Jump::NONE));
+    let (ahead, stays) = ((log_ms, Jump { from_ms: wall_ms, to_ms: log_ms }), (log_ms, Jump::NONE));
+    let has_returned = (wall_ms, Jump::NONE);
     for (others, update) in [
         ([stays, stays], ClockUpdate::WallJumped(-(HOUR_MS as i64))),
         ([stays, ahead], ClockUpdate::Waking),
         ([stays, has_returned], ClockUpdate::Waking),
     ] {
         let (mut clock, now, _) = resumed(log_ms, START_MS);
-        let readings = others.map(|(log_ms, jump)| Reading { at: now, log_ms, wall_ms, jump }).to_vec();
+        let readings = others
+            .map(|(log_ms, jump)| Reading { at: now, log_ms, wall_ms, jumps: Some(Jumps::of([jump])) })
+            .to_vec();
         let peers = PeerReadings { readings, are_all: true, nodes: 3 };
         assert_eq!(clock.lead(now, wall_ms, &peers, SKEW_MAX_MS), update, "{others:?}");
     }
@@ -184,7 +185,12 @@ fn newcomer(now: Instant, wall_ms: u64) -> LogClock {
 
 /// Peers that show `START_MS` at the moment `now`, and report these jumps.
 fn reporting(now: Instant, jumps: &[Option<Jump>]) -> PeerReadings {
-    let reading = |jump: &Option<Jump>| Reading { at: now, log_ms: START_MS, wall_ms: START_MS, jump: *jump };
+    let reading = |jump: &Option<Jump>| Reading {
+        at: now,
+        log_ms: START_MS,
+        wall_ms: START_MS,
+        jumps: jump.map(|jump| Jumps::of([jump])),
+    };
     PeerReadings { readings: jumps.iter().map(reading).collect(), are_all: true, nodes: jumps.len() + 1 }
 }
 
@@ -202,7 +208,11 @@ fn a_new_node_doubts_only_the_time_that_no_peer_saw_pass() {
             let mut clock = newcomer(now, wall_ms);
             clock.lead(now, wall_ms, &reporting(now, &reported[..1]), SKEW_MAX_MS);
             clock.lead(now, wall_ms, &reporting(now, &reported), SKEW_MAX_MS);
-            assert_eq!(clock.reported_jump(now), learned, "{reported:?}, wall clock {wall_ms}");
+            assert_eq!(
+                clock.reported_jumps(now),
+                Vec::from_iter(learned),
+                "{reported:?}, wall clock {wall_ms}"
+            );
         }
     }
 }
@@ -211,9 +221,13 @@ fn a_new_node_doubts_only_the_time_that_no_peer_saw_pass() {
 fn a_new_node_that_crashed_before_it_saved_the_jump_takes_it_again() {
     let now = Instant::now();
     let mut clock = LogClock::at(START_MS, now);
-    clock.resume((now, START_MS), Some(Remembered { log_ms: START_MS, jump: None, is_new: true }), START_MS);
+    clock.resume(
+        (now, START_MS),
+        Some(Remembered { log_ms: START_MS, jumps: Jumps::default(), is_new: true }),
+        START_MS,
+    );
     clock.learn_jump(now, &reporting(now, &[jump_of(4)]).readings);
-    assert_eq!(clock.doubted(now), jump_of(4));
+    assert_eq!(clock.doubted(now), Jumps::of(jump_of(4)));
 }
 
 #[test]
@@ -223,7 +237,7 @@ fn a_learned_jump_outlasts_its_peer_and_ends_with_the_same_day() {
     clock.learn_jump(now, &reporting(now, &[jump_of(4)]).readings);
     clock.learn_jump(now, &[]);
     assert_eq!(clock.stored_before_ms(now, START_MS, DAY_MS), START_MS - 5 * DAY_MS);
-    assert_eq!(clock.doubted(now + Duration::from_millis(DAY_MS)), None);
+    assert_eq!(clock.doubted(now + Duration::from_millis(DAY_MS)), Jumps::default());
 }
 
 #[test]
@@ -234,8 +248,13 @@ fn the_jump_of_one_node_does_not_spread_to_those_that_ran() {
     founder.learn_jump(later, &reporting(now, &[None]).readings);
     let (restarted, ..) = resumed(START_MS, START_MS);
     for mut clock in [founder, restarted] {
-        let readings = [Reading { at: later, log_ms: clock.now_ms(later), wall_ms: 0, jump: jump_of(7) }];
+        let readings = [Reading {
+            at: later,
+            log_ms: clock.now_ms(later),
+            wall_ms: 0,
+            jumps: Some(Jumps::of(jump_of(7))),
+        }];
         clock.learn_jump(later, &readings);
-        assert_eq!(clock.reported_jump(later), Some(Jump::NONE));
+        assert_eq!(clock.reported_jumps(later), [Jump::NONE]);
     }
 }

@@ -7,7 +7,7 @@ use machine::names::NodeId;
 use proto::peer::HelloResponse;
 use tokio::sync::Notify;
 
-use crate::clock::{self, Jump, LEAD_EVERY, Reading};
+use crate::clock::{self, Jump, Jumps, LEAD_EVERY, Reading};
 
 /// A peer's reading is used for this number of rounds.
 const READING_ROUNDS: u32 = 5;
@@ -24,8 +24,9 @@ pub struct PeerClocks {
 impl PeerClocks {
     /// Stores a new reading from a peer.
     pub(crate) fn heard(&self, peer: NodeId, news: &HelloResponse) {
-        let jump = news.jump.as_ref().map(|jump| Jump { from_ms: jump.from_ms, to_ms: jump.to_ms });
-        let reading = Reading::new(news.clock_ms, news.wall_clock_ms, jump);
+        let steps = news.jumps.iter().map(|jump| Jump { from_ms: jump.from_ms, to_ms: jump.to_ms });
+        let jumps = (!news.jumps.is_empty()).then(|| Jumps::of(steps));
+        let reading = Reading::new(news.clock_ms, news.wall_clock_ms, jumps);
         self.readings.lock().unwrap_or_else(PoisonError::into_inner).insert(peer, reading);
         // A new node can lead before the next update of its clock.
         clock::learn_jump(&self.fresh().into_values().collect::<Vec<_>>());
@@ -36,6 +37,6 @@ impl PeerClocks {
     pub fn fresh(&self) -> BTreeMap<NodeId, Reading> {
         let all = self.readings.lock().unwrap_or_else(PoisonError::into_inner);
         let fresh = all.iter().filter(|(_, reading)| reading.age() <= LEAD_EVERY * READING_ROUNDS);
-        fresh.map(|(id, reading)| (*id, *reading)).collect()
+        fresh.map(|(id, reading)| (*id, reading.clone())).collect()
     }
 }
