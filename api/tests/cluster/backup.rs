@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::SystemTime;
 
 use testkit::{Ended, Local, command, ended, free_base_port, ledgermq, until};
@@ -63,6 +63,49 @@ fn a_killed_node_is_backed_up_with_its_whole_log_and_says_what_it_lacks() {
     assert_eq!(received.code(0).out.matches("kept").count(), 20);
     copy.client(&["send", "wide", "--body", "in both groups", "--count", "20"]).code(0);
     assert_eq!(stored_in(&copy, "wide"), 20);
+}
+
+#[test]
+fn a_receipt_of_a_lost_message_fits_no_new_one_after_a_restore_or_a_recovery() {
+    let (local, _) = Local::start(1, 1);
+    local.client(&["topic", "create", "jobs", "--queues", "1"]).code(0);
+    local.client(&["group", "create", "workers"]).code(0);
+    let to = local.data.path().join("backup");
+    local.client(&["cluster", "backup", arg(&to)]).code(0);
+    let lease_new_job = |local: &Local| {
+        local.client(&["send", "jobs", "--body", "job", "--timeout", "60s"]).code(0);
+        let receive = "receive jobs -g workers --max 1 --wait 60s --receipts --lease 1h -o json";
+        let job = local.client(&receive.split(' ').collect::<Vec<_>>()).code(0).json();
+        job["receipt"].as_str().expect("a receipt").to_owned()
+    };
+    let acknowledge = |local: &Local, receipt: &str| {
+        local.client(&["send", "jobs", "--body", "done", "--acknowledge", receipt, "--timeout", "60s"])
+    };
+    let (group, earlier) = (data_of(&local, 1).join("groups/g1"), local.data.path().join("earlier"));
+    local.local(&["kill", "1"]).code(0);
+    let copied = Command::new("cp").args(["-a", "--sparse=always"]).args([&group, &earlier]).status();
+    assert!(copied.expect("cp runs").success());
+    local.local(&["restart", "1"]).code(0);
+    let mut lost = vec![lease_new_job(&local)];
+    local.local(&["kill", "1"]).code(0);
+    let mut continue_in = |local: &Local| {
+        let receipt = lease_new_job(local);
+        for old in &lost {
+            acknowledge(local, old).code(1);
+        }
+        acknowledge(local, &receipt).code(0);
+        lost.push(receipt);
+    };
+
+    // Two restores of one backup write the same bytes.
+    for _ in 0..2 {
+        continue_in(&restored(&to).0);
+    }
+    std::fs::remove_dir_all(&group).expect("removed");
+    std::fs::rename(&earlier, &group).expect("moved back");
+    ledgermq(&["cluster", "recover", "--data", arg(&data_of(&local, 1)), "--yes"]).code(0);
+    local.local(&["restart", "1"]).code(0);
+    continue_in(&local);
 }
 
 #[test]

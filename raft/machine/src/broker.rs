@@ -23,6 +23,7 @@ use crate::deliveries::dead_letter::DeadLetters;
 use crate::deliveries::failures::Failures;
 use crate::deliveries::journal::Journal;
 use crate::deliveries::rate::Rates;
+use crate::deliveries::recovered::LastRecovery;
 use crate::deliveries::subscription::DeletedSubscriptions;
 use crate::deliveries::unacked_cursors::UnackedCursors;
 use crate::lite::fence::TypeFences;
@@ -68,6 +69,7 @@ pub struct Machine<T> {
     pub(crate) type_fences: TypeFences,
     pub(crate) growth_fences: GrowthFences,
     pub(crate) deleted_subscriptions: DeletedSubscriptions,
+    pub(crate) last_recovery: LastRecovery,
     pub(crate) kept_starts: KeptStarts,
     pub(crate) spreads: Spreads,
     pub(crate) mirrored: MirroredTopics,
@@ -109,6 +111,7 @@ impl<T: TableStore> Machine<T> {
             type_fences: TypeFences::open(&tables)?,
             growth_fences: GrowthFences::open(&tables)?,
             deleted_subscriptions: DeletedSubscriptions::open(&tables)?,
+            last_recovery: LastRecovery::open(&tables)?,
             kept_starts: KeptStarts::open(&tables)?,
             spreads: Spreads::open(&tables)?,
             mirrored: MirroredTopics::open(&tables)?,
@@ -311,6 +314,7 @@ impl<T: TableStore> Machine<T> {
             Command::DeleteSubscription { consumer, topic, is_dated } => {
                 Ok(self.delete_subscription(consumer, topic, is_dated))
             }
+            Command::Recovered => Ok(self.last_recovery.note(self.progress.batch())),
             // It took effect at the start of the frame.
             Command::SetBack => Ok(Outcome::Done),
             Command::Meta { .. } => Ok(Outcome::Rejected(Rejection::Invalid(
@@ -377,6 +381,7 @@ impl<T: TableStore> StateMachine for Machine<T> {
             self.set_back(step)?;
         }
         let log_time_ms = self.progress.log_time_ms();
+        self.last_recovery.begin_frame(&frame, log_time_ms, self.progress.batch());
         self.dedup.begin_frame(log_time_ms, self.progress.batch());
         self.acknowledged.begin_frame(log_time_ms, &mut self.cursors, self.progress.batch());
         self.resolved.begin_frame(log_time_ms, self.progress.batch());

@@ -156,6 +156,8 @@ impl FeatureLevel {
     pub const EXISTING_POP_TOPICS: FeatureLevel = FeatureLevel(12);
     /// A copy notes the brokers that its promotion has checked ([`crate::mirrors::Compared`]).
     pub const COMPARED_BROKERS: FeatureLevel = FeatureLevel(12);
+    /// No receipt from before a recovery or a restore fits a later lease ([`crate::command::Command::Recovered`]).
+    pub const NOTED_RECOVERIES: FeatureLevel = FeatureLevel(12);
     /// The highest level that this build can read.
     pub const NEWEST: FeatureLevel = FeatureLevel(12);
 

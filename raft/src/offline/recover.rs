@@ -13,6 +13,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use machine::command::encode_recovered;
+use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use serde::Serialize;
 use store::disk::Disk;
@@ -131,6 +133,7 @@ impl Recovery {
             let (group, path) = (replayed.group(), replica_dir(&node.data, replayed.group()));
             let commands = match group {
                 RaftGroupId::META => node.recovered_commands().to_vec(),
+                _ if catalog.feature_level >= FeatureLevel::NOTED_RECOVERIES => vec![encode_recovered()],
                 _ => Vec::new(),
             };
             SoleVoter::by_force(disk.clone(), &path, node.id(), &membership(replayed), &stays)

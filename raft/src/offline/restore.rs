@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use machine::catalog::Catalog;
+use machine::command::encode_recovered;
 use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use machine::{MachineFailure, MetaAction, MetaCommand, MetaMachine};
@@ -370,10 +371,11 @@ impl GroupRestore {
     }
 
     /// Finishes the Raft group after all parts have arrived. `meta` describes the snapshot. Reads every row of it.
+    /// The original cluster had at least the feature level `level`.
     ///
     /// # Errors
     /// If the log and the snapshot do not fit together, the snapshot is damaged, or the disk fails.
-    pub fn finish(self, meta: &[u8]) -> Result<(), RestoreError> {
+    pub fn finish(self, meta: &[u8], level: FeatureLevel) -> Result<(), RestoreError> {
         let group = self.group;
         let meta = SnapshotMeta::decode(meta).map_err(|reason| RestoreError::Snapshot { group, reason })?;
         let last = EntryId { term: meta.last.term, leader: meta.last.leader, index: meta.last.index };
@@ -388,7 +390,7 @@ impl GroupRestore {
             );
             return Err(RestoreError::Log { group, index: last.index, reason });
         };
-        self.join(end)?;
+        self.join(end, level)?;
         let snapshot = self.staged.finish(meta).map_err(|error| of_snapshot(group, error))?;
         let kept = self.dirs.adopt(&snapshot).map_err(|error| of_snapshot(group, error))?;
         self.dirs.install(&kept).map_err(|error| of_snapshot(group, error))?;
@@ -418,12 +420,15 @@ impl GroupRestore {
 
     /// Appends the entries that make this a cluster of its own, and stores the vote for their term. The one that names
     /// the members is the last: a replica that has applied it has applied all.
-    fn join(&self, last: EntryId) -> Result<(), RestoreError> {
+    fn join(&self, last: EntryId, level: FeatureLevel) -> Result<(), RestoreError> {
         let (term, leader) = (last.term + 1, self.leader.0);
         let mut bodies = Vec::new();
         if self.group == RaftGroupId::META && self.forgets_original()? {
             let restored = MetaCommand { request: 0, action: MetaAction::Restored };
             bodies.push((FrameKind::Commands, 1, restored.encode()));
+        }
+        if self.group != RaftGroupId::META && level >= FeatureLevel::NOTED_RECOVERIES {
+            bodies.push((FrameKind::Commands, 1, encode_recovered()));
         }
         bodies.push((FrameKind::Membership, 0, self.joined.clone()));
         let frames = (last.index + 1..).zip(bodies).map(|(index, (kind, commands, body))| {

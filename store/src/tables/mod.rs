@@ -15,6 +15,7 @@ pub mod consumers;
 pub mod packs;
 pub mod pinned;
 pub mod queues;
+pub mod recovered;
 pub mod set_back;
 pub mod waiting;
 

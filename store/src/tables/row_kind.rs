@@ -12,6 +12,8 @@ pub enum RowKind {
     Membership = 0x02,
     /// An entry at which the log time was set back: see [`super::set_back`].
     SetBack = 0x03,
+    /// The last recovery or restore: see [`super::recovered`].
+    Recovered = 0x04,
     /// A queue: see [`crate::tables::queues::consume_queue`].
     Queue = 0x10,
     /// A block of a consume queue: see [`crate::tables::queues::consume_queue`].
@@ -113,6 +115,7 @@ impl RowKind {
             RowKind::Applied => "applied",
             RowKind::Membership => "membership",
             RowKind::SetBack => "set back",
+            RowKind::Recovered => "recovery",
             RowKind::Queue => "queue",
             RowKind::Block => "consume queue",
             RowKind::Cursor => "cursor",

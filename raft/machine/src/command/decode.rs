@@ -252,6 +252,7 @@ fn payload(kind: Kind, body: &Bytes, start: usize, end: usize) -> Option<Command
         Kind::ReleaseDue | Kind::Recall | Kind::EndTransaction | Kind::NoteChecks => {
             waiting::payload(kind, &mut reader)?
         }
+        Kind::Recovered => Command::Recovered,
         Kind::SetBack => Command::SetBack,
         Kind::DeleteTopic => deletion(Deleted::Topic, &mut reader)?,
         Kind::DropTimers => drop_timers::payload(&mut reader)?,

@@ -382,6 +382,11 @@ pub fn encode_set_back() -> Bytes {
     finish(begin(Kind::SetBack, 0))
 }
 
+/// See [`super::Command::Recovered`].
+pub fn encode_recovered() -> Bytes {
+    finish(begin(Kind::Recovered, 0))
+}
+
 /// The command that raises the floor: the log is not needed below it.
 pub fn encode_raise_floor(floor: LogPosition) -> Bytes {
     let mut out = begin(Kind::RaiseFloor, 10);

@@ -72,6 +72,7 @@ kinds! {
     TakeOver = 51,
     Abandon = 52,
     KeptStart = 53,
+    Recovered = 54,
     TierTopic = 56,
     BeginPack = 57,
     FinishPack = 58,

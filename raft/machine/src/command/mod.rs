@@ -42,7 +42,7 @@ pub use encode::{
     encode_acknowledge, encode_change_lease, encode_dead_letter, encode_delete_consumer,
     encode_delete_subscription, encode_delete_subscription_at, encode_delete_topic, encode_deletion,
     encode_exact_change, encode_late_dead_letter, encode_meta, encode_postpone, encode_publish,
-    encode_publish_in, encode_raise_floor, encode_receive, encode_receive_with_verdicts,
+    encode_publish_in, encode_raise_floor, encode_receive, encode_receive_with_verdicts, encode_recovered,
     encode_release_client, encode_relocate, encode_renew_leases, encode_renew_leases_except, encode_resend,
     encode_reset, encode_set_back, encode_set_offset, encode_shorten_leases, encode_subscribe,
     encode_subscribe_from, encode_trim, publish_bytes,
@@ -468,6 +468,9 @@ pub enum Command {
         /// The positions of the records, ascending.
         positions: Vec<LogPosition>,
     },
+    /// A recovery or a restore may have lost entries before this one, so later leases get numbers that no earlier receipt has. It is
+    /// alone in its frame, and needs [`crate::features::FeatureLevel::NOTED_RECOVERIES`].
+    Recovered,
     /// Sets the log time back to that of this frame, before any of its commands. Also a command of `meta`.
     SetBack,
     /// A command of `meta`: see [`crate::MetaCommand`].

@@ -142,9 +142,9 @@ impl Cursor {
         self.retried.range(offset..).map(|offset| (*offset, self.unacked.at(*offset))).collect()
     }
 
-    /// Returns the number of a new lease.
-    pub(crate) fn new_lease(&mut self) -> u64 {
-        self.last_lease += 1;
+    /// Returns the number of a new lease, which is above `floor`.
+    pub(crate) fn new_lease(&mut self, floor: u64) -> u64 {
+        self.last_lease = self.last_lease.max(floor) + 1;
         self.is_changed = true;
         self.last_lease
     }

@@ -22,6 +22,7 @@ mod pulls;
 pub(crate) mod rate;
 pub(crate) mod read;
 pub(crate) mod receive;
+pub(crate) mod recovered;
 mod repair;
 mod runs;
 pub(crate) mod subscription;

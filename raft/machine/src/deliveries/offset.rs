@@ -129,7 +129,7 @@ impl<T: TableStore> Machine<T> {
         }
         if self.mirrored.is_written(queue.topic) {
             // As after a receive, the consumer group has its own place in the copy: the mirror does not move it.
-            cursor.new_lease();
+            cursor.new_lease(self.last_recovery.lease_floor());
             self.limit_copied_progress(key, next);
         }
         self.release_retained(queue, ..);

@@ -76,6 +76,10 @@ impl<T: TableStore> Machine<T> {
             let why = format!("the subscription was deleted since the commit of offset {offset} arrived");
             return Ok(Outcome::Rejected(Rejection::Full(why.into())));
         }
+        if arrival.may_be_late() && self.passes_recovery(queue, offset, arrived_ms)? {
+            let why = format!("the broker group was recovered since the commit of offset {offset} arrived");
+            return Ok(Outcome::Rejected(Rejection::Full(why.into())));
+        }
         let (mut was_pulled, mut moves_back) = (false, false);
         if let Some(cursor) = self.cursors.get_mut(&key) {
             cursor.keep_changes(now_ms);

@@ -24,6 +24,8 @@ pub(crate) struct Batch<'a> {
     pub(super) command: &'a Receive,
     verdicts: &'a [Verdict],
     pub(crate) log_time_ms: u64,
+    /// Its leases have numbers above this one.
+    lease_floor: u64,
     pub(crate) fill: Fill,
     /// Number of unread and expired entries that it may still scan.
     scan: usize,
@@ -80,6 +82,7 @@ impl<T: TableStore> Machine<T> {
             command,
             verdicts,
             log_time_ms: self.progress.log_time_ms(),
+            lease_floor: self.last_recovery.lease_floor(),
             fill: self.fill_of(command),
             scan: RECEIVE_SCAN_MAX,
             expired: 0,
@@ -380,7 +383,7 @@ impl Batch<'_> {
         let renew_until_ms = self.log_time_ms.saturating_add(RENEWAL_MS_MAX);
         UnackedMessage {
             order_hash,
-            lease: cursor.new_lease(),
+            lease: cursor.new_lease(self.lease_floor),
             revision: 0,
             attempt,
             until_ms: self.log_time_ms.saturating_add(self.command.invisible_ms),

@@ -9,10 +9,10 @@ use machine::command::{
     encode_delete_subscription_at, encode_delete_topic, encode_end_transaction, encode_end_transaction_at,
     encode_expire_lite, encode_failure, encode_handle_dead_letters, encode_kept_start, encode_last_failure,
     encode_late_dead_letter, encode_note_checks, encode_postpone, encode_publish, encode_publish_all,
-    encode_purge, encode_recall, encode_receive, encode_receive_with_verdicts, encode_release_client,
-    encode_release_due, encode_renew_leases_except, encode_resend, encode_reset, encode_set_back,
-    encode_short_publish_in, encode_shorten_leases, encode_subscribe, encode_subscribe_from, encode_trim,
-    encode_trim_acknowledged,
+    encode_purge, encode_recall, encode_receive, encode_receive_with_verdicts, encode_recovered,
+    encode_release_client, encode_release_due, encode_renew_leases_except, encode_resend, encode_reset,
+    encode_set_back, encode_short_publish_in, encode_shorten_leases, encode_subscribe, encode_subscribe_from,
+    encode_trim, encode_trim_acknowledged,
 };
 use machine::features::FeatureLevel;
 use machine::hash::{hash64, hash128};
@@ -171,6 +171,7 @@ pub fn command(line: &str) -> Bytes {
             deletes_kept_ms: words.time_ms("kept", 0),
             outdated: words.plain[1..].iter().map(|word| outdated(word)).collect(),
         }),
+        "recovered" => encode_recovered(),
         "set-back" => encode_set_back(),
         "trim" => encode_trim(queue(&words), words.number("first", 0)),
         "delete-topic" => encode_delete_topic(queue(&words).topic),

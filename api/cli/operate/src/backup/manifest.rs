@@ -2,6 +2,7 @@
 //!
 //! The file has two lines of JSON: the content, and the SHA-256 of the first line. See docs/internals/formats.md, "Backups".
 
+use machine::features::FeatureLevel;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use thiserror::Error;
@@ -162,6 +163,11 @@ impl Manifest {
             return Err(damaged("it does not match its checksum".to_owned()));
         }
         serde_json::from_value(value).map_err(|error| damaged(error.to_string()))
+    }
+
+    /// The feature level that the format proves. The catalog has the exact one, but it is restored last.
+    pub fn least_level(&self) -> FeatureLevel {
+        if self.format == GUARDED_FORMAT { FeatureLevel::GUARDED_DATA } else { FeatureLevel::FIRST }
     }
 
     /// The total bytes of all files.

@@ -8,6 +8,7 @@ use config::Options;
 use futures::StreamExt;
 use indicatif::ProgressBar;
 use machine::catalog::Catalog;
+use machine::features::FeatureLevel;
 use machine::names::{NodeId, RaftGroupId};
 use raft::node::StartError;
 use raft::restore::{GroupRestore, Restore, RestoreError, RestoreTarget};
@@ -121,7 +122,7 @@ pub(super) async fn fill(
     let writing = bar(manifest.bytes(), "restoring");
     let mut catalog = None;
     for group in &manifest.groups {
-        catalog = restore_group(place, group, restores, &writing).await?.or(catalog);
+        catalog = restore_group(place, group, manifest.least_level(), restores, &writing).await?.or(catalog);
     }
     writing.finish_and_clear();
     if let Some(catalog) = catalog {
@@ -213,6 +214,7 @@ fn same(place: &Destination, file: &FileEntry, found: &FileEntry) -> Result<(), 
 async fn restore_group(
     place: &Destination,
     group: &GroupEntry,
+    level: FeatureLevel,
     restores: &[Restore],
     bar: &ProgressBar,
 ) -> Result<Option<Arc<Catalog>>, Failure> {
@@ -238,7 +240,7 @@ async fn restore_group(
     let finish = || -> Result<_, RestoreError> {
         let catalog =
             made.first().filter(|_| id == RaftGroupId::META).map(GroupRestore::catalog).transpose()?;
-        made.into_iter().try_for_each(|it| it.finish(&meta))?;
+        made.into_iter().try_for_each(|it| it.finish(&meta, level))?;
         Ok(catalog)
     };
     tokio::task::block_in_place(finish).map_err(failure)
