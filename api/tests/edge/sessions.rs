@@ -132,6 +132,27 @@ async fn the_first_push_consumer_of_a_fifo_topic_keeps_the_order_before_its_grou
 }
 
 #[tokio::test]
+async fn a_new_group_is_fifo_also_if_its_client_reads_another_of_its_topics_first() {
+    let server = Server::start().await;
+    server.topic("demo", TopicType::Fifo, 1).await;
+    server.topic("plain", TopicType::Mixed, 1).await;
+    let mut client = server.client("c1").await;
+    client.send(message("plain", "0")).await;
+    let mut settings = push_consumer("new");
+    if let Some(PubSub::Subscription(subscription)) = &mut settings.pub_sub {
+        subscription
+            .subscriptions
+            .push(SubscriptionEntry { topic: Some(resource("plain")), expression: None });
+    }
+    let mut telemetry = open(&mut client).await;
+    telemetry.filled(settings).await;
+    for (group, is_fifo) in [("new", true), ("other", false)] {
+        assert_eq!(client.bodies(receive("plain", group, 20_000)).await, ["0"]);
+        assert_eq!(server.node.catalog().consumers[group].fifo, is_fifo, "{group}");
+    }
+}
+
+#[tokio::test]
 async fn settings_that_make_no_sense_end_the_stream_with_a_sentence() {
     let server = Server::start().await;
     let mut client = server.client("c1").await;

@@ -13,6 +13,7 @@ use crate::access::cluster::outdated_catalog;
 use crate::connections::usage::LimitedResource;
 use crate::limits::{CATALOG_CATCH_UP, CATALOG_CONFIRM_WAIT};
 use crate::names::DEAD_LETTERS;
+use crate::session::registry::ClientRole;
 use crate::{Broker, Caller, Fault, check};
 
 /// Finds a topic by name. Creates it if it is missing and may be created.
@@ -207,7 +208,7 @@ pub async fn consumer(
 
 /// Finds the consumer group that waits for a topic which does not exist yet. A missing group is created after the topic,
 /// because a FIFO topic needs a FIFO group. Only a group that starts with the newest message must exist before the first
-/// message.
+/// message. `fifo`: such a group delivers in order.
 ///
 /// # Errors
 /// As [`consumer`].
@@ -215,6 +216,7 @@ pub async fn waiting_consumer(
     broker: &Broker,
     caller: &Caller,
     name: &str,
+    fifo: bool,
     deadline: Instant,
 ) -> Result<Option<ConsumerGroup>, Fault> {
     if let Some(consumer) = broker.node.catalog().consumers.get(name) {
@@ -225,7 +227,7 @@ pub async fn waiting_consumer(
         broker.options.auto_create_groups && broker.access.may(caller, Action::Create, Target::group(name));
     match may_create && broker.options.default_start == StartFrom::First {
         true => Ok(None),
-        false => consumer(broker, caller, name, false, deadline).await.map(Some),
+        false => consumer(broker, caller, name, fifo, deadline).await.map(Some),
     }
 }
 
@@ -284,6 +286,16 @@ async fn wait_for<T>(node: &Node, until: Instant, find: impl Fn(&Catalog) -> Opt
             Ok(Err(_)) | Err(_) => return None,
         }
     }
+}
+
+/// Whether a consumer subscribes to a FIFO topic. A missing topic counts with the default type. The client's settings and its new
+/// consumer group both follow from this, so that they agree on the order.
+pub fn reads_fifo_topic(broker: &Broker, role: &ClientRole) -> bool {
+    let catalog = broker.node.catalog();
+    role.filters.keys().any(|name| {
+        catalog.topics.get(name).map_or(broker.options.default_topic_type, |topic| topic.kind)
+            == TopicType::Fifo
+    })
 }
 
 /// Whether a consumer group without order reads a FIFO topic.

@@ -68,7 +68,9 @@ impl Consumer<'_> {
         let Client { broker, caller, .. } = self.client;
         let topic = resolve::topic_or_plan(broker, caller, &self.topic, deadline).await?;
         let group = match resolve::is_planned(&topic) {
-            true => resolve::waiting_consumer(broker, caller, &self.group, deadline).await?,
+            true => {
+                resolve::waiting_consumer(broker, caller, &self.group, self.needs_order(), deadline).await?
+            }
             false => Some(self.group(topic.kind == TopicType::Fifo, deadline).await?),
         };
         Ok((topic, group))
@@ -76,7 +78,19 @@ impl Consumer<'_> {
 
     /// Finds the consumer group, or creates it: see [`resolve::consumer`].
     pub async fn group(&self, fifo: bool, deadline: Instant) -> Result<ConsumerGroup, Fault> {
-        resolve::consumer(self.client.broker, self.client.caller, &self.group, fifo, deadline).await
+        let Client { broker, caller, .. } = self.client;
+        if let Some(group) = broker.node.catalog().consumers.get(&*self.group) {
+            return Ok(group.clone());
+        }
+        resolve::consumer(broker, caller, &self.group, fifo || self.needs_order(), deadline).await
+    }
+
+    /// Whether the client's settings name a FIFO topic for this consumer group. A request for any of its topics can create the
+    /// group, so the topic of one request must not decide alone.
+    fn needs_order(&self) -> bool {
+        let Client { broker, id, .. } = &self.client;
+        let role = broker.clients.sessions.role(id);
+        role.is_some_and(|role| role.group == *self.group && resolve::reads_fifo_topic(broker, &role))
     }
 
     /// Leases messages.

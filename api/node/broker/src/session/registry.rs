@@ -241,6 +241,11 @@ impl Registry {
         Ok(())
     }
 
+    /// The role of a client, if it is known.
+    pub(crate) fn role(&self, client_id: &str) -> Option<ClientRole> {
+        self.lock().get(client_id).map(|session| session.role.clone())
+    }
+
     /// The type of a client, if it is known.
     pub fn kind(&self, client_id: &str) -> Option<ClientType> {
         self.lock().get(client_id).map(|session| session.role.kind)

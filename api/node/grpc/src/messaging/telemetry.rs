@@ -8,8 +8,7 @@ use broker::operations::Client;
 use broker::session::command::{ClientCommand, Done, ToClient};
 use broker::session::registry::ClientRole;
 use broker::session::report::ClientType;
-use broker::{Broker, Caller, Fault, check};
-use machine::catalog::TopicType;
+use broker::{Broker, Caller, Fault, check, resolve};
 use prost::Message as _;
 use proto::v2::settings::PubSub;
 use proto::v2::telemetry_command::Command;
@@ -86,16 +85,13 @@ fn answer(
             *role = role_of(&wanted, caller)?;
             client.set_role(role.clone())?;
             let catalog = broker.facts.catalog();
-            let kind_of = |name: &str| {
-                catalog.topics.get(name).map_or(broker.options.default_topic_type, |topic| topic.kind)
-            };
             let terms = Terms {
                 language: caller.language,
                 body_bytes: broker.options.limits.body_bytes,
                 long_poll: Duration::from_millis(broker.options.limits.long_poll_max_ms),
                 consumer: catalog.consumers.get(&role.group),
                 max_attempts: broker.options.default_max_attempts,
-                reads_fifo_topic: role.filters.keys().any(|name| kind_of(name) == TopicType::Fifo),
+                reads_fifo_topic: resolve::reads_fifo_topic(broker, role),
             };
             let command = Some(Command::Settings(settings::fill(wanted, &terms)));
             return Ok(Some(TelemetryCommand { status: Some(ok()), command }));
